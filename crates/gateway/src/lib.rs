@@ -3,11 +3,13 @@
 //!
 //! - [`Callers`] has a client for each caller, and asks a [`Directory`] who a caller is.
 //! - [`http`] serves protocols that use HTTP/1.1, within limits.
+//! - [`metrics`] collects what the node shows of its gateways on `/metrics`.
 //!
 //! This crate knows the public API and no protocol. It does not know the server: the binary connects both.
 #![deny(missing_docs)]
 
 mod caller;
 pub mod http;
+pub mod metrics;
 
 pub use caller::{AccessKey, Callers, Directory};

@@ -5,6 +5,7 @@ pub mod dev;
 pub mod node;
 
 use phalanx_gateway::http::IncomingConnections;
+use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway_sqs::SqsGateway;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -17,6 +18,7 @@ const CALLS_MAX: usize = 16_384;
 pub struct RunningGateways {
     shutdown: CancellationToken,
     tasks: TaskTracker,
+    metrics: Metrics,
 }
 
 impl RunningGateways {

@@ -39,6 +39,8 @@ pub async fn start(
     has_tls: bool,
 ) -> Result<RunningGateways, Failure> {
     let gateways = RunningGateways::default();
+    let metrics = gateways.metrics.clone();
+    node.set_gateway_metrics(move || metrics.text());
     if !section.sqs.listen.is_empty() {
         let bound = node.bind_gateway("gateway.sqs.listen", &section.sqs.listen).await;
         let bound = bound.map_err(|error| Failure::new(format!("gateway.sqs: {error}")))?;

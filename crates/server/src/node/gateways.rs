@@ -28,6 +28,12 @@ impl RunningNode {
         AccessKeys::new(Arc::clone(&self.state().access))
     }
 
+    /// Appends what `text` returns, in the format of Prometheus, to each page of `/metrics`. Only the first
+    /// call has an effect.
+    pub fn set_gateway_metrics(&self, text: impl Fn() -> String + Send + Sync + 'static) {
+        self.state().gateway_metrics.get_or_init(|| Box::new(text));
+    }
+
     /// Binds a listener for a gateway, with the node's TLS if it has any. `key` is the key of the
     /// configuration that has the address. The listener yields connections; to limit and to end them is up to
     /// the gateway.

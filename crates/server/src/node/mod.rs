@@ -307,6 +307,7 @@ async fn open_catalog(
         },
         dispatcher,
         call_metrics: Arc::default(),
+        gateway_metrics: OnceLock::new(),
         stop: manager.stop.clone(),
         membership_steps: Mutex::default(),
         catalog,

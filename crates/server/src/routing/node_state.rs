@@ -1,7 +1,7 @@
 //! The state that all RPC handlers of a node share.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures::future::FutureExt as _;
 use parking_lot::{Mutex, RwLock};
@@ -50,6 +50,8 @@ pub struct NodeState {
     pub membership_steps: Mutex<BTreeMap<RaftGroupId, String>>,
     /// Cancelled when the node stops. Ends all streams and waiting receives.
     pub stop: CancellationToken,
+    /// Writes the metrics of the gateways in this process.
+    pub(crate) gateway_metrics: OnceLock<Box<dyn Fn() -> String + Send + Sync>>,
     pub(crate) catalog: Arc<Replica>,
     pub(crate) replicas: RwLock<BTreeMap<RaftGroupId, Arc<Replica>>>,
 }

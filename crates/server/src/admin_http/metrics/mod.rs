@@ -50,6 +50,9 @@ impl Metrics {
             let by_queue_max = state.config.metrics.queues_max as usize;
             let queue_totals = QueueTotals::collect(&state, by_queue_max).await;
             queues(&mut page, &queue_totals);
+            if let Some(gateway_metrics) = state.gateway_metrics.get() {
+                return page.into_text() + &gateway_metrics();
+            }
         }
         page.into_text()
     }
