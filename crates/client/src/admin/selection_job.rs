@@ -187,6 +187,13 @@ impl SelectionJob {
         self
     }
 
+    /// Leaves out the messages from this sequence on. A job that continues an earlier one passes the
+    /// `next_sequence` that the queue had then, so that it takes no message that has arrived since.
+    pub fn before_sequence(mut self, end_sequence: u64) -> Self {
+        self.request.end_sequence = self.request.end_sequence.min(end_sequence.max(1));
+        self
+    }
+
     /// Processes one more page. Returns the progress so far, or `None` if the job is finished. After an error
     /// it can be called again, and continues.
     ///
