@@ -10,6 +10,7 @@ use serde::ser::{Serialize, SerializeMap as _, Serializer};
 use crate::args::{QueueSettingsArgs, SharedSettingsArgs, SubscriptionSettingsArgs};
 use crate::output::{duration, millis, thousands};
 use crate::values::backoff::BackoffArg;
+use crate::values::dead_letter_reasons::ReasonsArg;
 use crate::values::overflow::WhenFull;
 
 /// Copies the settings that queues and subscriptions share from one type to the other. `$own` are the rest.
@@ -31,6 +32,7 @@ macro_rules! copy_settings {
             max_deliveries: $from.max_deliveries,
             exhausted_block: $from.exhausted_block,
             dead_letter: $from.dead_letter.clone(),
+            dead_letter_on: $from.dead_letter_on.clone(),
             single_active: $from.single_active,
             $($own)*
         }
@@ -93,6 +95,7 @@ fn apply_shared(settings: QueueSettings, flags: &SharedSettingsArgs) -> QueueSet
         max_deliveries: flags.max_deliveries.or(settings.max_deliveries),
         exhausted_block: flags.exhausted_block.unwrap_or(settings.exhausted_block),
         dead_letter: text_or(flags.dead_letter.as_ref(), settings.dead_letter),
+        dead_letter_on: flags.dead_letter_on.clone().map_or(settings.dead_letter_on, |given| given.0),
         single_active: flags.single_active.unwrap_or(settings.single_active),
         ..settings
     }
@@ -134,6 +137,7 @@ pub fn describe(settings: &QueueSettings) -> Vec<(&'static str, String)> {
         ("max deliveries", count(settings.max_deliveries.map(u64::from))),
         ("exhausted block", settings.exhausted_block.to_string()),
         ("dead letters to", or(settings.dead_letter.clone(), "nowhere")),
+        ("dead letter on", ReasonsArg(settings.dead_letter_on.clone()).to_string()),
         ("single active", settings.single_active.to_string()),
         ("fair by", or(settings.fair_by.clone(), "nothing")),
         ("overflow", WhenFull::from(settings.overflow).to_string()),
@@ -186,6 +190,7 @@ impl Serialize for SettingsJson {
         json.serialize_entry("max_deliveries", &settings.max_deliveries)?;
         json.serialize_entry("exhausted_block", &settings.exhausted_block)?;
         json.serialize_entry("dead_letter", &settings.dead_letter)?;
+        json.serialize_entry("dead_letter_on", &ReasonsArg(settings.dead_letter_on.clone()))?;
         json.serialize_entry("single_active", &settings.single_active)?;
         if latest_only.is_none() {
             json.serialize_entry("fair_by", &settings.fair_by)?;

@@ -86,12 +86,12 @@ pub use admin::SelectionJob as Sift;
 pub use admin::SelectionProgress as Sifted;
 pub use admin::{
     Access, AccessAction, AccessKey, AccessNames, AccessRule, Admin, Annotations, AppliedPolicy, Backoff,
-    Binding, BindingInfo, ClockStatus, ClusterStatus, Conditions, ConsumerInfo, DeletedMessages, GroupStatus,
-    Growth, Holder, LogMessage, LogPage, Mark, NodeAddress, NodeChange, NodeStatus, OrderingGroup, Overflow,
-    ParkedReason, PastDelivery, Peek, PeekPage, PeekState, Peeked, Place, Placement, Policy, PriorityInfo,
-    Queue, QueueInfo, QueueSettings, Quota, Restored, Schedule, ScheduleInfo, Selection, SelectionAction,
-    SelectionJob, SelectionProgress, Subscription, SubscriptionSettings, Topic, TopicInfo, TopicSettings,
-    Topology, Upgrade,
+    Binding, BindingInfo, ClockStatus, ClusterStatus, Conditions, ConsumerInfo, DeadLetterReason,
+    DeletedMessages, GroupStatus, Growth, Holder, LogMessage, LogPage, Mark, NodeAddress, NodeChange,
+    NodeStatus, OrderingGroup, Overflow, ParkedReason, PastDelivery, Peek, PeekPage, PeekState, Peeked,
+    Place, Placement, Policy, PriorityInfo, Queue, QueueInfo, QueueSettings, Quota, Restored, Schedule,
+    ScheduleInfo, Selection, SelectionAction, SelectionJob, SelectionProgress, Subscription,
+    SubscriptionSettings, Topic, TopicInfo, TopicSettings, Topology, Upgrade,
 };
 pub use builder::ClientBuilder;
 pub use channel::ChannelSettings;

@@ -154,6 +154,8 @@ pub const SCHEDULE_BYTES_MAX: usize = 64 * 1024;
 
 /// Feature level from which on the catalog has records.
 pub const RECORDS_LEVEL: u32 = 4;
+/// From this feature level on, queues have the setting `dead_letter_on`.
+pub const DEAD_LETTER_REASONS_LEVEL: u32 = 5;
 /// Longest key of a record, bytes.
 pub const RECORD_KEY_BYTES_MAX: usize = 1024;
 /// Largest value of a record, bytes.
@@ -316,6 +318,7 @@ pub fn resolve(settings: &QueueSettings) -> QueueSettings {
         exhausted_block: settings.exhausted_block,
         dead_letter: settings.dead_letter.clone(),
         dead_letter_uid: settings.dead_letter_uid,
+        dead_letter_on: settings.dead_letter_on,
         overflow: settings.overflow().into(),
         single_active: settings.single_active,
         fair_by: settings.fair_by.clone(),
@@ -380,6 +383,7 @@ mod tests {
             exhausted_block: true,
             dead_letter: "another".into(),
             dead_letter_uid: 1,
+            dead_letter_on: 2,
             overflow: 9,
             single_active: true,
             fair_by: "tenant".into(),

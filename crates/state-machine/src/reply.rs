@@ -247,6 +247,16 @@ pub enum LeaveReason {
 }
 
 impl LeaveReason {
+    /// The reasons that the setting `dead_letter_on` can name.
+    pub const OF_DEAD_LETTERS: [Self; 4] =
+        [Self::Rejected, Self::MaxDeliveries, Self::Expired, Self::Overflow];
+
+    /// The bit that stands for the reason in `dead_letter_on`.
+    #[must_use]
+    pub const fn bit(self) -> u32 {
+        1 << self as u32
+    }
+
     /// Whether it becomes a dead letter.
     #[must_use]
     pub fn is_dead_letter(self) -> bool {

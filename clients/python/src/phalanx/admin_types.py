@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
-from typing import Mapping, Optional, Tuple
+from typing import Iterable, List, Mapping, Optional, Tuple
 
 from phalanx.annotation_types import annotations_from_wire
 from phalanx.message import MessageLike, from_wire, to_wire
@@ -62,6 +62,26 @@ class Backoff:
         return cls(backoff.delay_ms / 1000, growth, _seconds(backoff.delay_max_ms), backoff.jitter_percent)
 
 
+_REASONS = {
+    "rejected": pb.DEAD_LETTER_REASON_REJECTED,
+    "max_deliveries": pb.DEAD_LETTER_REASON_MAX_DELIVERIES,
+    "expired": pb.DEAD_LETTER_REASON_EXPIRED,
+    "overflow": pb.DEAD_LETTER_REASON_OVERFLOW,
+}
+
+
+def _reasons_to_wire(reasons: Iterable[str]) -> List[pb.DeadLetterReason]:
+    names = [reasons] if isinstance(reasons, str) else reasons
+    try:
+        return [_REASONS[name.replace("-", "_")] for name in names]
+    except KeyError as unknown:
+        raise ValueError(f"dead_letter_on: {unknown} is none of {', '.join(_REASONS)}") from None
+
+
+def _reasons_from_wire(reasons: Iterable[int]) -> Tuple[str, ...]:
+    return tuple(name for name, number in _REASONS.items() if number in reasons)
+
+
 @dataclass(frozen=True)
 class QueueSettings:
     """Settings of a queue. `None` stands for the default. Durations are seconds."""
@@ -112,6 +132,9 @@ class QueueSettings:
     #: What happens to a send when the queue is full: ``reject`` refuses it, ``drop_oldest`` drops the oldest
     #: messages that are not in flight, ``dead_letter_oldest`` turns them into dead letters.
     overflow: str = "reject"
+    #: The reasons for which a message goes to `dead_letter`: ``rejected``, ``max_deliveries``, ``expired``,
+    #: ``overflow``. For any other reason it is dropped or parked, as without a `dead_letter`. Empty: all.
+    dead_letter_on: Tuple[str, ...] = ()
 
     def to_wire(self) -> pb.QueueSettings:
         """The protobuf form."""
@@ -133,6 +156,7 @@ class QueueSettings:
             max_deliveries=self.max_deliveries or 0,
             exhausted_block=self.exhausted_block,
             dead_letter=self.dead_letter or "",
+            dead_letter_on=_reasons_to_wire(self.dead_letter_on),
             single_active=self.single_active,
             fair_by=self.fair_by or "",
             overflow=f"OVERFLOW_{self.overflow.upper()}",
@@ -159,6 +183,7 @@ class QueueSettings:
             max_deliveries=settings.max_deliveries or None,
             exhausted_block=settings.exhausted_block,
             dead_letter=settings.dead_letter or None,
+            dead_letter_on=_reasons_from_wire(settings.dead_letter_on),
             single_active=settings.single_active,
             fair_by=settings.fair_by or None,
             overflow=pb.Overflow.Name(settings.overflow)[len("OVERFLOW_") :].lower(),

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Mapping, Optional, Tuple
 
-from phalanx.admin_types import Backoff, _seconds, millis, time_of
+from phalanx.admin_types import Backoff, _reasons_from_wire, _reasons_to_wire, _seconds, millis, time_of
 from phalanx.annotation_types import annotations_from_wire
 from phalanx.message import Message, from_wire
 from phalanx.v1 import admin_pb2 as pb
@@ -107,6 +107,9 @@ class SubscriptionSettings:
     #: Delivers all messages to a single consumer: the one with the highest priority, or the first among
     #: equals. When it is gone, the next one takes over.
     single_active: bool = False
+    #: The reasons for which a message goes to `dead_letter`: ``rejected``, ``max_deliveries``, ``expired``,
+    #: ``overflow``. For any other reason it is dropped or parked, as without a `dead_letter`. Empty: all.
+    dead_letter_on: Tuple[str, ...] = ()
 
     def to_wire(self) -> pb.SubscriptionSettings:
         """The protobuf form, which has no pattern and filter: requests carry these separately."""
@@ -125,6 +128,7 @@ class SubscriptionSettings:
             max_deliveries=self.max_deliveries or 0,
             exhausted_block=self.exhausted_block,
             dead_letter=self.dead_letter or "",
+            dead_letter_on=_reasons_to_wire(self.dead_letter_on),
             single_active=self.single_active,
         )
 
@@ -260,6 +264,7 @@ class Subscription:
             max_deliveries=one.settings.max_deliveries or None,
             exhausted_block=one.settings.exhausted_block,
             dead_letter=one.settings.dead_letter or None,
+            dead_letter_on=_reasons_from_wire(one.settings.dead_letter_on),
             single_active=one.settings.single_active,
         )
         return cls(

@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use crate::values::dead_letter_reasons::ReasonsArg;
 use crate::values::parse::{BackoffOrNone, backoff, duration_ms};
 
 /// Settings that `queue create` and `update`, `policy put`, and `subscription create` and `update` take.
@@ -66,6 +67,10 @@ pub struct SharedSettingsArgs {
     /// none [default: none].
     #[arg(long, value_name = "NAME")]
     pub dead_letter: Option<String>,
+    /// Send messages to the dead-letter target only for these reasons, separated by commas: rejected,
+    /// max-deliveries, expired, overflow. Others are dropped or parked, as without a target [default: all].
+    #[arg(long, value_name = "REASONS")]
+    pub dead_letter_on: Option<ReasonsArg>,
     /// Deliver to one consumer at a time. Another one takes over when it is gone.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub single_active: Option<bool>,

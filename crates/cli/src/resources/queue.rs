@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 use crate::annotations::DeclaredAnnotations;
 use crate::settings::{shared_with_queues, subscription_settings};
 use crate::values::backoff::BackoffArg;
+use crate::values::dead_letter_reasons::ReasonsArg;
 use crate::values::overflow::WhenFull;
 use crate::values::units::{DurationArg, SizeArg, or_any, or_default, or_never, or_none, unless_zero};
 
@@ -97,6 +98,9 @@ pub struct DeclaredQueue {
     /// Queue or topic for messages that were rejected, have expired, or have used up their deliveries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<String>,
+    /// The reasons for which messages go there; empty: all.
+    #[serde(default, skip_serializing_if = "ReasonsArg::is_default")]
+    pub dead_letter_on: ReasonsArg,
     /// One consumer at a time gets the messages.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub single_active: bool,
@@ -185,6 +189,7 @@ impl DeclaredQueue {
             max_deliveries: settings.max_deliveries,
             exhausted_block: settings.exhausted_block,
             dead_letter: settings.dead_letter.clone(),
+            dead_letter_on: ReasonsArg(settings.dead_letter_on.clone()),
             single_active: settings.single_active,
             fair_by: settings.fair_by.clone(),
             overflow: settings.overflow.into(),
@@ -239,6 +244,7 @@ impl DeclaredQueue {
             max_deliveries: self.max_deliveries,
             exhausted_block: self.exhausted_block,
             dead_letter: self.dead_letter.clone(),
+            dead_letter_on: self.dead_letter_on.0.clone(),
             single_active: self.single_active,
             fair_by: self.fair_by.clone(),
             overflow: self.overflow.into(),
@@ -268,6 +274,7 @@ impl DeclaredQueue {
             ("max_deliveries", or_default(self.max_deliveries, DELIVERIES_DEFAULT)),
             ("exhausted_block", self.exhausted_block.to_string()),
             ("dead_letter", or_none(self.dead_letter.as_ref())),
+            ("dead_letter_on", self.dead_letter_on.to_string()),
             ("single_active", self.single_active.to_string()),
             ("fair_by", or_none(self.fair_by.as_ref())),
             ("overflow", self.overflow.to_string()),

@@ -84,6 +84,7 @@ fn what_was_exported_needs_no_step() {
         max_deliveries: Some(8),
         exhausted_block: true,
         dead_letter: Some("plain".into()),
+        dead_letter_on: vec![phalanx_client::DeadLetterReason::Expired],
         single_active: true,
         fair_by: Some("customer".into()),
         overflow: phalanx_client::Overflow::DropOldest,

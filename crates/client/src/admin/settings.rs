@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use phalanx_proto::v1;
 
-use super::Backoff;
 use super::types::{millis, non_zero};
+use super::{Backoff, DeadLetterReason};
 
 /// Settings of a queue. `None` stands for the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,6 +47,9 @@ pub struct QueueSettings {
     /// The queue or topic that receives messages which were rejected, expired, or used up their attempts.
     /// Default: rejected and expired messages are dropped, the others parked.
     pub dead_letter: Option<String>,
+    /// The reasons for which a message goes to `dead_letter`. For any other reason it is dropped or parked,
+    /// as without a `dead_letter`. Empty: all.
+    pub dead_letter_on: Vec<DeadLetterReason>,
     /// Delivers all messages to a single consumer: the one with the highest priority, or the first among
     /// equals. When it is gone, the next one takes over.
     pub single_active: bool,
@@ -130,6 +133,9 @@ pub struct SubscriptionSettings {
     /// The queue or topic that receives messages which were rejected, expired, or used up their attempts.
     /// Default: rejected and expired messages are dropped, the others parked.
     pub dead_letter: Option<String>,
+    /// The reasons for which a message goes to `dead_letter`. For any other reason it is dropped or parked,
+    /// as without a `dead_letter`. Empty: all.
+    pub dead_letter_on: Vec<DeadLetterReason>,
     /// Delivers all messages to a single consumer: the one with the highest priority, or the first among
     /// equals. When it is gone, the next one takes over.
     pub single_active: bool,
@@ -177,6 +183,7 @@ macro_rules! to_wire {
             max_deliveries: $settings.max_deliveries.unwrap_or(0),
             exhausted_block: $settings.exhausted_block,
             dead_letter: $settings.dead_letter.clone().unwrap_or_default(),
+            dead_letter_on: $settings.dead_letter_on.iter().map(|reason| reason.to_wire()).collect(),
             single_active: $settings.single_active,
             $($own)*
         }
@@ -200,6 +207,7 @@ macro_rules! from_wire {
             max_deliveries: ($settings.max_deliveries != 0).then_some($settings.max_deliveries),
             exhausted_block: $settings.exhausted_block,
             dead_letter: non_empty($settings.dead_letter),
+            dead_letter_on: DeadLetterReason::all_from_wire(&$settings.dead_letter_on),
             single_active: $settings.single_active,
             $($own)*
         }

@@ -163,6 +163,9 @@ impl<'a> RestoreProgress<'a> {
                     if entry.as_ref().is_some_and(|entry| !entry.annotations.is_empty()) {
                         catalog_reader::check_annotations_level(self.state)?;
                     }
+                    if let Some(entry) = &entry {
+                        catalog_reader::check_settings_level(self.state, &entry.settings)?;
+                    }
                     self.entries.extend(entry);
                     let record = RecordRow::from_checkpoint(&key, &value).map_err(unreadable)?;
                     self.record_version =

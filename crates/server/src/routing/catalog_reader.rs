@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use phalanx_state_machine::catalog::{Catalog, QueueEntry};
-use phalanx_state_machine::command::QueueKind;
+use phalanx_state_machine::command::{QueueKind, QueueSettings};
+use phalanx_state_machine::reply::Rejection;
 use tonic::Status;
 
 use crate::replica::{CATALOG, Replica};
@@ -97,9 +98,21 @@ pub async fn linearize(replica: &Replica, deadline: Duration) -> Result<(), Stat
 /// # Errors
 /// `INVALID_ARGUMENT`, with the command that upgrades the cluster.
 pub fn check_annotations_level(state: &NodeState) -> Result<(), Status> {
+    check_level(state, Catalog::check_annotations_level)
+}
+
+/// Checks that all nodes know these settings.
+///
+/// # Errors
+/// As [`check_annotations_level`].
+pub fn check_settings_level(state: &NodeState, settings: &QueueSettings) -> Result<(), Status> {
+    check_level(state, |catalog| catalog.check_settings_level(settings))
+}
+
+fn check_level(state: &NodeState, check: impl Fn(&Catalog) -> Result<(), Rejection>) -> Result<(), Status> {
     let checked = state.catalog().group.read(|machine| {
         let catalog = machine.catalog_state().filter(|catalog| catalog.cluster().is_some());
-        catalog.map_or(Ok(()), Catalog::check_annotations_level)
+        catalog.map_or(Ok(()), &check)
     });
     checked.map_err(|rejection| status::from_rejection(&rejection))
 }

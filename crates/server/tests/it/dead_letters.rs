@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use phalanx_client::{
-    Client, Error, Message, ParkedReason, Peek, QueueSettings, SubscriptionSettings, TopicSettings,
+    Client, DeadLetterReason, Error, Message, ParkedReason, Peek, QueueSettings, SubscriptionSettings,
+    TopicSettings,
 };
 use phalanx_state_machine::limits::HOPS_MAX;
 
@@ -243,4 +244,39 @@ async fn a_subscription_has_dead_letters_of_its_own_and_wrong_targets_are_refuse
     })
     .await;
     cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_named_reasons_lead_to_the_target_from_queues_and_subscriptions() {
+    let cluster = TestCluster::started(1).await;
+    let client = client(&cluster).await;
+    let admin = client.admin();
+    admin.create_queue("failed", QueueSettings::default()).await.unwrap();
+    let reasons = vec![DeadLetterReason::MaxDeliveries, DeadLetterReason::Expired];
+    let settings = QueueSettings { dead_letter_on: reasons.clone(), max_deliveries: Some(1), ..to("failed") };
+    assert_eq!(admin.create_queue("jobs", settings).await.unwrap().settings.dead_letter_on, reasons);
+    admin.create_topic("news", TopicSettings::default()).await.unwrap();
+    let settings = SubscriptionSettings {
+        dead_letter: Some("failed".into()),
+        dead_letter_on: reasons.clone(),
+        max_deliveries: Some(1),
+        ..SubscriptionSettings::default()
+    };
+    let subscription = admin.create_subscription("news", "audit", settings).await.unwrap();
+    assert_eq!(subscription.settings.dead_letter_on, reasons);
+    for (sent_to, queue) in [("jobs", "jobs"), ("news", "news/audit")] {
+        client.send(sent_to, ["dropped"]).await.unwrap();
+        reject(&client, queue, 1).await;
+        client.send(sent_to, ["kept"]).await.unwrap();
+        let receiver = client.receiver(queue);
+        receiver
+            .receive(1, Duration::from_secs(20))
+            .await
+            .unwrap()
+            .remove(0)
+            .nack(Duration::ZERO)
+            .await
+            .unwrap();
+        assert_eq!(first(&client, "failed").await.body, "kept");
+    }
 }

@@ -7,9 +7,26 @@
 use super::{Catalog, QueueState};
 use crate::command::{QueueKind, QueueSettings};
 use crate::ids::QueueUid;
+use crate::limits::DEAD_LETTER_REASONS_LEVEL;
 use crate::reply::Rejection;
 
 impl Catalog {
+    /// Checks that all nodes know these settings. A node asks before it proposes them: an older replica skips
+    /// a field that it does not know, and would apply a command that the others refuse.
+    ///
+    /// # Errors
+    /// If the cluster is below the feature level of a setting.
+    pub fn check_settings_level(&self, settings: &QueueSettings) -> Result<(), Rejection> {
+        if settings.dead_letter_on == 0 || self.level() >= DEAD_LETTER_REASONS_LEVEL {
+            return Ok(());
+        }
+        Err(Rejection::Invalid(format!(
+            "dead_letter_on is known from feature level {DEAD_LETTER_REASONS_LEVEL} on, and the cluster is \
+             at {}: when all nodes run this version, run `phalanx cluster upgrade`",
+            self.level()
+        )))
+    }
+
     /// The own settings of a queue or subscription, with the uid of its dead-letter target: see
     /// [`Self::with_dead_letter_uid`].
     pub(super) fn with_dead_letter(

@@ -8,6 +8,7 @@ use crate::limits::{
     self, BODY_BYTES_MAX, BYTES_MAX, DEDUP_WINDOW_MAX_MS, EXPIRES_MAX_MS, EXPIRES_MIN_MS, FAIR_BY_BYTES_MAX,
     LEASE_MAX_MS, LENGTH_MAX, RESUME_MAX_MS, RETAIN_MAX_MS,
 };
+use crate::reply::LeaveReason;
 
 /// Checks settings against their bounds. 0 is always allowed: it means the default.
 ///
@@ -46,12 +47,31 @@ pub fn check(settings: &QueueSettings) -> Result<(), String> {
             "fair_by is {bytes} bytes long: the name of a header has at most {FAIR_BY_BYTES_MAX}"
         ));
     }
+    check_dead_letter_reasons(settings)?;
     let full = limits::resolve(settings);
     if full.body_bytes_max > full.bytes_max {
         return Err(format!(
             "body_bytes_max is {} and bytes_max only {}: the largest message must fit the queue",
             full.body_bytes_max, full.bytes_max
         ));
+    }
+    Ok(())
+}
+
+fn check_dead_letter_reasons(settings: &QueueSettings) -> Result<(), String> {
+    let known: u32 = LeaveReason::OF_DEAD_LETTERS.map(LeaveReason::bit).iter().sum();
+    if settings.dead_letter_on & !known != 0 {
+        let names = LeaveReason::OF_DEAD_LETTERS.map(LeaveReason::text).join(", ");
+        return Err(format!("dead_letter_on has an unknown reason: there are {names}"));
+    }
+    // The queue would drop the messages that `overflow` asks it to keep.
+    let keeps_oldest = settings.overflow() == Overflow::DeadLetterOldest && !settings.dead_letter.is_empty();
+    if keeps_oldest && !settings.allows_dead_letter(LeaveReason::Overflow) {
+        return Err(
+            "dead_letter_on leaves out overflow, but overflow is dead-letter-oldest: add the reason, \
+                    or choose drop-oldest"
+                .into(),
+        );
     }
     Ok(())
 }
@@ -78,6 +98,7 @@ pub fn check_kind(kind: QueueKind, settings: &QueueSettings) -> Result<(), Strin
         ("max_deliveries", u64::from(settings.max_deliveries), u64::from(default.max_deliveries)),
         ("exhausted_block", u64::from(settings.exhausted_block), u64::from(default.exhausted_block)),
         ("dead_letter", u64::from(!settings.dead_letter.is_empty()), 0),
+        ("dead_letter_on", u64::from(settings.dead_letter_on), 0),
         ("single_active", u64::from(settings.single_active), u64::from(default.single_active)),
     ];
     let of_senders = [
@@ -186,13 +207,16 @@ mod tests {
             exhausted_block: true,
             dead_letter: "another".into(),
             dead_letter_uid: 1,
+            dead_letter_on: LeaveReason::Expired.bit(),
             overflow: Overflow::DropOldest.into(),
             single_active: true,
             fair_by: "t".repeat(FAIR_BY_BYTES_MAX),
         };
         assert_eq!(check(&most), Ok(()));
         type Change = fn(&mut QueueSettings);
-        let over: [(&str, Change); 13] = [
+        let over: [(&str, Change); 15] = [
+            ("dead_letter_on has an unknown", |s| s.dead_letter_on |= LeaveReason::Moved.bit()),
+            ("dead_letter_on leaves out overflow", |s| s.overflow = Overflow::DeadLetterOldest.into()),
             ("lease_ms", |s| s.lease_ms += 1),
             ("length_max", |s| s.length_max += 1),
             ("bytes_max", |s| s.bytes_max += 1),

@@ -1,6 +1,7 @@
 //! Settings of queues, topics and subscriptions, as the catalog and the shards store them.
 
 use crate::ids::QueueUid;
+use crate::reply::LeaveReason;
 
 /// Settings of a queue. 0 in a numeric field means the documented default.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -72,6 +73,9 @@ pub struct QueueSettings {
     /// Uid of that queue or topic, as the catalog found it. 0 = none.
     #[prost(uint64, tag = "41")]
     pub dead_letter_uid: QueueUid,
+    /// The reasons for which messages go there, each as its [`LeaveReason::bit`]. 0 = all.
+    #[prost(uint32, tag = "42")]
+    pub dead_letter_on: u32,
     /// What happens when a send finds the queue full.
     #[prost(enumeration = "Overflow", tag = "20")]
     pub overflow: i32,
@@ -130,6 +134,12 @@ pub struct Backoff {
 }
 
 impl QueueSettings {
+    /// Whether `dead_letter_on` lets a message become a dead letter for this reason.
+    #[must_use]
+    pub fn allows_dead_letter(&self, reason: LeaveReason) -> bool {
+        self.dead_letter_on == 0 || self.dead_letter_on & reason.bit() != 0
+    }
+
     /// These settings, but those that are fixed at creation are taken from `made`.
     #[must_use]
     pub fn with_fixed_of(self, made: &Self) -> Self {

@@ -19,9 +19,10 @@ use crate::machine::{OutboxMessage, OutboxPage, TransferInfo};
 use crate::reply::{LeaveReason, ParkReason, Reply};
 
 impl Queue {
-    /// Where its dead letters go.
-    pub(super) fn dead_letter_target(&self) -> Option<QueueUid> {
-        Some(self.settings().dead_letter_uid).filter(|target| *target != 0)
+    /// Where a message goes that leaves for this reason.
+    pub(super) fn dead_letter_target(&self, reason: LeaveReason) -> Option<QueueUid> {
+        let settings = self.settings();
+        Some(settings.dead_letter_uid).filter(|target| *target != 0 && settings.allows_dead_letter(reason))
     }
 
     /// Where messages wait to go from here.
@@ -40,7 +41,7 @@ impl Queue {
         reason: LeaveReason,
         now_ms: TimestampMs,
     ) -> bool {
-        match self.dead_letter_target() {
+        match self.dead_letter_target(reason) {
             Some(target) => {
                 self.move_to_outbox(sequence, PendingTransfer { target, reason, left_ms: now_ms })
             }

@@ -3,11 +3,11 @@
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
     Backoff, BeginRestore, CommandKind, DeletePolicy, NameRestored, PutPolicy, QueueKind, QueueSettings,
-    UpdateQueue,
+    RaiseLevel, UpdateQueue,
 };
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::MachineKind;
-use phalanx_state_machine::reply::Reply;
+use phalanx_state_machine::reply::{LeaveReason, Reply};
 
 use crate::catalog::{confirm_dropped, create, create_with, delete, invalid, row, started};
 use crate::support::{Driver, Rows};
@@ -312,4 +312,20 @@ fn restored_queues_have_what_the_policies_here_say() {
     assert_eq!(target(&driver, "plain"), ("dead".to_owned(), gone));
     driver.one(put("all", "#", 0, dead_letters_to("dead")));
     assert_eq!(target(&driver, "plain"), ("dead".to_owned(), dead));
+}
+
+#[test]
+fn reasons_for_dead_letters_need_their_level_and_own_ones_replace_those_of_a_policy() {
+    let on = |reason: LeaveReason| QueueSettings { dead_letter_on: reason.bit(), ..QueueSettings::default() };
+    let mut driver = started(1);
+    for (level, is_known) in [(4, false), (5, true)] {
+        driver.one(CommandKind::RaiseLevel(RaiseLevel { level }));
+        let catalog = driver.machine.catalog_state().unwrap();
+        assert_eq!(catalog.check_settings_level(&on(LeaveReason::Expired)).is_ok(), is_known);
+        assert_eq!(catalog.check_settings_level(&dead_letters_to("failed")), Ok(()));
+    }
+    driver.one(put("all", "#", 0, on(LeaveReason::Expired)));
+    assert_eq!(row(driver.one(create("plain"))).settings.dead_letter_on, LeaveReason::Expired.bit());
+    let own = row(driver.one(create_with("own", on(LeaveReason::Rejected))));
+    assert_eq!(own.settings.dead_letter_on, LeaveReason::Rejected.bit());
 }

@@ -15,6 +15,7 @@ use tonic::{Request, Status};
 use crate::auth::authorize::{Rule, Target};
 use crate::auth::caller::{Caller, Listener};
 use crate::convert;
+use crate::routing::catalog_reader;
 use crate::routing::node_state::NodeState;
 
 pub(super) use at_leader::ExpectedQueue;
@@ -120,11 +121,13 @@ impl<Q> AdminCall<'_, Q> {
         self.state.admit(&self.caller, &self.rule.as_send(), &target)
     }
 
-    /// A caller that sets a dead-letter target must be allowed to send to it.
+    /// All nodes must know the settings, and a caller that sets a dead-letter target must be allowed to send
+    /// to it.
     ///
     /// # Errors
-    /// `PERMISSION_DENIED`; `INVALID_ARGUMENT` for a malformed name.
-    pub(super) fn admit_dead_letters(&self, settings: &QueueSettings) -> Result<(), Status> {
+    /// `PERMISSION_DENIED`; `INVALID_ARGUMENT` for a malformed name, or below the feature level.
+    pub(super) fn admit_settings(&self, settings: &QueueSettings) -> Result<(), Status> {
+        catalog_reader::check_settings_level(self.state, settings)?;
         let name = &settings.dead_letter;
         if name.is_empty() {
             return Ok(());

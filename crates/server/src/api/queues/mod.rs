@@ -36,7 +36,7 @@ impl Queues for AdminApi {
             self.admit(request, &authorize::CREATE_QUEUE, |asked| queue(&asked.namespace, &asked.name))?;
         convert::new_queue_name("name", &call.request.name)?;
         let settings = convert::settings_from_proto(call.request.settings.clone());
-        call.admit_dead_letters(&settings)?;
+        call.admit_settings(&settings)?;
         let create = CreateQueue {
             namespace: call.namespace.clone(),
             name: call.request.name.clone(),
@@ -55,7 +55,7 @@ impl Queues for AdminApi {
         let call =
             self.admit(request, &authorize::UPDATE_QUEUE, |asked| queue(&asked.namespace, &asked.name))?;
         let settings = convert::settings_from_proto(call.request.settings.clone());
-        call.admit_dead_letters(&settings)?;
+        call.admit_settings(&settings)?;
         let update = UpdateQueue {
             namespace: call.namespace.clone(),
             name: call.request.name.clone(),
@@ -198,7 +198,7 @@ impl Queues for AdminApi {
         let call =
             self.admit(request, &authorize::PUT_POLICY, |asked| RequestTarget::Namespace(&asked.namespace))?;
         let policy = policies::policy_from_proto(&call.namespace, call.request.policy.clone());
-        call.admit_dead_letters(&policy.settings)?;
+        call.admit_settings(&policy.settings)?;
         policies::change(&call, &policy.name.clone(), CommandKind::PutPolicy(policy)).await
     }
 

@@ -115,7 +115,7 @@ impl Topics for AdminApi {
             .admit(request, &authorize::CREATE_SUBSCRIPTION, |asked| topic(&asked.namespace, &asked.topic))?;
         let asked = &call.request;
         let settings = subscription_settings_from_proto(asked.settings.clone().unwrap_or_default());
-        call.admit_dead_letters(&settings)?;
+        call.admit_settings(&settings)?;
         let create = CreateQueue {
             namespace: call.namespace.clone(),
             name: full_name(&asked.topic, &asked.name)?,
@@ -140,7 +140,7 @@ impl Topics for AdminApi {
             .admit(request, &authorize::UPDATE_SUBSCRIPTION, |asked| topic(&asked.namespace, &asked.topic))?;
         let asked = &call.request;
         let settings = subscription_settings_from_proto(asked.settings.clone().unwrap_or_default());
-        call.admit_dead_letters(&settings)?;
+        call.admit_settings(&settings)?;
         let update = UpdateQueue {
             namespace: call.namespace.clone(),
             name: full_name(&asked.topic, &asked.name)?,

@@ -27,7 +27,7 @@ impl Queue {
     /// Ends a lease whose message its consumer rejected.
     pub(in crate::queue) fn end_and_reject(&mut self, token: Token, now_ms: TimestampMs) {
         self.totals.rejected += 1;
-        match self.dead_letter_target() {
+        match self.dead_letter_target(LeaveReason::Rejected) {
             None => self.end_and_remove(token, SettleResult::Rejected),
             Some(target) => {
                 let end = LeaseEnd { reason: ReturnReason::Nacked, now_ms };
@@ -116,7 +116,7 @@ impl Queue {
     /// Ends the lease of a message that has had all its attempts: it goes to the dead-letter target, or is
     /// parked.
     fn dead_letter_or_park(&mut self, token: Token, end: LeaseEnd) {
-        match self.dead_letter_target() {
+        match self.dead_letter_target(LeaveReason::MaxDeliveries) {
             Some(target) => {
                 let (reason, left_ms) = (LeaveReason::MaxDeliveries, end.now_ms);
                 self.move_leased_to_outbox(token, end, PendingTransfer { target, reason, left_ms });

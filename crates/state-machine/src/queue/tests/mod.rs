@@ -5,6 +5,7 @@ mod scenario;
 mod auto_ack;
 mod checkpoint;
 mod consumers;
+mod dead_letter_reasons;
 mod delay;
 mod disuse;
 mod fair;

@@ -22,7 +22,8 @@ impl Queue {
     }
 
     fn dead_letters_oldest(&self) -> bool {
-        self.settings().overflow() == Overflow::DeadLetterOldest && self.dead_letter_target().is_some()
+        self.settings().overflow() == Overflow::DeadLetterOldest
+            && self.dead_letter_target(LeaveReason::Overflow).is_some()
     }
 
     /// Whether a message in this state may be evicted.

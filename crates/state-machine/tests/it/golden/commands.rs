@@ -48,6 +48,7 @@ fn name_of_put(put: &PutQueue) -> &'static str {
         _ if put.settings.single_active => "put-queue-consumers",
         _ if put.settings.auto_delete => "put-queue-temporary",
         _ if !put.settings.fair_by.is_empty() => "put-queue-fair",
+        _ if put.settings.dead_letter_on != 0 => "put-queue-dead-letter-on",
         _ if put.settings.dead_letter_uid != 0 => "put-queue-dead-letter",
         _ if put.first_token == 0 => "put-queue",
         _ => "put-queue-tokens",
@@ -402,7 +403,9 @@ fn retry_samples() -> Vec<CommandKind> {
 fn letter_samples() -> Vec<CommandKind> {
     let settings =
         QueueSettings { dead_letter: "failed".into(), dead_letter_uid: 11, ..QueueSettings::default() };
+    let chosen = QueueSettings { dead_letter_on: 0b110, ..settings.clone() };
     vec![
+        CommandKind::PutQueue(PutQueue { uid: 3, version: 5, settings: chosen, ..PutQueue::default() }),
         CommandKind::PutQueue(PutQueue { uid: 3, version: 5, settings, ..PutQueue::default() }),
         CommandKind::Transfer(Transfer { uid: 11, source: 3, from_queue: true, ..Transfer::default() }),
         CommandKind::Transferred(Transferred { uid: 3, through: 74, target: 11 }),

@@ -94,6 +94,9 @@ impl Profile {
         }
         let target = self.dead_letters.get(uid as usize - 1).copied().unwrap_or(0);
         settings.dead_letter_uid = if version > 1 && rng.chance(20) { 9 * (target / 2) } else { target };
+        if target != 0 && rng.chance(30) {
+            settings.dead_letter_on = (rng.below(16) as u32) << 1;
+        }
         let name = format!("queue-{uid}");
         let first_token = first_token(uid);
         CommandKind::PutQueue(PutQueue {

@@ -2,17 +2,23 @@
 
 use phalanx_state_machine::command::{ParkUndeliverable, Transfer, TransferMessage};
 use phalanx_state_machine::machine::{Machine, TransferRoute};
-use phalanx_state_machine::reply::{Rejection, Reply};
+use phalanx_state_machine::reply::{LeaveReason, Rejection, Reply};
 
 use super::queue::{Check, Message, MessageState, Queue, ensure};
 use super::shard::Shard;
 use super::time::Effects;
 
 impl Queue {
-    /// A message that nobody has becomes a dead letter; `false`: there is no dead-letter target.
-    pub fn move_to_outbox(&mut self, index: usize) -> bool {
+    /// Whether there is a dead-letter target for this reason.
+    pub fn has_target_for(&self, reason: LeaveReason) -> bool {
+        let named = self.settings.dead_letter_on;
+        self.settings.dead_letter_uid != 0 && (named == 0 || (named >> reason as u32) % 2 == 1)
+    }
+
+    /// A message that nobody has becomes a dead letter; `false`: there is no target for this reason.
+    pub fn move_to_outbox(&mut self, index: usize, reason: LeaveReason) -> bool {
         let to = self.settings.dead_letter_uid;
-        if to == 0 {
+        if !self.has_target_for(reason) {
             return false;
         }
         let strict = self.settings.strict;

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use phalanx_state_machine::ids::{Id128, Token};
+use phalanx_state_machine::reply::LeaveReason;
 
 use super::queue::{Check, Message, MessageState, Queue, Stream, ensure};
 
@@ -81,7 +82,7 @@ impl Queue {
 
     /// Whether old messages make room by becoming dead letters.
     fn dead_letters_oldest(&self) -> bool {
-        self.settings.overflow == 2 && self.settings.dead_letter_uid != 0
+        self.settings.overflow == 2 && self.has_target_for(LeaveReason::Overflow)
     }
 
     fn is_evictable(&self, message: &Message) -> bool {
@@ -107,7 +108,7 @@ impl Queue {
     pub fn evict_overflow(&mut self) {
         while let Some(oldest) = self.next_evicted() {
             if self.dead_letters_oldest() {
-                self.move_to_outbox(oldest);
+                self.move_to_outbox(oldest, LeaveReason::Overflow);
             } else {
                 self.remove_message(oldest);
                 self.totals.dropped += 1;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use phalanx_state_machine::command::{Backoff, PutQueue, QueueSettings};
 use phalanx_state_machine::ids::{Id128, Sequence, Token};
-use phalanx_state_machine::reply::{Delivery, Payload, Reply, ReturnReason, SettleResult};
+use phalanx_state_machine::reply::{Delivery, LeaveReason, Payload, Reply, ReturnReason, SettleResult};
 
 use super::trials::Trial;
 
@@ -262,6 +262,7 @@ fn with_defaults(settings: &QueueSettings) -> QueueSettings {
         max_deliveries: settings.max_deliveries,
         exhausted_block: settings.exhausted_block,
         dead_letter_uid: settings.dead_letter_uid,
+        dead_letter_on: settings.dead_letter_on,
         overflow: settings.overflow,
         single_active: settings.single_active,
         fair_by: settings.fair_by.clone(),
@@ -446,7 +447,7 @@ impl Queue {
             message.park();
             message.overtaken |= grouped && !blocks;
             if !stays {
-                self.move_to_outbox(place);
+                self.move_to_outbox(place, LeaveReason::MaxDeliveries);
             }
         }
         self.consumer_mut(lease.holder).settle_results.push((token, answer));

@@ -5,7 +5,9 @@ use std::collections::VecDeque;
 use phalanx_state_machine::catalog::LEVEL;
 use phalanx_state_machine::command::{Growth, Redrive, Settle, SettleAction, SettleItem};
 use phalanx_state_machine::ids::{Id128, Token};
-use phalanx_state_machine::reply::{Effect, Rejection, Reply, ReturnReason, SettleOutcome, SettleResult};
+use phalanx_state_machine::reply::{
+    Effect, LeaveReason, Rejection, Reply, ReturnReason, SettleOutcome, SettleResult,
+};
 
 use super::queue::{Check, Message, MessageState, Queue, Stream, ensure};
 use super::time::Effects;
@@ -154,7 +156,7 @@ impl Queue {
             SettleAction::Ack | SettleAction::Reject => {
                 self.messages[place].record_attempt(now_ms, ReturnReason::Nacked);
                 self.messages[place].clear_suspicion();
-                if action == SettleAction::Ack || !self.move_to_outbox(place) {
+                if action == SettleAction::Ack || !self.move_to_outbox(place, LeaveReason::Rejected) {
                     self.messages.remove(place);
                 }
                 let ack = action == SettleAction::Ack;

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use phalanx_state_machine::ids::{Id128, Token};
-use phalanx_state_machine::reply::{Effect, ReturnReason, SettleResult};
+use phalanx_state_machine::reply::{Effect, LeaveReason, ReturnReason, SettleResult};
 
 use super::queue::{Check, Consumer, Message, MessageState, Queue, Stream, ensure};
 
@@ -51,7 +51,7 @@ impl Queue {
                 continue;
             }
             self.totals.expired += 1;
-            if !self.move_to_outbox(place) {
+            if !self.move_to_outbox(place, LeaveReason::Expired) {
                 self.remove_message(place);
             }
         }
