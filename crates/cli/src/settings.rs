@@ -31,6 +31,7 @@ macro_rules! copy_settings {
             backoff: $from.backoff,
             max_deliveries: $from.max_deliveries,
             exhausted_block: $from.exhausted_block,
+            count_all_deliveries: $from.count_all_deliveries,
             dead_letter: $from.dead_letter.clone(),
             dead_letter_on: $from.dead_letter_on.clone(),
             single_active: $from.single_active,
@@ -94,6 +95,7 @@ fn apply_shared(settings: QueueSettings, flags: &SharedSettingsArgs) -> QueueSet
         backoff: flags.backoff.map_or(settings.backoff, |given| given.0),
         max_deliveries: flags.max_deliveries.or(settings.max_deliveries),
         exhausted_block: flags.exhausted_block.unwrap_or(settings.exhausted_block),
+        count_all_deliveries: flags.count_all_deliveries.unwrap_or(settings.count_all_deliveries),
         dead_letter: text_or(flags.dead_letter.as_ref(), settings.dead_letter),
         dead_letter_on: flags.dead_letter_on.clone().map_or(settings.dead_letter_on, |given| given.0),
         single_active: flags.single_active.unwrap_or(settings.single_active),
@@ -136,6 +138,7 @@ pub fn describe(settings: &QueueSettings) -> Vec<(&'static str, String)> {
         ("backoff", or(settings.backoff.map(|backoff| BackoffArg(backoff).to_string()), "none")),
         ("max deliveries", count(settings.max_deliveries.map(u64::from))),
         ("exhausted block", settings.exhausted_block.to_string()),
+        ("count all deliveries", settings.count_all_deliveries.to_string()),
         ("dead letters to", or(settings.dead_letter.clone(), "nowhere")),
         ("dead letter on", ReasonsArg(settings.dead_letter_on.clone()).to_string()),
         ("single active", settings.single_active.to_string()),
@@ -189,6 +192,7 @@ impl Serialize for SettingsJson {
         json.serialize_entry("backoff", &settings.backoff.map(BackoffArg))?;
         json.serialize_entry("max_deliveries", &settings.max_deliveries)?;
         json.serialize_entry("exhausted_block", &settings.exhausted_block)?;
+        json.serialize_entry("count_all_deliveries", &settings.count_all_deliveries)?;
         json.serialize_entry("dead_letter", &settings.dead_letter)?;
         json.serialize_entry("dead_letter_on", &ReasonsArg(settings.dead_letter_on.clone()))?;
         json.serialize_entry("single_active", &settings.single_active)?;

@@ -154,8 +154,8 @@ pub const SCHEDULE_BYTES_MAX: usize = 64 * 1024;
 
 /// Feature level from which on the catalog has records.
 pub const RECORDS_LEVEL: u32 = 4;
-/// From this feature level on, queues have the setting `dead_letter_on`.
-pub const DEAD_LETTER_REASONS_LEVEL: u32 = 5;
+/// From this feature level on, queues have the settings `dead_letter_on` and `count_all_deliveries`.
+pub const DEAD_LETTER_SETTINGS_LEVEL: u32 = 5;
 /// Longest key of a record, bytes.
 pub const RECORD_KEY_BYTES_MAX: usize = 1024;
 /// Largest value of a record, bytes.
@@ -316,6 +316,7 @@ pub fn resolve(settings: &QueueSettings) -> QueueSettings {
         // 0 stays: rows of queues that are older than this limit have it, too.
         max_deliveries: settings.max_deliveries,
         exhausted_block: settings.exhausted_block,
+        count_all_deliveries: settings.count_all_deliveries,
         dead_letter: settings.dead_letter.clone(),
         dead_letter_uid: settings.dead_letter_uid,
         dead_letter_on: settings.dead_letter_on,
@@ -381,6 +382,7 @@ mod tests {
             }),
             max_deliveries: u32::MAX,
             exhausted_block: true,
+            count_all_deliveries: true,
             dead_letter: "another".into(),
             dead_letter_uid: 1,
             dead_letter_on: 2,

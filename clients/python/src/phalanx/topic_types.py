@@ -110,6 +110,9 @@ class SubscriptionSettings:
     #: The reasons for which a message goes to `dead_letter`: ``rejected``, ``max_deliveries``, ``expired``,
     #: ``overflow``. For any other reason it is dropped or parked, as without a `dead_letter`. Empty: all.
     dead_letter_on: Tuple[str, ...] = ()
+    #: Counts every lease that runs out or is lost as a delivery attempt. Default: of several that a consumer
+    #: loses together none counts yet, and their messages are tried one by one.
+    count_all_deliveries: bool = False
 
     def to_wire(self) -> pb.SubscriptionSettings:
         """The protobuf form, which has no pattern and filter: requests carry these separately."""
@@ -127,6 +130,7 @@ class SubscriptionSettings:
             backoff=self.backoff.to_wire() if self.backoff else None,
             max_deliveries=self.max_deliveries or 0,
             exhausted_block=self.exhausted_block,
+            count_all_deliveries=self.count_all_deliveries,
             dead_letter=self.dead_letter or "",
             dead_letter_on=_reasons_to_wire(self.dead_letter_on),
             single_active=self.single_active,
@@ -263,6 +267,7 @@ class Subscription:
             backoff=Backoff.from_wire(one.settings.backoff) if one.settings.HasField("backoff") else None,
             max_deliveries=one.settings.max_deliveries or None,
             exhausted_block=one.settings.exhausted_block,
+            count_all_deliveries=one.settings.count_all_deliveries,
             dead_letter=one.settings.dead_letter or None,
             dead_letter_on=_reasons_from_wire(one.settings.dead_letter_on),
             single_active=one.settings.single_active,

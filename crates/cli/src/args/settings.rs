@@ -63,6 +63,10 @@ pub struct SharedSettingsArgs {
         default_missing_value = "true"
     )]
     pub exhausted_block: Option<bool>,
+    /// Count every lease that runs out or is lost as a delivery [default: messages that a consumer loses
+    /// together are first tried one by one].
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    pub count_all_deliveries: Option<bool>,
     /// Queue or topic for messages that were rejected, have expired, or have used up their deliveries; '' for
     /// none [default: none].
     #[arg(long, value_name = "NAME")]

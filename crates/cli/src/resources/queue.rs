@@ -95,6 +95,9 @@ pub struct DeclaredQueue {
     /// A message that has used up its deliveries blocks its ordering group.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exhausted_block: bool,
+    /// Every lease that runs out or is lost counts as a delivery.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub count_all_deliveries: bool,
     /// Queue or topic for messages that were rejected, have expired, or have used up their deliveries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<String>,
@@ -188,6 +191,7 @@ impl DeclaredQueue {
             backoff: settings.backoff.map(BackoffArg),
             max_deliveries: settings.max_deliveries,
             exhausted_block: settings.exhausted_block,
+            count_all_deliveries: settings.count_all_deliveries,
             dead_letter: settings.dead_letter.clone(),
             dead_letter_on: ReasonsArg(settings.dead_letter_on.clone()),
             single_active: settings.single_active,
@@ -243,6 +247,7 @@ impl DeclaredQueue {
             backoff: self.backoff.map(|BackoffArg(backoff)| backoff),
             max_deliveries: self.max_deliveries,
             exhausted_block: self.exhausted_block,
+            count_all_deliveries: self.count_all_deliveries,
             dead_letter: self.dead_letter.clone(),
             dead_letter_on: self.dead_letter_on.0.clone(),
             single_active: self.single_active,
@@ -273,6 +278,7 @@ impl DeclaredQueue {
             ("backoff", or_none(self.backoff)),
             ("max_deliveries", or_default(self.max_deliveries, DELIVERIES_DEFAULT)),
             ("exhausted_block", self.exhausted_block.to_string()),
+            ("count_all_deliveries", self.count_all_deliveries.to_string()),
             ("dead_letter", or_none(self.dead_letter.as_ref())),
             ("dead_letter_on", self.dead_letter_on.to_string()),
             ("single_active", self.single_active.to_string()),

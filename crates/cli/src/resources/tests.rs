@@ -83,6 +83,7 @@ fn what_was_exported_needs_no_step() {
         backoff: Some(Backoff::exponential(Duration::from_secs(1)).jitter(9)),
         max_deliveries: Some(8),
         exhausted_block: true,
+        count_all_deliveries: true,
         dead_letter: Some("plain".into()),
         dead_letter_on: vec![phalanx_client::DeadLetterReason::Expired],
         single_active: true,

@@ -44,6 +44,9 @@ pub struct QueueSettings {
     /// Lets a message that has used up its attempts block its ordering group. Default: the group continues
     /// without it.
     pub exhausted_block: bool,
+    /// Counts every lease that runs out or is lost as a delivery attempt. Default: of several that a consumer
+    /// loses together none counts yet, and their messages are tried one by one.
+    pub count_all_deliveries: bool,
     /// The queue or topic that receives messages which were rejected, expired, or used up their attempts.
     /// Default: rejected and expired messages are dropped, the others parked.
     pub dead_letter: Option<String>,
@@ -130,6 +133,9 @@ pub struct SubscriptionSettings {
     /// Lets a message that has used up its attempts block its ordering group. Default: the group continues
     /// without it.
     pub exhausted_block: bool,
+    /// Counts every lease that runs out or is lost as a delivery attempt. Default: of several that a consumer
+    /// loses together none counts yet, and their messages are tried one by one.
+    pub count_all_deliveries: bool,
     /// The queue or topic that receives messages which were rejected, expired, or used up their attempts.
     /// Default: rejected and expired messages are dropped, the others parked.
     pub dead_letter: Option<String>,
@@ -182,6 +188,7 @@ macro_rules! to_wire {
             backoff: $settings.backoff.map(Backoff::to_wire),
             max_deliveries: $settings.max_deliveries.unwrap_or(0),
             exhausted_block: $settings.exhausted_block,
+            count_all_deliveries: $settings.count_all_deliveries,
             dead_letter: $settings.dead_letter.clone().unwrap_or_default(),
             dead_letter_on: $settings.dead_letter_on.iter().map(|reason| reason.to_wire()).collect(),
             single_active: $settings.single_active,
@@ -206,6 +213,7 @@ macro_rules! from_wire {
             backoff: $settings.backoff.map(Backoff::from_wire),
             max_deliveries: ($settings.max_deliveries != 0).then_some($settings.max_deliveries),
             exhausted_block: $settings.exhausted_block,
+            count_all_deliveries: $settings.count_all_deliveries,
             dead_letter: non_empty($settings.dead_letter),
             dead_letter_on: DeadLetterReason::all_from_wire(&$settings.dead_letter_on),
             single_active: $settings.single_active,

@@ -24,6 +24,7 @@ macro_rules! copy_settings {
             backoff: $from.backoff.map($backoff),
             max_deliveries: $from.max_deliveries,
             exhausted_block: $from.exhausted_block,
+            count_all_deliveries: $from.count_all_deliveries,
             dead_letter: $from.dead_letter.clone(),
             dead_letter_on: $reasons(&$from.dead_letter_on),
             single_active: $from.single_active,

@@ -7,7 +7,7 @@
 use super::{Catalog, QueueState};
 use crate::command::{QueueKind, QueueSettings};
 use crate::ids::QueueUid;
-use crate::limits::DEAD_LETTER_REASONS_LEVEL;
+use crate::limits::DEAD_LETTER_SETTINGS_LEVEL;
 use crate::reply::Rejection;
 
 impl Catalog {
@@ -17,11 +17,14 @@ impl Catalog {
     /// # Errors
     /// If the cluster is below the feature level of a setting.
     pub fn check_settings_level(&self, settings: &QueueSettings) -> Result<(), Rejection> {
-        if settings.dead_letter_on == 0 || self.level() >= DEAD_LETTER_REASONS_LEVEL {
-            return Ok(());
-        }
+        let name = match settings {
+            _ if self.level() >= DEAD_LETTER_SETTINGS_LEVEL => return Ok(()),
+            QueueSettings { dead_letter_on: 1.., .. } => "dead_letter_on",
+            QueueSettings { count_all_deliveries: true, .. } => "count_all_deliveries",
+            _ => return Ok(()),
+        };
         Err(Rejection::Invalid(format!(
-            "dead_letter_on is known from feature level {DEAD_LETTER_REASONS_LEVEL} on, and the cluster is \
+            "{name} is known from feature level {DEAD_LETTER_SETTINGS_LEVEL} on, and the cluster is \
              at {}: when all nodes run this version, run `phalanx cluster upgrade`",
             self.level()
         )))

@@ -66,6 +66,9 @@ pub struct QueueSettings {
     /// A message that has had all its attempts blocks its group, instead of leaving it.
     #[prost(bool, tag = "19")]
     pub exhausted_block: bool,
+    /// Every lost lease counts as an attempt at once: no message becomes a suspect.
+    #[prost(bool, tag = "43")]
+    pub count_all_deliveries: bool,
     /// The queue or topic of the same namespace that gets messages which were rejected, have had all their
     /// attempts, or have expired. Empty: none.
     #[prost(string, tag = "40")]

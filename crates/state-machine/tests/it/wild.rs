@@ -74,6 +74,7 @@ fn settings(rng: &mut Rng) -> QueueSettings {
         }),
         max_deliveries: if rng.chance(60) { 0 } else { number(rng) as u32 },
         exhausted_block: rng.chance(30),
+        count_all_deliveries: rng.chance(15),
         dead_letter: text(rng),
         dead_letter_on: if rng.chance(80) { 0 } else { rng.below(64) as u32 },
         dead_letter_uid: if rng.chance(40) { 0 } else { uid(rng) },

@@ -91,7 +91,7 @@ NODE_CHANGE_REPLACE: NodeChange
 NODE_CHANGE_REMOVE: NodeChange
 
 class QueueSettings(_message.Message):
-    __slots__ = ("lease_ms", "strict", "length_max", "bytes_max", "dedup_window_ms", "resume_ms", "body_bytes_max", "expires_ms", "exclusive", "auto_delete", "delay_ms", "group_delay_skip", "ttl_ms", "backoff", "max_deliveries", "exhausted_block", "dead_letter", "dead_letter_on", "overflow", "single_active", "fair_by")
+    __slots__ = ("lease_ms", "strict", "length_max", "bytes_max", "dedup_window_ms", "resume_ms", "body_bytes_max", "expires_ms", "exclusive", "auto_delete", "delay_ms", "group_delay_skip", "ttl_ms", "backoff", "max_deliveries", "exhausted_block", "count_all_deliveries", "dead_letter", "dead_letter_on", "overflow", "single_active", "fair_by")
     LEASE_MS_FIELD_NUMBER: _ClassVar[int]
     STRICT_FIELD_NUMBER: _ClassVar[int]
     LENGTH_MAX_FIELD_NUMBER: _ClassVar[int]
@@ -108,6 +108,7 @@ class QueueSettings(_message.Message):
     BACKOFF_FIELD_NUMBER: _ClassVar[int]
     MAX_DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     EXHAUSTED_BLOCK_FIELD_NUMBER: _ClassVar[int]
+    COUNT_ALL_DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTER_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTER_ON_FIELD_NUMBER: _ClassVar[int]
     OVERFLOW_FIELD_NUMBER: _ClassVar[int]
@@ -129,12 +130,13 @@ class QueueSettings(_message.Message):
     backoff: Backoff
     max_deliveries: int
     exhausted_block: bool
+    count_all_deliveries: bool
     dead_letter: str
     dead_letter_on: _containers.RepeatedScalarFieldContainer[DeadLetterReason]
     overflow: Overflow
     single_active: bool
     fair_by: str
-    def __init__(self, lease_ms: _Optional[int] = ..., strict: bool = ..., length_max: _Optional[int] = ..., bytes_max: _Optional[int] = ..., dedup_window_ms: _Optional[int] = ..., resume_ms: _Optional[int] = ..., body_bytes_max: _Optional[int] = ..., expires_ms: _Optional[int] = ..., exclusive: bool = ..., auto_delete: bool = ..., delay_ms: _Optional[int] = ..., group_delay_skip: bool = ..., ttl_ms: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., max_deliveries: _Optional[int] = ..., exhausted_block: bool = ..., dead_letter: _Optional[str] = ..., dead_letter_on: _Optional[_Iterable[_Union[DeadLetterReason, str]]] = ..., overflow: _Optional[_Union[Overflow, str]] = ..., single_active: bool = ..., fair_by: _Optional[str] = ...) -> None: ...
+    def __init__(self, lease_ms: _Optional[int] = ..., strict: bool = ..., length_max: _Optional[int] = ..., bytes_max: _Optional[int] = ..., dedup_window_ms: _Optional[int] = ..., resume_ms: _Optional[int] = ..., body_bytes_max: _Optional[int] = ..., expires_ms: _Optional[int] = ..., exclusive: bool = ..., auto_delete: bool = ..., delay_ms: _Optional[int] = ..., group_delay_skip: bool = ..., ttl_ms: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., max_deliveries: _Optional[int] = ..., exhausted_block: bool = ..., count_all_deliveries: bool = ..., dead_letter: _Optional[str] = ..., dead_letter_on: _Optional[_Iterable[_Union[DeadLetterReason, str]]] = ..., overflow: _Optional[_Union[Overflow, str]] = ..., single_active: bool = ..., fair_by: _Optional[str] = ...) -> None: ...
 
 class Backoff(_message.Message):
     __slots__ = ("delay_ms", "growth", "delay_max_ms", "jitter_percent")
@@ -950,7 +952,7 @@ class ListTopicsResponse(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class SubscriptionSettings(_message.Message):
-    __slots__ = ("lease_ms", "strict", "resume_ms", "latest_only", "expires_ms", "exclusive", "auto_delete", "delay_ms", "group_delay_skip", "ttl_ms", "backoff", "max_deliveries", "exhausted_block", "dead_letter", "dead_letter_on", "single_active")
+    __slots__ = ("lease_ms", "strict", "resume_ms", "latest_only", "expires_ms", "exclusive", "auto_delete", "delay_ms", "group_delay_skip", "ttl_ms", "backoff", "max_deliveries", "exhausted_block", "count_all_deliveries", "dead_letter", "dead_letter_on", "single_active")
     LEASE_MS_FIELD_NUMBER: _ClassVar[int]
     STRICT_FIELD_NUMBER: _ClassVar[int]
     RESUME_MS_FIELD_NUMBER: _ClassVar[int]
@@ -964,6 +966,7 @@ class SubscriptionSettings(_message.Message):
     BACKOFF_FIELD_NUMBER: _ClassVar[int]
     MAX_DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     EXHAUSTED_BLOCK_FIELD_NUMBER: _ClassVar[int]
+    COUNT_ALL_DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTER_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTER_ON_FIELD_NUMBER: _ClassVar[int]
     SINGLE_ACTIVE_FIELD_NUMBER: _ClassVar[int]
@@ -980,10 +983,11 @@ class SubscriptionSettings(_message.Message):
     backoff: Backoff
     max_deliveries: int
     exhausted_block: bool
+    count_all_deliveries: bool
     dead_letter: str
     dead_letter_on: _containers.RepeatedScalarFieldContainer[DeadLetterReason]
     single_active: bool
-    def __init__(self, lease_ms: _Optional[int] = ..., strict: bool = ..., resume_ms: _Optional[int] = ..., latest_only: bool = ..., expires_ms: _Optional[int] = ..., exclusive: bool = ..., auto_delete: bool = ..., delay_ms: _Optional[int] = ..., group_delay_skip: bool = ..., ttl_ms: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., max_deliveries: _Optional[int] = ..., exhausted_block: bool = ..., dead_letter: _Optional[str] = ..., dead_letter_on: _Optional[_Iterable[_Union[DeadLetterReason, str]]] = ..., single_active: bool = ...) -> None: ...
+    def __init__(self, lease_ms: _Optional[int] = ..., strict: bool = ..., resume_ms: _Optional[int] = ..., latest_only: bool = ..., expires_ms: _Optional[int] = ..., exclusive: bool = ..., auto_delete: bool = ..., delay_ms: _Optional[int] = ..., group_delay_skip: bool = ..., ttl_ms: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., max_deliveries: _Optional[int] = ..., exhausted_block: bool = ..., count_all_deliveries: bool = ..., dead_letter: _Optional[str] = ..., dead_letter_on: _Optional[_Iterable[_Union[DeadLetterReason, str]]] = ..., single_active: bool = ...) -> None: ...
 
 class Subscription(_message.Message):
     __slots__ = ("namespace", "topic", "name", "queue", "uid", "shard", "version", "settings", "pattern", "filter", "created_ms", "state", "annotations", "updated_ms")

@@ -80,7 +80,7 @@ impl Queue {
             return 1;
         }
         let is_loss = matches!(reason, ReturnReason::ConsumerLost | ReturnReason::Expired);
-        if is_loss && context.level >= SUSPECTS_LEVEL {
+        if is_loss && context.level >= SUSPECTS_LEVEL && !self.settings().count_all_deliveries {
             self.messages.record_loss(&mut self.consumers, token, reason);
         }
         let result = if by_holder { SettleResult::Nacked } else { SettleResult::LeaseOver };

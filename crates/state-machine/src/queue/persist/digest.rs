@@ -96,7 +96,10 @@ impl Queue {
                 51,
                 &[settings.dead_letter_uid, self.messages.outbox().last_number(), totals.dead],
             )
-            ^ words_if_used(90, &[u64::from(settings.dead_letter_on)])
+            ^ words_if_used(
+                90,
+                &[u64::from(settings.dead_letter_on), u64::from(settings.count_all_deliveries)],
+            )
             ^ words_if_used(57, &[fair_by])
             ^ words_if_used(58, &[self.row_uid() ^ self.uid()])
             ^ words_if_used(70, &[u64::from(self.consumers.slow_start())])

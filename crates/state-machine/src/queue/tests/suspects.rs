@@ -342,3 +342,14 @@ fn until_all_nodes_know_the_rule_every_delivery_counts_and_windows_are_filled() 
     queue.at(2 * RESUME_MS).tick();
     assert_eq!(queue.parked_count(), 3);
 }
+
+#[test]
+fn where_all_deliveries_count_messages_that_expire_together_return_together_and_no_more_often() {
+    let mut queue =
+        Scenario::with(QueueSettings { count_all_deliveries: true, lease_ms: 100, ..settings(2) });
+    queue.at(0).send(&["m1", "m2", "m3"]);
+    queue.at(0).receive("ann", 9).expect(&["m1", "m2", "m3"]);
+    queue.at(100).receive("bob", 9).expect(&["m1", "m2", "m3"]);
+    queue.at(200).receive("cid", 9).expect_empty();
+    assert_eq!(queue.info().parked_count, 3);
+}

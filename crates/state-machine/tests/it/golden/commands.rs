@@ -403,7 +403,7 @@ fn retry_samples() -> Vec<CommandKind> {
 fn letter_samples() -> Vec<CommandKind> {
     let settings =
         QueueSettings { dead_letter: "failed".into(), dead_letter_uid: 11, ..QueueSettings::default() };
-    let chosen = QueueSettings { dead_letter_on: 0b110, ..settings.clone() };
+    let chosen = QueueSettings { dead_letter_on: 0b110, count_all_deliveries: true, ..settings.clone() };
     vec![
         CommandKind::PutQueue(PutQueue { uid: 3, version: 5, settings: chosen, ..PutQueue::default() }),
         CommandKind::PutQueue(PutQueue { uid: 3, version: 5, settings, ..PutQueue::default() }),

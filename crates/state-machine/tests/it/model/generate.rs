@@ -55,6 +55,7 @@ impl Profile {
             }),
             max_deliveries: if rng.chance(30) { 1 + rng.below(3) as u32 } else { 0 },
             exhausted_block: rng.chance(30),
+            count_all_deliveries: rng.chance(15),
             overflow: if rng.chance(30) { 1 + rng.below(2) as i32 } else { 0 },
             single_active: rng.chance(15),
             ..QueueSettings::default()

@@ -261,6 +261,7 @@ fn with_defaults(settings: &QueueSettings) -> QueueSettings {
             .map(|backoff| Backoff { delay_max_ms: or(backoff.delay_max_ms, 12 * 3_600_000), ..backoff }),
         max_deliveries: settings.max_deliveries,
         exhausted_block: settings.exhausted_block,
+        count_all_deliveries: settings.count_all_deliveries,
         dead_letter_uid: settings.dead_letter_uid,
         dead_letter_on: settings.dead_letter_on,
         overflow: settings.overflow,
@@ -430,7 +431,9 @@ impl Queue {
             self.consumer_mut(lease.holder).settle_results.push((token, SettleResult::LeaseOver));
             return Ok(());
         }
-        if matches!(reason, ReturnReason::ConsumerLost | ReturnReason::Expired) {
+        if matches!(reason, ReturnReason::ConsumerLost | ReturnReason::Expired)
+            && !self.settings.count_all_deliveries
+        {
             self.note_loss(token, lease.holder, reason);
         }
         let message = &mut self.messages[place];
