@@ -38,6 +38,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Their `Debug` is written by hand, because they contain secrets.
     let secret = ["phalanx.v1.PutAccessRequest", "phalanx.v1.CreateAccessKeyResponse"];
     let configured = tonic_prost_build::configure().skip_debug(secret);
+    // Few settles have details, and those that are stored must have the same bytes in each simulated run.
+    let configured =
+        configured.boxed(".phalanx.v1.SettleItem.details").btree_map(".phalanx.v1.RejectDetails");
     configured.bytes(".").build_client(false).compile_fds(descriptors)?;
     for package in ["phalanx.v1", "phalanx.raft.v1"] {
         use_bounded_codec(&out.join(format!("{package}.rs")))?;

@@ -69,6 +69,7 @@ mod producer;
 mod receive;
 mod receiver;
 mod records;
+mod reject_details;
 mod request;
 mod router;
 mod settle;
@@ -89,8 +90,8 @@ pub use admin::{
     Binding, BindingInfo, ClockStatus, ClusterStatus, Conditions, ConsumerInfo, DeadLetterReason,
     DeletedMessages, GroupStatus, Growth, Holder, LogMessage, LogPage, Mark, NodeAddress, NodeChange,
     NodeStatus, OrderingGroup, Overflow, ParkedReason, PastDelivery, Peek, PeekPage, PeekState, Peeked,
-    Place, Placement, Policy, PriorityInfo, Queue, QueueInfo, QueueSettings, Quota, Restored, Schedule,
-    ScheduleInfo, Selection, SelectionAction, SelectionJob, SelectionProgress, Subscription,
+    Place, Placement, Policy, PriorityInfo, PurgeOptions, Queue, QueueInfo, QueueSettings, Quota, Restored,
+    Schedule, ScheduleInfo, Selection, SelectionAction, SelectionJob, SelectionProgress, Subscription,
     SubscriptionSettings, Topic, TopicInfo, TopicSettings, Topology, Upgrade,
 };
 pub use builder::ClientBuilder;
@@ -107,6 +108,7 @@ pub use producer::{BatchConfirmation, Confirmation, NotEnqueued, Producer, Produ
 pub use receive::{ReceiveOptions, ReceivedMessage};
 pub use receiver::Receiver;
 pub use records::{Record, RecordChange, RecordPage, RecordWatch, Records};
+pub use reject_details::RejectDetails;
 pub use request::Requester;
 pub use settle::{SettleItem, SettleOutcome};
 pub use trace::{ParseTraceParentError, TraceParent};

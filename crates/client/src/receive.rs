@@ -84,6 +84,8 @@ pub struct ReceivedMessage {
     pub message: Message,
     /// The state that a consumer stored with the message's ordering group; empty if there is none.
     pub group_state: Bytes,
+    /// Messages that were still ready after the receive that brought this one, without delayed ones.
+    pub ready_count: u64,
     /// The message does not match its checksum. The application must not see it.
     pub(crate) is_damaged: bool,
 }
@@ -98,6 +100,7 @@ impl ReceivedMessage {
             enqueued_ms: delivery.enqueued_ms,
             lease_left: Duration::from_millis(delivery.lease_left_ms),
             redelivery: ReturnReason::of_redelivery(delivery.redelivery),
+            ready_count: 0,
             is_damaged: message.is_none(),
             message: message.unwrap_or_default(),
             group_state: delivery.group_state,
@@ -209,6 +212,12 @@ impl Shared {
         let unreadable = |error| Error::OutcomeUnknown {
             message: format!("a received message cannot be decoded: {error}"),
         };
-        response.deliveries.into_iter().map(|one| ReceivedMessage::read(one).map_err(unreadable)).collect()
+        let read = |one| {
+            Ok(ReceivedMessage {
+                ready_count: response.ready,
+                ..ReceivedMessage::read(one).map_err(unreadable)?
+            })
+        };
+        response.deliveries.into_iter().map(read).collect()
     }
 }

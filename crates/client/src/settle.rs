@@ -14,6 +14,7 @@ use crate::id::Id;
 use crate::limits;
 use crate::message::{millis_or_default, to_millis, unix_ms};
 use crate::metrics::SettleKind;
+use crate::reject_details::RejectDetails;
 use crate::router::QueueKey;
 use crate::trace;
 
@@ -21,6 +22,7 @@ use crate::trace;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Ack,
+    LateAck { sequence: u64, attempt: u32 },
     Nack { delay_ms: u64 },
     Reject,
     Extend { lease_ms: u64 },
@@ -31,7 +33,7 @@ pub(crate) enum Action {
 impl Action {
     pub(crate) fn kind(self) -> SettleKind {
         match self {
-            Self::Ack => SettleKind::Ack,
+            Self::Ack | Self::LateAck { .. } => SettleKind::Ack,
             Self::Nack { .. } | Self::Release | Self::Defer => SettleKind::Nack,
             Self::Reject => SettleKind::Reject,
             Self::Extend { .. } => SettleKind::Extend,
@@ -46,7 +48,7 @@ impl Action {
     /// The server's result if this action was carried out. With any other one, an earlier settle has won.
     pub(crate) fn expected_result(self) -> v1::SettleResult {
         match self {
-            Self::Ack => v1::SettleResult::Acked,
+            Self::Ack | Self::LateAck { .. } => v1::SettleResult::Acked,
             Self::Nack { .. } | Self::Release | Self::Defer => v1::SettleResult::Nacked,
             Self::Reject => v1::SettleResult::Rejected,
             Self::Extend { .. } => v1::SettleResult::Extended,
@@ -68,14 +70,18 @@ impl Action {
 
     pub(crate) fn into_wire(self, tokens: Vec<v1::TokenRange>) -> v1::SettleItem {
         let (action, delay_ms, lease_ms) = match self {
-            Self::Ack => (v1::SettleAction::Ack, 0, 0),
+            Self::Ack | Self::LateAck { .. } => (v1::SettleAction::Ack, 0, 0),
             Self::Nack { delay_ms } => (v1::SettleAction::Nack, delay_ms, 0),
             Self::Reject => (v1::SettleAction::Reject, 0, 0),
             Self::Extend { lease_ms } => (v1::SettleAction::Extend, 0, lease_ms),
             Self::Release => (v1::SettleAction::Release, 0, 0),
             Self::Defer => (v1::SettleAction::Defer, 0, 0),
         };
-        v1::SettleItem { action: action.into(), tokens, up_to: 0, delay_ms, lease_ms }
+        let late = match self {
+            Self::LateAck { sequence, attempt } => Some(v1::LateAck { sequence, attempt }),
+            _ => None,
+        };
+        v1::SettleItem { action: action.into(), tokens, up_to: 0, delay_ms, lease_ms, late, details: None }
     }
 }
 
@@ -91,6 +97,15 @@ impl SettleItem {
     #[must_use]
     pub const fn ack(token: u64) -> Self {
         Self { token, action: Action::Ack }
+    }
+
+    /// Like [`Self::ack`], and if the lease has ended or was given back, still removes the message: unless it
+    /// is in flight again, or has had a later attempt. `sequence` and `attempt` are those of the delivery.
+    ///
+    /// The outcome is [`SettleOutcome::Acked`] if the message is not in the queue any more, whatever removed it.
+    #[must_use]
+    pub const fn late_ack(token: u64, sequence: u64, attempt: u32) -> Self {
+        Self { token, action: Action::LateAck { sequence, attempt } }
     }
 
     /// Returns the message to its position in the queue, to be delivered again after `delay`, at most 12 h.
@@ -178,9 +193,24 @@ impl Client {
         let key = self.key(queue);
         let mut outcomes = Vec::with_capacity(items.len());
         for page in items.chunks(limits::SETTLES_PER_FRAME) {
-            outcomes.extend(self.shared.settle_items(&key, consumer, page).await?);
+            outcomes.extend(self.shared.settle_items(&key, consumer, page, None).await?);
         }
         Ok(outcomes)
+    }
+
+    /// Like [`settle_as`](Self::settle_as) with one [`SettleItem::reject`], and says why.
+    ///
+    /// # Errors
+    /// As `settle_as`; [`Error::Invalid`] also for headers beyond the limits of [`RejectDetails`].
+    pub async fn reject_as(
+        &self,
+        queue: impl AsRef<str>,
+        consumer: Id,
+        token: u64,
+        details: RejectDetails,
+    ) -> Result<SettleOutcome, Error> {
+        let (key, details) = (self.key(queue), Some(details.into_wire()?));
+        Ok(self.shared.settle_items(&key, consumer, &[SettleItem::reject(token)], details).await?[0])
     }
 }
 
@@ -196,12 +226,19 @@ impl Shared {
         queue: &QueueKey,
         consumer: Id,
         items: &[SettleItem],
+        details: Option<Box<v1::RejectDetails>>,
     ) -> Result<Vec<SettleOutcome>, Error> {
         let since = Instant::now();
         let spans: Vec<Span> =
             items.iter().map(|item| trace::settle_span(queue, item.action.kind(), item.token)).collect();
         let single = |token| vec![v1::TokenRange { first: token, last: token }];
-        let wire = items.iter().map(|item| item.action.into_wire(single(item.token))).collect();
+        let wire = items
+            .iter()
+            .map(|item| v1::SettleItem {
+                details: details.clone(),
+                ..item.action.into_wire(single(item.token))
+            })
+            .collect();
         let is_repeated = AtomicBool::new(false);
         let response = self.settle(queue, consumer, wire, &is_repeated).await;
         let settled = response.and_then(|response| read_response(items, response, is_repeated.into_inner()));

@@ -63,7 +63,7 @@ fn publish(criterion: &mut Criterion) {
                 bencher.iter(|| {
                     driver.apply(CommandKind::Send(send.clone()));
                     // The queue is emptied, so that each measurement begins with the same state.
-                    driver.apply(CommandKind::Purge(Purge { uid: TOPIC + 1 }));
+                    driver.apply(CommandKind::Purge(Purge::all(TOPIC + 1)));
                 });
             });
         }

@@ -22,7 +22,9 @@ pub use catalog::{
     Annotations, Bootstrap, ConfirmQueue, CreateAnnotated, CreateQueue, DeleteQueue, UpdateAnnotated,
     UpdateQueue,
 };
-pub use consumers::{Attach, Detach, Receive, SetWindow, Settle, SettleAction, SettleItem, TokenRange};
+pub use consumers::{
+    Attach, Detach, LateAck, Receive, SetWindow, Settle, SettleAction, SettleItem, TokenRange,
+};
 pub use members::{
     Balance, ConfirmGroup, GroupRow, JoinNode, NodeRow, NodeState, PlaceGroup, ReplicaRow, SetNode,
 };
@@ -38,7 +40,7 @@ pub use topics::{
     Transfer, TransferMessage, TransferTimes, Transferred,
 };
 
-use crate::ids::{QueueUid, ReplicaId, TimestampMs, Token};
+use crate::ids::{QueueUid, ReplicaId, Sequence, TimestampMs, Token};
 
 /// One Raft entry: a batch of commands, applied in order at one machine time.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -107,7 +109,7 @@ pub enum CommandKind {
     /// Drops the queue in its shard.
     #[prost(message, tag = "4")]
     DropQueue(DropQueue),
-    /// Removes all messages, leased ones included.
+    /// Removes all messages, or all that wait.
     #[prost(message, tag = "5")]
     Purge(Purge),
     /// Appends messages.
@@ -382,6 +384,24 @@ pub struct Purge {
     /// The queue.
     #[prost(uint64, tag = "1")]
     pub uid: QueueUid,
+    /// Leave messages that are leased or in the outbox. If there are any, one command removes at most
+    /// [`DELETE_MESSAGES_MAX`](crate::limits::DELETE_MESSAGES_MAX) others.
+    #[prost(bool, tag = "2")]
+    pub keep_in_flight: bool,
+    /// With `keep_in_flight`: only messages below this sequence; 0 = all.
+    #[prost(uint64, tag = "3")]
+    pub before: Sequence,
+    /// Forget all deduplication ids.
+    #[prost(bool, tag = "4")]
+    pub forget_dedup_ids: bool,
+}
+
+impl Purge {
+    /// Removes all messages of a queue.
+    #[must_use]
+    pub fn all(uid: QueueUid) -> Self {
+        Self { uid, ..Self::default() }
+    }
 }
 
 /// See [`CommandKind::CheckDigest`].

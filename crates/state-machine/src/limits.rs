@@ -108,6 +108,8 @@ pub const INBOXES_MAX: usize = 256;
 pub const SOURCES_MAX: usize = 10_000;
 /// Most bytes that the headers of a dead letter add to its payload.
 pub const DEAD_LETTER_HEADERS_BYTES_MAX: u64 = 64 * 1024;
+/// Largest details of a reject as they are stored, bytes.
+pub const REJECT_DETAILS_STORED_BYTES_MAX: usize = 4_608;
 /// Most bindings in a chain, from a topic to the last queue that it feeds.
 pub const HOPS_MAX: usize = 16;
 /// Most messages that bindings transfer in the entry that published them; a leader transfers the others
@@ -156,6 +158,9 @@ pub const SCHEDULE_BYTES_MAX: usize = 64 * 1024;
 pub const RECORDS_LEVEL: u32 = 4;
 /// From this feature level on, queues have the settings `dead_letter_on` and `count_all_deliveries`.
 pub const DEAD_LETTER_SETTINGS_LEVEL: u32 = 5;
+/// Feature level of the options that other protocols need: late acks, details of a reject, owners of queues,
+/// and the options of consumers and purges. Below it the machine ignores their fields, as older replicas do.
+pub const GATEWAY_OPTIONS_LEVEL: u32 = 5;
 /// Longest key of a record, bytes.
 pub const RECORD_KEY_BYTES_MAX: usize = 1024;
 /// Largest value of a record, bytes.
@@ -187,7 +192,7 @@ pub const REQUEST_WINDOW_MS: u64 = 120_000;
 
 /// Most messages that one peek examines; it returns where to go on.
 pub const PEEK_STEPS_MAX: usize = 16_384;
-/// Most messages that one command deletes by sequence.
+/// Most messages that one command deletes by sequence, or purges one by one.
 pub const DELETE_MESSAGES_MAX: usize = 16_384;
 /// Most messages that one command or sweep drops from a queue over its limits; the rest is due in the next
 /// entry.

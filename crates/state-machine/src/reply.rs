@@ -341,8 +341,8 @@ pub enum Rejection {
     /// The consumer has no attached stream.
     #[error("consumer is not attached")]
     NotAttached,
-    /// The queue is exclusive, and another consumer has it.
-    #[error("the queue is exclusive and has another consumer")]
+    /// The queue has another consumer, and the queue or one of the two consumers is exclusive.
+    #[error("the queue has another consumer, and its use is exclusive")]
     Exclusive,
     /// The queue has as many consumers as it may.
     #[error("too many consumers")]

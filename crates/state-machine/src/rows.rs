@@ -19,10 +19,12 @@ use bytes::Bytes;
 use crate::command::{NewMessage, QueueKind, QueueSettings, Source};
 use crate::ids::{Id128, QueueUid, Sequence, TimestampMs, Token};
 
+mod consumers;
 mod idempotency;
 mod messages;
 mod times;
 
+pub use consumers::ConsumerRow;
 pub use idempotency::{
     DuplicateRow, IdWindowItem, IdWindowRow, IdWindowValue, ProducerRow, SendResultRow, SendResultsRow,
     SettleResultsRow,
@@ -454,57 +456,4 @@ pub struct GroupStateRow {
     /// Never empty.
     #[prost(bytes = "bytes", tag = "1")]
     pub state: Bytes,
-}
-
-/// A consumer. Stored.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct ConsumerRow {
-    /// Identity of the consumer.
-    #[prost(message, required, tag = "1")]
-    pub id: Id128,
-    /// Its name, for listings.
-    #[prost(string, tag = "2")]
-    pub name: String,
-    /// Incarnation of its last stream.
-    #[prost(uint64, tag = "3")]
-    pub incarnation: u64,
-    /// 1 attached, 2 detached, 3 without a stream.
-    #[prost(uint32, tag = "4")]
-    pub phase: u32,
-    /// Without a stream: until when the queue waits for it or remembers it, machine time.
-    #[prost(uint64, tag = "5")]
-    pub until_ms: TimestampMs,
-    /// Window, messages.
-    #[prost(uint32, tag = "6")]
-    pub window_messages: u32,
-    /// Window, bytes.
-    #[prost(uint64, tag = "7")]
-    pub window_bytes: u64,
-    /// The lease that it asked for, ms; 0 = the queue's.
-    #[prost(uint64, tag = "8")]
-    pub lease_ms: u64,
-    /// Token of its last delivery.
-    #[prost(uint64, tag = "9")]
-    pub last_token: Token,
-    /// First segment of its settle results that still counts.
-    #[prost(uint64, tag = "10")]
-    pub settle_results_first: u64,
-    /// On a `single_active` queue: the consumer with the highest priority gets the messages.
-    #[prost(uint32, tag = "11")]
-    pub priority: u32,
-    /// On a `single_active` queue: the order among consumers of the same priority.
-    #[prost(uint64, tag = "12")]
-    pub join_order: u64,
-    /// Its messages are not delivered again, unless it returns them.
-    #[prost(bool, tag = "13")]
-    pub auto_ack: bool,
-    /// Most messages that it may have in flight while it tries a suspect; 0 = it tries none.
-    #[prost(uint32, tag = "20")]
-    pub in_flight_max: u32,
-    /// When that ends at the latest, machine time.
-    #[prost(uint64, tag = "21")]
-    pub trial_until_ms: TimestampMs,
-    /// Its leases up to this token were in flight when one of them was lost.
-    #[prost(uint64, tag = "22")]
-    pub lost_through: Token,
 }

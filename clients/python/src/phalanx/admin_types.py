@@ -262,6 +262,8 @@ class Queue:
     annotations: Mapping[str, bytes] = field(default_factory=dict, hash=False)
     #: When an update last changed it, or when it was created, by the cluster's clock.
     updated: datetime = time_of(0)
+    #: The queue with which this one is deleted; empty: none.
+    owner: str = ""
 
     @classmethod
     def from_wire(cls, queue: pb.Queue) -> Queue:
@@ -280,6 +282,7 @@ class Queue:
             ),
             annotations=annotations_from_wire(queue.annotations),
             updated=time_of(queue.updated_ms or queue.created_ms),
+            owner=queue.owner,
         )
 
 

@@ -9,8 +9,9 @@ from typing import Iterable, Iterator, List, Optional, Sequence, Tuple
 
 from phalanx import errors
 from phalanx._core.lease import ReturnReason
-from phalanx._core.settle_queue import ACK, DEFER, REJECT, RELEASE, Action
+from phalanx._core.settle_queue import ACK, DEFER, RELEASE, Action
 from phalanx.admin_types import millis, time_of
+from phalanx.delivery import RejectHeaders, reject_action
 from phalanx.message import Message, from_wire
 from phalanx.v1 import messages_pb2 as pb
 
@@ -35,9 +36,11 @@ class ReceivedMessage:
     message: Message
     #: The state that a consumer stored with the message's ordering group; empty if there is none.
     group_state: bytes = b""
+    #: Messages that were still ready after the receive that brought this one, without delayed ones.
+    ready_count: int = 0
 
     @classmethod
-    def from_wire(cls, delivery: pb.Delivery) -> ReceivedMessage:
+    def from_wire(cls, delivery: pb.Delivery, ready_count: int = 0) -> ReceivedMessage:
         """From the protobuf form."""
         return cls(
             token=delivery.token,
@@ -48,6 +51,7 @@ class ReceivedMessage:
             redelivery=ReturnReason.from_wire(delivery.redelivery) if delivery.redelivery else None,
             message=from_wire(delivery.message),
             group_state=delivery.group_state,
+            ready_count=ready_count,
         )
 
 
@@ -65,6 +69,15 @@ class SettleItem:
         return cls(token, ACK)
 
     @classmethod
+    def late_ack(cls, token: int, sequence: int, attempt: int) -> SettleItem:
+        """Like :meth:`ack`, and if the lease has ended or was given back, still removes the message.
+
+        The message stays if it is in flight again, or has had a later attempt. The outcome is ``ACKED`` if it
+        is not in the queue any more, whatever removed it.
+        """
+        return cls(token, Action(pb.SETTLE_ACTION_ACK, late=(sequence, attempt)))
+
+    @classmethod
     def nack(cls, token: int, delay: Optional[float] = None) -> SettleItem:
         """Returns the message to its position, to be delivered again after `delay` seconds, at most 12 h.
 
@@ -73,9 +86,12 @@ class SettleItem:
         return cls(token, Action(pb.SETTLE_ACTION_NACK, delay_ms=millis(delay)))
 
     @classmethod
-    def reject(cls, token: int) -> SettleItem:
-        """Rejects the message for good: it goes to the dead-letter target, or is dropped if there is none."""
-        return cls(token, REJECT)
+    def reject(cls, token: int, cause: str = "", headers: RejectHeaders = None) -> SettleItem:
+        """Rejects the message for good: it goes to the dead-letter target, or is dropped if there is none.
+
+        For `cause` and `headers` see :meth:`phalanx.Delivery.reject`.
+        """
+        return cls(token, reject_action(cause, headers))
 
     @classmethod
     def extend(cls, token: int, lease: Optional[float] = None) -> SettleItem:
@@ -94,8 +110,9 @@ class SettleItem:
 
     def to_wire(self) -> pb.SettleItem:
         """The protobuf form."""
-        action, tokens = self._action, [pb.TokenRange(first=self.token, last=self.token)]
-        return pb.SettleItem(action=action.kind, tokens=tokens, delay_ms=action.delay_ms, lease_ms=action.lease_ms)
+        item = self._action.to_wire()
+        item.tokens.add(first=self.token, last=self.token)
+        return item
 
 
 class SettleOutcome(enum.Enum):

@@ -5,14 +5,18 @@ from __future__ import annotations
 import asyncio
 import time
 from datetime import datetime
-from typing import Optional, Protocol, Tuple
+from typing import Mapping, Optional, Protocol, Tuple, Union
 
+from phalanx import errors, limits
 from phalanx._core.lease import Lease, ReturnReason
 from phalanx._core.router import QueueKey
 from phalanx._core.settle_queue import Action
 from phalanx.admin_types import time_of
 from phalanx.message import Message, from_wire
 from phalanx.v1 import messages_pb2 as pb
+
+#: Headers that a reject sets on the dead letter.
+RejectHeaders = Optional[Mapping[str, Union[str, bytes]]]
 
 
 class SettleTarget(Protocol):
@@ -105,3 +109,18 @@ def nack_action(delay: float) -> Action:
 def extend_action(lease: Optional[float]) -> Action:
     """Extends the lease to `lease` seconds from now; `None`: to its original length."""
     return Action(pb.SETTLE_ACTION_EXTEND, lease_ms=0 if lease is None else max(1, round(lease * 1000)))
+
+
+def reject_action(cause: str, headers: RejectHeaders) -> Action:
+    """Rejects the message. Checks the limits here, because the server would end the consumer's stream."""
+    values = {name: value.encode() if isinstance(value, str) else value for name, value in (headers or {}).items()}
+    size = sum(len(name.encode()) + len(value) for name, value in values.items())
+    count_max, bytes_max = limits.REJECT_HEADERS_MAX, limits.REJECT_DETAILS_BYTES_MAX
+    if len(values) > count_max or size > bytes_max:
+        raise errors.Invalid(f"a reject has {len(values)} headers of {size} bytes: at most {count_max} of {bytes_max}")
+    for name in values:
+        if not 1 <= len(name.encode()) <= limits.HEADER_NAME_BYTES_MAX or name.startswith("phalanx-"):
+            rule = f"a name has 1 to {limits.HEADER_NAME_BYTES_MAX} bytes, and does not begin with phalanx-"
+            raise errors.Invalid(f"header {name!r} of a reject: {rule}")
+    cause = cause.encode(errors="replace")[: bytes_max - size].decode(errors="ignore")
+    return Action(pb.SETTLE_ACTION_REJECT, details=pb.RejectDetails(cause=cause, headers=values).SerializeToString())

@@ -112,3 +112,9 @@ REPLIES_WINDOW = 1024
 REQUESTS_MAX = 65_536
 #: Delay before a request is delivered again after its handler failed, seconds.
 NACK_DELAY_S = 1.0
+#: Most headers of one reject.
+REJECT_HEADERS_MAX = 16
+#: Longest name of a header, bytes.
+HEADER_NAME_BYTES_MAX = 255
+#: Cause, and names and values of the headers, of one reject, bytes.
+REJECT_DETAILS_BYTES_MAX = 4096

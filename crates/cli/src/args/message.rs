@@ -89,6 +89,9 @@ pub struct ReceiveArgs {
     /// has none.
     #[arg(long, conflicts_with = "no_ack")]
     pub reject: bool,
+    /// With --reject: why. The dead letters get it as the header phalanx-dead-letter-cause.
+    #[arg(long, value_name = "TEXT", requires = "reject")]
+    pub cause: Option<String>,
     /// Print the messages, then defer them: they are parked until somebody asks for them with --sequence.
     #[arg(long, conflicts_with_all = ["no_ack", "reject", "auto_ack"])]
     pub defer: bool,
@@ -202,10 +205,13 @@ pub struct ConsumeArgs {
     /// delivered again.
     #[arg(long)]
     pub auto_ack: bool,
-    /// Priority of this consumer, for queues with --single-active: the attached consumer with the highest
-    /// priority gets the messages.
+    /// Priority of this consumer. Those with a lower one get messages only while its window is full; on
+    /// queues with --single-active, none at all.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub priority: u32,
+    /// Be the only consumer of the queue: fail if it has another one, and keep others away.
+    #[arg(long)]
+    pub exclusive: bool,
     /// Name of this consumer in `queue info`.
     #[arg(long, default_value = "phalanx-cli")]
     pub name: String,

@@ -46,6 +46,9 @@ pub enum QueueCommand {
         /// Put it on the same shard as this queue or topic, so that one transaction can cover both.
         #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         colocate_with: String,
+        /// Delete it when this other queue is deleted or expires.
+        #[arg(long, value_name = "QUEUE", conflicts_with = "colocate_with")]
+        owner: Option<String>,
         #[command(flatten)]
         settings: QueueSettingsArgs,
         #[command(flatten)]
@@ -123,6 +126,12 @@ pub enum QueueCommand {
     Purge {
         /// Name of the queue.
         name: String,
+        /// Leave the messages that are in flight, or on their way to another queue.
+        #[arg(long)]
+        keep_in_flight: bool,
+        /// Accept messages again whose deduplication ids the queue has seen.
+        #[arg(long)]
+        forget_deduplication_ids: bool,
         /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,

@@ -30,7 +30,12 @@ pub async fn run(args: ConsumeArgs, common: &CommonArgs) -> Outcome {
     let window = if args.exec.is_some() { 1 } else { args.window };
     let window =
         args.count.map_or(window, |count| window.min(u32::try_from(count.max(1)).unwrap_or(u32::MAX)));
-    let builder = client.consumer(&args.queue).name(&args.name).window(window).priority(args.priority);
+    let builder = client
+        .consumer(&args.queue)
+        .name(&args.name)
+        .window(window)
+        .priority(args.priority)
+        .exclusive(args.exclusive);
     let opened = if args.auto_ack { builder.auto_ack() } else { builder }.open().await;
     let mut consumer = opened.map_err(with_create_hint("queue", &args.queue))?;
     let mut consume_run = ConsumeRun {

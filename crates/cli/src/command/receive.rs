@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use futures::future::join_all;
-use phalanx_client::{Delivery, Settlement, Transaction};
+use phalanx_client::{Delivery, RejectDetails, Settlement, Transaction};
 
 use crate::args::{CommonArgs, OutputFormat, ReceiveArgs};
 use crate::command::{connect, with_create_hint};
@@ -44,11 +44,7 @@ pub async fn run(args: ReceiveArgs, common: &CommonArgs) -> Outcome {
         output::print_bytes(&texts.concat(), false);
         return Ok(());
     }
-    let (settle, done): Settle = match (args.reject, args.defer) {
-        (true, _) => (Delivery::reject, "rejected"),
-        (_, true) => (Delivery::defer, "deferred"),
-        _ => (Delivery::ack, "acknowledged"),
-    };
+    let (settle, done) = chosen_settle(&args);
     let mut printer = MessagePrinter {
         output: MessageOutput::open()?,
         lease: deliveries.iter().map(Delivery::lease_left).min().filter(|_| !args.auto_ack),
@@ -76,6 +72,16 @@ pub async fn run(args: ReceiveArgs, common: &CommonArgs) -> Outcome {
     settled
 }
 
+/// How to settle the messages, and the word for it.
+fn chosen_settle(args: &ReceiveArgs) -> (Settle, &'static str) {
+    match args.cause.clone() {
+        Some(cause) => (Box::new(move |one| one.reject_with(RejectDetails::new(&cause))), "rejected"),
+        None if args.reject => (Box::new(Delivery::reject), "rejected"),
+        None if args.defer => (Box::new(Delivery::defer), "deferred"),
+        None => (Box::new(Delivery::ack), "acknowledged"),
+    }
+}
+
 /// Messages that are being written to standard output.
 struct MessagePrinter {
     output: MessageOutput,
@@ -83,7 +89,7 @@ struct MessagePrinter {
     lease: Option<Duration>,
     untaken: VecDeque<Delivery>,
     /// How to settle a message that the reader has; `None`: it is collected in `taken`.
-    settle: Option<fn(Delivery) -> Settlement>,
+    settle: Option<Settle>,
     taken: Vec<Delivery>,
     answers: Vec<Settlement>,
 }
@@ -99,7 +105,7 @@ impl MessagePrinter {
                 taken = self.output.taken() => {
                     has_begun = true;
                     for delivery in self.untaken.drain(..taken?.min(self.untaken.len())) {
-                        match self.settle {
+                        match &self.settle {
                             Some(settle) => self.answers.push(settle(delivery)),
                             None => self.taken.push(delivery),
                         }
@@ -117,8 +123,7 @@ impl MessagePrinter {
     }
 }
 
-/// How to settle printed messages, and the word for it in messages to the user.
-type Settle = (fn(Delivery) -> Settlement, &'static str);
+type Settle = Box<dyn Fn(Delivery) -> Settlement + Send + Sync>;
 
 async fn all_settled(answers: Vec<Settlement>, done: &str) -> Outcome {
     match join_all(answers).await.into_iter().find_map(Result::err) {

@@ -194,7 +194,12 @@ impl ResourceFile {
         let mut file = Self { namespace: Some(namespace.to_owned()), ..Self::default() };
         let mut versions = Versions::default();
         let stays = |name: &str| !name.starts_with(TEMPORARY_PREFIX);
-        for queue in admin.list_queues().await?.into_iter().filter(|queue| stays(&queue.name)) {
+        for queue in admin
+            .list_queues()
+            .await?
+            .into_iter()
+            .filter(|queue| stays(&queue.name) && queue.owner.is_empty())
+        {
             versions.0.insert((ResourceKind::Queue, queue.name.clone()), queue.version);
             file.queues.push(DeclaredQueue::of(&queue));
         }

@@ -11,6 +11,7 @@ mod members;
 mod messages;
 mod peek;
 mod policies;
+mod purge;
 mod schedules;
 mod selection_job;
 mod settings;
@@ -29,6 +30,7 @@ pub use members::{NodeChange, Placement, Upgrade};
 pub use messages::DeletedMessages;
 pub use peek::{Holder, OrderingGroup, ParkedReason, PastDelivery, Peek, PeekPage, PeekState, Peeked};
 pub use policies::{AppliedPolicy, Policy};
+pub use purge::PurgeOptions;
 pub use schedules::{Schedule, ScheduleInfo};
 pub use selection_job::{Selection, SelectionAction, SelectionJob, SelectionProgress};
 pub use settings::{Overflow, QueueSettings, SubscriptionSettings, TopicSettings};
@@ -140,12 +142,41 @@ impl Admin {
         settings: QueueSettings,
         annotations: Annotations,
     ) -> Result<Queue, Error> {
+        let request = v1::CreateQueueRequest { colocate_with: beside.to_owned(), ..Default::default() };
+        self.create_queue_by(request, name, settings, annotations).await
+    }
+
+    /// Like [`Self::create_queue_with`], for a queue that is deleted when the queue `owner` is deleted or
+    /// expires. So one consumer of an `auto_delete` queue keeps any number of temporary queues alive.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] also when the owner does not exist or has an owner itself;
+    /// [`Error::AlreadyExists`] also when the queue exists without that owner.
+    pub async fn create_owned_queue(
+        &self,
+        name: &str,
+        owner: &str,
+        settings: QueueSettings,
+        annotations: Annotations,
+    ) -> Result<Queue, Error> {
+        let request = v1::CreateQueueRequest { owner: owner.to_owned(), ..Default::default() };
+        self.create_queue_by(request, name, settings, annotations).await
+    }
+
+    /// `relations` has the fields that name other queues.
+    async fn create_queue_by(
+        &self,
+        relations: v1::CreateQueueRequest,
+        name: &str,
+        settings: QueueSettings,
+        annotations: Annotations,
+    ) -> Result<Queue, Error> {
         let request = v1::CreateQueueRequest {
             namespace: self.namespace(),
             name: name.to_owned(),
             settings: Some(settings.into_wire()),
-            colocate_with: beside.to_owned(),
             annotations: Some(annotations_to_wire(annotations)),
+            ..relations
         };
         let queue = self
             .client
@@ -219,27 +250,6 @@ impl Admin {
             })
             .await?;
         Ok(())
-    }
-
-    /// Removes all messages of a queue, including those in flight. Returns how many. The call is not retried
-    /// when its reply is lost, because a repetition would remove messages that were sent since. If the queue
-    /// is replaced by another of the same name, that one is not affected.
-    ///
-    /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::OutcomeUnknown`] when no reply came.
-    pub async fn purge_queue(&self, name: &str) -> Result<u64, Error> {
-        let key = self.client.key(name);
-        let uid = self.lookup(name).await?.uid;
-        let request = v1::PurgeQueueRequest { namespace: self.namespace(), name: name.to_owned(), uid };
-        let response = self
-            .client
-            .shared
-            .call(self.client.shared.to_queue(&key, Idempotency::NotIdempotent), |target, _| {
-                let request = request.clone();
-                async move { queues_client(&target).purge_queue(request).await }
-            })
-            .await?;
-        Ok(response.removed)
     }
 
     /// Settings, counts and consumers of a queue. Linearizable.

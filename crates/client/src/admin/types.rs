@@ -46,6 +46,8 @@ pub struct Queue {
     pub annotations: Annotations,
     /// When an update last changed it, or when it was created.
     pub updated: SystemTime,
+    /// The queue with which this one is deleted; empty: none.
+    pub owner: String,
 }
 
 impl Queue {
@@ -59,6 +61,7 @@ impl Queue {
             settings: QueueSettings::from_wire(queue.settings.unwrap_or_default()),
             created: system_time(queue.created_ms),
             state: queue.state,
+            owner: queue.owner,
             policies: queue.policies.into_iter().map(AppliedPolicy::from_wire).collect(),
             updated: system_time(if queue.updated_ms == 0 { queue.created_ms } else { queue.updated_ms }),
             annotations: annotations_from_wire(queue.annotations),

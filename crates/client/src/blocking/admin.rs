@@ -2,8 +2,8 @@
 
 use super::Engine;
 use crate::admin::{
-    Annotations, ClusterStatus, DeletedMessages, OrderingGroup, Peek, PeekPage, Peeked, Policy, Queue,
-    QueueInfo, QueueSettings, Schedule, ScheduleInfo, Topology,
+    Annotations, ClusterStatus, DeletedMessages, OrderingGroup, Peek, PeekPage, Peeked, Policy, PurgeOptions,
+    Queue, QueueInfo, QueueSettings, Schedule, ScheduleInfo, Topology,
 };
 use crate::error::Error;
 
@@ -36,11 +36,15 @@ impl Admin {
         create_queue(name: &str, settings: QueueSettings) -> Queue;
         update_queue(name: &str, settings: QueueSettings, if_version: Option<u64>) -> Queue;
         create_queue_with(name: &str, settings: QueueSettings, annotations: Annotations) -> Queue;
+        create_owned_queue(
+            name: &str, owner: &str, settings: QueueSettings, annotations: Annotations
+        ) -> Queue;
         update_queue_with(
             name: &str, settings: QueueSettings, annotations: Option<Annotations>, if_version: Option<u64>
         ) -> Queue;
         delete_queue(name: &str) -> ();
         purge_queue(name: &str) -> u64;
+        purge_queue_with(name: &str, options: PurgeOptions) -> u64;
         redrive(queue: &str, sequences: &[u64]) -> u64;
         delete_messages(queue: &str, sequences: &[u64]) -> DeletedMessages;
         put_schedule(queue: &str, schedule: Schedule) -> ();

@@ -80,6 +80,14 @@ impl Delivery {
         self.engine.wait(self.delivery.reject())
     }
 
+    /// Rejects the message, and the dead letter says why.
+    ///
+    /// # Errors
+    /// As [`crate::Delivery::reject_with`].
+    pub fn reject_with(self, details: crate::RejectDetails) -> Result<(), Error> {
+        self.engine.wait(self.delivery.reject_with(details))
+    }
+
     /// Extends the lease to `lease` from now; `None`: to its original length.
     ///
     /// # Errors

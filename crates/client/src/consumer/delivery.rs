@@ -20,6 +20,7 @@ use crate::id::Id;
 use crate::limits;
 use crate::message::{Message, millis_or_default};
 use crate::receive::ReceivedMessage;
+use crate::reject_details::RejectDetails;
 use crate::router::QueueKey;
 use crate::settle::Action;
 use crate::trace::TraceParent;
@@ -119,6 +120,19 @@ impl Delivery {
     #[must_use]
     pub fn message(&self) -> &Message {
         &self.received.message
+    }
+
+    /// Takes the message out and leaves an empty one, so that a delivery which is held for long keeps only its
+    /// lease in memory.
+    pub fn take_message(&mut self) -> Message {
+        std::mem::take(&mut self.received.message)
+    }
+
+    /// Of a [`Receiver`](crate::Receiver): messages that were still ready after the receive, without delayed
+    /// ones. Of a consumer: 0.
+    #[must_use]
+    pub fn ready_count(&self) -> u64 {
+        self.received.ready_count
     }
 
     /// The body of the message.
@@ -232,6 +246,19 @@ impl Delivery {
         self.settle(Action::Reject)
     }
 
+    /// Like [`reject`](Self::reject), and the dead letter says why. With headers beyond the limits of
+    /// [`RejectDetails`] the result is [`Error::Invalid`], and the lease runs out.
+    pub fn reject_with(mut self, details: RejectDetails) -> Settlement {
+        Settlement { _settle_task: self.settle_task.take(), ..self.reject_by_ref(details) }
+    }
+
+    pub(super) fn reject_by_ref(&self, details: RejectDetails) -> Settlement {
+        match details.into_wire() {
+            Ok(details) => self.request_settle(Action::Reject, Some(details)),
+            Err(error) => Settlement::resolved(Err(error)),
+        }
+    }
+
     /// Extends the lease to `lease` from now; `None`: to its original length.
     ///
     /// A delivery of a [`Consumer`](crate::Consumer) needs this only beyond `max_processing`.
@@ -248,6 +275,10 @@ impl Delivery {
 
     /// Settles the delivery while others still hold a reference to it.
     pub(super) fn settle_by_ref(&self, action: Action) -> Settlement {
+        self.request_settle(action, None)
+    }
+
+    fn request_settle(&self, action: Action, details: Option<Box<v1::RejectDetails>>) -> Settlement {
         if self.is_acked {
             return Settlement::resolved(match action {
                 Action::Ack => Ok(()),
@@ -255,7 +286,10 @@ impl Delivery {
             });
         }
         self.lease.mark_settling();
-        Settlement { receiver: Some(self.settle_queue.settle(&self.lease, action)), _settle_task: None }
+        Settlement {
+            receiver: Some(self.settle_queue.settle_with(&self.lease, action, details)),
+            _settle_task: None,
+        }
     }
 
     /// Stops extending the lease, which then runs out.

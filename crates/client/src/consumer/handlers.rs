@@ -18,6 +18,7 @@ use super::group_queues::{GroupKey, GroupQueues, NextDelivery};
 use super::nack::{Nack, NackAction};
 use crate::limits;
 use crate::metrics::{HandlerOutcome, QueueMetrics};
+use crate::reject_details::RejectDetails;
 use crate::settle::Action;
 use crate::trace;
 
@@ -222,6 +223,9 @@ where
                     NackAction::Release => self.hold_group(delivery.settle_by_ref(Action::Release), key),
                     NackAction::Defer => self.continue_group(delivery.settle_by_ref(Action::Defer), key),
                     NackAction::Reject => self.continue_group(delivery.settle_by_ref(Action::Reject), key),
+                    NackAction::RejectWithCause => {
+                        self.continue_group(delivery.reject_by_ref(RejectDetails::new(reason)), key)
+                    }
                 }
             }
             Outcome::Panicked(text) => {

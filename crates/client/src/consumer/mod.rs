@@ -60,6 +60,8 @@ pub struct ConsumerBuilder {
     settle_deadline: Duration,
     open_deadline: Duration,
     priority: u32,
+    exclusive: bool,
+    keep_leases: bool,
     auto_ack: bool,
 }
 
@@ -78,6 +80,8 @@ impl ConsumerBuilder {
             settle_deadline: limits::SETTLE_DEADLINE,
             open_deadline: limits::OPEN_DEADLINE,
             priority: 0,
+            exclusive: false,
+            keep_leases: false,
             auto_ack: false,
         }
     }
@@ -134,10 +138,24 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Priority on a queue with a single active consumer: the consumer with the highest priority receives the
-    /// messages. Default 0.
+    /// Consumers with a lower priority get messages only while the window of this one is full; on a queue
+    /// with a single active consumer, none at all. Default 0.
     pub fn priority(mut self, priority: u32) -> Self {
         self.priority = priority;
+        self
+    }
+
+    /// Be the only consumer of the queue. [`open`](Self::open) fails if there is another one, and others are
+    /// refused until this one has closed or its reconnect grace is over. Default: off.
+    pub fn exclusive(mut self, exclusive: bool) -> Self {
+        self.exclusive = exclusive;
+        self
+    }
+
+    /// When the consumer is closed or lost, its leases last until their deadlines, so that any process can
+    /// still end them with [`settle_as`](crate::Client::settle_as). Default: off.
+    pub fn keep_leases(mut self, keep_leases: bool) -> Self {
+        self.keep_leases = keep_leases;
         self
     }
 
@@ -183,6 +201,8 @@ impl ConsumerBuilder {
             name: self.name,
             lease_ms: self.lease_ms,
             priority: self.priority,
+            exclusive: self.exclusive,
+            keep_leases: self.keep_leases,
             auto_ack: self.auto_ack,
             in_flight: in_flight.clone(),
             settle_queue: settle_queue.clone(),
@@ -190,7 +210,15 @@ impl ConsumerBuilder {
         };
         let first = worker.open(self.open_deadline).await?;
         let task = AbortOnDropHandle::new(tokio::spawn(worker.run(first)));
-        Ok(Consumer { consumer_id, in_flight, settle_queue, metrics, task, auto_ack: self.auto_ack })
+        Ok(Consumer {
+            consumer_id,
+            in_flight,
+            settle_queue,
+            metrics,
+            task,
+            auto_ack: self.auto_ack,
+            keep_leases: self.keep_leases,
+        })
     }
 }
 
@@ -209,6 +237,7 @@ pub struct Consumer {
     metrics: QueueMetrics,
     task: AbortOnDropHandle<Result<(), Error>>,
     auto_ack: bool,
+    keep_leases: bool,
 }
 
 impl Consumer {
@@ -246,13 +275,14 @@ impl Consumer {
     }
 
     /// Closes the consumer: waits until all settles are answered, then returns all other deliveries at once,
-    /// including those that wait in the client.
+    /// including those that wait in the client. With [`keep_leases`](ConsumerBuilder::keep_leases) it returns
+    /// only those.
     ///
     /// # Errors
     /// [`Error::OutcomeUnknown`] when this did not succeed within 5 s.
     pub async fn close(mut self) -> Result<(), Error> {
-        if self.auto_ack {
-            // In this mode closing returns no messages, so release them here.
+        if self.auto_ack || self.keep_leases {
+            // In these modes closing returns no messages, so release them here.
             self.settle_queue.release(self.in_flight.take_ready());
         }
         self.in_flight.close();

@@ -39,6 +39,7 @@ pub(super) enum NackAction {
     Release,
     Defer,
     Reject,
+    RejectWithCause,
 }
 
 impl Nack {
@@ -65,7 +66,12 @@ impl Nack {
         Self { action: NackAction::Reject, reason: Some(reason.to_string()) }
     }
 
-    /// Sets the reason for the client's log. It is not sent to the server.
+    /// Like [`Self::reject`], and the dead letter gets the reason as its header `phalanx-dead-letter-cause`.
+    pub fn reject_with_cause(reason: impl fmt::Display) -> Self {
+        Self { action: NackAction::RejectWithCause, reason: Some(reason.to_string()) }
+    }
+
+    /// Sets the reason for the client's log. Only [`Self::reject_with_cause`] sends it to the server.
     pub fn because(mut self, reason: impl fmt::Display) -> Self {
         self.reason = Some(reason.to_string());
         self

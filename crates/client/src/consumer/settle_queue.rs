@@ -34,6 +34,8 @@ type ReplySender = oneshot::Sender<Result<(), Error>>;
 struct PendingSettle {
     lease: Arc<Lease>,
     action: Action,
+    /// Only of a reject.
+    details: Option<Box<v1::RejectDetails>>,
     since: Instant,
     /// Disabled if nobody waits for the result.
     span: Span,
@@ -103,8 +105,17 @@ impl SettleQueue {
 
     /// Requests a settle, which ends the lease.
     pub(crate) fn settle(&self, lease: &Arc<Lease>, action: Action) -> oneshot::Receiver<Result<(), Error>> {
+        self.settle_with(lease, action, None)
+    }
+
+    pub(super) fn settle_with(
+        &self,
+        lease: &Arc<Lease>,
+        action: Action,
+        details: Option<Box<v1::RejectDetails>>,
+    ) -> oneshot::Receiver<Result<(), Error>> {
         let (sender, receiver) = oneshot::channel();
-        let op = self.new_settle(lease, action, Some(sender));
+        let op = PendingSettle { details, ..self.new_settle(lease, action, Some(sender)) };
         let mut state = self.state.lock();
         match state.closed.clone() {
             Some(error) => op.resolve(Err(error), &mut state.deferred_metrics),
@@ -162,6 +173,7 @@ impl SettleQueue {
         PendingSettle {
             lease: lease.clone(),
             action,
+            details: None,
             since: now,
             span,
             deadline: now + self.settle_deadline,
@@ -369,7 +381,10 @@ fn add_to_frame(
     // The server skips unknown tokens of a wider range, and reports the end of their leases instead. For a
     // repeated settle that report may never come, so it gets a range, and thus a result, of its own.
     let repeated = op.sends > 1;
-    if let (Some(item), true) = (items.last_mut(), *last == Some(op.action)) {
+    if op.details.is_some() {
+        items.push(v1::SettleItem { details: op.details.clone(), ..op.action.into_wire(vec![range]) });
+        *last = None;
+    } else if let (Some(item), true) = (items.last_mut(), *last == Some(op.action)) {
         match item.tokens.last_mut() {
             Some(before) if !repeated && before.last + 1 == token => before.last = token,
             _ => item.tokens.push(range),

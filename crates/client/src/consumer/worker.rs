@@ -31,6 +31,8 @@ pub(super) struct ConsumerWorker {
     pub(super) lease_ms: u64,
     pub(super) priority: u32,
     pub(super) auto_ack: bool,
+    pub(super) exclusive: bool,
+    pub(super) keep_leases: bool,
     pub(super) in_flight: Arc<InFlight>,
     pub(super) settle_queue: Arc<SettleQueue>,
     pub(super) metrics: QueueMetrics,
@@ -74,6 +76,8 @@ impl ConsumerWorker {
             held: self.in_flight.tokens(),
             priority: self.priority,
             auto_ack: self.auto_ack && !is_closing,
+            exclusive: self.exclusive,
+            keep_leases: self.keep_leases,
         };
         connect(&self.shared, &self.queue, attach).await
     }

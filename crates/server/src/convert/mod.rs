@@ -115,6 +115,7 @@ pub fn queue_to_proto(entry: &QueueEntry) -> v1::Queue {
         policies: entry.policies.iter().map(policy_to_proto).collect(),
         annotations: annotations_to_proto(entry),
         updated_ms: updated_ms(entry),
+        owner: entry.owner.clone(),
     }
 }
 

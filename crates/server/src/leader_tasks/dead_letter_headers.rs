@@ -4,16 +4,17 @@
 //! A payload is an encoded `phalanx.v1.Message`. All other fields are copied byte for byte, so that fields of
 //! a newer version are not lost.
 //!
-//! A field of its own (`Steps`) counts the queues that the message left by itself, without a decision of a
+//! A field of its own (`HopCount`) counts the queues that the message left by itself, without a decision of a
 //! person or a consumer. The headers cannot hold that count: they are for people, and senders may write them.
 //! The API drops the field from messages of clients.
 
-use std::fmt::Write as _;
+use std::collections::BTreeMap;
 
 use bytes::{Buf as _, Bytes};
 use phalanx_proto::v1;
 use phalanx_state_machine::command::TransferTimes;
-use phalanx_state_machine::limits::HOPS_MAX;
+use phalanx_state_machine::ids::{QueueUid, Sequence};
+use phalanx_state_machine::limits::{HOPS_MAX, PAYLOAD_OVERHEAD_BYTES_MAX};
 use phalanx_state_machine::machine::{OutboxMessage, TransferInfo};
 use phalanx_state_machine::reply::LeaveReason;
 use phalanx_state_machine::wall_clock::WallClock;
@@ -31,21 +32,25 @@ pub const ATTEMPTS: &str = "phalanx-dead-letter-attempts";
 /// The last [`HOPS_MAX`] times that the message left a queue, the oldest first. Each line has the time,
 /// reason, attempts and queue.
 pub const HISTORY: &str = "phalanx-dead-letter-history";
+/// The message as it was sent: uid of its queue, its sequence there, and the time in ms since the Unix epoch.
+pub const ORIGIN: &str = "phalanx-dead-letter-origin";
+/// What the consumer said that rejected the message.
+pub const CAUSE: &str = "phalanx-dead-letter-cause";
 /// All headers that are written here.
-const HEADERS: [&str; 5] = [QUEUE, REASON, TIME_MS, ATTEMPTS, HISTORY];
+const HEADERS: [&str; 7] = [QUEUE, REASON, TIME_MS, ATTEMPTS, HISTORY, ORIGIN, CAUSE];
 
 /// Tag of the headers in `phalanx.v1.Message`.
 const HEADERS_TAG: u32 = 2;
-/// Tag of [`Steps`], reserved in `phalanx.v1.Message`.
+/// Tag of [`HopCount`], reserved in `phalanx.v1.Message`.
 const HOP_COUNT_TAG: u32 = 1000;
 
 /// The field of a payload that only servers write and read. Stored.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct HopCount {
     /// Number of queues that the message has left by itself since the last decision about it: see
-    /// [`is_decision`].
-    #[prost(uint32, tag = "1000")]
-    count: u32,
+    /// [`is_decision`]. Absent: the dead-letter headers may be those of a sender.
+    #[prost(uint32, optional, tag = "1000")]
+    count: Option<u32>,
 }
 
 /// The name of one header.
@@ -55,54 +60,69 @@ struct HeaderName {
     name: String,
 }
 
-/// The payload of a message that has left `queue`, with its headers updated. Moved messages get headers only
+/// A message in the queue that it leaves.
+#[derive(Clone, Copy, Debug)]
+pub struct SourcePosition<'a> {
+    /// Name of the queue.
+    pub queue: &'a str,
+    /// Uid of the queue.
+    pub uid: QueueUid,
+    /// Sequence of the message.
+    pub sequence: Sequence,
+}
+
+/// The payload of a message that has left a queue, with its headers updated. Moved messages get headers only
 /// if they were dead letters before, and messages that were only sent through the queue get none.
 ///
 /// `None`: the message may go no further. It has left [`HOPS_MAX`] queues by itself since it was last
 /// rejected, moved or redriven.
 #[must_use]
-pub fn add_history(payload: Bytes, queue: &str, info: TransferInfo) -> Option<Bytes> {
+pub fn add_history(payload: Bytes, source: SourcePosition<'_>, info: &TransferInfo) -> Option<Bytes> {
     if info.reason == LeaveReason::Sent {
         return Some(payload);
     }
-    let headers = v1::Message::decode(payload.clone()).map(|message| message.headers).unwrap_or_default();
+    let v1::Message { headers, body, .. } = v1::Message::decode(payload.clone()).unwrap_or_default();
     let previous_history =
         headers.get(HISTORY).map(|history| String::from_utf8_lossy(history)).unwrap_or_default();
     let moved = info.reason == LeaveReason::Moved;
     if moved && previous_history.is_empty() {
         return Some(payload);
     }
-    let steps = if is_decision(info.reason) { 0 } else { hops_before(&payload, info) + 1 };
-    if steps as usize > HOPS_MAX {
+    let counted = HopCount::decode(payload.clone()).ok().and_then(|hops| hops.count);
+    let hops_before = counted.filter(|_| !info.redriven).unwrap_or(0);
+    let hops = if is_decision(info.reason) { 0 } else { hops_before + 1 };
+    if hops as usize > HOPS_MAX {
         return None;
     }
-    let mut lines: Vec<&str> = previous_history.lines().collect();
-    let mut line = String::new();
     let (reason, attempts) = (info.reason.text(), info.attempts);
-    write!(line, "{} {reason} {attempts} {queue}", info.left_ms).expect("a string takes all");
-    lines.push(&line);
-    let mut written = vec![(HISTORY, Bytes::from(lines[lines.len().saturating_sub(HOPS_MAX)..].join("\n")))];
+    let line = format!("{} {reason} {attempts} {}", info.left_ms, source.queue);
+    let lines: Vec<&str> = previous_history.lines().chain([line.as_str()]).collect();
+    let mut own = vec![(HISTORY, Bytes::from(lines[lines.len().saturating_sub(HOPS_MAX)..].join("\n")))];
+    let details = v1::RejectDetails::decode(info.reject_details.clone()).unwrap_or_default();
+    let origin = headers.get(ORIGIN).filter(|_| counted.is_some()).cloned();
     if moved {
         // A moved message keeps the reason of its last dead-lettering.
-        written.extend(
-            HEADERS
-                .iter()
-                .filter(|name| **name != HISTORY)
-                .filter_map(|name| Some((*name, headers.get(*name)?.clone()))),
-        );
+        let kept = [QUEUE, REASON, TIME_MS, ATTEMPTS, CAUSE];
+        own.extend(kept.into_iter().filter_map(|name| Some((name, headers.get(name)?.clone()))));
+        own.extend(origin.map(|origin| (ORIGIN, origin)));
     } else {
-        written.extend([
-            (QUEUE, Bytes::from(queue.to_owned())),
+        let here = || format!("{} {} {}", source.uid, source.sequence, info.enqueued_ms).into();
+        own.extend([
+            (QUEUE, Bytes::from(source.queue.to_owned())),
             (REASON, Bytes::from(reason)),
             (TIME_MS, Bytes::from(info.left_ms.to_string())),
             (ATTEMPTS, Bytes::from(attempts.to_string())),
+            (ORIGIN, origin.unwrap_or_else(here)),
         ]);
+        own.extend((!details.cause.is_empty()).then(|| (CAUSE, Bytes::from(details.cause))));
     }
-    let headers = written.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-    let added = v1::Message { headers, ..v1::Message::default() };
-    let mut payload_with_history = without_own_fields(&payload);
-    added.encode_raw(&mut payload_with_history);
-    HopCount { count: steps }.encode_raw(&mut payload_with_history);
+    // A retry loop that adds other headers each time must not grow the message beyond what a queue takes.
+    let has_room = (payload.len() - body.len()) as u64 <= PAYLOAD_OVERHEAD_BYTES_MAX;
+    let of_reject = if has_room { details.headers } else { BTreeMap::new() };
+    let mut payload_with_history = without_own_fields(&payload, &of_reject);
+    let headers = own.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(of_reject).collect();
+    v1::Message { headers, ..v1::Message::default() }.encode_raw(&mut payload_with_history);
+    HopCount { count: Some(hops) }.encode_raw(&mut payload_with_history);
     Some(Bytes::from(payload_with_history))
 }
 
@@ -118,15 +138,8 @@ fn is_decision(reason: LeaveReason) -> bool {
     }
 }
 
-fn hops_before(payload: &Bytes, info: TransferInfo) -> u32 {
-    if info.redriven {
-        return 0;
-    }
-    HopCount::decode(payload.clone()).map_or(0, |steps| steps.count)
-}
-
-/// The payload without the fields that were added here before, so that it does not grow each time.
-fn without_own_fields(payload: &Bytes) -> Vec<u8> {
+/// The payload without the fields that were added here before or are `replaced`, so that it does not grow.
+fn without_own_fields(payload: &Bytes, replaced: &BTreeMap<String, Bytes>) -> Vec<u8> {
     let mut kept = Vec::with_capacity(payload.len() + OWN_FIELDS_BYTES);
     let mut rest = payload.clone();
     while rest.has_remaining() {
@@ -140,7 +153,9 @@ fn without_own_fields(payload: &Bytes) -> Vec<u8> {
             HOP_COUNT_TAG => true,
             HEADERS_TAG if wire_type == WireType::LengthDelimited => {
                 let name = HeaderName::decode_length_delimited(value);
-                name.is_ok_and(|header| HEADERS.contains(&header.name.as_str()))
+                name.is_ok_and(|header| {
+                    HEADERS.contains(&header.name.as_str()) || replaced.contains_key(&header.name)
+                })
             }
             _ => false,
         };
@@ -214,7 +229,19 @@ mod tests {
     use super::*;
 
     fn mark(reason: LeaveReason, left_ms: u64) -> TransferInfo {
-        TransferInfo { reason, left_ms, attempts: 3, redriven: false }
+        TransferInfo {
+            reason,
+            left_ms,
+            attempts: 3,
+            redriven: false,
+            enqueued_ms: 2,
+            reject_details: Bytes::new(),
+        }
+    }
+
+    /// The uid of a queue is the length of its name here.
+    fn add_history(payload: Bytes, queue: &str, info: TransferInfo) -> Option<Bytes> {
+        super::add_history(payload, SourcePosition { queue, uid: queue.len() as u64, sequence: 9 }, &info)
     }
 
     fn header(payload: &Bytes, name: &str) -> String {
@@ -238,6 +265,37 @@ mod tests {
         assert_eq!(v1::Message::decode(twice).unwrap().body, "body");
     }
 
+    #[test]
+    fn the_origin_is_the_queue_that_the_message_was_last_sent_to() {
+        let reject = |payload, queue| add_history(payload, queue, mark(LeaveReason::Rejected, 5)).unwrap();
+        let twice = reject(reject(message(), "a"), "bb");
+        assert_eq!(header(&twice, ORIGIN), "1 9 2");
+        let sent_again = v1::Message::decode(twice.clone()).unwrap().encode_to_vec();
+        assert_eq!(header(&reject(sent_again.into(), "ccc"), ORIGIN), "3 9 2");
+        let moved = add_history(twice, "ccc", mark(LeaveReason::Moved, 6)).unwrap();
+        assert_eq!(header(&reject(moved, "dddd"), ORIGIN), "1 9 2");
+    }
+
+    #[test]
+    fn the_headers_of_rejects_replace_earlier_ones_and_cannot_grow_a_message_for_ever() {
+        let reject = |payload, name: String| {
+            let details =
+                v1::RejectDetails { cause: name.clone(), headers: [(name, vec![b'x'; 4_000].into())].into() };
+            let info = TransferInfo {
+                reject_details: details.encode_to_vec().into(),
+                ..mark(LeaveReason::Rejected, 5)
+            };
+            add_history(payload, "work", info).unwrap()
+        };
+        let same = (0..3).fold(message(), |payload, _| reject(payload, "kind".into()));
+        assert_eq!((header(&same, "kind").len(), same.len() / 4_000), (4_000, 1));
+        let different = (0..100).fold(message(), |payload, round| reject(payload, round.to_string()));
+        assert!((different.len() as u64) < PAYLOAD_OVERHEAD_BYTES_MAX + DEAD_LETTER_HEADERS_BYTES_MAX);
+        assert_eq!(header(&different, CAUSE), "99");
+        let expired = add_history(same, "wait", mark(LeaveReason::Expired, 7)).unwrap();
+        assert_eq!(header(&expired, CAUSE), "", "the cause belongs to the last reason");
+    }
+
     /// A message that has left `steps` queues by itself.
     fn moved_by_itself(steps: usize) -> Bytes {
         let long = "q".repeat(255);
@@ -253,8 +311,8 @@ mod tests {
             assert_eq!(add_history(payload.clone(), "a", mark(reason, 99)), None);
         }
         let redriven = TransferInfo { redriven: true, ..mark(LeaveReason::Expired, 99) };
-        for decision in [mark(LeaveReason::Moved, 99), mark(LeaveReason::Rejected, 99), redriven] {
-            let mut again = add_history(payload.clone(), "a", decision).unwrap();
+        for decision in [mark(LeaveReason::Moved, 99), mark(LeaveReason::Rejected, 99), redriven.clone()] {
+            let mut again = add_history(payload.clone(), "a", decision.clone()).unwrap();
             for _ in 1..HOPS_MAX {
                 again = add_history(again, "a", mark(LeaveReason::Expired, 100)).unwrap();
             }

@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::api::read_payloads;
-use crate::leader_tasks::dead_letter_headers::{self, DeliveryTimes};
+use crate::leader_tasks::dead_letter_headers::{self, DeliveryTimes, SourcePosition};
 use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{reply_result, run_on_leader};
@@ -308,10 +308,15 @@ async fn read_page(
             }
             _ => DeliveryTimes::of_binding(&next, wall),
         };
+        let source = SourcePosition { queue: &page.source_name, uid: page.source, sequence: next.sequence };
         let OutboxMessage { number: sequence, group, priority, transfer_info: mark, .. } = next;
-        let mark = mark.map(|mark| TransferInfo { left_ms: wall.wall_ms(mark.left_ms), ..mark });
+        let mark = mark.map(|mark| TransferInfo {
+            left_ms: wall.wall_ms(mark.left_ms),
+            enqueued_ms: wall.wall_ms(mark.enqueued_ms),
+            ..mark
+        });
         let payload_with_history = match mark {
-            Some(mark) => dead_letter_headers::add_history(payload, &page.source_name, mark),
+            Some(mark) => dead_letter_headers::add_history(payload, source, &mark),
             None => Some(payload),
         };
         match payload_with_history {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 use phalanx_state_machine::command::{QueueKind, QueueSettings};
+use phalanx_state_machine::limits::GATEWAY_OPTIONS_LEVEL;
 use phalanx_state_machine::reply::Rejection;
 use tonic::Status;
 
@@ -115,4 +116,24 @@ fn check_level(state: &NodeState, check: impl Fn(&Catalog) -> Result<(), Rejecti
         catalog.map_or(Ok(()), &check)
     });
     checked.map_err(|rejection| status::from_rejection(&rejection))
+}
+
+/// Checks that all nodes know an option of [`GATEWAY_OPTIONS_LEVEL`]. Otherwise it would be ignored.
+///
+/// # Errors
+/// `INVALID_ARGUMENT`, with the command that upgrades the cluster; `UNAVAILABLE` before the level is known.
+pub fn check_option_level(state: &NodeState, field: &str) -> Result<(), Status> {
+    let level = state.catalog().group.read(|machine| {
+        machine.catalog_state().filter(|catalog| catalog.cluster().is_some()).map(Catalog::level)
+    });
+    match level.ok_or_else(|| status::unavailable("this node does not know the catalog yet"))? {
+        GATEWAY_OPTIONS_LEVEL.. => Ok(()),
+        level => Err(status::invalid(
+            field,
+            format_args!(
+                "needs feature level {GATEWAY_OPTIONS_LEVEL}, and the cluster is at {level}: when all nodes \
+                 run this version, run `phalanx cluster upgrade`"
+            ),
+        )),
+    }
 }

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use phalanx_client::{
-    Client, DeadLetterReason, Error, Message, ParkedReason, Peek, QueueSettings, SubscriptionSettings,
-    TopicSettings,
+    Client, DeadLetterReason, Error, Message, ParkedReason, Peek, QueueSettings, RejectDetails,
+    SubscriptionSettings, TopicSettings,
 };
 use phalanx_state_machine::limits::HOPS_MAX;
 
@@ -279,4 +279,28 @@ async fn only_the_named_reasons_lead_to_the_target_from_queues_and_subscriptions
             .unwrap();
         assert_eq!(first(&client, "failed").await.body, "kept");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dead_letter_that_waits_through_a_restart_keeps_its_cause_and_names_its_origin() {
+    let mut cluster = TestCluster::started(3).await;
+    let client = client(&cluster).await;
+    let narrow = QueueSettings { length_max: Some(1), ..QueueSettings::default() };
+    client.admin().create_queue("failed", narrow).await.unwrap();
+    let uid = client.admin().create_queue("jobs", to("failed")).await.unwrap().uid;
+    client.send("jobs", ["a", "b"].map(|body| Message::new(body).header("kind", "sent"))).await.unwrap();
+    let mut consumer = client.consumer("jobs").open().await.unwrap();
+    for cause in ["short".to_owned(), "é".repeat(3_000)] {
+        let delivery = consumer.next().await.unwrap().unwrap();
+        delivery.reject_with(RejectDetails::new(cause).header("kind", "bad")).await.unwrap();
+    }
+    consumer.close().await.unwrap();
+    cluster.stop_all().await;
+    cluster.start_all().await;
+    for (sequence, cause) in [(1, "short".to_owned()), (2, "é".repeat(2_044))] {
+        let dead_letter = first(&client, "failed").await;
+        assert_eq!((header(&dead_letter, "cause"), &dead_letter.headers["kind"][..]), (cause, &b"bad"[..]));
+        assert!(header(&dead_letter, "origin").starts_with(&format!("{uid} {sequence} ")));
+    }
+    cluster.stop_all().await;
 }

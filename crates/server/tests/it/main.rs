@@ -12,6 +12,7 @@ mod bindings;
 mod bootstrap;
 mod clocks;
 mod configuration;
+mod consumer_options;
 mod damage;
 mod dead_letters;
 mod delays;

@@ -1,11 +1,11 @@
 //! The only client of a chain of three queues, on whatever shards. It rejects messages, and follows them as
-//! dead letters.
+//! dead letters. Some of its acks come late.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx_client::{Error, Message, QueueSettings};
+use phalanx_client::{Delivery, Error, Id, Message, QueueSettings, RejectDetails, SettleItem, SettleOutcome};
 
 use super::{Actor, NEVER_PARKED, Phase, number_of};
 use crate::history::{CHAIN_LENGTH, DeadLetterEvent, EventKind, Outcome};
@@ -86,8 +86,25 @@ impl DeadLetterClient {
             let hops = history.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()).count() as u64;
             self.record(DeadLetterEvent::Received { queue, message, hops });
             let rejected = queue < CHAIN_LENGTH && self.actor.random.chance(60);
-            let settled = if rejected { delivery.reject().await } else { delivery.ack().await };
+            let settled = if rejected {
+                delivery.reject_with(RejectDetails::new(format!("message {message}"))).await
+            } else if self.actor.random.chance(25) {
+                self.ack_late(queue, receiver.id(), delivery).await
+            } else {
+                delivery.ack().await
+            };
             self.record(DeadLetterEvent::Settled { queue, message, rejected, end: outcome(settled) });
+        }
+    }
+
+    /// Gives the message back, and acknowledges it afterwards.
+    async fn ack_late(&self, queue: u64, consumer: Id, delivery: Delivery) -> Result<(), Error> {
+        let token = delivery.token();
+        let ack = SettleItem::late_ack(token, delivery.sequence(), delivery.attempt());
+        delivery.nack(Duration::ZERO).await?;
+        match self.actor.client.settle_as(&self.queues[queue as usize - 1], consumer, &[ack]).await?[..] {
+            [SettleOutcome::Acked] => Ok(()),
+            _ => Err(Error::LeaseOver { token }),
         }
     }
 }

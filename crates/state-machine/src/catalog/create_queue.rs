@@ -25,6 +25,7 @@ impl Catalog {
             QueueKind::Queue | QueueKind::Topic => (None, None),
         };
         let known = self.lookup(&command.namespace, &command.name);
+        let owner = self.owner_for(command, known)?;
         let neighbour = match self.neighbour_of(command) {
             // The neighbour may have been deleted since: a repeated call gets its answer all the same.
             Err(Rejection::Invalid(_)) if known.is_some() && self.level() >= TRANSACTION_RESULTS_LEVEL => {
@@ -71,6 +72,7 @@ impl Catalog {
             policies,
             annotations: annotations.clone(),
             colocated_with: self.colocation_for_new(&command.name, neighbour.as_ref()),
+            owner,
             ..QueueEntry::default()
         };
         self.check_quota(&entry.namespace, std::slice::from_ref(&entry))?;

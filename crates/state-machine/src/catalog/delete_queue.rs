@@ -1,7 +1,10 @@
 //! `DeleteQueue`: the row goes to `deleting`; its shard then drops the queue.
+//!
+//! The subscriptions and bindings of a topic go with it, and so do the queues that a queue owns.
 
-use super::{Catalog, QueueState};
+use super::{Catalog, QueueEntry, QueueState};
 use crate::command::DeleteQueue;
+use crate::ids::QueueUid;
 use crate::reply::{Rejection, Reply};
 
 impl Catalog {
@@ -14,12 +17,16 @@ impl Catalog {
         if entry.kind != command.kind || (command.uid != 0 && entry.uid != command.uid) {
             return Err(Rejection::NotFound);
         }
-        let mut entry = entry.clone();
-        self.delete_subscriptions(&entry);
-        if entry.state() != QueueState::Deleting {
-            entry.state = QueueState::Deleting.into();
-            self.put_queue(entry.clone());
+        let dependents = self.subscriptions(entry).map(|one| one.uid).chain(self.owned_by(entry));
+        let uids: Vec<QueueUid> = dependents.chain([entry.uid]).collect();
+        let deleting =
+            |entry: &QueueEntry| QueueEntry { state: QueueState::Deleting.into(), ..entry.clone() };
+        let reply = Reply::Queue(Box::new(deleting(entry)));
+        for uid in uids {
+            if let Some(entry) = self.queues.get(&uid).filter(|entry| entry.state() != QueueState::Deleting) {
+                self.put_queue(deleting(entry));
+            }
         }
-        Ok(Reply::Queue(Box::new(entry)))
+        Ok(reply)
     }
 }

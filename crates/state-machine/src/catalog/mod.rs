@@ -18,6 +18,7 @@ mod load;
 mod members;
 mod moves;
 pub mod names;
+mod owners;
 mod policies;
 mod queries;
 pub mod records;
@@ -137,6 +138,9 @@ pub struct QueueEntry {
     /// Time of day at which an update last changed it, ms; 0: none has, or the cluster did not note it yet.
     #[prost(uint64, tag = "22")]
     pub updated_ms: u64,
+    /// Name of the queue with which it is deleted; empty: none.
+    #[prost(string, tag = "23")]
+    pub owner: String,
 }
 
 /// The migration of a queue to another shard. Stored.
@@ -223,6 +227,8 @@ pub struct Catalog {
     bindings_by_topic: BTreeSet<(QueueUid, QueueUid)>,
     /// Bindings by what they feed. Follows from `queues`.
     bindings_by_target: BTreeSet<(QueueUid, QueueUid)>,
+    /// Queues by their owner. Follows from `queues`.
+    ownerships: BTreeSet<owners::Ownership>,
     /// Sum of the hashes of all rows. Follows from the rows.
     digest: u64,
     /// Sum of the hashes of the rows of nodes and groups.

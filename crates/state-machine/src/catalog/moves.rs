@@ -15,7 +15,8 @@ use crate::reply::{Rejection, Reply};
 /// The newest feature level that this version knows. 1: everything before there were levels. 2: queues
 /// migrate to other shards; signed tokens have access entries, and there are quotas. 3: every entry names the
 /// level, so that shards follow it. 4: queues have annotations, there are records, and access keys can be
-/// revoked. 5: queues choose the reasons for dead letters.
+/// revoked. 5: queues choose the reasons for dead letters, and there are the options of
+/// [`GATEWAY_OPTIONS_LEVEL`](crate::limits::GATEWAY_OPTIONS_LEVEL).
 pub const LEVEL: u32 = 5;
 /// From this level on, every entry names the feature level: see
 /// [`Batch::level`](crate::command::Batch::level).

@@ -5,6 +5,7 @@ use super::moves::MIGRATION_LEVEL;
 use super::rows::RestoreRange;
 use super::{Catalog, QUEUES_MAX, QueueEntry, QueueState};
 use crate::command::{Annotations, BeginRestore, NameRestored};
+use crate::limits::GATEWAY_OPTIONS_LEVEL;
 use crate::reply::{Rejection, Reply};
 
 /// Most uids of one restore. Most uids of a backup are those of queues that were deleted long ago.
@@ -104,6 +105,9 @@ impl Catalog {
         }
         if self.level() < ANNOTATIONS_LEVEL {
             (entry.annotations, entry.updated_ms) = (Annotations::new(), 0);
+        }
+        if self.level() < GATEWAY_OPTIONS_LEVEL {
+            entry.owner.clear();
         }
         entry.annotations = with_own_memory(&entry.annotations);
         entry

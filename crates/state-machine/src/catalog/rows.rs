@@ -267,6 +267,7 @@ impl Catalog {
                     .entry(entry.namespace.clone())
                     .or_default()
                     .insert(entry.name.clone(), entry.uid);
+                catalog.ownerships.extend(entry.ownership());
                 if let Some((topic, target)) = topic_and_target(&entry) {
                     catalog.bindings_by_topic.insert((topic, entry.uid));
                     catalog.bindings_by_target.insert((target, entry.uid));
@@ -285,6 +286,9 @@ impl Catalog {
                 return;
             };
             catalog.pending.remove(&uid);
+            if let Some(ownership) = entry.ownership() {
+                catalog.ownerships.remove(&ownership);
+            }
             catalog.annotation_bytes -= annotation_bytes(&entry.annotations);
             if let Some((topic, target)) = topic_and_target(&entry) {
                 catalog.bindings_by_topic.remove(&(topic, uid));

@@ -4,7 +4,6 @@ use std::ops::Bound;
 
 use super::{Catalog, QueueEntry, QueueState};
 use crate::command::{CreateQueue, QueueKind, Source};
-use crate::ids::QueueUid;
 use crate::limits::SUBSCRIPTIONS_MAX;
 use crate::queue::parse_conditions;
 use crate::reply::Rejection;
@@ -54,17 +53,5 @@ impl Catalog {
             )));
         }
         Ok((topic.clone(), source))
-    }
-
-    /// Begins to delete all subscriptions and bindings of a topic.
-    pub(super) fn delete_subscriptions(&mut self, topic: &QueueEntry) {
-        let uids: Vec<QueueUid> = self.subscriptions(topic).map(|entry| entry.uid).collect();
-        for uid in uids {
-            let Some(mut entry) = self.queues.get(&uid).cloned() else { continue };
-            if entry.state() != QueueState::Deleting {
-                entry.state = QueueState::Deleting.into();
-                self.put_queue(entry);
-            }
-        }
     }
 }

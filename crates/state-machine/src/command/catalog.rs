@@ -65,6 +65,9 @@ pub struct CreateQueue {
     /// the fewest queues.
     #[prost(string, tag = "40")]
     pub colocate_with: String,
+    /// Of a queue: another one of its namespace, with which it is deleted. Empty = none.
+    #[prost(string, tag = "41")]
+    pub owner: String,
 }
 
 /// See [`CommandKind::CreateAnnotated`].

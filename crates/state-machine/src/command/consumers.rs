@@ -68,12 +68,18 @@ pub struct Attach {
     /// attempt.
     #[prost(message, repeated, tag = "8")]
     pub in_flight: Vec<TokenRange>,
-    /// On a `single_active` queue: the consumer with the highest priority gets the messages.
+    /// Consumers with a higher priority get messages first; on a `single_active` queue all of them.
     #[prost(uint32, tag = "9")]
     pub priority: u32,
     /// The messages are not delivered again, unless the consumer returns them.
     #[prost(bool, tag = "10")]
     pub auto_ack: bool,
+    /// It is the only consumer for as long as it has a stream or may come back.
+    #[prost(bool, tag = "11")]
+    pub exclusive: bool,
+    /// Its leases last until their deadlines, however its stream ends.
+    #[prost(bool, tag = "12")]
+    pub keep_leases: bool,
 }
 
 /// See [`CommandKind::Detach`]. Does nothing if another incarnation is attached.
@@ -167,6 +173,23 @@ pub struct SettleItem {
     /// its deliveries. Empty = remove the state.
     #[prost(bytes = "bytes", optional, tag = "6")]
     pub group_state: Option<Bytes>,
+    /// Ack of a single token: the delivery, in case its lease has ended.
+    #[prost(message, optional, tag = "7")]
+    pub late: Option<LateAck>,
+    /// Reject: goes into the outbox with the dead letter; opaque (an encoded `phalanx.v1.RejectDetails`).
+    #[prost(bytes = "bytes", optional, tag = "8")]
+    pub reject_details: Option<Bytes>,
+}
+
+/// Names a delivery whose lease the machine may have forgotten.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct LateAck {
+    /// Its message.
+    #[prost(uint64, tag = "1")]
+    pub sequence: Sequence,
+    /// Its attempt. A message that has had more attempts stays.
+    #[prost(uint32, tag = "2")]
+    pub attempt: u32,
 }
 
 /// See [`CommandKind::Settle`].

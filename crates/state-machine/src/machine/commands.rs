@@ -2,7 +2,7 @@
 //! concerns.
 
 use super::{Machine, invalid, mark_touched, queue_gone, queue_migration};
-use crate::command::{CommandKind, QueueKind, Receive, Seek, Send};
+use crate::command::{CommandKind, Purge, QueueKind, Receive, Seek, Send};
 use crate::ids::QueueUid;
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Effect, Rejection, Reply};
@@ -23,7 +23,7 @@ impl Machine {
             CommandKind::TermStart(start) => self.start_term(*start, effects),
             CommandKind::PutQueue(put) => self.put_and_assign(put, effects),
             CommandKind::DropQueue(drop) => self.drop_queue(drop.uid, effects),
-            CommandKind::Purge(purge) => self.purge(purge.uid, effects),
+            CommandKind::Purge(purge) => self.purge(*purge, effects),
             CommandKind::Send(send) => self.send(send, effects),
             CommandKind::Receive(receive) => self.receive(receive, effects),
             CommandKind::Seek(seek) => self.seek(seek, effects),
@@ -161,14 +161,15 @@ impl Machine {
         self.with_queue(receive.uid, effects, |queue, context| queue.receive(context, receive))
     }
 
-    fn purge(&mut self, uid: QueueUid, effects: &mut Vec<Effect>) -> Reply {
+    fn purge(&mut self, purge: Purge, effects: &mut Vec<Effect>) -> Reply {
+        let uid = purge.uid;
         if self.topics.contains_key(&uid) {
             return invalid("a topic has no messages of its own: purge its subscriptions");
         }
         let mut deferred = None;
         let reply = self.with_consumer_queue(uid, effects, |queue, context| {
-            let (reply, purged) = queue.purge(context);
-            deferred = Some(purged);
+            let (reply, purged) = queue.purge(context, purge);
+            deferred = purged;
             reply
         });
         self.deferred_frees.extend(deferred);

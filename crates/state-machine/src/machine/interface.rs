@@ -228,7 +228,7 @@ pub struct OutboxMessage {
 }
 
 /// Why and when a message left a queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransferInfo {
     /// Why it left.
     pub reason: LeaveReason,
@@ -238,6 +238,10 @@ pub struct TransferInfo {
     pub attempts: u32,
     /// It was parked there and then redriven.
     pub redriven: bool,
+    /// When it came into that queue, machine time, ms.
+    pub enqueued_ms: TimestampMs,
+    /// See [`SettleItem::reject_details`](crate::command::SettleItem::reject_details); empty = none.
+    pub reject_details: Bytes,
 }
 
 /// The conditions of a subscription: which messages it takes.

@@ -90,6 +90,13 @@ impl Machine {
         Some(QueueInfo { subscription_count, ..queue.info(self.topic_of(queue)) })
     }
 
+    /// Messages of a queue that are ready and not delayed; 0 for an unknown uid.
+    #[must_use]
+    pub fn ready_count(&self, uid: QueueUid) -> u64 {
+        let numbers = self.queues.get(&uid).map(|queue| queue.numbers(None));
+        numbers.map_or(0, |numbers| numbers.ready_count.saturating_sub(numbers.delayed_count))
+    }
+
     /// Numbers of all queues, subscriptions and bindings with a higher uid than `after`, in rising order.
     /// Take a few at a time: no entry is applied meanwhile.
     pub fn queue_numbers(&self, after: QueueUid) -> impl Iterator<Item = QueueNumbers<'_>> + '_ {

@@ -70,10 +70,18 @@ impl Queue {
         let mut bytes = 0;
         let to_message = |(number, entry): (u64, &OutboxEntry)| {
             let slot = self.messages.get(entry.sequence)?;
-            bytes += u64::from(slot.payload_bytes);
+            let reject_details = self.messages.outbox().reject_details(number);
+            bytes += u64::from(slot.payload_bytes) + reject_details.len() as u64;
             let PendingTransfer { reason, left_ms, .. } = entry.transfer;
             let redriven = slot.losses.is_redriven();
-            let mark = TransferInfo { reason, left_ms, attempts: slot.attempts, redriven };
+            let mark = TransferInfo {
+                reason,
+                left_ms,
+                attempts: slot.attempts,
+                redriven,
+                enqueued_ms: slot.enqueued_ms,
+                reject_details,
+            };
             let message = OutboxMessage {
                 number,
                 sequence: entry.sequence,

@@ -125,7 +125,7 @@ pub struct PastDelivery {
 }
 
 /// Where a message goes that leaves its queue, and why. Stored.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct OutboxRow {
     /// Its number in the outbox, strictly rising. The target remembers the last one that it took.
     #[prost(uint64, tag = "1")]
@@ -139,6 +139,9 @@ pub struct OutboxRow {
     /// When it left, machine time.
     #[prost(uint64, tag = "4")]
     pub left_ms: TimestampMs,
+    /// See [`SettleItem::reject_details`](crate::command::SettleItem::reject_details); empty = none.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub reject_details: Bytes,
 }
 
 /// The live leases of 64 consecutive tokens. Stored.

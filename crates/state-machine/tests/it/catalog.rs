@@ -367,7 +367,7 @@ fn listing_page_by_page_gives_each_name_once_and_in_order() {
 #[test]
 fn commands_of_a_shard_are_not_supported_by_the_catalog_and_the_reverse() {
     let mut driver = started(1);
-    assert_eq!(driver.one(CommandKind::Purge(Purge { uid: 1 })), Reply::Rejected(Rejection::Unsupported));
+    assert_eq!(driver.one(CommandKind::Purge(Purge::all(1))), Reply::Rejected(Rejection::Unsupported));
     let mut shard = Driver::new(MachineKind::Shard(1));
     assert_eq!(shard.one(create("q")), Reply::Rejected(Rejection::Unsupported));
     assert_eq!(shard.one(CommandKind::Bootstrap(plan(1))), Reply::Rejected(Rejection::Unsupported));

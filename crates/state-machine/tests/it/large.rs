@@ -217,7 +217,7 @@ fn nothing_is_dirty_after_a_checkpoint_and_settling_all_leaves_few_rows() {
     let before = rows.rows.len();
     rows.checkpoint(&mut driver.machine, true);
     assert_eq!(rows.rows.len(), before);
-    driver.one(CommandKind::Purge(Purge { uid: 1 }));
+    driver.one(CommandKind::Purge(Purge::all(1)));
     rows.checkpoint(&mut driver.machine, true);
     let page = |key: &&Bytes| key[0] == 0x10 && (3..=5).contains(&key[9]);
     assert_eq!(rows.rows.keys().filter(page).count(), 0, "rows of purged messages are garbage");

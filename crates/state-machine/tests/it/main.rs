@@ -17,6 +17,7 @@ mod members;
 mod memory;
 mod model;
 mod moves;
+mod owners;
 mod policies;
 mod records;
 mod restore;

@@ -126,7 +126,7 @@ fn what_is_purged_is_freed_as_fast_as_new_messages_can_come() {
     let send = |count: usize| {
         CommandKind::Send(Send { uid: 1, messages: vec![NewMessage::default(); count], ..Default::default() })
     };
-    let purge = || CommandKind::Purge(Purge { uid: 1 });
+    let purge = || CommandKind::Purge(Purge::all(1));
     // Many purges of nearly nothing, and few of as much as one entry can bring.
     for (count, rounds) in [(0, 1_000), (1, 1_000), (10_000, 6)] {
         let mut driver = Driver::new(MachineKind::Shard(1));

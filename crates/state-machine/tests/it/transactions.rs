@@ -247,7 +247,7 @@ impl World {
     /// Makes room in the output queue.
     fn consume_output(&mut self) {
         // The copies still count what was sent.
-        self.apply(CommandKind::Purge(phalanx_state_machine::command::Purge { uid: OUTPUT }));
+        self.apply(CommandKind::Purge(phalanx_state_machine::command::Purge::all(OUTPUT)));
     }
 
     fn reload(&mut self) {
@@ -392,7 +392,7 @@ fn states_of_groups_have_a_bound_that_holds_for_all_parts_of_a_transaction_and_n
         let command = Transaction { uid: INPUT, settles: settles.clone(), ..Transaction::default() };
         let reply = world.driver.one(CommandKind::Transaction(command));
         if matches!(reply, Reply::Rejected(_)) {
-            world.driver.one(CommandKind::Purge(phalanx_state_machine::command::Purge { uid: INPUT }));
+            world.driver.one(CommandKind::Purge(phalanx_state_machine::command::Purge::all(INPUT)));
         }
         matches!(reply, Reply::Transacted { .. })
     };

@@ -270,7 +270,7 @@ fn any_but_restores(rng: &mut Rng) -> CommandKind {
             start: rng.chance(30).then(|| place(rng)),
         }),
         3 => CommandKind::DropQueue(DropQueue { uid: uid(rng) }),
-        4 => CommandKind::Purge(Purge { uid: uid(rng) }),
+        4 => CommandKind::Purge(Purge::all(uid(rng))),
         5 => CommandKind::Send(send(rng)),
         6 => receive(rng),
         7 => attach(rng),

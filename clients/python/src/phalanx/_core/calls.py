@@ -11,7 +11,7 @@ from phalanx._core.router import QueueKey
 from phalanx.v1 import messages_pb2 as pb
 
 
-async def receive(core: Core, queue: QueueKey, request: pb.ReceiveRequest, wait: float) -> Sequence[pb.Delivery]:
+async def receive(core: Core, queue: QueueKey, request: pb.ReceiveRequest, wait: float) -> pb.ReceiveResponse:
     """Receives messages. Waits up to `wait` seconds for the first one.
 
     The call is repeated under one request id until it is answered. Messages that do not match their checksums
@@ -28,7 +28,7 @@ async def receive(core: Core, queue: QueueKey, request: pb.ReceiveRequest, wait:
     def mark_repeated() -> None:
         request.repeated = True
 
-    response = await core.call(
+    return await core.call(
         rpc.RECEIVE,
         request_with_remaining_wait,
         Idempotency.IDEMPOTENT,
@@ -36,7 +36,6 @@ async def receive(core: Core, queue: QueueKey, request: pb.ReceiveRequest, wait:
         extra=wait,
         on_outcome_unknown=mark_repeated,
     )
-    return response.deliveries
 
 
 async def settle(

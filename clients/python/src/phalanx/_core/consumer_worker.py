@@ -43,10 +43,12 @@ class ConsumerOptions:
     #: Seconds; `None`: leases are never extended.
     max_processing: Optional[float] = limits.MAX_PROCESSING_S
     settle_deadline: float = limits.SETTLE_DEADLINE_S
-    #: Priority on a queue with a single active consumer: the highest is active.
+    #: Consumers with a higher one are served first.
     priority: int = 0
     #: At-most-once mode.
     auto_ack: bool = False
+    exclusive: bool = False
+    keep_leases: bool = False
 
 
 def window_of(messages: int, size: int) -> pb.Window:
@@ -126,9 +128,9 @@ class ConsumerWorker:
 
     async def close(self) -> None:
         """Waits until all settles are answered, then returns all other deliveries."""
-        # In this mode closing returns no messages, so release them here. The later ones of a group must go
+        # In these modes closing returns no messages, so release them here. The later ones of a group must go
         # first, because a return also ends the leases behind it.
-        while self._options.auto_ack:
+        while self._options.auto_ack or self._options.keep_leases:
             lease = self.in_flight.take_latest_ready()
             if lease is None:
                 break
@@ -184,6 +186,8 @@ class ConsumerWorker:
             held=self.in_flight.tokens(),
             priority=self._options.priority,
             auto_ack=self._options.auto_ack and not is_closing,
+            exclusive=self._options.exclusive,
+            keep_leases=self._options.keep_leases,
         )
         self._incarnation += 1
 

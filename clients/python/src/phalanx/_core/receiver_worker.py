@@ -71,7 +71,7 @@ class ReceiverWorker:
             auto_ack=self._auto_ack,
             sequences=sequences,
         )
-        deliveries = await calls.receive(self._core, self._queue, request, wait)
+        deliveries = (await calls.receive(self._core, self._queue, request, wait)).deliveries
         now = time.monotonic()
         received: List[LeasedMessage] = []
         for delivery in deliveries:

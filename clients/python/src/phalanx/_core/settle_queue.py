@@ -12,7 +12,7 @@ import time
 from collections import deque
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import Deque, Dict, List, Optional
+from typing import Deque, Dict, List, Optional, Tuple
 
 from phalanx import errors, limits
 from phalanx._core.lease import Lease
@@ -41,6 +41,19 @@ class Action:
     delay_ms: int = 0
     #: For an extension only; 0: the original length of the lease.
     lease_ms: int = 0
+    #: For a late ack only: sequence and attempt of the delivery.
+    late: Optional[Tuple[int, int]] = None
+    #: For a reject only: an encoded ``RejectDetails``.
+    details: bytes = b""
+
+    def to_wire(self) -> pb.SettleItem:
+        """The protobuf form, without tokens."""
+        item = pb.SettleItem(action=self.kind, delay_ms=self.delay_ms, lease_ms=self.lease_ms)
+        if self.late:
+            item.late.sequence, item.late.attempt = self.late
+        if self.details:
+            item.details.ParseFromString(self.details)
+        return item
 
 
 ACK = Action(pb.SETTLE_ACTION_ACK)
@@ -258,11 +271,8 @@ class SettleQueue:
 def _add_to_frame(items: List[pb.SettleItem], last: Optional[Action], settle: _PendingSettle) -> Action:
     """Adds `settle` to the frame, in the last range if its token is the next one."""
     token = settle.lease.token
-    if not items or last != settle.action:
-        item = pb.SettleItem(
-            action=settle.action.kind, delay_ms=settle.action.delay_ms, lease_ms=settle.action.lease_ms
-        )
-        items.append(item)
+    if not items or last != settle.action or settle.action.details:
+        items.append(settle.action.to_wire())
     tokens = items[-1].tokens
     # The server skips unknown tokens of a wider range, and reports the end of their leases instead. For a
     # repeated settle that report may never come, so it gets a range, and thus a result, of its own.

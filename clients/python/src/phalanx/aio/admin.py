@@ -43,6 +43,7 @@ class Admin(TopicAdmin, BindingAdmin):
         *,
         colocate_with: str = "",
         annotations: Optional[AnnotationsLike] = None,
+        owner: str = "",
     ) -> Queue:
         """Creates a queue. If a queue with the same name and settings exists already, returns that one.
 
@@ -50,6 +51,7 @@ class Admin(TopicAdmin, BindingAdmin):
             transaction.
         :param annotations: what the program keeps with the queue. An existing queue must have the same ones,
             unless there are none here.
+        :param owner: another queue. When that one is deleted or expires, this one is deleted, too.
         :raises AlreadyExists: the queue has other settings or annotations, or is being deleted.
         """
         wire = (settings or QueueSettings()).to_wire()
@@ -58,6 +60,7 @@ class Admin(TopicAdmin, BindingAdmin):
             name=name,
             settings=wire,
             colocate_with=colocate_with,
+            owner=owner,
             annotations=annotations_to_wire(annotations),
         )
         return Queue.from_wire(await self._core.call(rpc.CREATE_QUEUE, request, Idempotency.IDEMPOTENT))
@@ -108,13 +111,19 @@ class Admin(TopicAdmin, BindingAdmin):
             lambda uid: pb.DeleteQueueRequest(namespace=self._namespace, name=name, uid=uid),
         )
 
-    async def purge_queue(self, name: str) -> int:
+    async def purge_queue(
+        self, name: str, *, keep_in_flight: bool = False, forget_deduplication_ids: bool = False
+    ) -> int:
         """Removes all messages of a queue, including those in flight. Returns how many.
 
         The call is not retried when its reply is lost, because a repetition would remove messages that were
         sent since. If the queue is replaced by another of the same name, that one is not affected.
+
+        :param keep_in_flight: leave the messages that are in flight, or on their way to another queue.
+        :param forget_deduplication_ids: accept messages again whose deduplication ids the queue has seen.
         """
         request = pb.PurgeQueueRequest(namespace=self._namespace, name=name, uid=await self._uid(name))
+        request.keep_in_flight, request.forget_deduplication_ids = keep_in_flight, forget_deduplication_ids
         response = await self._core.call(
             rpc.PURGE_QUEUE, request, Idempotency.NOT_IDEMPOTENT, QueueKey(self._namespace, name)
         )

@@ -236,7 +236,8 @@ class Client:
             auto_ack=auto_ack,
             sequences=chosen,
         )
-        deliveries = await calls.receive(self._core, self._key(queue), request, wait)
+        response = await calls.receive(self._core, self._key(queue), request, wait)
+        deliveries = response.deliveries
         damaged = [delivery.token for delivery in deliveries if not is_whole(delivery.message)]
         if damaged:
             _log.error("messages of %s that do not match their checksums are returned to the queue", queue)
@@ -244,7 +245,7 @@ class Client:
                 await self.settle_as(queue, consumer_id, [SettleItem(token, DAMAGED) for token in damaged])
             except errors.Error as error:
                 _log.debug("they return when their leases end: %s", error)
-        return [ReceivedMessage.from_wire(delivery) for delivery in deliveries if delivery.token not in damaged]
+        return [ReceivedMessage.from_wire(one, response.ready) for one in deliveries if one.token not in damaged]
 
     async def settle_as(self, queue: str, consumer_id: bytes, items: Iterable[SettleItem]) -> List[SettleOutcome]:
         """Settles deliveries that the consumer `consumer_id` received. Returns one outcome for each item.
@@ -321,6 +322,8 @@ class Client:
         open_deadline: float = limits.OPEN_DEADLINE_S,
         priority: int = 0,
         auto_ack: bool = False,
+        exclusive: bool = False,
+        keep_leases: bool = False,
     ) -> Consumer:
         """Attaches a consumer, which is a stream of deliveries.
 
@@ -337,13 +340,27 @@ class Client:
         :param settle_deadline: time from a settle to its reply, seconds. After it the outcome is reported as
             unknown.
         :param open_deadline: time limit for this call, seconds.
-        :param priority: priority on a queue with a single active consumer: the consumer with the highest
-            priority receives the messages.
+        :param priority: consumers with a lower priority get messages only while the window of this one is
+            full; on a queue with a single active consumer, none at all.
         :param auto_ack: at-most-once delivery: each message is acknowledged before you see it. Messages in
             flight are lost if this process dies, and no message is delivered twice.
+        :param exclusive: be the only consumer of the queue. The call fails if there is another one, and
+            others are refused until this one has closed or its reconnect grace is over.
+        :param keep_leases: when the consumer is closed or lost, its leases last until their deadlines, so
+            that any process can still end them with :meth:`settle_as`.
         """
         options = ConsumerOptions(
-            consumer_id, name, window, window_bytes, millis(lease), max_processing, settle_deadline, priority, auto_ack
+            consumer_id,
+            name,
+            window,
+            window_bytes,
+            millis(lease),
+            max_processing,
+            settle_deadline,
+            priority,
+            auto_ack,
+            exclusive,
+            keep_leases,
         )
         worker = ConsumerWorker(self._core, self._key(queue), options)
         self._handles.add(worker)

@@ -8,8 +8,8 @@ from typing import Optional, Type
 
 from phalanx._core.consumer_worker import ConsumerWorker
 from phalanx._core.lease import ReturnReason
-from phalanx._core.settle_queue import ACK, DEFER, REJECT, RELEASE, Action
-from phalanx.delivery import BaseDelivery, extend_action, nack_action
+from phalanx._core.settle_queue import ACK, DEFER, RELEASE, Action
+from phalanx.delivery import BaseDelivery, RejectHeaders, extend_action, nack_action, reject_action
 
 
 class Delivery(BaseDelivery):
@@ -50,12 +50,15 @@ class Delivery(BaseDelivery):
         """
         await self.defer_nowait()
 
-    async def reject(self) -> None:
+    async def reject(self, cause: str = "", headers: RejectHeaders = None) -> None:
         """Rejects the message for good: it goes to the dead-letter target, or is dropped if there is none.
+
+        The dead letter gets `cause` as its header ``phalanx-dead-letter-cause``, and up to 16 `headers`.
+        They have at most 4,096 bytes together; a cause that does not fit is cut.
 
         Raises the same errors as :meth:`ack`.
         """
-        await self.reject_nowait()
+        await self.reject_nowait(cause, headers)
 
     async def extend(self, lease: Optional[float] = None) -> None:
         """Extends the lease to `lease` seconds from now; `None`: to its original length.
@@ -80,9 +83,9 @@ class Delivery(BaseDelivery):
         """Like :meth:`defer`, without waiting for the reply."""
         return self._settle(DEFER)
 
-    def reject_nowait(self) -> asyncio.Future[None]:
+    def reject_nowait(self, cause: str = "", headers: RejectHeaders = None) -> asyncio.Future[None]:
         """Like :meth:`reject`, without waiting for the reply."""
-        return self._settle(REJECT)
+        return self._settle(reject_action(cause, headers))
 
     async def lost(self) -> ReturnReason:
         """Waits until the lease ends, and returns the reason."""

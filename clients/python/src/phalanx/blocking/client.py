@@ -219,6 +219,8 @@ class Client:
         open_deadline: float = limits.OPEN_DEADLINE_S,
         priority: int = 0,
         auto_ack: bool = False,
+        exclusive: bool = False,
+        keep_leases: bool = False,
     ) -> Consumer:
         """Attaches a consumer, which is a stream of deliveries. See :meth:`phalanx.aio.Client.consumer`."""
         opening = self._aio.consumer(
@@ -233,6 +235,8 @@ class Client:
             open_deadline=open_deadline,
             priority=priority,
             auto_ack=auto_ack,
+            exclusive=exclusive,
+            keep_leases=keep_leases,
         )
         return Consumer(loop.run(opening)._worker)
 
@@ -309,9 +313,12 @@ class Admin(TopicAdmin, BindingAdmin):
         *,
         colocate_with: str = "",
         annotations: Optional[AnnotationsLike] = None,
+        owner: str = "",
     ) -> Queue:
         """Creates a queue. If a queue with the same name and settings exists already, returns that one."""
-        creating = self._aio.create_queue(name, settings, colocate_with=colocate_with, annotations=annotations)
+        creating = self._aio.create_queue(
+            name, settings, colocate_with=colocate_with, annotations=annotations, owner=owner
+        )
         return loop.run(creating)
 
     def update_queue(
@@ -332,9 +339,12 @@ class Admin(TopicAdmin, BindingAdmin):
         """Deletes a queue with its messages. Returns when the name can be used again."""
         loop.run(self._aio.delete_queue(name))
 
-    def purge_queue(self, name: str) -> int:
-        """Removes all messages of a queue, including those in flight. Returns how many."""
-        return loop.run(self._aio.purge_queue(name))
+    def purge_queue(self, name: str, *, keep_in_flight: bool = False, forget_deduplication_ids: bool = False) -> int:
+        """Removes all messages of a queue. Returns how many. See :meth:`phalanx.aio.Admin.purge_queue`."""
+        purging = self._aio.purge_queue(
+            name, keep_in_flight=keep_in_flight, forget_deduplication_ids=forget_deduplication_ids
+        )
+        return loop.run(purging)
 
     def delete_messages(self, name: str, sequences: Iterable[int]) -> DeletedMessages:
         """Deletes messages by their sequences, at most 16,384, also delayed and parked ones."""

@@ -11,9 +11,9 @@ from typing import List, Optional, Sequence, Type
 from phalanx._core.consumer_worker import ConsumerWorker
 from phalanx._core.lease import ReturnReason
 from phalanx._core.receiver_worker import ReceiverWorker
-from phalanx._core.settle_queue import ACK, DEFER, REJECT, RELEASE, Action
+from phalanx._core.settle_queue import ACK, DEFER, RELEASE, Action
 from phalanx.blocking import loop
-from phalanx.delivery import BaseDelivery, extend_action, nack_action
+from phalanx.delivery import BaseDelivery, RejectHeaders, extend_action, nack_action, reject_action
 
 
 class Delivery(BaseDelivery):
@@ -54,12 +54,15 @@ class Delivery(BaseDelivery):
         """
         self.defer_nowait().result()
 
-    def reject(self) -> None:
+    def reject(self, cause: str = "", headers: RejectHeaders = None) -> None:
         """Rejects the message for good: it goes to the dead-letter target, or is dropped if there is none.
+
+        The dead letter gets `cause` as its header ``phalanx-dead-letter-cause``, and up to 16 `headers`.
+        They have at most 4,096 bytes together; a cause that does not fit is cut.
 
         Raises the same errors as :meth:`ack`.
         """
-        self.reject_nowait().result()
+        self.reject_nowait(cause, headers).result()
 
     def extend(self, lease: Optional[float] = None) -> None:
         """Extends the lease to `lease` seconds from now; `None`: to its original length.
@@ -84,9 +87,9 @@ class Delivery(BaseDelivery):
         """Like :meth:`defer`, without waiting for the reply."""
         return self._settle(DEFER)
 
-    def reject_nowait(self) -> concurrent.futures.Future[None]:
+    def reject_nowait(self, cause: str = "", headers: RejectHeaders = None) -> concurrent.futures.Future[None]:
         """Like :meth:`reject`, without waiting for the reply."""
-        return self._settle(REJECT)
+        return self._settle(reject_action(cause, headers))
 
     def wait_lost(self, timeout: Optional[float] = None) -> Optional[ReturnReason]:
         """Waits until the lease ends, at most `timeout` seconds.

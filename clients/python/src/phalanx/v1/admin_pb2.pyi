@@ -164,7 +164,7 @@ class Annotations(_message.Message):
     def __init__(self, entries: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
 
 class Queue(_message.Message):
-    __slots__ = ("namespace", "name", "uid", "shard", "version", "settings", "created_ms", "state", "policies", "annotations", "updated_ms")
+    __slots__ = ("namespace", "name", "uid", "shard", "version", "settings", "created_ms", "state", "policies", "annotations", "updated_ms", "owner")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -176,6 +176,7 @@ class Queue(_message.Message):
     POLICIES_FIELD_NUMBER: _ClassVar[int]
     ANNOTATIONS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_MS_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     uid: int
@@ -187,7 +188,8 @@ class Queue(_message.Message):
     policies: _containers.RepeatedCompositeFieldContainer[AppliedPolicy]
     annotations: Annotations
     updated_ms: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., shard: _Optional[int] = ..., version: _Optional[int] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., created_ms: _Optional[int] = ..., state: _Optional[str] = ..., policies: _Optional[_Iterable[_Union[AppliedPolicy, _Mapping]]] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., updated_ms: _Optional[int] = ...) -> None: ...
+    owner: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., shard: _Optional[int] = ..., version: _Optional[int] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., created_ms: _Optional[int] = ..., state: _Optional[str] = ..., policies: _Optional[_Iterable[_Union[AppliedPolicy, _Mapping]]] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., updated_ms: _Optional[int] = ..., owner: _Optional[str] = ...) -> None: ...
 
 class AppliedPolicy(_message.Message):
     __slots__ = ("name", "precedence", "settings")
@@ -200,18 +202,20 @@ class AppliedPolicy(_message.Message):
     def __init__(self, name: _Optional[str] = ..., precedence: _Optional[int] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ...) -> None: ...
 
 class CreateQueueRequest(_message.Message):
-    __slots__ = ("namespace", "name", "settings", "colocate_with", "annotations")
+    __slots__ = ("namespace", "name", "settings", "colocate_with", "annotations", "owner")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     COLOCATE_WITH_FIELD_NUMBER: _ClassVar[int]
     ANNOTATIONS_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     settings: QueueSettings
     colocate_with: str
     annotations: Annotations
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., colocate_with: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ...) -> None: ...
+    owner: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., colocate_with: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., owner: _Optional[str] = ...) -> None: ...
 
 class UpdateQueueRequest(_message.Message):
     __slots__ = ("namespace", "name", "settings", "if_version", "uid", "annotations")
@@ -262,14 +266,18 @@ class LookupResponse(_message.Message):
     def __init__(self, uid: _Optional[int] = ..., version: _Optional[int] = ..., kind: _Optional[str] = ...) -> None: ...
 
 class PurgeQueueRequest(_message.Message):
-    __slots__ = ("namespace", "name", "uid")
+    __slots__ = ("namespace", "name", "uid", "keep_in_flight", "forget_deduplication_ids")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
+    KEEP_IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
+    FORGET_DEDUPLICATION_IDS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     uid: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ...) -> None: ...
+    keep_in_flight: bool
+    forget_deduplication_ids: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., keep_in_flight: bool = ..., forget_deduplication_ids: bool = ...) -> None: ...
 
 class PurgeQueueResponse(_message.Message):
     __slots__ = ("removed",)

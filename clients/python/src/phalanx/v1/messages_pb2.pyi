@@ -211,10 +211,12 @@ class ReceiveRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., max_messages: _Optional[int] = ..., wait_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., repeated: bool = ..., auto_ack: bool = ..., sequences: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("deliveries",)
+    __slots__ = ("deliveries", "ready")
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
+    READY_FIELD_NUMBER: _ClassVar[int]
     deliveries: _containers.RepeatedCompositeFieldContainer[Delivery]
-    def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ...) -> None: ...
+    ready: int
+    def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., ready: _Optional[int] = ...) -> None: ...
 
 class Delivery(_message.Message):
     __slots__ = ("token", "sequence", "attempt", "deadline_ms", "enqueued_ms", "redelivery", "message", "lease_left_ms", "group_state")
@@ -251,7 +253,7 @@ class ConsumeRequest(_message.Message):
     def __init__(self, attach: _Optional[_Union[ConsumerAttach, _Mapping]] = ..., settle: _Optional[_Iterable[_Union[SettleItem, _Mapping]]] = ..., window: _Optional[_Union[Window, _Mapping]] = ..., close: bool = ...) -> None: ...
 
 class ConsumerAttach(_message.Message):
-    __slots__ = ("namespace", "queue", "consumer_id", "incarnation", "name", "window", "lease_ms", "held", "priority", "auto_ack")
+    __slots__ = ("namespace", "queue", "consumer_id", "incarnation", "name", "window", "lease_ms", "held", "priority", "auto_ack", "exclusive", "keep_leases")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -262,6 +264,8 @@ class ConsumerAttach(_message.Message):
     HELD_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
     AUTO_ACK_FIELD_NUMBER: _ClassVar[int]
+    EXCLUSIVE_FIELD_NUMBER: _ClassVar[int]
+    KEEP_LEASES_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     queue: str
     consumer_id: bytes
@@ -272,7 +276,9 @@ class ConsumerAttach(_message.Message):
     held: _containers.RepeatedCompositeFieldContainer[TokenRange]
     priority: int
     auto_ack: bool
-    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., name: _Optional[str] = ..., window: _Optional[_Union[Window, _Mapping]] = ..., lease_ms: _Optional[int] = ..., held: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., priority: _Optional[int] = ..., auto_ack: bool = ...) -> None: ...
+    exclusive: bool
+    keep_leases: bool
+    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., name: _Optional[str] = ..., window: _Optional[_Union[Window, _Mapping]] = ..., lease_ms: _Optional[int] = ..., held: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., priority: _Optional[int] = ..., auto_ack: bool = ..., exclusive: bool = ..., keep_leases: bool = ...) -> None: ...
 
 class Window(_message.Message):
     __slots__ = ("messages", "bytes")
@@ -321,18 +327,45 @@ class TokenRange(_message.Message):
     def __init__(self, first: _Optional[int] = ..., last: _Optional[int] = ...) -> None: ...
 
 class SettleItem(_message.Message):
-    __slots__ = ("action", "tokens", "up_to", "delay_ms", "lease_ms")
+    __slots__ = ("action", "tokens", "up_to", "delay_ms", "lease_ms", "late", "details")
     ACTION_FIELD_NUMBER: _ClassVar[int]
     TOKENS_FIELD_NUMBER: _ClassVar[int]
     UP_TO_FIELD_NUMBER: _ClassVar[int]
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     LEASE_MS_FIELD_NUMBER: _ClassVar[int]
+    LATE_FIELD_NUMBER: _ClassVar[int]
+    DETAILS_FIELD_NUMBER: _ClassVar[int]
     action: SettleAction
     tokens: _containers.RepeatedCompositeFieldContainer[TokenRange]
     up_to: int
     delay_ms: int
     lease_ms: int
-    def __init__(self, action: _Optional[_Union[SettleAction, str]] = ..., tokens: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., up_to: _Optional[int] = ..., delay_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ...) -> None: ...
+    late: LateAck
+    details: RejectDetails
+    def __init__(self, action: _Optional[_Union[SettleAction, str]] = ..., tokens: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., up_to: _Optional[int] = ..., delay_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., late: _Optional[_Union[LateAck, _Mapping]] = ..., details: _Optional[_Union[RejectDetails, _Mapping]] = ...) -> None: ...
+
+class LateAck(_message.Message):
+    __slots__ = ("sequence", "attempt")
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    sequence: int
+    attempt: int
+    def __init__(self, sequence: _Optional[int] = ..., attempt: _Optional[int] = ...) -> None: ...
+
+class RejectDetails(_message.Message):
+    __slots__ = ("cause", "headers")
+    class HeadersEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: bytes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    HEADERS_FIELD_NUMBER: _ClassVar[int]
+    cause: str
+    headers: _containers.ScalarMap[str, bytes]
+    def __init__(self, cause: _Optional[str] = ..., headers: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
 
 class SettleRequest(_message.Message):
     __slots__ = ("namespace", "queue", "consumer_id", "items")

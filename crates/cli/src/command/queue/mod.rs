@@ -10,7 +10,7 @@ pub mod selection_job;
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, IsTerminal as _};
 
-use phalanx_client::{Error, PriorityInfo, Queue, QueueInfo, QueueSettings};
+use phalanx_client::{Error, PriorityInfo, PurgeOptions, Queue, QueueInfo, QueueSettings};
 use serde::Serialize;
 
 use crate::annotations::{self, DeclaredAnnotations};
@@ -36,6 +36,7 @@ struct QueueJson {
     policies: Vec<AppliedJson>,
     annotations: DeclaredAnnotations,
     updated_ms: u64,
+    owner: String,
 }
 
 #[derive(Serialize)]
@@ -78,10 +79,13 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
     let admin = client.admin();
     match command {
         QueueCommand::Copy(args) => copy::run(&client, &args, common).await,
-        QueueCommand::Create { name, colocate_with, settings, annotations } => {
+        QueueCommand::Create { name, colocate_with, owner, settings, annotations } => {
             let settings = apply_to_queue(QueueSettings::default(), &settings);
             let annotations = annotations.for_new();
-            let queue = admin.create_queue_beside_with(&name, &colocate_with, settings, annotations).await?;
+            let queue = match owner {
+                Some(owner) => admin.create_owned_queue(&name, &owner, settings, annotations).await?,
+                None => admin.create_queue_beside_with(&name, &colocate_with, settings, annotations).await?,
+            };
             show(common.output, &queue_json(&queue), || {
                 format!("queue {} is on shard {}", queue.name, queue.shard)
             })
@@ -114,9 +118,12 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
         QueueCommand::Move { sift, to, back: _, parked } => {
             selection_job::move_messages(&admin, &sift, to, parked, common.output).await
         }
-        QueueCommand::Purge { name, yes } => {
+        QueueCommand::Purge { name, keep_in_flight, forget_deduplication_ids, yes } => {
             confirm(yes, &format!("Remove all messages of queue {name}?"))?;
-            let removed = admin.purge_queue(&name).await.map_err(unknown_purge)?;
+            let mut options = PurgeOptions::default();
+            options.keep_in_flight = keep_in_flight;
+            options.forget_deduplication_ids = forget_deduplication_ids;
+            let removed = admin.purge_queue_with(&name, options).await.map_err(unknown_purge)?;
             show(common.output, &serde_json::json!({ "purged": name, "removed": removed }), || {
                 format!("{} removed from queue {name}", messages(removed))
             })
@@ -209,6 +216,9 @@ fn info(info: &QueueInfo, output: OutputFormat) -> Outcome {
 fn extra_lines(info: &QueueInfo) -> Vec<String> {
     let mut lines: Vec<String> = info.queue.policies.iter().map(applied).collect();
     lines.extend(annotations::describe(&info.queue.annotations));
+    if !info.queue.owner.is_empty() {
+        lines.push(format!("it is deleted with its owner {}", info.queue.owner));
+    }
     if info.unseen > 0 {
         lines.push(format!("{} earlier messages are still being matched", thousands(info.unseen)));
     }
@@ -235,6 +245,7 @@ fn queue_json(queue: &Queue) -> QueueJson {
         policies: queue.policies.iter().map(AppliedJson::of).collect(),
         annotations: DeclaredAnnotations(queue.annotations.clone()),
         updated_ms: print::unix_ms(queue.updated),
+        owner: queue.owner.clone(),
     }
 }
 

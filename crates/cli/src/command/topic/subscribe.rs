@@ -32,6 +32,7 @@ pub async fn run(args: SubscribeArgs, common: &CommonArgs) -> Outcome {
         headers: args.headers,
         auto_ack: false,
         priority: 0,
+        exclusive: false,
     };
     let outcome = consume::run(consume, common).await;
     // If this fails, the subscription expires by itself.

@@ -15,6 +15,10 @@ pub const HEADERS_MAX: usize = 128;
 pub const HEADER_NAME_BYTES_MAX: usize = 255;
 /// Names and values of all headers of one message, bytes.
 pub const HEADERS_BYTES_MAX: usize = 64 * 1024;
+/// Headers of one reject.
+pub const REJECT_HEADERS_MAX: usize = 16;
+/// Cause, and names and values of the headers, of one reject, bytes.
+pub const REJECT_DETAILS_BYTES_MAX: usize = 4_096;
 /// Deduplication id, bytes.
 pub const DEDUPLICATION_ID_BYTES_MAX: usize = 256;
 /// Content type, correlation id, reply-to, traceparent, sent-to: each, bytes.
@@ -78,6 +82,10 @@ const ATTRIBUTE_BYTES_TOTAL: usize =
     5 * ATTRIBUTE_BYTES_MAX + ROUTING_KEY_BYTES_MAX + DEDUPLICATION_ID_BYTES_MAX + GROUP_BYTES_MAX;
 /// Tags and lengths around one header or attribute, bytes.
 const FIELD_OVERHEAD: usize = 16;
+const _: () = assert!(
+    REJECT_DETAILS_BYTES_MAX + (REJECT_HEADERS_MAX + 1) * FIELD_OVERHEAD
+        <= phalanx_state_machine::limits::REJECT_DETAILS_STORED_BYTES_MAX
+);
 const _: () = assert!(
     HEADERS_BYTES_MAX + ATTRIBUTE_BYTES_TOTAL + (HEADERS_MAX + 8) * FIELD_OVERHEAD
         <= machine::PAYLOAD_OVERHEAD_BYTES_MAX as usize

@@ -168,7 +168,8 @@ async fn serve(
                 let tokens = deliveries.iter().map(|one| one.token);
                 reserved.keep_until_leases_end(tokens, Duration::from_millis(first.lease_left_ms));
             }
-            return Ok(v1::ReceiveResponse { deliveries });
+            let ready = local.replica.group.read(|machine| machine.ready_count(local.uid));
+            return Ok(v1::ReceiveResponse { deliveries, ready });
         }
         let Some(waiter) = &mut waiter else { return Ok(v1::ReceiveResponse::default()) };
         tokio::select! {

@@ -2,20 +2,28 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use phalanx_proto::v1;
-use phalanx_state_machine::command::{Command, CommandKind, Settle, SettleAction, SettleItem, TokenRange};
+use phalanx_state_machine::command::{
+    Command, CommandKind, LateAck, Settle, SettleAction, SettleItem, TokenRange,
+};
 use phalanx_state_machine::ids::{Id128, QueueUid};
 use phalanx_state_machine::reply::{Reply, SettleOutcome, SettleResult};
 use phalanx_state_machine::wall_clock::WallClock;
+use prost::Message as _;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use super::limits::{LEASE_MS_MAX, SETTLE_ITEMS_MAX, TOKEN_RANGES_MAX};
+use super::limits::{
+    HEADER_NAME_BYTES_MAX, LEASE_MS_MAX, REJECT_DETAILS_BYTES_MAX, REJECT_HEADERS_MAX, SETTLE_ITEMS_MAX,
+    TOKEN_RANGES_MAX,
+};
 use super::{MessagesApi, QueueCall, queue_target, serve_at_leader};
 use crate::auth::access::Allowance;
 use crate::auth::authorize;
 use crate::convert;
 use crate::net::forward::CallKind;
+use crate::routing::catalog_reader::check_option_level;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
@@ -30,6 +38,9 @@ pub(in crate::api) async fn settle(
     let queue = convert::queue_name("queue", &request.queue)?;
     let consumer = convert::id("consumer_id", &request.consumer_id)?;
     let items = items_from_proto(&request.items)?;
+    if items.iter().any(|item| item.late.is_some()) {
+        check_option_level(&api.state, "items.late")?;
+    }
     let deadline = Instant::now() + caller.unary_deadline();
     let rule = &authorize::SETTLE;
     let call = QueueCall {
@@ -118,6 +129,15 @@ fn item_from_proto(item: &v1::SettleItem) -> Result<SettleItem, Status> {
             return Err(status::invalid(field, format_args!("{ms} ms, at most {LEASE_MS_MAX}")));
         }
     }
+    let is_single = |wanted| {
+        action == wanted && item.up_to == 0 && matches!(item.tokens[..], [one] if one.first == one.last)
+    };
+    if item.late.is_some() && !is_single(SettleAction::Ack) {
+        return Err(status::invalid("items.late", "is only for the ack of a single token"));
+    }
+    if item.details.is_some() && !is_single(SettleAction::Reject) {
+        return Err(status::invalid("items.details", "are only for the reject of a single token"));
+    }
     Ok(SettleItem {
         action: action as i32,
         tokens: ranges_from_proto("items.tokens", &item.tokens)?,
@@ -125,7 +145,30 @@ fn item_from_proto(item: &v1::SettleItem) -> Result<SettleItem, Status> {
         delay_ms: item.delay_ms,
         lease_ms: item.lease_ms,
         group_state: None,
+        late: item.late.map(|late| LateAck { sequence: late.sequence, attempt: late.attempt }),
+        reject_details: item.details.as_deref().map(encode_details).transpose()?,
     })
+}
+
+/// Checks the details of a reject, and returns them as they are stored.
+fn encode_details(details: &v1::RejectDetails) -> Result<Bytes, Status> {
+    let invalid = |why: String| Err(status::invalid("items.details", why));
+    let v1::RejectDetails { cause, headers } = details;
+    if headers.len() > REJECT_HEADERS_MAX {
+        return invalid(format!("{} headers, at most {REJECT_HEADERS_MAX}", headers.len()));
+    }
+    let bytes = cause.len() + headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
+    if bytes > REJECT_DETAILS_BYTES_MAX {
+        return invalid(format!("{bytes} bytes together, at most {REJECT_DETAILS_BYTES_MAX}"));
+    }
+    let is_bad =
+        |name: &&String| !(1..=HEADER_NAME_BYTES_MAX).contains(&name.len()) || name.starts_with("phalanx-");
+    match headers.keys().find(is_bad) {
+        Some(name) => invalid(format!(
+            "header {name:?}: a name has 1 to {HEADER_NAME_BYTES_MAX} bytes, and does not begin with phalanx-"
+        )),
+        None => Ok(details.encode_to_vec().into()),
+    }
 }
 
 /// Checks and converts ranges of tokens.

@@ -5,6 +5,7 @@
 
 pub mod peek;
 pub mod policies;
+mod purge;
 pub mod schedules;
 pub mod selection;
 pub mod selection_job;
@@ -12,8 +13,8 @@ pub mod selection_job;
 use phalanx_proto::v1;
 use phalanx_proto::v1::queues_server::Queues;
 use phalanx_state_machine::command::{
-    CommandKind, CreateQueue, DeleteMessages, DeletePolicy, DropSchedule, PauseSchedule, Purge, QueueKind,
-    Redrive, UpdateQueue,
+    CommandKind, CreateQueue, DeleteMessages, DeletePolicy, DropSchedule, PauseSchedule, QueueKind, Redrive,
+    UpdateQueue,
 };
 use phalanx_state_machine::reply::Reply;
 use tonic::{Request, Response, Status};
@@ -37,11 +38,15 @@ impl Queues for AdminApi {
         convert::new_queue_name("name", &call.request.name)?;
         let settings = convert::settings_from_proto(call.request.settings.clone());
         call.admit_settings(&settings)?;
+        if !call.request.owner.is_empty() {
+            catalog_reader::check_option_level(call.state, "owner")?;
+        }
         let create = CreateQueue {
             namespace: call.namespace.clone(),
             name: call.request.name.clone(),
             settings,
             colocate_with: call.request.colocate_with.clone(),
+            owner: call.request.owner.clone(),
             ..CreateQueue::default()
         };
         let create = convert::create_command(create, call.request.annotations.clone());
@@ -83,17 +88,7 @@ impl Queues for AdminApi {
     ) -> Result<Response<v1::PurgeQueueResponse>, Status> {
         let call =
             self.admit(request, &authorize::PURGE_QUEUE, |asked| queue(&asked.namespace, &asked.name))?;
-        let purge = |uid| Ok(CommandKind::Purge(Purge { uid }));
-        call.change_queue(
-            &call.request.name,
-            ExpectedQueue::Uid(call.request.uid),
-            purge,
-            |reply| match reply {
-                Reply::Purged { count } => Ok(v1::PurgeQueueResponse { removed: count }),
-                other => Err(other),
-            },
-        )
-        .await
+        purge::run(&call).await
     }
 
     async fn delete_messages(

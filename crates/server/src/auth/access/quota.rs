@@ -220,6 +220,12 @@ impl Allowance {
         Self(Some((account, max)))
     }
 
+    /// Whether the caller has a quota of messages in flight.
+    #[must_use]
+    pub fn is_limited(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Reserves messages for a consumer's stream, or for a request: `wanted`, or as many as the quota has
     /// left.
     ///

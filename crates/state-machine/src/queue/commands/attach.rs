@@ -2,8 +2,10 @@
 
 use crate::command::{Attach, Detach, SetWindow, TokenRange};
 use crate::ids::{Id128, TimestampMs, Token};
-use crate::limits::{CONSUMERS_PER_QUEUE_MAX, IN_FLIGHT_TOKENS_MAX, SETTLE_RANGES_MAX};
-use crate::queue::store::consumers::{Consumer, ConsumerPhase};
+use crate::limits::{
+    CONSUMERS_PER_QUEUE_MAX, GATEWAY_OPTIONS_LEVEL, IN_FLIGHT_TOKENS_MAX, SETTLE_RANGES_MAX,
+};
+use crate::queue::store::consumers::{Consumer, ConsumerPhase, StreamOptions};
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Effect, Rejection, Reply, ReturnReason, SettleResult};
 
@@ -15,7 +17,8 @@ impl Queue {
         if attach.in_flight.len() > SETTLE_RANGES_MAX {
             return Reply::Rejected(Rejection::Invalid("too many ranges of held tokens".into()));
         }
-        if let Err(rejection) = self.check_exclusive(attach.consumer, context.now_ms) {
+        let options = stream_options(attach, context.level);
+        if let Err(rejection) = self.check_exclusive(attach.consumer, options.exclusive, context.now_ms) {
             return Reply::Rejected(rejection);
         }
         self.record_use(context.now_ms);
@@ -24,6 +27,7 @@ impl Queue {
             Err(rejection) => return Reply::Rejected(rejection),
         };
         self.consumers.attach(number, attach, self.settings().single_active);
+        self.consumers.set_options(number, options);
         let held = expand_ranges(&attach.in_flight);
         let lost = self.lost_tokens(context, number, &held);
         self.deliver_again(context, number, attach, &held);
@@ -107,16 +111,16 @@ impl Queue {
         let current = self
             .consumers
             .get(number)
-            .is_some_and(|consumer| consumer.attached() && consumer.incarnation == detach.incarnation);
-        if !current {
-            return Reply::Done;
-        }
+            .filter(|consumer| consumer.attached() && consumer.incarnation == detach.incarnation);
+        let Some(options) = current.map(|consumer| consumer.options) else { return Reply::Done };
         let until_ms = context.now_ms.saturating_add(self.settings().resume_ms);
         self.record_use(context.now_ms);
         if detach.clean {
             // Its settle results are remembered as long as if its stream had broken.
             self.consumers.set_phase(number, ConsumerPhase::Unary(until_ms));
-            self.end_leases_of(context, number, ReturnReason::ConsumerClosed, usize::MAX);
+            if !options.keep_leases {
+                self.end_leases_of(context, number, ReturnReason::ConsumerClosed, usize::MAX);
+            }
             self.expire_if_abandoned(context.now_ms);
         } else {
             self.consumers.set_phase(number, ConsumerPhase::Detached(until_ms));
@@ -170,6 +174,7 @@ impl Queue {
         let numbers: Vec<u64> = self.consumers.iter().map(|(number, _)| number).collect();
         for number in numbers {
             self.consumers.set_phase(number, ConsumerPhase::Detached(context.now_ms));
+            self.consumers.set_options(number, StreamOptions::default());
         }
         self.refresh_consumers();
     }
@@ -209,6 +214,14 @@ impl Queue {
         }
         ended
     }
+}
+
+fn stream_options(attach: &Attach, level: u32) -> StreamOptions {
+    if level < GATEWAY_OPTIONS_LEVEL {
+        return StreamOptions::default();
+    }
+    let Attach { exclusive, keep_leases, priority, .. } = *attach;
+    StreamOptions { exclusive, keep_leases, prioritized: priority > 0 }
 }
 
 /// The tokens of the ranges, rising, each once, up to [`IN_FLIGHT_TOKENS_MAX`].

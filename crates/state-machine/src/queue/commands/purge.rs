@@ -1,11 +1,15 @@
 //! `Purge` and the end of a queue. Both take O(1) for the messages; later entries free the memory in slices.
+//! Only a purge that must leave some messages removes the others one by one, a page in each command.
 
+use crate::command::Purge;
+use crate::ids::Sequence;
+use crate::limits::{DELETE_MESSAGES_MAX, GATEWAY_OPTIONS_LEVEL};
 use crate::queue::collections::seq_map::CHUNK;
 use crate::queue::store::group_state::GroupStates;
 use crate::queue::store::idempotency::Idempotency;
-use crate::queue::store::messages::Messages;
+use crate::queue::store::messages::{Messages, SlotState};
 use crate::queue::{ApplyContext, Queue};
-use crate::reply::{Effect, Reply, ReturnReason};
+use crate::reply::{Effect, Rejection, Reply, ReturnReason};
 
 /// Data that nobody can reach any more, to be freed in slices: freeing ten million messages at once would
 /// stall the shard.
@@ -30,7 +34,45 @@ impl DeferredFree {
 }
 
 impl Queue {
-    pub(crate) fn purge(&mut self, context: &mut ApplyContext<'_>) -> (Reply, DeferredFree) {
+    pub(crate) fn purge(
+        &mut self,
+        context: &mut ApplyContext<'_>,
+        purge: Purge,
+    ) -> (Reply, Option<DeferredFree>) {
+        let purge = if context.level < GATEWAY_OPTIONS_LEVEL { Purge::all(purge.uid) } else { purge };
+        if purge.keep_in_flight && self.subscription().is_some() {
+            let why = "a purge of a subscription cannot keep the messages in flight";
+            return (Reply::Rejected(Rejection::Invalid(why.into())), None);
+        }
+        if purge.forget_dedup_ids {
+            self.idempotency.shorten_dedup_window(context.now_ms);
+        }
+        let some_stay = self.messages.leases().len() + self.messages.outbox().len() > 0 || purge.before != 0;
+        if purge.keep_in_flight && some_stay {
+            return (self.purge_page(context, purge.before), None);
+        }
+        let (reply, deferred) = self.purge_all(context);
+        (reply, Some(deferred))
+    }
+
+    /// Removes the first messages that wait and are below the sequence `before`, unless that is 0.
+    fn purge_page(&mut self, context: &mut ApplyContext<'_>, before: Sequence) -> Reply {
+        let page: Vec<Sequence> = self
+            .messages
+            .iter()
+            .take_while(|(sequence, _)| before == 0 || *sequence < before)
+            .filter(|(_, slot)| !matches!(slot.state, SlotState::Leased | SlotState::Leaving))
+            .map(|(sequence, _)| sequence)
+            .take(DELETE_MESSAGES_MAX)
+            .collect();
+        for sequence in &page {
+            self.remove_unleased(*sequence);
+        }
+        self.assign(context);
+        Reply::Purged { count: page.len() as u64 }
+    }
+
+    pub(in crate::queue) fn purge_all(&mut self, context: &mut ApplyContext<'_>) -> (Reply, DeferredFree) {
         let count = self.messages.len() + self.waiting().0;
         for (number, consumer) in self.consumers.iter() {
             for (token, _) in self.leases_of(number) {

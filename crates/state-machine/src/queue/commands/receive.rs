@@ -29,7 +29,7 @@ impl Queue {
         if let Some(before) = self.idempotency.earlier_receive(receive.request, context.now_ms) {
             return Some(self.repeat_receive(receive, before, context));
         }
-        if let Err(rejection) = self.check_exclusive(receive.consumer, context.now_ms) {
+        if let Err(rejection) = self.check_exclusive(receive.consumer, false, context.now_ms) {
             return Some(Reply::Rejected(rejection));
         }
         if receive.sequences.len() > RECEIVE_MESSAGES_MAX as usize {

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use crate::command::{Settle, SettleAction, SettleItem, TokenRange};
 use crate::ids::{TimestampMs, Token};
 use crate::limits::{
-    LEASE_MAX_MS, SETTLE_ITEMS_MAX, SETTLE_OUTCOMES_MAX, SETTLE_RANGES_MAX, SETTLE_STEPS_MAX,
+    GATEWAY_OPTIONS_LEVEL, LEASE_MAX_MS, REJECT_DETAILS_STORED_BYTES_MAX, SETTLE_ITEMS_MAX,
+    SETTLE_OUTCOMES_MAX, SETTLE_RANGES_MAX, SETTLE_STEPS_MAX,
 };
 use crate::queue::store::consumers::ConsumerPhase;
 use crate::queue::{ApplyContext, Queue};
@@ -30,7 +31,13 @@ impl Queue {
             for range in &item.tokens {
                 if range.first == range.last {
                     if outcomes.len() < SETTLE_OUTCOMES_MAX {
-                        outcomes.push(self.settle_one(context, number, action, item, range.first));
+                        let outcome = self.settle_one(context, number, action, item, range.first);
+                        outcomes.push(match item.late {
+                            Some(late) if action == SettleAction::Ack => {
+                                self.ack_late(context, outcome, late)
+                            }
+                            _ => outcome,
+                        });
                     }
                     continue;
                 }
@@ -152,7 +159,7 @@ impl Queue {
         if !self.is_live(lease, context.now_ms) {
             return over;
         }
-        let (given_ms, is_suspect) = (lease.granted_ms(), lease.is_suspect());
+        let (sequence, given_ms, is_suspect) = (lease.sequence, lease.granted_ms(), lease.is_suspect());
         if is_suspect {
             self.consumers.record_survivor(action);
         }
@@ -167,6 +174,12 @@ impl Queue {
             }
             SettleAction::Reject => {
                 self.end_and_reject(token, context.now_ms);
+                if let Some(details) = &item.reject_details
+                    && context.level >= GATEWAY_OPTIONS_LEVEL
+                    && details.len() <= REJECT_DETAILS_STORED_BYTES_MAX
+                {
+                    self.messages.set_reject_details(sequence, details);
+                }
                 SettleResult::Rejected
             }
             SettleAction::Nack => {

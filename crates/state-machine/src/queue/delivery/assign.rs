@@ -2,7 +2,8 @@
 //!
 //! Messages are offered in the order of their ranks: by sequence, unless some have a priority or a round. The
 //! next message of a group that a consumer holds is reserved for that consumer: it waits for it, without
-//! holding up the others. Any other message goes to the least loaded consumer with room.
+//! holding up the others. Any other message goes to a consumer with room: of those with the highest priority,
+//! to the least loaded one.
 
 use crate::ids::{Id128, Sequence, TimestampMs, Token};
 use crate::limits::{LEASE_MAX_MS, LEASES_PER_QUEUE_MAX};

@@ -1,6 +1,7 @@
 //! Which message goes to which consumer, and what becomes of it when its lease ends.
 
 pub mod assign;
+pub mod exclusive;
 pub mod returns;
 pub mod single_active;
 pub mod suspects;

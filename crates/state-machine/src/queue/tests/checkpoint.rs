@@ -123,7 +123,7 @@ fn garbage_rows_are_passed_over_and_reported_again() {
     queue.at(0).send(&["m1", "m2"]);
     queue.checkpoint();
     let before = queue.rows();
-    queue.at(1).apply(crate::command::CommandKind::Purge(crate::command::Purge { uid: UID }));
+    queue.at(1).apply(crate::command::CommandKind::Purge(crate::command::Purge::all(UID)));
     queue.at(2).send(&["m3"]);
     queue.checkpoint();
     // A crash before the garbage was collected: the old rows are still there.

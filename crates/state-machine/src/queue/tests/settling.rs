@@ -141,7 +141,7 @@ fn purged_leases_are_over_and_their_windows_are_free() {
     queue.at(0).send(&["a:m1", "a:m2", "a:m3"]);
     queue.at(0).attach("ann", 1, 2).expect(&["m1", "m2"]);
     queue.restart();
-    let purge = CommandKind::Purge(crate::command::Purge { uid: UID });
+    let purge = CommandKind::Purge(crate::command::Purge::all(UID));
     assert_eq!(queue.at(1).apply(purge), Reply::Purged { count: 3 });
     assert_eq!(queue.ended().len(), 2);
     assert_eq!((queue.info().bytes, queue.info().group_count), (0, 0));

@@ -323,7 +323,7 @@ fn a_purge_ends_what_is_on_trial() {
     queue.at(now_ms).attach("bob", 1, 64).expect(&["m0"]);
     queue
         .at(now_ms)
-        .apply(crate::command::CommandKind::Purge(crate::command::Purge { uid: super::scenario::UID }));
+        .apply(crate::command::CommandKind::Purge(crate::command::Purge::all(super::scenario::UID)));
     queue.at(now_ms).send(&["n1", "n2"]);
     queue.delivered("bob").expect(&["n1", "n2"]);
     queue.restart();

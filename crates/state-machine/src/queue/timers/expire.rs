@@ -84,20 +84,20 @@ impl Queue {
     /// A consumer's time is over. Returns how many leases ended.
     fn end_consumer(&mut self, context: &mut ApplyContext<'_>, number: u64, budget: usize) -> usize {
         let Some(consumer) = self.consumers.get(number) else { return 1 };
-        if let ConsumerPhase::Unary(_) = consumer.phase
-            && consumer.in_flight > 0
-        {
+        let had_stream = matches!(consumer.phase, ConsumerPhase::Detached(_));
+        let mut ended = 1;
+        if consumer.in_flight > 0 && (!had_stream || consumer.options.keep_leases) {
             let later_ms = context.now_ms.saturating_add(self.settings().resume_ms);
             self.consumers.set_phase(number, ConsumerPhase::Unary(later_ms));
-            return 1;
-        }
-        let ended = self.end_leases_of(context, number, ReturnReason::ConsumerLost, budget);
-        if let Some(consumer) = self.consumers.get(number).filter(|consumer| consumer.in_flight == 0) {
-            let had_stream = matches!(consumer.phase, ConsumerPhase::Detached(_));
-            self.consumers.remove(number);
-            if had_stream {
-                self.expire_if_abandoned(context.now_ms);
+        } else {
+            ended = self.end_leases_of(context, number, ReturnReason::ConsumerLost, budget);
+            if self.consumers.get(number).is_none_or(|consumer| consumer.in_flight > 0) {
+                return ended;
             }
+            self.consumers.remove(number);
+        }
+        if had_stream {
+            self.expire_if_abandoned(context.now_ms);
         }
         ended
     }

@@ -1,14 +1,12 @@
 //! Queues that are deleted when nobody uses them: `expires` after some time, `auto_delete` with the last
-//! consumer. Also `exclusive` queues, which have only one consumer.
+//! consumer.
 //!
 //! A queue is in use while a consumer has a stream or a lease, and while its outbox has messages. It expires
 //! some time after that, counted from the last attach, receive or settle. An expired queue accepts and
 //! delivers nothing any more, for good: the leader asks the catalog to delete it, however long that takes.
 
-use crate::ids::{Id128, TimestampMs};
+use crate::ids::TimestampMs;
 use crate::queue::Queue;
-use crate::queue::store::consumers::{Consumer, ConsumerPhase};
-use crate::reply::Rejection;
 
 /// When the queue was used, and whether it has expired.
 #[derive(Clone, Copy, Debug, Default)]
@@ -65,12 +63,7 @@ impl Queue {
 
     /// A consumer's stream has ended for good: if it was the last, an `auto_delete` queue expires.
     pub(in crate::queue) fn expire_if_abandoned(&mut self, now_ms: TimestampMs) {
-        let is_there = |(_, consumer): (u64, &Consumer)| match consumer.phase {
-            ConsumerPhase::Attached => true,
-            ConsumerPhase::Detached(until_ms) => until_ms > now_ms,
-            ConsumerPhase::Unary(_) => false,
-        };
-        if self.settings().auto_delete && !self.consumers.iter().any(is_there) {
+        if self.settings().auto_delete && !self.consumers.iter().any(|(_, one)| one.is_present(now_ms)) {
             self.idle_expiry.has_expired = true;
         }
     }
@@ -78,21 +71,5 @@ impl Queue {
     /// Whether it accepts and delivers nothing any more.
     pub(crate) fn has_expired(&self) -> bool {
         self.idle_expiry.has_expired
-    }
-
-    /// Refuses a consumer if the queue is `exclusive` and has another one.
-    pub(in crate::queue) fn check_exclusive(
-        &self,
-        consumer: Id128,
-        now_ms: TimestampMs,
-    ) -> Result<(), Rejection> {
-        let owns = |other: &Consumer| match other.phase {
-            ConsumerPhase::Attached => true,
-            ConsumerPhase::Detached(until_ms) => until_ms > now_ms,
-            ConsumerPhase::Unary(_) => other.in_flight > 0,
-        };
-        let taken = self.settings().exclusive
-            && self.consumers.iter().any(|(_, other)| other.id != consumer && owns(other));
-        if taken { Err(Rejection::Exclusive) } else { Ok(()) }
     }
 }

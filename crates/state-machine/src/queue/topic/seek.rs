@@ -66,7 +66,7 @@ impl Queue {
             }
             Err(why) => return (invalid(why), None),
         };
-        let (_, deferred) = self.purge(context);
+        let (_, deferred) = self.purge_all(context);
         if let Some(topic) = context.topic.as_deref_mut() {
             self.start_at(topic, sequence);
         }

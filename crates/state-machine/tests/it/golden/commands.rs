@@ -323,7 +323,7 @@ fn shard_samples() -> Vec<CommandKind> {
         }),
         CommandKind::PutQueue(PutQueue { uid: 3, version: 1, first_token: 2 << 40, ..Default::default() }),
         CommandKind::DropQueue(DropQueue { uid: 3 }),
-        CommandKind::Purge(Purge { uid: 3 }),
+        CommandKind::Purge(Purge::all(3)),
         CommandKind::Send(Send {
             uid: 3,
             producer: Some(id(1)),

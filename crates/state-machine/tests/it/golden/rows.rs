@@ -288,7 +288,13 @@ fn golden_rows_of_messages_and_leases() {
     let parked = MessageStateRow { offset: 9, attempts: 20, parked: true, ..MessageStateRow::default() };
     check("row-state-parked", &PageStateRow { messages: vec![parked], ..PageStateRow::default() });
     let reason = LeaveReason::Expired.into();
-    let leaving = Some(OutboxRow { number: 75, target: 11, reason, left_ms: 1_700_000_000_016 });
+    let leaving = Some(OutboxRow {
+        number: 75,
+        target: 11,
+        reason,
+        left_ms: 1_700_000_000_016,
+        ..OutboxRow::default()
+    });
     let leaving = MessageStateRow { offset: 10, outbox_entry: leaving, ..MessageStateRow::default() };
     check("row-state-leaving", &PageStateRow { messages: vec![leaving], ..PageStateRow::default() });
     let fair = MessageStateRow { offset: 11, tenant: 76, round: 77, ..MessageStateRow::default() };

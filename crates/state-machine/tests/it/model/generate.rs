@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use phalanx_state_machine::command::{
-    Attach, Backoff, CommandKind, DeleteMessages, DeliveryOptions, Detach, DropQueue, NewMessage,
+    Attach, Backoff, CommandKind, DeleteMessages, DeliveryOptions, Detach, DropQueue, LateAck, NewMessage,
     ParkUndeliverable, Purge, PutQueue, QueueSettings, Receive, Redrive, Send, SetWindow, Settle,
     SettleAction, SettleItem, TermStart, Tick, TokenRange, Transfer, TransferMessage,
 };
@@ -152,7 +152,7 @@ impl Profile {
         let roll = rng.below(1_000);
         match (roll, shard.queues.get(&uid)) {
             (0..4, _) => CommandKind::DropQueue(DropQueue { uid }),
-            (4..14, _) => CommandKind::Purge(Purge { uid }),
+            (4..14, _) => CommandKind::Purge(purge(rng, uid)),
             (14..24, queue) => {
                 let end = queue.map_or(1, |queue| queue.next_sequence) + 1;
                 let sequences = (0..1 + rng.below(4)).map(|_| end.saturating_sub(rng.below(8))).collect();
@@ -313,10 +313,15 @@ impl Profile {
             in_flight: held,
             priority: if rng.chance(50) { 0 } else { rng.below(3) as u32 },
             auto_ack: rng.chance(10),
+            exclusive: rng.chance(6),
+            keep_leases: rng.chance(15),
         }
     }
 
     fn settle(&self, rng: &mut Rng, uid: u64, queue: Option<&Queue>) -> Settle {
+        if let Some(queue) = queue.filter(|_| rng.chance(8)) {
+            return late_ack(rng, queue);
+        }
         let live: Vec<(u64, Id128)> = queue
             .map(|queue| {
                 queue.messages.iter().filter_map(Message::lease).map(|l| (l.token, l.holder)).collect()
@@ -329,6 +334,25 @@ impl Profile {
         let items = (0..1 + rng.below(2)).map(|_| settle_item(rng, &own, tokens)).collect();
         Settle { uid, consumer, items }
     }
+}
+
+fn purge(rng: &mut Rng, uid: u64) -> Purge {
+    let before = if rng.chance(20) { rng.below(20) } else { 0 };
+    Purge { uid, keep_in_flight: rng.chance(40), before, forget_dedup_ids: rng.chance(30) }
+}
+
+/// By a consumer that the queue has forgotten: the model does not know for how long results are remembered.
+fn late_ack(rng: &mut Rng, queue: &Queue) -> Settle {
+    let token = any_token(rng, tokens_of(queue.uid, Some(queue)), 1);
+    let returned = queue.messages.iter().find(|message| message.reason.is_some() && rng.chance(60));
+    let sequence = returned.map_or_else(|| rng.below(queue.next_sequence + 1), |message| message.sequence);
+    let item = SettleItem {
+        action: SettleAction::Ack.into(),
+        tokens: vec![TokenRange { first: token, last: token }],
+        late: Some(LateAck { sequence, attempt: 1 + rng.below(2) as u32 }),
+        ..Default::default()
+    };
+    Settle { uid: queue.uid, consumer: id(99), items: vec![item] }
 }
 
 /// Sequences for a receive: mostly none, else some parked messages and one that may not be.
@@ -393,7 +417,7 @@ fn prelude(rng: &mut Rng) -> Vec<Step> {
         let mut messages: Vec<NewMessage> = (0..250).map(|number| message(2 * number + 100)).collect();
         messages.iter_mut().for_each(|message| message.payload = Bytes::new());
         steps.push(Step::of(0, vec![CommandKind::Send(Send { uid: 1, messages, ..Default::default() })]));
-        steps.push(Step::of(0, vec![CommandKind::Purge(Purge { uid: 1 })]));
+        steps.push(Step::of(0, vec![CommandKind::Purge(Purge::all(1))]));
     }
     steps
 }
@@ -423,6 +447,7 @@ fn settle_item(rng: &mut Rng, own: &[u64], tokens: (u64, u64)) -> SettleItem {
         action: action.into(),
         delay_ms: if rng.chance(50) { rng.below(60) } else { 0 },
         lease_ms: if rng.chance(50) { 1 + rng.below(80) } else { 0 },
+        reject_details: rng.chance(50).then(|| vec![rng.next() as u8].into()),
         ..Default::default()
     };
     let single = |token| TokenRange { first: token, last: token };

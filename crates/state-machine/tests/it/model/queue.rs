@@ -162,6 +162,10 @@ pub struct Consumer {
     pub priority: u32,
     pub joined: u64,
     pub auto_ack: bool,
+    pub exclusive: bool,
+    pub keep_leases: bool,
+    /// Its priority on queues that are not `single_active`.
+    pub precedence: u32,
     pub trial: Option<Trial>,
     /// The last token that it had when it lost one.
     pub lost_through: Token,
@@ -332,6 +336,9 @@ impl Queue {
                 priority: 0,
                 joined: 0,
                 auto_ack: false,
+                exclusive: false,
+                keep_leases: false,
+                precedence: 0,
                 trial: None,
                 lost_through: 0,
                 last_token: Some(0),

@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 
 use phalanx_state_machine::catalog::LEVEL;
-use phalanx_state_machine::command::{Growth, Redrive, Settle, SettleAction, SettleItem};
+use phalanx_state_machine::command::{Growth, LateAck, Redrive, Settle, SettleAction, SettleItem};
 use phalanx_state_machine::ids::{Id128, Token};
+use phalanx_state_machine::limits::first_token;
 use phalanx_state_machine::reply::{
     Effect, LeaveReason, Rejection, Reply, ReturnReason, SettleOutcome, SettleResult,
 };
@@ -106,7 +107,16 @@ impl Queue {
         expected: &mut Expected,
     ) -> Check {
         if first == last {
-            return self.settle_token(now_ms, caller, item, first, expected);
+            self.settle_token(now_ms, caller, item, first, expected)?;
+            if let Some(late) =
+                item.late.filter(|_| self.level >= LEVEL && item.action() == SettleAction::Ack)
+            {
+                let (outcome, is_sure) = expected.outcomes.back_mut().ok_or("no outcome")?;
+                if matches!(outcome.result, SettleResult::LeaseOver | SettleResult::Nacked) {
+                    (outcome.result, *is_sure) = (self.ack_late(first, late), true);
+                }
+            }
+            return Ok(());
         }
         let within = |token: &Token| (first..=last).contains(token);
         let mut tokens: Vec<Token> =
@@ -121,6 +131,23 @@ impl Queue {
             self.settle_token(now_ms, caller, item, token, expected)?;
         }
         Ok(())
+    }
+
+    fn ack_late(&mut self, token: Token, late: LateAck) -> SettleResult {
+        let was_given = (first_token(self.uid)..self.next_token).contains(&token)
+            && (1..self.next_sequence).contains(&late.sequence);
+        if !was_given || self.find_token(token).is_some() {
+            return SettleResult::LeaseOver;
+        }
+        if let Some(index) = self.messages.iter().position(|one| one.sequence == late.sequence) {
+            let message = &self.messages[index];
+            if message.is_unavailable() || message.reason.is_none() || message.attempts > late.attempt {
+                return SettleResult::LeaseOver;
+            }
+            self.remove_message(index);
+            self.totals.acked += 1;
+        }
+        SettleResult::Acked
     }
 
     /// How the settle of a token is answered that is not leased to the caller, and whether that is certain.

@@ -197,7 +197,7 @@ impl Queue {
             CommandKind::Detach(detach) => self.detach(now_ms, detach, reply, effects),
             CommandKind::SetWindow(window) => self.set_window(window, reply),
             CommandKind::Settle(settle) => self.settle(now_ms, settle, reply, effects),
-            CommandKind::Purge(_) => self.purge(reply, effects),
+            CommandKind::Purge(purge) => self.purge(purge, reply, effects),
             CommandKind::DeleteMessages(delete) => self.delete(delete, reply),
             CommandKind::Redrive(redrive) => self.redrive(redrive, reply),
             CommandKind::ParkUndeliverable(strand) => self.park_undeliverable(strand, reply),

@@ -1,6 +1,7 @@
 //! Receives and consumers' streams by the contract.
 
-use phalanx_state_machine::command::{Attach, Detach, Receive, SetWindow};
+use phalanx_state_machine::catalog::LEVEL;
+use phalanx_state_machine::command::{Attach, Detach, Purge, Receive, SetWindow};
 use phalanx_state_machine::ids::{Id128, Token};
 use phalanx_state_machine::reply::{Effect, Rejection, Reply, ReturnReason, SettleResult};
 
@@ -10,12 +11,23 @@ use super::settle::take_lease_ended;
 use super::time::Effects;
 
 impl Queue {
+    /// Whether a consumer must be refused because it, or another one, wants the queue for itself.
+    fn is_locked_out(&self, id: Id128, is_exclusive: bool) -> bool {
+        self.consumers.iter().filter(|other| other.id != id).any(|other| match other.stream {
+            Stream::Attached | Stream::Broken { .. } => is_exclusive || other.exclusive,
+            Stream::None { .. } => is_exclusive && !self.in_flight(other.id).is_empty(),
+        })
+    }
+
     pub fn receive(&mut self, now_ms: u64, receive: &Receive, reply: &Reply) -> Check {
         let before = self.receives.iter().find(|before| before.id == receive.request).cloned();
         if before.as_ref().is_some_and(|before| before.consumer != receive.consumer) {
             let refused = matches!(reply, Reply::Rejected(Rejection::Invalid(_)));
             ensure!(refused, "the request of another consumer was answered {reply:?}");
             return Ok(());
+        }
+        if before.is_none() && self.is_locked_out(receive.consumer, false) {
+            return expect_exclusive(reply);
         }
         let Reply::Received { deliveries, repeated } = reply else {
             return Err(format!("answered {reply:?}"));
@@ -77,6 +89,10 @@ impl Queue {
     }
 
     pub fn attach(&mut self, now_ms: u64, attach: &Attach, reply: &Reply, effects: &mut Effects) -> Check {
+        let has_options = self.level >= LEVEL;
+        if self.is_locked_out(attach.consumer, has_options && attach.exclusive) {
+            return expect_exclusive(reply);
+        }
         self.streams += 1;
         let streams = self.streams;
         let known = self.consumer_mut(attach.consumer);
@@ -96,6 +112,10 @@ impl Queue {
         }
         known.stream = Stream::Attached;
         (known.priority, known.joined, known.auto_ack) = (attach.priority, streams, attach.auto_ack);
+        if has_options {
+            (known.exclusive, known.keep_leases, known.precedence) =
+                (attach.exclusive, attach.keep_leases, attach.priority);
+        }
         known.incarnation = attach.incarnation;
         known.name.clone_from(&attach.name);
         known.window_messages = attach.window_messages;
@@ -141,6 +161,9 @@ impl Queue {
             return Ok(());
         }
         known.stream = Stream::None { until_ms };
+        if known.keep_leases {
+            return Ok(());
+        }
         // Which of the leases counts as closed and which as returned with its group makes no difference: none
         // is an attempt.
         while let Some(Effect::LeaseEnded { consumer, token, reason, .. }) = effects.front() {
@@ -201,7 +224,22 @@ impl Queue {
         Ok(())
     }
 
-    pub fn purge(&mut self, reply: &Reply, effects: &mut Effects) -> Check {
+    pub fn purge(&mut self, purge: &Purge, reply: &Reply, effects: &mut Effects) -> Check {
+        if self.level >= LEVEL && purge.forget_dedup_ids {
+            self.originals.clear();
+        }
+        let some_stay = purge.before != 0 || self.messages.iter().any(Message::is_unavailable);
+        if self.level >= LEVEL && purge.keep_in_flight && some_stay {
+            let goes =
+                |one: &Message| !one.is_unavailable() && (purge.before == 0 || one.sequence < purge.before);
+            let mut count = 0;
+            while let Some(index) = self.messages.iter().position(goes) {
+                self.remove_message(index);
+                count += 1;
+            }
+            ensure!(*reply == Reply::Purged { count }, "{count} messages waited, answered {reply:?}");
+            return Ok(());
+        }
         let count = self.messages.len() as u64;
         ensure!(*reply == Reply::Purged { count }, "{count} messages purged, answered {reply:?}");
         let mut ended = Vec::new();
@@ -216,4 +254,9 @@ impl Queue {
         }
         take_lease_ended(effects, ended, ReturnReason::Unspecified)
     }
+}
+
+fn expect_exclusive(reply: &Reply) -> Check {
+    ensure!(*reply == Reply::Rejected(Rejection::Exclusive), "exclusive use, answered {reply:?}");
+    Ok(())
 }

@@ -84,8 +84,9 @@ impl Queue {
     }
 
     fn is_lost(&self, consumer: Id128, now_ms: u64) -> bool {
-        self.consumer(consumer)
-            .is_some_and(|known| matches!(known.stream, Stream::Broken { until_ms } if until_ms <= now_ms))
+        self.consumer(consumer).is_some_and(|known| {
+            !known.keep_leases && matches!(known.stream, Stream::Broken { until_ms } if until_ms <= now_ms)
+        })
     }
 
     /// Forgets what need not be remembered any longer.
@@ -159,11 +160,13 @@ impl Queue {
         Some((sequence, candidates))
     }
 
-    /// Of the consumers with room, those with the fewest messages in flight; of these the one that has been
-    /// idle longest, if that is known.
+    /// Of the consumers with room and the highest priority, those with the fewest messages in flight; of
+    /// these the one that has been idle longest, if that is known.
     fn least_loaded(&self, payload_bytes: u64) -> Vec<Id128> {
-        let open: Vec<&Consumer> =
+        let mut open: Vec<&Consumer> =
             self.consumers.iter().filter(|consumer| self.has_room(consumer, payload_bytes)).collect();
+        let highest = open.iter().map(|consumer| consumer.precedence).max();
+        open.retain(|consumer| Some(consumer.precedence) == highest);
         let fewest = open.iter().map(|consumer| self.in_flight(consumer.id).len()).min();
         let mut least: Vec<&Consumer> = open;
         least.retain(|consumer| Some(self.in_flight(consumer.id).len()) == fewest);

@@ -383,7 +383,7 @@ impl World {
 
     fn purge(&mut self) {
         let Some(uid) = self.subscription() else { return };
-        let reply = self.driver.one(CommandKind::Purge(Purge { uid }));
+        let reply = self.driver.one(CommandKind::Purge(Purge::all(uid)));
         assert_eq!(reply, Reply::Purged { count: self.model.purge(uid) });
         self.in_flight.retain(|(of, _), _| *of != uid);
     }

@@ -78,7 +78,7 @@ fn command(random: &mut Rng, round: u64) -> CommandKind {
             CommandKind::Settle(Settle { uid, consumer, items: vec![item] })
         }
         91 => CommandKind::Redrive(Redrive { uid, sequences: Vec::new() }),
-        92 => CommandKind::Purge(Purge { uid }),
+        92 => CommandKind::Purge(Purge::all(uid)),
         93 => {
             let kind = match random.below(4) {
                 0 => TopicPositionKind::Earliest(true),

@@ -21,6 +21,7 @@ use super::{FrameStream, MessagesApi, first_frame, frame_channel, queue_target, 
 use crate::auth::access::{Allowance, Holder};
 use crate::auth::authorize;
 use crate::convert;
+use crate::routing::catalog_reader::check_option_level;
 use crate::routing::router::{self, LocalQueue, Route};
 use crate::status;
 
@@ -42,6 +43,12 @@ pub(in crate::api) async fn consume(
     let namespace = convert::namespace(&attach.namespace)?.to_owned();
     let queue = convert::queue_name("attach.queue", &attach.queue)?.to_owned();
     let attach_request = AttachRequest::from_proto(attach)?;
+    if attach.exclusive || attach.keep_leases {
+        check_option_level(
+            &api.state,
+            if attach.exclusive { "attach.exclusive" } else { "attach.keep_leases" },
+        )?;
+    }
     let answer = match router::resolve(&api.state, &caller, &namespace, &queue).await? {
         Route::Remote(remote) => relay(&caller, remote, rule, first, inbound).await?,
         Route::Local(local) => {
@@ -62,6 +69,13 @@ async fn start_session(
     first: v1::ConsumeRequest,
     inbound: Streaming<v1::ConsumeRequest>,
 ) -> Result<Response<FrameStream<v1::ConsumeResponse>>, Status> {
+    // The quota counts the window of a stream, so leases that outlive the stream would escape it.
+    if attach_request.keep_leases && allowance.is_limited() {
+        return Err(status::invalid(
+            "attach.keep_leases",
+            "is not for callers with a quota of unacked messages",
+        ));
+    }
     let holder = (local.uid, Holder::Consumer(attach_request.consumer));
     let reserved = allowance.reserve(holder, attach_request.window.messages)?;
     attach_request.window.messages = reserved.count;
@@ -87,6 +101,8 @@ struct AttachRequest {
     held: Vec<phalanx_state_machine::command::TokenRange>,
     priority: u32,
     auto_ack: bool,
+    exclusive: bool,
+    keep_leases: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -118,6 +134,8 @@ impl AttachRequest {
             held: ranges_from_proto("attach.held", &attach.held)?,
             priority: attach.priority,
             auto_ack: attach.auto_ack,
+            exclusive: attach.exclusive,
+            keep_leases: attach.keep_leases,
         })
     }
 
@@ -133,6 +151,8 @@ impl AttachRequest {
             in_flight: self.held.clone(),
             priority: self.priority,
             auto_ack: self.auto_ack,
+            exclusive: self.exclusive,
+            keep_leases: self.keep_leases,
         }))
     }
 }

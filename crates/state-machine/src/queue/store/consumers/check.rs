@@ -20,8 +20,11 @@ impl Consumers {
             if consumer.settle_results.hash_sum != consumer.settle_results.recompute(*number) {
                 return Err(format!("{who}: sum of settle results is wrong"));
             }
+            if consumer.options.exclusive && expected.exclusive.replace(*number).is_some() {
+                return Err(format!("{who} is the second exclusive one"));
+            }
             if consumer.is_open() {
-                expected.open.insert((consumer.in_flight, consumer.last_token, *number));
+                expected.open.insert((consumer.serving_order(), consumer.last_token, *number));
             }
             let first =
                 consumer.reserved.first().filter(|first| consumer.has_room(bytes_of(first.sequence())));
@@ -35,6 +38,7 @@ impl Consumers {
         }
         let same = expected.open == self.open
             && expected.sticky == self.sticky
+            && expected.exclusive == self.exclusive
             && expected.due == self.due
             && expected.trials == self.trials
             && expected.attached == self.attached

@@ -19,6 +19,18 @@ pub(in crate::queue) enum ConsumerPhase {
     Unary(TimestampMs),
 }
 
+/// What a consumer asked for with its last stream. All off below
+/// [`GATEWAY_OPTIONS_LEVEL`](crate::limits::GATEWAY_OPTIONS_LEVEL).
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::queue) struct StreamOptions {
+    /// Other consumers are refused.
+    pub(in crate::queue) exclusive: bool,
+    /// Its leases last until their deadlines, however its stream ends.
+    pub(in crate::queue) keep_leases: bool,
+    /// Its priority also counts on a queue that is not `single_active`.
+    pub(in crate::queue) prioritized: bool,
+}
+
 /// Only [`Consumers`](super::Consumers) changes it.
 #[derive(Debug)]
 pub(in crate::queue) struct Consumer {
@@ -30,12 +42,13 @@ pub(in crate::queue) struct Consumer {
     pub(super) window_bytes: u64,
     /// 0 = the queue's.
     pub(in crate::queue) lease_ms: u64,
-    /// On a `single_active` queue: the highest one gets the messages.
+    /// A higher one gets messages first; on a `single_active` queue all of them.
     pub(in crate::queue) priority: u32,
     /// The order among consumers of one priority: lower first.
     pub(super) join_order: u64,
     /// Its messages are not delivered again, unless it returns them.
     pub(in crate::queue) auto_ack: bool,
+    pub(in crate::queue) options: StreamOptions,
     /// Token of its last delivery; 0 = none. A lower one has been idle for longer.
     pub(in crate::queue) last_token: Token,
     pub(in crate::queue) in_flight: u32,
@@ -55,7 +68,7 @@ pub(in crate::queue) struct Consumer {
     pub(in crate::queue) reserved: BTreeSet<Rank>,
     /// Results of its settled tokens.
     pub(in crate::queue) settle_results: SettleResults,
-    pub(super) open_key: Option<(u32, Token)>,
+    pub(super) open_key: Option<(u64, Token)>,
     pub(super) sticky_key: Option<Rank>,
     /// The first of `reserved`, while it has no stream: it gets the message with its next receive.
     pub(super) next_for_receive: Option<Rank>,
@@ -80,6 +93,7 @@ impl Consumer {
             priority: 0,
             join_order: 0,
             auto_ack: false,
+            options: StreamOptions::default(),
             last_token: 0,
             in_flight: 0,
             in_flight_bytes: 0,
@@ -125,7 +139,23 @@ impl Consumer {
 
     /// It did not come back in time: its leases are over, whatever their deadlines say.
     pub(in crate::queue) fn has_timed_out(&self, now_ms: TimestampMs) -> bool {
-        matches!(self.phase, ConsumerPhase::Detached(due) if due <= now_ms)
+        matches!(self.phase, ConsumerPhase::Detached(due) if due <= now_ms && !self.options.keep_leases)
+    }
+
+    /// It has a stream, or may still come back with one.
+    pub(in crate::queue) fn is_present(&self, now_ms: TimestampMs) -> bool {
+        match self.phase {
+            ConsumerPhase::Attached => true,
+            ConsumerPhase::Detached(until_ms) => until_ms > now_ms,
+            ConsumerPhase::Unary(_) => false,
+        }
+    }
+
+    /// Of the consumers with room, the lowest is served first: by priority, then by messages in flight. One
+    /// word, because it is compared for each delivery.
+    pub(super) fn serving_order(&self) -> u64 {
+        let priority = if self.options.prioritized { self.priority } else { 0 };
+        u64::from(!priority) << 32 | u64::from(self.in_flight)
     }
 
     /// Whether its window has room for a message of that size. One message is always allowed.
@@ -154,6 +184,9 @@ impl Consumer {
         let later = [u64::from(self.priority), self.join_order, u64::from(self.auto_ack)];
         let head = digest::words(6, &who) ^ digest::words(7, &how) ^ words_if_used(45, &later);
         let trial = [u64::from(self.in_flight_max.wrapping_add(1)), self.trial_until_ms, self.lost_through];
-        (head ^ words_if_used(71, &trial)).wrapping_add(self.settle_results.hash_sum)
+        let StreamOptions { exclusive, keep_leases, prioritized } = self.options;
+        let options = [exclusive, keep_leases, prioritized].map(u64::from);
+        (head ^ words_if_used(71, &trial) ^ words_if_used(91, &options))
+            .wrapping_add(self.settle_results.hash_sum)
     }
 }

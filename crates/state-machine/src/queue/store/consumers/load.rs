@@ -1,7 +1,7 @@
 //! Loads consumers from the rows of a checkpoint. Their leases come with the messages.
 
 use super::settle_results::RESULTS_PER_SEGMENT;
-use super::{Consumer, ConsumerPhase, Consumers};
+use super::{Consumer, ConsumerPhase, Consumers, StreamOptions};
 use crate::ids::{Sequence, Token};
 use crate::invariants::ensure;
 use crate::limits::{COUNTER_END, SETTLE_RESULTS_MIN, WINDOW_MESSAGES_MAX};
@@ -38,7 +38,10 @@ impl Consumers {
         ensure(is_on_trial == (row.trial_until_ms != 0), "a consumer with a trial that has no end")?;
         ensure(row.in_flight_max <= WINDOW_MESSAGES_MAX, "a consumer with a trial beyond all bounds")?;
         ensure(row.lost_through <= row.last_token, "a consumer lost a token that it never had")?;
+        ensure(!row.exclusive || self.exclusive.is_none(), "two exclusive consumers")?;
+        let ConsumerRow { exclusive, keep_leases, prioritized, .. } = *row;
         let mut consumer = Consumer {
+            options: StreamOptions { exclusive, keep_leases, prioritized },
             name: row.name.clone(),
             incarnation: row.incarnation,
             window_messages: row.window_messages,

@@ -1,6 +1,6 @@
 //! The consumers of a queue: who they are, what they have in flight, and who gets the next message.
 //!
-//! `open` has the consumers with room, the least loaded first; of equals, the one that is idle for longest.
+//! `open` has the consumers with room: by priority, then the least loaded, then the one idle for longest.
 //! The next message of a group that a consumer holds is reserved for that consumer. `sticky` has the first
 //! reserved message of each consumer that has room for it. Invariant: `open` and `sticky` agree with
 //! `Consumer`, except for the consumers in `stale`, until `refresh`.
@@ -21,7 +21,7 @@ use crate::limits::{CONSUMER_NAME_BYTES_MAX, LEASE_MAX_MS, WINDOW_MESSAGES_MAX};
 use crate::queue::store::messages::{Lease, Rank};
 use crate::reply::SettleResult;
 
-pub(in crate::queue) use consumer::{Consumer, ConsumerPhase};
+pub(in crate::queue) use consumer::{Consumer, ConsumerPhase, StreamOptions};
 
 /// Key in `Consumers::attached`.
 fn attached_key(number: u64, consumer: &Consumer) -> (Reverse<u32>, u64, u64) {
@@ -34,12 +34,14 @@ pub(in crate::queue) struct Consumers {
     by_id: BTreeMap<Id128, u64>,
     /// Number of the next consumer; never reused.
     next_number: u64,
-    /// Consumers with room: (in flight, last token, number).
-    open: BTreeSet<(u32, Token, u64)>,
+    /// Consumers with room: (serving order, last token, number).
+    open: BTreeSet<(u64, Token, u64)>,
     /// Consumers with room for a reserved message: (rank of the message, number).
     sticky: BTreeSet<(Rank, u64)>,
     /// Those that are attached, the highest priority first: (priority, joined, number).
     attached: BTreeSet<(Reverse<u32>, u64, u64)>,
+    /// The exclusive consumer. It keeps others away only while it is present.
+    exclusive: Option<u64>,
     due: BTreeSet<(TimestampMs, u64)>,
     /// Consumers on trial, by when that ends.
     trials: BTreeSet<(TimestampMs, u64)>,
@@ -74,6 +76,7 @@ impl Consumers {
             open: BTreeSet::new(),
             sticky: BTreeSet::new(),
             attached: BTreeSet::new(),
+            exclusive: None,
             due: BTreeSet::new(),
             trials: BTreeSet::new(),
             slow_start: 0,
@@ -130,6 +133,9 @@ impl Consumers {
             self.attached.insert(attached_key(number, &consumer));
         }
         self.trials.extend(consumer.is_on_trial().then_some((consumer.trial_until_ms, number)));
+        if consumer.options.exclusive {
+            self.exclusive = Some(number);
+        }
         consumer.hash = consumer.item_hash(number);
         self.hash_sum = self.hash_sum.wrapping_add(consumer.hash);
         self.by_id.insert(consumer.id, number);
@@ -180,6 +186,23 @@ impl Consumers {
         consumer.name.push_str(truncate_name(&attach.name));
         consumer.lease_ms = attach.lease_ms.min(LEASE_MAX_MS);
         consumer.auto_ack = attach.auto_ack;
+    }
+
+    /// Sets the options of a consumer. One that becomes exclusive takes that from its predecessor.
+    pub(in crate::queue) fn set_options(&mut self, number: u64, options: StreamOptions) {
+        let before = self.exclusive.take_if(|before| options.exclusive || *before == number);
+        if let Some(consumer) = before.and_then(|before| self.touch(before)) {
+            consumer.options.exclusive = false;
+        }
+        let Some(consumer) = self.touch(number) else { return };
+        consumer.options = options;
+        if options.exclusive {
+            self.exclusive = Some(number);
+        }
+    }
+
+    pub(in crate::queue) fn exclusive(&self) -> Option<&Consumer> {
+        self.get(self.exclusive?)
     }
 
     pub(in crate::queue) fn set_window(&mut self, number: u64, window_messages: u32, window_bytes: u64) {
@@ -279,6 +302,7 @@ impl Consumers {
         let Some(consumer) = self.by_number.remove(&number) else { return };
         assert!(consumer.in_flight == 0 && consumer.reserved.is_empty(), "a removed consumer has no leases");
         self.by_id.remove(&consumer.id);
+        self.exclusive.take_if(|exclusive| *exclusive == number);
         self.hash_sum = self.hash_sum.wrapping_sub(consumer.hash);
         match consumer.due_ms() {
             Some(due) => _ = self.due.remove(&(due, number)),
@@ -290,9 +314,9 @@ impl Consumers {
         }
     }
 
-    fn unregister(&mut self, number: u64, open: Option<(u32, Token)>, sticky: Option<Rank>) {
-        if let Some((in_flight, last)) = open {
-            self.open.remove(&(in_flight, last, number));
+    fn unregister(&mut self, number: u64, open: Option<(u64, Token)>, sticky: Option<Rank>) {
+        if let Some((order, last)) = open {
+            self.open.remove(&(order, last, number));
         }
         if let Some(rank) = sticky {
             self.sticky.remove(&(rank, number));
@@ -305,7 +329,7 @@ impl Consumers {
             let Some(consumer) = self.by_number.get_mut(&number) else { continue };
             consumer.stale = false;
             let (old_open, old_sticky) = (consumer.open_key, consumer.sticky_key);
-            consumer.open_key = consumer.is_open().then_some((consumer.in_flight, consumer.last_token));
+            consumer.open_key = consumer.is_open().then(|| (consumer.serving_order(), consumer.last_token));
             let first = consumer.reserved.first().copied();
             consumer.sticky_key = first.filter(|rank| consumer.has_room(bytes_of(rank.sequence())));
             let next_for_receive = first.filter(|_| !consumer.attached() && !consumer.is_held_back());
@@ -316,7 +340,7 @@ impl Consumers {
             let (new_open, new_sticky) = (consumer.open_key, consumer.sticky_key);
             if old_open != new_open {
                 self.unregister(number, old_open, None);
-                self.open.extend(new_open.map(|(in_flight, last)| (in_flight, last, number)));
+                self.open.extend(new_open.map(|(order, last)| (order, last, number)));
             }
             if old_sticky != new_sticky {
                 self.unregister(number, None, old_sticky);

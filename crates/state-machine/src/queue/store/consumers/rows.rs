@@ -51,6 +51,9 @@ impl Consumer {
             in_flight_max: if self.is_on_trial() { self.in_flight_max } else { 0 },
             trial_until_ms: self.trial_until_ms,
             lost_through: self.lost_through,
+            exclusive: self.options.exclusive,
+            keep_leases: self.options.keep_leases,
+            prioritized: self.options.prioritized,
         }
     }
 }

@@ -238,7 +238,7 @@ impl MessagesLoader {
             if message.parked {
                 (slot.state, slot.state_value) = (SlotState::Parked, message.park_reason() as u64);
             }
-            if let Some(leaving) = message.outbox_entry {
+            if let Some(leaving) = &message.outbox_entry {
                 (slot.state, slot.state_value) = (SlotState::Leaving, leaving.number);
             }
             if message.overtaken {
@@ -254,7 +254,7 @@ impl MessagesLoader {
         if message.parked {
             messages.parked.insert(sequence, payload_bytes);
         }
-        if let Some(row) = message.outbox_entry {
+        if let Some(row) = &message.outbox_entry {
             let is_in_no_chain = message.overtaken || !is_grouped;
             let alone = !message.parked && message.due_ms.is_none() && message.expires_ms == 0;
             ensure(waits_here && is_in_no_chain && alone, "a message that leaves and waits")?;

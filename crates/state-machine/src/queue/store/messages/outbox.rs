@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
+
 use super::Messages;
 use super::leases::{Lease, LeaseEnd};
 use super::slot::{Slot, SlotState};
@@ -34,12 +36,18 @@ impl OutboxEntry {
     }
 }
 
+fn details_hash(number: u64, details: &[u8]) -> u64 {
+    digest::words(92, &[number, digest::bytes(details)])
+}
+
 /// Messages that have left and have not arrived.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::queue) struct Outbox {
     by_number: BTreeMap<u64, OutboxEntry>,
     /// (target, number) of each entry.
     by_target: BTreeSet<(QueueUid, u64)>,
+    /// What consumers said when they rejected messages, by number. Most entries have none.
+    reject_details: BTreeMap<u64, Bytes>,
     /// Number of the last message that was put into it.
     last_number: u64,
     /// Payload bytes of all.
@@ -89,7 +97,26 @@ impl Outbox {
     /// The checkpoint row of an entry.
     pub(super) fn row(&self, number: u64) -> Option<OutboxRow> {
         let PendingTransfer { target, reason, left_ms } = self.by_number.get(&number)?.transfer;
-        Some(OutboxRow { number, target, reason: reason.into(), left_ms })
+        Some(OutboxRow {
+            number,
+            target,
+            reason: reason.into(),
+            left_ms,
+            reject_details: self.reject_details(number),
+        })
+    }
+
+    /// Empty if the entry has none.
+    pub(in crate::queue) fn reject_details(&self, number: u64) -> Bytes {
+        self.reject_details.get(&number).cloned().unwrap_or_default()
+    }
+
+    /// Copies the details, which would otherwise keep their whole log entry or row in memory.
+    fn insert_details(&mut self, number: u64, details: &[u8]) {
+        if !details.is_empty() {
+            self.hash_sum = self.hash_sum.wrapping_add(details_hash(number, details));
+            self.reject_details.insert(number, Bytes::copy_from_slice(details));
+        }
     }
 
     /// `false` if the number is taken.
@@ -101,6 +128,9 @@ impl Outbox {
     }
 
     pub(super) fn remove(&mut self, number: u64) {
+        if let Some(details) = self.reject_details.remove(&number) {
+            self.hash_sum = self.hash_sum.wrapping_sub(details_hash(number, &details));
+        }
         if let Some(entry) = self.by_number.remove(&number) {
             self.by_target.remove(&(entry.transfer.target, number));
             self.hash_sum = self.hash_sum.wrapping_sub(entry.hash(number));
@@ -110,6 +140,7 @@ impl Outbox {
 
     /// Frees one; `false` if there was none.
     pub(super) fn pop(&mut self) -> bool {
+        self.reject_details.pop_first();
         self.by_number.pop_first().is_some() | self.by_target.pop_first().is_some()
     }
 }
@@ -178,6 +209,13 @@ impl Messages {
         self.close_round_gap(consumers, share, priority, attempts > 0);
     }
 
+    /// Adds the details to a message that the same command has rejected, unless that has dropped it.
+    pub(in crate::queue) fn set_reject_details(&mut self, sequence: Sequence, details: &[u8]) {
+        if let Some(slot) = self.table.get(sequence).filter(|slot| slot.state == SlotState::Leaving) {
+            self.outbox.insert_details(slot.state_value, details);
+        }
+    }
+
     /// Parks a message of the outbox, since its target cannot take it.
     pub(in crate::queue) fn park_undeliverable(&mut self, number: u64, why: ParkReason) {
         let Some(sequence) = self.outbox.by_number.get(&number).map(|entry| entry.sequence) else { return };
@@ -190,12 +228,13 @@ impl Messages {
     ///
     /// # Errors
     /// If the row contradicts the queue.
-    pub(super) fn load_outbox_entry(&mut self, sequence: Sequence, row: OutboxRow) -> Result<(), String> {
+    pub(super) fn load_outbox_entry(&mut self, sequence: Sequence, row: &OutboxRow) -> Result<(), String> {
         let reason =
             LeaveReason::try_from(row.reason).map_err(|_| "a message leaves for an unknown reason")?;
         let transfer = PendingTransfer { target: row.target, reason, left_ms: row.left_ms };
         let entry = OutboxEntry { sequence, transfer, payload_bytes: self.bytes_of(sequence) };
         let is_new = row.number <= self.outbox.last_number && self.outbox.insert(row.number, entry);
+        self.outbox.insert_details(row.number, &row.reject_details);
         if is_new { Ok(()) } else { Err("a message leaves under a number that is not its own".into()) }
     }
 
@@ -209,6 +248,7 @@ impl Messages {
                 return Err(format!("message {sequence} leaves under a number that is not its own"));
             };
             expected.insert(number, *entry);
+            expected.insert_details(number, &self.outbox.reject_details(number));
             if self.chain_of(slot.group).is_some() && !slot.is_overtaken() {
                 return Err(format!("message {sequence} leaves and is still in its chain"));
             }

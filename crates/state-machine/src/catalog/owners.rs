@@ -1,0 +1,57 @@
+//! Queues that are deleted with another queue, their owner.
+//!
+//! A program that creates many temporary queues keeps one `auto_delete` queue alive, and makes that their
+//! owner. A row can name its owner by name: it is never live for longer than the owner's row. Owners have no
+//! owners, so a deletion reaches each row once.
+
+use super::{Catalog, QueueEntry, QueueState, invalid};
+use crate::command::{CreateQueue, QueueKind};
+use crate::ids::QueueUid;
+use crate::limits::GATEWAY_OPTIONS_LEVEL;
+use crate::reply::Rejection;
+
+/// Namespace, name of the owner, and the queue that it owns.
+pub(super) type Ownership = (String, String, QueueUid);
+
+impl QueueEntry {
+    pub(super) fn ownership(&self) -> Option<Ownership> {
+        (!self.owner.is_empty()).then(|| (self.namespace.clone(), self.owner.clone(), self.uid))
+    }
+}
+
+impl Catalog {
+    /// The owner that the command asks for; empty: none. `known` is the queue that has the name already.
+    pub(super) fn owner_for(
+        &self,
+        command: &CreateQueue,
+        known: Option<&QueueEntry>,
+    ) -> Result<String, Rejection> {
+        let name = &command.owner;
+        if name.is_empty() || self.level() < GATEWAY_OPTIONS_LEVEL {
+            return Ok(String::new());
+        }
+        if let Some(known) =
+            known.filter(|known| known.owner != *name && known.state() != QueueState::Deleting)
+        {
+            let why = format!("{:?} exists, and {name:?} is not its owner", known.name);
+            return Err(Rejection::AlreadyExists(why));
+        }
+        let owner = self.lookup(&command.namespace, name).filter(|one| one.state() != QueueState::Deleting);
+        let Some(owner) = owner else {
+            return Err(invalid(format!("there is no queue {name:?} to be the owner")));
+        };
+        if owner.kind() != QueueKind::Queue || command.kind() != QueueKind::Queue {
+            return Err(invalid("only queues have owners, and only queues are owners"));
+        }
+        if !owner.owner.is_empty() {
+            return Err(invalid(format!("{name:?} has an owner itself: name that one, {:?}", owner.owner)));
+        }
+        Ok(name.clone())
+    }
+
+    /// The queues that a queue owns.
+    pub(super) fn owned_by(&self, owner: &QueueEntry) -> impl Iterator<Item = QueueUid> {
+        let key = |uid| (owner.namespace.clone(), owner.name.clone(), uid);
+        self.ownerships.range(key(0)..=key(QueueUid::MAX)).map(|(.., uid)| *uid)
+    }
+}

@@ -1,0 +1,27 @@
+//! Exclusive use: a second consumer is refused, because the queue or one of the two consumers is `exclusive`.
+
+use crate::ids::{Id128, TimestampMs};
+use crate::queue::Queue;
+use crate::queue::store::consumers::{Consumer, ConsumerPhase};
+use crate::reply::Rejection;
+
+impl Queue {
+    /// Refuses a consumer that may not share the queue with those that are there.
+    pub(in crate::queue) fn check_exclusive(
+        &self,
+        consumer: Id128,
+        is_exclusive: bool,
+        now_ms: TimestampMs,
+    ) -> Result<(), Rejection> {
+        let uses_queue = |other: &Consumer| {
+            let holds_leases = other.in_flight > 0 && matches!(other.phase, ConsumerPhase::Unary(_));
+            other.id != consumer && (other.is_present(now_ms) || holds_leases)
+        };
+        let is_taken = if is_exclusive || self.settings().exclusive {
+            self.consumers.iter().any(|(_, other)| uses_queue(other))
+        } else {
+            self.consumers.exclusive().is_some_and(|other| other.id != consumer && other.is_present(now_ms))
+        };
+        if is_taken { Err(Rejection::Exclusive) } else { Ok(()) }
+    }
+}

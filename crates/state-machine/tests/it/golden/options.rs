@@ -1,0 +1,38 @@
+//! The fields that feature level 5 added to commands and rows.
+
+use phalanx_state_machine::catalog::QueueEntry;
+use phalanx_state_machine::command::{Attach, CreateQueue, LateAck, Purge, SettleItem};
+use phalanx_state_machine::rows::{ConsumerRow, OutboxRow};
+
+use super::{bytes, check};
+
+/// Each switch has a file of its own, since two that are both set could change places unnoticed.
+pub const NAMES: [&str; 11] = [
+    "option-attach-exclusive",
+    "option-attach-keep-leases",
+    "option-consumer-exclusive",
+    "option-consumer-keep-leases",
+    "option-consumer-prioritized",
+    "option-create-owner",
+    "option-entry-owner",
+    "option-outbox-details",
+    "option-purge-forget",
+    "option-purge-keep",
+    "option-settle",
+];
+
+#[test]
+fn golden_options_decode_to_the_same_and_encode_to_the_same() {
+    check("option-attach-exclusive", &Attach { exclusive: true, ..Attach::default() });
+    check("option-attach-keep-leases", &Attach { keep_leases: true, ..Attach::default() });
+    check("option-consumer-exclusive", &ConsumerRow { exclusive: true, ..ConsumerRow::default() });
+    check("option-consumer-keep-leases", &ConsumerRow { keep_leases: true, ..ConsumerRow::default() });
+    check("option-consumer-prioritized", &ConsumerRow { prioritized: true, ..ConsumerRow::default() });
+    check("option-create-owner", &CreateQueue { owner: "session".into(), ..CreateQueue::default() });
+    check("option-entry-owner", &QueueEntry { owner: "session".into(), ..QueueEntry::default() });
+    check("option-outbox-details", &OutboxRow { reject_details: bytes("why"), ..OutboxRow::default() });
+    check("option-purge-forget", &Purge { forget_dedup_ids: true, ..Purge::all(3) });
+    check("option-purge-keep", &Purge { keep_in_flight: true, before: 70, ..Purge::all(3) });
+    let (late, reject_details) = (Some(LateAck { sequence: 70, attempt: 2 }), Some(bytes("why")));
+    check("option-settle", &SettleItem { late, reject_details, ..SettleItem::default() });
+}
