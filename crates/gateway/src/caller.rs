@@ -3,7 +3,16 @@
 use std::fmt;
 use std::sync::Arc;
 
-use phalanx_client::Client;
+use futures::future::BoxFuture;
+use phalanx_client::{AccessAction, Client};
+
+use crate::access::{Caller, LoginError, Resource};
+
+/// Beginning of the queue names and record kinds that only [`Callers::own`] and administrators of the cluster
+/// may use or change.
+pub const RESERVED_PREFIX: &str = "~gateway.";
+/// The name by which a node knows its gateways.
+const OWN_NAME: &str = "gateway";
 
 /// Proves that a caller is who it says. Protocols use the secret to sign requests, or as a password.
 #[derive(Clone, PartialEq, Eq)]
@@ -20,7 +29,7 @@ impl fmt::Debug for AccessKey {
     }
 }
 
-/// Knows the access keys of a cluster.
+/// Knows the access keys, passwords and access rules of a cluster.
 pub trait Directory: Send + Sync + 'static {
     /// The key with this id. `None`: it is malformed or revoked, or its owner does not exist.
     fn access_key(&self, id: &str) -> Option<AccessKey>;
@@ -29,6 +38,34 @@ pub trait Directory: Send + Sync + 'static {
     /// Whether the directory knows all keys by now. Until then, a key that is not found may be valid.
     fn is_current(&self) -> bool {
         true
+    }
+    /// Finds out who calls. `secret` is the password of `user`, the secret of the access key with the id
+    /// `user`, or a signed token.
+    fn log_in<'a>(&'a self, _user: &'a str, _secret: &'a str) -> BoxFuture<'a, Result<Caller, LoginError>> {
+        Box::pin(std::future::ready(Err(LoginError::Refused("there are no passwords".to_owned()))))
+    }
+    /// Whether the caller `name` may do this. With an `operation`, the audit log records it like a call.
+    fn allows(
+        &self,
+        _name: &str,
+        _action: AccessAction,
+        _resource: Resource<'_>,
+        _operation: Option<&'static str>,
+    ) -> bool {
+        !self.is_proof_required()
+    }
+}
+
+/// The directory of a cluster without access rules: everybody may do everything.
+#[derive(Clone, Copy, Debug)]
+pub struct OpenDirectory;
+
+impl Directory for OpenDirectory {
+    fn access_key(&self, _: &str) -> Option<AccessKey> {
+        None
+    }
+    fn is_proof_required(&self) -> bool {
+        false
     }
 }
 
@@ -55,6 +92,13 @@ impl Callers {
     #[must_use]
     pub fn anonymous(&self) -> Client {
         self.client.clone()
+    }
+
+    /// A client in the gateway's own name, which may do everything but administer the cluster. Before it does
+    /// something for a caller, the gateway must check that the caller [may](Self::allows).
+    #[must_use]
+    pub fn own(&self) -> Client {
+        if self.directory.is_proof_required() { self.named(OWN_NAME) } else { self.anonymous() }
     }
 
     /// A client that acts for the caller whom access rules call `name`. The gateway must have checked that it

@@ -8,8 +8,10 @@
 //! This crate knows the public API and no protocol. It does not know the server: the binary connects both.
 #![deny(missing_docs)]
 
+mod access;
 mod caller;
 pub mod http;
 pub mod metrics;
 
-pub use caller::{AccessKey, Callers, Directory};
+pub use access::{Caller, Credentials, LoginError, Resource};
+pub use caller::{AccessKey, Callers, Directory, OpenDirectory, RESERVED_PREFIX};

@@ -28,6 +28,6 @@ pub mod routing;
 #[cfg(phalanx_test)]
 mod trusted_deliveries;
 
-pub use auth::access::{AccessKey, AccessKeys};
+pub use auth::access::{AccessKey, AccessKeys, GatewayAccess, Login};
 pub use net::listener::LocalApi;
 pub use node::{Addresses, Node, RunningNode, StartError};

@@ -13,6 +13,10 @@ use super::rules::{ConfigError, check_listener, require};
 const ACCOUNT_DIGITS: usize = 12;
 /// The account of the namespace `default`, unless configured.
 const ACCOUNT_DEFAULT: (&str, &str) = ("000000000000", "default");
+/// Most `gateway.amqp.connections`.
+const AMQP_CONNECTIONS_MAX: usize = 1_000_000;
+/// Least `gateway.amqp.memory_bytes`: room for a few of the largest messages.
+const AMQP_MEMORY_BYTES_MIN: usize = 64 << 20;
 
 /// `[gateway]`.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -20,6 +24,42 @@ const ACCOUNT_DEFAULT: (&str, &str) = ("000000000000", "default");
 pub struct GatewaySection {
     /// `[gateway.sqs]`: Amazon SQS.
     pub sqs: SqsSection,
+    /// `[gateway.amqp]`: RabbitMQ.
+    pub amqp: AmqpSection,
+}
+
+/// `[gateway.amqp]`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct AmqpSection {
+    /// `gateway.amqp.listen`. Empty: off.
+    pub listen: String,
+    /// `gateway.amqp.management_listen`: RabbitMQ's HTTP API. Empty: off.
+    pub management_listen: String,
+    /// `gateway.amqp.virtual_hosts`: namespaces that are virtual hosts from the start, `shop,billing`.
+    pub virtual_hosts: String,
+    /// `gateway.amqp.version`: the version of RabbitMQ that clients are told.
+    pub version: String,
+    /// `gateway.amqp.connections`: most open connections.
+    pub connections: usize,
+    /// `gateway.amqp.memory_bytes`: published messages that are not confirmed yet, of all connections.
+    pub memory_bytes: usize,
+}
+
+impl Default for AmqpSection {
+    fn default() -> Self {
+        let (listen, management_listen, virtual_hosts) = Default::default();
+        let (version, connections, memory_bytes) = ("3.13.7".to_owned(), 16_384, 256 << 20);
+        Self { listen, management_listen, virtual_hosts, version, connections, memory_bytes }
+    }
+}
+
+impl AmqpSection {
+    /// The names in `virtual_hosts`.
+    pub fn virtual_hosts(&self) -> impl Iterator<Item = &str> {
+        self.virtual_hosts.split(',').map(str::trim).filter(|name| !name.is_empty())
+    }
 }
 
 /// `[gateway.sqs]`.
@@ -74,6 +114,35 @@ impl SqsSection {
 
 /// Checks the rules of all gateways.
 pub(super) fn check(config: &NodeConfig) -> Result<(), ConfigError> {
+    check_sqs(config)?;
+    check_amqp(config)
+}
+
+fn check_amqp(config: &NodeConfig) -> Result<(), ConfigError> {
+    let amqp = &config.gateway.amqp;
+    let listeners =
+        [("gateway.amqp.listen", &amqp.listen), ("gateway.amqp.management_listen", &amqp.management_listen)];
+    for (key, address) in listeners.into_iter().filter(|(_, address)| !address.is_empty()) {
+        check_listener(config, key, address)?;
+    }
+    for name in amqp.virtual_hosts() {
+        names::check("a name in gateway.amqp.virtual_hosts", name)
+            .map_err(|why| ConfigError::new("gateway.amqp.virtual_hosts", why))?;
+    }
+    let numbers: Result<Vec<u16>, _> = amqp.version.split('.').map(str::parse).collect();
+    require(numbers.is_ok_and(|numbers| numbers.len() == 3), "gateway.amqp.version", || {
+        format!("gateway.amqp.version is {:?}, must be like 3.13.7", amqp.version)
+    })?;
+    require((1..=AMQP_CONNECTIONS_MAX).contains(&amqp.connections), "gateway.amqp.connections", || {
+        format!("gateway.amqp.connections is {}, must be 1 to {AMQP_CONNECTIONS_MAX}", amqp.connections)
+    })?;
+    require(amqp.memory_bytes >= AMQP_MEMORY_BYTES_MIN, "gateway.amqp.memory_bytes", || {
+        let bytes = amqp.memory_bytes;
+        format!("gateway.amqp.memory_bytes is {bytes}, must be at least {AMQP_MEMORY_BYTES_MIN}")
+    })
+}
+
+fn check_sqs(config: &NodeConfig) -> Result<(), ConfigError> {
     let sqs = &config.gateway.sqs;
     if sqs.is_enabled() {
         check_listener(config, "gateway.sqs.listen", &sqs.listen)?;

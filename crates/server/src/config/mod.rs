@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
-pub use gateways::{GatewaySection, SqsSection};
+pub use gateways::{AmqpSection, GatewaySection, SqsSection};
 pub use keys::{KEYS, Key, ValueKind, environment_names};
 pub use rules::{ConfigError, split_address};
 

@@ -71,6 +71,8 @@ pub enum ListenerKind {
     Admin,
     /// For clients of another protocol, through a gateway.
     Gateway,
+    /// The same for a protocol other than HTTP, whose clients may log in by a certificate.
+    GatewayWithCertificates,
 }
 
 /// The certificates of a node. The files are read again when they change.
@@ -101,6 +103,7 @@ struct TlsConfigs {
     peers: Arc<ServerConfig>,
     admin: Arc<ServerConfig>,
     gateways: Arc<ServerConfig>,
+    gateways_with_certificates: Arc<ServerConfig>,
     peer_client: Arc<ClientConfig>,
     /// Verifies the certificates of clients.
     client_verifier: Arc<dyn ClientCertVerifier>,
@@ -172,16 +175,19 @@ impl Tls {
             ListenerKind::Peers => &configs.peers,
             ListenerKind::Admin => &configs.admin,
             ListenerKind::Gateway => &configs.gateways,
+            ListenerKind::GatewayWithCertificates => &configs.gateways_with_certificates,
         };
+        let names_clients = matches!(door, ListenerKind::Clients | ListenerKind::GatewayWithCertificates);
+        let address = socket.address;
         let done =
             tokio::time::timeout(HANDSHAKE_MAX, TlsAcceptor::from(Arc::clone(config)).accept(socket)).await;
         let why = match done {
             Ok(Ok(stream)) => {
-                let client_chain =
-                    stream.get_ref().1.peer_certificates().filter(|_| door == ListenerKind::Clients);
+                let client_chain = stream.get_ref().1.peer_certificates().filter(|_| names_clients);
                 let (certificate, refusal) = client_chain
                     .map_or((None, None), |chain| identify_client(chain, &*configs.client_verifier));
                 let mut accepted = AcceptedConnection::new(stream);
+                accepted.address = address;
                 (accepted.client.certificate, accepted.client.refusal) = (certificate, refusal);
                 return Ok(Some(accepted));
             }
@@ -246,11 +252,12 @@ impl Files {
         // A gateway cannot tell its client why calls are refused, so it takes no expired certificate.
         let gateway_verifier = section.client_certificates.then(|| Arc::clone(&verifier));
         Ok(TlsConfigs {
-            clients: listener(client_verifier.map(accepting_expired), (&[&TLS13], &[b"h2"]))?,
+            clients: listener(client_verifier.clone().map(accepting_expired), (&[&TLS13], &[b"h2"]))?,
             peers: listener(Some(nodes_only), (&[&TLS13], &[b"h2"]))?,
             admin: listener(None, (&[&TLS13], &[b"http/1.1"]))?,
             // Programs that exist may have TLS libraries without version 1.3.
             gateways: listener(gateway_verifier, (&[&TLS13, &TLS12], &[b"http/1.1", b"h2"]))?,
+            gateways_with_certificates: listener(client_verifier, (&[&TLS13, &TLS12], &[]))?,
             peer_client: peer_client_config(&provider, roots, chain.clone(), key()?)
                 .map_err(|error| own(&error))?,
             client_verifier: verifier,

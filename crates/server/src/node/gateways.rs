@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::auth::access::AccessKeys;
+use crate::auth::access::{AccessKeys, GatewayAccess};
 use crate::net::listener::LocalApi;
 use crate::net::tls::ListenerKind;
 use crate::node::{RunningNode, StartError};
@@ -34,6 +34,12 @@ impl RunningNode {
         self.state().gateway_metrics.get_or_init(|| Box::new(text));
     }
 
+    /// The cluster's passwords and access rules, for gateways whose clients log in.
+    #[must_use]
+    pub fn gateway_access(&self) -> GatewayAccess {
+        GatewayAccess(Arc::clone(&self.state().access))
+    }
+
     /// Binds a listener for a gateway, with the node's TLS if it has any. `key` is the key of the
     /// configuration that has the address. The listener yields connections; to limit and to end them is up to
     /// the gateway.
@@ -42,5 +48,17 @@ impl RunningNode {
     /// [`StartError::Listen`] when the address cannot be bound.
     pub async fn bind_gateway(&self, key: &'static str, address: &str) -> Result<BoundListener, StartError> {
         self.binder.bind(key, address, Some(ListenerKind::Gateway)).await
+    }
+
+    /// Like [`Self::bind_gateway`], for a protocol other than HTTP whose clients may log in by a certificate.
+    ///
+    /// # Errors
+    /// [`StartError::Listen`] when the address cannot be bound.
+    pub async fn bind_gateway_with_certificates(
+        &self,
+        key: &'static str,
+        address: &str,
+    ) -> Result<BoundListener, StartError> {
+        self.binder.bind(key, address, Some(ListenerKind::GatewayWithCertificates)).await
     }
 }

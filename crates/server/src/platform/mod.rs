@@ -61,13 +61,21 @@ pub struct AcceptedConnection {
     socket: Box<dyn Socket>,
     /// The client at the other end, as far as the connection tells.
     pub(crate) client: ClientConnection,
+    /// Address of the other end, if the network has such addresses.
+    pub address: Option<std::net::SocketAddr>,
 }
 
 impl AcceptedConnection {
     /// Wraps a socket.
     #[must_use]
     pub fn new(socket: impl Socket) -> Self {
-        Self { socket: Box::new(socket), client: ClientConnection::default() }
+        Self { socket: Box::new(socket), client: ClientConnection::default(), address: None }
+    }
+
+    /// The client as access rules name it, if it has shown a valid certificate.
+    #[must_use]
+    pub fn certificate_name(&self) -> Option<String> {
+        self.client.certificate.as_ref().map(|uri| format!("cert:{uri}"))
     }
 }
 
@@ -277,7 +285,8 @@ pub fn bound_listener(listener: tokio::net::TcpListener) -> io::Result<BoundList
     let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener).map(|accepted| {
         let stream = accepted?;
         stream.set_nodelay(true)?;
-        Ok(AcceptedConnection::new(stream))
+        let address = stream.peer_addr().ok();
+        Ok(AcceptedConnection { address, ..AcceptedConnection::new(stream) })
     });
     Ok(BoundListener { address, incoming: incoming.boxed(), calls: None })
 }

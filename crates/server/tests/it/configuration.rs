@@ -118,6 +118,19 @@ fn each_rule_refuses_what_it_is_for() {
 }
 
 #[test]
+fn the_amqp_gateway_is_off_unless_configured_and_checks_its_keys() {
+    let amqp = with(&[("PHALANX_GATEWAY_AMQP_VIRTUAL_HOSTS", "shop, /billing,")]).unwrap().gateway.amqp;
+    assert!(amqp.listen.is_empty() && amqp.management_listen.is_empty());
+    assert_eq!(amqp.virtual_hosts().collect::<Vec<_>>(), ["shop", "/billing"]);
+    refused(&[("PHALANX_GATEWAY_AMQP_LISTEN", "0.0.0.0:5672")], "listen.insecure");
+    refused(&[("PHALANX_GATEWAY_AMQP_MANAGEMENT_LISTEN", "0.0.0.0:15672")], "listen.insecure");
+    refused(&[("PHALANX_GATEWAY_AMQP_VIRTUAL_HOSTS", "a\tb")], "gateway.amqp.virtual_hosts");
+    refused(&[("PHALANX_GATEWAY_AMQP_VERSION", "four")], "gateway.amqp.version");
+    refused(&[("PHALANX_GATEWAY_AMQP_CONNECTIONS", "0")], "gateway.amqp.connections");
+    refused(&[("PHALANX_GATEWAY_AMQP_MEMORY_BYTES", "1000")], "gateway.amqp.memory_bytes");
+}
+
+#[test]
 fn a_gateway_is_off_unless_configured_and_keeps_to_the_rules_of_listeners() {
     let off = with(&[]).unwrap().gateway.sqs;
     assert!(!off.is_enabled());

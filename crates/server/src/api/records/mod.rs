@@ -15,7 +15,8 @@ use tonic::{Request, Response, Status};
 
 use crate::api::admin_call::{AdminApi, AdminCall, RequestTarget, submit, wait_founded};
 use crate::api::messages::FrameStream;
-use crate::auth::authorize::{self, Target};
+use crate::auth::access::GATEWAY_PREFIX;
+use crate::auth::authorize::{self, Rule, Target, TargetKind};
 use crate::auth::caller::Listener;
 use crate::convert;
 use crate::net::forward::CallKind;
@@ -102,6 +103,7 @@ impl Records for RecordsApi {
         let rule = &authorize::PUT_RECORD;
         let call = self.admin.admit(request, rule, |request| RequestTarget::Namespace(&request.namespace))?;
         let v1::PutRecordRequest { kind, key, value, if_version, request_id, .. } = &call.request;
+        admit_kind(&call, rule, kind)?;
         check_name(kind, key)
             .and_then(|()| check_value(value))
             .map_err(|why| status::invalid("record", why))?;
@@ -124,6 +126,7 @@ impl Records for RecordsApi {
         let rule = &authorize::DELETE_RECORD;
         let call = self.admin.admit(request, rule, |request| RequestTarget::Namespace(&request.namespace))?;
         let v1::DeleteRecordRequest { kind, key, if_version, .. } = &call.request;
+        admit_kind(&call, rule, kind)?;
         check_name(kind, key).map_err(|why| status::invalid("record", why))?;
         call.state.access.audit.record_key_change(&call.caller, rule, &call.namespace, (kind, key));
         let command = CommandKind::DeleteRecord(DeleteRecord {
@@ -174,6 +177,15 @@ impl Records for RecordsApi {
             Listener::Peer => frames,
         }))
     }
+}
+
+/// Gateways act in the names that their records state, so these records are protected like their queues.
+fn admit_kind<Q>(call: &AdminCall<'_, Q>, rule: &Rule, kind: &str) -> Result<(), Status> {
+    if !kind.starts_with(GATEWAY_PREFIX) {
+        return Ok(());
+    }
+    let target = Target::Queue { namespace: &call.namespace, name: kind };
+    call.state.admit(&call.caller, &Rule { target: TargetKind::Queue, ..*rule }, &target)
 }
 
 fn selection(namespace: &str, kind: &str, prefix: &str) -> Result<RecordSelection, Status> {

@@ -112,6 +112,11 @@ impl ClusterSecret {
         (id, secret)
     }
 
+    /// Whether this is the secret of the access key with this id. Compares in constant time.
+    pub(super) fn is_key_secret(&self, id: &str, secret: &str) -> bool {
+        URL_SAFE_NO_PAD.decode(secret).is_ok_and(|tag| hmac::verify(&self.0, id.as_bytes(), &tag).is_ok())
+    }
+
     /// The secret of the access key with this id.
     fn key_secret(&self, id: &str) -> String {
         URL_SAFE_NO_PAD.encode(hmac::sign(&self.0, id.as_bytes()))

@@ -4,6 +4,7 @@
 //! name was proven to this node, or to the node that forwards the call. Every node has the rules, and follows
 //! a change as soon as its replica of the catalog does.
 
+mod gateway;
 mod keys;
 mod password;
 mod quota;
@@ -37,6 +38,8 @@ use crate::routing::catalog_reader;
 use crate::routing::node_state::NodeState;
 use crate::status;
 
+pub(crate) use gateway::GATEWAY_PREFIX;
+pub use gateway::{GatewayAccess, Login};
 use keys::ClusterSecret;
 pub(crate) use keys::is_caller;
 pub use keys::{AccessKey, AccessKeys};
@@ -290,14 +293,19 @@ impl AccessControl {
                 format!("authorization: this node takes `Basic` with a user name and a password{tokens}");
             status::unauthenticated(why)
         })?;
-        let name = format!("user:{user}");
         // Passwords of one connection are checked one after the other, so a client that guesses slows down
         // only itself.
         let _permit = client.connection.password_check.acquire().await;
+        Ok((Principal::Named(self.check_password(&user, password).await?), None))
+    }
+
+    /// The name of a user in access rules, if this is the user's password.
+    async fn check_password(&self, user: &str, password: String) -> Result<String, Status> {
+        let name = format!("user:{user}");
         let table = Arc::clone(&self.table.read());
         let hashed = if name == ADMINISTRATOR { self.password.as_deref() } else { table.password(&name) };
         if self.passwords.matches_hash(password, hashed).await? {
-            return Ok((Principal::Named(name), None));
+            return Ok(name);
         }
         self.audit.record_failed_login(&name);
         self.check_rules_are_current()?;

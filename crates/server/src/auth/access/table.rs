@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use phalanx_state_machine::command::{Access, AccessRule, Quota};
 
+use super::gateway::{GATEWAY, GATEWAY_PREFIX};
 use super::keys;
 use crate::auth::authorize::{Action, Target};
 
@@ -80,6 +81,14 @@ impl AccessTable {
 
     /// Whether the caller `name` may do `action` to `target`.
     pub fn allows(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
+        if name == GATEWAY {
+            return *target != Target::Cluster || action == Action::Observe;
+        }
+        // Messages of many callers pass through the queues of gateways, so a rule for `*` must not open them.
+        let is_reserved = matches!(target, Target::Queue { name, .. } if name.starts_with(GATEWAY_PREFIX));
+        if is_reserved && action != Action::Observe && !self.allows(name, Action::Manage, &Target::Cluster) {
+            return false;
+        }
         let Some(rules) = self.rules.get(name) else { return false };
         let rules = || rules.iter().flat_map(|rules| rules.iter());
         match target {
@@ -197,6 +206,17 @@ mod tests {
 
     fn on<'a>(namespace: &'a str, name: &'a str) -> Target<'a> {
         Target::Queue { namespace, name }
+    }
+
+    #[test]
+    fn queues_of_gateways_are_for_gateways_and_administrators() {
+        let table = table(vec![rule(false, AccessRule::ALL, "shop", EVERYTHING)], vec![]);
+        let reserved = on("shop", "~gateway.amqp.dead.1");
+        for action in [Action::Send, Action::Receive, Action::Browse, Action::Manage] {
+            assert!(!table.allows("user:ann", action, &reserved));
+            assert!(table.allows(GATEWAY, action, &reserved) && table.allows("cert:ops", action, &reserved));
+        }
+        assert!(!table.allows(GATEWAY, Action::Manage, &Target::Cluster));
     }
 
     #[test]
