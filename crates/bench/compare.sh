@@ -71,7 +71,7 @@ clean() {
 }
 trap clean EXIT
 
-systems=(--systems phalanx,rabbitmq,nats,nats-fsync,redis)
+systems=(--systems phalanx,phalanx-amqp,rabbitmq,nats,nats-fsync,redis)
 case " $* " in *" --systems"*) systems=() ;; esac
 "$TARGET/release/phalanx-bench" run "${systems[@]}" \
   --phalanx "${CARGO_TARGET_DIR:-target}/dist/phalanx" --nats-server "$nats" \

@@ -41,10 +41,14 @@ def _free_ports(count: int) -> List[int]:
 class Cluster:
     """Use it with `with`, which starts the nodes."""
 
-    def __init__(self, binary: Path, directory: Path) -> None:
+    def __init__(self, binary: Path, directory: Path, *, shards: int = SHARDS, gateway: str = "") -> None:
+        """`gateway` names a section of `[gateway]`. Each node then serves it on its `gateway_ports`."""
+        self._shards, self._gateway = shards, gateway
         self._binary = binary.resolve()
         self._directory = directory
-        self._ports = {node: _free_ports(3) for node in NODES}
+        free = iter(_free_ports(4 * len(NODES)))
+        self._ports = {node: [next(free) for _ in range(3)] for node in NODES}
+        self.gateway_ports = dict(zip(NODES, free))
         self._processes: Dict[int, subprocess.Popen[bytes]] = {}
         self.addresses = [f"127.0.0.1:{self._ports[node][0]}" for node in NODES]
 
@@ -54,7 +58,9 @@ class Cluster:
         client, peer, admin = self._ports[node]
         text = f"[node]\nid = {node}\ndata_dir = '{home / 'data'}'\n[client]\nlisten = \"127.0.0.1:{client}\"\n"
         text += f'[peer]\nlisten = "127.0.0.1:{peer}"\n[admin]\nlisten = "127.0.0.1:{admin}"\n'
-        text += f"[cluster]\nshards = {SHARDS}\n"
+        text += f"[cluster]\nshards = {self._shards}\n"
+        if self._gateway:
+            text += f'[gateway.{self._gateway}]\nlisten = "127.0.0.1:{self.gateway_ports[node]}"\n'
         for other, ports in self._ports.items():
             text += f'[[peers]]\nid = {other}\npeer = "127.0.0.1:{ports[1]}"\nclient = "127.0.0.1:{ports[0]}"\n'
         path = home / "config.toml"

@@ -77,4 +77,8 @@ pub struct RunArgs {
     /// The `nats-server` binary. Default: the one on the PATH.
     #[arg(long, value_name = "FILE", default_value = "nats-server")]
     pub nats_server: PathBuf,
+    /// The directory with `rabbitmq-server` and `rabbitmqctl`; Erlang must be on the PATH. Default: that of
+    /// Debian's package, whose scripts on the PATH switch to another user.
+    #[arg(long, value_name = "DIR", default_value = "/usr/lib/rabbitmq/bin")]
+    pub rabbitmq_scripts: PathBuf,
 }

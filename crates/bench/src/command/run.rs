@@ -48,7 +48,8 @@ async fn run_all(args: &RunArgs) -> Result<bool, Error> {
                     Ok(mut record) => {
                         record.repeat = repeat;
                         record.is_kept = record.other_percent <= args.other_max;
-                        is_good &= !(system == SystemName::Phalanx && record.has_failed());
+                        let is_ours = matches!(system, SystemName::Phalanx | SystemName::PhalanxAmqp);
+                        is_good &= !(is_ours && record.has_failed());
                         note(&format!("{label}: {}", in_short(&record)));
                         keep(args.out.as_deref(), &record)?;
                         records.push(record);
@@ -86,6 +87,7 @@ async fn run_one(
         dir: dir.path().to_owned(),
         phalanx: args.phalanx.clone().unwrap_or_else(sibling_binary),
         nats_server: args.nats_server.clone(),
+        rabbitmq_scripts: args.rabbitmq_scripts.clone(),
         pids: work.join("pids"),
     };
     dispatch(system, workload, sizes(args), &paths).await
@@ -126,6 +128,10 @@ async fn dispatch(
 ) -> Result<Record, Error> {
     match system {
         SystemName::Phalanx => workload::run::<PhalanxCluster>(system, workload, sizes, paths).await,
+        #[cfg(feature = "peers")]
+        SystemName::PhalanxAmqp => {
+            workload::run::<crate::system::PhalanxAmqpCluster>(system, workload, sizes, paths).await
+        }
         #[cfg(feature = "peers")]
         SystemName::Rabbitmq => {
             workload::run::<crate::system::RabbitMqCluster>(system, workload, sizes, paths).await

@@ -37,7 +37,7 @@ struct Goal {
 }
 
 use Bound::{AtLeast, AtMost};
-use SystemName::{Nats, Phalanx, Rabbitmq, Redis};
+use SystemName::{Nats, Phalanx, PhalanxAmqp, Rabbitmq, Redis};
 use Workload::{Idle, W1, W2, W3, W4, W5, W6, W7};
 
 /// Disk space that the logs of three nodes may use, MB: three times the default budget.
@@ -157,6 +157,24 @@ const GOALS: &[Goal] = &[
         required: Some(AtMost(6.0)),
         desired: Some(AtMost(3.0)),
     },
+    Goal {
+        what: "W2 throughput through AMQP / RabbitMQ",
+        figure: |all| all.amqp_ratio(W2, Record::throughput_per_second),
+        required: Some(AtLeast(4.0)),
+        desired: Some(AtLeast(8.0)),
+    },
+    Goal {
+        what: "W1 publish p50 through AMQP / RabbitMQ",
+        figure: |all| all.amqp_ratio(W1, send_p50),
+        required: Some(AtMost(0.7)),
+        desired: Some(AtMost(0.5)),
+    },
+    Goal {
+        what: "W5 longest gap through AMQP / RabbitMQ",
+        figure: |all| all.amqp_ratio(W5, |run| run.gap_seconds),
+        required: Some(AtMost(0.5)),
+        desired: Some(AtMost(0.2)),
+    },
 ];
 
 fn send_p50(run: &Record) -> Option<f64> {
@@ -172,6 +190,11 @@ impl Summary {
         figure: fn(&Record) -> Option<f64>,
     ) -> Option<f64> {
         Some(self.median(workload, Phalanx, figure)? / self.median(workload, peer, figure)?)
+    }
+
+    /// Median of Phalanx through its AMQP gateway divided by that of RabbitMQ.
+    fn amqp_ratio(&self, workload: Workload, figure: fn(&Record) -> Option<f64>) -> Option<f64> {
+        Some(self.median(workload, PhalanxAmqp, figure)? / self.median(workload, Rabbitmq, figure)?)
     }
 
     /// One median of Phalanx divided by another.

@@ -9,13 +9,17 @@ mod nats;
 mod peer;
 mod phalanx;
 #[cfg(feature = "peers")]
+mod phalanx_amqp;
+#[cfg(feature = "peers")]
 mod rabbitmq;
 #[cfg(feature = "peers")]
 mod redis;
 
 pub use phalanx::PhalanxCluster;
 #[cfg(feature = "peers")]
-pub use {nats::NatsCluster, rabbitmq::RabbitMqCluster, redis::RedisServer};
+pub use {
+    nats::NatsCluster, phalanx_amqp::PhalanxAmqpCluster, rabbitmq::RabbitMqCluster, redis::RedisServer,
+};
 
 use std::path::PathBuf;
 
@@ -31,6 +35,8 @@ use crate::target::Target;
 pub enum SystemName {
     /// Phalanx: three nodes. A majority syncs before a message is confirmed.
     Phalanx,
+    /// The same through its AMQP gateway, with the client that RabbitMQ gets.
+    PhalanxAmqp,
     /// RabbitMQ: three nodes, a quorum queue, default settings for syncing.
     Rabbitmq,
     /// NATS JetStream: three replicas on disk, synced every two minutes, as by default.
@@ -46,6 +52,7 @@ impl SystemName {
     pub fn text(self) -> &'static str {
         match self {
             Self::Phalanx => "phalanx",
+            Self::PhalanxAmqp => "phalanx-amqp",
             Self::Rabbitmq => "rabbitmq",
             Self::Nats => "nats",
             Self::NatsFsync => "nats-fsync",
@@ -63,6 +70,8 @@ pub struct RunPaths {
     pub phalanx: PathBuf,
     /// The `nats-server` binary.
     pub nats_server: PathBuf,
+    /// The directory with `rabbitmq-server` and `rabbitmqctl`.
+    pub rabbitmq_scripts: PathBuf,
     /// File to which the process id of each peer is appended, so that a script can clean up after a killed
     /// run.
     pub pids: PathBuf,

@@ -50,7 +50,7 @@ impl<const FSYNC: bool> System for NatsCluster<FSYNC> {
     type Target = Nats;
 
     async fn start(place: &RunPaths) -> Result<Self, Error> {
-        let ports = Ports::Free.take(limits::NODES).map_err(|error| Error::failed(Self::NAME, error))?;
+        let ports = Ports::Free.choose(limits::NODES).map_err(|error| Error::failed(Self::NAME, error))?;
         let mut cluster = Self {
             nodes: Vec::new(),
             ports,

@@ -26,17 +26,23 @@ impl From<phalanx_testkit::Error> for Error {
     }
 }
 
-impl System for PhalanxCluster {
-    type Target = Phalanx;
-
-    async fn start(paths: &RunPaths) -> Result<Self, Error> {
+impl PhalanxCluster {
+    /// Starts the nodes. `sections` has what to add to the configuration of each.
+    pub(super) async fn start_with(paths: &RunPaths, sections: Vec<String>) -> Result<Self, Error> {
         let version = version(&paths.phalanx).await?;
         let options = ClusterOptions {
             nodes: limits::NODES,
             ports: Ports::Free,
             ..ClusterOptions::new(&paths.phalanx, &paths.dir)
         };
-        let mut cluster = LocalCluster::start(&options).await?;
+        let mut cluster = LocalCluster::prepare(&options)?;
+        for (node, section) in cluster.nodes().iter().zip(sections) {
+            let path = node.config_path();
+            let config = std::fs::read_to_string(&path).map_err(Error::file(&path))?;
+            std::fs::write(&path, format!("{config}\n{section}")).map_err(Error::file(&path))?;
+        }
+        cluster.nodes().iter_mut().try_for_each(|node| node.spawn())?;
+        cluster.wait_ready(limits::START_DEADLINE).await?;
         let data_dirs: Vec<PathBuf> = cluster.nodes().iter().map(|node| node.data_dir()).collect();
         wait_until_files_settle(&data_dirs).await?;
         Ok(Self {
@@ -46,6 +52,14 @@ impl System for PhalanxCluster {
             addresses: cluster.addresses(),
             cluster,
         })
+    }
+}
+
+impl System for PhalanxCluster {
+    type Target = Phalanx;
+
+    async fn start(paths: &RunPaths) -> Result<Self, Error> {
+        Self::start_with(paths, Vec::new()).await
     }
 
     fn version(&self) -> &str {

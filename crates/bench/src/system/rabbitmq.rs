@@ -1,6 +1,6 @@
-//! Three RabbitMQ nodes from Debian's package, with an Erlang port mapper of their own.
+//! Three RabbitMQ nodes, with an Erlang port mapper of their own.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use phalanx_testkit::{NodePorts, Ports};
 use tokio::process::Command;
@@ -11,8 +11,6 @@ use crate::target::RabbitMq;
 use crate::{Error, limits};
 
 const NAME: &str = "rabbitmq";
-/// Directory of the scripts in Debian's package. Those on the `PATH` switch to another user.
-const SCRIPTS: &str = "/usr/lib/rabbitmq/bin";
 const PORT_MAPPER: &str = "epmd";
 /// Shared secret of the nodes, which listen on loopback only.
 const COOKIE: &str = "phalanx-bench";
@@ -27,6 +25,7 @@ pub struct RabbitMqCluster {
     ports: Vec<NodePorts>,
     mapper_port: u16,
     dir: PathBuf,
+    scripts: PathBuf,
     version: String,
 }
 
@@ -39,7 +38,7 @@ impl RabbitMqCluster {
     fn script(&self, script: &str, node: usize) -> Command {
         let dir = self.dir.join(format!("n{node}"));
         let NodePorts { client, peer, .. } = self.ports[node];
-        let mut command = Command::new(Path::new(SCRIPTS).join(script));
+        let mut command = Command::new(self.scripts.join(script));
         command
             .env("HOME", &self.dir)
             .env("ERL_EPMD_PORT", self.mapper_port.to_string())
@@ -68,11 +67,7 @@ impl RabbitMqCluster {
     }
 
     fn write_files(&self) -> Result<(), Error> {
-        let mut config = String::from(
-            "cluster_formation.peer_discovery_backend = classic_config\n\
-             cluster_formation.randomized_startup_delay_range.min = 0\n\
-             cluster_formation.randomized_startup_delay_range.max = 1\n",
-        );
+        let mut config = String::from("cluster_formation.peer_discovery_backend = classic_config\n");
         for node in 0..limits::NODES {
             config +=
                 &format!("cluster_formation.classic_config.nodes.{} = {}\n", node + 1, Self::name(node));
@@ -109,20 +104,25 @@ impl System for RabbitMqCluster {
     type Target = RabbitMq;
 
     async fn start(place: &RunPaths) -> Result<Self, Error> {
-        let script = Path::new(SCRIPTS).join("rabbitmq-server");
-        let missing = |error| Error::cannot_run(NAME, format!("{}: {error}", script.display()));
-        // The script is a link to a directory that is named after product and version.
-        let real = script.canonicalize().map_err(missing)?;
-        let product = real.parent().and_then(Path::parent).and_then(Path::file_name);
-        let version = product.unwrap_or_default().to_string_lossy().into_owned();
-        let ports = Ports::Free.take(limits::NODES + 1).map_err(|error| Error::failed(NAME, error))?;
+        let ports = Ports::Free.choose(limits::NODES + 1).map_err(|error| Error::failed(NAME, error))?;
         let mapper_port = ports[limits::NODES].client;
         let mut command = Command::new(PORT_MAPPER);
         command.args(["-port", &mapper_port.to_string(), "-address", "127.0.0.1"]);
         let mapper = Peer::spawn(NAME, command, place.dir.join("mapper.log"), place)?;
-        let mut cluster =
-            Self { nodes: Vec::new(), mapper, ports, mapper_port, dir: place.dir.clone(), version };
+        let mut cluster = Self {
+            nodes: Vec::new(),
+            mapper,
+            ports,
+            mapper_port,
+            dir: place.dir.clone(),
+            scripts: place.rabbitmq_scripts.clone(),
+            version: String::new(),
+        };
         cluster.write_files()?;
+        let told = cluster.script("rabbitmqctl", 0).arg("version").kill_on_drop(true).output().await;
+        let told =
+            told.map_err(|error| Error::cannot_run(NAME, format!("{}: {error}", cluster.scripts.display())))?;
+        cluster.version = format!("RabbitMQ {}", String::from_utf8_lossy(&told.stdout).trim());
         cluster.start_nodes(place).await?;
         Ok(cluster)
     }

@@ -26,7 +26,7 @@ impl System for RedisServer {
     type Target = Redis;
 
     async fn start(place: &RunPaths) -> Result<Self, Error> {
-        let ports = Ports::Free.take(1).map_err(|error| Error::failed(NAME, error))?;
+        let ports = Ports::Free.choose(1).map_err(|error| Error::failed(NAME, error))?;
         let data_dir = place.dir.join("data");
         peer::make_dir(&data_dir)?;
         let port = ports[0].client.to_string();

@@ -1,0 +1,60 @@
+//! A Phalanx cluster whose nodes serve AMQP, for the same client that measures RabbitMQ.
+
+use std::path::PathBuf;
+
+use phalanx_testkit::Ports;
+
+use super::{PhalanxCluster, RunPaths, System};
+use crate::target::RabbitMq;
+use crate::{Error, limits};
+
+/// Three nodes, each with its gateway.
+#[derive(Debug)]
+pub struct PhalanxAmqpCluster {
+    cluster: PhalanxCluster,
+    /// Of the gateways, by node.
+    addresses: Vec<String>,
+}
+
+impl System for PhalanxAmqpCluster {
+    type Target = RabbitMq;
+
+    async fn start(paths: &RunPaths) -> Result<Self, Error> {
+        let ports = Ports::Free.choose(limits::NODES)?;
+        let addresses: Vec<String> =
+            ports.iter().map(|ports| format!("127.0.0.1:{}", ports.client)).collect();
+        let gateway = |address| format!("[gateway.amqp]\nlisten = \"{address}\"\n");
+        let cluster = PhalanxCluster::start_with(paths, addresses.iter().map(gateway).collect()).await?;
+        Ok(Self { cluster, addresses })
+    }
+
+    fn version(&self) -> &str {
+        self.cluster.version()
+    }
+
+    fn pids(&self) -> Vec<Option<u32>> {
+        self.cluster.pids()
+    }
+
+    fn data_dirs(&self) -> Vec<PathBuf> {
+        self.cluster.data_dirs()
+    }
+
+    /// The node is not chosen by what it leads, as behind a load balancer.
+    async fn connect(&self, avoid: Option<usize>) -> Result<RabbitMq, Error> {
+        let node = usize::from(avoid == Some(0));
+        RabbitMq::connect(format!("amqp://guest:guest@{}/%2f", self.addresses[node])).await
+    }
+
+    async fn leader(&self, _target: &RabbitMq, queue: &str) -> Result<Option<usize>, Error> {
+        self.cluster.leader(&self.cluster.connect(None).await?, queue).await
+    }
+
+    async fn kill(&mut self, node: usize) -> Result<(), Error> {
+        self.cluster.kill(node).await
+    }
+
+    async fn stop(self) -> Result<(), Error> {
+        self.cluster.stop().await
+    }
+}
