@@ -17,7 +17,7 @@
 use bytes::Bytes;
 
 use crate::command::{NewMessage, QueueKind, QueueSettings, Source};
-use crate::ids::{Id128, QueueUid, Sequence, TimestampMs, Token};
+use crate::ids::{QueueUid, Sequence, TimestampMs, Token};
 
 mod consumers;
 mod idempotency;

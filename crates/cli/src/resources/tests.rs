@@ -8,6 +8,7 @@ use super::*;
 
 fn there(name: &str, settings: QueueSettings) -> Queue {
     Queue {
+        owner: String::new(),
         namespace: "default".into(),
         name: name.into(),
         uid: 1,

@@ -37,7 +37,7 @@ impl Outcome {
                 NackAction::Retry(_) => "nack",
                 NackAction::Release => "release",
                 NackAction::Defer => "defer",
-                NackAction::Reject => "reject",
+                NackAction::Reject | NackAction::RejectWithCause => "reject",
             }),
             Self::Lost(_) => Some("lease_over"),
             Self::Panicked(_) => Some("panic"),

@@ -153,9 +153,8 @@ async fn settle(
     let item = v1::SettleItem {
         action: kind as i32,
         tokens: vec![v1::TokenRange { first: token, last: token }],
-        up_to: 0,
         delay_ms,
-        lease_ms: 0,
+        ..v1::SettleItem::default()
     };
     let ask = v1::SettleRequest {
         namespace: String::new(),

@@ -6,7 +6,7 @@ use phalanx_state_machine::command::{
     Access, AccessRule, Annotations, Attach, Backoff, Balance, BeginRestore, Bootstrap, CheckDigest,
     ChunkMatches, CommandKind, ConfirmGroup, ConfirmQueue, CreateAnnotated, CreateQueue, DeleteAccess,
     DeleteMessages, DeletePolicy, DeleteQueue, DeliveryOptions, Detach, DropQueue, DropSchedule, GroupRow,
-    HandOver, Inbox, JoinNode, Mark, MoveMessages, MoveQueue, NameRestored, NewMessage, NodeRow,
+    HandOver, Inbox, JoinNode, LateAck, Mark, MoveMessages, MoveQueue, NameRestored, NewMessage, NodeRow,
     ParkUndeliverable, PauseSchedule, PlaceGroup, PlanSchedule, Purge, PutPolicy, PutQueue, PutSchedule,
     QueueSettings, Quota, RaiseLevel, Receive, Redrive, Replay, ReplicaRow, Restore, RestoredRow,
     RevokeAccessKeys, Seek, Send, SetNode, SetWindow, Settle, SettleItem, Source, StepMove, TermStart, Tick,
@@ -158,6 +158,8 @@ fn settle(rng: &mut Rng) -> Settle {
             delay_ms: number(rng),
             lease_ms: number(rng),
             group_state: rng.chance(10).then(|| Bytes::from(vec![7; rng.below(100) as usize])),
+            late: rng.chance(20).then(|| LateAck { sequence: number(rng), attempt: number(rng) as u32 }),
+            reject_details: rng.chance(20).then(|| text(rng).into()),
         })
         .collect();
     Settle { uid: uid(rng), consumer: who(rng), items }
@@ -194,6 +196,11 @@ fn receive(rng: &mut Rng) -> CommandKind {
     })
 }
 
+fn purge(rng: &mut Rng) -> CommandKind {
+    let (keep_in_flight, forget_dedup_ids) = (rng.chance(50), rng.chance(50));
+    CommandKind::Purge(Purge { uid: uid(rng), keep_in_flight, before: number(rng), forget_dedup_ids })
+}
+
 fn attach(rng: &mut Rng) -> CommandKind {
     CommandKind::Attach(Attach {
         uid: uid(rng),
@@ -206,6 +213,8 @@ fn attach(rng: &mut Rng) -> CommandKind {
         in_flight: ranges(rng),
         priority: number(rng) as u32,
         auto_ack: rng.chance(20),
+        exclusive: rng.chance(5),
+        keep_leases: rng.chance(20),
     })
 }
 
@@ -270,7 +279,7 @@ fn any_but_restores(rng: &mut Rng) -> CommandKind {
             start: rng.chance(30).then(|| place(rng)),
         }),
         3 => CommandKind::DropQueue(DropQueue { uid: uid(rng) }),
-        4 => CommandKind::Purge(Purge::all(uid(rng))),
+        4 => purge(rng),
         5 => CommandKind::Send(send(rng)),
         6 => receive(rng),
         7 => attach(rng),
@@ -546,6 +555,7 @@ fn create_queue(rng: &mut Rng) -> CreateQueue {
         filter: condition(rng),
         start: rng.chance(30).then(|| place(rng)),
         target: text(rng),
+        owner: if rng.chance(80) { String::new() } else { text(rng) },
         colocate_with: if rng.chance(70) { String::new() } else { text(rng) },
     }
 }

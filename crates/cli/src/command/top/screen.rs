@@ -284,6 +284,7 @@ mod tests {
     fn info(name: &str, uid: u64, ready: u64, sent_total: u64) -> QueueInfo {
         QueueInfo {
             queue: Queue {
+                owner: String::new(),
                 namespace: "default".into(),
                 name: name.into(),
                 uid,

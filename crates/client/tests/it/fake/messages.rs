@@ -257,6 +257,7 @@ impl Messages for Node {
         }
         let fault = cluster.lock().receive_faults.pop_front().unwrap_or(Fault::None);
         self.respond_with_fault(fault, || v1::ReceiveResponse {
+            ready: 0,
             deliveries: cluster.with(|queue| queue.receive(&request)),
         })
         .await

@@ -302,6 +302,8 @@ fn shard_samples() -> Vec<CommandKind> {
         options: None,
     };
     let item = |action: SettleAction, first| SettleItem {
+        late: None,
+        reject_details: None,
         action: action.into(),
         tokens: vec![range(first), range(first + 100)],
         up_to: first + 300,

@@ -86,7 +86,7 @@ impl Queue {
                 ensure!(fits, "{entry:?} had number {number}, others up to {before}");
                 *number = entry.number;
                 ensure!(entry.group == message.group, "another group: {entry:?}");
-                let attempts = entry.transfer_info.map(|mark| mark.attempts);
+                let attempts = entry.transfer_info.as_ref().map(|mark| mark.attempts);
                 ensure!(attempts == Some(message.attempts), "another count of attempts: {entry:?}");
                 self.last_outbox_number = self.last_outbox_number.max(last);
             }
