@@ -248,7 +248,7 @@ async fn a_subscription_has_dead_letters_of_its_own_and_wrong_targets_are_refuse
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_named_reasons_lead_to_the_target_from_queues_and_subscriptions() {
-    let cluster = TestCluster::started(1).await;
+    let cluster = TestCluster::started(3).await;
     let client = client(&cluster).await;
     let admin = client.admin();
     admin.create_queue("failed", QueueSettings::default()).await.unwrap();

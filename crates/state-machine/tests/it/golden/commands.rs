@@ -161,7 +161,7 @@ fn name(kind: &CommandKind) -> &'static str {
 }
 
 /// Number of samples: one for each kind of command, and further ones for fields that were added later.
-const KINDS: usize = 97;
+const KINDS: usize = 98;
 
 fn samples() -> Vec<CommandKind> {
     let mut all = shard_samples();
