@@ -3,13 +3,34 @@
 //! | Folder | What belongs there |
 //! |---|---|
 //! | `codec/` | frames, methods, properties and tables as bytes; pure |
+//! | `message/` | messages of AMQP as messages of Phalanx, and back; pure |
+//! | `connection/` | the handshake, the socket, heartbeats and back-pressure |
+//! | `channel/` | the methods of a channel: confirms, consumers, acks and transactions |
+//! | `publish/` | batches on their way to queues, and direct replies |
 //! | `topology/` | virtual hosts, exchanges, bindings and declared queues, and where a message goes |
+//! | `management/` | the HTTP API, a file for each kind of resource, and the import of definitions |
 //!
-//! A publish is a send to the queues that the exchange leads to. What must outlive a connection is in the cluster:
-//! queues, and records beside them. So any node can serve any client.
+//! A publish is a send to the queues that the exchange leads to. What must outlive a connection is in the
+//! cluster: queues, and records beside them. So any node can serve any client.
 #![deny(missing_docs)]
 
+mod channel;
 pub mod codec;
+mod config;
+mod connection;
 mod error;
+#[doc(hidden)]
+pub mod fuzzing;
+mod gateway;
+mod limits;
+mod management;
+mod message;
+mod metrics;
+mod publish;
+mod registry;
+mod topology;
 
+pub use config::{Settings, node_name};
 pub use error::{ReplyCode, ReplyError};
+pub use gateway::AmqpGateway;
+pub use management::{ImportProblem, ImportReport, import_definitions};

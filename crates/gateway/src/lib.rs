@@ -2,6 +2,7 @@
 //! protocol into calls of `phalanx-client`, in the name of whoever calls.
 //!
 //! - [`Callers`] has a client for each caller, and asks a [`Directory`] who a caller is.
+//! - [`accept`] runs a task for each connection, up to a limit.
 //! - [`http`] serves protocols that use HTTP/1.1, within limits.
 //! - [`metrics`] collects what the node shows of its gateways on `/metrics`.
 //!
@@ -11,7 +12,9 @@
 mod access;
 mod caller;
 pub mod http;
+mod listener;
 pub mod metrics;
 
 pub use access::{Caller, Credentials, LoginError, Resource};
 pub use caller::{AccessKey, Callers, Directory, OpenDirectory, RESERVED_PREFIX};
+pub use listener::{Accepted, IncomingClients, Peer, Socket, accept};

@@ -1,5 +1,15 @@
 //! Frames, methods, properties and tables as bytes. Pure: it neither reads sockets nor knows the cluster.
+//!
+//! The values of a frame share one allocation. No length in the input is trusted for an allocation.
 
+mod field;
+mod frame;
+pub mod method;
+mod properties;
 mod table;
 
+pub use field::{DecodeError, SHORT_STRING_BYTES_MAX};
+pub use frame::{FRAME_BYTES_MIN, Frame, PROTOCOL_HEADER, Payload, write_content, write_method};
+pub use method::{Method, MethodId};
+pub use properties::Properties;
 pub use table::{FieldTable, FieldValue};

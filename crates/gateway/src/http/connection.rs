@@ -18,16 +18,13 @@ use tokio_util::sync::CancellationToken;
 use super::body::{RequestMemory, ResponseBody};
 use super::{HEAD_BYTES_MAX, HEAD_TIMEOUT, HEADERS_MAX, Socket, WRITE_STALL_MAX};
 
-/// Signals that end a connection.
-pub(super) struct Signals {
-    /// Finish the open request, and accept no other.
-    pub(super) drain: CancellationToken,
-    /// End at once.
-    pub(super) abort: CancellationToken,
-}
-
-pub(super) async fn serve<S, F>(socket: Box<dyn Socket>, service: S, memory: RequestMemory, signals: Signals)
-where
+/// After `drain`, the connection finishes its open request and accepts no other.
+pub(super) async fn serve<S, F>(
+    socket: Box<dyn Socket>,
+    service: S,
+    memory: RequestMemory,
+    drain: CancellationToken,
+) where
     S: Fn(Request<Bytes>) -> F + Send + Sync + 'static,
     F: Future<Output = Response<ResponseBody>> + Send + 'static,
 {
@@ -48,8 +45,7 @@ where
                 }
                 return;
             }
-            () = signals.abort.cancelled() => return,
-            () = signals.drain.cancelled(), if !is_draining => {
+            () = drain.cancelled(), if !is_draining => {
                 connection.as_mut().graceful_shutdown();
                 is_draining = true;
             }

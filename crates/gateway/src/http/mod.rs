@@ -11,14 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use http::{Request, Response};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
+pub use crate::listener::{DRAIN_MAX, Socket};
 use body::RequestMemory;
 pub use body::ResponseBody;
 
@@ -33,14 +31,6 @@ pub const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
 pub const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// A connection ends if its client reads nothing of an answer for this time.
 pub const WRITE_STALL_MAX: Duration = Duration::from_secs(30);
-/// Time for open requests to finish after the listener was stopped.
-pub const DRAIN_MAX: Duration = Duration::from_secs(5);
-/// Pause after a connection could not be accepted, for example because no file descriptor was free.
-const ACCEPT_RETRY: Duration = Duration::from_millis(50);
-
-/// A connection of a client, with or without TLS.
-pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for T {}
 
 /// Connections as they arrive.
 pub type IncomingConnections = BoxStream<'static, io::Result<Box<dyn Socket>>>;
@@ -58,7 +48,7 @@ pub struct HttpLimits {
 
 /// Serves requests until `shutdown`, and then finishes those that are open.
 pub async fn serve<S, F>(
-    mut incoming: IncomingConnections,
+    incoming: IncomingConnections,
     service: S,
     limits: HttpLimits,
     shutdown: CancellationToken,
@@ -68,47 +58,16 @@ pub async fn serve<S, F>(
 {
     let slots = Arc::new(Semaphore::new(limits.connections));
     let memory = RequestMemory::new(limits);
-    let connections = TaskTracker::new();
-    // Dropping this future, too, ends the connections.
-    let abort = CancellationToken::new();
-    let _abort_on_drop = abort.clone().drop_guard();
-    loop {
-        let accepted = tokio::select! {
-            () = shutdown.cancelled() => break,
-            accepted = incoming.next() => accepted,
-        };
-        let socket = match accepted {
-            Some(Ok(socket)) => socket,
-            Some(Err(error)) => {
-                tracing::debug!(%error, "a connection was not accepted");
-                tokio::time::sleep(ACCEPT_RETRY).await;
-                continue;
-            }
-            None => break,
-        };
-        let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
-            tracing::warn!(connections = limits.connections, "a connection was refused: too many are open");
-            continue;
-        };
-        let signals = connection::Signals { drain: shutdown.clone(), abort: abort.clone() };
-        let connection = connection::serve(socket, service.clone(), memory.clone(), signals);
-        connections.spawn(async move {
-            connection.await;
-            drop(slot);
-        });
-    }
-    // Closes the listener: whoever connects now goes to another node at once, instead of waiting for nobody.
-    drop(incoming);
-    connections.close();
-    if tokio::time::timeout(DRAIN_MAX, connections.wait()).await.is_err() {
-        tracing::info!(connections = connections.len(), "connections were cut: their requests took too long");
-    }
+    let drain = shutdown.clone();
+    let serve = move |socket| connection::serve(socket, service.clone(), memory.clone(), drain.clone());
+    crate::listener::accept(incoming, slots, &shutdown, serve).await;
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use futures::StreamExt as _;
     use futures::channel::mpsc;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
     use tokio::task::JoinHandle;

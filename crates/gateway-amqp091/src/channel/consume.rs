@@ -1,0 +1,202 @@
+//! `basic.qos`, `basic.consume`, `basic.cancel` and `basic.deliver`.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use phalanx_client::{Delivery, Error, Message};
+
+use super::consumer::QueueConsumer;
+use super::consumer_set::NextDelivery;
+use super::settle::Unacked;
+use super::{Channel, not_implemented, precondition_failed};
+use crate::codec::FieldTable;
+use crate::codec::method::{
+    BasicCancel, BasicCancelOk, BasicConsume, BasicConsumeOk, BasicDeliver, BasicQos, BasicQosOk,
+};
+use crate::error::{ReplyCode, ReplyError};
+use crate::limits::{CONSUMER_ARGUMENTS_BYTES_MAX, CONSUMERS_TOTAL_MAX};
+use crate::message::AmqpMessage;
+use crate::publish::REPLY_TO;
+use crate::registry::ConsumerInfo;
+
+/// Deliveries that are sent before the client's methods have their turn.
+const DELIVERIES_PER_TURN: usize = 512;
+
+impl Channel {
+    pub(super) fn set_qos(&mut self, qos: &BasicQos) -> Result<(), ReplyError> {
+        if qos.prefetch_size != 0 {
+            return Err(not_implemented(format!("prefetch_size!=0 ({})", qos.prefetch_size)));
+        }
+        if qos.global {
+            self.consumers.set_shared_prefetch(qos.prefetch_count);
+        } else {
+            self.prefetch = qos.prefetch_count;
+        }
+        self.send(BasicQosOk {});
+        Ok(())
+    }
+
+    pub(super) async fn consume(&mut self, mut method: BasicConsume) -> Result<(), ReplyError> {
+        if method.consumer_tag.is_empty() {
+            method.consumer_tag = format!("amq.ctag-{:032x}", rand::random::<u128>());
+        }
+        let tag = method.consumer_tag.clone();
+        if self.consumers.has_tag(&tag)
+            || self.reply_consumer.as_ref().is_some_and(|(other, _)| *other == tag)
+        {
+            return Err(ReplyError::new(
+                ReplyCode::NotAllowed,
+                format!("attempt to reuse consumer tag '{tag}'"),
+            ));
+        }
+        if method.queue == REPLY_TO {
+            self.consume_replies(&method).await?;
+        } else {
+            self.consume_queue(&method).await?;
+        }
+        self.answer(method.no_wait, BasicConsumeOk { consumer_tag: tag });
+        Ok(())
+    }
+
+    pub(super) async fn cancel(&mut self, BasicCancel { consumer_tag, no_wait }: BasicCancel) {
+        self.reply_consumer.take_if(|(tag, _)| *tag == consumer_tag);
+        self.consumers.cancel(&consumer_tag);
+        self.consumers.flush().await;
+        self.edit_listing(|entry| _ = entry.consumers.remove(&consumer_tag));
+        self.answer(no_wait, BasicCancelOk { consumer_tag });
+    }
+
+    /// Sends deliveries for as long as the output takes them. Returns whether anything has changed.
+    pub(super) fn poll_deliveries(&mut self, cx: &mut Context<'_>) -> Result<bool, ReplyError> {
+        let mut has_changed = false;
+        if let Poll::Ready(ended) = self.consumers.poll_receive(cx) {
+            has_changed = true;
+            ended.into_iter().try_for_each(|(tag, error)| self.report_cancelled(tag, error))?;
+        }
+        for _ in 0..DELIVERIES_PER_TURN {
+            self.consumers.is_stalled = !self.connection.output.takes_deliveries();
+            if self.consumers.is_stalled {
+                break;
+            }
+            if let Some((tag, inbox)) = &mut self.reply_consumer
+                && let Poll::Ready(Some(reply)) = inbox.poll_next(cx)
+            {
+                let tag = tag.clone();
+                self.deliver(tag, AmqpMessage::from_message(reply, ""), false);
+            } else if let Some(NextDelivery { consumer, credit, delivery, message }) =
+                self.consumers.next_delivery()
+            {
+                let message = to_amqp(message, &delivery, &consumer.queue, consumer.is_quorum);
+                let (tag, queue, no_ack) =
+                    (consumer.tag.clone(), Arc::clone(&consumer.queue), consumer.no_ack);
+                self.deliver(tag, message, delivery.redelivery().is_some());
+                if no_ack {
+                    self.consumers.settle(credit, || Some(delivery.ack()));
+                } else {
+                    let unacked = Unacked { delivery: Box::new(delivery), queue, credit: Some(credit) };
+                    self.unacked.insert(self.last_delivery_tag, unacked);
+                }
+            } else {
+                break;
+            }
+            has_changed = true;
+        }
+        Ok(has_changed)
+    }
+
+    pub(super) fn next_delivery_tag(&mut self) -> u64 {
+        self.connection.gateway.metrics.delivered.inc();
+        self.last_delivery_tag += 1;
+        self.last_delivery_tag
+    }
+
+    /// The error for a queue that refuses a consumer or a `basic.get`.
+    pub(super) fn refusal(&self, queue: &str, error: Error) -> ReplyError {
+        let session = &self.connection.session;
+        match error {
+            Error::QueueNotFound { .. } | Error::QueueGone { .. } => session.queue_not_found(queue),
+            Error::Exclusive { .. } => {
+                let text = format!("queue '{queue}' in vhost '{}' in exclusive use", session.vhost());
+                ReplyError::new(ReplyCode::AccessRefused, text)
+            }
+            other => other.into(),
+        }
+    }
+
+    async fn consume_queue(&mut self, method: &BasicConsume) -> Result<(), ReplyError> {
+        if self.connection.gateway.metrics.consumers.get() >= CONSUMERS_TOTAL_MAX as i64 {
+            let text = format!("the node has reached its limit of {CONSUMERS_TOTAL_MAX} consumers");
+            return Err(ReplyError::new(ReplyCode::NotAllowed, text));
+        }
+        let queue = self.queue_name(method.queue.clone())?;
+        let priority = read_priority(&method.arguments)?;
+        // Publishes are not waited for: a consumer must be able to make room while they are blocked.
+        self.receivers.flush().await;
+        self.consumers.flush().await;
+        let status = self.connection.session.check_queue(&queue).await?;
+        let prefetch = (self.prefetch, self.consumers.shared_prefetch());
+        let opened = QueueConsumer::open(&self.connection, method, status, prefetch, priority).await;
+        self.consumers.add(opened.map_err(|error| self.refusal(&queue, error))?);
+        let BasicConsume { consumer_tag: tag, no_ack, exclusive, arguments, .. } = method.clone();
+        let info = ConsumerInfo { tag, queue, no_ack, exclusive, prefetch: self.prefetch, arguments };
+        self.edit_listing(|entry| _ = entry.consumers.insert(info.tag.clone(), info));
+        Ok(())
+    }
+
+    async fn consume_replies(&mut self, method: &BasicConsume) -> Result<(), ReplyError> {
+        if !method.no_ack {
+            return Err(precondition_failed("reply consumer cannot acknowledge"));
+        }
+        if self.reply_consumer.is_some() {
+            return Err(precondition_failed("reply consumer already set"));
+        }
+        let gateway = &self.connection.gateway;
+        let inbox = gateway.replies.open_inbox(gateway.retained_memory.account()).await?;
+        self.reply_consumer = Some((method.consumer_tag.clone(), inbox));
+        Ok(())
+    }
+
+    /// Tells the client that a queue has ended its consumer.
+    fn report_cancelled(&mut self, consumer_tag: String, error: Error) -> Result<(), ReplyError> {
+        self.edit_listing(|entry| _ = entry.consumers.remove(&consumer_tag));
+        if !matches!(error, Error::QueueGone { .. } | Error::QueueNotFound { .. }) {
+            self.current_method = BasicConsume::ID;
+            return Err(error.into());
+        }
+        if self.connection.has_capability("consumer_cancel_notify") {
+            self.send(BasicCancel { consumer_tag, no_wait: true });
+        }
+        Ok(())
+    }
+
+    fn deliver(&mut self, consumer_tag: String, message: AmqpMessage, redelivered: bool) {
+        let AmqpMessage { exchange, routing_key, properties, body } = message;
+        let delivery_tag = self.next_delivery_tag();
+        let method = BasicDeliver { consumer_tag, delivery_tag, redelivered, exchange, routing_key };
+        self.connection.output.send_message(self.number, method, &properties, &body);
+    }
+}
+
+/// The message of a delivery. A quorum queue says how often it was returned.
+pub(super) fn to_amqp(message: Message, delivery: &Delivery, queue: &str, is_quorum: bool) -> AmqpMessage {
+    let mut message = AmqpMessage::from_message(message, queue);
+    if is_quorum && delivery.attempt() > 1 {
+        let headers = message.properties.headers.get_or_insert_default();
+        headers.set("x-delivery-count", i64::from(delivery.attempt() - 1));
+    }
+    message
+}
+
+/// The priority in the arguments of a consumer. A negative one counts as 0, which is the lowest in Phalanx and
+/// that of its other consumers.
+fn read_priority(arguments: &FieldTable) -> Result<u32, ReplyError> {
+    if arguments.to_bytes().len() > CONSUMER_ARGUMENTS_BYTES_MAX {
+        return Err(precondition_failed(format!(
+            "the arguments of a consumer may have {CONSUMER_ARGUMENTS_BYTES_MAX} bytes"
+        )));
+    }
+    let Some(value) = arguments.get("x-priority") else { return Ok(0) };
+    let priority =
+        value.as_i64().ok_or_else(|| precondition_failed("invalid arg 'x-priority': must be an integer"))?;
+    Ok(priority.clamp(0, u32::MAX.into()) as u32)
+}

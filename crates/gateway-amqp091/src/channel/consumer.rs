@@ -1,0 +1,183 @@
+//! One consumer: a stream of Phalanx, and the window that keeps it just ahead of the client.
+//!
+//! A prefetch count knows no bytes, and may be unlimited. The gateway keeps no body that it has written, so
+//! the window is what the client holds plus a bounded read-ahead. A client that does not read costs no more.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use futures::{FutureExt as _, StreamExt as _};
+use phalanx_client::limits::MESSAGE_BYTES_MAX;
+use phalanx_client::{Consumer, Delivery, Error, Settlement};
+use phalanx_gateway::metrics::GaugeGuard;
+
+use crate::codec::method::BasicConsume;
+use crate::connection::Connection;
+use crate::limits::UNACKED_MAX;
+use crate::topology::QueueStatus;
+
+/// The read-ahead is between one and four times this, so that the window seldom changes.
+const AHEAD_MESSAGES: u64 = 1024;
+const AHEAD_BYTES: u64 = 2 * 1024 * 1024;
+/// The longest that a queue allows. Deliveries of a gateway that dies return after the queue's `resume`.
+const LEASE: Duration = Duration::from_secs(12 * 3600);
+/// How long leases are extended: a client may keep a delivery for as long as its channel is open.
+const PROCESSING_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ConsumerState {
+    Active,
+    /// The channel's shared prefetch count is used up, so other clients shall get the messages.
+    Paused {
+        has_missed_turn: bool,
+    },
+    /// Only there until the client has settled what it holds.
+    Cancelled,
+}
+
+pub(super) struct QueueConsumer {
+    pub(super) tag: String,
+    pub(super) queue: Arc<str>,
+    pub(super) no_ack: bool,
+    pub(super) is_quorum: bool,
+    pub(super) state: ConsumerState,
+    /// Deliveries that the client has not got yet.
+    pub(super) waiting: VecDeque<Delivery>,
+    /// Deliveries that the client holds.
+    pub(super) unacked_count: u32,
+    pub(super) unacked_bytes: u64,
+    /// Settles are answered in order, so this one stands for all.
+    pub(super) last_settlement: Option<Settlement>,
+    /// Whether the window has room for the largest message.
+    pub(super) is_widened: bool,
+    pub(super) has_delivered_since_tick: bool,
+    pub(super) is_scheduled: bool,
+    /// The last release of a consumer that is not active.
+    last_release: Option<Settlement>,
+    prefetch: u16,
+    auto_delete: bool,
+    window: (u32, u64),
+    stream: Consumer,
+    connection: Arc<Connection>,
+    _counted: GaugeGuard,
+}
+
+impl QueueConsumer {
+    pub(super) async fn open(
+        connection: &Arc<Connection>,
+        method: &BasicConsume,
+        queue: QueueStatus,
+        (prefetch, shared_prefetch): (u16, u16),
+        priority: u32,
+    ) -> Result<Self, Error> {
+        let (prefetch, shared_prefetch) = if method.no_ack { (0, 0) } else { (prefetch, shared_prefetch) };
+        let messages = limit(prefetch).min(limit(shared_prefetch)).min(2 * AHEAD_MESSAGES as u32);
+        let window = (messages, 2 * AHEAD_BYTES);
+        let builder = connection
+            .session
+            .client()
+            .consumer(&queue.name)
+            .name(&method.consumer_tag)
+            .window(window.0)
+            .window_bytes(window.1)
+            .lease(LEASE)
+            .max_processing(Some(PROCESSING_MAX))
+            .exclusive(method.exclusive)
+            .priority(priority);
+        Ok(Self {
+            stream: builder.open().await?,
+            tag: method.consumer_tag.clone(),
+            queue: queue.name.into(),
+            no_ack: method.no_ack,
+            is_quorum: queue.is_quorum,
+            state: ConsumerState::Active,
+            waiting: VecDeque::new(),
+            unacked_count: 0,
+            unacked_bytes: 0,
+            last_settlement: None,
+            last_release: None,
+            is_widened: false,
+            has_delivered_since_tick: false,
+            is_scheduled: false,
+            prefetch,
+            auto_delete: queue.auto_delete,
+            window,
+            connection: Arc::clone(connection),
+            _counted: GaugeGuard::new(&connection.gateway.metrics.consumers),
+        })
+    }
+
+    /// Takes what the queue has sent. `Err`: the queue has ended the consumer.
+    pub(super) fn receive(&mut self, waker: &Waker) -> Result<(), Error> {
+        let mut cx = Context::from_waker(waker);
+        // Looked at first: what arrived before the answer to a release must be released too, or it would
+        // overtake the released messages.
+        self.last_release.take_if(|release| release.poll_unpin(&mut cx).is_ready());
+        while self.waiting.pop_front_if(|delivery| delivery.is_lost()).is_some() {}
+        while let Poll::Ready(next) = self.stream.poll_next_unpin(&mut cx) {
+            self.waiting.push_back(next.unwrap_or(Err(Error::Closed))?);
+        }
+        if self.state != ConsumerState::Active && !self.waiting.is_empty() {
+            // The later messages of an ordering group must go first.
+            for delivery in self.waiting.drain(..).rev() {
+                self.last_release = Some(delivery.release());
+            }
+            waker.wake_by_ref();
+        }
+        Ok(())
+    }
+
+    /// Whether the client may get another delivery, as far as this consumer's prefetch count goes.
+    pub(super) fn has_credit(&self) -> bool {
+        self.state == ConsumerState::Active && self.unacked_count < limit(self.prefetch)
+    }
+
+    pub(super) fn update_window(&mut self, shared_prefetch: u16) {
+        let messages_max = match self.state {
+            ConsumerState::Active if self.no_ack => UNACKED_MAX,
+            ConsumerState::Active => limit(self.prefetch).min(limit(shared_prefetch)),
+            ConsumerState::Paused { .. } | ConsumerState::Cancelled => 0,
+        };
+        let messages = keep_ahead(self.window.0.into(), self.unacked_count.into(), AHEAD_MESSAGES) as u32;
+        let held_bytes = self.unacked_bytes + if self.is_widened { MESSAGE_BYTES_MAX as u64 } else { 0 };
+        let window = (messages.min(messages_max), keep_ahead(self.window.1, held_bytes, AHEAD_BYTES));
+        if std::mem::replace(&mut self.window, window) != window {
+            self.stream.set_window(window.0, window.1);
+        }
+    }
+
+    /// Whether a paused consumer can resume without changing the order of its messages.
+    pub(super) fn has_released_all(&self) -> bool {
+        self.waiting.is_empty() && self.last_release.is_none()
+    }
+
+    /// Waits until the cluster has answered all settles. A delivery whose settle failed comes again.
+    pub(super) async fn flush(&mut self) {
+        let last_release = self.last_release.take_if(|_| self.state == ConsumerState::Cancelled);
+        for settlement in [self.last_settlement.take(), last_release].into_iter().flatten() {
+            let _ = settlement.await;
+        }
+    }
+
+    /// Waits for the settles, and returns all other deliveries.
+    pub(super) async fn close(mut self) {
+        // A settle may take longer than a close would wait for it.
+        self.flush().await;
+        if let Err(error) = self.stream.close().await {
+            tracing::debug!(queue = &*self.queue, %error, "a consumer was not closed cleanly");
+        }
+        if self.auto_delete {
+            self.connection.session.consumer_ended(&self.queue).await;
+        }
+    }
+}
+
+fn limit(prefetch: u16) -> u32 {
+    if prefetch == 0 { UNACKED_MAX } else { prefetch.into() }
+}
+
+fn keep_ahead(window: u64, held: u64, ahead: u64) -> u64 {
+    if (held + ahead..=held + 4 * ahead).contains(&window) { window } else { held + 2 * ahead }
+}

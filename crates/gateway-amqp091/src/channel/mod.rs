@@ -1,0 +1,305 @@
+//! One channel: a task that carries out the client's methods in order, confirms publishes and delivers.
+//!
+//! Publishes and acks do not wait for the cluster. Methods that could see their effects first
+//! [`flush`](Channel::flush) them, so a `basic.get` finds the message that was published before it.
+
+mod confirms;
+mod consume;
+mod consumer;
+mod consumer_set;
+mod declare;
+mod get;
+mod publish;
+mod settle;
+mod transaction;
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use phalanx_gateway::metrics::GaugeGuard;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::Instant;
+
+use crate::codec::method::{
+    AccessRequestOk, BasicPublish, BasicRecoverOk, ChannelClose, ChannelCloseOk, ChannelFlowOk, ChannelOpenOk,
+};
+use crate::codec::{Method, MethodId};
+use crate::connection::{Charge, Connection};
+use crate::error::{ReplyCode, ReplyError};
+use crate::limits::BODY_BYTES_MAX;
+use crate::publish::ReplyInbox;
+use crate::registry::{ChannelEntry, ChannelInfo};
+use confirms::Confirms;
+use consumer_set::ConsumerSet;
+use get::Receivers;
+use settle::{Disposition, Unacked};
+use transaction::Transaction;
+
+/// How often a busy channel looks at what has waited for too long. An idle channel has no timer.
+const TICK: Duration = Duration::from_millis(100);
+/// Commands that are carried out before confirms and deliveries have their turn.
+const COMMANDS_PER_TURN: usize = 256;
+
+/// What the connection hands to a channel.
+pub(crate) enum Command {
+    Method(Method),
+    Publish(Published),
+    /// A publish whose body was skipped.
+    Oversized {
+        body_bytes: u64,
+    },
+    Close,
+}
+
+/// The frames of one publish.
+pub(crate) struct Published {
+    pub(crate) method: BasicPublish,
+    pub(crate) properties: Bytes,
+    pub(crate) body: Bytes,
+    pub(crate) received_at: Instant,
+}
+
+pub(crate) struct Channel {
+    connection: Arc<Connection>,
+    number: u16,
+    /// The method that an error is reported for.
+    current_method: MethodId,
+    /// What an empty queue name stands for.
+    last_declared: Option<String>,
+    confirms: Confirms,
+    transaction: Option<Transaction>,
+    consumers: ConsumerSet,
+    /// The tag of the consumer of direct replies, and its replies.
+    reply_consumer: Option<(String, ReplyInbox)>,
+    receivers: Receivers,
+    /// For consumers that are made later; 0: no limit.
+    prefetch: u16,
+    last_delivery_tag: u64,
+    /// By delivery tag.
+    unacked: BTreeMap<u64, Unacked>,
+    _counted: GaugeGuard,
+}
+
+/// Who has ended a channel that did not fail.
+enum ClosedBy {
+    Client,
+    Connection,
+}
+
+impl Channel {
+    pub(crate) fn open(connection: Arc<Connection>, number: u16) -> Self {
+        let channel = Self {
+            number,
+            current_method: MethodId::default(),
+            last_declared: None,
+            confirms: Confirms::new(Arc::clone(&connection), number),
+            transaction: None,
+            consumers: ConsumerSet::default(),
+            reply_consumer: None,
+            receivers: Receivers::default(),
+            prefetch: 0,
+            last_delivery_tag: 0,
+            unacked: BTreeMap::new(),
+            _counted: GaugeGuard::new(&connection.gateway.metrics.channels),
+            connection,
+        };
+        channel.update_listing();
+        channel.send(ChannelOpenOk::default());
+        channel
+    }
+
+    pub(crate) async fn run(mut self, mut commands: UnboundedReceiver<(Command, Charge)>) {
+        let served = self.serve(&mut commands).await.map_err(|error| (error, self.current_method));
+        if let Err((error, method)) = &served
+            && error.code.closes_connection()
+        {
+            self.connection.entry.fail(error.clone(), *method);
+        }
+        Box::pin(self.return_everything()).await;
+        let flushed = self.confirms.flush().await.map_err(|error| (error, BasicPublish::ID));
+        self.connection.entry.channel_entries.lock().remove(&self.number);
+        let mut owes_close_ok = matches!(served, Ok(ClosedBy::Client));
+        if let Err((error, method)) = served.and(flushed) {
+            if error.code.closes_connection() {
+                return self.connection.entry.fail(error, method);
+            }
+            self.connection.gateway.metrics.count_error(&error);
+            let (reply_code, reply_text) = (error.code as u16, error.to_string());
+            tracing::debug!(
+                connection = self.connection.entry.name,
+                reply_text,
+                "an AMQP channel was closed"
+            );
+            self.send(ChannelClose {
+                reply_code,
+                reply_text,
+                class_id: method.class,
+                method_id: method.method,
+            });
+            while let Some((command, _)) = commands.recv().await {
+                owes_close_ok |= matches!(command, Command::Close);
+            }
+        }
+        if owes_close_ok {
+            self.send(ChannelCloseOk {});
+        }
+    }
+
+    async fn serve(
+        &mut self,
+        commands: &mut UnboundedReceiver<(Command, Charge)>,
+    ) -> Result<ClosedBy, ReplyError> {
+        let connection = Arc::clone(&self.connection);
+        let mut tick = pin!(tokio::time::sleep(TICK));
+        let mut is_ticking = false;
+        loop {
+            let has_room = connection.output.takes_deliveries();
+            tokio::select! {
+                command = commands.recv() => {
+                    let Some(first) = command else { return Ok(ClosedBy::Connection) };
+                    let mut next = Some(first);
+                    for _ in 0..COMMANDS_PER_TURN {
+                        let Some((command, charge)) = next.take().or_else(|| commands.try_recv().ok()) else { break };
+                        if matches!(command, Command::Close) {
+                            return Ok(ClosedBy::Client);
+                        }
+                        self.execute(command, charge).await?;
+                    }
+                }
+                progress = poll_fn(|cx| self.poll_progress(cx, has_room)) => {
+                    progress?;
+                    tokio::task::consume_budget().await;
+                }
+                () = connection.output.wait_for_delivery_room(), if !has_room => {}
+                () = &mut tick, if is_ticking => {
+                    is_ticking = false;
+                    if !self.tick() {
+                        continue;
+                    }
+                }
+            }
+            if !std::mem::replace(&mut is_ticking, true) {
+                tick.as_mut().reset(Instant::now() + TICK);
+            }
+        }
+    }
+
+    /// Sends confirms and deliveries. Ready when something has changed.
+    fn poll_progress(&mut self, cx: &mut Context<'_>, had_room: bool) -> Poll<Result<(), ReplyError>> {
+        self.current_method = BasicPublish::ID;
+        self.confirms.poll_outcomes(cx)?;
+        let has_changed = self.poll_deliveries(cx)?;
+        // Another channel may have filled the output. The caller must then wait for room.
+        if has_changed || (had_room && self.consumers.is_stalled) {
+            Poll::Ready(Ok(()))
+        } else {
+            Poll::Pending
+        }
+    }
+
+    /// Returns whether another tick is needed even if nothing happens.
+    fn tick(&mut self) -> bool {
+        self.update_listing();
+        self.confirms.tick() | self.consumers.tick() | self.extend_get_leases()
+    }
+
+    async fn execute(&mut self, command: Command, charge: Charge) -> Result<(), ReplyError> {
+        self.current_method =
+            if let Command::Method(method) = &command { method.id() } else { BasicPublish::ID };
+        match command {
+            Command::Publish(published) => self.publish(published, charge).await,
+            Command::Oversized { body_bytes } => Err(precondition_failed(format!(
+                "message size {body_bytes} is larger than configured max size {BODY_BYTES_MAX}"
+            ))),
+            Command::Method(Method::BasicAck(ack)) => {
+                self.settle(ack.delivery_tag, ack.multiple, Disposition::Ack)
+            }
+            Command::Method(Method::BasicNack(nack)) => {
+                self.settle(nack.delivery_tag, nack.multiple, Disposition::refusal(nack.requeue))
+            }
+            Command::Method(Method::BasicReject(reject)) => {
+                self.settle(reject.delivery_tag, false, Disposition::refusal(reject.requeue))
+            }
+            // Boxed, so that an idle channel does not carry the state of every call to the cluster.
+            Command::Method(method) => Box::pin(self.call(method)).await,
+            Command::Close => Ok(()),
+        }
+    }
+
+    /// Carries out a method that has an answer.
+    async fn call(&mut self, method: Method) -> Result<(), ReplyError> {
+        self.connection.output.wait_for_answer_room().await;
+        match method {
+            Method::ChannelFlow(flow) if flow.active => self.send(ChannelFlowOk { active: true }),
+            Method::ChannelFlow(_) => return Err(not_implemented("active=false")),
+            Method::AccessRequest(_) => self.send(AccessRequestOk { ticket: 1 }),
+            // Some clients answer the gateway's `basic.cancel`.
+            Method::BasicCancelOk(_) => {}
+            Method::BasicQos(qos) => self.set_qos(&qos)?,
+            Method::BasicConsume(consume) => self.consume(consume).await?,
+            Method::BasicCancel(cancel) => self.cancel(cancel).await,
+            Method::BasicGet(get) => self.get(get).await?,
+            Method::BasicRecoverAsync(recover) => self.recover(recover.requeue)?,
+            Method::BasicRecover(recover) => {
+                self.recover(recover.requeue)?;
+                self.send(BasicRecoverOk {});
+            }
+            Method::ConfirmSelect(select) => self.select_confirms(select.no_wait)?,
+            Method::TxSelect(_) => self.select_transactions()?,
+            Method::TxCommit(_) => self.commit().await?,
+            Method::TxRollback(_) => self.rollback()?,
+            other => self.change_topology(other).await?,
+        }
+        self.update_listing();
+        Ok(())
+    }
+
+    /// Waits until the cluster has answered all publishes and settles of this channel.
+    async fn flush(&mut self) -> Result<(), ReplyError> {
+        self.confirms.flush().await.inspect_err(|_| self.current_method = BasicPublish::ID)?;
+        self.receivers.flush().await;
+        self.consumers.flush().await;
+        Ok(())
+    }
+
+    fn send(&self, method: impl Into<Method>) {
+        self.connection.output.send(self.number, method);
+    }
+
+    fn answer(&self, no_wait: bool, method: impl Into<Method>) {
+        if !no_wait {
+            self.send(method);
+        }
+    }
+
+    fn edit_listing(&self, edit: impl FnOnce(&mut ChannelEntry)) {
+        edit(self.connection.entry.channel_entries.lock().entry(self.number).or_default());
+    }
+
+    fn update_listing(&self) {
+        let info = ChannelInfo {
+            number: self.number,
+            is_confirming: self.confirms.is_selected(),
+            is_transactional: self.transaction.is_some(),
+            prefetch: self.prefetch,
+            global_prefetch: self.consumers.shared_prefetch(),
+            unacked: self.unacked.len(),
+            unconfirmed: self.confirms.pending_count(),
+            consumers: Vec::new(),
+        };
+        self.edit_listing(|entry| entry.info = info);
+    }
+}
+
+fn precondition_failed(text: impl Into<String>) -> ReplyError {
+    ReplyError::new(ReplyCode::PreconditionFailed, text)
+}
+
+fn not_implemented(text: impl Into<String>) -> ReplyError {
+    ReplyError::new(ReplyCode::NotImplemented, text)
+}

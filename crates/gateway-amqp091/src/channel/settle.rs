@@ -1,0 +1,109 @@
+//! `basic.ack`, `basic.nack`, `basic.reject` and `basic.recover`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_client::{Delivery, Settlement};
+
+use super::consumer_set::Credit;
+use super::{Channel, not_implemented, precondition_failed};
+use crate::error::ReplyError;
+
+/// A delivery that the client holds. The gateway keeps its lease, not its message.
+pub(super) struct Unacked {
+    pub(super) delivery: Box<Delivery>,
+    pub(super) queue: Arc<str>,
+    /// `None` after `basic.get`.
+    pub(super) credit: Option<Credit>,
+}
+
+/// What the client wants for a delivery.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Disposition {
+    Ack,
+    Requeue,
+    Reject,
+}
+
+impl Disposition {
+    pub(super) fn refusal(requeue: bool) -> Self {
+        if requeue { Self::Requeue } else { Self::Reject }
+    }
+
+    pub(super) fn apply(self, delivery: Delivery) -> Settlement {
+        match self {
+            Self::Ack => delivery.ack(),
+            Self::Requeue => delivery.nack(Duration::ZERO),
+            Self::Reject => delivery.reject(),
+        }
+    }
+}
+
+impl Channel {
+    /// With `multiple`, settles all deliveries up to the tag, and with the tag 0 all.
+    pub(super) fn settle(
+        &mut self,
+        tag: u64,
+        multiple: bool,
+        disposition: Disposition,
+    ) -> Result<(), ReplyError> {
+        let tags = match (tag, multiple) {
+            (0, true) => 0..=u64::MAX,
+            _ if !self.unacked.contains_key(&tag) => {
+                return Err(precondition_failed(format!("unknown delivery tag {tag}")));
+            }
+            (_, true) => 0..=tag,
+            (_, false) => tag..=tag,
+        };
+        let mut unacked = std::mem::take(&mut self.unacked);
+        for (tag, one) in unacked.extract_if(tags, |_, _| true) {
+            match &mut self.transaction {
+                Some(transaction) => transaction.settles.push((tag, one, disposition)),
+                None => self.settle_now(one, disposition),
+            }
+        }
+        self.unacked = unacked;
+        Ok(())
+    }
+
+    pub(super) fn recover(&mut self, requeue: bool) -> Result<(), ReplyError> {
+        if !requeue {
+            return Err(not_implemented("requeue=false"));
+        }
+        self.requeue_all();
+        Ok(())
+    }
+
+    /// Ends all consumers and returns all deliveries. Those that the client got count as attempts, so that a
+    /// message that crashes its consumers reaches the delivery limit.
+    pub(super) async fn return_everything(&mut self) {
+        self.reply_consumer = None;
+        self.discard_transaction();
+        self.consumers.cancel_all();
+        self.requeue_all();
+        self.receivers.flush().await;
+        self.consumers.flush().await;
+    }
+
+    pub(super) fn settle_now(&mut self, Unacked { delivery, credit, .. }: Unacked, disposition: Disposition) {
+        self.end_delivery(credit, || Some(disposition.apply(*delivery)));
+    }
+
+    /// Makes room for the next delivery. `settle` returns what a flush must wait for.
+    pub(super) fn end_delivery(
+        &mut self,
+        credit: Option<Credit>,
+        settle: impl FnOnce() -> Option<Settlement>,
+    ) {
+        match credit {
+            Some(credit) => self.consumers.settle(credit, settle),
+            None => self.receivers.settled(settle()),
+        }
+    }
+
+    fn requeue_all(&mut self) {
+        for unacked in std::mem::take(&mut self.unacked).into_values() {
+            self.settle_now(unacked, Disposition::Requeue);
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! `tx.select`, `tx.commit` and `tx.rollback`.
+//!
+//! A commit is atomic if all its queues are on one shard. Otherwise it stores the publishes and then settles,
+//! so a failure in between repeats work and loses none. A transaction of Phalanx could send to other shards,
+//! but its messages would arrive after `commit-ok`, and those of the next commit could overtake them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::future::{join_all, try_join_all};
+use phalanx_client::Error;
+use phalanx_client::limits::BATCH_MESSAGES_MAX;
+
+use super::publish::RoutedMessage;
+use super::settle::{Disposition, Unacked};
+use super::{Channel, precondition_failed};
+use crate::codec::method::{TxCommitOk, TxRollbackOk, TxSelectOk};
+use crate::connection::Account;
+use crate::error::ReplyError;
+use crate::limits::RETAINED_BYTES_MAX;
+
+/// Most queues of an atomic commit. A transaction of Phalanx has at most 64 senders and consumers.
+const ATOMIC_QUEUES_MAX: usize = 16;
+/// Most bytes that an atomic commit sends.
+const ATOMIC_BYTES_MAX: usize = 1024 * 1024;
+
+/// A delivery tag, its delivery, and what a commit does with it.
+type PendingSettle = (u64, Unacked, Disposition);
+
+/// What waits for the next commit.
+pub(super) struct Transaction {
+    publishes: Vec<RoutedMessage>,
+    pub(super) settles: Vec<PendingSettle>,
+    account: Arc<Account>,
+}
+
+impl Transaction {
+    pub(super) fn add_publish(&mut self, mut routed: RoutedMessage) -> Result<(), ReplyError> {
+        routed.charge = self.account.try_retain(routed.charge.bytes()).ok_or_else(|| {
+            precondition_failed(format!(
+                "the transaction has more than {RETAINED_BYTES_MAX} bytes, or the node has no memory for it: \
+                 commit more often"
+            ))
+        })?;
+        self.publishes.push(routed);
+        Ok(())
+    }
+
+    /// The queues of the transaction, if it has several steps and fits into one of Phalanx.
+    fn atomic_queues(&self) -> Option<Vec<Arc<str>>> {
+        let sends = self
+            .publishes
+            .iter()
+            .flat_map(|routed| routed.targets.iter().map(|target| (&target.queue, routed.message.size())));
+        let settles = self.settles.iter().map(|(_, unacked, _)| (&unacked.queue, 0));
+        let (mut steps, mut bytes, mut queues) = (0, 0, BTreeSet::new());
+        for (queue, size) in sends.chain(settles) {
+            (steps, bytes) = (steps + 1, bytes + size);
+            queues.insert(queue);
+        }
+        let fits = (2..=BATCH_MESSAGES_MAX).contains(&steps)
+            && bytes <= ATOMIC_BYTES_MAX
+            && queues.len() <= ATOMIC_QUEUES_MAX;
+        fits.then(|| queues.into_iter().cloned().collect())
+    }
+}
+
+impl Channel {
+    pub(super) fn select_transactions(&mut self) -> Result<(), ReplyError> {
+        if self.confirms.is_selected() {
+            return Err(precondition_failed("cannot switch from confirm to tx mode"));
+        }
+        let account = self.connection.gateway.retained_memory.account();
+        self.transaction.get_or_insert(Transaction { publishes: Vec::new(), settles: Vec::new(), account });
+        self.confirms.is_transactional = true;
+        self.send(TxSelectOk {});
+        Ok(())
+    }
+
+    pub(super) async fn commit(&mut self) -> Result<(), ReplyError> {
+        self.flush().await?;
+        if let Some(queues) = self.open_transaction()?.atomic_queues()
+            && self.share_a_shard(&queues).await?
+        {
+            self.commit_atomically().await?;
+        }
+        for routed in std::mem::take(&mut self.open_transaction()?.publishes) {
+            self.send_to_queues(routed);
+        }
+        self.confirms.flush().await?;
+        let mut settlements = Vec::new();
+        for (_, unacked, disposition) in std::mem::take(&mut self.open_transaction()?.settles) {
+            if disposition == Disposition::Requeue {
+                self.settle_now(unacked, disposition);
+                continue;
+            }
+            self.end_delivery(unacked.credit, || {
+                settlements.push(disposition.apply(*unacked.delivery));
+                None
+            });
+        }
+        for result in join_all(settlements).await {
+            match result {
+                Ok(()) | Err(Error::QueueGone { .. } | Error::QueueNotFound { .. }) => {}
+                Err(error) => return Err(precondition_failed(format!("partial tx completion: {error}"))),
+            }
+        }
+        self.flush().await?;
+        self.send(TxCommitOk {});
+        Ok(())
+    }
+
+    pub(super) fn rollback(&mut self) -> Result<(), ReplyError> {
+        self.open_transaction()?;
+        self.discard_transaction();
+        self.send(TxRollbackOk {});
+        Ok(())
+    }
+
+    /// Drops the publishes. The client holds the settled deliveries again.
+    pub(super) fn discard_transaction(&mut self) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.publishes = Vec::new();
+            self.unacked.extend(transaction.settles.drain(..).map(|(tag, unacked, _)| (tag, unacked)));
+        }
+    }
+
+    fn open_transaction(&mut self) -> Result<&mut Transaction, ReplyError> {
+        self.transaction.as_mut().ok_or_else(|| precondition_failed("channel is not transactional"))
+    }
+
+    /// `false` also if a queue is gone, which would fail a transaction of Phalanx.
+    async fn share_a_shard(&self, queues: &[Arc<str>]) -> Result<bool, ReplyError> {
+        let admin = self.connection.session.own_client().admin();
+        let lookups: Vec<_> = queues.iter().map(|queue| admin.queue_info(queue)).collect();
+        match try_join_all(lookups).await {
+            Ok(infos) => Ok(infos.iter().all(|info| info.queue.shard == infos[0].queue.shard)),
+            Err(Error::QueueNotFound { .. } | Error::QueueGone { .. } | Error::Invalid { .. }) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Commits sends, acks and rejects. Requeues, returns and direct replies stay in the transaction.
+    async fn commit_atomically(&mut self) -> Result<(), ReplyError> {
+        let mut atomic = self.connection.session.client().transaction();
+        let open = self.open_transaction()?;
+        let sends: Vec<_> = open.publishes.extract_if(.., |routed| !routed.targets.is_empty()).collect();
+        for routed in &sends {
+            for target in &routed.targets {
+                atomic = atomic.send(&target.queue, [target.copy_of(&routed.message)]);
+            }
+        }
+        let mut credits = Vec::new();
+        for (_, unacked, disposition) in
+            open.settles.extract_if(.., |(_, _, how)| *how != Disposition::Requeue)
+        {
+            let delivery = *unacked.delivery;
+            atomic =
+                if disposition == Disposition::Ack { atomic.ack(delivery) } else { atomic.reject(delivery) };
+            credits.push(unacked.credit);
+        }
+        let committed = atomic.commit().await;
+        credits.into_iter().for_each(|credit| self.end_delivery(credit, || None));
+        committed.map_err(|error| match error {
+            Error::QueueFull { .. } | Error::LeaseOver { .. } => {
+                precondition_failed(format!("the transaction was rolled back: {error}"))
+            }
+            other => other.into(),
+        })?;
+        self.connection.gateway.metrics.stored.inc_by(sends.len() as u64);
+        Ok(())
+    }
+}

@@ -1,0 +1,137 @@
+//! Puts messages together from their frames. The frames of different channels may interleave.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::memory::{Account, Charge};
+use crate::channel::{Command, Published};
+use crate::codec::method::BasicPublish;
+use crate::error::{ReplyCode, ReplyError};
+use crate::gateway::GatewayState;
+use crate::limits::{BODY_BYTES_MAX, CONTENT_TIMEOUT};
+
+pub(super) struct Assembler {
+    partial: BTreeMap<u16, PartialMessage>,
+    /// For a message that has waited for its memory.
+    admitted: Arc<Account>,
+    /// For messages that begin inside another. They cannot wait: the other one would never be finished.
+    interleaved: Arc<Account>,
+}
+
+struct PartialMessage {
+    method: BasicPublish,
+    /// `None` until the header has arrived.
+    properties: Option<Bytes>,
+    body_bytes: u64,
+    missing_bytes: u64,
+    body: Vec<u8>,
+    /// `None` for a message that is too large. Its body is skipped.
+    charge: Option<Charge>,
+    /// How long the gateway has waited for the client since the message began.
+    waited: Duration,
+}
+
+impl Assembler {
+    pub(super) fn new(gateway: &GatewayState) -> Self {
+        Self {
+            partial: BTreeMap::new(),
+            admitted: gateway.publish_memory.account(),
+            interleaved: gateway.retained_memory.account(),
+        }
+    }
+
+    pub(super) fn begin(&mut self, channel: u16, method: BasicPublish) {
+        let partial = PartialMessage {
+            method,
+            properties: None,
+            body_bytes: 0,
+            missing_bytes: 0,
+            body: Vec::new(),
+            charge: None,
+            waited: Duration::ZERO,
+        };
+        self.partial.insert(channel, partial);
+    }
+
+    /// Forgets the unfinished message of a channel. `false`: it has none.
+    pub(super) fn discard(&mut self, channel: u16) -> bool {
+        self.partial.remove(&channel).is_some()
+    }
+
+    /// Waits until `connection` has room for the message.
+    pub(super) async fn add_header(
+        &mut self,
+        channel: u16,
+        body_bytes: u64,
+        properties: Bytes,
+        connection: &Account,
+    ) -> Result<(), ReplyError> {
+        let is_interleaved = self.partial.len() > 1;
+        let partial = self.partial.get_mut(&channel).filter(|partial| partial.properties.is_none());
+        let partial = partial.ok_or_else(|| unexpected("a content header without 'basic.publish'"))?;
+        (partial.body_bytes, partial.missing_bytes) = (body_bytes, body_bytes);
+        if body_bytes > BODY_BYTES_MAX as u64 {
+            partial.properties = Some(Bytes::new());
+            return Ok(());
+        }
+        let bytes = body_bytes as usize + properties.len();
+        partial.properties = Some(properties);
+        partial.charge = Some(if is_interleaved {
+            let refusal =
+                || ReplyError::new(ReplyCode::ResourceError, "too many large messages are sent at once");
+            self.interleaved.try_retain(bytes).ok_or_else(refusal)?
+        } else {
+            connection.wait_for_room(bytes).await;
+            self.admitted.charge(bytes)
+        });
+        Ok(())
+    }
+
+    pub(super) fn add_body(&mut self, channel: u16, part: Bytes) -> Result<(), ReplyError> {
+        let Some(partial) = self.partial.get_mut(&channel).filter(|partial| partial.properties.is_some())
+        else {
+            // Some clients send a frame for an empty body.
+            return if part.is_empty() { Ok(()) } else { Err(unexpected("a content body without a header")) };
+        };
+        let too_long = || ReplyError::new(ReplyCode::FrameError, "a body is longer than its header says");
+        partial.missing_bytes = partial.missing_bytes.checked_sub(part.len() as u64).ok_or_else(too_long)?;
+        match partial.charge {
+            None => {}
+            Some(_) if partial.body.is_empty() => partial.body = part.into(),
+            Some(_) => {
+                partial.body.reserve_exact(part.len() + partial.missing_bytes as usize);
+                partial.body.extend_from_slice(&part);
+            }
+        }
+        Ok(())
+    }
+
+    /// The message of a channel and its size in bytes, if all its frames have arrived.
+    pub(super) fn take_complete(&mut self, channel: u16, received_at: Instant) -> Option<(Command, usize)> {
+        self.partial
+            .get(&channel)
+            .filter(|partial| partial.properties.is_some() && partial.missing_bytes == 0)?;
+        let PartialMessage { method, properties, body, body_bytes, charge, .. } =
+            self.partial.remove(&channel)?;
+        let Some(charge) = charge else { return Some((Command::Oversized { body_bytes }, 0)) };
+        let published = Published { method, properties: properties?, body: body.into(), received_at };
+        Some((Command::Publish(published), charge.bytes()))
+    }
+
+    /// How much longer the client may take for its unfinished messages, which hold shared memory.
+    pub(super) fn time_left(&self) -> Option<Duration> {
+        self.partial.values().map(|partial| CONTENT_TIMEOUT.saturating_sub(partial.waited)).min()
+    }
+
+    pub(super) fn count_wait(&mut self, waited: Duration) {
+        self.partial.values_mut().for_each(|partial| partial.waited += waited);
+    }
+}
+
+fn unexpected(text: &str) -> ReplyError {
+    ReplyError::new(ReplyCode::UnexpectedFrame, text)
+}

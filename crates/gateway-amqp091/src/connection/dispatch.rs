@@ -1,0 +1,188 @@
+//! Reads the frames of an open connection and hands them to its channels.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::content::Assembler;
+use super::input::Input;
+use super::memory::{Account, Charge};
+use super::{Connection, ConnectionEnd, login};
+use crate::channel::{Channel, Command};
+use crate::codec::method::{ChannelCloseOk, ConnectionUpdateSecretOk};
+use crate::codec::{FieldValue, Frame, Method, MethodId, Payload};
+use crate::error::{ReplyCode, ReplyError};
+use crate::limits::{CHANNELS_TOTAL_MAX, COMMAND_OVERHEAD_BYTES};
+
+pub(super) struct Dispatcher {
+    connection: Arc<Connection>,
+    /// The charges bound the commands that wait.
+    channels: BTreeMap<u16, mpsc::UnboundedSender<(Command, Charge)>>,
+    tasks: JoinSet<()>,
+    assembler: Assembler,
+    account: Arc<Account>,
+    /// When the last read returned.
+    received_at: Instant,
+}
+
+impl Dispatcher {
+    pub(super) fn new(connection: Arc<Connection>) -> Self {
+        Self {
+            channels: BTreeMap::new(),
+            tasks: JoinSet::new(),
+            assembler: Assembler::new(&connection.gateway),
+            account: connection.gateway.publish_memory.account(),
+            received_at: Instant::now(),
+            connection,
+        }
+    }
+
+    pub(super) async fn read(&mut self, input: &mut Input) -> Result<Infallible, ConnectionEnd> {
+        loop {
+            while let Some((frame, bytes)) = input.next_frame()? {
+                self.dispatch(frame, bytes).await?;
+            }
+            self.connection.output.wait_for_answer_room().await;
+            // Only the time in a read counts against the client, not that of back-pressure.
+            let silence_max = self.connection.heartbeat().map_or(Duration::MAX, |interval| 2 * interval);
+            let time_left = self.assembler.time_left().unwrap_or(Duration::MAX);
+            let since = Instant::now();
+            match tokio::time::timeout(silence_max.min(time_left), input.fill()).await {
+                Ok(filled) if !time_left.is_zero() => filled?,
+                _ if time_left < silence_max => {
+                    return Err(ReplyError::new(
+                        ReplyCode::FrameError,
+                        "the rest of a message did not arrive in time",
+                    )
+                    .into());
+                }
+                _ => {
+                    tracing::info!(
+                        connection = self.connection.entry.name,
+                        "an AMQP client missed its heartbeats"
+                    );
+                    return Err(ConnectionEnd::Lost("missed heartbeats".to_owned()));
+                }
+            }
+            self.received_at = Instant::now();
+            self.assembler.count_wait(self.received_at - since);
+        }
+    }
+
+    /// Lets the channels carry out their commands and end.
+    pub(super) async fn finish(self) {
+        drop((self.channels, self.assembler));
+        self.tasks.join_all().await;
+    }
+
+    async fn dispatch(
+        &mut self,
+        Frame { channel, payload }: Frame,
+        bytes: usize,
+    ) -> Result<(), ConnectionEnd> {
+        match payload {
+            Payload::Heartbeat => return Ok(()),
+            Payload::Method(Method::ConnectionClose(_)) if channel == 0 => return Err(ConnectionEnd::Closed),
+            Payload::Method(method) => {
+                let id = method.id();
+                self.account.wait_for_room(0).await;
+                let handled = match channel {
+                    0 => Box::pin(self.connection_method(method)).await,
+                    _ => self.channel_method(channel, method, bytes),
+                };
+                return handled.map_err(|error| ConnectionEnd::Failed(error, id));
+            }
+            Payload::Header { body_bytes, properties } => {
+                self.assembler.add_header(channel, body_bytes, properties, &self.account).await?
+            }
+            Payload::Body(part) => self.assembler.add_body(channel, part)?,
+        }
+        if let Some((command, bytes)) = self.assembler.take_complete(channel, self.received_at) {
+            self.forward(channel, command, bytes);
+        }
+        Ok(())
+    }
+
+    async fn connection_method(&self, method: Method) -> Result<(), ReplyError> {
+        let Connection { gateway, caller, output, .. } = &*self.connection;
+        let Method::ConnectionUpdateSecret(update) = method else {
+            return Err(ReplyError::new(
+                ReplyCode::CommandInvalid,
+                format!("unexpected '{}' on channel 0", method.name()),
+            ));
+        };
+        let current = caller.borrow().clone();
+        caller.send_replace(login::renew(&gateway.callers, &current, &update.new_secret).await?);
+        output.send(0, ConnectionUpdateSecretOk {});
+        Ok(())
+    }
+
+    fn channel_method(&mut self, channel: u16, method: Method, bytes: usize) -> Result<(), ReplyError> {
+        let is_open = self.channels.contains_key(&channel);
+        let is_inside_message = self.assembler.discard(channel);
+        match method {
+            Method::ChannelClose(_) if !is_open => self.connection.output.send(channel, ChannelCloseOk {}),
+            Method::ChannelClose(_) => {
+                self.forward(channel, Command::Close, 0);
+                self.channels.remove(&channel);
+            }
+            // If both sides have closed the channel at once, it is gone already.
+            Method::ChannelCloseOk(_) => _ = self.channels.remove(&channel),
+            Method::ChannelOpen(_) if is_open => {
+                return Err(ReplyError::new(ReplyCode::ChannelError, "second 'channel.open' seen"));
+            }
+            Method::ChannelOpen(_) => self.open_channel(channel)?,
+            _ if !is_open => return Err(ReplyError::new(ReplyCode::ChannelError, "expected 'channel.open'")),
+            _ if is_inside_message => {
+                let text = format!(
+                    "expected content, got '{}' instead: do threads share the channel?",
+                    method.name()
+                );
+                return Err(ReplyError::new(ReplyCode::UnexpectedFrame, text));
+            }
+            Method::BasicPublish(method) => self.assembler.begin(channel, method),
+            // Each byte of a table may have become a value.
+            method => self.forward(channel, Command::Method(method), bytes * size_of::<FieldValue>()),
+        }
+        Ok(())
+    }
+
+    fn open_channel(&mut self, number: u16) -> Result<(), ReplyError> {
+        let connection = Arc::clone(&self.connection);
+        let channel_max = connection.entry.channel_max;
+        if number > channel_max {
+            let text = format!("channel {number} is above the negotiated channel_max ({channel_max})");
+            return Err(ReplyError::new(ReplyCode::NotAllowed, text));
+        }
+        if connection.gateway.metrics.channels.get() >= CHANNELS_TOTAL_MAX as i64 {
+            let text = format!("the node has reached its limit of {CHANNELS_TOTAL_MAX} channels");
+            return Err(ReplyError::new(ReplyCode::NotAllowed, text));
+        }
+        while self.tasks.try_join_next().is_some() {}
+        let (sender, commands) = mpsc::unbounded_channel();
+        self.channels.insert(number, sender);
+        let running = Channel::open(Arc::clone(&connection), number).run(commands);
+        self.tasks.spawn(AssertUnwindSafe(running).catch_unwind().map(move |ended| {
+            if ended.is_err() {
+                let error =
+                    ReplyError::new(ReplyCode::InternalError, "a channel failed: see the log of the node");
+                connection.entry.fail(error, MethodId::default());
+            }
+        }));
+        Ok(())
+    }
+
+    fn forward(&self, channel: u16, command: Command, bytes: usize) {
+        if let Some(commands) = self.channels.get(&channel) {
+            // A channel only ends by itself after it has failed the connection.
+            let _ = commands.send((command, self.account.charge(bytes + COMMAND_OVERHEAD_BYTES)));
+        }
+    }
+}

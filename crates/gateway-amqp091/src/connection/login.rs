@@ -1,0 +1,69 @@
+//! The mechanisms PLAIN, AMQPLAIN and EXTERNAL.
+
+use phalanx_gateway::{Caller, Callers, Credentials, LoginError, Peer};
+
+use crate::codec::FieldTable;
+use crate::codec::method::ConnectionStartOk;
+use crate::error::{ReplyCode, ReplyError};
+
+/// The mechanisms that a client may use, separated by spaces.
+pub(super) fn mechanisms(peer: &Peer) -> &'static str {
+    if peer.certificate_name.is_some() { "PLAIN AMQPLAIN EXTERNAL" } else { "PLAIN AMQPLAIN" }
+}
+
+pub(super) async fn log_in(
+    callers: &Callers,
+    peer: &Peer,
+    start: &ConnectionStartOk,
+) -> Result<Caller, ReplyError> {
+    let table;
+    let credentials = match start.mechanism.as_str() {
+        "PLAIN" => read_plain(&start.response),
+        "AMQPLAIN" => {
+            table = FieldTable::decode_entries(start.response.clone()).unwrap_or_default();
+            let text = |name| table.get(name)?.as_str();
+            text("LOGIN")
+                .zip(text("PASSWORD"))
+                .map(|(user, password)| Credentials::Password { user, password })
+        }
+        "EXTERNAL" => peer.certificate_name.as_deref().map(Credentials::Certificate),
+        _ => None,
+    };
+    let refused = |advice: &str| {
+        let text = format!("Login was refused using authentication mechanism {}. {advice}", start.mechanism);
+        ReplyError::new(ReplyCode::AccessRefused, text)
+    };
+    let Some(credentials) = credentials else {
+        return Err(refused(&format!(
+            "The response is malformed, or the mechanism is none of {}.",
+            mechanisms(peer)
+        )));
+    };
+    callers.log_in(credentials).await.map_err(|error| match error {
+        LoginError::Refused(reason) => {
+            tracing::info!(peer = ?peer.address, reason, "a login over AMQP was refused");
+            refused("For details see the broker logfile.")
+        }
+        // Clients give up after a refusal, but try again after this.
+        LoginError::Unavailable(reason) => ReplyError::new(ReplyCode::ConnectionForced, reason),
+    })
+}
+
+/// Checks the secret of `connection.update-secret`, which must prove the same caller.
+pub(super) async fn renew(callers: &Callers, caller: &Caller, secret: &[u8]) -> Result<Caller, ReplyError> {
+    let password = &String::from_utf8_lossy(secret);
+    match callers.log_in(Credentials::Password { user: &caller.user, password }).await {
+        Ok(renewed) if renewed.name == caller.name => Ok(renewed),
+        Err(LoginError::Unavailable(reason)) => Err(ReplyError::new(ReplyCode::ConnectionForced, reason)),
+        _ => Err(ReplyError::new(
+            ReplyCode::NotAllowed,
+            "New secret was refused: it is not valid, or names another user",
+        )),
+    }
+}
+
+/// RFC 4616. The identity to act as, which some clients put first, is ignored as by RabbitMQ.
+fn read_plain(response: &[u8]) -> Option<Credentials<'_>> {
+    let (_, login) = str::from_utf8(response).ok()?.split_once('\0')?;
+    login.split_once('\0').map(|(user, password)| Credentials::Password { user, password })
+}

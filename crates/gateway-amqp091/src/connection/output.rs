@@ -1,0 +1,161 @@
+//! Frames on their way to the client. Channels append to one buffer, and each write takes all of it.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use parking_lot::Mutex;
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use crate::codec::{self, Frame, Method, Payload, Properties};
+use crate::limits::{ANSWER_BYTES_MAX, ANSWER_STALL_MAX, OUTPUT_BYTES_MAX};
+
+pub(crate) struct Output {
+    state: Mutex<State>,
+    frame_max: usize,
+    filled: Notify,
+    emptied: Notify,
+    /// Later frames are dropped.
+    closed: CancellationToken,
+}
+
+#[derive(Default)]
+struct State {
+    buffer: BytesMut,
+    /// The part of the buffer that is no deliveries.
+    answer_bytes: usize,
+    /// Size of the last write, as a guess for the next. An idle connection keeps no buffer.
+    last_bytes: usize,
+    has_stopped_deliveries: bool,
+    is_closed: bool,
+}
+
+impl Output {
+    pub(super) fn new(frame_max: usize) -> Self {
+        Self {
+            state: Mutex::default(),
+            frame_max,
+            filled: Notify::new(),
+            emptied: Notify::new(),
+            closed: CancellationToken::new(),
+        }
+    }
+
+    pub(crate) fn send(&self, channel: u16, method: impl Into<Method>) {
+        self.append(true, |buffer| codec::write_method(buffer, channel, &method.into()));
+    }
+
+    pub(crate) fn send_message(
+        &self,
+        channel: u16,
+        method: impl Into<Method>,
+        properties: &Properties,
+        body: &[u8],
+    ) {
+        let method = method.into();
+        self.append(!matches!(method, Method::BasicDeliver(_)), |buffer| {
+            codec::write_method(buffer, channel, &method);
+            codec::write_content(buffer, channel, properties, body, self.frame_max);
+        });
+    }
+
+    pub(crate) fn takes_deliveries(&self) -> bool {
+        let state = self.state.lock();
+        state.buffer.len() < OUTPUT_BYTES_MAX && !state.has_stopped_deliveries
+    }
+
+    pub(crate) async fn wait_for_delivery_room(&self) {
+        self.wait_until(|| self.takes_deliveries()).await;
+    }
+
+    /// Closes the output if the client does not read its answers, because its methods hold shared memory.
+    pub(crate) async fn wait_for_answer_room(&self) {
+        let has_room = || self.state.lock().answer_bytes < ANSWER_BYTES_MAX;
+        if !has_room() && tokio::time::timeout(ANSWER_STALL_MAX, self.wait_until(has_room)).await.is_err() {
+            self.close(None);
+        }
+    }
+
+    /// Resolves when nothing reaches the client any more.
+    pub(crate) async fn closed(&self) {
+        self.closed.cancelled().await;
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.is_cancelled()
+    }
+
+    pub(super) fn stop_deliveries(&self) {
+        self.state.lock().has_stopped_deliveries = true;
+    }
+
+    /// Appends the last method of the connection.
+    pub(super) fn close(&self, last: Option<Method>) {
+        let mut state = self.state.lock();
+        if let Some(last) = last.filter(|_| !state.is_closed) {
+            codec::write_method(&mut state.buffer, 0, &last);
+        }
+        (state.is_closed, state.has_stopped_deliveries, state.answer_bytes) = (true, true, 0);
+        drop(state);
+        self.closed.cancel();
+        self.filled.notify_one();
+        self.emptied.notify_waiters();
+    }
+
+    /// Writes until the output is closed. Sends a heartbeat after half an interval without a frame.
+    pub(super) async fn write_to(
+        &self,
+        socket: &mut (impl AsyncWrite + Unpin),
+        heartbeat: Option<Duration>,
+    ) -> io::Result<()> {
+        let idle_max = heartbeat.map_or(Duration::MAX, |interval| interval / 2);
+        loop {
+            if tokio::time::timeout(idle_max, self.filled.notified()).await.is_err() {
+                self.append(true, |buffer| Frame { channel: 0, payload: Payload::Heartbeat }.encode(buffer));
+                continue;
+            }
+            let (bytes, is_last) = {
+                let mut state = self.state.lock();
+                (state.answer_bytes, state.last_bytes) = (0, state.buffer.len());
+                (std::mem::take(&mut state.buffer), state.is_closed)
+            };
+            self.emptied.notify_waiters();
+            socket.write_all(&bytes).await?;
+            socket.flush().await?;
+            if is_last {
+                return Ok(());
+            }
+        }
+    }
+
+    fn append(&self, is_answer: bool, write: impl FnOnce(&mut BytesMut)) {
+        let mut state = self.state.lock();
+        if state.is_closed {
+            return;
+        }
+        let before = state.buffer.len();
+        if before == 0 {
+            state.buffer = BytesMut::with_capacity(state.last_bytes.min(OUTPUT_BYTES_MAX));
+        }
+        write(&mut state.buffer);
+        if is_answer {
+            state.answer_bytes += state.buffer.len() - before;
+        }
+        drop(state);
+        if before == 0 {
+            self.filled.notify_one();
+        }
+    }
+
+    async fn wait_until(&self, has_room: impl Fn() -> bool) {
+        loop {
+            let emptied = self.emptied.notified();
+            if has_room() {
+                return;
+            }
+            emptied.await;
+        }
+    }
+}

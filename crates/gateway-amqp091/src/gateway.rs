@@ -1,0 +1,87 @@
+//! The gateway: what its connections share.
+
+use std::fmt;
+use std::sync::Arc;
+
+use phalanx_gateway::metrics::Metrics;
+use phalanx_gateway::{Callers, IncomingClients};
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use crate::config::Settings;
+use crate::connection::{self, MemoryPool};
+use crate::metrics::AmqpMetrics;
+use crate::publish::{Batcher, DirectReplies};
+use crate::registry::Registry;
+use crate::topology::Topology;
+
+/// Serves clients of RabbitMQ. Clones share everything.
+#[derive(Clone)]
+pub struct AmqpGateway(Arc<GatewayState>);
+
+pub(crate) struct GatewayState {
+    pub(crate) settings: Settings,
+    pub(crate) callers: Callers,
+    pub(crate) topology: Topology,
+    pub(crate) registry: Registry,
+    pub(crate) metrics: AmqpMetrics,
+    pub(crate) batcher: Arc<Batcher>,
+    pub(crate) replies: DirectReplies,
+    /// For what the gateway finishes by itself, so clients can wait for it.
+    pub(crate) publish_memory: MemoryPool,
+    /// For what stays until a client acts. Waiting for it could be a deadlock, so it is refused when full.
+    pub(crate) retained_memory: MemoryPool,
+    pub(crate) shutdown: CancellationToken,
+}
+
+impl AmqpGateway {
+    /// Starts the background tasks of a gateway. They end after `shutdown`.
+    #[must_use]
+    pub fn new(settings: Settings, callers: Callers, metrics: &Metrics, shutdown: CancellationToken) -> Self {
+        let metrics = AmqpMetrics::register(metrics);
+        Self(Arc::new(GatewayState {
+            topology: Topology::start(callers.clone(), settings.virtual_hosts.clone(), shutdown.clone()),
+            registry: Registry::default(),
+            batcher: Arc::new(Batcher::new(shutdown.clone())),
+            replies: DirectReplies::new(callers.own(), shutdown.clone()),
+            publish_memory: MemoryPool::new(&metrics.publish_bytes, settings.memory_bytes),
+            retained_memory: MemoryPool::new(&metrics.retained_bytes, settings.memory_bytes),
+            settings,
+            callers,
+            metrics,
+            shutdown,
+        }))
+    }
+
+    /// Serves AMQP until the shutdown. Then it confirms what it has read, closes all connections with
+    /// `CONNECTION_FORCED`, and returns their deliveries.
+    pub async fn serve(self, incoming: IncomingClients) {
+        let state = &self.0;
+        let slots = Arc::new(Semaphore::new(state.settings.connections_max));
+        let serve = |accepted| connection::serve(Arc::clone(state), accepted);
+        phalanx_gateway::accept(incoming, slots, &state.shutdown, serve).await;
+        state.topology.stop().await;
+    }
+
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.0.settings
+    }
+
+    pub(crate) fn callers(&self) -> &Callers {
+        &self.0.callers
+    }
+
+    pub(crate) fn topology(&self) -> &Topology {
+        &self.0.topology
+    }
+
+    pub(crate) fn registry(&self) -> &Registry {
+        &self.0.registry
+    }
+}
+
+impl fmt::Debug for AmqpGateway {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AmqpGateway").field("settings", self.settings()).finish_non_exhaustive()
+    }
+}

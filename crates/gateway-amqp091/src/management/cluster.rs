@@ -1,0 +1,116 @@
+//! The overview, nodes and health checks.
+
+use http::StatusCode;
+use phalanx_client::AccessAction;
+use serde_json::{Value, json};
+
+use super::call::Call;
+use super::reply::{ApiError, Reply, Result};
+use super::{connections, queues};
+use crate::topology::QueueStatus;
+
+const EXCHANGE_TYPES: [&str; 5] = ["direct", "fanout", "headers", "topic", "x-delayed-message"];
+/// NServiceBus does not start unless these are enabled, although it uses no streams.
+const FEATURE_FLAGS: [&str; 2] = ["quorum_queue", "stream_queue"];
+
+pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
+    if call.method != "GET" {
+        return Err(ApiError::unsupported());
+    }
+    match path {
+        ["overview"] => overview(call).await.map(Reply::Json),
+        ["cluster-name"] => Ok(Reply::Json(json!({ "name": call.gateway.settings().cluster_name }))),
+        ["nodes"] => Ok(Reply::list(nodes(call).await?)),
+        ["nodes", name] => Reply::first(nodes(call).await?.into_iter().filter(|node| node["name"] == *name)),
+        ["whoami"] => {
+            let tags = [(AccessAction::Manage, "administrator"), (AccessAction::Observe, "monitoring")];
+            let tag = tags
+                .into_iter()
+                .find(|(action, _)| call.has_cluster_right(*action))
+                .map_or("management", |(_, tag)| tag);
+            Ok(Reply::Json(json!({ "name": call.caller.user, "tags": [tag] })))
+        }
+        ["feature-flags"] => Ok(Reply::list(FEATURE_FLAGS.map(|name| {
+            json!({
+                "name": name, "state": "enabled", "stability": "required",
+                "desc": "", "doc_url": "", "provided_by": "phalanx",
+            })
+        }))),
+        ["aliveness-test", host] => {
+            call.session(host).await?;
+            health(call).await
+        }
+        ["health", "checks", "alarms" | "local-alarms" | "virtual-hosts"] | ["healthchecks", "node"] => {
+            health(call).await
+        }
+        // Tools list these along with everything else. Phalanx never has any.
+        [
+            "parameters" | "global-parameters" | "topic-permissions" | "vhost-limits" | "user-limits"
+            | "extensions",
+        ] => Ok(Reply::list([])),
+        _ => Err(ApiError::unsupported()),
+    }
+}
+
+async fn overview(call: &Call<'_>) -> Result<Value> {
+    let (mut all_queues, mut exchange_count) = (Vec::new(), 0);
+    for session in call.sessions(None).await? {
+        all_queues.extend(queues::read_all(&session).await?);
+        exchange_count += session.exchanges().await?.len();
+    }
+    let (settings, figures, connections) =
+        (call.gateway.settings(), call.rates.figures(&all_queues), connections::visible(call));
+    let listeners = settings.listeners.iter().map(|(protocol, address)| {
+        json!({
+            "node": settings.node_name, "protocol": protocol,
+            "ip_address": address.ip(), "port": address.port(),
+        })
+    });
+    Ok(json!({
+        "rabbitmq_version": settings.version, "management_version": settings.version,
+        "product_name": settings.product, "product_version": settings.version,
+        "phalanx_version": env!("CARGO_PKG_VERSION"), "erlang_version": "", "erlang_full_version": "",
+        "cluster_name": settings.cluster_name, "node": settings.node_name,
+        "listeners": listeners.collect::<Value>(), "contexts": [],
+        "rates_mode": "basic", "disable_stats": false, "statistics_db_event_queue": 0,
+        "exchange_types": EXCHANGE_TYPES.map(|name| json!({ "name": name, "enabled": true })),
+        "queue_totals": figures.depths(),
+        "message_stats": figures.message_stats(),
+        "object_totals": {
+            "queues": all_queues.len(),
+            "exchanges": exchange_count,
+            "consumers": all_queues.iter().map(|info| QueueStatus::of(info).consumers).sum::<u32>(),
+            "connections": connections.len(),
+            "channels": connections.iter().map(|connection| connection.channels().len()).sum::<usize>(),
+        },
+    }))
+}
+
+async fn nodes(call: &Call<'_>) -> Result<Vec<Value>> {
+    let nodes = call.admin().status().await?.nodes.into_iter().map(|node| {
+        let name = crate::node_name(node.node);
+        // A gateway knows only that it blocks publishers, not for want of what.
+        let has_alarm = name == call.node_name() && blocks_publishers(call);
+        json!({
+            "name": name, "type": "disc", "running": node.reachable, "partitions": [],
+            "being_drained": node.state == "draining", "mem_alarm": has_alarm, "disk_free_alarm": has_alarm,
+        })
+    });
+    Ok(nodes.collect())
+}
+
+async fn health(call: &Call<'_>) -> Result<Reply> {
+    // This reads from the catalog's leader, so it fails on a node that is cut off.
+    call.host_names().await?;
+    let status = call.gateway.callers().own().admin().status().await?;
+    let reason = match status.groups.iter().find(|group| group.leader_node.is_none()) {
+        Some(group) => format!("Raft group {} has no leader", group.group),
+        None if blocks_publishers(call) => "publishers are blocked for want of memory or disk".to_owned(),
+        None => return Ok(Reply::Json(json!({ "status": "ok" }))),
+    };
+    Ok(Reply::Failed(StatusCode::SERVICE_UNAVAILABLE, json!({ "status": "failed", "reason": reason })))
+}
+
+fn blocks_publishers(call: &Call<'_>) -> bool {
+    call.gateway.registry().connections().iter().any(|connection| connection.is_blocked())
+}

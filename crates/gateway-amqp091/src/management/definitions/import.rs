@@ -1,0 +1,253 @@
+//! Creates what a file of definitions describes, and reports what it cannot. It deletes nothing, so an import
+//! can be repeated.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+
+use futures::{StreamExt as _, stream};
+use http::StatusCode;
+use parking_lot::Mutex;
+use phalanx_client::{Admin, Client};
+use phalanx_gateway::{Caller, Callers, OpenDirectory};
+use serde::Serialize;
+
+use super::OPERATOR_POLICY;
+use crate::management::fields::Fields;
+use crate::management::reply::{ApiError, Result};
+use crate::management::users::Users;
+use crate::management::{bindings, exchanges, hosts, permissions, policies, queues, users};
+use crate::topology::records::HostSettings;
+use crate::topology::{PARALLEL_CALLS, ROOT, Session, Topology};
+
+/// The lists of a file, each after those that it refers to.
+const SECTIONS: [&str; 10] = [
+    "vhosts",
+    "users",
+    "permissions",
+    "topic_permissions",
+    "global_parameters",
+    "parameters",
+    "policies",
+    "exchanges",
+    "queues",
+    "bindings",
+];
+/// Global parameters that only describe the old cluster.
+const CLUSTER_PARAMETERS: [&str; 4] =
+    ["cluster_name", "cluster_tags", "internal_cluster_id", "imported_definition_hash_value"];
+
+/// What became of a file of definitions.
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct ImportReport {
+    /// How many items of each list exist now, such as `queues`.
+    pub imported: BTreeMap<&'static str, usize>,
+    /// Items that exist now, but lack something.
+    pub warnings: Vec<ImportProblem>,
+    /// Items that were not imported.
+    pub failed: Vec<ImportProblem>,
+}
+
+/// Something of a file of definitions that Phalanx could not take.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct ImportProblem {
+    /// The list that has the item, such as `queues`.
+    pub section: &'static str,
+    /// The item, by its names.
+    pub item: String,
+    /// What was not taken, and why.
+    pub reason: String,
+}
+
+impl fmt::Display for ImportProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({}): {}", self.section, self.item, self.reason)
+    }
+}
+
+/// Imports the JSON that `rabbitmqctl export_definitions` writes, in the name of the client's caller. With a
+/// `virtual_host`, which is created if need be, all items go there.
+///
+/// # Errors
+/// Why the document is no such file, or why the cluster did not answer.
+pub async fn import_definitions(
+    client: Client,
+    document: &[u8],
+    virtual_host: Option<&str>,
+) -> Result<ImportReport, String> {
+    let (admin, caller) = (client.admin(), Caller::default());
+    // The cluster checks the rights of the client.
+    let topology = Topology::without_maintenance(Callers::new(client, OpenDirectory), Vec::new());
+    let import = async {
+        let document = Fields::parse(document)?;
+        let host = virtual_host.or(document.text("original_vhost_name")?);
+        if let Some(host) = host
+            && !topology.hosts(&caller).await?.contains_key(host)
+        {
+            topology.put_host(&caller, host, HostSettings::default()).await?;
+        }
+        Import::new(&topology, &caller, admin, host).run(&document).await
+    };
+    let report = import.await;
+    topology.stop().await;
+    report.map_err(|error| error.reason)
+}
+
+/// `Some`: what the imported item lacks.
+type ItemOutcome = Result<Option<String>>;
+
+pub(super) struct Import<'a> {
+    topology: &'a Topology,
+    caller: &'a Caller,
+    admin: Admin,
+    /// Takes the place of the virtual hosts that items name.
+    host: Option<&'a str>,
+    sessions: Mutex<HashMap<String, Session>>,
+    /// Entries as they were read. One that is changed is taken out, because its version is then old.
+    users: tokio::sync::Mutex<Option<Users>>,
+}
+
+impl<'a> Import<'a> {
+    pub(super) fn new(
+        topology: &'a Topology,
+        caller: &'a Caller,
+        admin: Admin,
+        host: Option<&'a str>,
+    ) -> Self {
+        Self { topology, caller, admin, host, sessions: Mutex::default(), users: Default::default() }
+    }
+
+    pub(super) async fn run(&self, document: &Fields) -> Result<ImportReport> {
+        if !SECTIONS.iter().any(|section| document.0.contains_key(*section)) {
+            return Err(ApiError::bad_request(
+                "these are no definitions of RabbitMQ: there are no lists such as 'queues'",
+            ));
+        }
+        let lists: Vec<_> =
+            SECTIONS.iter().map(|section| document.objects(section)).collect::<Result<_>>()?;
+        let mut report = ImportReport::default();
+        for (section, mut items) in SECTIONS.into_iter().zip(lists) {
+            items.retain(|item| self.is_wanted(section, item));
+            *self.users.lock().await = None;
+            let import = |item: Fields| async move { (label(&item), self.import(section, &item).await) };
+            let mut outcomes = stream::iter(items).map(import).buffered(PARALLEL_CALLS);
+            while let Some((item, outcome)) = outcomes.next().await {
+                match outcome {
+                    Ok(warning) => {
+                        *report.imported.entry(section).or_default() += 1;
+                        report.warnings.extend(warning.map(|reason| ImportProblem { section, item, reason }));
+                    }
+                    Err(error) if error.status == StatusCode::SERVICE_UNAVAILABLE => return Err(error),
+                    Err(error) => report.failed.push(ImportProblem { section, item, reason: error.reason }),
+                }
+            }
+        }
+        let sessions = std::mem::take(&mut *self.sessions.lock());
+        for session in sessions.into_values() {
+            session.apply_policies().await?;
+        }
+        Ok(report)
+    }
+
+    fn is_wanted(&self, section: &str, item: &Fields) -> bool {
+        match section {
+            "vhosts" | "users" | "permissions" | "topic_permissions" | "global_parameters"
+                if self.host.is_some() =>
+            {
+                false
+            }
+            "global_parameters" => {
+                !item.required("name").is_ok_and(|name| CLUSTER_PARAMETERS.contains(&name))
+            }
+            _ => true,
+        }
+    }
+
+    async fn import(&self, section: &str, item: &Fields) -> ItemOutcome {
+        let name = item.required("name");
+        match section {
+            "vhosts" => drop(self.topology.put_host(self.caller, name?, hosts::read(item)?).await?),
+            "users" => return self.import_user(name?, item).await,
+            "permissions" => self.import_permissions(item).await?,
+            "parameters" if item.text("component")? == Some(OPERATOR_POLICY) => {
+                return self.import_policy(item, &item.object("value")?, true).await;
+            }
+            "policies" => return self.import_policy(item, item, false).await,
+            "exchanges" => exchanges::declare(&self.session(item).await?, name?, item).await?,
+            "queues" => queues::declare(&self.session(item).await?, name?, item).await?,
+            "bindings" => {
+                let destination =
+                    bindings::destination(item.required("destination_type")?, item.required("destination")?)?;
+                bindings::bind(&self.session(item).await?, item.required("source")?, destination, item)
+                    .await?;
+            }
+            "topic_permissions" => {
+                return Err(ApiError::bad_request(
+                    "access rules do not look at routing keys: the user may use all",
+                ));
+            }
+            _ => return Err(ApiError::bad_request("Phalanx has no such feature")),
+        }
+        Ok(None)
+    }
+
+    async fn import_user(&self, name: &str, item: &Fields) -> ItemOutcome {
+        let mut cached = self.users.lock().await;
+        let known = match &mut *cached {
+            Some(known) => known,
+            None => cached.insert(users::list(&self.admin).await?),
+        };
+        users::put(&self.admin, known, name, item).await?;
+        let mut lacks = Vec::new();
+        if users::has_only_hash(item)? && !known.get(name).is_some_and(|access| access.has_password) {
+            lacks.push(format!(
+                "RabbitMQ's password hash cannot be used: run `phalanx access password user:{name}`"
+            ));
+        }
+        if !item.object("limits")?.0.is_empty() {
+            lacks.push("the limits have no effect".to_owned());
+        }
+        Ok((!lacks.is_empty()).then(|| lacks.join("; ")))
+    }
+
+    async fn import_permissions(&self, item: &Fields) -> Result<()> {
+        let (name, mut cached) = (item.required("user")?, self.users.lock().await);
+        let access = match cached.as_mut().and_then(|known| known.remove(name)) {
+            Some(access) => Some(access),
+            None => cached.insert(users::list(&self.admin).await?).remove(name),
+        };
+        let mut access = access.ok_or_else(|| ApiError::bad_request("there is no such user"))?;
+        permissions::replace(&mut access, self.session(item).await?.vhost(), item)?;
+        Ok(self.admin.put_access(access, None).await?)
+    }
+
+    async fn import_policy(&self, item: &Fields, fields: &Fields, is_operator: bool) -> ItemOutcome {
+        let policy = policies::read(item.required("name")?, fields, is_operator)?;
+        let ignored: Vec<_> = policy.ignored_keys().cloned().collect();
+        self.session(item).await?.put_policy(policy).await?;
+        Ok((!ignored.is_empty()).then(|| format!("without effect: {}", ignored.join(", "))))
+    }
+
+    async fn session(&self, item: &Fields) -> Result<Session> {
+        let host = self.host.or(item.text("vhost")?).unwrap_or(ROOT);
+        if let Some(session) = self.sessions.lock().get(host) {
+            return Ok(session.clone());
+        }
+        let session = self.topology.open(self.caller, host).await?;
+        // The objects and permissions of two virtual hosts must not be mixed unasked.
+        if self.host.is_none() && session.vhost() != host {
+            return Err(ApiError::bad_request(format!(
+                "vhost '{host}' is another name of '/' here: rename it"
+            )));
+        }
+        self.sessions.lock().insert(host.to_owned(), session.clone());
+        Ok(session)
+    }
+}
+
+fn label(item: &Fields) -> String {
+    let members = ["component", "name", "user", "source", "destination", "routing_key", "vhost"];
+    let named = members.iter().filter_map(|member| Some(format!("{member} {}", item.0.get(*member)?)));
+    named.collect::<Vec<_>>().join(", ")
+}

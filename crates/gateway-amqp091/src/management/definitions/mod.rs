@@ -1,0 +1,113 @@
+//! `/api/definitions`: a whole set-up as one JSON document, without messages.
+
+mod import;
+
+use http::StatusCode;
+use phalanx_client::AccessAction;
+use serde_json::{Value, json};
+
+use super::call::Call;
+use super::reply::{ApiError, Reply, Result};
+use super::{bindings, exchanges, hosts, permissions, policies, queues, users};
+use crate::topology::{Destination, Session};
+pub use import::{ImportProblem, ImportReport, import_definitions};
+
+/// Operator policies are among the parameters, as this component.
+const OPERATOR_POLICY: &str = "operator_policy";
+
+pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
+    match (call.method, path) {
+        ("GET", [] | [_]) => export(call, path.first()).await.map(Reply::Json),
+        ("POST", [] | [_]) => {
+            if let Some(host) = path.first() {
+                call.session(host).await?;
+            }
+            let import = import::Import::new(
+                call.gateway.topology(),
+                &call.caller,
+                call.admin(),
+                path.first().copied(),
+            );
+            let report = import.run(&call.fields()?).await?;
+            if report.failed.is_empty() {
+                return Ok(if report.warnings.is_empty() {
+                    Reply::NoContent
+                } else {
+                    Reply::Json(json!(report))
+                });
+            }
+            let failed: Vec<_> = report.failed.iter().map(ToString::to_string).collect();
+            let reason = format!("all was imported but this: {}", failed.join("; "));
+            Ok(Reply::Failed(
+                StatusCode::BAD_REQUEST,
+                json!({ "error": "bad_request", "reason": reason, "report": report }),
+            ))
+        }
+        _ => Err(ApiError::unsupported()),
+    }
+}
+
+/// All that the caller may see.
+async fn export(call: &Call<'_>, host: Option<&&str>) -> Result<Value> {
+    let sessions = call.sessions(host).await?;
+    let mut objects = ExportedObjects::default();
+    for session in &sessions {
+        objects.add(session).await?;
+    }
+    let parameters: Value = policies::list(&sessions, true).await?.into_iter().map(as_parameter).collect();
+    let (version, policies) = (&call.gateway.settings().version, policies::list(&sessions, false).await?);
+    let mut document = json!({
+        "rabbit_version": version, "rabbitmq_version": version,
+        "policies": policies, "parameters": parameters,
+        "queues": objects.queues, "exchanges": objects.exchanges, "bindings": objects.bindings,
+    });
+    if host.is_none() {
+        document["vhosts"] =
+            sessions.iter().map(|session| hosts::definition(session.vhost(), &session.settings)).collect();
+        if call.has_cluster_right(AccessAction::Manage) {
+            let users = users::list(&call.admin()).await?;
+            document["permissions"] = permissions::list(&users, &call.host_names().await?).into();
+            document["users"] = users.iter().map(users::describe).collect();
+        }
+    }
+    Ok(document)
+}
+
+fn as_parameter(mut policy: Value) -> Value {
+    let [host, name] = ["vhost", "name"].map(|member| policy.as_object_mut()?.remove(member));
+    json!({ "component": OPERATOR_POLICY, "vhost": host, "name": name, "value": policy })
+}
+
+#[derive(Default)]
+struct ExportedObjects {
+    queues: Vec<Value>,
+    exchanges: Vec<Value>,
+    bindings: Vec<Value>,
+}
+
+impl ExportedObjects {
+    /// Leaves out what belongs to a connection, and what the server has named.
+    async fn add(&mut self, session: &Session) -> Result<()> {
+        let is_declarable = |name: &str| !name.is_empty() && !name.starts_with("amq.");
+        let mut exported = std::collections::HashSet::new();
+        for queue in session.queues().await? {
+            let mut declared = queues::declaration_of(&queue);
+            if declared.connection.is_none() && is_declarable(&queue.name) {
+                declared.arguments.insert("x-queue-type".to_owned(), declared.type_name().into());
+                self.queues.push(queues::definition(session, &queue.name, &declared));
+                exported.insert(queue.name);
+            }
+        }
+        for exchange in session.exchanges().await? {
+            if is_declarable(&exchange.name) {
+                self.exchanges.push(exchanges::definition(session, &exchange));
+            }
+        }
+        for binding in session.bindings().await? {
+            if !matches!(&binding.destination, Destination::Queue(name) if !exported.contains(name)) {
+                self.bindings.push(bindings::definition(session, &binding));
+            }
+        }
+        Ok(())
+    }
+}

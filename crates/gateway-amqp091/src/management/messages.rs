@@ -1,0 +1,164 @@
+//! Publishing and getting messages over HTTP, for people and tests.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use phalanx_client::{Delivery, Message};
+use serde_json::{Map, Value, json};
+use tokio::time::Instant;
+
+use super::call::Call;
+use super::exchanges::name_in_path;
+use super::fields::Fields;
+use super::reply::{ApiError, Reply, Result};
+use crate::codec::{Properties, SHORT_STRING_BYTES_MAX};
+use crate::message::AmqpMessage;
+use crate::topology::{Session, arguments, is_queue_missing};
+
+/// Messages of one answer.
+const GET_MESSAGES_MAX: u32 = 1_024;
+/// If the request is abandoned, its messages are back after this time.
+const GET_LEASE: Duration = Duration::from_secs(30);
+
+pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
+    match (call.method, path) {
+        ("POST", ["exchanges", host, name, _]) => {
+            let message = read_message(name_in_path(name), &call.fields()?)?;
+            if message.properties.user_id.as_ref().is_some_and(|id| *id != call.caller.user) {
+                return Err(ApiError::bad_request(format!(
+                    "user_id must be the authenticated user, '{}'",
+                    call.caller.user
+                )));
+            }
+            let is_routed = publish(&call.session(host).await?, message).await?;
+            Ok(Reply::Json(json!({ "routed": is_routed })))
+        }
+        ("POST", ["queues", host, name, _]) => get(&call.session(host).await?, name, &call.fields()?).await,
+        _ => Err(ApiError::unsupported()),
+    }
+}
+
+/// Returns whether a queue got the message.
+async fn publish(session: &Session, mut message: AmqpMessage) -> Result<bool> {
+    let copy_keys = message.take_copy_keys()?;
+    let headers = || message.properties.headers.clone().unwrap_or_default();
+    let route =
+        session.route(&message.exchange, &message.routing_key, headers, &copy_keys, Instant::now()).await?;
+    let (wanted, message) = (message.properties.priority.unwrap_or(0), message.into_message()?);
+    let mut is_routed = false;
+    for (position, queue) in route.queues.iter().enumerate() {
+        let priority = if wanted > 0 { session.priority(queue, wanted).await.into() } else { 0 };
+        match session
+            .client()
+            .send(queue, [Message { priority, delay: route.delay(position), ..message.clone() }])
+            .await
+        {
+            Ok(_) => is_routed = true,
+            Err(error) if is_queue_missing(&error) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(is_routed)
+}
+
+async fn get(session: &Session, queue: &str, fields: &Fields) -> Result<Reply> {
+    let settle = match (fields.text("ackmode")?, fields.flag("requeue")?) {
+        (Some("ack_requeue_true" | "reject_requeue_true"), _) | (None, Some(true)) => Delivery::release,
+        (Some("ack_requeue_false"), _) | (None, Some(false)) => Delivery::ack,
+        (Some("reject_requeue_false"), _) => Delivery::reject,
+        _ => {
+            return Err(ApiError::bad_request(
+                "'ackmode' must be like ack_requeue_true or reject_requeue_false",
+            ));
+        }
+    };
+    let count = fields.number("count")?.unwrap_or(1).min(GET_MESSAGES_MAX);
+    let (truncate, is_base64) =
+        (fields.number("truncate")?.unwrap_or(usize::MAX), fields.text("encoding")? == Some("base64"));
+    let ready_count = session.check_queue(queue).await?.messages;
+    if count == 0 {
+        return Ok(Reply::list([]));
+    }
+    let receiver = session.client().receiver(queue).lease(GET_LEASE);
+    let deliveries = receiver.receive(count, Duration::ZERO).await?;
+    let reply = Reply::list(deliveries.iter().zip(1..).map(|(delivery, taken)| {
+        let message = AmqpMessage::from_message(delivery.message().clone(), queue);
+        let body = &message.body[..truncate.min(message.body.len())];
+        let (payload, encoding) = match str::from_utf8(body) {
+            Ok(text) if !is_base64 => (text.to_owned(), "string"),
+            _ => (STANDARD.encode(body), "base64"),
+        };
+        json!({
+            "payload": payload, "payload_encoding": encoding, "payload_bytes": message.body.len(),
+            "exchange": message.exchange, "routing_key": message.routing_key,
+            "redelivered": delivery.attempt() > 1, "message_count": ready_count.saturating_sub(taken),
+            "properties": describe_properties(message.properties),
+        })
+    }));
+    // The caller gets the messages in any case: some may be acknowledged even if others are not.
+    futures::future::join_all(deliveries.into_iter().map(settle)).await;
+    Ok(reply)
+}
+
+fn read_message(exchange: &str, fields: &Fields) -> Result<AmqpMessage> {
+    let payload = fields.required("payload")?;
+    let body = match fields.text("payload_encoding")? {
+        None | Some("string") => payload.as_bytes().to_vec(),
+        Some("base64") => STANDARD
+            .decode(payload.replace(['\r', '\n'], ""))
+            .map_err(|error| ApiError::bad_request(format!("'payload' is not Base64: {error}")))?,
+        Some(_) => return Err(ApiError::bad_request("'payload_encoding' must be string or base64")),
+    };
+    let given = fields.object("properties")?;
+    let mut properties = Properties {
+        headers: Some(given.table("headers")?).filter(|headers| !headers.0.is_empty()),
+        delivery_mode: given.number("delivery_mode")?,
+        priority: given.number("priority")?,
+        timestamp: given.number("timestamp")?,
+        ..Properties::default()
+    };
+    for (name, property) in text_properties(&mut properties) {
+        *property = short_text(&given, name)?.map(Bytes::from);
+    }
+    let routing_key = short_text(fields, "routing_key")?.unwrap_or_default();
+    Ok(AmqpMessage { exchange: exchange.to_owned(), routing_key, properties, body: body.into() })
+}
+
+fn short_text(fields: &Fields, name: &str) -> Result<Option<String>> {
+    match fields.text(name)? {
+        Some(text) if text.len() > SHORT_STRING_BYTES_MAX => {
+            Err(ApiError::bad_request(format!("'{name}' has more than {SHORT_STRING_BYTES_MAX} bytes")))
+        }
+        text => Ok(text.map(str::to_owned)),
+    }
+}
+
+fn describe_properties(mut properties: Properties) -> Map<String, Value> {
+    let others = [
+        ("headers", json!(properties.headers.as_ref().map(arguments::from_table))),
+        ("delivery_mode", json!(properties.delivery_mode)),
+        ("priority", json!(properties.priority)),
+        ("timestamp", json!(properties.timestamp)),
+    ];
+    let texts = text_properties(&mut properties)
+        .map(|(name, text)| (name, json!(text.as_deref().map(String::from_utf8_lossy))));
+    let present = others.into_iter().chain(texts).filter(|(_, value)| !value.is_null());
+    present.map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+fn text_properties(properties: &mut Properties) -> [(&'static str, &mut Option<Bytes>); 10] {
+    [
+        ("content_type", &mut properties.content_type),
+        ("content_encoding", &mut properties.content_encoding),
+        ("correlation_id", &mut properties.correlation_id),
+        ("reply_to", &mut properties.reply_to),
+        ("expiration", &mut properties.expiration),
+        ("message_id", &mut properties.message_id),
+        ("type", &mut properties.kind),
+        ("user_id", &mut properties.user_id),
+        ("app_id", &mut properties.app_id),
+        ("cluster_id", &mut properties.cluster_id),
+    ]
+}

@@ -1,0 +1,98 @@
+//! RabbitMQ's management API, for the tools that use it. There are no web pages.
+//!
+//! Every request logs in like a connection, and then acts through a [`Session`](crate::topology::Session), so
+//! it has the same rights.
+
+mod bindings;
+mod call;
+mod cluster;
+mod connections;
+mod definitions;
+mod exchanges;
+mod fields;
+mod hosts;
+mod listing;
+mod messages;
+mod permissions;
+mod policies;
+mod queues;
+mod rates;
+mod reply;
+#[cfg(test)]
+mod tests;
+mod users;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use percent_encoding::percent_decode_str;
+use phalanx_gateway::http::{HttpLimits, IncomingConnections, ResponseBody};
+use tokio_util::sync::CancellationToken;
+
+use crate::AmqpGateway;
+use call::Call;
+pub use definitions::{ImportProblem, ImportReport, import_definitions};
+use rates::Rates;
+use reply::{ApiError, Reply, Result};
+
+/// A body has room for the largest message in Base64.
+const LIMITS: HttpLimits = HttpLimits { connections: 1_024, body_bytes: 24 << 20, memory_bytes: 48 << 20 };
+
+/// What the requests to one listener share.
+struct ManagementApi {
+    gateway: AmqpGateway,
+    rates: Rates,
+}
+
+impl AmqpGateway {
+    /// Serves the management API until `shutdown`, and then finishes the open requests.
+    pub async fn serve_management(self, incoming: IncomingConnections, shutdown: CancellationToken) {
+        let api = Arc::new(ManagementApi { gateway: self, rates: Rates::default() });
+        let service = move |request| {
+            let api = Arc::clone(&api);
+            async move { api.respond(request).await.map(ResponseBody::from) }
+        };
+        phalanx_gateway::http::serve(incoming, service, LIMITS, shutdown).await;
+    }
+}
+
+impl ManagementApi {
+    async fn respond(&self, request: Request<Bytes>) -> Response<Bytes> {
+        self.answer(&request).await.unwrap_or_else(Reply::from).into_response()
+    }
+
+    async fn answer(&self, request: &Request<Bytes>) -> Result<Reply> {
+        let path = request.uri().path().trim_start_matches('/');
+        let path = path.strip_prefix("api/").ok_or_else(ApiError::unsupported)?;
+        let segments = path.strip_suffix('/').unwrap_or(path).split('/');
+        let segments: Vec<_> =
+            segments.map(|segment| percent_decode_str(segment).decode_utf8_lossy()).collect();
+        let path: Vec<&str> = segments.iter().map(AsRef::as_ref).collect();
+        let call = Call::log_in(self, request).await?;
+        let reply = match path.as_slice() {
+            ["queues" | "exchanges", _, _, "bindings", ..] | ["bindings", ..] => {
+                bindings::answer(&call, &path).await
+            }
+            ["queues", _, _, "get"] | ["exchanges", _, _, "publish"] => messages::answer(&call, &path).await,
+            ["queues", rest @ ..] => queues::answer(&call, rest).await,
+            ["exchanges", rest @ ..] => exchanges::answer(&call, rest).await,
+            ["policies", rest @ ..] => policies::answer(&call, rest, false).await,
+            ["operator-policies", rest @ ..] => policies::answer(&call, rest, true).await,
+            ["definitions" | "all-configuration", rest @ ..] => definitions::answer(&call, rest).await,
+            ["connections" | "channels" | "consumers", ..] | ["vhosts", _, "connections" | "channels"] => {
+                connections::answer(&call, &path)
+            }
+            ["permissions", ..] | ["vhosts" | "users", _, "permissions"] => {
+                permissions::answer(&call, &path).await
+            }
+            ["users", rest @ ..] => users::answer(&call, rest).await,
+            ["vhosts", rest @ ..] => hosts::answer(&call, rest).await,
+            _ => cluster::answer(&call, &path).await,
+        };
+        match reply? {
+            Reply::Json(value) if call.method == "GET" => listing::shape(&call, value).map(Reply::Json),
+            other => Ok(other),
+        }
+    }
+}

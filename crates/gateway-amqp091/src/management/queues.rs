@@ -1,0 +1,117 @@
+//! `/api/queues`.
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use phalanx_client::{Queue, QueueInfo};
+use serde_json::{Value, json};
+
+use super::call::Call;
+use super::connections;
+use super::fields::{Fields, merged};
+use super::reply::{ApiError, Reply, Result};
+use crate::topology::{
+    DeclaredQueue, PARALLEL_CALLS, PolicyTarget, QueueDeclaration, QueueStatus, Session, is_queue_missing,
+};
+
+pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
+    let [host, name, rest @ ..] = path else {
+        return list(call, path.first().filter(|host| **host != "detailed")).await;
+    };
+    let session = call.session(host).await?;
+    let info = find(&session, (*name).to_owned()).await?;
+    match (call.method, rest, info) {
+        ("PUT", [], info) => {
+            declare(&session, name, &call.fields()?).await.map(|()| Reply::stored(info.is_none()))
+        }
+        (_, _, None) => Err(ApiError::not_found()),
+        ("GET", [], Some(info)) => {
+            let mut described = describe(call, &session, &info);
+            described["consumer_details"] = connections::consumers_of(call, session.vhost(), name);
+            Ok(Reply::Json(described))
+        }
+        ("DELETE", [], _) => {
+            session.delete_queue(name, call.flag("if-unused"), call.flag("if-empty")).await?;
+            Ok(Reply::NoContent)
+        }
+        ("DELETE", ["contents"], _) => Ok(session.purge_queue(name).await.map(|_| Reply::NoContent)?),
+        _ => Err(ApiError::unsupported()),
+    }
+}
+
+async fn list(call: &Call<'_>, host: Option<&&str>) -> Result<Reply> {
+    if call.method != "GET" {
+        return Err(ApiError::unsupported());
+    }
+    let mut items = Vec::new();
+    for session in call.sessions(host).await? {
+        items.extend(read_all(&session).await?.iter().map(|info| describe(call, &session, info)));
+    }
+    Ok(Reply::list(items))
+}
+
+pub(super) async fn declare(session: &Session, name: &str, fields: &Fields) -> Result<()> {
+    if name.is_empty() {
+        return Err(ApiError::bad_request("a queue needs a name"));
+    }
+    let mut arguments = fields.table("arguments")?;
+    if let (None, Some(kind @ ("quorum" | "stream"))) = (arguments.get("x-queue-type"), fields.text("type")?)
+    {
+        arguments.set("x-queue-type", kind);
+    }
+    let declaration = QueueDeclaration {
+        durable: fields.flag("durable")?.unwrap_or(false),
+        auto_delete: fields.flag("auto_delete")?.unwrap_or(false),
+        exclusive: false,
+        arguments: &arguments,
+    };
+    Ok(session.declare_queue(name, declaration).await.map(drop)?)
+}
+
+/// The queues that the caller may see, with their counts.
+pub(super) async fn read_all(session: &Session) -> Result<Vec<QueueInfo>> {
+    let reads = stream::iter(session.queues().await?).map(|queue| find(session, queue.name));
+    let found: Vec<_> = reads.buffered(PARALLEL_CALLS).try_collect().await?;
+    Ok(found.into_iter().flatten().collect())
+}
+
+async fn find(session: &Session, name: String) -> Result<Option<QueueInfo>> {
+    match session.client().admin().queue_info(&name).await {
+        Err(error) if is_queue_missing(&error) => Ok(None),
+        other => Ok(Some(other?)),
+    }
+}
+
+/// A queue of another protocol looks like a durable one without arguments.
+pub(super) fn declaration_of(queue: &Queue) -> DeclaredQueue {
+    let plain =
+        || DeclaredQueue { durable: true, auto_delete: queue.settings.auto_delete, ..Default::default() };
+    DeclaredQueue::of(queue).unwrap_or_else(plain)
+}
+
+/// The members that a file of definitions has.
+pub(super) fn definition(session: &Session, name: &str, declared: &DeclaredQueue) -> Value {
+    json!({
+        "name": name, "vhost": session.vhost(), "type": declared.type_name(), "durable": declared.durable,
+        "auto_delete": declared.auto_delete, "arguments": declared.arguments,
+    })
+}
+
+fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
+    let (name, declared) = (&info.queue.name, declaration_of(&info.queue));
+    let target = PolicyTarget::Queue { is_quorum: declared.is_quorum };
+    let policy =
+        |is_operator| session.policy_name(name, target, is_operator).filter(|_| !declared.policy.is_empty());
+    let figures = call.rates.figures(std::slice::from_ref(info));
+    let state = json!({
+        "exclusive": declared.connection.is_some(),
+        "state": "running",
+        "node": crate::node_name(info.leader_node),
+        "consumers": QueueStatus::of(info).consumers,
+        "message_bytes": info.bytes,
+        "messages_delayed": info.delayed,
+        "message_stats": figures.message_stats(),
+        "policy": policy(false),
+        "operator_policy": policy(true),
+        "effective_policy_definition": declared.policy,
+    });
+    merged(merged(definition(session, name, &declared), state), figures.depths())
+}

@@ -1,0 +1,83 @@
+//! Counts and rates of queues. The cluster has only totals, so a rate is the change between two requests.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use phalanx_client::QueueInfo;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+/// Shortest time over which a rate is taken, as in RabbitMQ.
+const INTERVAL_MIN: Duration = Duration::from_secs(5);
+/// Queues that are remembered: twice as many as a cluster may have.
+const SAMPLES_MAX: usize = 200_000;
+/// The names of [`Figures`]. The first [`DEPTH_COUNT`] are depths, the others totals.
+const NAMES: [&str; 7] =
+    ["messages", "messages_ready", "messages_unacknowledged", "publish", "deliver_get", "ack", "redeliver"];
+const DEPTH_COUNT: usize = 3;
+
+/// The last sample of each queue, by uid.
+#[derive(Default)]
+pub(super) struct Rates(Mutex<HashMap<u64, (Instant, Figures)>>);
+
+/// Values of one queue or several, each with its change in a second.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Figures([(u64, f64); NAMES.len()]);
+
+impl Rates {
+    /// The sum over these queues.
+    pub(super) fn figures(&self, queues: &[QueueInfo]) -> Figures {
+        let mut sum = Figures::default();
+        for info in queues {
+            for (total, (value, rate)) in sum.0.iter_mut().zip(self.sample(info).0) {
+                *total = (total.0 + value, total.1 + rate);
+            }
+        }
+        sum
+    }
+
+    fn sample(&self, info: &QueueInfo) -> Figures {
+        let ready = info.ready.saturating_sub(info.delayed);
+        let values = [
+            ready + info.leased,
+            ready,
+            info.leased,
+            info.sent_total,
+            info.delivered_total,
+            info.acked_total,
+            info.redelivered_total,
+        ];
+        let mut current = Figures(values.map(|value| (value, 0.0)));
+        let mut samples = self.0.lock();
+        if samples.len() >= SAMPLES_MAX {
+            samples.clear();
+        }
+        let (taken_at, last) = samples.entry(info.queue.uid).or_insert((Instant::now(), current));
+        let interval = Some(taken_at.elapsed()).filter(|interval| *interval >= INTERVAL_MIN);
+        for ((value, rate), (last_value, last_rate)) in current.0.iter_mut().zip(last.0) {
+            *rate = interval
+                .map_or(last_rate, |interval| (*value as f64 - last_value as f64) / interval.as_secs_f64());
+        }
+        if interval.is_some() {
+            (*taken_at, *last) = (Instant::now(), current);
+        }
+        current
+    }
+}
+
+impl Figures {
+    pub(super) fn depths(&self) -> Value {
+        self.members().take(DEPTH_COUNT).flatten().collect()
+    }
+
+    pub(super) fn message_stats(&self) -> Value {
+        self.members().skip(DEPTH_COUNT).flatten().collect()
+    }
+
+    fn members(&self) -> impl Iterator<Item = [(String, Value); 2]> {
+        NAMES.into_iter().zip(self.0).map(|(name, (value, rate))| {
+            [(name.to_owned(), json!(value)), (format!("{name}_details"), json!({ "rate": rate }))]
+        })
+    }
+}

@@ -1,0 +1,161 @@
+//! The management API on a node in memory. Time is simulated.
+
+use std::time::Duration;
+
+use phalanx_gateway::metrics::Metrics;
+use phalanx_gateway::{Callers, OpenDirectory};
+use phalanx_memory::MemoryBroker;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::Settings;
+
+struct Fixture {
+    api: ManagementApi,
+    _broker: MemoryBroker,
+}
+
+impl Fixture {
+    async fn start() -> Self {
+        let broker = MemoryBroker::start().await.unwrap();
+        let callers = Callers::new(broker.client().await.unwrap(), OpenDirectory);
+        let gateway =
+            AmqpGateway::new(Settings::default(), callers, &Metrics::default(), CancellationToken::new());
+        Self { api: ManagementApi { gateway, rates: Rates::default() }, _broker: broker }
+    }
+
+    /// `line` is the expected status, the method, the path, and the body if there is one.
+    async fn call(&self, line: &str) -> Value {
+        let parts: Vec<_> = line.splitn(4, ' ').collect();
+        let request = Request::builder().method(parts[1]).uri(format!("/api/{}", parts[2]));
+        let request =
+            request.header("authorization", "Basic Z3Vlc3Q6Z3Vlc3Q=").body(parts[3..].concat().into());
+        let response = self.api.respond(request.unwrap()).await;
+        assert_eq!(response.status().as_str(), parts[0], "{line}: {:?}", response.body());
+        serde_json::from_slice(response.body()).unwrap_or_default()
+    }
+
+    async fn publish(&self, queue: &str, count: usize) {
+        for number in 0..count {
+            let message = json!({"routing_key": queue, "payload": number.to_string()});
+            self.call(&format!("200 POST exchanges/%2F/amq.default/publish {message}")).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tool_declares_publishes_gets_and_deletes() {
+    let fixture = Fixture::start().await;
+    for line in [
+        r#"201 PUT vhosts/shop"#,
+        r#"201 PUT queues/shop/q {"durable":true}"#,
+        r#"204 PUT queues/shop/q {"durable":"true","arguments":[]}"#,
+        r#"400 PUT queues/shop/q {"durable":false}"#,
+        r#"400 PUT queues/shop/q {"#,
+        r#"404 PUT queues/typo/q {}"#,
+        r#"201 PUT exchanges/shop/x {"type":"headers"}"#,
+        r#"201 POST bindings/shop/e/x/q/q {"arguments":{"a":1}}"#,
+        r#"400 DELETE exchanges/shop/x?if-unused=true"#,
+        r#"200 GET health/checks/alarms"#,
+    ] {
+        fixture.call(line).await;
+    }
+    let properties = json!({"headers": {"a": 1}, "message_id": "007", "delivery_mode": 2});
+    let message = json!({"properties": properties, "payload": "/w==", "payload_encoding": "base64"});
+    let publish = format!("200 POST exchanges/shop/x/publish {message}");
+    assert_eq!(fixture.call(&publish).await["routed"], true);
+    fixture.call("400 DELETE queues/shop/q?if-empty=true").await;
+    for requeue in [true, false] {
+        let got = fixture
+            .call(&format!(r#"200 POST queues/shop/q/get {{"ackmode":"ack_requeue_{requeue}"}}"#))
+            .await;
+        assert_eq!((&got[0]["payload"], &got[0]["properties"]), (&json!("/w=="), &properties));
+    }
+    let key = &fixture.call("200 GET exchanges/shop/x/bindings/source").await[0]["properties_key"];
+    fixture.call(&format!("204 DELETE bindings/shop/e/x/q/q/{}", key.as_str().unwrap())).await;
+    assert_eq!(fixture.call(&publish).await["routed"], false);
+    fixture.call("204 DELETE queues/shop/q?if-empty=true").await;
+    fixture.call("404 GET queues/shop/q").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn monitors_get_depths_rates_and_pages() {
+    let fixture = Fixture::start().await;
+    for name in ["a1", "a2", "b"] {
+        fixture.call(&format!("201 PUT queues/%2F/{name}")).await;
+    }
+    assert_eq!(fixture.call("200 GET overview").await["object_totals"]["queues"], 3);
+    fixture.publish("a2", 20).await;
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let rate = &fixture.call("200 GET queues/%2f/a2").await["message_stats"]["publish_details"]["rate"];
+    assert_eq!(rate.as_f64().unwrap().round(), 2.0);
+    let query = "page=1&page_size=1&use_regex=true&name=%5Ea&sort=messages&sort_reverse=true";
+    let page = fixture.call(&format!("200 GET queues?{query}&columns=name,message_stats.publish")).await;
+    assert_eq!(page["items"], json!([{"name": "a2", "message_stats": {"publish": 20}}]));
+    assert_eq!([&page["total_count"], &page["filtered_count"], &page["page_count"]], [3, 2, 2]);
+    fixture.call("400 GET queues?page=2").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_changes_old_and_new_queues_until_it_is_deleted() {
+    let fixture = Fixture::start().await;
+    let depth =
+        async |queue: &str| fixture.call(&format!("200 GET queues/%2F/{queue}")).await["messages"].clone();
+    let definition = json!({"max-length": 3, "dead-letter-exchange": "", "dead-letter-routing-key": "dead"});
+    for line in [
+        "201 PUT queues/%2F/old",
+        "201 PUT queues/%2F/dead",
+        &format!(r#"201 PUT policies/%2F/p {{"pattern":"^(?!dead)","definition":{definition}}}"#),
+        r#"201 PUT policies/%2F/lower {"pattern":"old","priority":-1,"definition":{"max-length":1}}"#,
+        r#"201 PUT operator-policies/%2F/p {"pattern":"new","definition":{"max-length":2}}"#,
+        r#"400 PUT policies/%2F/typo {"pattern":"","definition":{"max-lenght":2}}"#,
+        r#"201 PUT queues/%2F/new {"arguments":{"x-max-length":9}}"#,
+    ] {
+        fixture.call(line).await;
+    }
+    fixture.publish("old", 4).await;
+    fixture.publish("new", 4).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!([depth("old").await, depth("new").await, depth("dead").await], [3, 2, 3]);
+    fixture.call("204 DELETE policies/%2F/lower").await;
+    fixture.call("204 DELETE policies/%2F/p").await;
+    fixture.publish("old", 4).await;
+    assert_eq!(depth("old").await, 7);
+}
+
+#[tokio::test(start_paused = true)]
+async fn definitions_of_rabbitmq_come_out_as_they_went_in() {
+    let fixture = Fixture::start().await;
+    let original: Value =
+        serde_json::from_str(include_str!("../../tests/golden/definitions-rabbitmq-4.2.5.json")).unwrap();
+    for _ in 0..2 {
+        let report = fixture.call(&format!("200 POST definitions {original}")).await;
+        assert!(
+            report["warnings"][0]["reason"].as_str().unwrap().contains("phalanx access password user:ann")
+        );
+    }
+    let exported = fixture.call("200 GET definitions").await;
+    for section in ["vhosts", "queues", "exchanges", "bindings", "policies", "parameters"] {
+        let [before, after] = [&original, &exported].map(|document| document[section].as_array().unwrap());
+        assert_eq!(before.len(), after.len(), "{section}");
+        for item in before {
+            let is_same =
+                |other: &Value| item.as_object().unwrap().iter().all(|(name, value)| other[name] == *value);
+            assert!(after.iter().any(is_same), "{item} is not in {after:?}");
+        }
+    }
+    assert_eq!(fixture.call("200 GET permissions/shop/ann").await["read"], "^a$|^b$");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_import_takes_what_it_can_and_names_the_rest() {
+    let fixture = Fixture::start().await;
+    let document = json!({
+        "parameters": [{"component": "shovel", "name": "s"}],
+        "exchanges": [{"name": "x", "type": "x-random"}],
+        "queues": [{"name": "log", "type": "stream"}, {"name": "q"}],
+    });
+    let report = &fixture.call(&format!("400 POST definitions {document}")).await["report"];
+    assert_eq!((&report["imported"], report["failed"].as_array().unwrap().len()), (&json!({"queues": 1}), 3));
+    fixture.call(r#"400 POST definitions {"services":{}}"#).await;
+}

@@ -1,0 +1,141 @@
+//! Messages of AMQP as messages of Phalanx, and back.
+//!
+//! The body stays as it is. Other protocols find the content type, the correlation id, the reply address,
+//! the routing key and the headers in the fields that Phalanx has for them. If these fields cannot say all,
+//! one more header has the properties as they were published, so consumers of AMQP get the same bytes.
+
+mod headers;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use phalanx_client::Message;
+
+use crate::codec::{FieldValue, Properties, SHORT_STRING_BYTES_MAX};
+use crate::error::{ReplyCode, ReplyError};
+use crate::limits::{EXPIRATION_MS_MAX, PRIORITY_MAX, PROPERTIES_BYTES_MAX};
+
+/// The `delivery_mode` of messages that other protocols sent.
+const PERSISTENT: u8 = 2;
+/// A queue drops a message whose id in this header it has seen. The name is that of RabbitMQ's plugin.
+const DEDUPLICATION_HEADER: &str = "x-deduplication-header";
+
+/// A message as it is published and delivered.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct AmqpMessage {
+    pub(crate) exchange: String,
+    pub(crate) routing_key: String,
+    pub(crate) properties: Properties,
+    pub(crate) body: Bytes,
+}
+
+impl AmqpMessage {
+    /// The further routing keys in the headers `CC` and `BCC`. Removes the latter, which consumers must not
+    /// see.
+    pub(crate) fn take_copy_keys(&mut self) -> Result<Vec<String>, ReplyError> {
+        let mut keys = Vec::new();
+        let Some(headers) = &mut self.properties.headers else { return Ok(keys) };
+        let blind = headers.remove("BCC");
+        for (name, value) in [("CC", headers.get("CC")), ("BCC", blind.as_ref())] {
+            let Some(value) = value else { continue };
+            let values = value
+                .as_array()
+                .ok_or_else(|| invalid(format!("invalid message: header '{name}' must be an array")))?;
+            keys.extend(values.iter().filter_map(FieldValue::as_str).map(str::to_owned));
+        }
+        Ok(keys)
+    }
+
+    /// The message to store. The caller lowers its priority to what the queue allows.
+    pub(crate) fn into_message(self) -> Result<Message, ReplyError> {
+        let Self { exchange, routing_key, properties, body } = self;
+        let mut message = Message {
+            body,
+            routing_key,
+            content_type: text(properties.content_type.as_deref()),
+            correlation_id: text(properties.correlation_id.as_deref()),
+            reply_to: text(properties.reply_to.as_deref()),
+            ttl: properties.expiration.as_deref().map(parse_expiration).transpose()?,
+            ..Message::default()
+        };
+        if properties.headers.is_some() || properties != implied_properties(&message) {
+            let encoded = properties.to_bytes();
+            if encoded.len() > PROPERTIES_BYTES_MAX {
+                return Err(invalid(format!(
+                    "size {} of properties and headers is larger than max size {PROPERTIES_BYTES_MAX}",
+                    encoded.len()
+                )));
+            }
+            message.headers.insert(headers::PROPERTIES.to_owned(), encoded);
+        }
+        // Set after the comparison, because the stored priority may be lower than the published one.
+        message.priority = properties.priority.unwrap_or(0).min(PRIORITY_MAX).into();
+        if !exchange.is_empty() || message.routing_key.is_empty() {
+            message.headers.insert(headers::EXCHANGE.to_owned(), exchange.into());
+        }
+        if let Some(table) = properties.headers {
+            let short_text = |name| {
+                let value = table.get(name).and_then(headers::to_text);
+                text(value.as_deref().filter(|value| value.len() <= SHORT_STRING_BYTES_MAX))
+            };
+            message.traceparent = short_text(headers::TRACEPARENT);
+            // A dead letter that comes back to its queue for a retry is no duplicate.
+            if table.get("x-death").is_none() {
+                message.deduplication_id = short_text(DEDUPLICATION_HEADER);
+            }
+            headers::add_readable(table, &mut message);
+        }
+        Ok(message)
+    }
+
+    /// A stored message of `queue`. One that another protocol sent came through the default exchange.
+    pub(crate) fn from_message(mut message: Message, queue: &str) -> Self {
+        let exchange = message.headers.remove(headers::EXCHANGE);
+        // Any client can write this header, so it may be malformed.
+        let published =
+            message.headers.remove(headers::PROPERTIES).and_then(|bytes| Properties::decode(bytes).ok());
+        let properties = published.unwrap_or_else(|| implied_properties(&message));
+        let has_key = exchange.is_some() || !message.routing_key.is_empty();
+        Self {
+            exchange: text(exchange.as_deref()),
+            routing_key: if has_key { message.routing_key } else { queue.to_owned() },
+            properties,
+            body: message.body,
+        }
+    }
+}
+
+/// The properties that follow from the fields of a message.
+fn implied_properties(message: &Message) -> Properties {
+    let short = |text: &str| {
+        (1..=SHORT_STRING_BYTES_MAX).contains(&text.len()).then(|| Bytes::copy_from_slice(text.as_bytes()))
+    };
+    Properties {
+        content_type: short(&message.content_type),
+        correlation_id: short(&message.correlation_id),
+        reply_to: short(&message.reply_to),
+        headers: headers::to_table(message),
+        delivery_mode: Some(PERSISTENT),
+        priority: u8::try_from(message.priority).ok().filter(|priority| *priority > 0),
+        ..Properties::default()
+    }
+}
+
+/// Empty unless the bytes are UTF-8.
+fn text(bytes: Option<&[u8]>) -> String {
+    bytes.and_then(|bytes| str::from_utf8(bytes).ok()).unwrap_or_default().to_owned()
+}
+
+fn parse_expiration(digits: &[u8]) -> Result<Duration, ReplyError> {
+    let digits = String::from_utf8_lossy(digits);
+    match digits.parse() {
+        Ok(ttl_ms @ 0..=EXPIRATION_MS_MAX) => Ok(Duration::from_millis(ttl_ms)),
+        _ => Err(invalid(format!(
+            "invalid expiration '{digits}': must be whole milliseconds from 0 to {EXPIRATION_MS_MAX}"
+        ))),
+    }
+}
+
+fn invalid(text: String) -> ReplyError {
+    ReplyError::new(ReplyCode::PreconditionFailed, text)
+}

@@ -1,0 +1,173 @@
+//! Sends published messages in batches: what arrives for a queue during one call goes with the next.
+//!
+//! Invariant: one call at a time is made for each caller and queue, so messages are stored in the order in
+//! which they were added. All connections of a caller share these calls, and an idle queue costs nothing. A
+//! producer's stream would have to be opened for each reply queue, and would stay with a queue that was
+//! deleted and declared again.
+
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use phalanx_client::limits::BATCH_MESSAGES_MAX;
+use phalanx_client::{Client, Error, Message};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::publication::{Outcome, Publication, Target};
+use crate::limits::{BATCH_BYTES, SENDING_BYTES_MAX, SENDING_BYTES_MIN};
+
+/// Parts of the table of queues, each with a lock of its own.
+const STRIPES: usize = 32;
+/// Pause before a call is repeated, unless the cluster asks for another.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How long a call with an unknown outcome is repeated. The last repetition takes up to 30 s more, and a
+/// queue recognises it for 120 s.
+const REPEAT_MAX: Duration = Duration::from_secs(75);
+/// Repetitions of a call whose queue was deleted meanwhile. It may have been declared again.
+const GONE_RETRIES: u32 = 3;
+
+/// A caller in a namespace.
+pub(crate) struct Publisher {
+    client: Client,
+    /// The same for publishers who may share a call.
+    key: Arc<str>,
+}
+
+impl Publisher {
+    /// `client` acts for the caller whom access rules call `name`.
+    pub(crate) fn new(client: Client, name: &str) -> Self {
+        Self { key: format!("{}\n{name}", client.namespace()).into(), client }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct BatchKey {
+    publisher: Arc<str>,
+    queue: Arc<str>,
+}
+
+struct Unsent {
+    publication: Arc<Publication>,
+    target: Target,
+}
+
+/// Each entry has a task that sends its messages, and removes it when there are no more.
+type Stripe = HashMap<BatchKey, VecDeque<Unsent>>;
+
+pub(crate) struct Batcher {
+    stripes: [Mutex<Stripe>; STRIPES],
+    hasher: RandomState,
+    sending_bytes: Semaphore,
+    shutdown: CancellationToken,
+}
+
+impl Batcher {
+    pub(crate) fn new(shutdown: CancellationToken) -> Self {
+        let sending_bytes = Semaphore::new(SENDING_BYTES_MAX);
+        Self { stripes: Default::default(), hasher: RandomState::new(), sending_bytes, shutdown }
+    }
+
+    /// Sends a message to a queue, and reports the outcome to the publication.
+    pub(crate) fn add(
+        self: &Arc<Self>,
+        publisher: &Publisher,
+        target: Target,
+        publication: &Arc<Publication>,
+    ) {
+        let key = BatchKey { publisher: Arc::clone(&publisher.key), queue: Arc::clone(&target.queue) };
+        let unsent = Unsent { publication: Arc::clone(publication), target };
+        let key = match self.stripe(&key).entry(key) {
+            Entry::Occupied(mut entry) => return entry.get_mut().push_back(unsent),
+            Entry::Vacant(entry) => entry.insert_entry(VecDeque::from([unsent])).key().clone(),
+        };
+        let (batcher, client) = (Arc::clone(self), publisher.client.clone());
+        tokio::spawn(async move {
+            while let Some(batch) = batcher.next_batch(&key) {
+                batcher.store(&client, &key.queue, &batch).await;
+            }
+        });
+    }
+
+    fn stripe(&self, key: &BatchKey) -> MutexGuard<'_, Stripe> {
+        self.stripes[self.hasher.hash_one(&key.queue) as usize % STRIPES].lock()
+    }
+
+    fn next_batch(&self, key: &BatchKey) -> Option<Vec<Unsent>> {
+        let mut stripe = self.stripe(key);
+        let waiting = stripe.get_mut(key)?;
+        if waiting.is_empty() {
+            stripe.remove(key);
+            return None;
+        }
+        let mut bytes = 0;
+        let fitting = waiting.iter().take(BATCH_MESSAGES_MAX).take_while(|unsent| {
+            bytes += unsent.publication.message.size();
+            bytes <= BATCH_BYTES
+        });
+        let count = fitting.count().max(1);
+        Some(waiting.drain(..count).collect())
+    }
+
+    /// A queue refuses a batch as a whole. Halving it finds the message that is the cause.
+    async fn store(&self, client: &Client, queue: &str, mut batch: &[Unsent]) {
+        let mut count = batch.len();
+        while !batch.is_empty() {
+            count = count.min(batch.len());
+            let (outcome, finished) = match self.send(client, queue, &batch[..count]).await {
+                Ok(()) => (Outcome::Stored, count),
+                Err(Error::QueueNotFound { .. } | Error::QueueGone { .. }) => {
+                    (Outcome::Unroutable, batch.len())
+                }
+                Err(Error::Invalid { .. } | Error::QueueFull { .. } | Error::DedupFull { .. })
+                    if count > 1 =>
+                {
+                    count /= 2;
+                    continue;
+                }
+                Err(Error::QueueFull { .. }) => (Outcome::Full, batch.len()),
+                Err(error) => (Outcome::Failed(error.into()), count),
+            };
+            // A channel waits for its oldest message. Woken last, it confirms all with one frame.
+            batch[..finished].iter().rev().for_each(|unsent| unsent.publication.report(&outcome));
+            batch = &batch[finished..];
+            count *= 2;
+        }
+    }
+
+    /// Waits for as long as the cluster is unavailable or overloaded: publishers are blocked meanwhile.
+    async fn send(&self, client: &Client, queue: &str, batch: &[Unsent]) -> Result<(), Error> {
+        let request_id = client.random_id();
+        let bytes: usize = batch.iter().map(|unsent| unsent.publication.message.size()).sum();
+        let (mut unknown_since, mut gone_count) = (None::<(Instant, Error)>, 0);
+        loop {
+            let permit = self.sending_bytes.acquire_many(bytes.max(SENDING_BYTES_MIN) as u32).await;
+            if let Some((_, error)) = unknown_since.take_if(|(since, _)| since.elapsed() > REPEAT_MAX) {
+                return Err(error);
+            }
+            let messages: Vec<Message> =
+                batch.iter().map(|unsent| unsent.target.copy_of(&unsent.publication.message)).collect();
+            let started = Instant::now();
+            // Boxed, so that tasks that wait for a permit are small.
+            let Err(error) = Box::pin(client.send_with_id(queue, messages, request_id)).await else {
+                return Ok(());
+            };
+            drop(permit);
+            let pause = error.retry_after().unwrap_or(RETRY_PAUSE);
+            match error {
+                Error::QueueGone { .. } if gone_count < GONE_RETRIES => gone_count += 1,
+                Error::QueueGone { .. } | Error::QueueNotFound { .. } => return Err(error),
+                Error::Unavailable { .. } | Error::NotLeader { .. } | Error::Overloaded { .. }
+                    if !self.shutdown.is_cancelled() => {}
+                Error::OutcomeUnknown { .. } => _ = unknown_since.get_or_insert((started, error)),
+                // If an earlier call may have stored the batch, its halves must not be sent.
+                _ => return Err(unknown_since.map_or(error, |(_, unknown)| unknown)),
+            }
+            tokio::time::sleep(pause).await;
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! The connections, channels and consumers of this node, for the management API.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::SystemTime;
+
+use parking_lot::Mutex;
+use phalanx_gateway::Peer;
+use tokio::sync::SetOnce;
+
+use crate::codec::{FieldTable, MethodId};
+use crate::error::{ReplyCode, ReplyError};
+
+#[derive(Default)]
+pub(crate) struct Registry {
+    connections: Mutex<BTreeMap<u64, Arc<ConnectionEntry>>>,
+    last_id: AtomicU64,
+}
+
+pub(crate) struct ConnectionEntry {
+    pub(crate) id: u64,
+    pub(crate) name: String,
+    pub(crate) user: String,
+    pub(crate) vhost: String,
+    pub(crate) mechanism: String,
+    pub(crate) peer: Peer,
+    pub(crate) client_properties: FieldTable,
+    pub(crate) connected_at: SystemTime,
+    pub(crate) heartbeat_secs: u16,
+    pub(crate) frame_max: u32,
+    pub(crate) channel_max: u16,
+    /// Each channel keeps its own entry current.
+    pub(crate) channel_entries: Mutex<BTreeMap<u16, ChannelEntry>>,
+    /// Channels whose oldest publish has waited for long.
+    pub(crate) blocked_channels: Mutex<usize>,
+    /// Setting it closes the connection.
+    pub(crate) failure: SetOnce<(ReplyError, MethodId)>,
+}
+
+#[derive(Default)]
+pub(crate) struct ChannelEntry {
+    /// Without consumers.
+    pub(crate) info: ChannelInfo,
+    pub(crate) consumers: BTreeMap<String, ConsumerInfo>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ChannelInfo {
+    pub(crate) number: u16,
+    pub(crate) is_confirming: bool,
+    pub(crate) is_transactional: bool,
+    pub(crate) prefetch: u16,
+    pub(crate) global_prefetch: u16,
+    pub(crate) unacked: usize,
+    pub(crate) unconfirmed: usize,
+    pub(crate) consumers: Vec<ConsumerInfo>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ConsumerInfo {
+    pub(crate) tag: String,
+    pub(crate) queue: String,
+    pub(crate) no_ack: bool,
+    pub(crate) exclusive: bool,
+    pub(crate) prefetch: u16,
+    pub(crate) arguments: FieldTable,
+}
+
+/// Lists a connection until it is dropped.
+pub(crate) struct Registration<'a>(&'a Registry, u64);
+
+impl Registry {
+    /// The oldest first.
+    pub(crate) fn connections(&self) -> Vec<Arc<ConnectionEntry>> {
+        self.connections.lock().values().cloned().collect()
+    }
+
+    pub(crate) fn next_id(&self) -> u64 {
+        self.last_id.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    pub(crate) fn register(&self, entry: &Arc<ConnectionEntry>) -> Registration<'_> {
+        self.connections.lock().insert(entry.id, Arc::clone(entry));
+        Registration(self, entry.id)
+    }
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.0.connections.lock().remove(&self.1);
+    }
+}
+
+impl ConnectionEntry {
+    pub(crate) fn is_blocked(&self) -> bool {
+        *self.blocked_channels.lock() > 0
+    }
+
+    pub(crate) fn channels(&self) -> Vec<ChannelInfo> {
+        let describe = |entry: &ChannelEntry| ChannelInfo {
+            consumers: entry.consumers.values().cloned().collect(),
+            ..entry.info
+        };
+        self.channel_entries.lock().values().map(describe).collect()
+    }
+
+    /// Closes the connection for an operator.
+    pub(crate) fn close(&self, reason: &str) {
+        self.fail(ReplyError::new(ReplyCode::ConnectionForced, reason), MethodId::default());
+    }
+
+    /// Closes the connection. The client hears the first reason.
+    pub(crate) fn fail(&self, error: ReplyError, method: MethodId) {
+        let _ = self.failure.set((error, method));
+    }
+}

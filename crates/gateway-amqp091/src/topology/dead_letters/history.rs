@@ -1,0 +1,87 @@
+//! The headers that tell where and why a message died. Pure.
+
+use phalanx_client::Message;
+
+use crate::codec::{FieldTable, FieldValue};
+use crate::message::AmqpMessage;
+
+/// The queues that a message has left since a client last published or rejected it, one a line. Clients do not
+/// see this header, so a message that they publish again with its `x-death` is not taken for a cycle.
+pub(super) const TRAIL_HEADER: &str = "phalanx-amqp-trail";
+const DEATHS_HEADER: &str = "x-death";
+
+/// Why a message left its queue.
+pub(super) struct Death {
+    pub(super) queue: String,
+    reason: &'static str,
+    time_secs: u64,
+    /// The new value of [`TRAIL_HEADER`].
+    pub(super) trail: String,
+}
+
+impl Death {
+    /// Reads the headers that the cluster gives a dead letter.
+    pub(super) fn of(message: &Message) -> Option<Self> {
+        let header = |name| str::from_utf8(message.headers.get(name)?).ok();
+        let queue = header("phalanx-dead-letter-queue")?.to_owned();
+        let reason = match header("phalanx-dead-letter-reason")? {
+            "expired" => "expired",
+            "overflow" => "maxlen",
+            "max-deliveries" => "delivery_limit",
+            _ => "rejected",
+        };
+        let time_secs = header("phalanx-dead-letter-time-ms")?.parse::<u64>().ok()? / 1_000;
+        let trail = match reason {
+            "rejected" => String::new(),
+            _ => format!("{}{queue}\n", header(TRAIL_HEADER).unwrap_or_default()),
+        };
+        Some(Self { queue, reason, time_secs, trail })
+    }
+
+    /// Whether the message would go round for ever if it went to this queue.
+    pub(super) fn is_cycle(&self, target: &str) -> bool {
+        self.trail.lines().any(|queue| queue == target)
+    }
+
+    /// Adds this death to the headers, and removes the expiration. `copy_keys` are those in `CC`.
+    pub(super) fn record(&self, message: &mut AmqpMessage, copy_keys: &[String]) {
+        let expiration = message.properties.expiration.take();
+        let headers = message.properties.headers.get_or_insert_default();
+        let mut deaths = match headers.remove(DEATHS_HEADER) {
+            Some(FieldValue::Array(deaths)) => deaths,
+            _ => Vec::new(),
+        };
+        let earlier =
+            deaths.iter().position(|death| self.is_like(death)).map(|position| deaths.remove(position));
+        let mut death = earlier.as_ref().and_then(FieldValue::as_table).cloned().unwrap_or_else(|| {
+            let keys = std::iter::once(&message.routing_key).chain(copy_keys);
+            let mut death = FieldTable::default();
+            death.set("reason", self.reason);
+            death.set("queue", self.queue.as_str());
+            death.set("time", FieldValue::Timestamp(self.time_secs));
+            death.set("exchange", message.exchange.as_str());
+            death.set("routing-keys", FieldValue::Array(keys.map(|key| key.as_str().into()).collect()));
+            if let Some(expiration) = expiration {
+                death.set("original-expiration", FieldValue::LongString(expiration));
+            }
+            death
+        });
+        death.set("count", death.get("count").and_then(FieldValue::as_i64).unwrap_or(0).saturating_add(1));
+        deaths.insert(0, death.into());
+        headers.set(DEATHS_HEADER, FieldValue::Array(deaths));
+        for (name, value) in
+            [("exchange", message.exchange.as_str()), ("queue", &self.queue), ("reason", self.reason)]
+        {
+            let first = format!("x-first-death-{name}");
+            if headers.get(&first).is_none() {
+                headers.set(&first, value);
+            }
+            headers.set(&format!("x-last-death-{name}"), value);
+        }
+    }
+
+    fn is_like(&self, death: &FieldValue) -> bool {
+        let text = |name| death.as_table()?.get(name)?.as_str();
+        text("queue") == Some(&self.queue) && text("reason") == Some(self.reason)
+    }
+}

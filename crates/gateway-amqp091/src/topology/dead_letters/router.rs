@@ -1,0 +1,199 @@
+//! Takes dead letters from a transit queue to the queues that their exchange leads to.
+//!
+//! Invariant: a dead letter is acknowledged only when each of its targets has it. As a rule, one transaction
+//! does both for many letters. Otherwise the copies are sent first, with an id against repeats.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use phalanx_client::{AccessAction, Delivery, Message};
+use phalanx_gateway::{Caller, Resource};
+
+use super::history::{Death, TRAIL_HEADER};
+use crate::message::AmqpMessage;
+use crate::topology::RETRY_PAUSE;
+use crate::topology::errors::{Result, access_refused, is_queue_missing, precondition_failed};
+use crate::topology::host::{VirtualHost, for_each};
+use crate::topology::records::DeadLetterRoute;
+
+/// Attempts before a dead letter is parked. The pauses grow by a second, and together they are shorter than
+/// the five minutes for which queues remember ids.
+pub(super) const ATTEMPTS_MAX: u32 = 20;
+/// Dead letters in one transaction.
+const BATCH_LETTERS_MAX: usize = 512;
+/// Targets of one transaction: it may name 64 queues.
+const BATCH_QUEUES_MAX: usize = 63;
+/// All copies in one transaction, bytes.
+const BATCH_BYTES_MAX: usize = 4 << 20;
+
+/// A dead letter for each of its targets.
+type Copies = Vec<(Arc<str>, Message)>;
+
+struct Router {
+    host: Arc<VirtualHost>,
+    transit_queue: String,
+    batch: Batch,
+    /// Letters up to this sequence were in a transaction that failed. They go one by one, so that one with a
+    /// full target does not hold up the others.
+    failed_through: Option<u64>,
+}
+
+#[derive(Default)]
+struct Batch {
+    letters: Vec<(Delivery, Copies)>,
+    queues: HashSet<Arc<str>>,
+    bytes: usize,
+}
+
+/// Never returns.
+pub(super) async fn run(host: Arc<VirtualHost>, transit_queue: String) {
+    let mut router = Router { host, transit_queue, batch: Batch::default(), failed_through: None };
+    loop {
+        if let Err(error) = router.consume().await {
+            tracing::debug!(%error, queue = router.transit_queue, "routing of dead letters was interrupted");
+        }
+        router.batch = Batch::default();
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+impl Batch {
+    fn has_room(&self, copies: &Copies) -> bool {
+        let new_queues = copies.iter().filter(|(queue, _)| !self.queues.contains(queue)).count();
+        self.queues.len() + new_queues <= BATCH_QUEUES_MAX
+            && self.bytes + size_of_copies(copies) <= BATCH_BYTES_MAX
+    }
+
+    fn push(&mut self, delivery: Delivery, copies: Copies) {
+        self.queues.extend(copies.iter().map(|(queue, _)| Arc::clone(queue)));
+        self.bytes += size_of_copies(&copies);
+        self.letters.push((delivery, copies));
+    }
+}
+
+impl Router {
+    async fn consume(&mut self) -> Result<()> {
+        let consumer = self.host.client.consumer(&self.transit_queue).window(2 * BATCH_LETTERS_MAX as u32);
+        let mut chunks = consumer.open().await?.ready_chunks(BATCH_LETTERS_MAX);
+        while let Some(deliveries) = chunks.next().await {
+            self.host.mirror.sync().await?;
+            let mut missing = HashSet::new();
+            for delivery in deliveries {
+                let delivery = delivery?;
+                match self.copies(delivery.message(), &mut missing).await {
+                    Ok(copies) => self.forward(delivery, copies).await,
+                    Err(error) => self.settle(delivery, Err(error)),
+                }
+            }
+            self.commit().await;
+        }
+        Ok(())
+    }
+
+    /// `missing` has the queues that were not found since the message arrived.
+    async fn copies(&self, stored: &Message, missing: &mut HashSet<Arc<str>>) -> Result<Copies> {
+        let death = Death::of(stored).ok_or_else(|| precondition_failed("the message is no dead letter"))?;
+        let rule = self.host.mirror.read().dead_letter_route(&death.queue).cloned();
+        let rule = rule.ok_or_else(|| {
+            precondition_failed(format!("queue '{}' has no dead-letter exchange", death.queue))
+        })?;
+        let mut letter = AmqpMessage::from_message(stored.clone(), &death.queue);
+        let mut copy_keys = letter.take_copy_keys().unwrap_or_default();
+        death.record(&mut letter, &copy_keys);
+        letter.exchange.clone_from(&rule.exchange);
+        if let Some(key) = &rule.routing_key {
+            letter.routing_key.clone_from(key);
+            copy_keys.clear();
+        }
+        let headers = || letter.properties.headers.clone().unwrap_or_default();
+        let route = self.host.mirror.read().route(&rule.exchange, &letter.routing_key, &copy_keys, headers);
+        let message =
+            letter.into_message()?.header(TRAIL_HEADER, death.trail.clone()).group(stored.group.clone());
+        let mut copies = Vec::new();
+        for (position, name) in route.queues.iter().enumerate() {
+            if death.is_cycle(name) || missing.contains(name) {
+                continue;
+            }
+            let Some(queue) = self.host.cached_queue(name).await? else {
+                missing.insert(Arc::clone(name));
+                continue;
+            };
+            self.authorize(&rule, name)?;
+            let priority = message.priority.min(queue.priority_max().into());
+            copies.push((
+                Arc::clone(name),
+                Message { priority, delay: route.delay(position), ..message.clone() },
+            ));
+        }
+        Ok(copies)
+    }
+
+    /// A dead letter goes only where the caller who declared its queue could send it.
+    fn authorize(&self, rule: &DeadLetterRoute, target: &str) -> Result<()> {
+        let Some(name) = &rule.declared_by else { return Ok(()) };
+        let resource = Resource::Name { namespace: self.host.client.namespace(), name: target };
+        if self.host.callers.allows(
+            &Caller::proven(name, None),
+            AccessAction::Send,
+            resource,
+            Some("amqp/dead-letter"),
+        ) {
+            return Ok(());
+        }
+        Err(access_refused(format!(
+            "{name}, who declared queue '{}', may not send to '{target}'",
+            rule.queue
+        )))
+    }
+
+    async fn forward(&mut self, delivery: Delivery, copies: Copies) {
+        let has_failed = delivery.attempt() > 1 || Some(delivery.sequence()) <= self.failed_through;
+        if has_failed || !self.batch.has_room(&copies) {
+            self.commit().await;
+        }
+        if !has_failed && self.batch.has_room(&copies) {
+            return self.batch.push(delivery, copies);
+        }
+        let (client, id) = (&self.host.client, &format!("{}/{}", self.transit_queue, delivery.sequence()));
+        let send = |(queue, message): (Arc<str>, Message)| async move {
+            match client.send(queue, [message.deduplication_id(id)]).await {
+                Err(error) if !is_queue_missing(&error) => Err(error.into()),
+                _ => Ok(()),
+            }
+        };
+        let outcome = for_each(copies, send).await;
+        self.settle(delivery, outcome);
+    }
+
+    async fn commit(&mut self) {
+        let letters = std::mem::take(&mut self.batch).letters;
+        let last = letters.iter().map(|(delivery, _)| delivery.sequence()).max();
+        let mut transaction = self.host.client.transaction();
+        for (delivery, copies) in letters {
+            transaction = copies
+                .into_iter()
+                .fold(transaction.ack(delivery), |all, (queue, message)| all.send(queue, [message]));
+        }
+        if let Err(error) = transaction.commit().await {
+            tracing::debug!(%error, "dead letters are routed again, one by one");
+            self.failed_through = self.failed_through.max(last);
+        }
+    }
+
+    /// If the settlement is lost, the dead letter is delivered again.
+    fn settle(&self, delivery: Delivery, outcome: Result<()>) {
+        let Err(error) = outcome else { return drop(delivery.ack()) };
+        let attempt = delivery.attempt();
+        if attempt == 1 || attempt == ATTEMPTS_MAX {
+            let (vhost, queue) = (&self.host.name, &self.transit_queue);
+            tracing::warn!(%error, vhost, queue, attempt, "a dead letter cannot be routed, and is kept");
+        }
+        drop(delivery.nack(Duration::from_secs(attempt.into())));
+    }
+}
+
+fn size_of_copies(copies: &Copies) -> usize {
+    copies.iter().map(|(_, message)| message.size()).sum()
+}

@@ -1,0 +1,220 @@
+//! Virtual hosts, exchanges, bindings, declared queues and policies, and where a message goes.
+//!
+//! A virtual host is a namespace. Its exchanges, bindings and policies are [`records`], of which each gateway
+//! has a copy ([`mirror`]). A connection uses them through its [`Session`], which checks the access rules.
+
+pub(crate) mod arguments;
+mod bindings;
+mod dead_letters;
+mod errors;
+mod exchanges;
+mod host;
+mod mirror;
+mod pattern;
+mod policies;
+mod queue;
+pub(crate) mod records;
+mod routing;
+mod session;
+mod sweep;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use phalanx_client::AccessAction;
+use phalanx_gateway::{Caller, Callers, Resource};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::error::{ReplyCode, ReplyError};
+pub(crate) use errors::is_queue_missing;
+use errors::{Result, precondition_failed};
+pub(crate) use exchanges::ExchangeDeclaration;
+use host::VirtualHost;
+pub(crate) use pattern::NamePattern;
+pub(crate) use policies::PolicyTarget;
+pub(crate) use queue::{DeclaredQueue, QueueDeclaration, QueueStatus};
+pub(crate) use records::Destination;
+use records::{Entry, HostSettings};
+pub(crate) use session::Session;
+
+/// The virtual host that always exists. It has the records of the others.
+pub(crate) const ROOT: &str = "/";
+/// The namespace of [`ROOT`].
+const ROOT_NAMESPACE: &str = "default";
+/// Each virtual host takes one of the 1,000 watches of records that a node allows.
+const HOSTS_MAX: usize = 512;
+/// Pause before background work is tried again.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// Time for background work to end in order.
+const STOP_WAIT: Duration = Duration::from_secs(2);
+/// Calls at once of work that concerns many queues or records.
+pub(crate) const PARALLEL_CALLS: usize = 32;
+
+/// The virtual hosts of a gateway. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Topology(Arc<Hosts>);
+
+struct Hosts {
+    root: Arc<VirtualHost>,
+    /// The others that are in use.
+    open: Mutex<HashMap<String, Arc<VirtualHost>>>,
+    /// Names that need no record.
+    configured: Vec<String>,
+}
+
+impl Topology {
+    /// Follows the records of all virtual hosts until [`Self::stop`]. Routes their dead letters and removes
+    /// what deleted queues left behind until `shutdown`.
+    pub(crate) fn start(callers: Callers, configured: Vec<String>, shutdown: CancellationToken) -> Self {
+        let topology = Self::without_maintenance(callers, configured);
+        let maintenance = shutdown.clone().run_until_cancelled_owned(topology.clone().maintain(shutdown));
+        topology.0.root.spawn(maintenance);
+        topology
+    }
+
+    /// For a program that only changes definitions.
+    pub(crate) fn without_maintenance(callers: Callers, configured: Vec<String>) -> Self {
+        let root = VirtualHost::open(ROOT, callers, TaskTracker::new(), CancellationToken::new());
+        let configured = configured.iter().map(|name| host_name(name).to_owned()).collect();
+        Self(Arc::new(Hosts { root, open: Mutex::default(), configured }))
+    }
+
+    /// Ends the background work. The cluster then deletes the exclusive queues that are left.
+    pub(crate) async fn stop(&self) {
+        let root = &self.0.root;
+        root.closed.cancel();
+        root.tasks.close();
+        if tokio::time::timeout(STOP_WAIT, root.tasks.wait()).await.is_err() {
+            tracing::debug!("background work of the AMQP gateway did not end in time");
+        }
+    }
+
+    /// Lets a caller into a virtual host.
+    pub(crate) async fn open(&self, caller: &Caller, name: &str) -> Result<Session> {
+        let (root, name) = (&self.0.root, host_name(name));
+        if !self.allows(caller, AccessAction::Observe, name, Some("amqp/connection.open")) {
+            let text = format!("access to vhost '{name}' refused for user '{}'", caller.user);
+            return Err(ReplyError::new(ReplyCode::NotAllowed, text));
+        }
+        root.mirror.sync().await?;
+        let settings = root.mirror.read().hosts.get(name).cloned();
+        let settings = settings.or_else(|| self.is_permanent(name).then(HostSettings::default));
+        let settings = settings
+            .ok_or_else(|| ReplyError::new(ReplyCode::NotAllowed, format!("vhost {name} not found")))?;
+        Ok(Session::new(self.host(name), caller.clone(), settings))
+    }
+
+    /// The virtual hosts that a caller may use.
+    pub(crate) async fn hosts(&self, caller: &Caller) -> Result<BTreeMap<String, HostSettings>> {
+        self.0.root.mirror.sync().await?;
+        let mut hosts = self.known_hosts();
+        hosts.retain(|name, _| self.allows(caller, AccessAction::Observe, name, None));
+        Ok(hosts)
+    }
+
+    /// Creates or changes a virtual host. Returns whether it is new.
+    pub(crate) async fn put_host(&self, caller: &Caller, name: &str, settings: HostSettings) -> Result<bool> {
+        let (root, name) = (&self.0.root, host_name(name));
+        self.check_manages(caller, name, "amqp/vhost.put")?;
+        errors::check_name("vhost", name)?;
+        root.mirror.sync().await?;
+        let known = self.known_hosts();
+        let is_new = !known.contains_key(name);
+        if is_new && known.len() >= HOSTS_MAX {
+            return Err(precondition_failed(format!(
+                "cannot create vhost '{name}': vhost limit of {HOSTS_MAX} is reached"
+            )));
+        }
+        root.put(&Entry::Host { name: name.to_owned(), settings }, None).await?;
+        Ok(is_new)
+    }
+
+    /// Deletes a virtual host with all that was declared in it. Queues of other protocols stay.
+    pub(crate) async fn delete_host(&self, session: &Session) -> Result<()> {
+        let name = session.vhost();
+        self.check_manages(&session.caller, name, "amqp/vhost.delete")?;
+        if self.is_permanent(name) {
+            return Err(precondition_failed(format!("vhost '{name}' is part of the node's configuration")));
+        }
+        // The record goes last, so that a deletion that was interrupted can be repeated.
+        session.host.delete_contents().await?;
+        self.0.root.delete(&records::host_key(name), None).await?;
+        Ok(())
+    }
+
+    fn allows(
+        &self,
+        caller: &Caller,
+        action: AccessAction,
+        host: &str,
+        operation: Option<&'static str>,
+    ) -> bool {
+        self.0.root.callers.allows(caller, action, Resource::Namespace(namespace_of(host)), operation)
+    }
+
+    fn check_manages(&self, caller: &Caller, host: &str, operation: &'static str) -> Result<()> {
+        if self.allows(caller, AccessAction::Manage, host, Some(operation)) {
+            return Ok(());
+        }
+        Err(errors::access_refused(format!(
+            "configure access to vhost '{host}' refused for user '{}'",
+            caller.user
+        )))
+    }
+
+    fn is_permanent(&self, name: &str) -> bool {
+        name == ROOT || self.0.configured.iter().any(|configured| configured == name)
+    }
+
+    fn known_hosts(&self) -> BTreeMap<String, HostSettings> {
+        let mut hosts = self.0.root.mirror.read().hosts.clone();
+        for name in self.0.configured.iter().cloned().chain([ROOT.to_owned()]) {
+            hosts.entry(name).or_default();
+        }
+        hosts
+    }
+
+    fn host(&self, name: &str) -> Arc<VirtualHost> {
+        let root = &self.0.root;
+        if name == ROOT {
+            return Arc::clone(root);
+        }
+        let open =
+            || VirtualHost::open(name, root.callers.clone(), root.tasks.clone(), root.closed.child_token());
+        Arc::clone(self.0.open.lock().entry(name.to_owned()).or_insert_with(open))
+    }
+
+    /// Dead letters must be routed even while no client uses their virtual host.
+    async fn maintain(self, shutdown: CancellationToken) {
+        let mut changes = self.0.root.mirror.changes();
+        loop {
+            let known = {
+                let mut open = self.0.open.lock();
+                let known = self.known_hosts();
+                open.extract_if(|name, _| !known.contains_key(name))
+                    .for_each(|(_, host)| host.closed.cancel());
+                known
+            };
+            known.keys().for_each(|name| self.host(name).start_maintenance(&shutdown));
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// The namespace of a virtual host.
+pub(crate) fn namespace_of(host: &str) -> &str {
+    if host == ROOT { ROOT_NAMESPACE } else { host }
+}
+
+/// The virtual host that a client means by this name.
+fn host_name(name: &str) -> &str {
+    if name.is_empty() || name == ROOT_NAMESPACE { ROOT } else { name }
+}

@@ -1,0 +1,243 @@
+//! How a queue was declared, and the settings of Phalanx that follow from that. Pure.
+
+use std::time::Duration;
+
+use phalanx_client::{Annotations, Overflow, Queue, QueueSettings};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::codec::SHORT_STRING_BYTES_MAX;
+use crate::error::{ReplyCode, ReplyError};
+use crate::limits::{EXPIRATION_MS_MAX, PRIORITY_MAX};
+use crate::topology::arguments::{self, Arguments, type_name};
+use crate::topology::dead_letters::{transit_index, transit_queue};
+use crate::topology::errors::{ObjectName, Result, precondition_failed};
+
+const ANNOTATION: &str = "amqp";
+/// The arguments that are checked, and that must be the same in every declaration.
+const KNOWN_ARGUMENTS: [&str; 11] = [
+    "x-expires",
+    "x-message-ttl",
+    "x-dead-letter-exchange",
+    "x-dead-letter-routing-key",
+    "x-dead-letter-strategy",
+    "x-max-length",
+    "x-max-length-bytes",
+    "x-max-priority",
+    "x-overflow",
+    "x-single-active-consumer",
+    "x-delivery-limit",
+];
+/// Returns after which a quorum queue gives a message up, unless it says otherwise.
+const DELIVERY_LIMIT_DEFAULT: u64 = 20;
+
+// The bounds of Phalanx's settings. RabbitMQ's queues have no limits by default.
+const LENGTH_MAX: u64 = 1_000_000_000;
+const BYTES_MAX: u64 = 64 << 40;
+const BODY_BYTES_MAX: u64 = 16 << 20;
+const LEASE_MAX: Duration = Duration::from_secs(12 * 3_600);
+const EXPIRES_MS_MIN: u64 = 1_000;
+const EXPIRES_MS_MAX: u64 = 365 * 86_400_000;
+/// How long the consumers of a gateway that is away keep their messages. A change of leaders must fit.
+pub(super) const RESUME: Duration = Duration::from_secs(10);
+
+/// The annotation of a queue that was declared through this gateway. Fields are only ever added.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct DeclaredQueue {
+    pub(crate) durable: bool,
+    pub(crate) auto_delete: bool,
+    pub(crate) is_quorum: bool,
+    /// The session that has the queue exclusively.
+    pub(crate) connection: Option<String>,
+    pub(crate) arguments: Arguments,
+    /// What the policies said when the settings were last set.
+    pub(crate) policy: Arguments,
+}
+
+impl DeclaredQueue {
+    /// `None`: the queue was created through another protocol.
+    pub(crate) fn of(queue: &Queue) -> Option<Self> {
+        serde_json::from_slice(queue.annotations.get(ANNOTATION)?).ok()
+    }
+
+    pub(in crate::topology) fn annotate(&self, mut annotations: Annotations) -> Annotations {
+        let value = serde_json::to_vec(self).expect("all keys are text");
+        annotations.insert(ANNOTATION.to_owned(), value.into());
+        annotations
+    }
+
+    pub(crate) fn type_name(&self) -> &'static str {
+        if self.is_quorum { "quorum" } else { "classic" }
+    }
+
+    pub(super) fn check_valid(&self, object: ObjectName<'_>) -> Result<()> {
+        let invalid =
+            |name: &str, why: &str| precondition_failed(format!("invalid arg '{name}' for {object}: {why}"));
+        if arguments::text(&self.arguments, "x-queue-type") == Some("stream") {
+            return Err(ReplyError::new(
+                ReplyCode::NotImplemented,
+                format!("{object}: streams are not supported"),
+            ));
+        }
+        if let Some(value) = self.arguments.get("x-dead-letter-exchange").filter(|value| !value.is_string()) {
+            let kind = type_name(value);
+            return Err(precondition_failed(format!(
+                "invalid type '{kind}' for arg 'x-dead-letter-exchange' in {object}"
+            )));
+        }
+        for name in KNOWN_ARGUMENTS.into_iter().chain(["x-queue-type"]) {
+            if let Some(value) = self.arguments.get(name) {
+                check_argument(name.trim_start_matches("x-"), value).map_err(|why| invalid(name, &why))?;
+            }
+        }
+        if self.arguments.contains_key("x-dead-letter-routing-key")
+            && self.own_dead_letter_exchange().is_none()
+        {
+            return Err(invalid("x-dead-letter-routing-key", "routing_key_but_no_dlx_defined"));
+        }
+        let transient = [
+            ("auto-delete", self.auto_delete),
+            ("exclusive-owner", self.connection.is_some()),
+            ("non-durable", !self.durable),
+        ];
+        match transient.into_iter().find(|(_, is_set)| self.is_quorum && *is_set) {
+            Some((property, _)) => {
+                Err(precondition_failed(format!("invalid property '{property}' for {object}")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn check_equivalent(&self, object: ObjectName<'_>, current: &Self) -> Result<()> {
+        if self.connection.is_none() {
+            object.check_same("durable", self.durable, current.durable)?;
+        }
+        object.check_same("auto_delete", self.auto_delete, current.auto_delete)?;
+        arguments::check_same(object, &KNOWN_ARGUMENTS, &self.arguments, &current.arguments)?;
+        object.check_same("x-queue-type", self.type_name(), current.type_name())
+    }
+
+    /// The settings of a new queue.
+    pub(in crate::topology) fn settings(&self, name: &str) -> QueueSettings {
+        let single_active = self
+            .arguments
+            .get("x-single-active-consumer")
+            .is_some_and(|value| value == true || value == "true");
+        let (lease, resume) = (Some(LEASE_MAX), Some(RESUME));
+        self.with_limits(
+            name,
+            QueueSettings {
+                lease,
+                resume,
+                auto_delete: self.auto_delete,
+                single_active,
+                ..QueueSettings::default()
+            },
+        )
+    }
+
+    /// Replaces those of the settings that policies can change.
+    pub(in crate::topology) fn with_limits(&self, name: &str, settings: QueueSettings) -> QueueSettings {
+        let dead_letter = self.dead_letter_exchange().map(|_| transit_queue(transit_index(name)));
+        let (length, bytes) = (self.limit("max-length"), self.limit("max-length-bytes"));
+        let drops_head =
+            length.or(bytes).is_some() && self.text("overflow").is_none_or(|mode| mode == "drop-head");
+        let bytes_max = bytes.unwrap_or(BYTES_MAX).clamp(1, BYTES_MAX);
+        let expires_ms = self.limit("expires").filter(|expires_ms| *expires_ms <= EXPIRES_MS_MAX);
+        QueueSettings {
+            length_max: Some(length.unwrap_or(LENGTH_MAX).clamp(1, LENGTH_MAX)),
+            bytes_max: Some(bytes_max),
+            body_bytes_max: Some(bytes_max.min(BODY_BYTES_MAX)),
+            ttl: self.limit("message-ttl").map(Duration::from_millis),
+            expires: expires_ms.map(|expires_ms| Duration::from_millis(expires_ms.max(EXPIRES_MS_MIN))),
+            max_deliveries: Some(
+                self.delivery_limit()
+                    .and_then(|limit| u32::try_from(limit).ok()?.checked_add(1))
+                    .unwrap_or(u32::MAX),
+            ),
+            overflow: match (drops_head, &dead_letter) {
+                (false, _) => Overflow::Reject,
+                (true, None) => Overflow::DropOldest,
+                (true, Some(_)) => Overflow::DeadLetterOldest,
+            },
+            dead_letter,
+            ..settings
+        }
+    }
+
+    pub(super) fn priority_max(&self) -> u8 {
+        self.limit("max-priority").unwrap_or(0).min(PRIORITY_MAX.into()) as u8
+    }
+
+    /// The dead-letter exchange that the declaration itself names.
+    pub(in crate::topology) fn own_dead_letter_exchange(&self) -> Option<&str> {
+        arguments::text(&self.arguments, "x-dead-letter-exchange")
+    }
+
+    pub(in crate::topology) fn dead_letter_exchange(&self) -> Option<&str> {
+        self.text("dead-letter-exchange")
+    }
+
+    pub(in crate::topology) fn dead_letter_key(&self) -> Option<&str> {
+        match self.own_dead_letter_exchange() {
+            Some(_) => self.text("dead-letter-routing-key"),
+            None => arguments::text(&self.policy, "dead-letter-routing-key"),
+        }
+    }
+
+    /// A negative limit means none.
+    fn delivery_limit(&self) -> Option<u64> {
+        let is_set = self.values("delivery-limit").next().is_some();
+        if is_set { self.limit("delivery-limit") } else { Some(DELIVERY_LIMIT_DEFAULT) }
+            .filter(|_| self.is_quorum)
+    }
+
+    /// Of a limit in an argument and one in a policy, the lower counts.
+    fn limit(&self, key: &str) -> Option<u64> {
+        self.values(key).filter_map(Value::as_u64).min()
+    }
+
+    /// An argument takes precedence over a policy.
+    fn text(&self, key: &str) -> Option<&str> {
+        self.values(key).find_map(Value::as_str)
+    }
+
+    fn values<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+        self.arguments.get(&format!("x-{key}")).into_iter().chain(self.policy.get(key))
+    }
+}
+
+/// Checks a value of a policy, or of the argument with `x-` before this key. The error has RabbitMQ's words.
+pub(in crate::topology) fn check_argument(key: &str, value: &Value) -> Result<(), String> {
+    let is_integer = key.starts_with("max-") || matches!(key, "expires" | "message-ttl" | "delivery-limit");
+    if is_integer {
+        let number =
+            value.as_i64().ok_or_else(|| format!("\"expected integer, got {}\"", type_name(value)))?;
+        let fault = match (key, number) {
+            ("delivery-limit", _) => return Ok(()),
+            (_, ..0) => "value_negative",
+            ("expires", 0) => "value_zero",
+            ("max-priority", 256..) => "max_value_exceeded",
+            ("expires" | "message-ttl", _) if number.unsigned_abs() > EXPIRATION_MS_MAX => "value_too_large",
+            _ => return Ok(()),
+        };
+        return Err(format!("{{{fault},{number}}}"));
+    }
+    match (key, value.as_str()) {
+        ("single-active-consumer", text) if value.is_boolean() || matches!(text, Some("true" | "false")) => {
+            Ok(())
+        }
+        ("single-active-consumer", _) | (_, None) => {
+            Err(format!("{{unacceptable_type,{}}}", type_name(value)))
+        }
+        ("overflow", Some("drop-head" | "reject-publish" | "reject-publish-dlx"))
+        | ("queue-type", Some("classic" | "quorum")) => Ok(()),
+        ("overflow", _) => Err("invalid_overflow".to_owned()),
+        ("queue-type", Some(kind)) => Err(format!("\"unsupported queue type '{kind}'\"")),
+        (_, Some(text)) if text.len() > SHORT_STRING_BYTES_MAX => {
+            Err(format!("longer than {SHORT_STRING_BYTES_MAX} bytes"))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,145 @@
+//! What the gateway stores in the records of a namespace, as JSON. Fields are only ever added.
+
+use std::time::UNIX_EPOCH;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use phalanx_client::Queue;
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::arguments::Arguments;
+
+/// The kind of all these records. By its prefix, ordinary callers cannot change them.
+pub(super) const KIND: &str = "~gateway.amqp";
+
+/// The value of a record.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Entry {
+    Host { name: String, settings: HostSettings },
+    Exchange(Exchange),
+    Binding(Binding),
+    Policy(Policy),
+    DeadLetterRoute(DeadLetterRoute),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct HostSettings {
+    pub(crate) description: String,
+    pub(crate) tags: Vec<String>,
+    /// Whether queues that are declared without a type are quorum queues.
+    pub(crate) is_quorum_default: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Exchange {
+    pub(crate) name: String,
+    #[serde(rename = "type")]
+    pub(crate) kind: String,
+    pub(crate) durable: bool,
+    pub(crate) auto_delete: bool,
+    pub(crate) internal: bool,
+    pub(crate) arguments: Arguments,
+}
+
+/// Where a binding leads.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Destination {
+    Queue(String),
+    Exchange(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Binding {
+    pub(crate) source: String,
+    pub(crate) destination: Destination,
+    pub(crate) routing_key: String,
+    pub(crate) arguments: Arguments,
+    /// See [`created_ms`]; 0 for an exchange.
+    pub(crate) queue_created_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Policy {
+    pub(crate) name: String,
+    /// An operator policy applies in addition to an ordinary one.
+    pub(crate) is_operator: bool,
+    pub(crate) pattern: String,
+    pub(crate) apply_to: String,
+    pub(crate) priority: i64,
+    pub(crate) definition: Arguments,
+}
+
+/// Where the dead letters of a queue go. It outlives the queue until the last of them is routed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct DeadLetterRoute {
+    pub(super) queue: String,
+    /// See [`created_ms`].
+    pub(super) queue_created_ms: u64,
+    pub(super) exchange: String,
+    pub(super) routing_key: Option<String>,
+    /// The caller who must be allowed to send to the targets. `None`: the route is of somebody who could send
+    /// to every queue.
+    pub(super) declared_by: Option<String>,
+}
+
+impl Entry {
+    pub(super) fn key(&self) -> String {
+        match self {
+            Self::Host { name, .. } => host_key(name),
+            Self::Exchange(exchange) => exchange_key(&exchange.name),
+            Self::Binding(binding) => binding.key(),
+            Self::Policy(policy) => policy_key(&policy.name, policy.is_operator),
+            Self::DeadLetterRoute(route) => dead_letter_key(&route.queue),
+        }
+    }
+}
+
+impl Binding {
+    /// The same for bindings that clients cannot tell apart.
+    pub(crate) fn id(&self) -> String {
+        let identity = json!([self.source, self.destination, self.routing_key, self.arguments]).to_string();
+        URL_SAFE_NO_PAD.encode(digest(&SHA256, identity.as_bytes()))
+    }
+
+    pub(super) fn key(&self) -> String {
+        format!("binding/{}", self.id())
+    }
+}
+
+pub(super) fn host_key(name: &str) -> String {
+    format!("host/{name}")
+}
+
+pub(super) fn exchange_key(name: &str) -> String {
+    format!("exchange/{name}")
+}
+
+pub(super) fn policy_key(name: &str, is_operator: bool) -> String {
+    format!("{}/{name}", if is_operator { "operator-policy" } else { "policy" })
+}
+
+pub(super) fn dead_letter_key(queue: &str) -> String {
+    format!("dead-letters/{queue}")
+}
+
+/// Tells a queue from an earlier one of its name. Unlike the uid, it stays when a backup is restored.
+pub(super) fn created_ms(queue: &Queue) -> u64 {
+    queue.created.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_records_stay_readable_under_their_keys() {
+        for line in include_str!("../../tests/golden/records.txt").lines() {
+            let (key, value) = line.split_once(' ').unwrap();
+            assert_eq!(serde_json::from_str::<Entry>(value).unwrap().key(), key);
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Which queues a message goes to.
+
+mod headers;
+mod index;
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_client::AccessAction;
+use tokio::time::Instant;
+
+use super::errors::{Result, access_refused};
+use super::queue::is_client_queue;
+use super::records::Exchange;
+use super::table::Table;
+use super::{PolicyTarget, Session, arguments};
+use crate::codec::FieldTable;
+pub(super) use headers::check_match_argument;
+pub(super) use index::BindingIndex;
+
+/// Argument that names the exchange for messages which match no binding.
+pub(super) const ALTERNATE_EXCHANGE: &str = "alternate-exchange";
+/// The type of exchange that delays messages by their header `x-delay`.
+pub(super) const DELAYED_KIND: &str = "x-delayed-message";
+/// Argument that says how such an exchange routes.
+pub(super) const DELAYED_TYPE: &str = "x-delayed-type";
+const PUBLISH: &str = "amqp/basic.publish";
+
+/// Where a message goes.
+#[derive(Debug, Default)]
+pub(crate) struct Route {
+    /// Each queue once. Some may not exist.
+    pub(crate) queues: Vec<Arc<str>>,
+    /// The delay for the queues that are reached only through a delaying exchange.
+    delay: Option<Duration>,
+    /// The queues before this position get the message at once.
+    undelayed_count: usize,
+}
+
+/// How an exchange compares messages with bindings.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Matching {
+    Direct,
+    Fanout,
+    Topic,
+    Headers,
+}
+
+impl Route {
+    /// The delay for the queue at this position.
+    pub(crate) fn delay(&self, position: usize) -> Option<Duration> {
+        self.delay.filter(|_| position >= self.undelayed_count)
+    }
+}
+
+impl Matching {
+    /// `None`: the type is unknown.
+    pub(super) fn of(exchange: &Exchange) -> Option<Self> {
+        let is_delayed = exchange.kind == DELAYED_KIND;
+        match if is_delayed { arguments::text(&exchange.arguments, DELAYED_TYPE)? } else { &exchange.kind } {
+            "direct" => Some(Self::Direct),
+            "fanout" => Some(Self::Fanout),
+            "topic" => Some(Self::Topic),
+            "headers" => Some(Self::Headers),
+            _ => None,
+        }
+    }
+}
+
+impl Session {
+    /// Routes a message that arrived at `received_at`, and checks that the caller may send it there.
+    /// `extra_keys` are those of `CC` and `BCC`.
+    pub(crate) async fn route(
+        &self,
+        exchange: &str,
+        key: &str,
+        headers: impl FnOnce() -> FieldTable,
+        extra_keys: &[String],
+        received_at: Instant,
+    ) -> Result<Route> {
+        let (mirror, object) = (&self.host.mirror, self.host.exchange(exchange));
+        if !exchange.is_empty() {
+            self.authorize(AccessAction::Send, object, PUBLISH)?;
+            mirror.sync_for(received_at).await?;
+            let is_internal = || mirror.read().exchanges.get(exchange).map(|found| found.internal);
+            // Declarations do not wait for other gateways, so an unknown exchange may be new.
+            if is_internal().is_none() {
+                mirror.sync().await?;
+            }
+            if is_internal().ok_or_else(|| object.not_found())? {
+                return Err(access_refused(format!("cannot publish to internal {object}")));
+            }
+        }
+        let route = mirror.read().route(exchange, key, extra_keys, headers);
+        for queue in &route.queues {
+            self.authorize(AccessAction::Send, self.host.queue(queue), PUBLISH)?;
+        }
+        Ok(route)
+    }
+}
+
+impl Table {
+    /// Follows the bindings from an exchange. Each exchange is visited once, so cycles do no harm.
+    pub(super) fn route(
+        &self,
+        exchange: &str,
+        key: &str,
+        extra_keys: &[String],
+        headers: impl FnOnce() -> FieldTable,
+    ) -> Route {
+        let keys = std::iter::once(key).chain(extra_keys.iter().map(String::as_str));
+        let headers = LazyCell::new(headers);
+        let mut route = Route::default();
+        let (mut pending, mut delaying, mut visited) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut next = Some(exchange);
+        while let Some(name) = next {
+            if name.is_empty() {
+                route.queues.extend(keys.clone().filter(|key| is_client_queue(key)).map(Arc::from));
+            } else if let Some(found) = self.exchanges.get(name) {
+                if found.kind == DELAYED_KIND && route.delay.is_none() && headers::delay(&headers).is_some() {
+                    delaying.push(name);
+                } else {
+                    self.follow(found, keys.clone(), &headers, &mut route.queues, &mut |other| {
+                        if other != exchange && visited.insert(other) {
+                            pending.push(other);
+                        }
+                    });
+                }
+            }
+            // Delaying exchanges come last, so that a queue with a way past them gets the message at once.
+            if pending.is_empty() && !delaying.is_empty() {
+                remove_repeats(&mut route.queues);
+                (route.delay, route.undelayed_count) = (headers::delay(&headers), route.queues.len());
+                pending.append(&mut delaying);
+            }
+            next = pending.pop();
+        }
+        remove_repeats(&mut route.queues);
+        route
+    }
+
+    /// Finds the queues and exchanges to which one exchange passes a message.
+    fn follow<'a, 'k>(
+        &'a self,
+        exchange: &'a Exchange,
+        keys: impl Iterator<Item = &'k str>,
+        headers: &LazyCell<FieldTable, impl FnOnce() -> FieldTable>,
+        queues: &mut Vec<Arc<str>>,
+        visit_exchange: &mut impl FnMut(&'a str),
+    ) {
+        let mut is_matched = false;
+        let mut visit = |target: &'a index::Target| {
+            is_matched = true;
+            if target.is_queue { queues.push(Arc::clone(&target.name)) } else { visit_exchange(&target.name) }
+        };
+        if let (Some(index), Some(matching)) = (self.by_source.get(&exchange.name), Matching::of(exchange)) {
+            match matching {
+                Matching::Direct => keys.flat_map(|key| index.equal_to(key)).for_each(visit),
+                Matching::Topic => keys.for_each(|key| index.visit_matching(key, &mut visit)),
+                Matching::Fanout => index.all().for_each(visit),
+                Matching::Headers => {
+                    index.all().filter(|target| headers::matches(&target.arguments, headers)).for_each(visit)
+                }
+            }
+        }
+        if !is_matched && let Some(alternate) = self.alternate_of(exchange) {
+            visit_exchange(alternate);
+        }
+    }
+
+    fn alternate_of<'a>(&'a self, exchange: &'a Exchange) -> Option<&'a str> {
+        arguments::text(&exchange.arguments, ALTERNATE_EXCHANGE).or_else(|| {
+            let policy = self.policies.find(&exchange.name, PolicyTarget::Exchange, false)?;
+            arguments::text(&policy.definition, ALTERNATE_EXCHANGE)
+        })
+    }
+}
+
+/// Keeps the first of equal names.
+fn remove_repeats(queues: &mut Vec<Arc<str>>) {
+    if queues.len() > 1 {
+        let mut seen = BTreeSet::new();
+        queues.retain(|queue| seen.insert(Arc::clone(queue)));
+    }
+}

@@ -1,0 +1,112 @@
+//! A caller in a virtual host.
+//!
+//! Invariant: before the gateway does something for a caller in its own name, the session has checked that
+//! the access rules allow it to the caller. Rules name exchanges as they name queues.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use phalanx_client::{AccessAction, Client};
+use phalanx_gateway::{Caller, Resource};
+
+use super::errors::{ObjectName, Result, access_refused};
+use super::host::VirtualHost;
+use super::queue::ExclusiveOwner;
+use super::records::HostSettings;
+
+/// What one connection, or one request to the management API, may do. Clones are the same session.
+#[derive(Clone)]
+pub(crate) struct Session(Arc<SessionState>);
+
+pub(crate) struct SessionState {
+    pub(super) host: Arc<VirtualHost>,
+    pub(super) caller: Caller,
+    pub(crate) settings: HostSettings,
+    pub(super) owner: ExclusiveOwner,
+    client: Client,
+}
+
+impl Deref for Session {
+    type Target = SessionState;
+
+    fn deref(&self) -> &SessionState {
+        &self.0
+    }
+}
+
+impl Session {
+    pub(super) fn new(host: Arc<VirtualHost>, caller: Caller, settings: HostSettings) -> Self {
+        let client = host.callers.client_of(&caller).in_namespace(host.client.namespace());
+        let owner = ExclusiveOwner::new(Arc::clone(&host));
+        Self(Arc::new(SessionState { host, caller, settings, owner, client }))
+    }
+
+    /// Acts in the caller's name.
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Acts in the gateway's name.
+    pub(crate) fn own_client(&self) -> &Client {
+        &self.host.client
+    }
+
+    pub(crate) fn vhost(&self) -> &str {
+        &self.host.name
+    }
+
+    /// Deletes the session's exclusive queues.
+    pub(crate) async fn close(&self) {
+        self.owner.delete_queues().await;
+    }
+
+    /// Resolves when the virtual host or the session's exclusive queues are gone: the connection must end.
+    pub(crate) async fn lost(&self) {
+        self.owner.lost.cancelled().await;
+    }
+
+    /// Checks that the caller may send direct replies.
+    pub(crate) fn check_reply(&self) -> Result<()> {
+        self.authorize(AccessAction::Send, self.host.queue("amq.rabbitmq.reply-to"), "amqp/basic.publish")
+    }
+
+    /// Checks a right. `operation` is for the audit log.
+    pub(super) fn authorize(
+        &self,
+        action: AccessAction,
+        object: ObjectName<'_>,
+        operation: &'static str,
+    ) -> Result<()> {
+        let resource = Resource::Name { namespace: self.client.namespace(), name: object.name };
+        if self.host.callers.allows(&self.caller, action, resource, Some(operation)) {
+            return Ok(());
+        }
+        let (permission, user) = (permission_name(action), &self.caller.user);
+        Err(access_refused(format!("{permission} access to {object} refused for user '{user}'")))
+    }
+
+    /// Checks a right on everything in the virtual host.
+    pub(super) fn authorize_all(&self, action: AccessAction, operation: &'static str) -> Result<()> {
+        let resource = Resource::Namespace(self.client.namespace());
+        if self.host.callers.allows(&self.caller, action, resource, Some(operation)) {
+            return Ok(());
+        }
+        let (permission, host, user) = (permission_name(action), self.vhost(), &self.caller.user);
+        Err(access_refused(format!("{permission} access to all of vhost '{host}' refused for user '{user}'")))
+    }
+
+    /// Whether lists show the caller a queue or an exchange.
+    pub(super) fn may_see(&self, name: &str) -> bool {
+        let resource = Resource::Name { namespace: self.client.namespace(), name };
+        self.host.callers.allows(&self.caller, AccessAction::Observe, resource, None)
+    }
+}
+
+/// RabbitMQ's word for a right.
+fn permission_name(action: AccessAction) -> &'static str {
+    match action {
+        AccessAction::Manage => "configure",
+        AccessAction::Send => "write",
+        _ => "read",
+    }
+}

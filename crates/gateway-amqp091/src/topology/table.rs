@@ -1,0 +1,120 @@
+//! The records of one virtual host, with the indexes that routing needs. Pure.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
+use super::arguments::Arguments;
+use super::dead_letters::transit_index;
+use super::policies::Policies;
+use super::records::{self, Binding, DeadLetterRoute, Destination, Entry, Exchange, HostSettings};
+use super::routing::BindingIndex;
+
+/// Names and types of the exchanges that every virtual host has.
+const PREDECLARED: [(&str, &str); 7] = [
+    ("", "direct"),
+    ("amq.direct", "direct"),
+    ("amq.fanout", "fanout"),
+    ("amq.topic", "topic"),
+    ("amq.headers", "headers"),
+    ("amq.match", "headers"),
+    ("amq.rabbitmq.trace", "topic"),
+];
+
+/// A record as it was read.
+pub(super) struct StoredEntry {
+    pub(super) version: u64,
+    pub(super) entry: Entry,
+}
+
+#[derive(Default)]
+pub(super) struct Table {
+    /// All records by their keys. The other fields follow from these.
+    pub(super) entries: HashMap<String, Arc<StoredEntry>>,
+    pub(super) hosts: BTreeMap<String, HostSettings>,
+    pub(super) exchanges: HashMap<String, Exchange>,
+    pub(super) by_source: HashMap<String, BindingIndex>,
+    /// Keys of the bindings that lead to each destination.
+    by_destination: HashMap<Destination, HashSet<String>>,
+    pub(super) policies: Policies,
+    /// The transit queues that dead letters may have gone to.
+    pub(super) transit_indexes: HashSet<u8>,
+}
+
+impl Table {
+    /// The table of a virtual host without records.
+    pub(super) fn predeclared() -> Self {
+        let exchanges = PREDECLARED.map(|(name, kind)| {
+            let exchange = Exchange {
+                name: name.to_owned(),
+                kind: kind.to_owned(),
+                durable: true,
+                auto_delete: false,
+                internal: name.starts_with("amq.rabbitmq."),
+                arguments: Arguments::new(),
+            };
+            (name.to_owned(), exchange)
+        });
+        Self { exchanges: exchanges.into(), ..Self::default() }
+    }
+
+    pub(super) fn insert(&mut self, key: String, version: u64, entry: Entry) {
+        self.remove(&key);
+        match entry.clone() {
+            Entry::Host { name, settings } => drop(self.hosts.insert(name, settings)),
+            Entry::Exchange(exchange) => drop(self.exchanges.insert(exchange.name.clone(), exchange)),
+            Entry::Binding(binding) => {
+                self.by_destination.entry(binding.destination.clone()).or_default().insert(key.clone());
+                self.by_source.entry(binding.source.clone()).or_default().insert(&key, binding);
+            }
+            Entry::Policy(policy) => self.policies.insert(policy),
+            Entry::DeadLetterRoute(route) => drop(self.transit_indexes.insert(transit_index(&route.queue))),
+        }
+        self.entries.insert(key, Arc::new(StoredEntry { version, entry }));
+    }
+
+    pub(super) fn remove(&mut self, key: &str) {
+        let Some(stored) = self.entries.remove(key) else { return };
+        match &stored.entry {
+            Entry::Host { name, .. } => drop(self.hosts.remove(name)),
+            Entry::Exchange(exchange) => drop(self.exchanges.remove(&exchange.name)),
+            Entry::Binding(binding) => self.remove_binding(key, binding),
+            Entry::Policy(policy) => self.policies.remove(policy),
+            Entry::DeadLetterRoute(_) => {}
+        }
+    }
+
+    fn remove_binding(&mut self, key: &str, binding: &Binding) {
+        if let Some(index) = self.by_source.get_mut(&binding.source) {
+            index.remove(key, &binding.routing_key);
+            if index.keys().next().is_none() {
+                self.by_source.remove(&binding.source);
+            }
+        }
+        if let Some(keys) = self.by_destination.get_mut(&binding.destination) {
+            keys.remove(key);
+            if keys.is_empty() {
+                self.by_destination.remove(&binding.destination);
+            }
+        }
+    }
+
+    pub(super) fn bindings_to(&self, destination: &Destination) -> Vec<Arc<StoredEntry>> {
+        let keys = self.by_destination.get(destination).into_iter().flatten();
+        keys.filter_map(|key| self.entries.get(key).cloned()).collect()
+    }
+
+    /// The bindings from and to an exchange.
+    pub(super) fn bindings_of_exchange(&self, name: &str) -> Vec<Arc<StoredEntry>> {
+        let keys = self.by_source.get(name).into_iter().flat_map(BindingIndex::keys);
+        let mut bindings = self.bindings_to(&Destination::Exchange(name.to_owned()));
+        bindings.extend(keys.filter_map(|key| self.entries.get(key).cloned()));
+        bindings
+    }
+
+    pub(super) fn dead_letter_route(&self, queue: &str) -> Option<&DeadLetterRoute> {
+        match &self.entries.get(&records::dead_letter_key(queue))?.entry {
+            Entry::DeadLetterRoute(route) => Some(route),
+            _ => None,
+        }
+    }
+}

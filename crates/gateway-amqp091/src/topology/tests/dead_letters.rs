@@ -1,0 +1,78 @@
+//! Dead-letter exchanges.
+
+use super::*;
+use crate::message::AmqpMessage;
+
+/// Arguments of a queue whose messages expire at once, and then go to another one.
+fn expiring_to(queue: &str) -> Value {
+    json!({"x-message-ttl": 10, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue})
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_loop_counts_each_death_for_as_long_as_the_consumer_rejects() {
+    let fixture = Fixture::start().await;
+    fixture.queue("work", json!({"x-dead-letter-exchange": "amq.direct"})).await;
+    fixture.queue("wait", expiring_to("work")).await;
+    fixture.bind("amq.direct", "wait", "work").await;
+    fixture.client.send("work", ["job"]).await.unwrap();
+    for _ in 0..25 {
+        fixture.next("work").await.unwrap().reject().await.unwrap();
+    }
+    let message = AmqpMessage::from_message(fixture.next("work").await.unwrap().message().clone(), "work");
+    let mut headers = json!(arguments::from_table(&message.properties.headers.unwrap()));
+    for death in headers["x-death"].as_array_mut().unwrap() {
+        assert!(death.as_object_mut().unwrap().remove("time").unwrap().is_u64());
+    }
+    let death = |queue, reason, exchange| json!({"count": 25, "queue": queue, "reason": reason, "exchange": exchange, "routing-keys": ["work"]});
+    let expected = json!({
+        "x-death": [death("wait", "expired", "amq.direct"), death("work", "rejected", "")],
+        "x-first-death-queue": "work", "x-first-death-reason": "rejected", "x-first-death-exchange": "",
+        "x-last-death-queue": "wait", "x-last-death-reason": "expired", "x-last-death-exchange": "amq.direct",
+    });
+    assert_eq!(headers, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_chain_keeps_order_and_a_cycle_without_a_reject_ends() {
+    let fixture = Fixture::start().await;
+    for level in 1..=28 {
+        fixture.queue(&level.to_string(), expiring_to(&(level - 1).to_string())).await;
+    }
+    fixture.queue("0", json!({})).await;
+    fixture.queue("loop", expiring_to("loop")).await;
+    fixture.client.send("loop", ["round"]).await.unwrap();
+    fixture.client.send("28", ["a", "b", "c"]).await.unwrap();
+    for body in ["a", "b", "c"] {
+        assert_eq!(fixture.next("0").await.unwrap().body(), body);
+    }
+    assert!(fixture.next("0").await.is_none());
+    assert_eq!(fixture.client.admin().queue_info("loop").await.unwrap().sent_total, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_target_gets_one_copy_although_one_was_full_and_the_source_is_gone() {
+    // One transaction has room for the first number of targets, but not for the second.
+    for count in [2, 70] {
+        let fixture = Fixture::start().await;
+        fixture.queue("source", json!({"x-dead-letter-exchange": "amq.fanout"})).await;
+        fixture.queue("full", json!({"x-max-length": 1, "x-overflow": "reject-publish"})).await;
+        fixture.bind("amq.fanout", "full", "").await;
+        let others: Vec<_> = (0..count).map(|number| number.to_string()).collect();
+        for name in &others {
+            fixture.queue(name, json!({})).await;
+            fixture.bind("amq.fanout", name, "").await;
+        }
+        fixture.client.send("full", ["first"]).await.unwrap();
+        fixture.client.send("source", ["dead"]).await.unwrap();
+        fixture.next("source").await.unwrap().reject().await.unwrap();
+        fixture.one.delete_queue("source", false, false).await.unwrap();
+        sleep(SWEPT).await;
+        fixture.next("full").await.unwrap().ack().await.unwrap();
+        sleep(2 * SWEPT).await;
+        assert_eq!(fixture.next("full").await.unwrap().body(), "dead");
+        for name in &others {
+            assert_eq!(fixture.one.check_queue(name).await.unwrap().messages, 1);
+        }
+        assert_eq!(fixture.record_count().await, count + 1, "only the bindings are left");
+    }
+}

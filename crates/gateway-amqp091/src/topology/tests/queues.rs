@@ -1,0 +1,86 @@
+//! Declarations and lifetimes of queues. The texts of errors are those of RabbitMQ 4.2.5.
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_declaration_that_differs_or_is_invalid_says_how() {
+    let fixture = Fixture::start().await;
+    fixture.queue("q", json!({"x-message-ttl": 1000})).await;
+    fixture.queue("q", json!({"x-message-ttl": 1000, "x-queue-type": "classic", "unknown": 1})).await;
+    for (flags, arguments, ending) in [
+        ("", json!({}), "'durable' for queue 'q' in vhost '/': received 'false' but current is 'true'"),
+        ("durable", json!({}), "received none but current is the value '1000' of type 'signedint'"),
+        ("durable", json!({"x-message-ttl": 2000}), "received '2000' but current is '1000'"),
+        ("", json!({"x-message-ttl": "1"}), "\"expected integer, got longstr\""),
+        ("", json!({"x-expires": 0}), "{value_zero,0}"),
+        ("", json!({"x-dead-letter-routing-key": "k"}), "routing_key_but_no_dlx_defined"),
+        ("exclusive", json!({"x-queue-type": "quorum"}), "'exclusive-owner' for queue 'q' in vhost '/'"),
+    ] {
+        let error = declare(&fixture.other, "q", flags, arguments).await.unwrap_err();
+        assert!(error.code == ReplyCode::PreconditionFailed && error.text.ends_with(ending), "{error}");
+    }
+    for name in ["amq.q", "~gateway.q"] {
+        assert_eq!(
+            declare(&fixture.one, name, "", json!({})).await.unwrap_err().code,
+            ReplyCode::AccessRefused
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_exclusive_queue_is_locked_until_its_session_or_its_gateway_ends() {
+    let fixture = Fixture::start().await;
+    let take = async |session: &Session| {
+        declare(session, "q", "exclusive", json!({})).await.map(drop).map_err(|error| error.code)
+    };
+    take(&fixture.one).await.unwrap();
+    sleep(4 * SWEPT).await;
+    take(&fixture.one).await.unwrap();
+    assert_eq!(take(&fixture.other).await, Err(ReplyCode::ResourceLocked));
+    assert_eq!(
+        fixture.other.delete_queue("q", false, false).await.unwrap_err().code,
+        ReplyCode::ResourceLocked
+    );
+    fixture.one.close().await;
+    take(&fixture.other).await.unwrap();
+    fixture.gateways[1].stop().await;
+    // This session is dropped without being closed.
+    take(&fixture.gateways[0].open(&Caller::default(), ROOT).await.unwrap()).await.unwrap();
+    sleep(SWEPT).await;
+    assert!(fixture.one.queues().await.unwrap().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_hears_that_the_cluster_deleted_its_exclusive_queues() {
+    let fixture = Fixture::start().await;
+    let name = declare(&fixture.one, "", "exclusive", json!({})).await.unwrap().name;
+    let admin = fixture.client.admin();
+    admin.delete_queue(&admin.queue_info(&name).await.unwrap().queue.owner).await.unwrap();
+    tokio::time::timeout(SWEPT, fixture.one.lost()).await.unwrap();
+    let next = fixture.gateways[0].open(&Caller::default(), ROOT).await.unwrap();
+    declare(&next, "", "exclusive", json!({})).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_auto_delete_queue_can_be_declared_anew_right_after_its_last_consumer() {
+    let fixture = Fixture::start().await;
+    for _ in 0..3 {
+        declare(&fixture.one, "q", "auto-delete", json!({})).await.unwrap();
+        assert_eq!(fixture.targets("amq.fanout", "").await, "");
+        fixture.bind("amq.fanout", "q", "").await;
+        fixture.client.consumer("q").open().await.unwrap().close().await.unwrap();
+        assert_eq!(fixture.other.check_queue("q").await.unwrap_err().code, ReplyCode::NotFound);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_declaration_keeps_a_queue_from_expiring() {
+    let fixture = Fixture::start().await;
+    for count in 0..4 {
+        assert_eq!(declare(&fixture.one, "q", "", json!({"x-expires": 5000})).await.unwrap().messages, count);
+        fixture.client.send("q", ["kept"]).await.unwrap();
+        sleep(Duration::from_secs(3)).await;
+    }
+    sleep(Duration::from_secs(3)).await;
+    assert!(fixture.one.check_queue("q").await.is_err());
+}

@@ -1,0 +1,111 @@
+//! Exchanges and bindings.
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_binding_counts_on_every_gateway_once_it_is_answered() {
+    let fixture = Fixture::start().await;
+    fixture.queue("q", json!({})).await;
+    for key in ["a", "b", "c"] {
+        assert_eq!(fixture.targets("amq.direct", key).await, "");
+        fixture.bind("amq.direct", "q", key).await;
+        // No watch of the gateways tells of this version.
+        fixture.client.in_namespace("elsewhere").records().put("kind", key, "", None).await.unwrap();
+        assert_eq!(fixture.targets("amq.direct", key).await, "q");
+        fixture
+            .one
+            .unbind("amq.direct", Destination::Queue("q".into()), key, &FieldTable::default())
+            .await
+            .unwrap();
+        assert_eq!(fixture.targets("amq.direct", key).await, "");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gateway_without_the_catalog_does_not_route_by_its_old_copy() {
+    let mut fixture = Fixture::start().await;
+    fixture.queue("q", json!({})).await;
+    fixture.bind("amq.fanout", "q", "").await;
+    assert_eq!(fixture.targets("amq.fanout", "").await, "q");
+    fixture.broker.crash().await;
+    sleep(Duration::from_millis(20)).await;
+    assert!(fixture.other.route("amq.fanout", "", FieldTable::default, &[], Instant::now()).await.is_err());
+    fixture.broker.restart().await.unwrap();
+    assert_eq!(fixture.targets("amq.fanout", "").await, "q");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_gets_one_copy_through_cycles_and_alternate_exchanges() {
+    let fixture = Fixture::start().await;
+    fixture.exchange("first", "topic", json!({"alternate-exchange": "amq.fanout"})).await;
+    fixture.exchange("second", "fanout", json!({})).await;
+    fixture.link("first", "second", "order.#").await;
+    fixture.link("second", "first", "").await;
+    for (source, queue) in [("first", "a"), ("second", "a"), ("second", "b"), ("amq.fanout", "rest")] {
+        fixture.queue(queue, json!({})).await;
+        fixture.bind(source, queue, "*.eu").await;
+    }
+    assert_eq!(fixture.targets("first", "order.eu").await, "a b");
+    assert_eq!(fixture.targets("first", "bill.eu").await, "a");
+    assert_eq!(fixture.targets("first", "bill.us").await, "rest");
+    fixture.one.delete_exchange("second", false).await.unwrap();
+    fixture.exchange("second", "fanout", json!({})).await;
+    assert_eq!(fixture.targets("first", "order.us").await, "rest");
+    assert_eq!(fixture.targets("second", "").await, "");
+    assert_eq!(fixture.targets("", "~gateway.amqp.dead-letters.1").await, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_queues_behind_a_delaying_exchange_wait() {
+    let fixture = Fixture::start().await;
+    fixture.exchange("later", "x-delayed-message", json!({"x-delayed-type": "direct"})).await;
+    fixture.link("amq.fanout", "later", "").await;
+    for (source, queue) in [("amq.fanout", "now"), ("later", "now"), ("later", "then")] {
+        fixture.queue(queue, json!({})).await;
+        fixture.bind(source, queue, "k").await;
+    }
+    let headers = || table(&json!({"x-delay": "1500"}));
+    let route = fixture.other.route("amq.fanout", "", headers, &["k".into()], Instant::now()).await.unwrap();
+    assert_eq!(route.queues.join(" "), "now then");
+    assert_eq!((route.delay(0), route.delay(1)), (None, Some(Duration::from_millis(1_500))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn bindings_and_auto_delete_exchanges_go_with_a_queue_that_another_protocol_deleted() {
+    let fixture = Fixture::start().await;
+    fixture.exchange("auto-outer", "fanout", json!({})).await;
+    fixture.exchange("auto-inner", "fanout", json!({})).await;
+    fixture.link("auto-outer", "auto-inner", "").await;
+    for queue in ["again", "gone"] {
+        fixture.queue(queue, json!({})).await;
+        fixture.bind("auto-inner", queue, "").await;
+    }
+    sleep(SWEPT).await;
+    fixture.client.admin().delete_queue("again").await.unwrap();
+    fixture.queue("again", json!({})).await;
+    assert_eq!(fixture.targets("auto-outer", "").await, "gone");
+    fixture.client.admin().delete_queue("gone").await.unwrap();
+    sleep(SWEPT).await;
+    assert_eq!(fixture.record_count().await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_virtual_host_ends_its_sessions_and_leaves_queues_of_other_protocols() {
+    let (fixture, caller) = (Fixture::start().await, Caller::default());
+    let [first, second] = &fixture.gateways;
+    assert_eq!(
+        second.open(&caller, "shop").await.err().unwrap().to_string(),
+        "NOT_ALLOWED - vhost shop not found"
+    );
+    first.put_host(&caller, "shop", HostSettings::default()).await.unwrap();
+    let session = second.open(&caller, "shop").await.unwrap();
+    declare(&session, "declared", "", json!({"x-dead-letter-exchange": "x"})).await.unwrap();
+    let admin = session.client().admin();
+    admin.create_queue("native", Default::default()).await.unwrap();
+    first.delete_host(&first.open(&caller, "shop").await.unwrap()).await.unwrap();
+    tokio::time::timeout(SWEPT, session.lost()).await.unwrap();
+    assert_eq!(
+        Vec::from_iter(admin.list_queues().await.unwrap().into_iter().map(|queue| queue.name)),
+        ["native"]
+    );
+}
