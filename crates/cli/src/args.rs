@@ -7,6 +7,7 @@ mod cert;
 mod cluster;
 #[cfg(test)]
 mod golden;
+mod import;
 mod message;
 mod policy;
 mod queue;
@@ -27,6 +28,7 @@ pub use cert::{CertArgs, CertCommand};
 pub use cluster::{
     CheckArgs, CheckCommand, CheckQueueArgs, ClusterCommand, ContextCommand, RecoverArgs, TopArgs, TopOrder,
 };
+pub use import::ImportCommand;
 pub use message::{ConsumeArgs, ReceiveArgs, ReplyArgs, RequestArgs, SendArgs, SubscribeArgs};
 pub use policy::{PolicyArgs, PolicyCommand};
 pub use queue::{
@@ -155,6 +157,9 @@ pub enum Command {
     Apply(ApplyArgs),
     /// Print the queues and topics of a namespace as a file for `apply`.
     Export,
+    /// Take over the set-up of another system.
+    #[command(subcommand)]
+    Import(ImportCommand),
     /// Back up the whole cluster while it runs, and restore it into another one.
     #[command(subcommand)]
     Backup(BackupCommand),

@@ -91,6 +91,7 @@ async fn run(cli: Cli) -> Outcome {
         Command::Reply(args) => command::request::reply(args, &common).await,
         Command::Apply(args) => command::apply::apply(args, &common).await,
         Command::Export => command::apply::export(&common).await,
+        Command::Import(import) => command::import::run(import, &common).await,
         Command::Backup(backup) => command::cluster::backup::run(backup, &common).await,
         Command::Cluster(cluster) => command::cluster::run(cluster, &common).await,
         Command::Access(access) => command::cluster::access::run(access, &common).await,

@@ -66,8 +66,8 @@ pub async fn run(args: DevArgs) -> Outcome {
         _ = interrupt.recv() => return Ok(()),
         _ = terminate.recv() => return Ok(()),
     };
-    let (gateways, sqs) = gateway::dev::start(&cluster.addresses()).await?;
-    introduce(&mut cluster, &args, data.path(), &sqs);
+    let (gateways, hints) = gateway::dev::start(&cluster.addresses()).await?;
+    introduce(&mut cluster, &args, data.path(), &hints);
     let mut reported = Vec::new();
     loop {
         tokio::select! {
@@ -82,8 +82,8 @@ pub async fn run(args: DevArgs) -> Outcome {
     Ok(())
 }
 
-/// `sqs`: what programs that use Amazon SQS need; empty if they cannot connect.
-fn introduce(cluster: &mut LocalCluster, args: &DevArgs, dir: &Path, sqs: &str) {
+/// `hints`: what clients of other systems need to connect.
+fn introduce(cluster: &mut LocalCluster, args: &DevArgs, dir: &Path, hints: &str) {
     for node in cluster.nodes() {
         let pid = node.pid().map_or_else(|| "?".to_owned(), |pid| pid.to_string());
         note(&format!(
@@ -98,16 +98,11 @@ fn introduce(cluster: &mut LocalCluster, args: &DevArgs, dir: &Path, sqs: &str) 
     } else {
         format!("export PHALANX_SERVERS={}\n  ", cluster.addresses().join(","))
     };
-    let sqs = if sqs.is_empty() {
-        String::new()
-    } else {
-        format!("Programs that use Amazon SQS work, too:\n\n  {sqs}\n\n")
-    };
     let data = if args.data.is_some() { "kept" } else { "removed at the end; --data DIR keeps it" };
     note(&format!(
         "data in {} ({data})\n\nready. In another terminal:\n\n  {servers}phalanx queue create orders\n  \
          phalanx send orders 'hello'\n  phalanx consume orders --follow\n  phalanx queue info orders\n  \
-         phalanx cluster status\n\n{sqs}Kill a node (kill -9 PID) and see that nothing is lost. Ctrl-C stops the cluster.",
+         phalanx cluster status\n\n{hints}Kill a node (kill -9 PID) and see that nothing is lost. Ctrl-C stops the cluster.",
         dir.display()
     ));
 }

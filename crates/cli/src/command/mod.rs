@@ -7,6 +7,7 @@ pub mod consume;
 pub mod context;
 pub mod demo;
 pub mod dev;
+pub mod import;
 pub mod man;
 pub mod queue;
 pub mod receive;

@@ -2,16 +2,42 @@
 //! (`phalanx server`) or with the cluster of `phalanx dev`.
 
 pub mod dev;
+mod directory;
 pub mod node;
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use phalanx_gateway::http::IncomingConnections;
 use phalanx_gateway::metrics::Metrics;
+use phalanx_gateway::{Accepted, Callers, IncomingClients, Peer};
+use phalanx_gateway_amqp091::{AmqpGateway, Settings as AmqpSettings};
 use phalanx_gateway_sqs::SqsGateway;
+use phalanx_server::platform::BoundListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// Calls that gateways may make at once, waiting receives included.
 const CALLS_MAX: usize = 16_384;
+
+/// A listener that is bound to its address.
+struct Listener {
+    address: String,
+    is_tls: bool,
+    clients: IncomingClients,
+}
+
+impl Listener {
+    fn new(bound: BoundListener, is_tls: bool) -> Self {
+        let clients = bound.incoming.map_ok(move |socket| {
+            let peer = Peer { address: socket.address, is_tls, certificate_name: socket.certificate_name() };
+            Accepted { socket: Box::new(socket), peer }
+        });
+        Self { address: bound.address, is_tls, clients: clients.boxed() }
+    }
+
+    fn into_connections(self) -> IncomingConnections {
+        self.clients.map_ok(|accepted| accepted.socket).boxed()
+    }
+}
 
 /// The gateways of this process.
 #[derive(Default)]
@@ -27,6 +53,31 @@ impl RunningGateways {
         self.shutdown.cancel();
         self.tasks.close();
         self.tasks.wait().await;
+    }
+
+    fn serve_amqp(
+        &self,
+        mut settings: AmqpSettings,
+        callers: Callers,
+        amqp: Option<Listener>,
+        management: Option<Listener>,
+    ) {
+        for (listener, plain, encrypted) in [(&amqp, "amqp", "amqp/ssl"), (&management, "http", "https")] {
+            if let Some(listener) = listener
+                && let Ok(address) = listener.address.parse()
+            {
+                settings.listeners.push((if listener.is_tls { encrypted } else { plain }, address));
+            }
+        }
+        let gateway = AmqpGateway::new(settings, callers, &self.metrics, self.shutdown.clone());
+        if let Some(listener) = management {
+            self.tasks
+                .spawn(gateway.clone().serve_management(listener.into_connections(), self.shutdown.clone()));
+        }
+        // Even without a listener, this ends the gateway's background work at the shutdown.
+        self.tasks.spawn(
+            gateway.serve(amqp.map_or_else(|| stream::pending().boxed(), |listener| listener.clients)),
+        );
     }
 
     fn serve_sqs(&self, gateway: SqsGateway, incoming: IncomingConnections) {

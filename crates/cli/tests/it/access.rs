@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 
 use crate::commands::{CommandResult, Shell};
 
-const ROOT: &str = "correct horse";
-const ANN: &str = "battery staple";
+pub const ROOT: &str = "correct horse";
+pub const ANN: &str = "battery staple";
 
 /// A node with access rules, access keys, and an audit log of its own.
-fn options(dir: &Path, audit: &Path) -> ClusterOptions {
+pub fn options(dir: &Path, audit: &Path) -> ClusterOptions {
     let (password, key_secret) = (dir.join("password"), dir.join("key-secret"));
     fs::write(&password, format!("{ROOT}\n")).expect("a file");
     fs::write(&key_secret, "an example of 32 bytes, or more.").expect("a file");

@@ -19,6 +19,7 @@ mod load;
 mod membership;
 mod message_files;
 mod proxy;
+mod rabbitmq;
 mod recover;
 mod recovery;
 mod streams;

@@ -1,0 +1,64 @@
+//! Answers the questions of gateways about callers from what a node knows.
+
+use futures::future::BoxFuture;
+use phalanx_client::AccessAction;
+use phalanx_gateway::{AccessKey, Caller, Directory, LoginError, Resource};
+use phalanx_server::auth::authorize::{Action, Target};
+use phalanx_server::{AccessKeys, GatewayAccess, RunningNode};
+
+pub(super) struct NodeDirectory {
+    keys: AccessKeys,
+    access: GatewayAccess,
+}
+
+impl NodeDirectory {
+    pub(super) fn of(node: &RunningNode) -> Self {
+        Self { keys: node.access_keys(), access: node.gateway_access() }
+    }
+}
+
+impl Directory for NodeDirectory {
+    fn access_key(&self, id: &str) -> Option<AccessKey> {
+        self.keys.find(id).map(|key| AccessKey { name: key.name, secret: key.secret })
+    }
+
+    fn is_proof_required(&self) -> bool {
+        self.keys.is_required()
+    }
+
+    fn is_current(&self) -> bool {
+        self.keys.is_current()
+    }
+
+    fn log_in<'a>(&'a self, user: &'a str, secret: &'a str) -> BoxFuture<'a, Result<Caller, LoginError>> {
+        Box::pin(async move {
+            match self.access.log_in(user, secret).await.map_err(LoginError::Unavailable)? {
+                Some(login) => Ok(Caller::proven(&login.name, login.expires_at)),
+                None => Err(LoginError::Refused("the user name or the password is wrong".to_owned())),
+            }
+        })
+    }
+
+    fn allows(
+        &self,
+        caller: &str,
+        action: AccessAction,
+        resource: Resource<'_>,
+        operation: Option<&'static str>,
+    ) -> bool {
+        let target = match resource {
+            Resource::Cluster => Target::Cluster,
+            Resource::Namespace(namespace) => Target::Namespace(namespace),
+            Resource::Name { namespace, name } => Target::Queue { namespace, name },
+        };
+        let (action, target) = match action {
+            AccessAction::Send => (Action::Send, target),
+            AccessAction::Receive => (Action::Receive, target),
+            AccessAction::Browse => (Action::Browse, target),
+            AccessAction::Manage => (Action::Manage, target),
+            AccessAction::Observe => (Action::Observe, target),
+            _ => (Action::Manage, Target::Cluster),
+        };
+        self.access.allows(caller, action, &target, operation)
+    }
+}

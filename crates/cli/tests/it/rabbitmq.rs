@@ -1,0 +1,179 @@
+//! The gateway for RabbitMQ in a real node: logins, access rules, import and backups. The management API
+//! acts through the same sessions as AMQP does.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use phalanx_testkit::{LocalCluster, hold_free_port};
+use serde_json::{Value, json};
+
+use crate::access::{ANN, ROOT, options};
+use crate::commands::{CommandResult, Shell};
+
+const AS_ROOT: (&str, &str) = ("administrator", ROOT);
+const AS_ANN: (&str, &str) = ("ann", ANN);
+
+struct Gateway {
+    cluster: LocalCluster,
+    shell: Shell,
+    port: u16,
+}
+
+impl Gateway {
+    async fn start(dir: &Path, access_config: &str) -> Self {
+        let port = hold_free_port().expect("a port").local_addr().expect("its address").port();
+        let mut options = options(dir, &dir.join("audit.log"));
+        let sections =
+            format!("[gateway.amqp]\nmanagement_listen = '127.0.0.1:{port}'\n[access]\n{access_config}");
+        options.config = options.config.replace("[access]", &sections);
+        let cluster = LocalCluster::start(&options).await.expect("it starts");
+        let shell = Shell { servers: cluster.addresses().join(","), contexts: dir.join("contexts.toml") };
+        let gateway = Self { cluster, shell, port };
+        wait_until(|| {
+            TcpStream::connect(("127.0.0.1", port)).is_ok() && gateway.request(AS_ROOT, "GET whoami").0 == 200
+        });
+        gateway
+    }
+
+    fn run(&self, (user, password): (&str, &str), line: &str, input: &str) -> CommandResult {
+        let variables = [
+            ("PHALANX_USER", user),
+            ("PHALANX_PASSWORD", password),
+            ("PHALANX_SERVERS", &self.shell.servers),
+        ];
+        self.shell.run_with_variables(line, input, &variables)
+    }
+
+    /// `line` is the method, the path, and the body if there is one.
+    fn request(&self, (user, password): (&str, &str), line: &str) -> (u16, Value) {
+        let parts: Vec<_> = line.splitn(3, ' ').collect();
+        let (login, body) = (STANDARD.encode(format!("{user}:{password}")), parts[2..].concat());
+        let headers =
+            format!("authorization: Basic {login}\r\ncontent-length: {}\r\nconnection: close", body.len());
+        let mut socket = TcpStream::connect(("127.0.0.1", self.port)).expect("it listens");
+        write!(socket, "{} /api/{} HTTP/1.1\r\n{headers}\r\n\r\n{body}", parts[0], parts[1])
+            .expect("it reads");
+        let mut answer = String::new();
+        socket.read_to_string(&mut answer).expect("it answers");
+        let (head, body) = answer.split_once("\r\n\r\n").expect("HTTP");
+        (head[9..12].parse().expect("a status"), serde_json::from_str(body).unwrap_or_default())
+    }
+
+    /// Each line of `script` is the expected status and a request.
+    fn expect(&self, login: (&str, &str), script: &str) {
+        for (expected, line) in script.lines().filter_map(|line| line.trim().split_once(' ')) {
+            let (status, body) = self.request(login, line);
+            assert_eq!(status.to_string(), expected, "{line}: {body}");
+        }
+    }
+
+    fn depth(&self, queue: &str) -> Value {
+        self.request(AS_ROOT, &format!("GET queues/{queue}")).1["messages"].clone()
+    }
+}
+
+fn wait_until(condition: impl Fn() -> bool) {
+    let is_met = (0..1_200).any(|_| {
+        std::thread::sleep(Duration::from_millis(50));
+        condition()
+    });
+    assert!(is_met, "waited in vain");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn passwords_access_keys_and_tokens_log_in() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (issuer, keys) = (phalanx_testkit::signer::Signer::new("one"), dir.path().join("keys.json"));
+    std::fs::write(&keys, issuer.keys()).expect("a file");
+    let mut gateway = Gateway::start(dir.path(), &format!("token_keys = '{}'", keys.display())).await;
+    gateway.expect(AS_ROOT, &format!(r#"201 PUT users/ann {{"password":"{ANN}"}}"#));
+    let key: Value =
+        serde_json::from_str(&gateway.run(AS_ROOT, "access key user:ann -o json", "").ok()).expect("JSON");
+    let key = (key["id"].as_str().expect("text"), key["secret"].as_str().expect("text"));
+    for (login, name) in
+        [(AS_ANN, "ann"), (key, "ann"), (("administrator", &issuer.token("job", 3_600)), "token:job")]
+    {
+        assert_eq!(gateway.request(login, "GET whoami").1, json!({"name": name, "tags": ["management"]}));
+    }
+    gateway.run(AS_ROOT, "access revoke-keys user:ann", "").ok();
+    for login in [("guest", "guest"), ("ann", ROOT), ("gateway", ""), key] {
+        gateway.expect(login, "401 GET whoami");
+    }
+    gateway.cluster.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn exchanges_give_no_right_that_the_rules_deny() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut gateway = Gateway::start(dir.path(), "").await;
+    gateway.run(AS_ROOT, "access password user:ann", ANN).ok();
+    gateway.expect(
+        AS_ROOT,
+        r#"201 PUT permissions/%2F/ann {"configure":".*","write":"^ann","read":"^ann"}
+        201 PUT vhosts/other
+        201 PUT queues/%2F/pay
+        201 PUT exchanges/%2F/pay
+        201 PUT exchanges/%2F/ann
+        201 POST bindings/%2F/e/ann/q/pay {"routing_key":"pay"}"#,
+    );
+    let dead_to = |exchange| json!({"arguments": {"x-dead-letter-exchange": exchange, "x-dead-letter-routing-key": "pay"}});
+    gateway.expect(AS_ANN, &format!("401 PUT queues/%2F/ann {}", dead_to("pay")));
+    gateway.expect(AS_ANN, &format!("401 PUT queues/%2F/ann {}", dead_to("")));
+    gateway.expect(AS_ANN, &format!("201 PUT queues/%2F/ann {}", dead_to("ann")));
+    gateway.expect(
+        AS_ANN,
+        r#"404 GET queues/other
+        401 PUT vhosts/mine
+        401 PUT users/ann {"tags":"administrator"}
+        401 POST bindings/%2F/e/pay/q/ann
+        401 POST bindings/%2F/e/ann/q/pay
+        401 POST bindings/%2F/e/ann/e/pay
+        401 PUT exchanges/%2F/ann2 {"arguments":{"alternate-exchange":"pay"}}
+        401 PUT policies/%2F/p {"pattern":"pay","definition":{"dead-letter-exchange":"ann"}}
+        401 POST exchanges/%2F/pay/publish {"payload":""}
+        401 POST exchanges/%2F/ann/publish {"payload":"","routing_key":"pay"}
+        401 POST queues/%2F/pay/get {"ackmode":"ack_requeue_true"}
+        201 POST bindings/%2F/e/ann/q/ann
+        200 POST exchanges/%2F/ann/publish {"payload":""}
+        200 POST queues/%2F/ann/get {"ackmode":"reject_requeue_false"}"#,
+    );
+    gateway.run(AS_ANN, "record put ordinary key value", "").ok();
+    gateway.run(AS_ANN, "record put ~gateway.amqp dead-letters/ann value", "").fails(1, &["may not"]);
+
+    // The dead letter waits until the user who declared its queue may send to the target.
+    wait_until(|| {
+        std::fs::read_to_string(dir.path().join("audit.log"))
+            .is_ok_and(|log| log.contains("amqp/dead-letter"))
+    });
+    assert_eq!(gateway.depth("%2F/pay"), 0);
+    gateway.run(AS_ROOT, "access allow user:ann send pay", "").ok();
+    wait_until(|| gateway.depth("%2F/pay") == 1);
+    gateway.cluster.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn imported_bindings_and_dead_letter_exchanges_survive_a_restore() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let expiring =
+        json!({"x-message-ttl": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"});
+    let definitions = json!({
+        "queues": [{"name": "q", "arguments": expiring}, {"name": "dead"}, {"name": "log", "type": "stream"}],
+        "exchanges": [{"name": "x", "type": "fanout"}],
+        "bindings": [{"source": "x", "destination": "q", "destination_type": "queue"}],
+    });
+    let (mut old, backup) = (Gateway::start(dirs[0].path(), "").await, dirs[0].path().join("backup"));
+    old.run(AS_ROOT, "import rabbitmq --vhost shop", &definitions.to_string()).fails(1, &["1 of the items"]);
+    old.run(AS_ROOT, &format!("backup create {}", backup.display()), "").ok();
+    old.cluster.stop().await.expect("it stops");
+
+    let mut new = Gateway::start(dirs[1].path(), "").await;
+    new.run(AS_ROOT, &format!("backup restore {}", backup.display()), "").ok();
+    new.expect(AS_ROOT, "200 GET bindings/shop/e/x/q/q/~");
+    new.expect(AS_ROOT, r#"200 POST exchanges/shop/x/publish {"payload":""}"#);
+    wait_until(|| new.depth("shop/dead") == 1);
+    new.cluster.stop().await.expect("it stops");
+}
