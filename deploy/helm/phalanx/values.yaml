@@ -17,6 +17,7 @@ imagePullSecrets: []
 
 # Sections of the node's configuration, as in docs/operating/configuration.md: cluster, wal, checkpoint, limits, metrics, access, audit,
 # traces, gateway. `cluster` is read at the first start only. `gateway: {sqs: {listen: "0.0.0.0:9324"}}` also gives the service that port.
+# So do `listen` and `management_listen` of `gateway.amqp`.
 config:
   metrics:
     queues_max: 0

@@ -30,9 +30,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 {{- end -}}
 
-{{- /* The port for clients of Amazon SQS; empty unless config.gateway.sqs.listen is set. */ -}}
-{{- define "phalanx.sqsPort" -}}
-{{- regexFind "[0-9]+$" (dig "gateway" "sqs" "listen" "" .Values.config) -}}
+{{- /* The ports of the gateways that config.gateway turns on, by name, as JSON. */ -}}
+{{- define "phalanx.gatewayPorts" -}}
+{{- $ports := dict -}}
+{{- range $name, $key := dict "sqs" (list "sqs" "listen") "amqp" (list "amqp" "listen") "amqp-management" (list "amqp" "management_listen") -}}
+{{- with regexFind "[0-9]+$" (dig "gateway" (first $key) (last $key) "" $.Values.config) -}}
+{{- $_ := set $ports $name . -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $ports -}}
 {{- end -}}
 
 {{- /* The configuration of every node. Values of its sections are written as JSON, which TOML reads. */ -}}

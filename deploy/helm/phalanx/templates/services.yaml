@@ -28,6 +28,6 @@ spec:
   selector: {{- include "phalanx.selector" . | nindent 4 }}
   ports:
     - {name: client, port: {{ .Values.service.port }}, targetPort: client, appProtocol: {{ ternary "https" "kubernetes.io/h2c" (ne (include "phalanx.tlsSecret" .) "") }}}
-    {{- with include "phalanx.sqsPort" . }}
-    - {name: sqs, port: {{ . }}, targetPort: sqs}
+    {{- range $name, $port := include "phalanx.gatewayPorts" . | fromJson }}
+    - {name: {{ $name }}, port: {{ $port }}, targetPort: {{ $name }}}
     {{- end }}

@@ -105,8 +105,8 @@ spec:
             - {name: client, containerPort: 7420}
             - {name: peer, containerPort: 7520}
             - {name: admin, containerPort: 7620}
-            {{- with include "phalanx.sqsPort" . }}
-            - {name: sqs, containerPort: {{ . }}}
+            {{- range $name, $port := include "phalanx.gatewayPorts" . | fromJson }}
+            - {name: {{ $name }}, containerPort: {{ $port }}}
             {{- end }}
           # Time to read the log and the checkpoints. Nothing else restarts a node that is still at it.
           startupProbe:
