@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::retry::time_left;
+use crate::auth::access::GATEWAY_PREFIX;
 use crate::replica::Replica;
 use crate::routing::catalog_reader;
 use crate::status;
@@ -97,10 +98,11 @@ fn chosen_name(access: &Access) -> &str {
 }
 
 /// Why a name with [`TEMPORARY_PREFIX`] is refused. Clients create such queues and subscriptions for
-/// themselves: exclusive ones that expire.
+/// themselves: exclusive ones that expire. Gateways have a prefix of their own, which access rules protect.
 fn reserved_prefix_problem(create: &CreateQueue) -> Option<String> {
     let is_temporary = create.settings.exclusive && create.settings.expires_ms > 0;
-    (name_in_topic(create).starts_with(TEMPORARY_PREFIX) && !is_temporary).then(|| {
+    let is_of_gateway = create.name.starts_with(GATEWAY_PREFIX);
+    (name_in_topic(create).starts_with(TEMPORARY_PREFIX) && !is_temporary && !is_of_gateway).then(|| {
         format!(
             "must not begin with {TEMPORARY_PREFIX}: such names are kept for reply queues and the like, which \
              are exclusive, expire, and are in no export"
