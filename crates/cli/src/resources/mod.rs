@@ -194,11 +194,15 @@ impl ResourceFile {
         let mut file = Self { namespace: Some(namespace.to_owned()), ..Self::default() };
         let mut versions = Versions::default();
         let stays = |name: &str| !name.starts_with(TEMPORARY_PREFIX);
+        // Other queues name the lasting queues of gateways as their dead-letter targets.
+        let is_transit = |queue: &phalanx_client::Queue| {
+            queue.name.starts_with(phalanx_gateway::RESERVED_PREFIX) && queue.settings.expires.is_none()
+        };
         for queue in admin
             .list_queues()
             .await?
             .into_iter()
-            .filter(|queue| stays(&queue.name) && queue.owner.is_empty())
+            .filter(|queue| stays(&queue.name) && queue.owner.is_empty() || is_transit(queue))
         {
             versions.0.insert((ResourceKind::Queue, queue.name.clone()), queue.version);
             file.queues.push(DeclaredQueue::of(&queue));

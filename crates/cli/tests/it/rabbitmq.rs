@@ -167,6 +167,8 @@ async fn imported_bindings_and_dead_letter_exchanges_survive_a_restore() {
     });
     let (mut old, backup) = (Gateway::start(dirs[0].path(), "").await, dirs[0].path().join("backup"));
     old.run(AS_ROOT, "import rabbitmq --vhost shop", &definitions.to_string()).fails(1, &["1 of the items"]);
+    // Applying an export must leave the dead-letter exchange alone.
+    old.run(AS_ROOT, "apply -f -", &old.run(AS_ROOT, "export --namespace shop", "").ok()).ok();
     old.run(AS_ROOT, &format!("backup create {}", backup.display()), "").ok();
     old.cluster.stop().await.expect("it stops");
 
