@@ -12,6 +12,16 @@ use crate::topology::QueueStatus;
 const EXCHANGE_TYPES: [&str; 5] = ["direct", "fanout", "headers", "topic", "x-delayed-message"];
 /// NServiceBus does not start unless these are enabled, although it uses no streams.
 const FEATURE_FLAGS: [&str; 2] = ["quorum_queue", "stream_queue"];
+/// These are not counted, but version 2 of `rabbitmqadmin` cannot read an overview without them.
+const CHURN_COUNTS: [&str; 7] = [
+    "connection_created",
+    "connection_closed",
+    "channel_created",
+    "channel_closed",
+    "queue_declared",
+    "queue_created",
+    "queue_deleted",
+];
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     if call.method != "GET" {
@@ -74,6 +84,7 @@ async fn overview(call: &Call<'_>) -> Result<Value> {
         "listeners": listeners.collect::<Value>(), "contexts": [],
         "rates_mode": "basic", "disable_stats": false, "statistics_db_event_queue": 0,
         "exchange_types": EXCHANGE_TYPES.map(|name| json!({ "name": name, "enabled": true })),
+        "churn_rates": CHURN_COUNTS.into_iter().map(|name| (name, 0)).collect::<Value>(),
         "queue_totals": figures.depths(),
         "message_stats": figures.message_stats(),
         "object_totals": {

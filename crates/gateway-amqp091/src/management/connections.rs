@@ -11,7 +11,7 @@ use super::call::Call;
 use super::fields::merged;
 use super::reply::{ApiError, Reply, Result};
 use crate::registry::ConnectionEntry;
-use crate::topology::arguments;
+use crate::topology::{LEASE_MAX, arguments};
 
 pub(super) fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     let mut found = visible(call);
@@ -118,6 +118,7 @@ fn consumers(call: &Call<'_>, connection: &ConnectionEntry, queue: Option<&str>)
         items.extend(consumers.map(|consumer| {
             json!({
                 "consumer_tag": *consumer.tag, "ack_required": !consumer.no_ack,
+                "active": true, "consumer_timeout": LEASE_MAX.as_millis() as u64,
                 "exclusive": consumer.exclusive, "prefetch_count": consumer.prefetch,
                 "arguments": arguments::from_table(&consumer.arguments),
                 "queue": { "name": *consumer.queue, "vhost": connection.vhost },

@@ -38,7 +38,7 @@ pub(crate) use exchanges::ExchangeDeclaration;
 use host::VirtualHost;
 pub(crate) use pattern::NamePattern;
 pub(crate) use policies::PolicyTarget;
-pub(crate) use queue::{DeclaredQueue, QueueDeclaration, QueueStatus};
+pub(crate) use queue::{DeclaredQueue, LEASE_MAX, QueueDeclaration, QueueStatus};
 pub(crate) use records::Destination;
 use records::{Entry, HostSettings};
 pub(crate) use session::Session;

@@ -101,6 +101,12 @@ impl Policies {
         })
     }
 
+    /// Every publish asks this, so no pattern is tried unless some policy has the key.
+    pub(super) fn alternate_exchange(&self, exchange: &str) -> Option<&str> {
+        self.0.values().find(|(policy, _)| policy.definition.contains_key(ALTERNATE_EXCHANGE))?;
+        self.find(exchange, PolicyTarget::Exchange, false)?.definition.get(ALTERNATE_EXCHANGE)?.as_str()
+    }
+
     /// What policy and operator policy say together. Of two limits, the lower counts.
     pub(super) fn definition(&self, queue: &str, is_quorum: bool) -> Arguments {
         let policies =

@@ -108,7 +108,7 @@ impl Router {
             copy_keys.clear();
         }
         let headers = || letter.properties.headers.clone().unwrap_or_default();
-        let route = self.host.mirror.read().route(&rule.exchange, &letter.routing_key, &copy_keys, headers);
+        let route = self.host.route(&rule.exchange, &letter.routing_key, &copy_keys, headers).await?;
         let message =
             letter.into_message()?.header(TRAIL_HEADER, death.trail.clone()).group(stored.group.clone());
         let mut copies = Vec::new();

@@ -124,7 +124,8 @@ impl Session {
         };
         let queue = match created {
             Err(Error::AlreadyExists { .. }) => return Ok(None),
-            other => other?,
+            // If the queue was created all the same, the sweep deletes it after this session.
+            other => other.inspect_err(|_| self.owner.forget(name))?,
         };
         self.complete_queue(&queue, declared).await?;
         Ok(Some(QueueStatus::of_new(&queue)))

@@ -35,7 +35,7 @@ const DELIVERY_LIMIT_DEFAULT: u64 = 20;
 const LENGTH_MAX: u64 = 1_000_000_000;
 const BYTES_MAX: u64 = 64 << 40;
 const BODY_BYTES_MAX: u64 = 16 << 20;
-const LEASE_MAX: Duration = Duration::from_secs(12 * 3_600);
+pub(crate) const LEASE_MAX: Duration = Duration::from_secs(12 * 3_600);
 const EXPIRES_MS_MIN: u64 = 1_000;
 const EXPIRES_MS_MAX: u64 = 365 * 86_400_000;
 /// How long the consumers of a gateway that is away keep their messages. A change of leaders must fit.

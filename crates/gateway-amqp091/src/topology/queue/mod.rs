@@ -18,8 +18,8 @@ use super::table::StoredEntry;
 use crate::error::ReplyError;
 pub(super) use cache::QueueCache;
 pub(crate) use declare::QueueDeclaration;
-pub(crate) use declared::DeclaredQueue;
 pub(super) use declared::check_argument;
+pub(crate) use declared::{DeclaredQueue, LEASE_MAX};
 pub(super) use exclusive::{ExclusiveOwner, ExclusiveOwners};
 
 const LOOK_UP: &str = "amqp/queue.get";
@@ -142,6 +142,17 @@ impl VirtualHost {
             _ => self.queue_cache.forget(name),
         }
         self.remove_entries(bindings).await
+    }
+
+    /// Whether none of the queues exists. Removes the bindings of those that it finds gone.
+    pub(super) async fn tidy_if_all_gone(&self, queues: &[Arc<str>]) -> Result<bool> {
+        for queue in queues {
+            if self.cached_queue(queue).await?.is_some() {
+                return Ok(false);
+            }
+            self.look_up_and_tidy(queue).await?;
+        }
+        Ok(true)
     }
 
     /// Does not count as a use of the queue.

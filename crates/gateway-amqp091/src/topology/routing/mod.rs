@@ -12,10 +12,11 @@ use phalanx_client::AccessAction;
 use tokio::time::Instant;
 
 use super::errors::{Result, access_refused};
+use super::host::VirtualHost;
 use super::queue::is_client_queue;
 use super::records::Exchange;
 use super::table::Table;
-use super::{PolicyTarget, Session, arguments};
+use super::{Session, arguments};
 use crate::codec::FieldTable;
 pub(super) use headers::check_match_argument;
 pub(super) use index::BindingIndex;
@@ -37,6 +38,8 @@ pub(crate) struct Route {
     delay: Option<Duration>,
     /// The queues before this position get the message at once.
     undelayed_count: usize,
+    /// A binding kept the message from an alternate exchange.
+    skips_alternate: bool,
 }
 
 /// How an exchange compares messages with bindings.
@@ -93,7 +96,7 @@ impl Session {
                 return Err(access_refused(format!("cannot publish to internal {object}")));
             }
         }
-        let route = mirror.read().route(exchange, key, extra_keys, headers);
+        let route = self.host.route(exchange, key, extra_keys, headers).await?;
         for queue in &route.queues {
             self.authorize(AccessAction::Send, self.host.queue(queue), PUBLISH)?;
         }
@@ -101,17 +104,36 @@ impl Session {
     }
 }
 
-impl Table {
-    /// Follows the bindings from an exchange. Each exchange is visited once, so cycles do no harm.
-    pub(super) fn route(
+impl VirtualHost {
+    /// Routes by the table. Bindings of queues that are gone, and not swept yet, must not keep a message from
+    /// its alternate exchange, so they are removed here.
+    pub(super) async fn route(
         &self,
         exchange: &str,
         key: &str,
         extra_keys: &[String],
         headers: impl FnOnce() -> FieldTable,
+    ) -> Result<Route> {
+        let headers = LazyCell::new(headers);
+        let route = self.mirror.read().route(exchange, key, extra_keys, &headers);
+        // Boxed, because every publish carries this future.
+        if route.skips_alternate && Box::pin(self.tidy_if_all_gone(&route.queues)).await? {
+            return Ok(self.mirror.read().route(exchange, key, extra_keys, &headers));
+        }
+        Ok(route)
+    }
+}
+
+impl Table {
+    /// Follows the bindings from an exchange. Each exchange is visited once, so cycles do no harm.
+    fn route(
+        &self,
+        exchange: &str,
+        key: &str,
+        extra_keys: &[String],
+        headers: &LazyCell<FieldTable, impl FnOnce() -> FieldTable>,
     ) -> Route {
         let keys = std::iter::once(key).chain(extra_keys.iter().map(String::as_str));
-        let headers = LazyCell::new(headers);
         let mut route = Route::default();
         let (mut pending, mut delaying, mut visited) = (Vec::new(), Vec::new(), BTreeSet::new());
         let mut next = Some(exchange);
@@ -119,10 +141,10 @@ impl Table {
             if name.is_empty() {
                 route.queues.extend(keys.clone().filter(|key| is_client_queue(key)).map(Arc::from));
             } else if let Some(found) = self.exchanges.get(name) {
-                if found.kind == DELAYED_KIND && route.delay.is_none() && headers::delay(&headers).is_some() {
+                if found.kind == DELAYED_KIND && route.delay.is_none() && headers::delay(headers).is_some() {
                     delaying.push(name);
                 } else {
-                    self.follow(found, keys.clone(), &headers, &mut route.queues, &mut |other| {
+                    self.follow(found, keys.clone(), headers, &mut route, &mut |other| {
                         if other != exchange && visited.insert(other) {
                             pending.push(other);
                         }
@@ -132,7 +154,7 @@ impl Table {
             // Delaying exchanges come last, so that a queue with a way past them gets the message at once.
             if pending.is_empty() && !delaying.is_empty() {
                 remove_repeats(&mut route.queues);
-                (route.delay, route.undelayed_count) = (headers::delay(&headers), route.queues.len());
+                (route.delay, route.undelayed_count) = (headers::delay(headers), route.queues.len());
                 pending.append(&mut delaying);
             }
             next = pending.pop();
@@ -147,13 +169,17 @@ impl Table {
         exchange: &'a Exchange,
         keys: impl Iterator<Item = &'k str>,
         headers: &LazyCell<FieldTable, impl FnOnce() -> FieldTable>,
-        queues: &mut Vec<Arc<str>>,
+        route: &mut Route,
         visit_exchange: &mut impl FnMut(&'a str),
     ) {
         let mut is_matched = false;
         let mut visit = |target: &'a index::Target| {
             is_matched = true;
-            if target.is_queue { queues.push(Arc::clone(&target.name)) } else { visit_exchange(&target.name) }
+            if target.is_queue {
+                route.queues.push(Arc::clone(&target.name))
+            } else {
+                visit_exchange(&target.name)
+            }
         };
         if let (Some(index), Some(matching)) = (self.by_source.get(&exchange.name), Matching::of(exchange)) {
             match matching {
@@ -165,16 +191,16 @@ impl Table {
                 }
             }
         }
-        if !is_matched && let Some(alternate) = self.alternate_of(exchange) {
-            visit_exchange(alternate);
+        match self.alternate_of(exchange) {
+            Some(_) if is_matched => route.skips_alternate = true,
+            Some(alternate) => visit_exchange(alternate),
+            None => {}
         }
     }
 
     fn alternate_of<'a>(&'a self, exchange: &'a Exchange) -> Option<&'a str> {
-        arguments::text(&exchange.arguments, ALTERNATE_EXCHANGE).or_else(|| {
-            let policy = self.policies.find(&exchange.name, PolicyTarget::Exchange, false)?;
-            arguments::text(&policy.definition, ALTERNATE_EXCHANGE)
-        })
+        arguments::text(&exchange.arguments, ALTERNATE_EXCHANGE)
+            .or_else(|| self.policies.alternate_exchange(&exchange.name))
     }
 }
 

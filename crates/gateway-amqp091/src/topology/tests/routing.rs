@@ -56,6 +56,19 @@ async fn a_queue_gets_one_copy_through_cycles_and_alternate_exchanges() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_binding_of_an_expired_queue_keeps_nothing_from_the_alternate_exchange() {
+    let fixture = Fixture::start().await;
+    fixture.exchange("x", "direct", json!({"alternate-exchange": "amq.fanout"})).await;
+    fixture.queue("rest", json!({})).await;
+    fixture.bind("amq.fanout", "rest", "").await;
+    fixture.queue("brief", json!({"x-expires": 1000})).await;
+    fixture.bind("x", "brief", "").await;
+    assert_eq!(fixture.targets("x", "").await, "brief");
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(fixture.targets("x", "").await, "rest");
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_queues_behind_a_delaying_exchange_wait() {
     let fixture = Fixture::start().await;
     fixture.exchange("later", "x-delayed-message", json!({"x-delayed-type": "direct"})).await;
