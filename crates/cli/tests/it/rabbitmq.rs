@@ -9,6 +9,9 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use phalanx_testkit::{LocalCluster, hold_free_port};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::{Value, json};
 
 use crate::access::{ANN, ROOT, options};
@@ -178,4 +181,46 @@ async fn imported_bindings_and_dead_letter_exchanges_survive_a_restore() {
     new.expect(AS_ROOT, r#"200 POST exchanges/shop/x/publish {"payload":""}"#);
     wait_until(|| new.depth("shop/dead") == 1);
     new.cluster.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_certificate_names_the_caller_of_an_amqp_connection() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = |name: &str| dir.path().join(name);
+    let shell = Shell { servers: "127.0.0.1:1".to_owned(), contexts: file("contexts.toml") };
+    for what in ["ca", "node node --hosts localhost", "client app"] {
+        shell.run(&format!("cert {what} --dir {}", dir.path().display())).ok();
+    }
+    let address = hold_free_port().expect("a port").local_addr().expect("its address");
+    let mut options = options(dir.path(), &file("audit.log"));
+    let [ca, certificate, key] = ["ca.pem", "node.pem", "node.key"].map(file);
+    options.config += &format!("[tls]\nca = {ca:?}\ncertificate = {certificate:?}\nkey = {key:?}\n");
+    options.config += &format!("[gateway.amqp]\nlisten = '{address}'\n");
+    let mut cluster = LocalCluster::start(&options).await.expect("it starts");
+
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(ca).expect("PEM")).expect("a CA");
+    let chain = vec![CertificateDer::from_pem_file(file("app.pem")).expect("PEM")];
+    let key = PrivateKeyDer::from_pem_file(file("app.key")).expect("PEM");
+    let config = ClientConfig::builder().with_root_certificates(roots).with_client_auth_cert(chain, key);
+    let config = std::sync::Arc::new(config.expect("they fit"));
+    let start_ok = b"\0\x0a\0\x0b\0\0\0\0\x08EXTERNAL\0\0\0\0\x05en_US".as_slice();
+    let (tune_ok, open) = (b"\0\x0a\0\x1f\0\x01\0\0\x20\0\0\0", b"\0\x0a\0\x28\x01/\0\0");
+    let frames = [start_ok, tune_ok, open]
+        .map(|method| [&[1, 0, 0, 0, 0, 0, method.len() as u8], method, &[0xCE]].concat());
+    wait_until(|| {
+        let Ok(socket) = TcpStream::connect(address) else { return false };
+        socket.set_read_timeout(Some(Duration::from_secs(60))).expect("it is open");
+        let tls =
+            ClientConnection::new(config.clone(), "localhost".try_into().expect("a name")).expect("TLS");
+        let mut stream = StreamOwned::new(tls, socket);
+        stream.write_all(&[b"AMQP\0\0\x09\x01".to_vec(), frames.concat()].concat()).expect("it reads");
+        let answer: Vec<u8> = std::io::BufReader::new(stream).bytes().map_while(Result::ok).collect();
+        let answer = String::from_utf8_lossy(&answer);
+        // No rule names this caller. A node that has just started refuses all logins.
+        let is_named = answer.contains("access to vhost '/' refused for user 'cert:phalanx:client:app'");
+        assert!(is_named || !answer.contains("vhost"), "{answer}");
+        is_named
+    });
+    cluster.stop().await.expect("it stops");
 }
