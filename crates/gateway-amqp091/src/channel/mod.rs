@@ -233,7 +233,7 @@ impl Channel {
 
     /// Carries out a method that has an answer.
     async fn call(&mut self, method: Method) -> Result<(), ReplyError> {
-        self.connection.output.wait_for_answer_room().await;
+        self.connection.output.wait_for_answer_room().await?;
         match method {
             Method::ChannelFlow(flow) if flow.active => self.send(ChannelFlowOk { active: true }),
             Method::ChannelFlow(_) => return Err(not_implemented("active=false")),

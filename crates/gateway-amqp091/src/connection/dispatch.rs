@@ -49,7 +49,7 @@ impl Dispatcher {
             while let Some((frame, bytes)) = input.next_frame()? {
                 self.dispatch(frame, bytes).await?;
             }
-            self.connection.output.wait_for_answer_room().await;
+            self.connection.output.wait_for_answer_room().await?;
             // Only the time in a read counts against the client, not that of back-pressure.
             let silence_max = self.connection.heartbeat().map_or(Duration::MAX, |interval| 2 * interval);
             let time_left = self.assembler.time_left().unwrap_or(Duration::MAX);

@@ -167,7 +167,7 @@ impl Connection {
             () = self.token_expired() => forced("credential expired"),
             // A client that has closed its socket may have left publishes in it, which are still read.
             () = self.output.closed().then(|()| tokio::time::sleep(CLOSE_TIMEOUT)) => {
-                ConnectionEnd::Lost("the client does not read".to_owned())
+                ConnectionEnd::Lost("the socket cannot be written to".to_owned())
             }
         }
     }

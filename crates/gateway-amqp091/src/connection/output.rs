@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::codec::{self, Frame, Method, Payload, Properties};
+use crate::error::{ReplyCode, ReplyError};
 use crate::limits::{ANSWER_BYTES_MAX, ANSWER_STALL_MAX, OUTPUT_BYTES_MAX};
 
 pub(crate) struct Output {
@@ -70,12 +71,14 @@ impl Output {
         self.wait_until(|| self.takes_deliveries()).await;
     }
 
-    /// Closes the output if the client does not read its answers, because its methods hold shared memory.
-    pub(crate) async fn wait_for_answer_room(&self) {
+    /// Fails if the client does not read its answers. It cannot be waited for, because its methods hold
+    /// shared memory.
+    pub(crate) async fn wait_for_answer_room(&self) -> Result<(), ReplyError> {
         let has_room = || self.state.lock().answer_bytes < ANSWER_BYTES_MAX;
-        if !has_room() && tokio::time::timeout(ANSWER_STALL_MAX, self.wait_until(has_room)).await.is_err() {
-            self.close(None);
+        if has_room() || tokio::time::timeout(ANSWER_STALL_MAX, self.wait_until(has_room)).await.is_ok() {
+            return Ok(());
         }
+        Err(ReplyError::new(ReplyCode::ResourceError, "the client does not read its confirms and returns"))
     }
 
     /// Resolves when nothing reaches the client any more.
