@@ -59,6 +59,13 @@ fn machine_rows(of: &str) -> Vec<(Bytes, Bytes)> {
     pairs(&text(&format!("state-machine/tests/golden/checkpoint-{of}.hex")))
 }
 
+pub fn amqp091_frames() -> Vec<Vec<u8>> {
+    let senders = ["pika", "py-amqp", "amqplib", "rabbitmq"];
+    let lines =
+        senders.map(|sender| text(&format!("gateway-amqp091/tests/golden/frames-{sender}.txt"))).concat();
+    lines.lines().filter_map(|line| line.split('\t').next()).map(unhex).collect()
+}
+
 pub fn wal_batch() -> Vec<Vec<u8>> {
     let segment = |slot| read(&format!("storage/tests/golden/wal-v1-0000000{slot}.seg"));
     vec![segment(0), segment(1)]

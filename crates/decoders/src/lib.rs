@@ -44,6 +44,11 @@ pub const TARGETS: &[FuzzTarget] = &[
         run: phalanx_storage::fuzzing::checkpoint_key,
         corpus: corpus::checkpoint_key,
     },
+    FuzzTarget {
+        name: "amqp091_frames",
+        run: phalanx_gateway_amqp091::fuzzing::frames,
+        corpus: corpus::amqp091_frames,
+    },
     FuzzTarget { name: "command_batch", run: phalanx_state_machine::fuzzing::batch, corpus: corpus::batch },
     FuzzTarget { name: "machine_row", run: phalanx_state_machine::fuzzing::row, corpus: corpus::row },
     FuzzTarget {

@@ -1,0 +1,80 @@
+//! Clients that are faster than the cluster, and clients that do not read.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use phalanx_gateway::OpenDirectory;
+use phalanx_gateway_amqp091::Settings;
+use phalanx_gateway_amqp091::codec::method::*;
+use phalanx_gateway_amqp091::codec::{self, Properties};
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::{sleep, timeout};
+
+use crate::support::{Fixture, TestGateway, expect_method, to};
+
+const PUBLISH_BYTES: &str = r#"phalanx_amqp_memory_bytes{pool="publish"}"#;
+const MIB: usize = 1024 * 1024;
+
+#[tokio::test(start_paused = true)]
+async fn a_publisher_is_blocked_while_the_cluster_is_away_and_loses_nothing() {
+    let mut fixture = Fixture::start().await;
+    let mut settings = Settings::default();
+    settings.memory_bytes = MIB;
+    let gateway = TestGateway::start(&fixture.native, settings, OpenDirectory);
+    let mut client = gateway.connect().await;
+    client.fill("q", &[]).await;
+    client.call(ConfirmSelect::default()).await;
+    fixture.broker.crash().await;
+    let bodies: Vec<String> = (0..300).map(|number| format!("{number:10000}")).collect();
+    let publish = async {
+        for body in &bodies {
+            client.publish("q", body).await;
+        }
+    };
+    let restart = async {
+        sleep(Duration::from_secs(40)).await;
+        assert!((MIB..MIB + MIB / 10).contains(&gateway.metric(PUBLISH_BYTES)));
+        assert_eq!(gateway.metric("phalanx_amqp_blocked_connections"), 1);
+        fixture.broker.restart().await.unwrap();
+    };
+    tokio::join!(publish, restart);
+    expect_method!(ConnectionBlocked, client.method().await);
+    expect_method!(ConnectionUnblocked, client.method().await);
+    assert!(!client.confirms(bodies.len()).await.contains(&false));
+    client.consume("q").await;
+    assert!(client.deliveries(bodies.len()).await == bodies);
+    client.expect_silence().await;
+    assert_eq!(gateway.metric(PUBLISH_BYTES), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_that_does_not_read_takes_little_and_may_still_publish() {
+    let body = "x".repeat(MIB / 4);
+    let (fixture, mut observer) = Fixture::with_queue(&[body.as_str(); 60]).await;
+    observer.fill("other", &[]).await;
+    let mut client = fixture.gateway.connect().await;
+    client.consume("q").await;
+    sleep(Duration::from_secs(5)).await;
+    client.publish("other", "a").await;
+    sleep(Duration::from_secs(1)).await;
+    assert!(observer.ready_count("q").await >= 40);
+    assert_eq!(observer.drain("other").await, ["a"]);
+    assert!(client.deliveries(60).await == [body.as_str(); 60], "without an ack, it gets all when it reads");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_never_reads_its_returns_is_disconnected() {
+    let (fixture, mut client) = Fixture::with_queue(&[]).await;
+    let mut frames = BytesMut::new();
+    codec::write_method(&mut frames, 1, &BasicPublish { mandatory: true, ..to("nowhere") }.into());
+    codec::write_content(&mut frames, 1, &Properties::default(), &[0; 100_000], 4096);
+    let mut written = 0;
+    while timeout(Duration::from_secs(1), client.socket.write_all(&frames)).await.is_ok() {
+        written += frames.len();
+        assert!(written < 20 * MIB, "the gateway reads on");
+    }
+    sleep(Duration::from_secs(40)).await;
+    assert!(client.socket.write_all(&frames).await.is_err());
+    assert_eq!(fixture.gateway.metric("phalanx_amqp_connections"), 0);
+    assert_eq!(fixture.gateway.metric(PUBLISH_BYTES), 0);
+}

@@ -1,0 +1,163 @@
+//! Consumers, prefetch counts, settles and `basic.get`.
+
+use std::time::Duration;
+
+use phalanx_gateway_amqp091::codec::method::*;
+
+use crate::support::{Fixture, expect_method, from, table};
+
+#[tokio::test(start_paused = true)]
+async fn a_prefetch_count_holds_for_each_later_consumer() {
+    let (_fixture, mut client) = Fixture::with_queue(&["a", "b", "c", "d", "e", "f"]).await;
+    client.qos(2, false).await;
+    client.consume("q").await;
+    assert_eq!(client.deliveries(2).await, ["a", "b"]);
+    client.qos(1, false).await;
+    client.consume("q").await;
+    assert_eq!(client.deliveries(1).await, ["c"]);
+    client.expect_silence().await;
+    client.ack(2, true).await;
+    assert_eq!(client.deliveries(2).await, ["d", "e"]);
+    client.expect_silence().await;
+    client.ack(2, false).await;
+    assert_eq!(client.channel_error().await, "PRECONDITION_FAILED - unknown delivery tag 2");
+    assert_eq!(client.drain("q").await, ["c", "d", "e", "f"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_global_prefetch_count_changes_at_once() {
+    let (_fixture, mut client) = Fixture::with_queue(&["a", "b", "c", "d"]).await;
+    client.qos(1, true).await;
+    client.consume("q").await;
+    assert_eq!(client.deliveries(1).await, ["a"]);
+    client.qos(3, true).await;
+    assert_eq!(client.deliveries(2).await, ["b", "c"]);
+    client.qos(1, true).await;
+    client.ack(2, true).await;
+    client.expect_silence().await;
+    client.ack(3, false).await;
+    assert_eq!(client.deliveries(1).await, ["d"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_channel_keeps_no_messages_from_others_and_starves_no_queue() {
+    let (_fixture, mut client) = Fixture::with_queue(&["a1", "a2", "a3", "a4"]).await;
+    client.fill("other", &["b1", "b2", "b3", "b4"]).await;
+    client.qos(1, true).await;
+    client.consume("q").await;
+    let mut bodies = client.deliveries(1).await;
+    client.consume("other").await;
+    for tag in 1..8 {
+        client.expect_silence().await;
+        assert_eq!(client.ready_count("q").await + client.ready_count("other").await, 8 - bodies.len());
+        client.ack(tag, false).await;
+        bodies.extend(client.deliveries(1).await);
+    }
+    for queue in ['a', 'b'] {
+        assert!(bodies.iter().filter(|body| body.starts_with(queue)).is_sorted(), "{bodies:?}");
+        assert!(bodies[..5].iter().filter(|body| body.starts_with(queue)).count() >= 2, "{bodies:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_requeued_message_keeps_its_place_and_a_rejected_one_is_gone() {
+    let (_fixture, mut client) = Fixture::with_queue(&["a", "b", "c"]).await;
+    client.qos(2, false).await;
+    client.consume("q").await;
+    client.deliveries(2).await;
+    client.send(BasicNack { delivery_tag: 0, multiple: true, requeue: true }).await;
+    assert_eq!(client.deliveries(2).await, ["a*", "b*"]);
+    client.send(BasicReject { delivery_tag: 3, requeue: false }).await;
+    assert_eq!(client.deliveries(1).await, ["c"]);
+    expect_method!(BasicRecoverOk, client.call(BasicRecover { requeue: true }).await);
+    assert_eq!(client.deliveries(2).await, ["b*", "c*"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_consumer_gets_nothing_more_and_keeps_what_it_has() {
+    let (fixture, mut client) = Fixture::with_queue(&["a", "b"]).await;
+    let consumer_tag = client.consume("q").await;
+    client.deliveries(2).await;
+    expect_method!(BasicCancelOk, client.call(BasicCancel { consumer_tag, no_wait: false }).await);
+    client.publish("q", "c").await;
+    client.expect_silence().await;
+    assert_eq!(client.drain("q").await, ["c"]);
+    client.ack(1, false).await;
+    client.send(BasicReject { delivery_tag: 2, requeue: true }).await;
+    assert_eq!(client.drain("q").await, ["b"]);
+    assert_eq!(fixture.gateway.metric("phalanx_amqp_consumers"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_without_acks_has_no_prefetch_count_and_nothing_returns() {
+    let (fixture, mut client) = Fixture::with_queue(&["a", "b", "c"]).await;
+    client.qos(1, true).await;
+    client.qos(1, false).await;
+    client.call(BasicConsume { no_ack: true, ..from("q") }).await;
+    assert_eq!(client.deliveries(3).await, ["a", "b", "c"]);
+    expect_method!(ChannelCloseOk, client.call(ChannelClose::default()).await);
+    assert_eq!(fixture.gateway.connect().await.ready_count("q").await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_hears_of_a_deleted_queue_and_may_still_ack() {
+    let (fixture, mut client) = Fixture::with_queue(&["a"]).await;
+    client.qos(1, true).await;
+    let tag = client.consume("q").await;
+    client.deliveries(1).await;
+    fixture.native.admin().delete_queue("q").await.unwrap();
+    assert_eq!(expect_method!(BasicCancel, client.method().await).consumer_tag, tag);
+    client.ack(1, false).await;
+    client.fill("q", &["b"]).await;
+    client.call(BasicConsume { consumer_tag: tag, ..from("q") }).await;
+    assert_eq!(client.deliveries(1).await, ["b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_exclusive_consumer_keeps_others_out_and_a_higher_priority_is_served_first() {
+    let (fixture, mut first) = Fixture::with_queue(&[]).await;
+    let mut second = fixture.gateway.connect().await;
+    let exclusive =
+        expect_method!(BasicConsumeOk, first.call(BasicConsume { exclusive: true, ..from("q") }).await);
+    second.send(from("q")).await;
+    assert_eq!(second.channel_error().await, "ACCESS_REFUSED - queue 'q' in vhost '/' in exclusive use");
+    first.call(BasicCancel { consumer_tag: exclusive.consumer_tag, no_wait: false }).await;
+    first.consume("q").await;
+    second.qos(2, false).await;
+    second.call(BasicConsume { arguments: table([("x-priority", 5.into())]), ..from("q") }).await;
+    fixture.native.send("q", ["a", "b", "c"]).await.unwrap();
+    assert_eq!(second.deliveries(2).await, ["a", "b"]);
+    assert_eq!(first.deliveries(1).await, ["c"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_of_get_is_held_until_its_channel_closes() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    client.declare("jobs", table([("x-queue-type", "quorum".into())])).await;
+    client.publish("jobs", "a").await;
+    client.publish("jobs", "b").await;
+    assert_eq!(client.get("", false).await.unwrap().0.message_count, 1);
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    assert_eq!(client.ready_count("jobs").await, 1);
+    client.call(ChannelClose::default()).await;
+    client.open_channel(1).await;
+    let (got, properties, body) = client.get("jobs", true).await.unwrap();
+    assert_eq!((got.redelivered, body.as_str()), (true, "a"));
+    assert_eq!(properties.headers, Some(table([("x-delivery-count", 1.into())])));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_and_its_acks_outlast_a_restart_of_the_cluster() {
+    let (mut fixture, mut client) = Fixture::with_queue(&["a", "b", "c"]).await;
+    client.qos(2, false).await;
+    client.consume("q").await;
+    client.deliveries(2).await;
+    fixture.broker.crash().await;
+    client.ack(1, false).await;
+    client.expect_silence().await;
+    fixture.broker.restart().await.unwrap();
+    assert_eq!(client.deliveries(1).await, ["c"]);
+    client.ack(2, false).await;
+    expect_method!(ChannelCloseOk, client.call(ChannelClose::default()).await);
+    assert_eq!(fixture.gateway.connect().await.drain("q").await, ["c"]);
+}

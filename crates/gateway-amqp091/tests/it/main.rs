@@ -1,0 +1,10 @@
+//! The gateway with a node in memory, as a client sees it frame by frame.
+#![allow(clippy::unwrap_used)]
+
+mod back_pressure;
+mod codec;
+mod connections;
+mod consuming;
+mod publishing;
+mod support;
+mod transactions;

@@ -1,0 +1,216 @@
+//! Confirms, returns, properties and direct replies.
+
+use std::time::Duration;
+
+use phalanx_client::{Message, QueueSettings};
+use phalanx_gateway::OpenDirectory;
+use phalanx_gateway_amqp091::Settings;
+use phalanx_gateway_amqp091::codec::method::*;
+use phalanx_gateway_amqp091::codec::{FieldTable, FieldValue, Properties};
+
+use crate::support::{Fixture, TestGateway, expect_method, from, table, to};
+
+const REPLY_TO: &str = "amq.rabbitmq.reply-to";
+
+fn with_headers(headers: FieldTable) -> Properties {
+    Properties { headers: Some(headers), ..Properties::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pipelined_publishes_are_confirmed_and_delivered_in_order() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    client.call(ConfirmSelect::default()).await;
+    let bodies: Vec<String> = (0..5_000).map(|number| number.to_string()).collect();
+    for body in &bodies {
+        client.publish("q", body).await;
+    }
+    assert!(!client.confirms(bodies.len()).await.contains(&false));
+    client.consume("q").await;
+    assert_eq!(client.deliveries(bodies.len()).await, bodies);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_queue_takes_what_fits_and_the_rest_is_nacked() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    client
+        .declare("small", table([("x-max-length", 3.into()), ("x-overflow", "reject-publish".into())]))
+        .await;
+    client.call(ConfirmSelect::default()).await;
+    for body in ["a", "b", "c", "d", "e"] {
+        client.publish("small", body).await;
+    }
+    client.publish("q", "f").await;
+    assert_eq!(client.confirms(6).await, [true, true, true, false, false, true]);
+    assert_eq!(client.drain("small").await, ["a", "b", "c"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mandatory_message_without_a_queue_is_returned_right_before_its_ack() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    client.call(ConfirmSelect::default()).await;
+    client.publish("nowhere", "dropped").await;
+    let properties = with_headers(table([("a", 1.into())]));
+    client.publish_with(BasicPublish { mandatory: true, ..to("nowhere") }, &properties, "back").await;
+    assert_eq!(client.confirms(1).await, [true]);
+    let returned = expect_method!(BasicReturn, client.method().await);
+    assert_eq!((returned.reply_code, returned.routing_key.as_str()), (312, "nowhere"));
+    assert_eq!(client.content().await, (properties, "back".to_owned()));
+    assert_eq!(client.method().await, BasicAck { delivery_tag: 2, multiple: false }.into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_that_is_declared_again_takes_publishes_and_acks() {
+    let (_fixture, mut client) = Fixture::with_queue(&["old"]).await;
+    client.get("q", false).await.unwrap();
+    expect_method!(QueueDeleteOk, client.call(QueueDelete::default()).await);
+    client.ack(1, false).await;
+    client.fill("q", &["new"]).await;
+    client.get("q", false).await.unwrap();
+    client.send(BasicReject { delivery_tag: 2, requeue: true }).await;
+    assert_eq!(client.drain("q").await, ["new"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_message_does_not_fail_the_others_of_its_batch() {
+    let (fixture, mut good) = Fixture::with_queue(&[]).await;
+    let settings = QueueSettings { body_bytes_max: Some(4), ..QueueSettings::default() };
+    fixture.native.admin().create_queue("tiny", settings).await.unwrap();
+    let mut bad = fixture.gateway.connect().await;
+    bad.call(ConfirmSelect::default()).await;
+    bad.publish("tiny", "too long").await;
+    bad.publish("q", "never confirmed").await;
+    good.publish("tiny", "a").await;
+    good.publish("tiny", "b").await;
+    assert!(bad.channel_error().await.contains("at most 4"));
+    assert_eq!(good.drain("tiny").await, ["a", "b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bad_publish_closes_its_channel_and_names_the_cause() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    let none = Properties::default;
+    let cases = [
+        (Properties { expiration: Some("1.5".into()), ..none() }, 0, "invalid expiration '1.5'"),
+        (Properties { user_id: Some("root".into()), ..none() }, 0, "authenticated user was 'guest'"),
+        (Properties { reply_to: Some(REPLY_TO.into()), ..none() }, 0, "fast reply consumer does not exist"),
+        (with_headers(table([("CC", "q".into())])), 0, "'CC' must be an array"),
+        (with_headers(table([("trace", "x".repeat(70_000).into())])), 0, "properties and headers"),
+        (none(), 16 * 1024 * 1024 + 1, "message size 16777217 is larger"),
+    ];
+    for (properties, body_bytes, cause) in cases {
+        client.publish_with(to("q"), &properties, &"x".repeat(body_bytes)).await;
+        let text = client.channel_error().await;
+        assert!(text.starts_with("PRECONDITION_FAILED - ") && text.contains(cause), "{text}");
+    }
+    assert_eq!(client.ready_count("q").await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn headers_beyond_what_other_protocols_can_read_are_accepted() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    let many = FieldTable((0..300).map(|number| (number.to_string(), true.into())).collect());
+    for headers in [many, table([("", 1.into()), ("trace", "x".repeat(60_000).into())])] {
+        client.publish_with(to("q"), &with_headers(headers), "").await;
+    }
+    assert_eq!(client.ready_count("q").await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn copies_go_to_each_queue_once_and_blind_ones_leave_no_trace() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    client.fill("copy", &[]).await;
+    client.fill("blind", &[]).await;
+    let copy = ("CC", FieldValue::Array(vec!["copy".into(), "q".into()]));
+    let headers = table([copy.clone(), ("BCC", FieldValue::Array(vec!["blind".into()]))]);
+    client.publish_with(to("q"), &with_headers(headers), "a").await;
+    for queue in ["q", "copy", "blind"] {
+        let (got, properties, _) = client.get(queue, true).await.unwrap();
+        assert_eq!((got.routing_key.as_str(), got.message_count), ("q", 0));
+        assert_eq!(properties.headers, Some(table([copy.clone()])));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn priority_expiration_and_deduplication_take_effect() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    client.declare("ranked", table([("x-max-priority", 5.into())])).await;
+    for (queue, expected) in [("q", ["once", "5", "200"]), ("ranked", ["5", "200", "once"])] {
+        for _ in 0..2 {
+            client
+                .publish_with(
+                    to(queue),
+                    &with_headers(table([("x-deduplication-header", "id".into())])),
+                    "once",
+                )
+                .await;
+        }
+        for priority in [5, 200] {
+            let properties = Properties { priority: Some(priority), ..Properties::default() };
+            client.publish_with(to(queue), &properties, &priority.to_string()).await;
+        }
+        client
+            .publish_with(
+                to(queue),
+                &Properties { expiration: Some("100".into()), ..Properties::default() },
+                "expired",
+            )
+            .await;
+        client.expect_silence().await;
+        assert_eq!(client.drain(queue).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn bodies_and_headers_cross_protocols_readably() {
+    let (fixture, mut client) = Fixture::with_queue(&[]).await;
+    let price = FieldValue::Decimal { scale: 2, unscaled: -5 };
+    let headers =
+        table([("count", 3.into()), ("price", price), ("phalanx-dead-letter-queue", "forged".into())]);
+    let properties = Properties { content_type: Some("text/plain".into()), ..with_headers(headers) };
+    client.publish_with(to("q"), &properties, "anvils").await;
+    let received = fixture.native.receiver("q").auto_ack().receive(1, Duration::from_secs(5)).await.unwrap();
+    let stored = Message::new("anvils")
+        .routing_key("q")
+        .content_type("text/plain")
+        .header("count", "3")
+        .header("price", "-0.05")
+        .header("amqp-properties", properties.to_bytes());
+    assert_eq!(*received[0].message(), stored);
+
+    let sent =
+        Message::new("rope").correlation_id("7").header("tenant", "acme").header("amqp-properties", "?");
+    fixture.native.send("q", [sent]).await.unwrap();
+    let (got, properties, body) = client.get("q", true).await.unwrap();
+    assert_eq!([got.exchange, got.routing_key, body], ["", "q", "rope"]);
+    let headers = with_headers(table([("tenant", "acme".into())]));
+    assert_eq!(
+        properties,
+        Properties { correlation_id: Some("7".into()), delivery_mode: Some(2), ..headers }
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_direct_reply_reaches_its_channel_through_any_gateway() {
+    let (fixture, mut requester) = Fixture::with_queue(&[]).await;
+    expect_method!(BasicConsumeOk, requester.call(BasicConsume { no_ack: true, ..from(REPLY_TO) }).await);
+    requester
+        .publish_with(
+            to("q"),
+            &Properties { reply_to: Some(REPLY_TO.into()), ..Properties::default() },
+            "ping",
+        )
+        .await;
+    let address = requester.get("q", true).await.unwrap().1.reply_to.unwrap();
+    let address = str::from_utf8(&address).unwrap();
+    let other = TestGateway::start(&fixture.native, Settings::default(), OpenDirectory);
+    for gateway in [&fixture.gateway, &other] {
+        let mut server = gateway.connect().await;
+        assert_eq!(server.ready_count(address).await, 0, "the requester is there");
+        server.publish(address, "pong").await;
+        assert_eq!(requester.deliveries(1).await, ["pong"]);
+    }
+    expect_method!(ChannelCloseOk, requester.call(ChannelClose::default()).await);
+    requester.open_channel(1).await;
+    requester.publish_with(BasicPublish { mandatory: true, ..to(address) }, &Properties::default(), "").await;
+    expect_method!(BasicReturn, requester.method().await);
+}

@@ -1,0 +1,74 @@
+//! `tx.select`, `tx.commit` and `tx.rollback`.
+
+use phalanx_client::QueueSettings;
+use phalanx_gateway_amqp091::codec::method::*;
+
+use crate::support::{Fixture, expect_method};
+
+#[tokio::test(start_paused = true)]
+async fn publishes_and_acks_wait_for_the_commit_and_a_rollback_takes_them_back() {
+    // The larger one does not fit into a transaction of Phalanx.
+    for count in [2, 1_500] {
+        let (fixture, mut client) = Fixture::with_queue(&["a"]).await;
+        client.fill("results", &[]).await;
+        client.call(TxSelect {}).await;
+        client.consume("q").await;
+        client.deliveries(1).await;
+        client.ack(1, false).await;
+        client.publish("results", "taken back").await;
+        expect_method!(TxRollbackOk, client.call(TxRollback {}).await);
+        client.ack(1, false).await;
+        for _ in 0..count {
+            client.publish("results", "kept").await;
+        }
+        assert_eq!(client.ready_count("results").await, 0);
+        expect_method!(TxCommitOk, client.call(TxCommit {}).await);
+        assert_eq!(client.ready_count("results").await, count);
+        client.call(ChannelClose::default()).await;
+        assert_eq!(fixture.gateway.connect().await.ready_count("q").await, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_commit_acks_nothing_and_an_atomic_one_also_stores_nothing() {
+    for (count, stored) in [(2, 0), (1_500, 1)] {
+        let (fixture, mut client) = Fixture::with_queue(&["a"]).await;
+        let settings = QueueSettings { length_max: Some(1), ..QueueSettings::default() };
+        fixture.native.admin().create_queue_beside("small", "q", settings).await.unwrap();
+        client.call(TxSelect {}).await;
+        client.get("q", false).await.unwrap();
+        client.ack(1, false).await;
+        for _ in 0..count {
+            client.publish("small", "result").await;
+        }
+        client.send(TxCommit {}).await;
+        assert!(client.channel_error().await.starts_with("PRECONDITION_FAILED"));
+        client.expect_silence().await;
+        assert_eq!(client.drain("q").await, ["a"]);
+        assert_eq!(client.ready_count("small").await, stored);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn transactions_and_confirms_exclude_each_other() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    client.send(TxCommit {}).await;
+    assert!(client.channel_error().await.ends_with("channel is not transactional"));
+    client.call(TxSelect {}).await;
+    client.send(ConfirmSelect::default()).await;
+    assert!(client.channel_error().await.ends_with("cannot switch from tx to confirm mode"));
+    client.call(ConfirmSelect::default()).await;
+    client.send(TxSelect {}).await;
+    assert!(client.channel_error().await.ends_with("cannot switch from confirm to tx mode"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_grows_without_end_is_refused_and_frees_its_memory() {
+    let (fixture, mut client) = Fixture::with_queue(&[]).await;
+    client.call(TxSelect {}).await;
+    for _ in 0..70 {
+        client.publish("q", &"x".repeat(1024 * 1024)).await;
+    }
+    assert!(client.channel_error().await.ends_with("commit more often"));
+    assert_eq!(fixture.gateway.metric(r#"phalanx_amqp_memory_bytes{pool="retained"}"#), 0);
+}
