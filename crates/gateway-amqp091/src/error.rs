@@ -85,3 +85,7 @@ impl ReplyError {
         Self { code, text: text.into() }
     }
 }
+
+pub(crate) fn precondition_failed(text: impl Into<String>) -> ReplyError {
+    ReplyError::new(ReplyCode::PreconditionFailed, text)
+}

@@ -30,7 +30,7 @@ use crate::codec::method::{
 };
 use crate::codec::{Method, MethodId};
 use crate::connection::{Charge, Connection};
-use crate::error::{ReplyCode, ReplyError};
+use crate::error::{ReplyCode, ReplyError, precondition_failed};
 use crate::limits::BODY_BYTES_MAX;
 use crate::publish::ReplyInbox;
 use crate::registry::{ChannelEntry, ChannelInfo};
@@ -294,10 +294,6 @@ impl Channel {
         };
         self.edit_listing(|entry| entry.info = info);
     }
-}
-
-fn precondition_failed(text: impl Into<String>) -> ReplyError {
-    ReplyError::new(ReplyCode::PreconditionFailed, text)
 }
 
 fn not_implemented(text: impl Into<String>) -> ReplyError {

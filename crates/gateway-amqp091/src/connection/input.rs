@@ -71,9 +71,16 @@ impl Input {
             .map_err(|_| ConnectionEnd::Lost("the handshake timed out".to_owned()))?
     }
 
-    /// Skips everything up to the client's answer to `connection.close`. Closing a socket with unread bytes
-    /// would reset it, and the client might never see the reason. `true`: the client closes too, and waits
-    /// for an answer.
+    /// Skips everything until the client closes its socket. Closing ours with unread bytes would reset it, and
+    /// the client might never see the last method. amqplib, for one, writes on after `connection.close`.
+    pub(super) async fn skip_to_end(&mut self) {
+        while self.fill().await.is_ok() {
+            self.buffer.clear();
+        }
+    }
+
+    /// Skips everything up to the client's answer to `connection.close`. `true`: the client closes too, and
+    /// waits for an answer.
     pub(super) async fn skip_to_close(&mut self) -> bool {
         loop {
             match self.next_frame().map(|frame| frame.map(|(frame, _)| frame.payload)) {

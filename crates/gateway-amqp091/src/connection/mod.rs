@@ -97,7 +97,9 @@ pub(crate) async fn serve(gateway: Arc<GatewayState>, mut accepted: Accepted) {
         if matches!(end, ConnectionEnd::Failed(..)) && input.skip_to_close().await {
             write_now(&mut socket, ConnectionCloseOk {}).await?;
         }
-        socket.shutdown().await
+        socket.shutdown().await?;
+        input.skip_to_end().await;
+        io::Result::Ok(())
     };
     let _ = timeout(CLOSE_TIMEOUT, close).await;
 }

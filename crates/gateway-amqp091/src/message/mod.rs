@@ -12,7 +12,7 @@ use bytes::Bytes;
 use phalanx_client::Message;
 
 use crate::codec::{FieldValue, Properties, SHORT_STRING_BYTES_MAX};
-use crate::error::{ReplyCode, ReplyError};
+use crate::error::{ReplyError, precondition_failed};
 use crate::limits::{EXPIRATION_MS_MAX, PRIORITY_MAX, PROPERTIES_BYTES_MAX};
 
 /// The `delivery_mode` of messages that other protocols sent.
@@ -38,9 +38,9 @@ impl AmqpMessage {
         let blind = headers.remove("BCC");
         for (name, value) in [("CC", headers.get("CC")), ("BCC", blind.as_ref())] {
             let Some(value) = value else { continue };
-            let values = value
-                .as_array()
-                .ok_or_else(|| invalid(format!("invalid message: header '{name}' must be an array")))?;
+            let values = value.as_array().ok_or_else(|| {
+                precondition_failed(format!("invalid message: header '{name}' must be an array"))
+            })?;
             keys.extend(values.iter().filter_map(FieldValue::as_str).map(str::to_owned));
         }
         Ok(keys)
@@ -61,7 +61,7 @@ impl AmqpMessage {
         if properties.headers.is_some() || properties != implied_properties(&message) {
             let encoded = properties.to_bytes();
             if encoded.len() > PROPERTIES_BYTES_MAX {
-                return Err(invalid(format!(
+                return Err(precondition_failed(format!(
                     "size {} of properties and headers is larger than max size {PROPERTIES_BYTES_MAX}",
                     encoded.len()
                 )));
@@ -130,12 +130,8 @@ fn parse_expiration(digits: &[u8]) -> Result<Duration, ReplyError> {
     let digits = String::from_utf8_lossy(digits);
     match digits.parse() {
         Ok(ttl_ms @ 0..=EXPIRATION_MS_MAX) => Ok(Duration::from_millis(ttl_ms)),
-        _ => Err(invalid(format!(
+        _ => Err(precondition_failed(format!(
             "invalid expiration '{digits}': must be whole milliseconds from 0 to {EXPIRATION_MS_MAX}"
         ))),
     }
-}
-
-fn invalid(text: String) -> ReplyError {
-    ReplyError::new(ReplyCode::PreconditionFailed, text)
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use phalanx_client::Error;
 
 use crate::codec::SHORT_STRING_BYTES_MAX;
+pub(super) use crate::error::precondition_failed;
 use crate::error::{ReplyCode, ReplyError};
 
 pub(super) type Result<T, E = ReplyError> = std::result::Result<T, E>;
@@ -84,10 +85,6 @@ impl From<Error> for ReplyError {
 /// Whether a call failed because its queue does not exist, or no longer does.
 pub(crate) fn is_queue_missing(error: &Error) -> bool {
     matches!(error, Error::QueueNotFound { .. } | Error::QueueGone { .. })
-}
-
-pub(super) fn precondition_failed(text: impl Into<String>) -> ReplyError {
-    ReplyError::new(ReplyCode::PreconditionFailed, text)
 }
 
 pub(super) fn access_refused(text: impl Into<String>) -> ReplyError {

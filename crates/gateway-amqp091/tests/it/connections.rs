@@ -219,6 +219,14 @@ async fn what_was_sent_before_the_end_of_a_connection_is_carried_out() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_client_that_writes_on_after_its_close_still_gets_the_answer() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    client.send_frame(0, Payload::Method(ConnectionClose::default().into())).await;
+    client.publish("q", &"x".repeat(1_000_000)).await;
+    expect_method!(ConnectionCloseOk, client.method().await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_shutdown_returns_deliveries_and_tells_clients_to_reconnect() {
     let (fixture, mut client) = Fixture::with_queue(&["a"]).await;
     client.consume("q").await;
