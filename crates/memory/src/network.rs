@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use phalanx_client::Connector;
 use phalanx_proto::channel::Channel;
 use phalanx_raft::{ConnectionPurpose, Dialer};
-use phalanx_server::platform::{AcceptedConnection, BoundListener, Listen};
+use phalanx_server::net::transport::{AcceptedConnection, BoundListener, Listen};
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

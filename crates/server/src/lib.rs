@@ -2,7 +2,7 @@
 //!
 //! This crate does not know openraft, file formats of the log, or how a queue works: it hands commands to
 //! `phalanx-raft` and effects to consumers' streams. It reads clocks, draws randomness, opens files and
-//! sockets only through [`platform`], so that the simulation runs the same node.
+//! sockets only through its [`Platform`], so that the simulation runs the same node.
 #![deny(missing_docs)]
 
 pub mod config;
@@ -30,4 +30,5 @@ mod trusted_deliveries;
 
 pub use auth::access::{AccessKey, AccessKeys, GatewayAccess, Login};
 pub use net::listener::LocalApi;
+pub use node::platform::Platform;
 pub use node::{Addresses, Node, RunningNode, StartError};

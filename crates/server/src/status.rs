@@ -13,8 +13,6 @@ use phalanx_state_machine::reply::{Rejection, Reply};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-use crate::auth::authorize::{Action, Denied, Principal, Target};
-
 /// `ErrorInfo.domain` of every status made here.
 pub const DOMAIN: &str = "phalanx";
 
@@ -258,33 +256,6 @@ pub fn unavailable(message: impl Into<String>) -> Status {
 #[must_use]
 pub fn internal(message: impl Into<String>) -> Status {
     new(Reason::Internal, message)
-}
-
-/// The caller may not do that. The text names the caller, and does not reveal whether the target exists.
-#[must_use]
-pub fn denied(principal: &Principal, denied: &Denied, target: &Target<'_>) -> Status {
-    let what = match denied.action {
-        Action::Send => "send to",
-        Action::Receive => "receive from",
-        Action::Browse => "look into",
-        Action::Manage => "administrate",
-        Action::Observe => "see",
-        Action::ReadRecords => "read the records of",
-    };
-    let whom = match target {
-        Target::Cluster => "the cluster".to_owned(),
-        Target::Namespace(namespace) => format!("namespace {namespace:?}"),
-        Target::Queue { namespace, name } => format!("{name:?} in namespace {namespace:?}"),
-    };
-    let message = match principal {
-        Principal::Named(name) => format!("{name} may not {what} {whom}"),
-        Principal::Anonymous => {
-            format!(
-                "who says no name may not {what} {whom}: give a certificate, a user name and a password, or a token"
-            )
-        }
-    };
-    new(Reason::PermissionDenied, message)
 }
 
 /// The status of a command that `apply` rejected.

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use phalanx_canary::Canary;
-use phalanx_server::platform::Platform;
+use phalanx_server::node::platform::Platform;
 use phalanx_server::{Node, config};
 use tokio::io::AsyncReadExt as _;
 use tracing_subscriber::EnvFilter;

@@ -5,7 +5,7 @@ use phalanx_client::{ChannelSettings, Client};
 use phalanx_gateway::{Callers, OpenDirectory};
 use phalanx_gateway_amqp091::node_name;
 use phalanx_gateway_sqs::{Settings, SqsGateway};
-use phalanx_server::platform::bound_listener;
+use phalanx_server::net::tcp::bound_listener;
 use tokio::net::TcpListener;
 
 use super::{AmqpSettings, CALLS_MAX, Listener, RunningGateways};

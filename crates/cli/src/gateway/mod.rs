@@ -11,7 +11,7 @@ use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::{Accepted, Callers, IncomingClients, Peer};
 use phalanx_gateway_amqp091::{AmqpGateway, Settings as AmqpSettings};
 use phalanx_gateway_sqs::SqsGateway;
-use phalanx_server::platform::BoundListener;
+use phalanx_server::net::transport::BoundListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 

@@ -20,9 +20,9 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::net::transport::{AcceptedConnection, BoundListener};
 use crate::platform::clock::Clock;
 use crate::platform::threads::CommitterHandle;
-use crate::platform::{AcceptedConnection, BoundListener};
 use metrics::{Metrics, text};
 
 /// The event loop and the log must make progress within this time. Otherwise the process counts as stuck.

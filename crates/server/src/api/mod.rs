@@ -15,7 +15,7 @@ mod page;
 mod retry;
 
 pub(crate) use messages::settle::items_from_proto;
-pub(crate) use messages::{accept_encoded, check_messages, new_messages, read_messages, read_payloads};
+pub(crate) use messages::{accept_encoded, check_messages, new_messages};
 
 use std::sync::Arc;
 

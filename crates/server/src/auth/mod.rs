@@ -4,3 +4,4 @@ pub mod access;
 pub mod audit;
 pub mod authorize;
 pub mod caller;
+pub mod denial;

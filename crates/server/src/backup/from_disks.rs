@@ -27,7 +27,7 @@ use tonic::Status;
 
 use crate::backup::{ChunkSender, GroupReader, SalvagedQueues, Scope, SnapshotPartStream, write};
 use crate::identity::{IdentityError, IdentityRecord, ReplicaRecord};
-use crate::platform::TcpDialer;
+use crate::net::tcp::TcpDialer;
 use crate::platform::clock::{Clock as _, SystemClock};
 use crate::platform::threads::{CommitterHandle, LogDriver as _, ThreadExecutor, ThreadLogDriver};
 use crate::replica::CATALOG;

@@ -17,6 +17,8 @@ use phalanx_state_machine::ids::{Id128, NodeId, RaftGroupId, ReplicaId, replica_
 use phalanx_storage::disk::Disk;
 use prost::Message as _;
 
+/// The catalog's group.
+pub const CATALOG: RaftGroupId = 0;
 /// Name of the main file, in the data directory.
 const FILE: &str = "identity";
 /// Name of the second file, with the same content.

@@ -182,7 +182,7 @@ impl IdentityStore {
             .into_iter()
             .map(|entry| ReplicaRecord { has_log: false, ..entry })
             .collect();
-        if !next.replicas.iter().any(|entry| entry.group == crate::replica::CATALOG) {
+        if !next.replicas.iter().any(|entry| entry.group == super::CATALOG) {
             return Err("the cluster gives it no copy of the catalog".to_owned());
         }
         self.change(|record| *record = next).map_err(|error| error.to_string())
@@ -259,7 +259,7 @@ impl IdentityStore {
                 planned.group == group && planned.replicas.iter().any(|row| row.1 == record.node)
             })
         };
-        if !hosts_group(crate::replica::CATALOG) {
+        if !hosts_group(super::CATALOG) {
             return Err("the plan gives it no replica of the catalog".to_owned());
         }
         self.change(|record| record.plan = Some(plan.clone())).map_err(|error| error.to_string())

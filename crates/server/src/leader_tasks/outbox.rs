@@ -27,9 +27,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::api::read_payloads;
 use crate::leader_tasks::dead_letter_headers::{self, DeliveryTimes, SourcePosition};
 use crate::replica::Replica;
+use crate::replica::payloads::read_payloads;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{reply_result, run_on_leader};
 use crate::status::{self, Reason};

@@ -18,9 +18,9 @@ use phalanx_state_machine::machine::{PeekQuery, PeekedMessage, ReplayTask};
 use phalanx_state_machine::reply::{Rejection, Reply};
 use tonic::Status;
 
-use crate::api::read_messages;
 use crate::leader_tasks::cron::CronSchedule;
 use crate::net::forward::{self, CallKind};
+use crate::replica::payloads::read_messages;
 use crate::replica::{CATALOG, Replica};
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::run_on_leader;

@@ -10,8 +10,8 @@ use phalanx_proto::v1;
 use phalanx_proto::v1::confirmation;
 use tonic::{Code, Status};
 
-use crate::api::messages::FrameStream;
 use crate::auth::authorize;
+use crate::net::frames::FrameStream;
 use crate::platform::slow_log::SlowLog;
 use crate::status::{self, Reason};
 

@@ -11,6 +11,8 @@ use futures::Stream;
 use http::uri::PathAndQuery;
 use phalanx_proto::call;
 use phalanx_proto::channel::{CallError, Channel};
+use phalanx_proto::raft::v1::node_client::NodeClient;
+use phalanx_state_machine::ids::NodeId;
 use prost::Message;
 use tonic::client::Grpc;
 use tonic::metadata::MetadataValue;
@@ -20,8 +22,26 @@ use tonic_prost::ProstCodec;
 use crate::auth::authorize::Rule;
 use crate::auth::caller::{Caller, HOP_HEADER, PRINCIPAL_HEADER};
 use crate::config::GRPC_MESSAGE_BYTES_MAX;
-use crate::routing::router::RemoteLeader;
 use crate::status::{self, Reason};
+
+/// Another node that leads a group.
+#[derive(Clone)]
+pub struct RemoteLeader {
+    /// Id of the node.
+    pub node: NodeId,
+    /// Connection to its peer listener.
+    pub channel: Channel,
+}
+
+impl RemoteLeader {
+    /// For calls that this node makes by itself.
+    #[must_use]
+    pub fn client(&self) -> NodeClient {
+        NodeClient::new(self.channel.clone())
+            .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX)
+    }
+}
 
 /// Whether a call writes: this decides what a lost answer means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,6 +3,9 @@
 
 pub mod call_metrics;
 pub mod forward;
+pub mod frames;
 pub mod listener;
 pub mod peers;
+pub mod tcp;
 pub mod tls;
+pub mod transport;

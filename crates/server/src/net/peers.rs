@@ -21,8 +21,7 @@ use tonic::{Request, Status};
 
 use crate::convert::id_bytes;
 use crate::identity::{ClusterPlan, PlanNode};
-use crate::net::forward;
-use crate::routing::router::RemoteLeader;
+use crate::net::forward::{self, RemoteLeader};
 use crate::status;
 
 /// Time that a node has to answer a question.

@@ -34,8 +34,9 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tower::service_fn;
 
 use crate::config::TlsSection;
+use crate::net::tcp::peer_endpoint;
+use crate::net::transport::{AcceptedConnection, BoundListener};
 use crate::platform::reread_timer::RereadTimer;
-use crate::platform::{AcceptedConnection, BoundListener, peer_endpoint};
 
 /// The DNS name in the certificate of every node, and of nobody else. Nodes check this name, not that of a
 /// host, so that they may move.

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use crate::net::tls::{ListenerKind, Tls};
+use crate::net::transport::{BoundListener, Listen};
 use crate::node::StartError;
-use crate::platform::{BoundListener, Listen, Platform};
+use crate::node::platform::Platform;
 
 /// Opens listeners, with TLS if the node has certificates.
 pub(super) struct Binder {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use crate::auth::access::{AccessKeys, GatewayAccess};
 use crate::net::listener::LocalApi;
 use crate::net::tls::ListenerKind;
+use crate::net::transport::BoundListener;
 use crate::node::{RunningNode, StartError};
-use crate::platform::BoundListener;
 
 impl RunningNode {
     /// Answers calls of `phalanx.v1` in this process.

@@ -6,12 +6,14 @@
 //! replica is open. A node that is dropped breaks its connections and stops its tasks, as if its process had
 //! been killed.
 
+mod access_rules;
 mod binder;
 pub mod bootstrap;
 pub mod clock_skew;
-pub mod disk_monitor;
+mod disk_pressure;
 mod gateways;
 pub mod peer_service;
+pub mod platform;
 pub mod shutdown;
 
 use std::collections::BTreeMap;
@@ -41,8 +43,10 @@ use crate::leader_tasks::{outbox, queue_tasks};
 use crate::net::listener::{self, ClientRoutes, LateRoutes, LocalCalls, ShutdownSignals};
 use crate::net::peers::Peers;
 use crate::net::tls::ListenerKind;
+use crate::net::transport::BoundListener;
+use crate::node::platform::Platform;
+use crate::platform::disk_monitor::{self, DiskMonitor};
 use crate::platform::threads::CommitterHandle;
-use crate::platform::{BoundListener, Platform};
 use crate::replica::Replica;
 use crate::replica::dispatch::Dispatcher;
 use crate::replica::effects::EffectRouter;
@@ -51,7 +55,6 @@ use crate::replica::traces::Traces;
 use crate::routing::node_state::NodeState;
 use binder::Binder;
 use bootstrap::{BootstrapError, Bootstrapper};
-use disk_monitor::DiskMonitor;
 use peer_service::NodeService;
 
 /// Largest batch of the log, bytes, where segments allow it.
@@ -293,7 +296,12 @@ async fn open_catalog(
     let shards = BTreeMap::from([(catalog.id(), Arc::clone(&catalog))]);
     let identity = manager.identity.clone();
     Ok(Arc::new(NodeState {
-        disk_monitor: DiskMonitor::new(&config, platform),
+        disk_monitor: DiskMonitor::new(
+            &config,
+            Arc::clone(&platform.disk),
+            Arc::clone(&platform.engine),
+            Arc::clone(&platform.executor),
+        ),
         peers: Arc::clone(&manager.peers),
         config,
         identity,
@@ -421,9 +429,13 @@ impl NodeRuntime {
         let local_calls = LocalCalls::new(routes.clone(), ending.clone());
         let draining = Arc::clone(&local_calls);
         // The rules must be there before the first client is accepted.
-        let loaded_digest = state.access.load_rules(state.catalog());
-        self.tasks.spawn(Arc::clone(&state.access).follow_rules(Arc::clone(state.catalog()), loaded_digest));
-        self.tasks.spawn(Arc::clone(&state.access).catch_up(Arc::clone(state)));
+        let loaded_digest = state.access.load_rules(&state.catalog().group);
+        self.tasks.spawn(access_rules::follow(
+            Arc::clone(&state.access),
+            Arc::clone(state.catalog()),
+            loaded_digest,
+        ));
+        self.tasks.spawn(access_rules::catch_up(Arc::clone(state)));
         self.tasks.spawn(async move {
             if let Err(error) = listener::serve_clients(client, routes, &limits, ending).await {
                 tracing::error!(%error, "the client listener failed");
@@ -433,7 +445,7 @@ impl NodeRuntime {
         });
         self.tasks.spawn(catalog_reconciler::run(Arc::clone(state)));
         self.tasks.spawn(clock_skew::run(Arc::clone(state)));
-        self.tasks.spawn(disk_monitor::run(Arc::clone(state)));
+        self.tasks.spawn(disk_pressure::run(Arc::clone(state)));
         let (probing, refused) = (Arc::clone(state), Arc::clone(&on_fatal));
         self.tasks.spawn(async move {
             refused(probing.peers.probe(placement::catalog_watch::hello_request(&probing)).await)

@@ -5,6 +5,7 @@ pub mod clock_sync;
 pub mod dispatch;
 pub mod effects;
 pub mod leader_loop;
+pub mod payloads;
 pub mod traces;
 
 use std::future::Future;
@@ -24,8 +25,7 @@ use batcher::Batcher;
 use clock_sync::ClockSync;
 use traces::Traces;
 
-/// The catalog's group.
-pub const CATALOG: RaftGroupId = 0;
+pub use crate::identity::CATALOG;
 
 /// A replica with everything that the node keeps for it.
 pub struct Replica {

@@ -10,16 +10,17 @@ use phalanx_state_machine::ids::{Id128, NodeId, RaftGroupId};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::api::messages::{FrameStream, until_failure};
 use crate::auth::access::AccessControl;
 use crate::auth::authorize::{self, Action, Authorizer, Rule, Target};
 use crate::auth::caller::Caller;
+use crate::auth::denial;
 use crate::config::NodeConfig;
 use crate::identity::Identity;
 use crate::net::call_metrics::ClientCalls;
+use crate::net::frames::{FrameStream, until_failure};
 use crate::net::peers::Peers;
-use crate::node::disk_monitor::DiskMonitor;
 use crate::platform::clock::Clock;
+use crate::platform::disk_monitor::DiskMonitor;
 use crate::replica::Replica;
 use crate::replica::dispatch::Dispatcher;
 use crate::status;
@@ -97,7 +98,7 @@ impl NodeState {
         self.access.audit.record_call(caller, rule, target, allowed.is_ok());
         if let Err(denied) = allowed {
             self.access.check_rules_are_current()?;
-            return Err(status::denied(&caller.principal, &denied, target));
+            return Err(denial::to_status(&caller.principal, &denied, target));
         }
         if self.stop.is_cancelled() {
             return Err(status::unavailable("the node is stopping"));
@@ -134,7 +135,7 @@ impl NodeState {
                     None => Target::Cluster,
                 };
                 if let Err(denied) = authorize::check(authorizer.as_ref(), &caller, &rule, &target) {
-                    return status::denied(&caller.principal, &denied, &target);
+                    return denial::to_status(&caller.principal, &denied, &target);
                 }
                 if changes.changed().await.is_err() {
                     return status::unavailable("the node is stopping");

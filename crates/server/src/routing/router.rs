@@ -7,8 +7,6 @@
 
 use std::time::Duration;
 
-use phalanx_proto::channel::Channel;
-use phalanx_proto::raft::v1::node_client::NodeClient;
 use phalanx_state_machine::catalog::{QueueEntry, QueueState};
 use phalanx_state_machine::command::QueueSettings;
 use phalanx_state_machine::ids::{NodeId, QueueUid, RaftGroupId};
@@ -17,7 +15,7 @@ use tonic::Status;
 
 use crate::auth::authorize::Principal;
 use crate::auth::caller::Caller;
-use crate::config::GRPC_MESSAGE_BYTES_MAX;
+use crate::net::forward::RemoteLeader;
 use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 use crate::status::{self, Reason};
@@ -44,25 +42,6 @@ pub struct LocalQueue {
     pub uid: QueueUid,
     /// Settings in force, with defaults filled in.
     pub settings: QueueSettings,
-}
-
-/// Another node that leads a group.
-#[derive(Clone)]
-pub struct RemoteLeader {
-    /// Id of the node.
-    pub node: NodeId,
-    /// Connection to its peer listener.
-    pub channel: Channel,
-}
-
-impl RemoteLeader {
-    /// For calls that this node makes by itself.
-    #[must_use]
-    pub fn client(&self) -> NodeClient {
-        NodeClient::new(self.channel.clone())
-            .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX)
-    }
 }
 
 /// The leader of a group.

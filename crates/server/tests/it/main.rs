@@ -18,6 +18,7 @@ mod dead_letters;
 mod delays;
 mod dispatch;
 mod errors;
+mod layers;
 mod local_api;
 mod members;
 mod memory;

@@ -16,13 +16,14 @@ use phalanx_raft::{Executor, RaftOptions};
 use phalanx_server::auth::access::AccessControl;
 use phalanx_server::auth::authorize::{AllowAll, Authorizer};
 use phalanx_server::config::{NodeConfig, PeerConfig};
+use phalanx_server::net::tcp::{TcpListen, bound_listener};
 use phalanx_server::net::tls::Tls;
+use phalanx_server::net::transport::{BoundListener, Listen};
+use phalanx_server::node::platform::{Platform, dialer};
 use phalanx_server::node::{Node, RunningNode, StartError};
+use phalanx_server::platform::SystemEntropy;
 use phalanx_server::platform::clock::{Clock, SystemClock};
 use phalanx_server::platform::threads::{ThreadExecutor, ThreadLogDriver};
-use phalanx_server::platform::{
-    BoundListener, Listen, Platform, SystemEntropy, TcpListen, bound_listener, dialer,
-};
 use phalanx_storage::checkpoint::{Engine, MemoryEngine};
 use phalanx_storage::disk::RealDisk;
 use tempfile::TempDir;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use phalanx_client::Connector;
 use phalanx_raft::Dialer;
-use phalanx_server::platform::Listen;
+use phalanx_server::net::transport::Listen;
 use serde::{Deserialize, Serialize};
 use turmoil::Sim;
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use phalanx_server::auth::audit;
 use phalanx_server::config::{self, AuditSection, NodeConfig};
-use phalanx_server::platform::Platform;
+use phalanx_server::node::platform::Platform;
 use phalanx_server::replica::traces::SpanSink;
 use phalanx_server::{Node, RunningNode};
 use tokio::io::AsyncReadExt as _;

@@ -185,7 +185,7 @@ async fn put_command(
 /// Changes the entries in the catalog. When the call is answered, the change is in force on this node.
 async fn change<Q>(call: &AdminCall<'_, Q>, replica: &Replica, command: CommandKind) -> Result<(), Status> {
     match submit(replica, call.deadline, command).await? {
-        Reply::Done => _ = call.state.access.load_rules(replica),
+        Reply::Done => _ = call.state.access.load_rules(&replica.group),
         other => return Err(status::unexpected_reply(other)),
     }
     // The other nodes learn from the next heartbeat that the change is committed. The caller may go to any of

@@ -24,16 +24,15 @@ use crate::auth::authorize::Target;
 use crate::auth::caller::{Caller, Listener};
 use crate::convert;
 use crate::net::call_metrics::refused_batches;
+use crate::net::frames::FrameStream;
 use crate::routing::node_state::NodeState;
 
 pub(super) use at_leader::{QueueCall, serve_at_leader};
 pub(crate) use payload::{
     accept_encoded, check_messages, deliveries_to_proto, new_messages, verify_checksums,
 };
-pub(crate) use payload::{read_messages, read_payloads};
 pub(super) use pipeline::Pipeline;
 pub(super) use stored_reply::stored_reply;
-pub(crate) use stream::{FrameStream, until_failure};
 pub(super) use stream::{first_frame, frame_channel, relay};
 
 /// The service, mounted on one listener.

@@ -5,15 +5,13 @@
 //! are stored and delivered as they are. The messages of a batch share one allocation, which is not that of
 //! the frame, so the frame can be freed.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::{Bytes, BytesMut};
 use phalanx_proto::{checksum, v1};
-use phalanx_raft::Group;
 use phalanx_state_machine::command::{DeliveryOptions, NewMessage};
-use phalanx_state_machine::ids::{Id128, QueueUid, Sequence, TimestampMs};
-use phalanx_state_machine::reply::{Delivery, Payload};
+use phalanx_state_machine::ids::{Id128, TimestampMs};
+use phalanx_state_machine::reply::Delivery;
 use phalanx_state_machine::wall_clock::WallClock;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
@@ -23,6 +21,7 @@ use super::limits::{
     ATTRIBUTE_BYTES_MAX, BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, DEDUPLICATION_ID_BYTES_MAX, GROUP_BYTES_MAX,
     HEADER_NAME_BYTES_MAX, HEADERS_BYTES_MAX, HEADERS_MAX, ROUTING_KEY_BYTES_MAX,
 };
+use crate::replica::payloads::read_payloads;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
@@ -220,55 +219,6 @@ pub async fn deliveries_to_proto(
     Ok(out.collect())
 }
 
-/// Reads messages, in order, and returns each with the value that came with it. Spilled payloads are read
-/// back; messages that are gone meanwhile are left out.
-///
-/// # Errors
-/// `UNAVAILABLE` when the checkpoint could not be read.
-pub async fn read_messages<T>(
-    group: &Group,
-    uid: QueueUid,
-    wanted: Vec<(Sequence, Payload, T)>,
-) -> Result<Vec<(v1::Message, T)>, Status> {
-    let found = read_payloads(group, uid, wanted).await?;
-    let there = found.into_iter().filter_map(|(sequence, payload, of)| Some((sequence, payload?, of)));
-    there.map(|(sequence, payload, of)| Ok((decode(sequence, payload)?, of))).collect()
-}
-
-/// As [`read_messages`], but returns them as they are stored, and `None` for those that are gone.
-///
-/// # Errors
-/// As [`read_messages`].
-pub async fn read_payloads<T>(
-    group: &Group,
-    uid: QueueUid,
-    wanted: Vec<(Sequence, Payload, T)>,
-) -> Result<Vec<(Sequence, Option<Bytes>, T)>, Status> {
-    let is_spilled = |payload: &Payload| matches!(payload, Payload::Spilled(_));
-    let spilled: Vec<Sequence> =
-        wanted.iter().filter(|(_, payload, _)| is_spilled(payload)).map(|(sequence, ..)| *sequence).collect();
-    let mut read = BTreeMap::new();
-    if !spilled.is_empty() {
-        read = group.payloads(uid, spilled).await.map_err(|error| {
-            tracing::error!(group_id = group.id(), uid, %error, "read-back failed");
-            status::unavailable("a message's body could not be read back here")
-        })?;
-    }
-    let with_payload = wanted.into_iter().map(|(sequence, payload, of)| match payload {
-        Payload::Resident(bytes) => (sequence, Some(bytes), of),
-        // A message may come twice, if its lease ended in between.
-        Payload::Spilled(_) => (sequence, read.get(&sequence).cloned(), of),
-    });
-    Ok(with_payload.collect())
-}
-
-fn decode(sequence: Sequence, payload: Bytes) -> Result<v1::Message, Status> {
-    v1::Message::decode(payload).map_err(|error| {
-        tracing::error!(sequence, %error, "a stored payload is not a message");
-        status::internal("a stored message cannot be decoded")
-    })
-}
-
 fn delivery_to_proto(
     delivery: Delivery,
     message: Bytes,
@@ -290,6 +240,8 @@ fn delivery_to_proto(
 
 #[cfg(test)]
 mod tests {
+    use phalanx_state_machine::reply::Payload;
+
     use super::*;
 
     #[test]

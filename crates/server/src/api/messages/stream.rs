@@ -1,7 +1,7 @@
 //! What both streaming RPCs share: the first frame, forwarding, and the channel for the answer.
 
-use futures::future::{BoxFuture, FutureExt as _};
-use futures::stream::{self, BoxStream, StreamExt as _};
+use futures::future::FutureExt as _;
+use futures::stream::{self, StreamExt as _};
 use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -10,12 +10,9 @@ use tonic::{Response, Status, Streaming};
 use super::limits::{FIRST_FRAME_DEADLINE, STREAM_FRAMES_MAX};
 use crate::auth::authorize::{self, Rule};
 use crate::auth::caller::Caller;
-use crate::net::forward;
-use crate::routing::router::RemoteLeader;
+use crate::net::forward::{self, RemoteLeader};
+use crate::net::frames::{FrameStream, until_failure};
 use crate::status;
-
-/// The frames of an answer.
-pub type FrameStream<A> = BoxStream<'static, Result<A, Status>>;
 
 /// Reads the first frame, which says what the stream is about.
 ///
@@ -63,22 +60,6 @@ where
     }
     let end = stream::once(client_error).filter_map(async |error| error.map(Err));
     Ok(Response::new(answers.chain(end).boxed()))
-}
-
-/// The frames of a stream, until `failure` ends it with a status.
-pub(crate) fn until_failure<A: Send + 'static>(
-    frames: FrameStream<A>,
-    failure: BoxFuture<'static, Status>,
-) -> FrameStream<A> {
-    let frames = stream::unfold(Some((frames, failure)), async |state| {
-        let (mut frames, mut failure) = state?;
-        tokio::select! {
-            biased;
-            error = &mut failure => Some((Err(error), None)),
-            frame = frames.next() => Some((frame?, Some((frames, failure)))),
-        }
-    });
-    frames.boxed()
 }
 
 /// The channel from a stream's task to its client.

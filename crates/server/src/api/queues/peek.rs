@@ -11,9 +11,9 @@ use super::selection::Matcher;
 use crate::api::messages::limits::{
     GROUPS_PAGE_DEFAULT, GROUPS_PAGE_MAX, PEEK_BYTES_MAX, PEEK_MESSAGES_DEFAULT, PEEK_MESSAGES_MAX,
 };
-use crate::api::messages::read_messages;
 use crate::convert;
 use crate::replica::Replica;
+use crate::replica::payloads::read_messages;
 use crate::status;
 
 /// A page of messages. Bodies that are not in memory are read back. Messages that were settled meanwhile are

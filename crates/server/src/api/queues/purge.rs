@@ -1,4 +1,4 @@
-//! `Queues.PurgeQueue`. A purge that keeps the messages in flight takes one entry for each page of the others.
+//! `Queues.PurgeQueue`. A purge that keeps the messages in flight takes an entry for each page of others.
 
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{CommandKind, Purge};

@@ -11,8 +11,8 @@ use tonic::Status;
 
 use super::peek::queue_gone;
 use crate::api::messages::limits::{PEEK_BYTES_MAX, PEEK_MESSAGES_MAX};
-use crate::api::messages::read_messages;
 use crate::replica::Replica;
+use crate::replica::payloads::read_messages;
 use crate::status;
 
 /// The conditions that a message must meet.

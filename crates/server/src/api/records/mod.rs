@@ -14,12 +14,12 @@ use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use crate::api::admin_call::{AdminApi, AdminCall, RequestTarget, submit, wait_founded};
-use crate::api::messages::FrameStream;
 use crate::auth::access::GATEWAY_PREFIX;
 use crate::auth::authorize::{self, Rule, Target, TargetKind};
 use crate::auth::caller::Listener;
 use crate::convert;
 use crate::net::forward::CallKind;
+use crate::net::frames::FrameStream;
 use crate::replica::Replica;
 use crate::status;
 

@@ -20,11 +20,11 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::record_to_proto;
-use crate::api::messages::FrameStream;
 use crate::api::retry::time_left;
 use crate::auth::authorize;
 use crate::auth::caller::Caller;
 use crate::net::forward;
+use crate::net::frames::FrameStream;
 use crate::replica::{CATALOG, Replica};
 use crate::routing::catalog_reader;
 use crate::routing::node_state::NodeState;

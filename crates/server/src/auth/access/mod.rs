@@ -21,21 +21,17 @@ use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use parking_lot::{Mutex, RwLock};
-use phalanx_raft::Executor;
+use phalanx_raft::{Executor, Group};
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::Quota;
 use phalanx_state_machine::machine::Machine;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tonic::Status;
 
 use crate::auth::audit::Audit;
 use crate::auth::authorize::{Action, Authorizer, Denied, Principal, Target};
 use crate::config::AccessSection;
-use crate::net::listener::connection::Connection;
-use crate::replica::{CATALOG, Replica};
-use crate::routing::catalog_reader;
-use crate::routing::node_state::NodeState;
 use crate::status;
 
 pub(crate) use gateway::GATEWAY_PREFIX;
@@ -52,22 +48,29 @@ use token::TokenVerifier;
 
 /// The user whose password is in `access.password_file`.
 pub const ADMINISTRATOR: &str = "user:administrator";
-/// Pause between two checks whether this node has the rules of the catalog's leader.
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(200);
-/// Longest wait for an answer of the catalog.
-const CATCH_UP_DEADLINE: Duration = Duration::from_secs(2);
 
-/// What is known about the client of a connection.
-#[derive(Clone, Debug, Default)]
-pub struct ClientConnection {
-    /// The URI in the client's certificate.
-    pub certificate: Option<Arc<str>>,
-    /// Why every call of this connection is refused.
-    pub refusal: Option<Arc<str>>,
-    /// Limits and counters of the connection.
-    pub connection: Arc<Connection>,
-    /// Who calls, for a call from this process. A connection never has this.
-    pub stated_caller: Option<Principal>,
+/// What the calls of one connection share when they are authenticated.
+#[derive(Debug)]
+pub struct ConnectionLogin {
+    /// Held while a password is checked: one at a time.
+    password_check: Semaphore,
+    /// Counts the connection in the quota of the last caller.
+    quota_permit: Mutex<Option<QuotaPermit>>,
+}
+
+impl Default for ConnectionLogin {
+    fn default() -> Self {
+        Self { password_check: Semaphore::new(1), quota_permit: Mutex::default() }
+    }
+}
+
+/// Where a call comes from.
+#[derive(Clone, Copy, Debug)]
+pub enum CallOrigin<'a> {
+    /// This process, which states who calls.
+    Local(&'a Principal),
+    /// A connection, with the URI in its certificate.
+    Remote(&'a ConnectionLogin, Option<&'a str>),
 }
 
 /// A call whose caller was authenticated.
@@ -232,18 +235,18 @@ impl AccessControl {
     pub async fn authenticate(
         &self,
         headers: &HeaderMap,
-        client: &ClientConnection,
+        origin: CallOrigin<'_>,
     ) -> Result<AuthenticatedCall, Status> {
-        let (principal, token_expires_at) = match &client.stated_caller {
-            Some(principal) => (principal.clone(), None),
-            None => self.identify(headers, client).await?,
+        let (principal, token_expires_at) = match origin {
+            CallOrigin::Local(principal) => (principal.clone(), None),
+            CallOrigin::Remote(login, certificate) => self.identify(headers, login, certificate).await?,
         };
         let Some((account, quota)) = self.account_of(&principal) else {
             return Ok(AuthenticatedCall { principal, token_expires_at, ..AuthenticatedCall::default() });
         };
-        if client.stated_caller.is_none() {
-            let mut permit = client.connection.quota_permit.lock();
-            if permit.as_ref().is_none_or(|seat| seat.name() != account.name()) {
+        if let CallOrigin::Remote(login, _) = origin {
+            let mut permit = login.quota_permit.lock();
+            if permit.as_ref().is_none_or(|held| held.name() != account.name()) {
                 *permit = Some(account.acquire(QuotaKind::Connections, quota.connections)?);
             }
         }
@@ -272,11 +275,12 @@ impl AccessControl {
     async fn identify(
         &self,
         headers: &HeaderMap,
-        client: &ClientConnection,
+        login: &ConnectionLogin,
+        certificate: Option<&str>,
     ) -> Result<(Principal, Option<Instant>), Status> {
         let Some(authorization) = headers.get(AUTHORIZATION) else {
-            let named = |uri: &Arc<str>| Principal::Named(format!("cert:{uri}"));
-            return Ok((client.certificate.as_ref().map_or(Principal::Anonymous, named), None));
+            let named = |uri| Principal::Named(format!("cert:{uri}"));
+            return Ok((certificate.map_or(Principal::Anonymous, named), None));
         };
         let authorization = authorization.to_str().unwrap_or_default();
         if let (Some(token), Some(tokens)) = (bearer(authorization), &self.tokens) {
@@ -295,7 +299,7 @@ impl AccessControl {
         })?;
         // Passwords of one connection are checked one after the other, so a client that guesses slows down
         // only itself.
-        let _permit = client.connection.password_check.acquire().await;
+        let _permit = login.password_check.acquire().await;
         Ok((Principal::Named(self.check_password(&user, password).await?), None))
     }
 
@@ -324,35 +328,20 @@ impl AccessControl {
         Err(status::unavailable("the node has just started and does not know all access rules yet"))
     }
 
-    /// Waits until the rules here are those that the catalog's leader has.
-    pub async fn catch_up(self: Arc<Self>, state: Arc<NodeState>) {
-        let all = async {
-            while !self.has_caught_up(&state).await {
-                tokio::time::sleep(CATCH_UP_PAUSE).await;
-            }
-            self.is_current.store(true, Ordering::Relaxed);
-        };
-        state.stop.run_until_cancelled(all).await;
+    /// Notes that this node has had the same rules as the catalog's leader.
+    pub(crate) fn mark_current(&self) {
+        self.is_current.store(true, Ordering::Relaxed);
     }
 
-    async fn has_caught_up(&self, state: &NodeState) -> bool {
-        let catalog = state.catalog();
-        if catalog.is_leader() {
-            let is_known = catalog_reader::linearize(catalog, CATCH_UP_DEADLINE).await.is_ok();
-            return is_known && self.digest.load(Ordering::Relaxed) == catalog.group.read(rules_digest);
-        }
-        let Some(leader) = state.peers.serving_leader(CATALOG).await else { return false };
-        let response = state.peers.ask_leadership(leader, CATALOG).await;
-        // A node of an older version sends no digest.
-        response.is_some_and(|word| {
-            word.access_digest.is_none_or(|digest| digest == self.digest.load(Ordering::Relaxed))
-        })
+    /// Digest of the rules that are in force here.
+    pub(crate) fn loaded_digest(&self) -> u64 {
+        self.digest.load(Ordering::Relaxed)
     }
 
     /// Loads the rules from this node's replica of the catalog, and returns their digest.
-    pub fn load_rules(&self, catalog: &Replica) -> u64 {
+    pub fn load_rules(&self, catalog: &Group) -> u64 {
         let _learning = self.load_lock.lock();
-        let (digest, table) = catalog.group.read(|machine| {
+        let (digest, table) = catalog.read(|machine| {
             let catalog = machine.catalog_state();
             let entries = catalog.iter().flat_map(|catalog| catalog.access());
             let mut table = AccessTable::new(entries, &self.administrators);
@@ -366,18 +355,6 @@ impl AccessControl {
         self.digest.store(digest, Ordering::Relaxed);
         self.changes.send_modify(|version| *version += 1);
         digest
-    }
-
-    /// Loads the rules again whenever they change, until the node stops. `loaded_digest` is that of the
-    /// current rules.
-    pub async fn follow_rules(self: Arc<Self>, catalog: Arc<Replica>, mut loaded_digest: u64) {
-        while catalog
-            .wait_until(|machine| (rules_digest(machine) != loaded_digest).then_some(()))
-            .await
-            .is_some()
-        {
-            loaded_digest = self.load_rules(&catalog);
-        }
     }
 }
 
@@ -451,7 +428,7 @@ mod tests {
     #[tokio::test]
     async fn a_user_is_who_gives_the_password_now_and_when_it_has_changed() {
         let access = with_password("correct horse\n").unwrap();
-        let none = ClientConnection::default();
+        let login = ConnectionLogin::default();
         let ann = |password: &str| {
             let password = password::hash(password).unwrap();
             let ann = Access { name: "user:ann".into(), password, ..Access::default() };
@@ -467,32 +444,29 @@ mod tests {
             ("ann", "correct horse", false),
             ("bob", "battery staple", false),
         ] {
-            let who = access.identify(&giving(user, password), &none).await;
+            let who = access.identify(&giving(user, password), &login, None).await;
             let expected = is_right.then(|| Principal::Named(format!("user:{user}")));
             assert_eq!(who.ok().map(|(who, _)| who), expected, "{user} with {password:?}");
         }
         ann("another one");
-        assert!(access.identify(&giving("ann", "battery staple"), &none).await.is_err());
-        assert!(access.identify(&giving("ann", "another one"), &none).await.is_ok());
+        assert!(access.identify(&giving("ann", "battery staple"), &login, None).await.is_err());
+        assert!(access.identify(&giving("ann", "another one"), &login, None).await.is_ok());
     }
 
     #[tokio::test]
     async fn who_gives_no_password_is_who_the_certificate_says() {
         let access = with_password("correct horse").unwrap();
-        let certificate = ClientConnection {
-            certificate: Some("phalanx:client:billing".into()),
-            ..ClientConnection::default()
-        };
-        let (who, _) = access.identify(&HeaderMap::new(), &certificate).await.unwrap();
+        let (login, certificate) = (ConnectionLogin::default(), Some("phalanx:client:billing"));
+        let (who, _) = access.identify(&HeaderMap::new(), &login, certificate).await.unwrap();
         assert_eq!(who, Principal::Named("cert:phalanx:client:billing".into()));
-        let (nobody, _) = access.identify(&HeaderMap::new(), &ClientConnection::default()).await.unwrap();
+        let (nobody, _) = access.identify(&HeaderMap::new(), &login, None).await.unwrap();
         assert_eq!(nobody, Principal::Anonymous);
         assert!(access.authorize(&nobody, Action::Observe, &Target::Cluster).is_err());
         // A wrong password is not made good by a certificate.
-        assert!(access.identify(&giving("administrator", "wrong"), &certificate).await.is_err());
+        assert!(access.identify(&giving("administrator", "wrong"), &login, certificate).await.is_err());
         for header in ["", "Basic", "Basic !", "Basic YQ==", "Bearer YTpi"] {
             let headers = HeaderMap::from_iter([(AUTHORIZATION, header.parse().unwrap())]);
-            assert!(access.identify(&headers, &certificate).await.is_err(), "{header:?}");
+            assert!(access.identify(&headers, &login, certificate).await.is_err(), "{header:?}");
         }
     }
 

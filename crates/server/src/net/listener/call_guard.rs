@@ -13,9 +13,9 @@ use tokio::time::Sleep;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::connection::Connection;
+use super::connection::{ClientConnection, Connection};
 use super::request_budget::{HeldMemory, RequestBudget};
-use crate::auth::access::{Account, AuthenticatedCall, ClientConnection};
+use crate::auth::access::{Account, AuthenticatedCall};
 use crate::auth::authorize::{
     CONSUME, CREATE_BACKUP, LIST_RECORDS, PEEK, READ_LOG, RECEIVE, RESTORE_BACKUP, Rule, SEND, SEND_STREAM,
     TRANSACT, WATCH_RECORDS,

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::auth::access::QuotaPermit;
+use crate::auth::access::{CallOrigin, ConnectionLogin};
+use crate::auth::authorize::Principal;
 
 /// Messages up to this size count for their connection alone, bytes: no other connection waits for them.
 pub const SMALL_BYTES_MAX: usize = 64 * 1024;
@@ -39,6 +40,26 @@ const COUNTED_BYTES_MIN: usize = 8 * 1024;
 /// Unread answers of all connections of this process, bytes: they share its memory.
 static UNREAD_BYTES: AtomicUsize = AtomicUsize::new(0);
 
+/// What is known about the client of a connection.
+#[derive(Clone, Debug, Default)]
+pub struct ClientConnection {
+    /// The URI in the client's certificate.
+    pub certificate: Option<Arc<str>>,
+    /// Why every call of this connection is refused.
+    pub refusal: Option<Arc<str>>,
+    /// Limits and counters of the connection.
+    pub connection: Arc<Connection>,
+    /// Who calls, for a call from this process. A connection never has this.
+    pub stated_caller: Option<Principal>,
+}
+
+impl ClientConnection {
+    pub(super) fn origin(&self) -> CallOrigin<'_> {
+        let remote = CallOrigin::Remote(&self.connection.login, self.certificate.as_deref());
+        self.stated_caller.as_ref().map_or(remote, CallOrigin::Local)
+    }
+}
+
 /// Limits and counters of one client connection.
 #[derive(Debug)]
 pub struct Connection {
@@ -50,10 +71,7 @@ pub struct Connection {
     pub(super) waiting_requests: Arc<Semaphore>,
     /// Calls that may still peek at messages.
     pub(super) peeks: Arc<Semaphore>,
-    /// Held while a password is checked: one at a time.
-    pub(crate) password_check: Semaphore,
-    /// Counts the connection in the quota of the last caller.
-    pub(crate) quota_permit: Mutex<Option<QuotaPermit>>,
+    login: ConnectionLogin,
     unread_bytes: AtomicUsize,
     read_progress: Mutex<ReadProgress>,
 }
@@ -73,8 +91,7 @@ impl Default for Connection {
             large_bytes: Arc::new(Semaphore::new(LARGE_BYTES_PER_CONNECTION)),
             waiting_requests: Arc::new(Semaphore::new(WAITING_REQUESTS_MAX)),
             peeks: Arc::new(Semaphore::new(PEEKS_MAX)),
-            password_check: Semaphore::new(1),
-            quota_permit: Mutex::default(),
+            login: ConnectionLogin::default(),
             unread_bytes: AtomicUsize::new(0),
             read_progress: Mutex::default(),
         }

@@ -19,8 +19,9 @@ use tonic::body::Body;
 use tonic::{ConnectError, Status};
 use tower::Service;
 
+use super::connection::ClientConnection;
 use super::{ClientRoutes, ShutdownSignals};
-use crate::auth::access::{ClientConnection, stated_caller};
+use crate::auth::access::stated_caller;
 use crate::status;
 
 /// Answers calls of `phalanx.v1` from this process. See

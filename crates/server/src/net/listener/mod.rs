@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use phalanx_proto::DESCRIPTORS;
-use phalanx_proto::raft::v1::node_server::NodeServer;
+use phalanx_proto::raft::v1::node_server::{Node as NodeService, NodeServer};
 use phalanx_raft::Groups;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
@@ -24,12 +24,12 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tower::Service;
 
-use crate::auth::access::{AccessControl, AuthenticatedCall, ClientConnection};
+use crate::auth::access::{AccessControl, AuthenticatedCall};
 use crate::config::{GRPC_MESSAGE_BYTES_MAX, Limits};
 use crate::net::call_metrics::ClientCalls;
-use crate::node::peer_service::NodeService;
-use crate::platform::{BoundListener, CallService};
+use crate::net::transport::{BoundListener, CallService};
 use crate::status;
+use connection::ClientConnection;
 
 use call_guard::ActiveCall;
 pub use local::LocalApi;
@@ -106,7 +106,7 @@ pub async fn serve_clients(
 /// When the listener fails for good.
 pub async fn serve_peers(
     mut bound: BoundListener,
-    node: NodeService,
+    node: impl NodeService,
     late: LateRoutes,
     shutdown: ShutdownSignals,
 ) -> Result<(), tonic::transport::Error> {
@@ -199,7 +199,7 @@ impl ClientRoutes {
             (self.routes.clone(), Arc::clone(&self.access), self.budget.clone());
         Box::pin(async move {
             let client = client.unwrap_or_default();
-            let authenticated = match access.authenticate(request.headers(), &client).await {
+            let authenticated = match access.authenticate(request.headers(), client.origin()).await {
                 Ok(guest) => guest,
                 Err(refusal) => return Ok(refusal.into_http()),
             };

@@ -14,8 +14,8 @@ use tokio::time::{Instant, Sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
 
-use crate::auth::access::ClientConnection;
-use crate::platform::{AcceptedConnection, BoundListener};
+use super::connection::ClientConnection;
+use crate::net::transport::{AcceptedConnection, BoundListener};
 
 /// A connection that accepts no byte for this long is cut: it could not even be told that it ends.
 const WRITE_STALL_MAX: Duration = Duration::from_secs(20);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use phalanx_server::net::listener::ShutdownSignals;
-use phalanx_server::platform::{CallService, CallTransport};
+use phalanx_server::net::transport::{CallService, CallTransport};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;

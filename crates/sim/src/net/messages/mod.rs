@@ -26,7 +26,8 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use phalanx_client::{Channel, Connector};
 use phalanx_raft::{ConnectionPurpose, Dialer};
-use phalanx_server::platform::{BoundListener, Listen, peer_endpoint};
+use phalanx_server::net::tcp::peer_endpoint;
+use phalanx_server::net::transport::{BoundListener, Listen};
 use tonic::transport::Endpoint;
 use turmoil::Sim;
 

@@ -11,7 +11,7 @@ use http_body::{Body as _, Frame};
 use phalanx_client::Channel;
 use phalanx_proto::channel::CallError;
 use phalanx_server::net::listener::ShutdownSignals;
-use phalanx_server::platform::CallService;
+use phalanx_server::net::transport::CallService;
 use tokio::sync::{Semaphore, mpsc};
 use tonic::body::Body;
 use tonic::transport::Endpoint;

@@ -1,30 +1,16 @@
-//! Watches whether the disks have space for more messages.
-//!
-//! While less than `limits.disk_free_bytes` is free, messages are refused. Consumers go on, in space that the
-//! log and the checkpoint store keep back. A leader also looks at its followers: a majority of the replicas
-//! must have space for what it accepts. A node that is short of space while the others are not hands over its
-//! leaderships, so that one full disk of three stops nobody.
+//! Measures the free space of the disk, and keeps some back for checkpoints.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use phalanx_raft::Executor;
-use phalanx_state_machine::ids::NodeId;
 use phalanx_storage::checkpoint::Engine;
 use phalanx_storage::disk::{Disk, DiskSpace};
 use tokio::sync::oneshot;
-use tokio::time::Instant;
 
 use crate::config::NodeConfig;
-use crate::node::shutdown::hand_over_leadership;
-use crate::platform::Platform;
-use crate::replica::Replica;
-use crate::routing::node_state::NodeState;
 
-/// Time between two checks of the disk.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Default of `limits.disk_free_bytes`: messages are refused while less is free.
 const FREE_BYTES_MIN: u64 = 256 * 1024 * 1024;
 /// On a small file system, the default is its size divided by this.
@@ -36,9 +22,6 @@ const RESERVE_DIVISOR: u64 = 32;
 /// Messages are accepted again when there is more free than the limit: by the limit divided by this.
 /// Otherwise the first ones would reach it again.
 const RESUME_DIVISOR: u64 = 8;
-/// Wait before a node hands over its leaderships. Nodes that share a disk all notice a lack of space within
-/// this time.
-const HAND_OVER_AFTER: Duration = Duration::from_secs(3);
 
 /// Watches the disk of this node.
 pub struct DiskMonitor {
@@ -74,13 +57,18 @@ fn is_low(was_low: bool, free_bytes: u64, min_bytes: u64, is_reserve_complete: b
 }
 
 impl DiskMonitor {
-    /// Watches the disk that holds the data directory, once [`run`] is called.
+    /// Watches the disk that holds the data directory.
     #[must_use]
-    pub fn new(config: &NodeConfig, platform: &Platform) -> Arc<Self> {
+    pub fn new(
+        config: &NodeConfig,
+        disk: Arc<dyn Disk>,
+        engine: Arc<dyn Engine>,
+        executor: Arc<dyn Executor>,
+    ) -> Arc<Self> {
         Arc::new(Self {
-            disk: Arc::clone(&platform.disk),
-            engine: Arc::clone(&platform.engine),
-            executor: Arc::clone(&platform.executor),
+            disk,
+            engine,
+            executor,
             dir: config.node.data_dir.clone(),
             configured_bytes: config.limits.disk_free_bytes,
             free_bytes: AtomicU64::new(u64::MAX),
@@ -101,7 +89,7 @@ impl DiskMonitor {
     }
 
     /// Checks the disk, on a thread that may block.
-    async fn check(&self) {
+    pub async fn check(&self) {
         let (disk, engine, dir) = (Arc::clone(&self.disk), Arc::clone(&self.engine), self.dir.clone());
         let (done, found) = oneshot::channel();
         self.executor.blocking(Box::new(move || {
@@ -139,48 +127,6 @@ impl DiskMonitor {
             _ => {}
         }
     }
-}
-
-/// Checks the disk, and tells the groups whether to accept messages, until the node stops.
-pub async fn run(state: Arc<NodeState>) {
-    let stop = state.stop.clone();
-    stop.run_until_cancelled(watch(&state)).await;
-}
-
-async fn watch(state: &NodeState) {
-    let mut low_since = None;
-    loop {
-        state.disk_monitor.check().await;
-        let is_low = state.disk_monitor.is_low();
-        let others_are_low = state.peers.all().iter().any(|(_, peer)| peer.disk_is_low());
-        let since = *low_since.get_or_insert_with(Instant::now);
-        let may_hand_over = is_low && since.elapsed() >= HAND_OVER_AFTER;
-        if !is_low || may_hand_over {
-            low_since = None;
-        }
-        for replica in state.replicas() {
-            let refuses = is_low || (others_are_low && !majority_has_space(state, &replica));
-            replica.batcher.refuse_messages(refuses);
-            if may_hand_over && replica.is_leader() && majority_has_space(state, &replica) {
-                hand_over_leadership(state, &replica, |node| has_space(state, node)).await;
-            }
-        }
-        tokio::time::sleep(CHECK_INTERVAL).await;
-    }
-}
-
-/// Whether a node probably has space for what it is sent.
-fn has_space(state: &NodeState, node: NodeId) -> bool {
-    if node == state.node() {
-        return !state.disk_monitor.is_low();
-    }
-    state.peers.get(node).is_some_and(|peer| peer.is_reachable() && !peer.disk_is_low())
-}
-
-fn majority_has_space(state: &NodeState, replica: &Replica) -> bool {
-    let voters = replica.group.status().voters;
-    let with_room = voters.values().filter(|voter| has_space(state, voter.node)).count();
-    with_room * 2 > voters.len()
 }
 
 #[cfg(test)]

@@ -1,0 +1,46 @@
+//! Keeps this node's table of access rules equal to the catalog.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::auth::access::{AccessControl, rules_digest};
+use crate::replica::{CATALOG, Replica};
+use crate::routing::catalog_reader;
+use crate::routing::node_state::NodeState;
+
+/// Pause between two checks whether this node has the rules of the catalog's leader.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(200);
+/// Longest wait for an answer of the catalog.
+const CATCH_UP_DEADLINE: Duration = Duration::from_secs(2);
+
+/// Loads the rules again whenever they change, until the node stops. `loaded_digest` is that of the current
+/// rules.
+pub(super) async fn follow(access: Arc<AccessControl>, catalog: Arc<Replica>, mut loaded_digest: u64) {
+    while catalog.wait_until(|machine| (rules_digest(machine) != loaded_digest).then_some(())).await.is_some()
+    {
+        loaded_digest = access.load_rules(&catalog.group);
+    }
+}
+
+/// Waits until the rules here are those that the catalog's leader has.
+pub(super) async fn catch_up(state: Arc<NodeState>) {
+    let all = async {
+        while !has_caught_up(&state).await {
+            tokio::time::sleep(CATCH_UP_PAUSE).await;
+        }
+        state.access.mark_current();
+    };
+    state.stop.run_until_cancelled(all).await;
+}
+
+async fn has_caught_up(state: &NodeState) -> bool {
+    let catalog = state.catalog();
+    if catalog.is_leader() {
+        let is_known = catalog_reader::linearize(catalog, CATCH_UP_DEADLINE).await.is_ok();
+        return is_known && state.access.loaded_digest() == catalog.group.read(rules_digest);
+    }
+    let Some(leader) = state.peers.serving_leader(CATALOG).await else { return false };
+    let Some(response) = state.peers.ask_leadership(leader, CATALOG).await else { return false };
+    // A node of an older version sends no digest.
+    response.access_digest.is_none_or(|digest| digest == state.access.loaded_digest())
+}

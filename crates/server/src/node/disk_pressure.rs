@@ -1,0 +1,64 @@
+//! Watches whether the disks have space for more messages.
+//!
+//! While less than `limits.disk_free_bytes` is free, messages are refused. Consumers go on, in space that the
+//! log and the checkpoint store keep back. A leader also looks at its followers: a majority of the replicas
+//! must have space for what it accepts. A node that is short of space while the others are not hands over its
+//! leaderships, so that one full disk of three stops nobody.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_state_machine::ids::NodeId;
+use tokio::time::Instant;
+
+use super::shutdown::hand_over_leadership;
+use crate::replica::Replica;
+use crate::routing::node_state::NodeState;
+
+/// Time between two checks of the disk.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Wait before a node hands over its leaderships. Nodes that share a disk all notice a lack of space within
+/// this time.
+const HAND_OVER_AFTER: Duration = Duration::from_secs(3);
+
+/// Checks the disk, and tells the groups whether to accept messages, until the node stops.
+pub async fn run(state: Arc<NodeState>) {
+    let stop = state.stop.clone();
+    stop.run_until_cancelled(watch(&state)).await;
+}
+
+async fn watch(state: &NodeState) {
+    let mut low_since = None;
+    loop {
+        state.disk_monitor.check().await;
+        let is_low = state.disk_monitor.is_low();
+        let others_are_low = state.peers.all().iter().any(|(_, peer)| peer.disk_is_low());
+        let since = *low_since.get_or_insert_with(Instant::now);
+        let may_hand_over = is_low && since.elapsed() >= HAND_OVER_AFTER;
+        if !is_low || may_hand_over {
+            low_since = None;
+        }
+        for replica in state.replicas() {
+            let refuses = is_low || (others_are_low && !majority_has_space(state, &replica));
+            replica.batcher.refuse_messages(refuses);
+            if may_hand_over && replica.is_leader() && majority_has_space(state, &replica) {
+                hand_over_leadership(state, &replica, |node| has_space(state, node)).await;
+            }
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Whether a node probably has space for what it is sent.
+fn has_space(state: &NodeState, node: NodeId) -> bool {
+    if node == state.node() {
+        return !state.disk_monitor.is_low();
+    }
+    state.peers.get(node).is_some_and(|peer| peer.is_reachable() && !peer.disk_is_low())
+}
+
+fn majority_has_space(state: &NodeState, replica: &Replica) -> bool {
+    let voters = replica.group.status().voters;
+    let with_room = voters.values().filter(|voter| has_space(state, voter.node)).count();
+    with_room * 2 > voters.len()
+}

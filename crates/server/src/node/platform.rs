@@ -1,0 +1,142 @@
+//! The node's platform: clocks, randomness, disk, checkpoint store, network and threads, as traits.
+//!
+//! Production uses the operating system's ([`Platform::production`]), the simulation brings its own. Nothing
+//! else in this crate may open a file or a socket, start a thread, or ask for the time or for random bytes.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use phalanx_raft::{Dialer, Executor, RaftOptions};
+use phalanx_storage::checkpoint::{self, Engine};
+use phalanx_storage::disk::{Disk, RealDisk};
+
+use crate::auth::access::{AccessControl, AccessError};
+use crate::auth::authorize::{AllowAll, Authorizer};
+use crate::config::{EngineKind, NodeConfig};
+use crate::net::tcp::{TcpDialer, TcpListen};
+use crate::net::tls::{Tls, TlsDialer, TlsError};
+use crate::net::transport::Listen;
+use crate::platform::clock::{Clock, SystemClock};
+use crate::platform::threads::{LogDriver, ThreadExecutor, ThreadLogDriver};
+use crate::platform::{Entropy, SystemEntropy};
+use crate::replica::traces::SpanSink;
+
+/// Everything that a node needs from outside: see the module.
+#[derive(Clone)]
+pub struct Platform {
+    /// Wall clock and monotonic clock.
+    pub clock: Arc<dyn Clock>,
+    /// Source of new ids.
+    pub entropy: Arc<dyn Entropy>,
+    /// Holds the identity files and the log.
+    pub disk: Arc<dyn Disk>,
+    /// Checkpoint store.
+    pub engine: Arc<dyn Engine>,
+    /// Opens connections to peers.
+    pub dialer: Arc<dyn Dialer>,
+    /// Certificates of all connections; `None`: connections are not encrypted.
+    pub tls: Option<Arc<Tls>>,
+    /// Opens listeners.
+    pub listen: Arc<dyn Listen>,
+    /// Runs the blocking jobs of the groups.
+    pub executor: Arc<dyn Executor>,
+    /// Runs the log's committer.
+    pub log_driver: Arc<dyn LogDriver>,
+    /// Authenticates clients. With `[access]` in the configuration it also authorizes their calls.
+    pub access: Arc<AccessControl>,
+    /// Authorizes calls when `[access]` is not configured.
+    pub authorizer: Arc<dyn Authorizer>,
+    /// Receives the spans of traced messages; `None`: no traces are made.
+    pub span_sink: Option<Arc<dyn SpanSink>>,
+    /// Limits and intervals of the Raft groups.
+    pub raft: RaftOptions,
+    /// Called once when the node must not go on, for example after a failed sync. The binary exits with an
+    /// error. A function that returns must make sure that nothing is acknowledged afterwards.
+    pub on_fatal: Arc<dyn Fn(String) + Send + Sync>,
+}
+
+/// Why the platform could not be set up.
+#[derive(Debug, thiserror::Error)]
+pub enum PlatformError {
+    /// The checkpoint store could not be opened.
+    #[error("open the checkpoint store in {dir}")]
+    Checkpoint {
+        /// Its directory.
+        dir: String,
+        /// Why.
+        source: phalanx_storage::Error,
+    },
+    /// The certificates could not be loaded.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The access configuration could not be loaded.
+    #[error(transparent)]
+    Access(#[from] AccessError),
+    /// The threads for blocking work could not be started.
+    #[error("start threads for blocking work")]
+    Threads(#[from] io::Error),
+}
+
+impl Platform {
+    /// The operating system's platform, with the checkpoint store in the node's data directory.
+    ///
+    /// # Errors
+    /// When the certificates or the access configuration cannot be loaded, the store does not open, or no
+    /// thread can be started.
+    pub fn production(
+        config: &NodeConfig,
+        on_fatal: Arc<dyn Fn(String) + Send + Sync>,
+    ) -> Result<Self, PlatformError> {
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        let dir = config.node.data_dir.join("checkpoint");
+        let tls = Tls::load(&config.tls, config.access.enabled)?;
+        let executor = Arc::new(ThreadExecutor::start()?);
+        Ok(Self {
+            clock: Arc::new(SystemClock::default()),
+            entropy: Arc::new(SystemEntropy),
+            engine: open_engine(disk.as_ref(), config, &dir)?,
+            disk,
+            dialer: dialer(tls.as_ref()),
+            tls,
+            listen: Arc::new(TcpListen),
+            access: AccessControl::load(&config.access, Arc::clone(&executor) as Arc<dyn Executor>)?,
+            executor,
+            log_driver: Arc::new(ThreadLogDriver),
+            authorizer: Arc::new(AllowAll),
+            span_sink: None,
+            raft: RaftOptions::default(),
+            on_fatal,
+        })
+    }
+}
+
+/// Connections to peers over TCP, with TLS or without.
+#[must_use]
+pub fn dialer(tls: Option<&Arc<Tls>>) -> Arc<dyn Dialer> {
+    match tls {
+        Some(tls) => Arc::new(TlsDialer(Arc::clone(tls))),
+        None => Arc::new(TcpDialer),
+    }
+}
+
+/// Opens the checkpoint store. In a cluster, a damaged store is quarantined and filled again from the peers.
+/// A single node has no peers, so it refuses to start instead.
+fn open_engine(disk: &dyn Disk, config: &NodeConfig, dir: &Path) -> Result<Arc<dyn Engine>, PlatformError> {
+    let wrap = |source| PlatformError::Checkpoint { dir: dir.display().to_string(), source };
+    disk.create_dir_all(dir).map_err(wrap)?;
+    let (name, open): (_, fn(&Path) -> _) = match config.checkpoint.engine {
+        EngineKind::Sled => ("sled", checkpoint::open_sled),
+        EngineKind::Redb => ("redb", checkpoint::open_redb),
+    };
+    let path = dir.join(name);
+    if config.members().len() == 1 {
+        return open(&path).map_err(wrap);
+    }
+    let (engine, quarantined) = checkpoint::open_or_quarantine(&path, open).map_err(wrap)?;
+    if let Some(quarantined) = quarantined {
+        let (kept, why) = (quarantined.path.display(), quarantined.why);
+        tracing::error!(%kept, why, "the checkpoint store is damaged and was set aside: its replicas are refilled from their peers");
+    }
+    Ok(engine)
+}
