@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
-use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -16,6 +16,9 @@ use super::{BODY_TIMEOUT, HttpLimits};
 
 /// Memory is counted in units of this size, bytes, because a semaphore has at most 2^32 permits.
 const MEMORY_UNIT: usize = 1024;
+/// Part of each body and answer that is not counted, bytes: the number of connections bounds it. So small
+/// calls are served while slow clients hold all the counted memory.
+pub(super) const UNCOUNTED_BYTES: usize = 16 * 1024;
 
 /// Memory for the bodies of all requests of a listener, and as much for answers that clients have not read.
 #[derive(Clone)]
@@ -35,36 +38,43 @@ impl RequestMemory {
         }
     }
 
-    /// Reads a body as soon as there is memory for it. The memory is in use until the permit is dropped.
-    pub(super) async fn read(&self, body: Incoming) -> Result<(Bytes, OwnedSemaphorePermit), StatusCode> {
-        // Without a length, the body may have any size up to the limit.
-        let size = body.size_hint().exact().map_or(self.body_bytes_max, |size| size as usize);
-        if size > self.body_bytes_max {
+    /// Reads a body. Its memory is in use until the permit is dropped. Memory is taken as the bytes arrive,
+    /// because a client that only announces a length must not keep it from others.
+    pub(super) async fn read(&self, mut body: Incoming) -> Result<(Bytes, OwnedSemaphorePermit), StatusCode> {
+        let size_max = body.size_hint().exact().map_or(self.body_bytes_max, |size| size as usize);
+        if size_max > self.body_bytes_max {
             return Err(StatusCode::PAYLOAD_TOO_LARGE);
         }
         let read = async {
-            let units = size.div_ceil(MEMORY_UNIT) as u32;
-            let permit = Arc::clone(&self.free).acquire_many_owned(units).await;
-            let mut permit = permit.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)?;
-            match Limited::new(body, self.body_bytes_max).collect().await {
-                Ok(collected) => {
-                    let bytes = collected.to_bytes();
-                    // A body without a length is mostly smaller than what was reserved for it.
-                    let unused = permit.num_permits().saturating_sub(bytes.len().div_ceil(MEMORY_UNIT));
-                    drop(permit.split(unused));
-                    Ok((bytes, permit))
+            let (mut bytes, mut permit) = (Vec::new(), self.take(0)?);
+            while let Some(frame) = body.frame().await {
+                let Ok(data) = frame.map_err(|_| StatusCode::BAD_REQUEST)?.into_data() else { continue };
+                let size = bytes.len() + data.len();
+                if size > size_max {
+                    return Err(StatusCode::PAYLOAD_TOO_LARGE);
                 }
-                Err(error) if error.is::<LengthLimitError>() => Err(StatusCode::PAYLOAD_TOO_LARGE),
-                Err(_) => Err(StatusCode::BAD_REQUEST),
+                if size > bytes.capacity() {
+                    let capacity = size.next_power_of_two().min(size_max);
+                    permit.merge(self.take(counted_units(capacity) - permit.num_permits())?);
+                    bytes.reserve_exact(capacity - bytes.len());
+                }
+                bytes.extend_from_slice(&data);
             }
+            Ok((bytes.into(), permit))
         };
         tokio::time::timeout(BODY_TIMEOUT, read).await.unwrap_or(Err(StatusCode::REQUEST_TIMEOUT))
+    }
+
+    /// Never waits: requests that each hold a part of the memory would wait for each other.
+    fn take(&self, units: usize) -> Result<OwnedSemaphorePermit, StatusCode> {
+        let permit = Arc::clone(&self.free).try_acquire_many_owned(units as u32);
+        permit.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)
     }
 
     /// Reserves memory for a response until its client has read it. `None`: there is not enough, because many
     /// clients do not read.
     pub(super) fn hold(&self, mut response: Response<ResponseBody>) -> Option<Response<ResponseBody>> {
-        let units = response.body().bytes.len() / MEMORY_UNIT;
+        let units = counted_units(response.body().bytes.len());
         if units > 0 {
             let permit = Arc::clone(&self.free_for_answers).try_acquire_many_owned(units as u32).ok()?;
             let body = response.body_mut();
@@ -73,6 +83,10 @@ impl RequestMemory {
         }
         Some(response)
     }
+}
+
+fn counted_units(bytes: usize) -> usize {
+    bytes.saturating_sub(UNCOUNTED_BYTES).div_ceil(MEMORY_UNIT)
 }
 
 /// An answer that is being written.

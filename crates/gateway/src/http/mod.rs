@@ -1,6 +1,6 @@
 //! An HTTP/1.1 listener that reads whole requests, within limits, and drains before it ends.
 //!
-//! Invariants: a request that waits for memory has not been read. When a client goes away before it has its
+//! Invariants: a request for which there is no memory is refused. When a client goes away before it has its
 //! answer, the future that makes the answer is dropped.
 
 mod body;
@@ -92,6 +92,10 @@ mod tests {
 
     impl Server {
         fn start() -> Self {
+            Self::with(HttpLimits { connections: 2, body_bytes: 8, memory_bytes: 8 })
+        }
+
+        fn with(limits: HttpLimits) -> Self {
             let (connect, incoming) = mpsc::unbounded();
             let (active, shutdown) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
             let counter = Arc::clone(&active);
@@ -106,17 +110,19 @@ mod tests {
                     Response::new(ResponseBody::from(request.into_body()))
                 }
             };
-            let limits = HttpLimits { connections: 2, body_bytes: 8, memory_bytes: 8 };
             let ended = tokio::spawn(serve(incoming.boxed(), service, limits, shutdown.clone()));
             Self { connect, active, shutdown, ended }
         }
 
         async fn send(&self, path: &str, body: &str) -> DuplexStream {
+            self.send_part(path, body, body.len()).await
+        }
+
+        async fn send_part(&self, path: &str, body: &str, length: usize) -> DuplexStream {
             let (mut ours, theirs) = tokio::io::duplex(4_096);
             self.connect.unbounded_send(Ok(Box::new(theirs))).expect("it listens");
             let request = format!(
-                "POST {path} HTTP/1.1\r\nhost: h\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
-                body.len()
+                "POST {path} HTTP/1.1\r\nhost: h\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
             );
             // A refused connection may be closed before everything is written.
             let _ = ours.write_all(request.as_bytes()).await;
@@ -141,6 +147,21 @@ mod tests {
         let server = Server::start();
         assert!(read(server.send("/", "12345678").await).await.ends_with("\r\n\r\n12345678"));
         assert!(read(server.send("/", "123456789").await).await.starts_with("HTTP/1.1 413"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_clients_hold_only_what_they_have_sent_and_never_keep_small_calls_out() {
+        let size = 8 * body::UNCOUNTED_BYTES;
+        let server = Server::with(HttpLimits { connections: 9, body_bytes: size, memory_bytes: size });
+        let (large, started) = ("x".repeat(size), tokio::time::Instant::now());
+        let _announced = server.send_part("/", "x", size).await;
+        assert!(read(server.send("/", &large).await).await.ends_with(&large));
+        let unfinished = server.send_part("/", &large[1..], size).await;
+        assert!(read(server.send("/", &large).await).await.starts_with("HTTP/1.1 503"));
+        assert!(read(server.send("/", "small").await).await.ends_with("small"));
+        assert!(started.elapsed() < BODY_TIMEOUT);
+        assert!(read(unfinished).await.starts_with("HTTP/1.1 408"));
+        assert!(read(server.send("/", &large).await).await.ends_with(&large));
     }
 
     #[tokio::test(start_paused = true)]
