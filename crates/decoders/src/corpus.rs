@@ -221,6 +221,26 @@ pub fn client_request() -> Vec<Vec<u8>> {
     all.into_iter().zip(0..).map(|(body, kind)| [vec![kind], body].concat()).collect()
 }
 
+pub fn sqs_request() -> Vec<Vec<u8>> {
+    vec![
+        include_bytes!("../../gateway-sqs/tests/golden/boto3-2023-send-batch.http").to_vec(),
+        include_bytes!("../../gateway-sqs/tests/golden/boto3-publish.http").to_vec(),
+        include_bytes!("../../gateway-sqs/tests/golden/boto3-send.http").to_vec(),
+        include_bytes!("../../gateway-sqs/tests/golden/javascript-send-batch.http").to_vec(),
+        include_bytes!("../../gateway-sqs/tests/golden/presigned-receive.http").to_vec(),
+    ]
+}
+
+pub fn sqs_parameter() -> Vec<Vec<u8>> {
+    let texts = [
+        "AQAAAAAAAAAHqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq",
+        r#"{"deadLetterTargetArn":"arn:aws:sqs:us-east-1:000000000000:dead","maxReceiveCount":"5"}"#,
+        r#"{"a":["x",{"prefix":"y"},{"anything-but":["z"]}],"b":[{"numeric":[">",0,"<=",5]}]}"#,
+        "Root=1-5759e988-bd862e3fe1be46a994272793;Parent=53995c3f42cd8ad8;Sampled=1",
+    ];
+    texts.map(Vec::from).to_vec()
+}
+
 pub fn authorization() -> Vec<Vec<u8>> {
     // A name and a password, and the beginning of RFC 7515's example A.3 with other claims.
     let token = "eyJhbGciOiJFUzI1NiJ9.eyJzdWIiOiJvcmRlcnMiLCJleHAiOjQxMDI0NDQ4MDAsImF1ZCI6InBoYWxhbngifQ";

@@ -89,6 +89,16 @@ pub const TARGETS: &[FuzzTarget] = &[
         run: phalanx_server::fuzzing::authorization,
         corpus: corpus::authorization,
     },
+    FuzzTarget {
+        name: "sqs_request",
+        run: phalanx_gateway_sqs::fuzzing::request,
+        corpus: corpus::sqs_request,
+    },
+    FuzzTarget {
+        name: "sqs_parameter",
+        run: phalanx_gateway_sqs::fuzzing::parameter,
+        corpus: corpus::sqs_parameter,
+    },
     FuzzTarget { name: "backup_file", run: phalanx_backup::fuzzing::backup, corpus: corpus::backup_file },
 ];
 

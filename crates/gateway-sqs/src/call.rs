@@ -6,12 +6,37 @@ use phalanx_client::{Client, Id};
 use ring::digest::{Context, SHA256};
 use serde_json::Value;
 
+use crate::client_errors::NO_QUEUE;
 use crate::gateway::State;
 use crate::message::id::message_id;
-use crate::queue::{Arn, StoredQueue, name};
+use crate::queue::{Arn, StoredQueue, name, store};
 use crate::wire::Input;
 use crate::wire::errors::{ApiError, QUEUE_DOES_NOT_EXIST};
 use crate::wire::input::missing;
+
+/// Defines `run`, which calls the function of an action, and `NAMES`.
+macro_rules! define_actions {
+    ($($name:literal => $function:path,)*) => {
+        /// The names of all actions.
+        pub(crate) const NAMES: &[&str] = &[$($name),*];
+
+        /// Runs an action. Its future is boxed, or each connection would have memory for the largest one.
+        pub(crate) async fn run(
+            call: &$crate::call::Call,
+            action: &str,
+            input: $crate::wire::Input,
+        ) -> Result<$crate::call::Answer, $crate::wire::ApiError> {
+            match action {
+                $($name => Box::pin($function(call, input)).await,)*
+                _ => Err($crate::wire::request::unknown_action(action)),
+            }
+        }
+    };
+}
+pub(crate) use define_actions;
+
+/// A queue whose messages have no higher sequences may have been created a moment ago.
+const YOUNG_SEQUENCE_MAX: u64 = 1_000;
 
 /// A call of an action.
 pub(crate) struct Call {
@@ -72,7 +97,7 @@ impl Call {
             QUEUE_DOES_NOT_EXIST.with(text)
         })?;
         if name.is_empty() {
-            return Err(QUEUE_DOES_NOT_EXIST.with("The specified queue does not exist."));
+            return Err(QUEUE_DOES_NOT_EXIST.with(NO_QUEUE));
         }
         let client = self.client.in_namespace(namespace);
         Ok(QueueAddress { client, account: account.to_owned(), name: name.to_owned() })
@@ -94,13 +119,39 @@ impl Call {
     }
 
     /// The id of a message. It differs between clusters, because programs keep ids in databases.
-    pub(crate) fn message_id(&self, queue: &StoredQueue, sequence: u64) -> String {
-        message_id(queue.info.queue.uid ^ self.state.settings.id_salt, sequence)
+    pub(crate) fn message_id(&self, queue_uid: u64, sequence: u64) -> String {
+        message_id(queue_uid ^ self.state.settings.id_salt, sequence)
     }
 
     /// What sends and receives need to know of a queue.
     pub(crate) async fn find_queue(&self, address: &QueueAddress) -> Result<Arc<StoredQueue>, ApiError> {
-        Ok(self.state.cache.find(&address.client, &address.name).await?)
+        Ok(self.state.cache.find(&address.client, self.caller.as_deref(), &address.name).await?)
+    }
+
+    /// The uid of the queue that has just stored or delivered a message. Another node may have replaced the
+    /// cached queue; with its uid, a new message would get the id of an old one.
+    pub(crate) async fn current_uid(
+        &self,
+        address: &QueueAddress,
+        cached: &StoredQueue,
+        sequence: u64,
+    ) -> u64 {
+        let cached = cached.info.queue.uid;
+        if sequence > YOUNG_SEQUENCE_MAX {
+            return cached;
+        }
+        // The call has taken effect, and must not fail here.
+        let found = store::find(&address.client, &address.name).await;
+        let uid = found.map_or(cached, |queue| queue.info.queue.uid);
+        if uid != cached {
+            self.state.cache.forget(&address.client, &address.name);
+        }
+        uid
+    }
+
+    /// Acts in the gateway's own name, in the namespace of a queue on which the caller has shown its right.
+    pub(crate) fn own_client(&self, address: &QueueAddress) -> Client {
+        self.state.callers.own().in_namespace(address.client.namespace())
     }
 
     /// The id under which Phalanx recognises a repetition. All attempts of an SDK's call have the same one.

@@ -8,13 +8,19 @@ use crate::wire::errors::{
     QUEUE_NAME_EXISTS, REQUEST_THROTTLED, SERVICE_UNAVAILABLE,
 };
 
+/// What the service says of a queue that does not exist.
+pub(crate) const NO_QUEUE: &str = "The specified queue does not exist.";
+
+/// Whether the cluster has refused a call because it is below the feature level that the call needs.
+pub(crate) fn needs_upgrade(error: &Error) -> bool {
+    matches!(error, Error::Invalid { message } if message.contains("feature level"))
+}
+
 impl From<Error> for ApiError {
     fn from(error: Error) -> Self {
         let text = error.to_string();
         match error {
-            Error::QueueNotFound { .. } | Error::QueueGone { .. } => {
-                QUEUE_DOES_NOT_EXIST.with("The specified queue does not exist.")
-            }
+            Error::QueueNotFound { .. } | Error::QueueGone { .. } => QUEUE_DOES_NOT_EXIST.with(NO_QUEUE),
             Error::AlreadyExists { .. } => QUEUE_NAME_EXISTS.with(text),
             Error::Invalid { message } | Error::Unroutable { message } => {
                 INVALID_PARAMETER_VALUE.with(message)

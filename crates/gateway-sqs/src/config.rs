@@ -1,6 +1,6 @@
 //! Settings of the gateway.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The account of the namespace `default`.
 pub const DEFAULT_ACCOUNT: &str = "000000000000";
@@ -59,6 +59,11 @@ impl Accounts {
     #[must_use]
     pub fn namespace(&self, account: &str) -> Option<&str> {
         self.0.get(account).map(String::as_str)
+    }
+
+    /// The namespaces that have an account.
+    pub(crate) fn namespaces(&self) -> BTreeSet<&str> {
+        self.0.values().map(String::as_str).collect()
     }
 }
 

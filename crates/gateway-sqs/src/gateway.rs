@@ -7,30 +7,31 @@ use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HOST};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
+use phalanx_client::Client;
 use phalanx_gateway::Callers;
 use phalanx_gateway::http::{HttpLimits, IncomingConnections, ResponseBody};
+use phalanx_gateway::metrics::Metrics;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::actions::{self, move_tasks};
 use crate::auth::{self, Identity};
 use crate::call::{Answer, Call};
+use crate::client_errors::NO_QUEUE;
 use crate::config::{DEFAULT_ACCOUNT, Settings, is_account};
 use crate::message::id::uuid;
+use crate::metrics::SqsMetrics;
 use crate::queue::cache::QueueCache;
-use crate::wire::errors::{ApiError, INVALID_ACTION, SERIALIZATION, UNKNOWN_OPERATION};
+use crate::wire::errors::{ApiError, QUEUE_DOES_NOT_EXIST, UNKNOWN_OPERATION};
+use crate::wire::request::{Protocol, read_request};
 use crate::wire::xml::Dialect;
-use crate::wire::{Input, json, query, without_empty, xml};
-use crate::{limits, sns};
+use crate::wire::{Input, json, without_empty, xml};
+use crate::{actions, limits, move_runner, sns};
 
-/// Names the action of a JSON request.
-const TARGET: &str = "x-amz-target";
 /// The same in all attempts of an SDK's call.
 const INVOCATION_ID: &str = "amz-sdk-invocation-id";
 /// The trace of a call, as programs with X-Ray send it.
 const TRACE_ID: &str = "x-amzn-trace-id";
-/// Begins the value of `Version` in requests to SNS.
-const SNS_VERSION: &str = "2010-";
 
 /// The gateway for clients of Amazon SQS, and of the part of SNS that feeds queues.
 #[derive(Clone)]
@@ -46,32 +47,34 @@ pub(crate) struct State {
     pub(crate) long_polls: Arc<Semaphore>,
     /// Move tasks that may still be started.
     pub(crate) move_tasks: Arc<Semaphore>,
+    pub(crate) metrics: SqsMetrics,
     pub(crate) shutdown: CancellationToken,
 }
 
-/// The form of a request, and so of its answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Protocol {
-    Json,
-    Query(Dialect),
+impl State {
+    /// Acts for the caller with this name in access rules.
+    pub(crate) fn client_of(&self, caller: Option<&str>) -> Client {
+        caller.map_or_else(|| self.callers.anonymous(), |name| self.callers.named(name))
+    }
 }
 
 impl SqsGateway {
     /// A gateway that ends waiting receives and move tasks on `shutdown`.
     #[must_use]
-    pub fn new(settings: Settings, callers: Callers, shutdown: CancellationToken) -> Self {
+    pub fn new(settings: Settings, callers: Callers, metrics: &Metrics, shutdown: CancellationToken) -> Self {
         Self(Arc::new(State {
             settings,
             callers,
             cache: QueueCache::default(),
             subscriptions: sns::delivery::SubscriptionCache::default(),
             long_polls: Arc::new(Semaphore::new(limits::LONG_POLLS_MAX)),
-            move_tasks: Arc::new(Semaphore::new(move_tasks::RUNNING_MAX)),
+            move_tasks: Arc::new(Semaphore::new(limits::MOVE_TASKS_MAX)),
+            metrics: SqsMetrics::new(metrics),
             shutdown,
         }))
     }
 
-    /// Serves connections until the shutdown.
+    /// Serves connections, and continues the move tasks of nodes that have stopped, until the shutdown.
     pub async fn serve(self, incoming: IncomingConnections) {
         let http_limits = HttpLimits {
             connections: limits::CONNECTIONS_MAX,
@@ -79,15 +82,20 @@ impl SqsGateway {
             memory_bytes: limits::REQUEST_MEMORY_BYTES,
         };
         let shutdown = self.0.shutdown.clone();
+        let adopting = move_runner::adopt_abandoned(Arc::clone(&self.0));
         let service = move |request| {
             let gateway = self.clone();
             async move { gateway.answer(request).await }
         };
-        phalanx_gateway::http::serve(incoming, service, http_limits, shutdown).await;
+        tokio::select! {
+            () = phalanx_gateway::http::serve(incoming, service, http_limits, shutdown) => {}
+            () = adopting => {}
+        }
     }
 
     /// Answers one request.
     pub async fn answer(&self, request: Request<Bytes>) -> Response<ResponseBody> {
+        let started_at = Instant::now();
         let request_id = uuid(self.0.callers.anonymous().random_id().to_u128());
         let (head, body) = request.into_parts();
         let (protocol, read) = read_request(&head, &body);
@@ -101,6 +109,7 @@ impl SqsGateway {
         if let Err(error) = &result {
             tracing::debug!(action, %error, "a call failed");
         }
+        self.0.metrics.count_call(&action, result.as_ref().err(), started_at.elapsed());
         respond(protocol, &action, result, &request_id)
     }
 
@@ -114,10 +123,7 @@ impl SqsGateway {
     ) -> Result<Answer, ApiError> {
         let callers = &self.0.callers;
         let identity = auth::authenticate(head, body, callers.directory(), SystemTime::now())?;
-        let client = match &identity.name {
-            Some(name) => callers.named(name),
-            None => callers.anonymous(),
-        };
+        let client = self.0.client_of(identity.name.as_deref());
         let call = Call {
             account: self.account(&identity, head),
             client,
@@ -163,39 +169,6 @@ impl SqsGateway {
     }
 }
 
-/// Protocol, action and parameters of a request.
-fn read_request(head: &Parts, body: &[u8]) -> (Protocol, Result<(String, Input), ApiError>) {
-    if let Some(target) = head.headers.get(TARGET) {
-        let target = target.to_str().unwrap_or_default();
-        let read = || {
-            let action = target.strip_prefix(json::TARGET_PREFIX);
-            let action =
-                action.ok_or_else(|| UNKNOWN_OPERATION.with(format!("Unknown target {target:?}.")))?;
-            Ok((action.to_owned(), Input::new(json::decode(body)?)?))
-        };
-        return (Protocol::Json, read());
-    }
-    let in_url = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()).into_owned();
-    let parameters = in_url.chain(form_urlencoded::parse(body).into_owned());
-    let mut input = match query::decode(parameters).and_then(Input::new) {
-        Ok(input) => input,
-        Err(error) => return (Protocol::Query(Dialect::Sqs), Err(error)),
-    };
-    let version = input.text("Version").ok().flatten().unwrap_or_default();
-    let dialect = if version.starts_with(SNS_VERSION) { Dialect::Sns } else { Dialect::Sqs };
-    let action = match input.text("Action") {
-        Ok(Some(action)) if action.chars().all(|c| c.is_ascii_alphanumeric()) && !action.is_empty() => {
-            Ok((action, input))
-        }
-        Ok(Some(action)) => {
-            Err(INVALID_ACTION.with(format!("The action {action} is not valid for this endpoint.")))
-        }
-        Ok(None) => Err(UNKNOWN_OPERATION.with("The request names no action.")),
-        Err(error) => Err(SERIALIZATION.with(error.message)),
-    };
-    (Protocol::Query(dialect), action)
-}
-
 fn respond(
     protocol: Protocol,
     action: &str,
@@ -206,11 +179,21 @@ fn respond(
         Ok(answer) => (None, answer),
         Err(error) => (Some(error), Answer::default()),
     };
-    let value = without_empty(answer.value);
+    // SNS writes empty lists, and programs iterate over them.
+    let value =
+        if protocol == Protocol::Query(Dialect::Sns) { answer.value } else { without_empty(answer.value) };
     let text = match (protocol, &error) {
         (Protocol::Json, Some(error)) => json::error(error).to_string(),
         (Protocol::Json, None) if value.is_null() => "{}".to_owned(),
         (Protocol::Json, None) => value.to_string(),
+        (Protocol::Query(_), Some(error)) if error.error == UNKNOWN_OPERATION => {
+            "<UnknownOperationException/>\n".to_owned()
+        }
+        (Protocol::Query(dialect), Some(error)) if error.message == NO_QUEUE => {
+            // Programs of the time before JSON look for this text.
+            let text = "The specified queue does not exist for this wsdl version.";
+            xml::error(dialect, &QUEUE_DOES_NOT_EXIST.with(text), request_id)
+        }
         (Protocol::Query(dialect), Some(error)) => xml::error(dialect, error, request_id),
         (Protocol::Query(dialect), None) => xml::response(dialect, action, &value, request_id),
     };

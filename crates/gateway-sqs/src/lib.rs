@@ -8,6 +8,7 @@
 //! | `queue/` | names, ARNs and attributes of queues, and where they are kept |
 //! | `actions/` | the actions of SQS, a file for each group |
 //! | `sns/` | topics, and subscriptions of queues |
+//! | `move_runner.rs` | the only work outside of requests: move tasks |
 //!
 //! [`SqsGateway`] reads a request, runs its action and writes the answer. It keeps nothing between requests
 //! but caches: a request names its queue, its caller and, by the receipt handle, its delivery. So any node
@@ -19,9 +20,12 @@ pub mod auth;
 mod call;
 mod client_errors;
 pub mod config;
+pub mod fuzzing;
 mod gateway;
 pub mod limits;
 pub mod message;
+mod metrics;
+mod move_runner;
 pub mod queue;
 mod sns;
 pub mod wire;

@@ -9,3 +9,7 @@ const _: () = assert!(LONG_POLLS_MAX < CONNECTIONS_MAX);
 pub const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Bodies of all requests together, bytes.
 pub const REQUEST_MEMORY_BYTES: usize = 128 * 1024 * 1024;
+/// Move tasks that one node runs at the same time.
+pub const MOVE_TASKS_MAX: usize = 100;
+/// Part of a wrong value that an error repeats, characters.
+pub const SHOWN_CHARS_MAX: usize = 512;

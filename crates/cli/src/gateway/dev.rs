@@ -32,7 +32,8 @@ pub async fn start(addresses: &[String]) -> Result<(RunningGateways, String), Fa
     let mut hints = String::new();
     if let Some(listener) = bind("Amazon SQS", SQS_ADDRESS).await {
         let settings = Settings { id_salt, ..Settings::default() };
-        let gateway = SqsGateway::new(settings, callers.clone(), gateways.shutdown.clone());
+        let gateway =
+            SqsGateway::new(settings, callers.clone(), &gateways.metrics, gateways.shutdown.clone());
         gateways.serve_sqs(gateway, listener.into_connections());
         hints += &format!("  Amazon SQS      export AWS_ENDPOINT_URL=http://{SQS_ADDRESS}\n");
     }

@@ -32,7 +32,7 @@ pub async fn start(
         tracing::info!(address = bound.address, "clients of Amazon SQS are served");
         let callers = Callers::new(client(node)?, NodeDirectory::of(node));
         let settings = sqs_settings(node, &section.sqs, has_tls);
-        let gateway = SqsGateway::new(settings, callers, gateways.shutdown.clone());
+        let gateway = SqsGateway::new(settings, callers, &gateways.metrics, gateways.shutdown.clone());
         gateways.serve_sqs(gateway, Listener::new(bound, has_tls).into_connections());
     }
     start_amqp(&gateways, node, &section.amqp, has_tls).await?;

@@ -3,7 +3,7 @@
 mod attributes;
 mod batch;
 mod listing;
-pub(crate) mod move_tasks;
+mod move_tasks;
 mod permissions;
 mod queues;
 mod receive;
@@ -11,39 +11,33 @@ mod send;
 mod settle;
 pub(crate) mod tags;
 
-use crate::call::{Answer, Call};
-use crate::wire::Input;
-use crate::wire::errors::{ApiError, INVALID_ACTION};
+use crate::call::define_actions;
 
 pub(crate) use batch::{failed, read_entries};
 pub(crate) use send::{check_group_id, deduplication};
 
-/// Runs an action.
-pub(crate) async fn run(call: &Call, action: &str, input: Input) -> Result<Answer, ApiError> {
-    match action {
-        "CreateQueue" => queues::create(call, input).await,
-        "DeleteQueue" => queues::delete(call, input).await,
-        "GetQueueUrl" => queues::get_url(call, input).await,
-        "ListQueues" => queues::list(call, input).await,
-        "PurgeQueue" => queues::purge(call, input).await,
-        "ListDeadLetterSourceQueues" => queues::list_dead_letter_sources(call, input).await,
-        "GetQueueAttributes" => attributes::get(call, input).await,
-        "SetQueueAttributes" => attributes::set(call, input).await,
-        "TagQueue" => tags::tag(call, input).await,
-        "UntagQueue" => tags::untag(call, input).await,
-        "ListQueueTags" => tags::list(call, input).await,
-        "AddPermission" => permissions::add(call, input).await,
-        "RemovePermission" => permissions::remove(call, input).await,
-        "SendMessage" => send::send(call, input).await,
-        "SendMessageBatch" => send::send_batch(call, input).await,
-        "ReceiveMessage" => receive::receive(call, input).await,
-        "DeleteMessage" => settle::delete(call, input).await,
-        "DeleteMessageBatch" => settle::delete_batch(call, input).await,
-        "ChangeMessageVisibility" => settle::change_visibility(call, input).await,
-        "ChangeMessageVisibilityBatch" => settle::change_visibility_batch(call, input).await,
-        "StartMessageMoveTask" => move_tasks::start(call, input).await,
-        "ListMessageMoveTasks" => move_tasks::list(call, input).await,
-        "CancelMessageMoveTask" => move_tasks::cancel(call, input).await,
-        _ => Err(INVALID_ACTION.with(format!("The action {action} is not valid for this endpoint."))),
-    }
+define_actions! {
+    "CreateQueue" => queues::create,
+    "DeleteQueue" => queues::delete,
+    "GetQueueUrl" => queues::get_url,
+    "ListQueues" => queues::list,
+    "PurgeQueue" => queues::purge,
+    "ListDeadLetterSourceQueues" => queues::list_dead_letter_sources,
+    "GetQueueAttributes" => attributes::get,
+    "SetQueueAttributes" => attributes::set,
+    "TagQueue" => tags::tag,
+    "UntagQueue" => tags::untag,
+    "ListQueueTags" => tags::list,
+    "AddPermission" => permissions::add,
+    "RemovePermission" => permissions::remove,
+    "SendMessage" => send::send,
+    "SendMessageBatch" => send::send_batch,
+    "ReceiveMessage" => receive::receive,
+    "DeleteMessage" => settle::delete,
+    "DeleteMessageBatch" => settle::delete_batch,
+    "ChangeMessageVisibility" => settle::change_visibility,
+    "ChangeMessageVisibilityBatch" => settle::change_visibility_batch,
+    "StartMessageMoveTask" => move_tasks::start,
+    "ListMessageMoveTasks" => move_tasks::list,
+    "CancelMessageMoveTask" => move_tasks::cancel,
 }

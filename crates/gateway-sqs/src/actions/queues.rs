@@ -1,12 +1,13 @@
 //! `CreateQueue`, `DeleteQueue`, `GetQueueUrl`, `ListQueues`, `PurgeQueue` and `ListDeadLetterSourceQueues`.
 
-use phalanx_client::{Annotations, Error};
+use phalanx_client::{Annotations, Error, PurgeOptions};
 use serde_json::json;
 
 use super::attributes::check_dead_letter_queue;
 use super::listing::{self, Page};
 use super::tags;
 use crate::call::{Answer, Call, QueueAddress};
+use crate::client_errors::needs_upgrade;
 use crate::queue::attributes::{self, AttributeValues};
 use crate::queue::{StoredQueue, name, store};
 use crate::wire::Input;
@@ -36,8 +37,8 @@ pub(super) async fn create(call: &Call, mut input: Input) -> Result<Answer, ApiE
             let (mut settings, mut annotations) = (attributes::new_settings(is_fifo), Annotations::new());
             attributes::apply(&wanted, &mut settings, &mut annotations)?;
             tags::add(tags, &mut annotations)?;
-            match address.client.admin().create_queue_with(&queue_name, settings, annotations).await {
-                Ok(_) => {}
+            match store::create(&address.client, &queue_name, settings, annotations).await {
+                Ok(()) => {}
                 // Somebody else has created it meanwhile.
                 Err(Error::AlreadyExists { .. }) => {
                     let existing = store::find(&address.client, &queue_name).await?;
@@ -78,7 +79,7 @@ pub(super) async fn get_url(call: &Call, mut input: Input) -> Result<Answer, Api
     let queue_name = input.required("QueueName")?;
     let account = input.text("QueueOwnerAWSAccountId")?.unwrap_or_else(|| call.account.clone());
     let address = call.address(&account, &queue_name)?;
-    // Not from the cache: others have filled it, and the queue may be gone.
+    // Not from the cache: the queue may be gone.
     store::find(&address.client, &queue_name).await?;
     Ok(json!({ "QueueUrl": call.queue_url(&account, &queue_name) }).into())
 }
@@ -105,6 +106,11 @@ pub(super) async fn list_dead_letter_sources(call: &Call, mut input: Input) -> R
 
 pub(super) async fn purge(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let address = call.queue_address(&mut input)?;
-    address.client.admin().purge_queue(&address.name).await?;
+    let (admin, mut options) = (address.client.admin(), PurgeOptions::default());
+    options.forget_deduplication_ids = true;
+    match admin.purge_queue_with(&address.name, options).await {
+        Err(error) if needs_upgrade(&error) => admin.purge_queue(&address.name).await?,
+        purged => purged?,
+    };
     Ok(Answer::default())
 }

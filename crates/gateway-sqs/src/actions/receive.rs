@@ -10,19 +10,21 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Id, ReceiveOptions, ReceivedMessage, SettleItem};
+use phalanx_gateway::metrics::GaugeGuard;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::call::{Answer, Call, QueueAddress, hashed_id};
+use crate::message::origin::Origin;
 use crate::message::{ReceiptHandle, attributes, body, md5, system_attributes};
-use crate::queue::StoredQueue;
+use crate::queue::{StoredQueue, name};
 use crate::sns;
 use crate::wire::Input;
 use crate::wire::errors::{ApiError, REQUEST_THROTTLED};
 
-/// Consumer ids of a standard queue. After messages timed out together, Phalanx gives a consumer one of them
-/// at a time. So there must be more ids than a queue usually has workers, but not so many that a list of them
-/// is long.
+/// Consumer ids of a standard queue. Without `count_all_deliveries`, Phalanx gives a consumer messages that
+/// timed out together one at a time. So there must be more ids than a queue usually has workers, but not so
+/// many that a list of them is long.
 const CONSUMERS: u128 = 1_024;
 /// A visibility timeout of 0: the shortest lease.
 const LEASE_MIN: Duration = Duration::from_millis(1);
@@ -64,6 +66,7 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
         returns_messages: call.invocation_id.is_none() && attempt_id.is_none(),
         permit: long_poll_permit(call, wait)?,
     };
+    let _counted = receive.permit.as_ref().map(|_| GaugeGuard::new(&call.state.metrics.long_polls));
     let received = tokio::select! {
         received = receive.run() => received,
         () = call.state.shutdown.cancelled() => {
@@ -81,9 +84,11 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
     if queue.is_fifo() {
         group_together(&mut received);
     }
+    let Some(first) = received.first() else { return Ok(Answer::from(json!({}))) };
+    let uid = call.current_uid(&receive.address, &queue, first.sequence).await;
     let mut shown = Vec::new();
     for message in received {
-        shown.push(show(call, &queue, &receive, message, &wanted).await?);
+        shown.push(show(call, uid, &receive, message, &wanted).await?);
     }
     Ok(Answer { value: json!({ "Messages": shown }), if_unsent: Some(receive.into_undo()) })
 }
@@ -170,12 +175,12 @@ impl Drop for PendingReceive {
 /// A message as the caller wants to see it.
 async fn show(
     call: &Call,
-    queue: &StoredQueue,
+    uid: u64,
     receive: &PendingReceive,
     received: ReceivedMessage,
     wanted: &Wanted,
 ) -> Result<Value, ApiError> {
-    let uid = queue.info.queue.uid;
+    let origin = Origin::of(&received, uid);
     let handle = ReceiptHandle {
         queue_uid: uid,
         consumer: receive.consumer,
@@ -187,10 +192,11 @@ async fn show(
     let text = body::to_text(&received.message.body);
     let all_attributes = attributes::from_headers(&received.message.headers);
     let (text, all_attributes) =
-        sns::delivery::deliver(call, address, &received, (text, all_attributes)).await?;
+        sns::delivery::deliver(call, address, &received, origin, (text, all_attributes)).await?;
     let attributes = attributes::select(all_attributes, &wanted.attributes);
     let context = system_attributes::MessageContext {
-        is_fifo: queue.is_fifo(),
+        is_fifo: name::is_fifo(&address.name),
+        origin,
         queue_arn: call.arn("sqs", &address.account, &address.name),
         now: SystemTime::now(),
     };
@@ -201,7 +207,7 @@ async fn show(
     let shown: serde_json::Map<String, Value> =
         attributes.iter().map(|(name, value)| (name.clone(), value.to_json())).collect();
     Ok(json!({
-        "MessageId": call.message_id(queue, received.sequence),
+        "MessageId": call.message_id(origin.queue_uid, origin.sequence),
         "ReceiptHandle": handle.encode(),
         "MD5OfBody": md5::of_body(&text),
         "Body": text,

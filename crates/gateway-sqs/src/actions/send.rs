@@ -40,7 +40,8 @@ pub(super) async fn send(call: &Call, mut input: Input) -> Result<Answer, ApiErr
     let new = NewMessage::read(call, &queue, input)?;
     let request_id = call.request_id("SendMessage", &address);
     let sent = address.client.send_with_id(&address.name, [new.message.clone()], request_id).await?;
-    Ok(new.result(call, &queue, sent[0]).into())
+    let uid = call.current_uid(&address, &queue, sent[0].sequence).await;
+    Ok(new.result(call, uid, sent[0]).into())
 }
 
 /// Sends the valid messages of a batch. Phalanx stores all of them or none.
@@ -60,7 +61,12 @@ pub(super) async fn send_batch(call: &Call, mut input: Input) -> Result<Answer, 
                 bytes += new.size;
                 accepted.push((id, new));
             }
-            Err(error) => failures.push(failed(&id, &error)),
+            Err(error) => {
+                // The service words this error otherwise in a batch.
+                let message =
+                    error.message.replace("parameters are invalid.", "parameters cannot be validated.");
+                failures.push(failed(&id, &ApiError { message, ..error }));
+            }
         }
     }
     if bytes > MESSAGE_BYTES_MAX as usize {
@@ -73,22 +79,11 @@ pub(super) async fn send_batch(call: &Call, mut input: Input) -> Result<Answer, 
     }
     let messages: Vec<Message> = accepted.iter().map(|(_, new)| new.message.clone()).collect();
     let request_id = call.request_id("SendMessageBatch", &address);
-    let sent = match address
-        .client
-        .send_with_id(&address.name, messages, request_id)
-        .await
-        .map_err(ApiError::from)
-    {
-        Ok(sent) => sent,
-        // SDKs repeat a call that failed, but not single entries.
-        Err(error) if error.error.is_retried() => return Err(error),
-        Err(error) => {
-            failures.extend(accepted.iter().map(|(id, _)| failed(id, &error)));
-            return Ok(json!({ "Failed": failures }).into());
-        }
-    };
+    // A refusal is about the queue or the caller, so the call fails: many programs never read `Failed`.
+    let sent = address.client.send_with_id(&address.name, messages, request_id).await?;
+    let uid = call.current_uid(&address, &queue, sent[0].sequence).await;
     let results = accepted.iter().zip(sent).map(|((id, new), sent)| {
-        let mut result = new.result(call, &queue, sent);
+        let mut result = new.result(call, uid, sent);
         result["Id"] = json!(id);
         result
     });
@@ -152,13 +147,13 @@ impl NewMessage {
         })
     }
 
-    fn result(&self, call: &Call, queue: &StoredQueue, sent: Sent) -> Value {
+    fn result(&self, call: &Call, queue_uid: u64, sent: Sent) -> Value {
         json!({
             "MD5OfMessageBody": self.body_md5,
             "MD5OfMessageAttributes": self.attributes_md5,
             "MD5OfMessageSystemAttributes": self.system_attributes_md5,
-            "MessageId": call.message_id(queue, sent.sequence),
-            "SequenceNumber": queue.is_fifo().then(|| id::sequence_number(sent.sequence)),
+            "MessageId": call.message_id(queue_uid, sent.sequence),
+            "SequenceNumber": (!self.message.group.is_empty()).then(|| id::sequence_number(sent.sequence)),
         })
     }
 }

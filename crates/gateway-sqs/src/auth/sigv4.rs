@@ -4,7 +4,7 @@
 //! follows from its secret. The signature is in the header `authorization`, or in the query of a presigned
 //! URL. Source: "Signature Version 4 for API requests" in the IAM user guide.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 
@@ -75,10 +75,15 @@ impl Signature {
         let mut next =
             || parts.next().filter(|part| !part.is_empty()).ok_or_else(|| incomplete("Credential"));
         let (end, service, region, date, key_id) = (next()?, next()?, next()?, next()?, next()?);
+        let signed_headers: Vec<_> = signed_headers.split(';').map(str::to_ascii_lowercase).collect();
+        // Each repetition would copy the value of the header into the text that is hashed.
+        if signed_headers.iter().collect::<BTreeSet<_>>().len() < signed_headers.len() {
+            return Err(INCOMPLETE_SIGNATURE.with("SignedHeaders names a header twice."));
+        }
         Ok(Self {
             key_id,
             scope: [date, region, service, end],
-            signed_headers: signed_headers.split(';').map(str::to_ascii_lowercase).collect(),
+            signed_headers,
             signature: from_hex(signature).ok_or_else(|| incomplete("Signature"))?,
             signed_at: signed_at.to_owned(),
             expires,

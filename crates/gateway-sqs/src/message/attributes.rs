@@ -16,8 +16,8 @@ use crate::wire::errors::{ApiError, INVALID_PARAMETER_VALUE};
 
 /// Attributes of one message.
 pub const ATTRIBUTES_MAX: usize = 10;
-/// Name of an attribute, characters. Longer ones do not fit a header of Phalanx.
-pub const NAME_CHARS_MAX: usize = 240;
+/// Name of an attribute, bytes. Longer ones do not fit a header of Phalanx.
+pub const NAME_BYTES_MAX: usize = 240;
 /// Names, types and values of all attributes of one message, bytes. SQS allows more. Phalanx has 64 KiB for
 /// headers, and the gateway needs some of them.
 pub const ATTRIBUTES_BYTES_MAX: usize = 56 * 1024;
@@ -64,7 +64,7 @@ impl AttributeValue {
         } else {
             let text = input.text("StringValue")?.unwrap_or_default();
             body::check(&text).map_err(|_| refused("contains invalid characters.".to_owned()))?;
-            if base == "Number" && !text.is_empty() && text.parse::<f64>().is_err() {
+            if base == "Number" && !text.is_empty() && !text.parse().is_ok_and(f64::is_finite) {
                 return Err(refused(format!("has the type Number, but {text:?} is none.")));
             }
             Bytes::from(text)
@@ -127,7 +127,7 @@ pub fn read_values(input: BTreeMap<String, Input>) -> Result<Attributes, ApiErro
 fn check_name(name: &str) -> Result<(), ApiError> {
     let lower = name.to_ascii_lowercase();
     let is_valid = !name.is_empty()
-        && name.chars().count() <= NAME_CHARS_MAX
+        && name.len() <= NAME_BYTES_MAX
         && name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '-' | '.'))
         && !name.starts_with('.')
         && !name.ends_with('.')
@@ -139,7 +139,8 @@ fn check_name(name: &str) -> Result<(), ApiError> {
     }
     Err(INVALID_PARAMETER_VALUE.with(format!(
         "Message (user) attribute name {name:?} is invalid: it can contain letters, digits, underscore, \
-         hyphen and single periods, cannot begin with AWS. or Amazon., and has at most {NAME_CHARS_MAX} characters."
+         hyphen and single periods, cannot begin with AWS. or Amazon., and has at most \
+         {NAME_BYTES_MAX} bytes."
     )))
 }
 
@@ -232,7 +233,8 @@ mod tests {
     #[test]
     fn what_the_service_refuses_is_refused() {
         let text = |value: &str| json!({ "DataType": "String", "StringValue": value });
-        for name in ["aWs.x", "AMAZON.x", ".x", "x.", "a..b", "a!b", "", &"L".repeat(257)] {
+        for name in ["aWs.x", "AMAZON.x", ".x", "x.", "a..b", "a!b", "", &"L".repeat(257), &"ä".repeat(200)]
+        {
             assert!(given(&json!({ name: text("v") })).is_err(), "{name}");
         }
         for value in [
@@ -241,6 +243,7 @@ mod tests {
             json!({ "DataType": "Invalid", "StringValue": "v" }),
             json!({ "DataType": format!("Number.{}", "L".repeat(256)), "StringValue": "1" }),
             json!({ "DataType": "Number", "StringValue": "one" }),
+            json!({ "DataType": "Number", "StringValue": "NaN" }),
             json!({ "DataType": "Binary", "BinaryValue": "?" }),
             json!({ "StringValue": "v" }),
         ] {

@@ -1,8 +1,10 @@
 //! Headers in which a message carries what only SQS and SNS know, and headers that nodes write.
 
-/// Begins the headers below, and those that nodes write. An attribute with such a name gets
-/// [`ATTRIBUTE_PREFIX`].
-const RESERVED_PREFIXES: [&str; 3] = ["sqs-", "sns-", "phalanx-"];
+use phalanx_client::Message;
+
+/// Begins the headers below, and those that nodes and other gateways write. An attribute with such a name
+/// gets [`ATTRIBUTE_PREFIX`].
+const RESERVED_PREFIXES: [&str; 5] = ["sqs-", "sns-", "phalanx-", "amqp-properties", "amqp-exchange"];
 /// Before the name of an attribute that looks like one of these headers.
 const ATTRIBUTE_PREFIX: &str = "sqs-attribute-";
 
@@ -27,6 +29,16 @@ pub const SUBJECT: &str = "sns-subject";
 pub const DEAD_LETTER_QUEUE: &str = "phalanx-dead-letter-queue";
 /// Deliveries of a dead letter in that queue. Nodes write it.
 pub const DEAD_LETTER_ATTEMPTS: &str = "phalanx-dead-letter-attempts";
+/// Uid of the queue in which a dead letter began, and its sequence and time of sending there. Nodes write it.
+pub const DEAD_LETTER_ORIGIN: &str = "phalanx-dead-letter-origin";
+/// A line for each queue that a dead letter has left: time, reason, attempts, queue. Nodes write it.
+pub const DEAD_LETTER_HISTORY: &str = "phalanx-dead-letter-history";
+
+/// A header that is a text.
+#[must_use]
+pub fn text<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
+    std::str::from_utf8(message.headers.get(name)?).ok()
+}
 
 /// The header for a message attribute: the same name, so that filters and other clients find it.
 #[must_use]

@@ -5,6 +5,7 @@ pub mod body;
 pub mod headers;
 pub mod id;
 pub mod md5;
+pub mod origin;
 pub mod receipt_handle;
 pub mod system_attributes;
 pub mod trace;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use phalanx_client::{Annotations, QueueSettings};
+use phalanx_client::{Annotations, DeadLetterReason, QueueSettings};
 
 use super::redrive_policy::RedrivePolicy;
 use super::store::StoredQueue;
@@ -20,6 +20,9 @@ const ANNOTATION: &str = "sqs.attribute.";
 
 /// Deliveries of a queue without a redrive policy: SQS never gives up.
 const DELIVERIES_UNLIMITED: u32 = u32::MAX;
+/// SQS drops messages whose retention is over. The reasons that it does not know are left to other clients.
+const DEAD_LETTER_REASONS: [DeadLetterReason; 3] =
+    [DeadLetterReason::Rejected, DeadLetterReason::MaxDeliveries, DeadLetterReason::Overflow];
 /// How long a consumer of a FIFO queue is remembered: each receive is one, and there is room for 16,384.
 const FIFO_RESUME: Duration = Duration::from_secs(2);
 /// The same for a standard queue. Its receives share consumers, and each of those that have messages in
@@ -29,6 +32,7 @@ const STANDARD_RESUME: Duration = Duration::from_secs(60);
 const LEASE_MIN: Duration = Duration::from_millis(1);
 
 const VISIBILITY_TIMEOUT_DEFAULT: u64 = 30;
+const KEY_REUSE_DEFAULT: &str = "300";
 const RETENTION_DEFAULT: u64 = 345_600;
 const RETENTION_MAX: u64 = 1_209_600;
 /// Largest message, bytes.
@@ -154,6 +158,7 @@ pub fn new_settings(is_fifo: bool) -> QueueSettings {
         ttl: Some(Duration::from_secs(RETENTION_DEFAULT)),
         body_bytes_max: Some(MESSAGE_BYTES_MAX),
         max_deliveries: Some(DELIVERIES_UNLIMITED),
+        count_all_deliveries: true,
         resume: Some(if is_fifo { FIFO_RESUME } else { STANDARD_RESUME }),
         fair_by: (!is_fifo).then(|| headers::TENANT.to_owned()),
         ..QueueSettings::default()
@@ -192,6 +197,8 @@ pub fn apply(
                 let policy = read_redrive_policy(value)?;
                 settings.max_deliveries =
                     Some(policy.as_ref().map_or(DELIVERIES_UNLIMITED, |policy| policy.receive_count_max));
+                settings.count_all_deliveries = true;
+                settings.dead_letter_on = policy.iter().flat_map(|_| DEAD_LETTER_REASONS).collect();
                 settings.dead_letter = policy.map(|policy| policy.target.resource);
                 true
             }
@@ -214,10 +221,13 @@ pub fn apply(
             None => drop(annotations.remove(&key)),
         }
     };
-    if values.get("KmsMasterKeyId").is_some_and(|key| !key.is_empty()) {
+    let key = values.get("KmsMasterKeyId");
+    if key.is_some_and(|key| !key.is_empty()) {
         set("SqsManagedSseEnabled", Some("false"));
-    } else if values.get("SqsManagedSseEnabled").is_some_and(|on| on == "true") {
+    } else if key.is_some() || values.get("SqsManagedSseEnabled").is_some_and(|on| on == "true") {
         set("KmsMasterKeyId", None);
+        let period = values.get("KmsDataKeyReusePeriodSeconds").map(String::as_str);
+        set("KmsDataKeyReusePeriodSeconds", period.filter(|period| *period != KEY_REUSE_DEFAULT));
     }
     Ok(())
 }
@@ -277,9 +287,6 @@ pub fn read(stored: &StoredQueue, arn: &Arn) -> AttributeValues {
     match redrive_policy(stored, arn) {
         Some(policy) => drop(values.insert("RedrivePolicy", policy)),
         None => drop(values.remove("RedrivePolicy")),
-    }
-    if !values.contains_key("KmsMasterKeyId") {
-        values.remove("KmsDataKeyReusePeriodSeconds");
     }
     values
 }

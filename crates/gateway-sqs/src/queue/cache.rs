@@ -2,7 +2,7 @@
 //!
 //! A change of an attribute reaches messages on other nodes after at most [`AGE_MAX`]. SQS allows a minute.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ pub const AGE_MAX: Duration = Duration::from_secs(5);
 /// Queues that are known. Beyond that, all are forgotten.
 const QUEUES_MAX: usize = 10_000;
 
-/// Namespace and name.
-type Key = (String, String);
+/// Namespace, name and caller: not every caller may see a queue.
+type Key = [String; 3];
 
 #[derive(Debug)]
 struct Entry {
@@ -28,15 +28,20 @@ struct Entry {
 
 /// Queues that were read a short time ago.
 #[derive(Debug, Default)]
-pub struct QueueCache(Mutex<HashMap<Key, Entry>>);
+pub struct QueueCache(Mutex<BTreeMap<Key, Entry>>);
 
 impl QueueCache {
     /// The queue, without its consumers. Its counts may be old.
     ///
     /// # Errors
     /// [`Error::QueueNotFound`].
-    pub async fn find(&self, client: &Client, name: &str) -> Result<Arc<StoredQueue>, Error> {
-        let key = (client.namespace().to_owned(), name.to_owned());
+    pub async fn find(
+        &self,
+        client: &Client,
+        caller: Option<&str>,
+        name: &str,
+    ) -> Result<Arc<StoredQueue>, Error> {
+        let key = [client.namespace(), name, caller.unwrap_or_default()].map(str::to_owned);
         if let Some(known) = self.known(&key) {
             return Ok(known);
         }
@@ -71,6 +76,8 @@ impl QueueCache {
 
     /// Forgets a queue that was changed.
     pub fn forget(&self, client: &Client, name: &str) {
-        self.0.lock().remove(&(client.namespace().to_owned(), name.to_owned()));
+        let first_key = |name: &str| [client.namespace(), name, ""].map(str::to_owned);
+        let all_callers = first_key(name)..first_key(&format!("{name}\0"));
+        self.0.lock().extract_if(all_callers, |_, _| true).for_each(drop);
     }
 }

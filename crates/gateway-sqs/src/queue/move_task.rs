@@ -1,5 +1,7 @@
 //! Move tasks, as they are kept with the queue that messages are moved from.
 
+use std::time::SystemTime;
+
 use phalanx_client::Annotations;
 use serde::{Deserialize, Serialize};
 
@@ -55,25 +57,35 @@ impl MoveTask {
     pub fn is_active(&self) -> bool {
         matches!(self.status, Status::Running | Status::Cancelling)
     }
+
+    /// Whether it is active, but has lost its node.
+    #[must_use]
+    pub fn is_silent(&self, now_ms: u64) -> bool {
+        self.is_active() && now_ms > self.noted_ms.saturating_add(SILENCE_MAX_MS)
+    }
+}
+
+/// The time as tasks note it.
+#[must_use]
+pub fn now_ms() -> u64 {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }
 
 /// The tasks of a queue, newest first.
 #[must_use]
-pub fn read(annotations: &Annotations, now_ms: u64) -> Vec<MoveTask> {
-    let tasks = annotations.get(ANNOTATION).and_then(|tasks| serde_json::from_slice(tasks).ok());
-    let mut tasks: Vec<MoveTask> = tasks.unwrap_or_default();
-    for task in &mut tasks {
-        if task.is_active() && now_ms > task.noted_ms.saturating_add(SILENCE_MAX_MS) {
-            task.status = Status::Failed;
-            task.failure = Some("The node that moved the messages has stopped.".to_owned());
-        }
-    }
-    tasks
+pub fn read(annotations: &Annotations) -> Vec<MoveTask> {
+    annotations.get(ANNOTATION).and_then(|tasks| serde_json::from_slice(tasks).ok()).unwrap_or_default()
+}
+
+/// The task with this id, if it is active.
+#[must_use]
+pub fn find_active(annotations: &Annotations, id: &str) -> Option<MoveTask> {
+    read(annotations).into_iter().find(|task| task.id == id && task.is_active())
 }
 
 /// Adds a task, or replaces the one with its id.
-pub fn write(annotations: &mut Annotations, task: &MoveTask, now_ms: u64) {
-    let mut tasks = read(annotations, now_ms);
+pub fn write(annotations: &mut Annotations, task: &MoveTask) {
+    let mut tasks = read(annotations);
     match tasks.iter_mut().find(|known| known.id == task.id) {
         Some(known) => *known = task.clone(),
         None => tasks.insert(0, task.clone()),
@@ -102,15 +114,15 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_remembers_its_last_tasks_and_a_silent_one_has_failed() {
+    fn a_queue_remembers_its_last_tasks_and_only_an_active_one_can_be_silent() {
         let mut annotations = Annotations::new();
         for id in 0..12 {
-            write(&mut annotations, &task(&id.to_string()), 0);
+            write(&mut annotations, &task(&id.to_string()));
         }
-        write(&mut annotations, &MoveTask { status: Status::Completed, ..task("11") }, 0);
-        let tasks = read(&annotations, SILENCE_MAX_MS);
+        write(&mut annotations, &MoveTask { status: Status::Completed, ..task("11") });
+        let tasks = read(&annotations);
         assert_eq!((tasks.len(), tasks[0].id.as_str(), tasks[0].status), (10, "11", Status::Completed));
-        assert!(tasks[1].is_active());
-        assert_eq!(read(&annotations, SILENCE_MAX_MS + 1)[1].status, Status::Failed);
+        assert!(!tasks[1].is_silent(SILENCE_MAX_MS) && tasks[1].is_silent(SILENCE_MAX_MS + 1));
+        assert!(!tasks[0].is_silent(u64::MAX));
     }
 }

@@ -1,8 +1,9 @@
 //! What SQS keeps with a queue: its settings in Phalanx, and annotations for everything that Phalanx does not
 //! know, such as tags.
 
-use phalanx_client::{Annotations, Client, Error, QueueInfo, QueueSettings};
+use phalanx_client::{Annotations, Client, Error, Queue, QueueInfo, QueueSettings};
 
+use crate::client_errors::needs_upgrade;
 use crate::wire::errors::ApiError;
 
 /// Attempts of a change while others change the same queue.
@@ -31,6 +32,20 @@ pub async fn find(client: &Client, name: &str) -> Result<StoredQueue, Error> {
     Ok(StoredQueue { info: client.admin().queue_info(name).await? })
 }
 
+/// Creates a queue.
+///
+/// # Errors
+/// [`Error::AlreadyExists`].
+pub async fn create(
+    client: &Client,
+    name: &str,
+    settings: QueueSettings,
+    annotations: Annotations,
+) -> Result<(), Error> {
+    let admin = client.admin();
+    write_settings(settings, |settings| admin.create_queue_with(name, settings, annotations.clone())).await
+}
+
 /// Changes settings and annotations of a queue. If others change them at the same time, `change` is called
 /// again with what is there then.
 ///
@@ -48,10 +63,26 @@ pub async fn update(
         let (mut settings, mut annotations) = (queue.settings, queue.annotations);
         change(&mut settings, &mut annotations)?;
         attempts_left -= 1;
-        let update = admin.update_queue_with(name, settings, Some(annotations), Some(queue.version));
+        let update = write_settings(settings, |settings| {
+            admin.update_queue_with(name, settings, Some(annotations.clone()), Some(queue.version))
+        });
         match update.await {
             Err(Error::VersionMismatch { .. }) if attempts_left > 0 => {}
-            outcome => return outcome.map(drop).map_err(ApiError::from),
+            outcome => return outcome.map_err(ApiError::from),
         }
+    }
+}
+
+/// Writes settings. A cluster that is being upgraded gets them without those of feature level 5.
+async fn write_settings<F>(settings: QueueSettings, write: impl Fn(QueueSettings) -> F) -> Result<(), Error>
+where
+    F: Future<Output = Result<Queue, Error>>,
+{
+    match write(settings.clone()).await {
+        Err(error) if needs_upgrade(&error) => {
+            let older = QueueSettings { dead_letter_on: Vec::new(), count_all_deliveries: false, ..settings };
+            write(older).await.map(drop)
+        }
+        outcome => outcome.map(drop),
     }
 }

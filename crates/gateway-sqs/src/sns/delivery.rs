@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::{read_attributes, subscriptions, topic_of_arn};
 use crate::call::{Call, QueueAddress};
+use crate::message::origin::Origin;
 use crate::message::{Attributes, headers};
 use crate::queue::Arn;
 use crate::wire::errors::ApiError;
@@ -30,8 +31,8 @@ struct Subscription {
     arn: String,
 }
 
-/// Namespace, ARN of the topic, queue, and caller: not every caller may see the topic.
-type Key = [String; 4];
+/// Namespace, ARN of the topic, and queue.
+type Key = [String; 3];
 
 /// Subscriptions that were read a short time ago.
 #[derive(Debug, Default)]
@@ -50,13 +51,12 @@ impl SubscriptionCache {
         topic: &str,
         queue: &str,
     ) -> Result<Arc<Subscription>, ApiError> {
-        let caller = call.caller.as_deref().unwrap_or_default();
-        let key = [address.client.namespace(), topic, queue, caller].map(str::to_owned);
+        let key = [address.client.namespace(), topic, queue].map(str::to_owned);
         let known = self.0.lock().get(&key).filter(|(read_at, _)| read_at.elapsed() < AGE_MAX).cloned();
         if let Some((_, known)) = known {
             return Ok(known);
         }
-        let read = Arc::new(read(call, topic, queue).await?.unwrap_or_default());
+        let read = Arc::new(read(call, address, topic, queue).await?.unwrap_or_default());
         let mut all = self.0.lock();
         if all.len() >= SUBSCRIPTIONS_MAX {
             all.clear();
@@ -66,11 +66,18 @@ impl SubscriptionCache {
     }
 }
 
-/// `None`: the queue is no longer subscribed, or the caller may not see the topic.
-async fn read(call: &Call, topic: &str, queue: &str) -> Result<Option<Subscription>, ApiError> {
+/// `None`: the queue is no longer subscribed. The form of a message must not depend on whether its receiver
+/// may see the topic, so the gateway looks in its own name.
+async fn read(
+    call: &Call,
+    address: &QueueAddress,
+    topic: &str,
+    queue: &str,
+) -> Result<Option<Subscription>, ApiError> {
     let topic = topic.parse::<Arn>().ok().and_then(|arn| topic_of_arn(call, arn).ok());
     let Some(topic) = topic else { return Ok(None) };
-    let bindings = match topic.client.admin().list_bindings(&topic.name).await.map_err(ApiError::from) {
+    let bindings = call.own_client(address).admin().list_bindings(&topic.name).await;
+    let bindings = match bindings.map_err(ApiError::from) {
         Ok(bindings) => bindings,
         // With a guess, the message might have another form than its reader expects.
         Err(error) if error.error.is_retried() => return Err(error),
@@ -90,6 +97,7 @@ pub(crate) async fn deliver(
     call: &Call,
     address: &QueueAddress,
     received: &ReceivedMessage,
+    origin: Origin,
     (body, attributes): (String, Attributes),
 ) -> Result<(String, Attributes), ApiError> {
     let header = |name: &str| {
@@ -102,7 +110,7 @@ pub(crate) async fn deliver(
     if subscription.is_raw {
         return Ok((body, attributes));
     }
-    let sent = DateTime::from_timestamp_millis(received.enqueued_ms as i64).unwrap_or_default();
+    let sent = DateTime::from_timestamp_millis(origin.sent_ms as i64).unwrap_or_default();
     let shown: serde_json::Map<String, Value> = attributes
         .iter()
         .map(|(name, attribute)| {

@@ -11,7 +11,7 @@ use crate::message::headers;
 ///
 /// # Errors
 /// The reason, for people.
-pub(super) fn to_filter(policy: &str) -> Result<String, String> {
+pub(crate) fn to_filter(policy: &str) -> Result<String, String> {
     if policy.trim().is_empty() {
         return Ok(String::new());
     }

@@ -5,7 +5,7 @@
 //! SNS.
 
 pub(crate) mod delivery;
-mod filter_policy;
+pub(crate) mod filter_policy;
 mod publish;
 mod subscriptions;
 mod topics;
@@ -14,37 +14,33 @@ use std::collections::BTreeMap;
 
 use phalanx_client::{Annotations, Client, Error};
 
-use crate::call::{Answer, Call};
+use crate::call::{Call, define_actions};
 use crate::queue::Arn;
 use crate::wire::Input;
-use crate::wire::errors::{ApiError, INVALID_ACTION, TOPIC_INVALID_PARAMETER, TOPIC_NOT_FOUND};
+use crate::wire::errors::{ApiError, TOPIC_INVALID_PARAMETER, TOPIC_NOT_FOUND};
 
 /// End of the names of topics in Phalanx. No queue of SQS can have such a name.
 const TOPIC_SUFFIX: &str = ".topic";
 /// Begins the annotation of an attribute of a topic or subscription.
 const ANNOTATION: &str = "sns.attribute.";
 
-/// Runs an action.
-pub(crate) async fn run(call: &Call, action: &str, input: Input) -> Result<Answer, ApiError> {
-    match action {
-        "CreateTopic" => topics::create(call, input).await,
-        "DeleteTopic" => topics::delete(call, input).await,
-        "ListTopics" => topics::list(call).await,
-        "GetTopicAttributes" => topics::get_attributes(call, input).await,
-        "SetTopicAttributes" => topics::set_attributes(call, input).await,
-        "TagResource" => topics::tag(call, input).await,
-        "UntagResource" => topics::untag(call, input).await,
-        "ListTagsForResource" => topics::list_tags(call, input).await,
-        "Subscribe" => subscriptions::subscribe(call, input).await,
-        "Unsubscribe" => subscriptions::unsubscribe(call, input).await,
-        "ListSubscriptions" => subscriptions::list(call).await,
-        "ListSubscriptionsByTopic" => subscriptions::list_by_topic(call, input).await,
-        "GetSubscriptionAttributes" => subscriptions::get_attributes(call, input).await,
-        "SetSubscriptionAttributes" => subscriptions::set_attributes(call, input).await,
-        "Publish" => publish::publish(call, input).await,
-        "PublishBatch" => publish::publish_batch(call, input).await,
-        _ => Err(INVALID_ACTION.with(format!("The action {action} is not valid for this endpoint."))),
-    }
+define_actions! {
+    "CreateTopic" => topics::create,
+    "DeleteTopic" => topics::delete,
+    "ListTopics" => topics::list,
+    "GetTopicAttributes" => topics::get_attributes,
+    "SetTopicAttributes" => topics::set_attributes,
+    "TagResource" => topics::tag,
+    "UntagResource" => topics::untag,
+    "ListTagsForResource" => topics::list_tags,
+    "Subscribe" => subscriptions::subscribe,
+    "Unsubscribe" => subscriptions::unsubscribe,
+    "ListSubscriptions" => subscriptions::list,
+    "ListSubscriptionsByTopic" => subscriptions::list_by_topic,
+    "GetSubscriptionAttributes" => subscriptions::get_attributes,
+    "SetSubscriptionAttributes" => subscriptions::set_attributes,
+    "Publish" => publish::publish,
+    "PublishBatch" => publish::publish_batch,
 }
 
 /// A topic that a call names. It may not exist.
@@ -88,6 +84,13 @@ fn topic_error(error: Error) -> ApiError {
     }
 }
 
+/// Name and value of the attribute that a call sets.
+fn read_new_attribute(input: &mut Input) -> Result<(String, String), ApiError> {
+    // The decoder makes a list of `AttributeName`, which it is in SQS.
+    let name = input.texts("AttributeNames")?.pop().ok_or_else(|| invalid("AttributeName"))?;
+    Ok((name, input.text("AttributeValue")?.unwrap_or_default()))
+}
+
 /// The attributes among the annotations of a topic or subscription.
 fn read_attributes(annotations: &Annotations) -> BTreeMap<String, String> {
     let attributes = annotations.iter().filter_map(|(key, value)| {
@@ -106,4 +109,9 @@ fn write_attributes(attributes: &BTreeMap<String, String>, annotations: &mut Ann
             annotations.insert(key, value.clone().into());
         }
     }
+}
+
+/// Whether creating a topic or subscription again asks for nothing new. What was set since does not count.
+fn has_all(existing: &Annotations, given: &Annotations) -> bool {
+    given.iter().all(|(key, value)| existing.get(key) == Some(value))
 }

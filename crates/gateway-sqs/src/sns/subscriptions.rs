@@ -6,8 +6,8 @@ use phalanx_client::{Annotations, Binding, Conditions, Error};
 use serde_json::{Value, json};
 
 use super::{
-    TopicAddress, filter_policy, invalid, no_topic, read_attributes, topic_address, topic_error,
-    topic_of_arn, topics, write_attributes,
+    TopicAddress, filter_policy, has_all, invalid, no_topic, read_attributes, read_new_attribute,
+    topic_address, topic_error, topic_of_arn, topics, write_attributes,
 };
 use crate::call::{Answer, Call};
 use crate::message::id::uuid;
@@ -43,7 +43,7 @@ pub(super) async fn subscribe(call: &Call, mut input: Input) -> Result<Answer, A
     let mut annotations = Annotations::new();
     write_attributes(&attributes, &mut annotations);
     let (name, target) = (&queue.resource, &queue.resource);
-    let created = admin.create_binding_with(&topic.name, name, target, conditions, None, annotations);
+    let created = admin.create_binding_with(&topic.name, name, target, conditions, None, annotations.clone());
     let binding = match created.await {
         Ok(binding) => binding,
         // Subscribing a queue twice gives the subscription that is there.
@@ -51,7 +51,7 @@ pub(super) async fn subscribe(call: &Call, mut input: Input) -> Result<Answer, A
             let bindings = admin.list_bindings(&topic.name).await.map_err(topic_error)?;
             let existing = bindings.into_iter().find(|binding| binding.target == queue.resource);
             let existing = existing.ok_or_else(|| invalid("Endpoint"))?;
-            if read_attributes(&existing.annotations) != attributes {
+            if !has_all(&existing.annotations, &annotations) {
                 let text = "Attributes Reason: Subscription already exists with different attributes";
                 return Err(invalid(text));
             }
@@ -73,7 +73,7 @@ pub(super) async fn unsubscribe(call: &Call, mut input: Input) -> Result<Answer,
     Ok(Answer::default())
 }
 
-pub(super) async fn list(call: &Call) -> Result<Answer, ApiError> {
+pub(super) async fn list(call: &Call, _: Input) -> Result<Answer, ApiError> {
     let mut shown = Vec::new();
     for topic in topics::all(call).await? {
         shown.extend(show_all(call, &topic).await?);
@@ -90,6 +90,9 @@ pub(super) async fn get_attributes(call: &Call, mut input: Input) -> Result<Answ
     let (topic, binding) = find(call, &mut input).await?;
     let mut attributes = read_attributes(&binding.annotations);
     attributes.entry(RAW_DELIVERY.to_owned()).or_insert_with(|| "false".to_owned());
+    if attributes.contains_key(FILTER_POLICY) {
+        attributes.insert(FILTER_POLICY_SCOPE.to_owned(), "MessageAttributes".to_owned());
+    }
     let known = [
         ("SubscriptionArn", subscription_arn(&topic, &binding)),
         ("TopicArn", topic.arn.to_string()),
@@ -104,7 +107,7 @@ pub(super) async fn get_attributes(call: &Call, mut input: Input) -> Result<Answ
 }
 
 pub(super) async fn set_attributes(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
-    let (name, value) = (input.required("AttributeName")?, input.text("AttributeValue")?.unwrap_or_default());
+    let (name, value) = read_new_attribute(&mut input)?;
     let (topic, binding) = find(call, &mut input).await?;
     let mut annotations = binding.annotations;
     // An empty text removes a filter policy, but is no valid flag.

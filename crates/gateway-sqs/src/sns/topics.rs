@@ -6,8 +6,8 @@ use phalanx_client::{Annotations, Error, TopicSettings};
 use serde_json::{Value, json};
 
 use super::{
-    TOPIC_SUFFIX, TopicAddress, invalid, read_attributes, topic_address, topic_error, topic_of_arn,
-    write_attributes,
+    TOPIC_SUFFIX, TopicAddress, has_all, invalid, read_attributes, read_new_attribute, topic_address,
+    topic_error, topic_of_arn, write_attributes,
 };
 use crate::actions::tags;
 use crate::call::{Answer, Call};
@@ -16,7 +16,7 @@ use crate::wire::Input;
 use crate::wire::errors::ApiError;
 
 /// Attributes of a topic that can be set. Those that Phalanx does not know are kept and have no effect.
-const ATTRIBUTES: [&str; 12] = [
+const ATTRIBUTES: [&str; 10] = [
     "DisplayName",
     "Policy",
     "DeliveryPolicy",
@@ -27,9 +27,14 @@ const ATTRIBUTES: [&str; 12] = [
     "ContentBasedDeduplication",
     "FifoThroughputScope",
     "ArchivePolicy",
-    "SQSSuccessFeedbackRoleArn",
-    "SQSFailureFeedbackRoleArn",
 ];
+/// Further attributes without effect are one of these kinds of subscribers, followed by one of
+/// [`FEEDBACK_ATTRIBUTES`]. Terraform sets some of them for every topic.
+const FEEDBACK_SUBSCRIBERS: [&str; 5] = ["SQS", "HTTP", "Lambda", "Firehose", "Application"];
+const FEEDBACK_ATTRIBUTES: [&str; 3] =
+    ["SuccessFeedbackRoleArn", "SuccessFeedbackSampleRate", "FailureFeedbackRoleArn"];
+/// In SNS every topic has a policy, and tools parse it.
+const POLICY_DEFAULT: &str = r#"{"Version":"2008-10-17","Statement":[]}"#;
 
 pub(super) async fn create(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let topic_name = input.required("Name")?;
@@ -48,10 +53,13 @@ pub(super) async fn create(call: &Call, mut input: Input) -> Result<Answer, ApiE
     write_attributes(&attributes, &mut annotations);
     tags::add(tags, &mut annotations)?;
     let settings = TopicSettings::default();
-    match topic.client.admin().create_topic_with(&topic.name, settings, annotations).await {
+    match topic.client.admin().create_topic_with(&topic.name, settings, annotations.clone()).await {
         Ok(_) => {}
         Err(Error::AlreadyExists { .. }) => {
-            return Err(invalid("Attributes Reason: Topic already exists with different attributes"));
+            let info = topic.client.admin().topic_info(&topic.name).await.map_err(topic_error)?;
+            if !has_all(&info.topic.annotations, &annotations) {
+                return Err(invalid("Attributes Reason: Topic already exists with different attributes"));
+            }
         }
         Err(error) => return Err(topic_error(error)),
     }
@@ -67,7 +75,7 @@ pub(super) async fn delete(call: &Call, mut input: Input) -> Result<Answer, ApiE
     }
 }
 
-pub(super) async fn list(call: &Call) -> Result<Answer, ApiError> {
+pub(super) async fn list(call: &Call, _: Input) -> Result<Answer, ApiError> {
     let topics: Vec<Value> =
         all(call).await?.iter().map(|topic| json!({ "TopicArn": topic.arn.to_string() })).collect();
     Ok(json!({ "Topics": topics }).into())
@@ -87,6 +95,7 @@ pub(super) async fn get_attributes(call: &Call, mut input: Input) -> Result<Answ
     let bindings = topic.client.admin().list_bindings(&topic.name).await.map_err(topic_error)?;
     let mut attributes = read_attributes(&info.topic.annotations);
     attributes.entry("DisplayName".to_owned()).or_default();
+    attributes.entry("Policy".to_owned()).or_insert_with(|| POLICY_DEFAULT.to_owned());
     let known = [
         ("TopicArn", topic.arn.to_string()),
         ("Owner", topic.arn.account.clone()),
@@ -104,7 +113,7 @@ pub(super) async fn get_attributes(call: &Call, mut input: Input) -> Result<Answ
 
 pub(super) async fn set_attributes(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let topic = topic_address(call, &mut input, "TopicArn")?;
-    let (name, value) = (input.required("AttributeName")?, input.text("AttributeValue")?.unwrap_or_default());
+    let (name, value) = read_new_attribute(&mut input)?;
     check_attribute(&name)?;
     edit(&topic, |annotations| {
         write_attributes(&BTreeMap::from([(name, value)]), annotations);
@@ -155,7 +164,9 @@ async fn edit(
 }
 
 fn check_attribute(name: &str) -> Result<(), ApiError> {
-    if ATTRIBUTES.contains(&name) { Ok(()) } else { Err(invalid("AttributeName")) }
+    let mut rests = FEEDBACK_SUBSCRIBERS.iter().filter_map(|subscriber| name.strip_prefix(subscriber));
+    let is_feedback = rests.any(|rest| FEEDBACK_ATTRIBUTES.contains(&rest));
+    if is_feedback || ATTRIBUTES.contains(&name) { Ok(()) } else { Err(invalid("AttributeName")) }
 }
 
 fn read_tags(input: &mut Input) -> Result<BTreeMap<String, String>, ApiError> {

@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 use serde_json::{Map, Value};
 
 use super::errors::{ApiError, INVALID_PARAMETER_VALUE, MISSING_PARAMETER, SERIALIZATION};
+use crate::limits::SHOWN_CHARS_MAX;
 
 /// The members of a request or of one of its structures. A member is taken out when it is read.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -69,7 +70,11 @@ impl Input {
             _ => Err(invalid_value(
                 name,
                 value.as_str().map_or_else(|| value.to_string(), str::to_owned).as_str(),
-                &format!("Must be >= {} and <= {}, if provided.", bounds.start(), bounds.end()),
+                // The service has one wording for times, and one for counts.
+                &match bounds.into_inner() {
+                    (0, max) => format!("Must be >= 0 and <= {max}, if provided."),
+                    (min, max) => format!("Must be between {min} and {max}, if provided."),
+                },
             )),
         }
     }
@@ -139,7 +144,13 @@ pub fn missing(name: &str) -> ApiError {
 /// The error for a parameter with a value that is not allowed.
 #[must_use]
 pub fn invalid_value(name: &str, value: &str, reason: &str) -> ApiError {
+    let value = shortened(value);
     INVALID_PARAMETER_VALUE.with(format!("Value {value} for parameter {name} is invalid. Reason: {reason}"))
+}
+
+/// The beginning of a value, for the text of an error.
+pub(crate) fn shortened(value: &str) -> &str {
+    value.char_indices().nth(SHOWN_CHARS_MAX).map_or(value, |(end, _)| &value[..end])
 }
 
 fn into_text(name: &str, value: Value) -> Result<String, ApiError> {

@@ -8,6 +8,7 @@ pub mod input;
 pub mod json;
 pub mod members;
 pub mod query;
+pub(crate) mod request;
 pub mod xml;
 
 use serde_json::Value;

@@ -78,6 +78,7 @@ impl Writer<'_> {
     fn structure(&mut self, content: &Map<String, Value>) {
         for (name, value) in content {
             match (self.dialect, value) {
+                (_, Value::Null) => {}
                 (Dialect::Sqs, Value::Array(items)) => {
                     let item_name = match members::by_json(name) {
                         Some(member) => member.item.to_owned(),

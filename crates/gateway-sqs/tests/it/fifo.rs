@@ -92,3 +92,30 @@ async fn a_group_and_something_to_recognise_duplicates_by_are_needed() {
     let spaces = json!({ "MessageGroupId": "a b", "MessageDeduplicationId": "d" });
     assert_eq!(fixture.refused("SendMessage", send(spaces)).await, "InvalidParameterValue");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_returns_one_message_can_still_delete_those_behind_it() {
+    let fixture = Fixture::start().await;
+    let url = fixture.queue("orders.fifo", fifo()).await;
+    for body in ["fails", "done"] {
+        send(&fixture, &url, "a", body).await;
+    }
+    let received = fixture.receive(&url).await;
+    let back =
+        json!({ "QueueUrl": url, "ReceiptHandle": received[0]["ReceiptHandle"], "VisibilityTimeout": 0 });
+    fixture.ok("ChangeMessageVisibility", back).await;
+    fixture
+        .ok("DeleteMessage", json!({ "QueueUrl": url, "ReceiptHandle": received[1]["ReceiptHandle"] }))
+        .await;
+    assert_eq!(bodies(&fixture.receive(&url).await), ["fails"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_forgets_the_deduplication_ids() {
+    let fixture = Fixture::start().await;
+    let url = fixture.queue("orders.fifo", fifo()).await;
+    send(&fixture, &url, "a", "same").await;
+    fixture.ok("PurgeQueue", json!({ "QueueUrl": url })).await;
+    send(&fixture, &url, "a", "same").await;
+    assert_eq!(bodies(&fixture.receive(&url).await), ["same"]);
+}

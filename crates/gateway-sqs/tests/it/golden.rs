@@ -1,29 +1,16 @@
 //! Requests of real clients, as files. See `tests/golden/README.md`.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use http::Request;
 use http::request::Parts;
 use phalanx_gateway_sqs::auth::sigv4::Signature;
+use phalanx_gateway_sqs::fuzzing::{GOLDEN_SIGNED, split_request};
 use phalanx_gateway_sqs::wire::{json, query};
 use serde_json::Value;
 
-/// When all of them were signed: 23 December 2026, 5:19:35, and at most a minute later.
-const SIGNED: Duration = Duration::from_secs(1_798_003_175);
-
 fn read(path: &Path) -> (Parts, Vec<u8>) {
-    let raw = std::fs::read(path).unwrap();
-    let end = raw.windows(2).position(|pair| pair == b"\n\n").unwrap();
-    let head = std::str::from_utf8(&raw[..end]).unwrap();
-    let (first, headers) = head.split_once('\n').unwrap();
-    let mut words = first.split(' ');
-    let mut request = Request::builder().method(words.next().unwrap()).uri(words.next().unwrap());
-    for header in headers.lines() {
-        let (name, value) = header.split_once(": ").unwrap();
-        request = request.header(name, value);
-    }
-    (request.body(()).unwrap().into_parts().0, raw[end + 2..].to_vec())
+    split_request(&std::fs::read(path).unwrap()).map(|(head, body)| (head, body.to_vec())).unwrap()
 }
 
 fn decode(head: &Parts, body: &[u8]) -> Value {
@@ -64,10 +51,17 @@ fn signatures_of_real_clients_match_the_secret_and_no_other() {
         let (head, mut body) = read(&path);
         let signature = Signature::read(&head).unwrap().expect("it is signed");
         assert_eq!(signature.key_id, "PHXtest");
-        let now = SystemTime::UNIX_EPOCH + SIGNED;
+        let now = SystemTime::UNIX_EPOCH + GOLDEN_SIGNED;
         assert_eq!(signature.verify(&head, &body, "golden-secret", now), Ok(()), "{}", path.display());
         assert!(signature.verify(&head, &body, "another", now).is_err());
         body.push(b' ');
         assert!(signature.verify(&head, &body, "golden-secret", now).is_err());
     }
+}
+
+#[test]
+fn a_signature_that_names_a_header_twice_is_refused_before_it_is_computed() {
+    let request = include_str!("../golden/boto3-send.http").replace(";host;", ";host;host;");
+    let refused = Signature::read(&split_request(request.as_bytes()).unwrap().0).unwrap_err();
+    assert!(refused.message.contains("twice"), "{refused}");
 }

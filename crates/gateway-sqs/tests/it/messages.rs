@@ -186,3 +186,40 @@ async fn messages_whose_answer_cannot_be_sent_return_to_the_queue_at_once() {
     let received = fixture.ok("ReceiveMessage", wait).await;
     assert_eq!(received["Messages"][0]["Attributes"]["ApproximateReceiveCount"], "1");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_that_another_node_replaced_shares_no_ids_and_no_handles_with_the_old_one() {
+    let here = Fixture::start().await;
+    let there = here.another_node().await;
+    let url = here.queue("orders", json!({})).await;
+    let message = json!({ "QueueUrl": url, "MessageBody": "m" });
+    here.ok("SendMessage", message.clone()).await;
+    let old = here.receive(&url).await.remove(0);
+    there.ok("DeleteQueue", json!({ "QueueUrl": url })).await;
+    let batch = json!({ "QueueUrl": url, "Entries": [{ "Id": "a", "MessageBody": "m" }] });
+    assert_eq!(here.refused("SendMessageBatch", batch).await, "AWS.SimpleQueueService.NonExistentQueue");
+    there.queue("orders", json!({})).await;
+    let sent = here.ok("SendMessage", message).await;
+    assert_ne!(sent["MessageId"], old["MessageId"]);
+    let delete = json!({ "QueueUrl": url, "ReceiptHandle": old["ReceiptHandle"] });
+    assert_eq!(here.refused("DeleteMessage", delete).await, "ReceiptHandleIsInvalid");
+    assert_eq!(there.receive(&url).await[0]["MessageId"], sent["MessageId"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_are_counted_by_action_and_code_and_the_guide_describes_every_metric() {
+    let fixture = Fixture::start().await;
+    fixture.queue("orders", json!({})).await;
+    fixture.refused("SendMessage", json!({})).await;
+    fixture.refused("MadeUp", json!({})).await;
+    let page = fixture.metrics.text();
+    for (action, code) in
+        [("CreateQueue", "OK"), ("SendMessage", "MissingParameter"), ("unknown", "InvalidAction")]
+    {
+        assert!(page.contains(&format!("_calls_total{{action={action:?},code={code:?}}} 1\n")), "{page}");
+    }
+    let guide = include_str!("../../../../docs/guide/gateways/sqs.md");
+    for name in page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()) {
+        assert!(guide.contains(&format!("| `{name}`")), "{name}");
+    }
+}

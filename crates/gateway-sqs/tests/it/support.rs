@@ -1,12 +1,15 @@
 //! A gateway with a node in memory, and calls to it.
 
+use std::rc::Rc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use phalanx_client::Client;
 use phalanx_gateway::http::ResponseBody;
-use phalanx_gateway::{AccessKey, Callers, Directory};
+use phalanx_gateway::metrics::Metrics;
+use phalanx_gateway::{Callers, OpenDirectory};
 use phalanx_gateway_sqs::{Settings, SqsGateway};
 use phalanx_memory::MemoryBroker;
 use serde_json::{Value, json};
@@ -14,21 +17,12 @@ use tokio_util::sync::CancellationToken;
 
 const HOST: &str = "queues.test:9324";
 
-struct OpenDirectory;
-
-impl Directory for OpenDirectory {
-    fn access_key(&self, _: &str) -> Option<AccessKey> {
-        None
-    }
-    fn is_proof_required(&self) -> bool {
-        false
-    }
-}
-
 pub struct Fixture {
     pub gateway: SqsGateway,
     pub client: Client,
-    _broker: MemoryBroker,
+    pub metrics: Metrics,
+    pub shutdown: CancellationToken,
+    broker: Rc<MemoryBroker>,
 }
 
 /// An answer: its status, its body, and the code that older clients compare.
@@ -41,11 +35,21 @@ pub struct Answer {
 
 impl Fixture {
     pub async fn start() -> Self {
-        let broker = MemoryBroker::start().await.unwrap();
+        Self::with(Rc::new(MemoryBroker::start().await.unwrap())).await
+    }
+
+    /// The gateway of another node of the same cluster.
+    pub async fn another_node(&self) -> Self {
+        Self::with(Rc::clone(&self.broker)).await
+    }
+
+    async fn with(broker: Rc<MemoryBroker>) -> Self {
         let client = broker.client().await.unwrap();
         let callers = Callers::new(client.clone(), OpenDirectory);
-        let gateway = SqsGateway::new(Settings::default(), callers, CancellationToken::new());
-        Self { gateway, client, _broker: broker }
+        let (metrics, shutdown) = (Metrics::default(), CancellationToken::new());
+        let gateway = SqsGateway::new(Settings::default(), callers, &metrics, shutdown.clone());
+        tokio::spawn(gateway.clone().serve(futures::stream::pending().boxed()));
+        Self { gateway, client, metrics, shutdown, broker }
     }
 
     /// A call in JSON, as an attempt of an SDK's call if `invocation` has an id.

@@ -71,3 +71,17 @@ async fn a_filter_policy_decides_which_messages_a_queue_gets() {
     sns(&fixture, &format!("Action=Unsubscribe&SubscriptionArn={arn}")).await;
     assert!(!sns(&fixture, "Action=ListSubscriptions").await.contains(&arn));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_takes_what_terraform_sets_and_can_be_created_again_afterwards() {
+    let fixture = Fixture::start().await;
+    let create = "Action=CreateTopic&Name=orders&Attributes.entry.1.key=DisplayName&Attributes.entry.1.value";
+    sns(&fixture, &format!("{create}=Orders")).await;
+    let rate = "AttributeName=LambdaSuccessFeedbackSampleRate&AttributeValue=0";
+    sns(&fixture, &format!("Action=SetTopicAttributes&TopicArn={TOPIC}&{rate}")).await;
+    let read = sns(&fixture, &format!("Action=GetTopicAttributes&TopicArn={TOPIC}")).await;
+    assert!(read.contains("LambdaSuccessFeedbackSampleRate") && read.contains("Statement"), "{read}");
+    sns(&fixture, &format!("{create}=Orders")).await;
+    let (_, refused) = fixture.query("/", &format!("Version=2010-03-31&{create}=Other")).await;
+    assert!(refused.contains("different attributes"), "{refused}");
+}

@@ -1,0 +1,41 @@
+//! Where a message was first stored. In SQS a dead letter is the same message in another queue, and a message
+//! that was moved from there is a new one.
+
+use phalanx_client::{Message, ReceivedMessage};
+
+use super::headers;
+
+/// What the id and the time of sending of a message follow from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Origin {
+    /// Uid of the queue.
+    pub queue_uid: u64,
+    /// Sequence in that queue.
+    pub sequence: u64,
+    /// When that queue stored the message, ms since 1970.
+    pub sent_ms: u64,
+}
+
+impl Origin {
+    /// The origin of a message that was received from the queue with this uid.
+    #[must_use]
+    pub fn of(received: &ReceivedMessage, queue_uid: u64) -> Self {
+        let here = Self { queue_uid, sequence: received.sequence, sent_ms: received.enqueued_ms };
+        dead_letter_header(&received.message, headers::DEAD_LETTER_ORIGIN)
+            .and_then(Self::parse)
+            .unwrap_or(here)
+    }
+
+    fn parse(header: &str) -> Option<Self> {
+        let mut numbers = header.split(' ').map_while(|number| number.parse().ok());
+        Some(Self { queue_uid: numbers.next()?, sequence: numbers.next()?, sent_ms: numbers.next()? })
+    }
+}
+
+/// A header of a dead letter; `None` also if the message was moved since.
+#[must_use]
+pub fn dead_letter_header<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
+    let last_step = headers::text(message, headers::DEAD_LETTER_HISTORY)?.lines().last()?;
+    headers::text(message, name).filter(|_| last_step.split(' ').nth(1) != Some("moved"))
+}

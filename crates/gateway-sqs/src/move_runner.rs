@@ -1,0 +1,183 @@
+//! Moves the messages of move tasks, and continues the tasks of nodes that have stopped.
+//!
+//! Each active task has a record with its [`MoveOrder`]. The node that runs the task rewrites the record
+//! every second; another one claims a record that has stopped changing. Both use compare and set, so a node
+//! that was replaced stops at its next note. Until then two nodes may move: each message still moves once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_client::{Client, Error, Record, Selection, SelectionAction, SelectionJob};
+use phalanx_gateway::metrics::GaugeGuard;
+use serde::{Deserialize, Serialize};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+use crate::gateway::State;
+use crate::queue::move_task::{self, MoveTask, Status, now_ms};
+use crate::queue::store;
+use crate::wire::ApiError;
+use crate::wire::errors::QUEUE_DOES_NOT_EXIST;
+
+/// Only gateways and administrators of the cluster can write this kind, so the caller in it is true.
+pub(crate) const RECORD_KIND: &str = "~gateway.sqs.move-task";
+/// Time between two notes of the progress. A task notices after this time that it was cancelled.
+const NOTE_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two looks at the records. One that is the same in both has lost its node.
+const ADOPT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What a node needs to run a task. Stored.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MoveOrder {
+    pub(crate) task_id: String,
+    /// Who has started the task. Messages move in this name, as long as its rules allow it.
+    pub(crate) caller: Option<String>,
+    pub(crate) source: String,
+    /// `None`: each message goes to where it came from.
+    pub(crate) target: Option<String>,
+    /// Messages from here on came after the start. They may be moved ones that have failed again.
+    pub(crate) end_sequence: u64,
+    /// New with each write: writing the same value would pass for a repetition, and claim nothing.
+    pub(crate) claim_id: String,
+}
+
+/// A task that this node has claimed.
+struct Runner {
+    own_client: Client,
+    caller_client: Client,
+    order: MoveOrder,
+    record_version: u64,
+}
+
+/// Runs a task in the background, unless its record has another version by now (0: there is none).
+pub(crate) async fn claim(
+    state: &State,
+    own_client: Client,
+    order: MoveOrder,
+    record_version: u64,
+    permit: OwnedSemaphorePermit,
+) -> Result<(), Error> {
+    let caller_client = state.client_of(order.caller.as_deref()).in_namespace(own_client.namespace());
+    let mut runner = Runner { own_client, caller_client, order, record_version };
+    match runner.renew_claim().await {
+        Err(Error::VersionMismatch { .. }) => return Ok(()),
+        outcome => outcome?,
+    }
+    let counted = GaugeGuard::new(&state.metrics.move_tasks);
+    tokio::spawn(state.shutdown.clone().run_until_cancelled_owned(async move {
+        if let Err(error) = runner.run().await {
+            tracing::info!(queue = runner.order.source, %error, "a move task pauses until a node claims it");
+        }
+        drop((permit, counted));
+    }));
+    Ok(())
+}
+
+/// Claims the tasks whose records do not change. Never ends.
+pub(crate) async fn adopt_abandoned(state: Arc<State>) {
+    let mut seen: BTreeMap<&str, Vec<Record>> = BTreeMap::new();
+    loop {
+        tokio::time::sleep(ADOPT_INTERVAL).await;
+        for namespace in state.settings.accounts.namespaces() {
+            let client = state.callers.own().in_namespace(namespace);
+            // After an error the time counts anew: the other nodes could not write either.
+            let records = client.records().list(RECORD_KIND, "").await.unwrap_or_default();
+            let before = seen.insert(namespace, records.clone()).unwrap_or_default();
+            for record in records {
+                if before.contains(&record)
+                    && let Ok(order) = serde_json::from_slice(&record.value)
+                    && let Ok(permit) = Arc::clone(&state.move_tasks).try_acquire_owned()
+                    && let Err(error) = claim(&state, client.clone(), order, record.version, permit).await
+                {
+                    tracing::debug!(%error, "an abandoned move task was not claimed");
+                }
+            }
+        }
+    }
+}
+
+impl Runner {
+    /// After an error the record stays, so that the task is claimed again.
+    async fn run(&mut self) -> Result<(), ApiError> {
+        let ended = match self.move_all().await {
+            Err(error) if !error.error.is_retried() => self.note(|task| fail(task, error.error.code)).await,
+            outcome => outcome,
+        };
+        // A queue that was deleted has taken its tasks along.
+        ended.or_else(|error| if error.error == QUEUE_DOES_NOT_EXIST { Ok(()) } else { Err(error) })?;
+        let records = self.own_client.records();
+        Ok(records.delete(RECORD_KIND, &self.order.task_id, Some(self.record_version)).await?)
+    }
+
+    /// Moves messages until the task is no longer active.
+    async fn move_all(&mut self) -> Result<(), ApiError> {
+        let Some(before) = self.running_task().await? else { return Ok(()) };
+        let mut job = self.start_job(before.rate).await?;
+        let (mut moved, mut without_source, mut noted_at) = (before.moved, 0, Instant::now());
+        while let Some(progress) = job.next().await? {
+            (moved, without_source) = (before.moved + progress.done, progress.homeless);
+            if noted_at.elapsed() >= NOTE_INTERVAL {
+                noted_at = Instant::now();
+                self.renew_claim().await?;
+                self.note(|task| task.moved = moved).await?;
+                if self.running_task().await?.is_none() {
+                    return Ok(());
+                }
+            }
+        }
+        let finish = |task: &mut MoveTask| {
+            (task.moved, task.status) = (moved, Status::Completed);
+            if without_source > 0 {
+                fail(task, "CouldNotDetermineMessageSource");
+            }
+        };
+        self.note(finish).await
+    }
+
+    async fn start_job(&self, rate: Option<u32>) -> Result<SelectionJob, Error> {
+        let action = self.order.target.clone().map_or(SelectionAction::MoveBack, SelectionAction::Move);
+        let admin = self.caller_client.admin();
+        let job = admin.run_on_selection(&self.order.source, Selection::default(), action).await?;
+        let job = job.before_sequence(self.order.end_sequence);
+        Ok(match rate {
+            Some(rate) => job.rate(rate),
+            None => job,
+        })
+    }
+
+    /// The task, if it is to go on. Confirms a cancellation.
+    async fn running_task(&self) -> Result<Option<MoveTask>, ApiError> {
+        let queue = store::find(&self.own_client, &self.order.source).await?.info.queue;
+        let task = move_task::find_active(&queue.annotations, &self.order.task_id);
+        if task.as_ref().is_some_and(|task| task.status == Status::Cancelling) {
+            self.note(|task| task.status = Status::Cancelled).await?;
+            return Ok(None);
+        }
+        Ok(task)
+    }
+
+    async fn renew_claim(&mut self) -> Result<(), Error> {
+        self.order.claim_id = self.own_client.random_id().to_string();
+        let value = serde_json::to_vec(&self.order).expect("texts and numbers become JSON");
+        let (records, version) = (self.own_client.records(), Some(self.record_version));
+        self.record_version = records.put(RECORD_KIND, &self.order.task_id, value, version).await?;
+        Ok(())
+    }
+
+    /// Changes the task where clients list it, if it is still active.
+    async fn note(&self, change: impl Fn(&mut MoveTask)) -> Result<(), ApiError> {
+        let noted = store::update(&self.own_client, &self.order.source, |_, annotations| {
+            if let Some(mut task) = move_task::find_active(annotations, &self.order.task_id) {
+                change(&mut task);
+                move_task::write(annotations, &MoveTask { noted_ms: now_ms(), ..task });
+            }
+            Ok(())
+        });
+        noted.await
+    }
+}
+
+fn fail(task: &mut MoveTask, reason: &str) {
+    (task.status, task.failure) = (Status::Failed, Some(reason.to_owned()));
+}
