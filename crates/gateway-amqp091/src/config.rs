@@ -24,8 +24,8 @@ pub struct Settings {
     pub heartbeat: Duration,
     /// Open connections. Further ones are closed at once.
     pub connections_max: usize,
-    /// Published messages that are not stored yet, bytes. Beyond it, publishers are slowed down. Open
-    /// transactions and direct replies may take as much again.
+    /// Published messages that are not stored yet, bytes. Beyond it, publishers are slowed down. Messages
+    /// that are still arriving, open transactions and direct replies may take as much again.
     pub memory_bytes: usize,
 }
 

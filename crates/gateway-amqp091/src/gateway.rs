@@ -27,6 +27,8 @@ pub(crate) struct GatewayState {
     pub(crate) metrics: AmqpMetrics,
     pub(crate) batcher: Arc<Batcher>,
     pub(crate) replies: DirectReplies,
+    /// For messages whose frames are still arriving. Slow senders of large ones hold up no small ones.
+    pub(crate) arriving_memory: MemoryPool,
     /// For what the gateway finishes by itself, so clients can wait for it.
     pub(crate) publish_memory: MemoryPool,
     /// For what stays until a client acts. Waiting for it could be a deadlock, so it is refused when full.
@@ -44,8 +46,9 @@ impl AmqpGateway {
             registry: Registry::default(),
             batcher: Arc::new(Batcher::new(shutdown.clone())),
             replies: DirectReplies::new(callers.own(), shutdown.clone()),
+            arriving_memory: MemoryPool::new(&metrics.arriving_bytes, settings.memory_bytes / 2),
             publish_memory: MemoryPool::new(&metrics.publish_bytes, settings.memory_bytes),
-            retained_memory: MemoryPool::new(&metrics.retained_bytes, settings.memory_bytes),
+            retained_memory: MemoryPool::new(&metrics.retained_bytes, settings.memory_bytes / 2),
             settings,
             callers,
             metrics,

@@ -20,6 +20,10 @@ pub(crate) const CONSUMERS_TOTAL_MAX: usize = 100_000;
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for the frames of one message to arrive.
 pub(crate) const CONTENT_TIMEOUT: Duration = Duration::from_secs(120);
+/// While others wait for its memory, a message has only this time, and one second more for each
+/// [`CONTENT_BYTES_PER_SECOND_MIN`] that have arrived.
+pub(crate) const CONTENT_GRACE: Duration = Duration::from_secs(5);
+pub(crate) const CONTENT_BYTES_PER_SECOND_MIN: usize = 256 * KIB;
 /// Time for channels to send their last confirms before the gateway closes their connection, and then for
 /// the client to answer.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,7 +43,8 @@ pub(crate) const EXPIRATION_MS_MAX: u64 = 315_360_000_000;
 
 /// A connection is not read while it has this much in methods and messages that are not finished, bytes.
 pub(crate) const CONNECTION_BYTES_MAX: usize = 8 * MIB;
-/// What a connection may have even when the gateway's memory is used up, bytes, so that acks get through.
+/// What a connection may have even when the gateway's memory is used up, bytes: so much in messages, and so
+/// much in acks and other methods.
 pub(crate) const CONNECTION_BYTES_MIN: usize = 16 * KIB;
 /// What a method or a message counts beside its own bytes.
 pub(crate) const COMMAND_OVERHEAD_BYTES: usize = 768;

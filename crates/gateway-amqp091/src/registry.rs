@@ -32,8 +32,8 @@ pub(crate) struct ConnectionEntry {
     pub(crate) channel_max: u16,
     /// Each channel keeps its own entry current.
     pub(crate) channel_entries: Mutex<BTreeMap<u16, ChannelEntry>>,
-    /// Channels whose oldest publish has waited for long.
-    pub(crate) blocked_channels: Mutex<usize>,
+    /// Channels whose oldest publish has waited for long, and one more if the socket is not read for long.
+    pub(crate) blocked_count: Mutex<usize>,
     /// Setting it closes the connection.
     pub(crate) failure: SetOnce<(ReplyError, MethodId)>,
 }
@@ -94,7 +94,7 @@ impl Drop for Registration<'_> {
 
 impl ConnectionEntry {
     pub(crate) fn is_blocked(&self) -> bool {
-        *self.blocked_channels.lock() > 0
+        *self.blocked_count.lock() > 0
     }
 
     pub(crate) fn channels(&self) -> Vec<ChannelInfo> {

@@ -7,7 +7,7 @@ use phalanx_client::{Delivery, Error, Message};
 
 use super::consumer::QueueConsumer;
 use super::consumer_set::NextDelivery;
-use super::settle::Unacked;
+use super::settle::{Origin, Unacked};
 use super::{Channel, not_implemented, precondition_failed};
 use crate::codec::FieldTable;
 use crate::codec::method::{
@@ -93,7 +93,8 @@ impl Channel {
                 if no_ack {
                     self.consumers.settle(credit, || Some(delivery.ack()));
                 } else {
-                    let unacked = Unacked { delivery: Box::new(delivery), queue, credit: Some(credit) };
+                    let unacked =
+                        Unacked { delivery: Box::new(delivery), queue, origin: Origin::Consumer(credit) };
                     self.unacked.insert(self.last_delivery_tag, unacked);
                 }
             } else {
@@ -134,9 +135,11 @@ impl Channel {
         self.receivers.flush().await;
         self.consumers.flush().await;
         let status = self.connection.session.check_queue(&queue).await?;
-        let prefetch = (self.prefetch, self.consumers.shared_prefetch());
-        let opened = QueueConsumer::open(&self.connection, method, status, prefetch, priority).await;
-        self.consumers.add(opened.map_err(|error| self.refusal(&queue, error))?);
+        if !self.consumers.restart_exclusive(&queue, method, self.prefetch) {
+            let prefetch = (self.prefetch, self.consumers.shared_prefetch());
+            let opened = QueueConsumer::open(&self.connection, method, status, prefetch, priority).await;
+            self.consumers.add(opened.map_err(|error| self.refusal(&queue, error))?);
+        }
         let BasicConsume { consumer_tag: tag, no_ack, exclusive, arguments, .. } = method.clone();
         let info = ConsumerInfo { tag, queue, no_ack, exclusive, prefetch: self.prefetch, arguments };
         self.edit_listing(|entry| _ = entry.consumers.insert(info.tag.clone(), info));

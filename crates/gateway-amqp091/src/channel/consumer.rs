@@ -56,7 +56,8 @@ pub(super) struct QueueConsumer {
     pub(super) is_scheduled: bool,
     /// The last release of a consumer that is not active.
     last_release: Option<Settlement>,
-    prefetch: u16,
+    pub(super) prefetch: u16,
+    pub(super) is_exclusive: bool,
     auto_delete: bool,
     window: (u32, u64),
     stream: Consumer,
@@ -102,6 +103,7 @@ impl QueueConsumer {
             has_delivered_since_tick: false,
             is_scheduled: false,
             prefetch,
+            is_exclusive: method.exclusive,
             auto_delete: queue.auto_delete,
             window,
             connection: Arc::clone(connection),
@@ -154,17 +156,21 @@ impl QueueConsumer {
     }
 
     /// Waits until the cluster has answered all settles. A delivery whose settle failed comes again.
-    pub(super) async fn flush(&mut self) {
-        let last_release = self.last_release.take_if(|_| self.state == ConsumerState::Cancelled);
-        for settlement in [self.last_settlement.take(), last_release].into_iter().flatten() {
+    pub(super) async fn flush(&mut self, waker: &Waker) {
+        if let Some(settlement) = self.last_settlement.take() {
             let _ = settlement.await;
+        }
+        while let Some(release) = self.last_release.take_if(|_| self.state == ConsumerState::Cancelled) {
+            let _ = release.await;
+            // If the queue has ended the consumer, there is nothing more to release.
+            let _ = self.receive(waker);
         }
     }
 
     /// Waits for the settles, and returns all other deliveries.
     pub(super) async fn close(mut self) {
         // A settle may take longer than a close would wait for it.
-        self.flush().await;
+        self.flush(Waker::noop()).await;
         if let Err(error) = self.stream.close().await {
             tracing::debug!(queue = &*self.queue, %error, "a consumer was not closed cleanly");
         }

@@ -14,6 +14,7 @@ use phalanx_client::{Delivery, Error, Message, Settlement};
 use tokio::task::JoinSet;
 
 use super::consumer::{ConsumerState, QueueConsumer};
+use crate::codec::method::BasicConsume;
 
 /// What the encoding of a message, and of each of its headers, adds to its size in a window at most, bytes.
 const MESSAGE_ENCODING_BYTES: usize = 64;
@@ -112,6 +113,23 @@ impl ConsumerSet {
         }
     }
 
+    /// A cancelled exclusive consumer that holds deliveries keeps others out, so it also serves as its own
+    /// successor. `false`: there is none.
+    pub(super) fn restart_exclusive(&mut self, queue: &str, method: &BasicConsume, prefetch: u16) -> bool {
+        if !method.exclusive || method.no_ack {
+            return false;
+        }
+        let found = self.consumers.iter_mut().find(|(_, (consumer, _))| {
+            consumer.is_exclusive && consumer.state == ConsumerState::Cancelled && *consumer.queue == *queue
+        });
+        let Some((id, (consumer, _))) = found else { return false };
+        (consumer.tag, consumer.prefetch) = (method.consumer_tag.clone(), prefetch);
+        (consumer.state, self.has_paused) = (ConsumerState::Paused { has_missed_turn: false }, true);
+        self.ids_by_tag.insert(consumer.tag.clone(), *id);
+        self.resume();
+        true
+    }
+
     pub(super) fn shared_prefetch(&self) -> u16 {
         self.shared_prefetch
     }
@@ -197,8 +215,8 @@ impl ConsumerSet {
     /// Waits until the cluster has answered all settles, and has closed the consumers that are finished.
     pub(super) async fn flush(&mut self) {
         for id in std::mem::take(&mut self.unflushed) {
-            if let Some((consumer, _)) = self.consumers.get_mut(&id) {
-                consumer.flush().await;
+            if let Some((consumer, waker)) = self.consumers.get_mut(&id) {
+                consumer.flush(waker).await;
             }
         }
         while self.closing.join_next().await.is_some() {}

@@ -1,15 +1,16 @@
 //! `basic.get`. It has no stream whose end would return its deliveries if this gateway died, so their leases
 //! are short and are extended.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_client::{Client, Receiver, Settlement};
-use tokio::time::Instant;
+use parking_lot::Mutex;
+use phalanx_client::{Client, Id, Receiver, SettleItem, Settlement};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::consume::to_amqp;
-use super::settle::Unacked;
+use super::settle::{Origin, Unacked};
 use super::{Channel, precondition_failed};
 use crate::codec::method::{BasicGet, BasicGetEmpty, BasicGetOk};
 use crate::error::ReplyError;
@@ -21,19 +22,23 @@ const EXTEND_INTERVAL: Duration = Duration::from_secs(15);
 /// Receivers that a channel keeps. A queue remembers each one for a while, so they are used again.
 const RECEIVERS_MAX: usize = 64;
 
+/// By delivery tag: the queue, the receiver and the token.
+type Leases = Arc<Mutex<BTreeMap<u64, (Arc<str>, Id, u64)>>>;
+
 #[derive(Default)]
 pub(super) struct Receivers {
     /// By queue and `no_ack`.
     receivers: HashMap<(Arc<str>, bool), Receiver>,
     /// Settles since the last flush. Each `basic.get` flushes, so there are at most [`UNACKED_MAX`].
     settlements: Vec<Settlement>,
-    unacked_count: u32,
-    extend_at: Option<Instant>,
+    leases: Leases,
+    /// A task, because the channel may wait for longer than a lease, as for blocked publishes.
+    extending: Option<AbortOnDropHandle<()>>,
 }
 
 impl Receivers {
-    pub(super) fn settled(&mut self, settlement: Option<Settlement>) {
-        self.unacked_count -= 1;
+    pub(super) fn settled(&mut self, tag: u64, settlement: Option<Settlement>) {
+        self.leases.lock().remove(&tag);
         self.settlements.extend(settlement);
     }
 
@@ -59,7 +64,7 @@ impl Receivers {
 
 impl Channel {
     pub(super) async fn get(&mut self, method: BasicGet) -> Result<(), ReplyError> {
-        if self.receivers.unacked_count >= UNACKED_MAX {
+        if self.receivers.leases.lock().len() >= UNACKED_MAX as usize {
             return Err(precondition_failed(format!(
                 "{UNACKED_MAX} messages of 'basic.get' are not acknowledged"
             )));
@@ -71,8 +76,8 @@ impl Channel {
         }
         let session = &self.connection.session;
         let status = session.cached_queue(&queue).await?;
-        let received =
-            self.receivers.receiver(session.client(), &queue, method.no_ack).receive(1, Duration::ZERO).await;
+        let receiver = self.receivers.receiver(session.client(), &queue, method.no_ack);
+        let (receiver, received) = (receiver.id(), receiver.receive(1, Duration::ZERO).await);
         let Some(mut delivery) = received.map_err(|error| self.refusal(&queue, error))?.pop() else {
             self.send(BasicGetEmpty::default());
             return Ok(());
@@ -85,29 +90,30 @@ impl Channel {
         let answer = BasicGetOk { delivery_tag, redelivered, exchange, routing_key, message_count };
         self.connection.output.send_message(self.number, answer, &properties, &body);
         if !method.no_ack {
-            self.receivers.unacked_count += 1;
-            self.receivers.extend_at.get_or_insert_with(|| Instant::now() + EXTEND_INTERVAL);
-            self.unacked.insert(delivery_tag, Unacked { delivery: Box::new(delivery), queue, credit: None });
+            let Receivers { leases, extending, .. } = &mut self.receivers;
+            leases.lock().insert(delivery_tag, (Arc::clone(&queue), receiver, delivery.token()));
+            extending.get_or_insert_with(|| {
+                let client = self.connection.session.client().clone();
+                AbortOnDropHandle::new(tokio::spawn(extend_leases(client, Arc::clone(leases))))
+            });
+            let unacked = Unacked { delivery: Box::new(delivery), queue, origin: Origin::Get(delivery_tag) };
+            self.unacked.insert(delivery_tag, unacked);
         }
         Ok(())
     }
+}
 
-    /// Returns whether the client holds messages of `basic.get`.
-    pub(super) fn extend_get_leases(&mut self) -> bool {
-        let now = Instant::now();
-        if self.receivers.unacked_count == 0 {
-            self.receivers.extend_at = None;
-        } else if self.receivers.extend_at.is_some_and(|due| due <= now) {
-            self.receivers.extend_at = Some(now + EXTEND_INTERVAL);
-            let uncommitted =
-                self.transaction.iter().flat_map(|open| &open.settles).map(|(_, unacked, _)| unacked);
-            for unacked in self.unacked.values().chain(uncommitted).filter(|unacked| unacked.credit.is_none())
-            {
-                drop(unacked.delivery.extend(Some(LEASE)));
-            }
-            // Nobody sees whether an extension finds its queue deleted, which would spoil its receiver.
-            self.receivers.receivers.clear();
+async fn extend_leases(client: Client, leases: Leases) {
+    loop {
+        tokio::time::sleep(EXTEND_INTERVAL).await;
+        let mut by_receiver = BTreeMap::<_, Vec<_>>::new();
+        for (queue, receiver, token) in leases.lock().values().cloned() {
+            by_receiver.entry((queue, receiver)).or_default().push(SettleItem::extend(token, Some(LEASE)));
         }
-        self.receivers.extend_at.is_some()
+        for ((queue, receiver), items) in by_receiver {
+            if let Err(error) = client.settle_as(&queue, receiver, &items).await {
+                tracing::debug!(queue = &*queue, %error, "leases of basic.get were not extended");
+            }
+        }
     }
 }

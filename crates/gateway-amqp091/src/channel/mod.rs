@@ -205,7 +205,7 @@ impl Channel {
     /// Returns whether another tick is needed even if nothing happens.
     fn tick(&mut self) -> bool {
         self.update_listing();
-        self.confirms.tick() | self.consumers.tick() | self.extend_get_leases()
+        self.confirms.tick() | self.consumers.tick()
     }
 
     async fn execute(&mut self, command: Command, charge: Charge) -> Result<(), ReplyError> {

@@ -1,7 +1,5 @@
 //! `basic.publish` and `confirm.select`.
 
-use std::sync::Arc;
-
 use phalanx_client::Message;
 
 use super::{Channel, Published, not_implemented, precondition_failed};
@@ -46,25 +44,14 @@ impl Channel {
         let properties = self.check_properties(Properties::decode(properties)?)?;
         let mut message =
             AmqpMessage { exchange: method.exchange, routing_key: method.routing_key, properties, body };
-        let copy_keys = message.take_copy_keys()?;
         let session = &self.connection.session;
         let requester = ReplyAddress::parse(&message.routing_key).filter(|_| message.exchange.is_empty());
-        let mut targets = Vec::new();
-        if requester.is_some() {
+        let targets = if requester.is_some() {
             session.check_reply()?;
+            Vec::new()
         } else {
-            let headers = || message.properties.headers.clone().unwrap_or_default();
-            let route = session
-                .route(&message.exchange, &message.routing_key, headers, &copy_keys, received_at)
-                .await?;
-            for (position, queue) in route.queues.iter().enumerate() {
-                let priority = match message.properties.priority {
-                    None | Some(0) => 0,
-                    Some(wanted) => Box::pin(session.priority(queue, wanted)).await,
-                };
-                targets.push(Target { queue: Arc::clone(queue), priority, delay: route.delay(position) });
-            }
-        }
+            Target::find_all(session, &mut message, received_at).await?
+        };
         let message = message.into_message()?;
         charge.add((targets.len() + message.headers.len()) * ENTRY_BYTES);
         let routed = RoutedMessage { message, targets, requester, is_mandatory: method.mandatory, charge };

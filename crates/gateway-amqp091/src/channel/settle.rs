@@ -13,8 +13,15 @@ use crate::error::ReplyError;
 pub(super) struct Unacked {
     pub(super) delivery: Box<Delivery>,
     pub(super) queue: Arc<str>,
-    /// `None` after `basic.get`.
-    pub(super) credit: Option<Credit>,
+    pub(super) origin: Origin,
+}
+
+/// How the client got a delivery.
+#[derive(Clone, Copy)]
+pub(super) enum Origin {
+    Consumer(Credit),
+    /// `basic.get`, with this delivery tag.
+    Get(u64),
 }
 
 /// What the client wants for a delivery.
@@ -85,19 +92,15 @@ impl Channel {
         self.consumers.flush().await;
     }
 
-    pub(super) fn settle_now(&mut self, Unacked { delivery, credit, .. }: Unacked, disposition: Disposition) {
-        self.end_delivery(credit, || Some(disposition.apply(*delivery)));
+    pub(super) fn settle_now(&mut self, Unacked { delivery, origin, .. }: Unacked, disposition: Disposition) {
+        self.end_delivery(origin, || Some(disposition.apply(*delivery)));
     }
 
     /// Makes room for the next delivery. `settle` returns what a flush must wait for.
-    pub(super) fn end_delivery(
-        &mut self,
-        credit: Option<Credit>,
-        settle: impl FnOnce() -> Option<Settlement>,
-    ) {
-        match credit {
-            Some(credit) => self.consumers.settle(credit, settle),
-            None => self.receivers.settled(settle()),
+    pub(super) fn end_delivery(&mut self, origin: Origin, settle: impl FnOnce() -> Option<Settlement>) {
+        match origin {
+            Origin::Consumer(credit) => self.consumers.settle(credit, settle),
+            Origin::Get(tag) => self.receivers.settled(tag, settle()),
         }
     }
 

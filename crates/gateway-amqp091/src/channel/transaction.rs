@@ -94,7 +94,7 @@ impl Channel {
                 self.settle_now(unacked, disposition);
                 continue;
             }
-            self.end_delivery(unacked.credit, || {
+            self.end_delivery(unacked.origin, || {
                 settlements.push(disposition.apply(*unacked.delivery));
                 None
             });
@@ -150,17 +150,17 @@ impl Channel {
                 atomic = atomic.send(&target.queue, [target.copy_of(&routed.message)]);
             }
         }
-        let mut credits = Vec::new();
+        let mut origins = Vec::new();
         for (_, unacked, disposition) in
             open.settles.extract_if(.., |(_, _, how)| *how != Disposition::Requeue)
         {
             let delivery = *unacked.delivery;
             atomic =
                 if disposition == Disposition::Ack { atomic.ack(delivery) } else { atomic.reject(delivery) };
-            credits.push(unacked.credit);
+            origins.push(unacked.origin);
         }
         let committed = atomic.commit().await;
-        credits.into_iter().for_each(|credit| self.end_delivery(credit, || None));
+        origins.into_iter().for_each(|origin| self.end_delivery(origin, || None));
         committed.map_err(|error| match error {
             Error::QueueFull { .. } | Error::LeaseOver { .. } => {
                 precondition_failed(format!("the transaction was rolled back: {error}"))

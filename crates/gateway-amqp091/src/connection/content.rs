@@ -7,12 +7,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::Connection;
 use super::memory::{Account, Charge};
 use crate::channel::{Command, Published};
 use crate::codec::method::BasicPublish;
 use crate::error::{ReplyCode, ReplyError};
 use crate::gateway::GatewayState;
-use crate::limits::{BODY_BYTES_MAX, CONTENT_TIMEOUT};
+use crate::limits::{
+    BODY_BYTES_MAX, CONTENT_BYTES_PER_SECOND_MIN, CONTENT_GRACE, CONTENT_TIMEOUT, FRAME_BYTES_MAX,
+};
 
 pub(super) struct Assembler {
     partial: BTreeMap<u16, PartialMessage>,
@@ -39,7 +42,7 @@ impl Assembler {
     pub(super) fn new(gateway: &GatewayState) -> Self {
         Self {
             partial: BTreeMap::new(),
-            admitted: gateway.publish_memory.account(),
+            admitted: gateway.arriving_memory.account(),
             interleaved: gateway.retained_memory.account(),
         }
     }
@@ -62,13 +65,13 @@ impl Assembler {
         self.partial.remove(&channel).is_some()
     }
 
-    /// Waits until `connection` has room for the message.
+    /// Waits until there is memory for the message, also in the account that gets it when it is complete.
     pub(super) async fn add_header(
         &mut self,
         channel: u16,
         body_bytes: u64,
         properties: Bytes,
-        connection: &Account,
+        (connection, publishes): (&Arc<Connection>, &Account),
     ) -> Result<(), ReplyError> {
         let is_interleaved = self.partial.len() > 1;
         let partial = self.partial.get_mut(&channel).filter(|partial| partial.properties.is_none());
@@ -85,7 +88,10 @@ impl Assembler {
                 || ReplyError::new(ReplyCode::ResourceError, "too many large messages are sent at once");
             self.interleaved.try_retain(bytes).ok_or_else(refusal)?
         } else {
-            connection.wait_for_room(bytes).await;
+            publishes.wait_for_room(bytes, connection).await;
+            if bytes > FRAME_BYTES_MAX as usize {
+                self.admitted.wait_for_room(bytes, connection).await;
+            }
             self.admitted.charge(bytes)
         });
         Ok(())
@@ -122,13 +128,24 @@ impl Assembler {
         Some((Command::Publish(published), charge.bytes()))
     }
 
-    /// How much longer the client may take for its unfinished messages, which hold shared memory.
-    pub(super) fn time_left(&self) -> Option<Duration> {
-        self.partial.values().map(|partial| CONTENT_TIMEOUT.saturating_sub(partial.waited)).min()
+    pub(super) fn is_empty(&self) -> bool {
+        self.partial.is_empty()
     }
 
-    pub(super) fn count_wait(&mut self, waited: Duration) {
-        self.partial.values_mut().for_each(|partial| partial.waited += waited);
+    /// Fails if the client takes too long for a message, which holds shared memory.
+    pub(super) fn count_wait(&mut self, waited: Duration) -> Result<(), ReplyError> {
+        for partial in self.partial.values_mut() {
+            partial.waited += waited;
+            let is_in_the_way = partial.body_bytes > FRAME_BYTES_MAX.into() && self.admitted.is_pool_full();
+            let earned = Duration::from_secs((partial.body.len() / CONTENT_BYTES_PER_SECOND_MIN) as u64);
+            if partial.waited >= if is_in_the_way { CONTENT_GRACE + earned } else { CONTENT_TIMEOUT } {
+                return Err(ReplyError::new(
+                    ReplyCode::FrameError,
+                    "the rest of a message did not arrive in time",
+                ));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -16,10 +16,10 @@ use super::input::Input;
 use super::memory::{Account, Charge};
 use super::{Connection, ConnectionEnd, login};
 use crate::channel::{Channel, Command};
-use crate::codec::method::{ChannelCloseOk, ConnectionUpdateSecretOk};
+use crate::codec::method::{BasicPublish, ChannelCloseOk, ConnectionUpdateSecretOk};
 use crate::codec::{FieldValue, Frame, Method, MethodId, Payload};
 use crate::error::{ReplyCode, ReplyError};
-use crate::limits::{CHANNELS_TOTAL_MAX, COMMAND_OVERHEAD_BYTES};
+use crate::limits::{CHANNELS_TOTAL_MAX, COMMAND_OVERHEAD_BYTES, CONTENT_GRACE};
 
 pub(super) struct Dispatcher {
     connection: Arc<Connection>,
@@ -27,7 +27,9 @@ pub(super) struct Dispatcher {
     channels: BTreeMap<u16, mpsc::UnboundedSender<(Command, Charge)>>,
     tasks: JoinSet<()>,
     assembler: Assembler,
-    account: Arc<Account>,
+    publishes: Arc<Account>,
+    /// Apart from publishes, so that an ack does not wait until those before it are stored.
+    methods: Arc<Account>,
     /// When the last read returned.
     received_at: Instant,
 }
@@ -38,7 +40,8 @@ impl Dispatcher {
             channels: BTreeMap::new(),
             tasks: JoinSet::new(),
             assembler: Assembler::new(&connection.gateway),
-            account: connection.gateway.publish_memory.account(),
+            methods: connection.gateway.publish_memory.account(),
+            publishes: connection.gateway.publish_memory.account(),
             received_at: Instant::now(),
             connection,
         }
@@ -50,30 +53,26 @@ impl Dispatcher {
                 self.dispatch(frame, bytes).await?;
             }
             self.connection.output.wait_for_answer_room().await?;
-            // Only the time in a read counts against the client, not that of back-pressure.
-            let silence_max = self.connection.heartbeat().map_or(Duration::MAX, |interval| 2 * interval);
-            let time_left = self.assembler.time_left().unwrap_or(Duration::MAX);
-            let since = Instant::now();
-            match tokio::time::timeout(silence_max.min(time_left), input.fill()).await {
-                Ok(filled) if !time_left.is_zero() => filled?,
-                _ if time_left < silence_max => {
-                    return Err(ReplyError::new(
-                        ReplyCode::FrameError,
-                        "the rest of a message did not arrive in time",
-                    )
-                    .into());
-                }
-                _ => {
-                    tracing::info!(
-                        connection = self.connection.entry.name,
-                        "an AMQP client missed its heartbeats"
-                    );
-                    return Err(ConnectionEnd::Lost("missed heartbeats".to_owned()));
-                }
-            }
-            self.received_at = Instant::now();
-            self.assembler.count_wait(self.received_at - since);
+            self.wait_for_input(input).await?;
         }
+    }
+
+    /// Only this time counts against the client, not that of back-pressure.
+    async fn wait_for_input(&mut self, input: &mut Input) -> Result<(), ConnectionEnd> {
+        let mut silence_left = self.connection.heartbeat().map_or(Duration::MAX, |interval| 2 * interval);
+        while !silence_left.is_zero() {
+            let wait = if self.assembler.is_empty() { silence_left } else { silence_left.min(CONTENT_GRACE) };
+            let since = Instant::now();
+            let read = tokio::time::timeout(wait, input.fill()).await;
+            self.received_at = Instant::now();
+            self.assembler.count_wait(self.received_at - since)?;
+            match read {
+                Ok(filled) => return filled,
+                Err(_) => silence_left -= wait,
+            }
+        }
+        tracing::info!(connection = self.connection.entry.name, "an AMQP client missed its heartbeats");
+        Err(ConnectionEnd::Lost("missed heartbeats".to_owned()))
     }
 
     /// Lets the channels carry out their commands and end.
@@ -92,7 +91,8 @@ impl Dispatcher {
             Payload::Method(Method::ConnectionClose(_)) if channel == 0 => return Err(ConnectionEnd::Closed),
             Payload::Method(method) => {
                 let id = method.id();
-                self.account.wait_for_room(0).await;
+                let account = if id == BasicPublish::ID { &self.publishes } else { &self.methods };
+                account.wait_for_room(0, &self.connection).await;
                 let handled = match channel {
                     0 => Box::pin(self.connection_method(method)).await,
                     _ => self.channel_method(channel, method, bytes),
@@ -100,7 +100,9 @@ impl Dispatcher {
                 return handled.map_err(|error| ConnectionEnd::Failed(error, id));
             }
             Payload::Header { body_bytes, properties } => {
-                self.assembler.add_header(channel, body_bytes, properties, &self.account).await?
+                self.assembler
+                    .add_header(channel, body_bytes, properties, (&self.connection, &self.publishes))
+                    .await?
             }
             Payload::Body(part) => self.assembler.add_body(channel, part)?,
         }
@@ -181,8 +183,9 @@ impl Dispatcher {
 
     fn forward(&self, channel: u16, command: Command, bytes: usize) {
         if let Some(commands) = self.channels.get(&channel) {
+            let account = if matches!(command, Command::Method(_)) { &self.methods } else { &self.publishes };
             // A channel only ends by itself after it has failed the connection.
-            let _ = commands.send((command, self.account.charge(bytes + COMMAND_OVERHEAD_BYTES)));
+            let _ = commands.send((command, account.charge(bytes + COMMAND_OVERHEAD_BYTES)));
         }
     }
 }

@@ -77,7 +77,7 @@ pub(super) async fn open(
         frame_max: tuned.frame_max,
         channel_max: tuned.channel_max,
         channel_entries: Default::default(),
-        blocked_channels: Default::default(),
+        blocked_count: Default::default(),
         failure: Default::default(),
     });
     let publisher = Publisher::new(session.client().clone(), caller.name.as_deref().unwrap_or_default());

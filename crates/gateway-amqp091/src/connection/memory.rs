@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use phalanx_gateway::metrics::IntGauge;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
-use crate::limits::{CONNECTION_BYTES_MAX, CONNECTION_BYTES_MIN, RETAINED_BYTES_MAX};
+use super::Connection;
+use crate::limits::{BLOCKED_AFTER, CONNECTION_BYTES_MAX, CONNECTION_BYTES_MIN, RETAINED_BYTES_MAX};
 
 /// How often a connection that waits looks whether other connections have freed memory.
 const POOL_POLL: Duration = Duration::from_millis(50);
@@ -54,18 +56,28 @@ impl Account {
         self.has_room(bytes, RETAINED_BYTES_MAX).then(|| self.charge(bytes))
     }
 
-    /// Waits until a connection may take `bytes` more.
-    pub(super) async fn wait_for_room(&self, bytes: usize) {
+    /// Waits until a connection may take `bytes` more, and reports it as blocked if that takes long.
+    pub(super) async fn wait_for_room(&self, bytes: usize, connection: &Arc<Connection>) {
+        let (mut since, mut blocked) = (None, None);
         while !self.has_room(bytes, CONNECTION_BYTES_MAX) {
+            if since.get_or_insert_with(Instant::now).elapsed() >= BLOCKED_AFTER {
+                blocked.get_or_insert_with(|| connection.block());
+            }
             let _ = tokio::time::timeout(POOL_POLL, self.freed.notified()).await;
         }
+    }
+
+    pub(super) fn is_pool_full(&self) -> bool {
+        self.pool.used_bytes.get() as usize >= self.pool.bytes_max
     }
 
     /// The last message may exceed the limits, so that one of any size gets through.
     fn has_room(&self, bytes: usize, bytes_max: usize) -> bool {
         let used = self.used_bytes.load(Ordering::Relaxed);
+        // The last eighth is for holders that have nothing. Busy ones would take all that becomes free.
+        let pool_max = if used == 0 { self.pool.bytes_max } else { self.pool.bytes_max / 8 * 7 };
         used + bytes <= CONNECTION_BYTES_MIN
-            || (used < bytes_max && (self.pool.used_bytes.get() as usize) < self.pool.bytes_max)
+            || (used < bytes_max && (self.pool.used_bytes.get() as usize) < pool_max)
     }
 }
 

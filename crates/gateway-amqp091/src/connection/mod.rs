@@ -111,7 +111,7 @@ impl Connection {
     }
 
     pub(crate) fn block(self: &Arc<Self>) -> BlockedGuard {
-        let mut count = self.entry.blocked_channels.lock();
+        let mut count = self.entry.blocked_count.lock();
         *count += 1;
         if *count == 1 {
             self.gateway.metrics.blocked_connections.inc();
@@ -219,7 +219,7 @@ impl Connection {
 
 impl Drop for BlockedGuard {
     fn drop(&mut self) {
-        let mut count = self.0.entry.blocked_channels.lock();
+        let mut count = self.0.entry.blocked_count.lock();
         *count -= 1;
         if *count == 0 {
             self.0.gateway.metrics.blocked_connections.dec();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use phalanx_client::{Delivery, Message};
+use phalanx_client::Delivery;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
@@ -15,6 +15,7 @@ use super::fields::Fields;
 use super::reply::{ApiError, Reply, Result};
 use crate::codec::{Properties, SHORT_STRING_BYTES_MAX};
 use crate::message::AmqpMessage;
+use crate::publish::Target;
 use crate::topology::{Session, arguments, is_queue_missing};
 
 /// Messages of one answer.
@@ -42,19 +43,11 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
 
 /// Returns whether a queue got the message.
 async fn publish(session: &Session, mut message: AmqpMessage) -> Result<bool> {
-    let copy_keys = message.take_copy_keys()?;
-    let headers = || message.properties.headers.clone().unwrap_or_default();
-    let route =
-        session.route(&message.exchange, &message.routing_key, headers, &copy_keys, Instant::now()).await?;
-    let (wanted, message) = (message.properties.priority.unwrap_or(0), message.into_message()?);
+    let targets = Target::find_all(session, &mut message, Instant::now()).await?;
+    let message = message.into_message()?;
     let mut is_routed = false;
-    for (position, queue) in route.queues.iter().enumerate() {
-        let priority = if wanted > 0 { session.priority(queue, wanted).await.into() } else { 0 };
-        match session
-            .client()
-            .send(queue, [Message { priority, delay: route.delay(position), ..message.clone() }])
-            .await
-        {
+    for target in targets {
+        match session.client().send(&target.queue, [target.copy_of(&message)]).await {
             Ok(_) => is_routed = true,
             Err(error) if is_queue_missing(&error) => {}
             Err(error) => return Err(error.into()),

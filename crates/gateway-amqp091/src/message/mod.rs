@@ -11,13 +11,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use phalanx_client::Message;
 
-use crate::codec::{FieldValue, Properties, SHORT_STRING_BYTES_MAX};
+use crate::codec::{FieldTable, FieldValue, Properties, SHORT_STRING_BYTES_MAX};
 use crate::error::{ReplyError, precondition_failed};
 use crate::limits::{EXPIRATION_MS_MAX, PRIORITY_MAX, PROPERTIES_BYTES_MAX};
 
 /// The `delivery_mode` of messages that other protocols sent.
 const PERSISTENT: u8 = 2;
-/// A queue drops a message whose id in this header it has seen. The name is that of RabbitMQ's plugin.
+/// The name is that of RabbitMQ's plugin for deduplication.
 const DEDUPLICATION_HEADER: &str = "x-deduplication-header";
 
 /// A message as it is published and delivered.
@@ -44,6 +44,13 @@ impl AmqpMessage {
             keys.extend(values.iter().filter_map(FieldValue::as_str).map(str::to_owned));
         }
         Ok(keys)
+    }
+
+    /// The id by which a queue with `x-message-deduplication` recognises a repeat; empty: none.
+    pub(crate) fn deduplication_id(&self) -> String {
+        // A dead letter that is published again for a retry is no repeat.
+        let headers = self.properties.headers.as_ref().filter(|table| table.get("x-death").is_none());
+        headers.map(|table| short_header(table, DEDUPLICATION_HEADER)).unwrap_or_default()
     }
 
     /// The message to store. The caller lowers its priority to what the queue allows.
@@ -74,15 +81,7 @@ impl AmqpMessage {
             message.headers.insert(headers::EXCHANGE.to_owned(), exchange.into());
         }
         if let Some(table) = properties.headers {
-            let short_text = |name| {
-                let value = table.get(name).and_then(headers::to_text);
-                text(value.as_deref().filter(|value| value.len() <= SHORT_STRING_BYTES_MAX))
-            };
-            message.traceparent = short_text(headers::TRACEPARENT);
-            // A dead letter that comes back to its queue for a retry is no duplicate.
-            if table.get("x-death").is_none() {
-                message.deduplication_id = short_text(DEDUPLICATION_HEADER);
-            }
+            message.traceparent = short_header(&table, headers::TRACEPARENT);
             headers::add_readable(table, &mut message);
         }
         Ok(message)
@@ -119,6 +118,12 @@ fn implied_properties(message: &Message) -> Properties {
         priority: u8::try_from(message.priority).ok().filter(|priority| *priority > 0),
         ..Properties::default()
     }
+}
+
+/// Empty unless the header is a short text.
+fn short_header(table: &FieldTable, name: &str) -> String {
+    let value = table.get(name).and_then(headers::to_text);
+    text(value.as_deref().filter(|value| value.len() <= SHORT_STRING_BYTES_MAX))
 }
 
 /// Empty unless the bytes are UTF-8.

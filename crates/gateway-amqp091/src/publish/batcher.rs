@@ -18,7 +18,8 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::publication::{Outcome, Publication, Target};
+use super::publication::{Outcome, Publication};
+use super::target::Target;
 use crate::limits::{BATCH_BYTES, SENDING_BYTES_MAX, SENDING_BYTES_MIN};
 
 /// Parts of the table of queues, each with a lock of its own.
@@ -54,6 +55,12 @@ struct BatchKey {
 struct Unsent {
     publication: Arc<Publication>,
     target: Target,
+}
+
+impl Unsent {
+    fn bytes(&self) -> usize {
+        self.publication.message.size()
+    }
 }
 
 /// Each entry has a task that sends its messages, and removes it when there are no more.
@@ -106,7 +113,7 @@ impl Batcher {
         }
         let mut bytes = 0;
         let fitting = waiting.iter().take(BATCH_MESSAGES_MAX).take_while(|unsent| {
-            bytes += unsent.publication.message.size();
+            bytes += unsent.bytes();
             bytes <= BATCH_BYTES
         });
         let count = fitting.count().max(1);
@@ -129,7 +136,16 @@ impl Batcher {
                     count /= 2;
                     continue;
                 }
-                Err(Error::QueueFull { .. }) => (Outcome::Full, batch.len()),
+                Err(Error::QueueFull { .. }) => {
+                    // A smaller message may still fit.
+                    (
+                        Outcome::Full,
+                        batch.iter().take_while(|later| later.bytes() >= batch[0].bytes()).count(),
+                    )
+                }
+                Err(Error::Invalid { .. }) if exceeds_queue(client, queue, batch[0].bytes()).await => {
+                    (Outcome::Full, 1)
+                }
                 Err(error) => (Outcome::Failed(error.into()), count),
             };
             // A channel waits for its oldest message. Woken last, it confirms all with one frame.
@@ -142,7 +158,7 @@ impl Batcher {
     /// Waits for as long as the cluster is unavailable or overloaded: publishers are blocked meanwhile.
     async fn send(&self, client: &Client, queue: &str, batch: &[Unsent]) -> Result<(), Error> {
         let request_id = client.random_id();
-        let bytes: usize = batch.iter().map(|unsent| unsent.publication.message.size()).sum();
+        let bytes: usize = batch.iter().map(Unsent::bytes).sum();
         let (mut unknown_since, mut gone_count) = (None::<(Instant, Error)>, 0);
         loop {
             let permit = self.sending_bytes.acquire_many(bytes.max(SENDING_BYTES_MIN) as u32).await;
@@ -170,4 +186,10 @@ impl Batcher {
             tokio::time::sleep(pause).await;
         }
     }
+}
+
+/// Whether a message is larger than all that a queue may hold. That is no mistake of its publisher.
+async fn exceeds_queue(client: &Client, queue: &str, bytes: usize) -> bool {
+    let info = Box::pin(client.admin().queue_info(queue)).await;
+    info.is_ok_and(|info| info.queue.settings.bytes_max.is_some_and(|max| bytes as u64 > max))
 }

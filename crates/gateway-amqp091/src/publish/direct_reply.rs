@@ -17,7 +17,8 @@ use tokio::sync::{OnceCell, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use super::batcher::{Batcher, Publisher};
-use super::publication::{Outcome, Publication, Target};
+use super::publication::{Outcome, Publication};
+use super::target::Target;
 use crate::connection::{Account, Charge};
 use crate::limits::{BODY_BYTES_MAX, COMMAND_OVERHEAD_BYTES};
 
@@ -124,8 +125,7 @@ impl DirectReplies {
         if address.gateway == self.gateway {
             reply.report(&self.inboxes.deliver(address, reply.message.clone()));
         } else {
-            let target = Target { queue: queue_name(address.gateway).into(), priority: 0, delay: None };
-            batcher.add(&self.publisher, target, reply);
+            batcher.add(&self.publisher, Target::new(queue_name(address.gateway).into()), reply);
         }
     }
 

@@ -3,7 +3,9 @@
 mod batcher;
 mod direct_reply;
 mod publication;
+mod target;
 
 pub(crate) use batcher::{Batcher, Publisher};
 pub(crate) use direct_reply::{DirectReplies, REPLY_TO, ReplyAddress, ReplyInbox};
-pub(crate) use publication::{Outcome, Publication, Target};
+pub(crate) use publication::{Outcome, Publication};
+pub(crate) use target::Target;

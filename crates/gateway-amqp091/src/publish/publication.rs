@@ -2,27 +2,12 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use phalanx_client::Message;
 
 use crate::connection::Charge;
 use crate::error::ReplyError;
-
-/// A queue that a message goes to.
-pub(crate) struct Target {
-    pub(crate) queue: Arc<str>,
-    pub(crate) priority: u8,
-    pub(crate) delay: Option<Duration>,
-}
-
-impl Target {
-    /// The message as this queue gets it.
-    pub(crate) fn copy_of(&self, message: &Message) -> Message {
-        Message { priority: self.priority.into(), delay: self.delay, ..message.clone() }
-    }
-}
 
 /// What became of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]

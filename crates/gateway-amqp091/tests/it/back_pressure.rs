@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use phalanx_gateway::OpenDirectory;
 use phalanx_gateway_amqp091::Settings;
 use phalanx_gateway_amqp091::codec::method::*;
-use phalanx_gateway_amqp091::codec::{self, Properties};
+use phalanx_gateway_amqp091::codec::{self, Payload, Properties};
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{sleep, timeout};
 
@@ -33,14 +33,19 @@ async fn a_publisher_is_blocked_while_the_cluster_is_away_and_loses_nothing() {
     };
     let restart = async {
         sleep(Duration::from_secs(40)).await;
-        assert!((MIB..MIB + MIB / 10).contains(&gateway.metric(PUBLISH_BYTES)));
+        assert!((MIB / 2..MIB).contains(&gateway.metric(PUBLISH_BYTES)));
         assert_eq!(gateway.metric("phalanx_amqp_blocked_connections"), 1);
         fixture.broker.restart().await.unwrap();
     };
     tokio::join!(publish, restart);
     expect_method!(ConnectionBlocked, client.method().await);
-    expect_method!(ConnectionUnblocked, client.method().await);
-    assert!(!client.confirms(bodies.len()).await.contains(&false));
+    let (mut confirmed, mut is_blocked) = (0, true);
+    while is_blocked || confirmed < bodies.len() {
+        match client.method().await {
+            Method::ConnectionUnblocked(_) => is_blocked = false,
+            other => confirmed = expect_method!(BasicAck, other).delivery_tag as usize,
+        }
+    }
     client.consume("q").await;
     assert!(client.deliveries(bodies.len()).await == bodies);
     client.expect_silence().await;
@@ -77,4 +82,25 @@ async fn a_client_that_never_reads_its_returns_is_disconnected() {
     assert!(client.socket.write_all(&frames).await.is_err());
     assert_eq!(fixture.gateway.metric("phalanx_amqp_connections"), 0);
     assert_eq!(fixture.gateway.metric(PUBLISH_BYTES), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_that_never_arrive_hold_up_only_large_ones_and_not_for_long() {
+    let (fixture, mut client) = Fixture::with_queue(&[]).await;
+    let mut stalled = Vec::new();
+    while fixture.gateway.metric(r#"phalanx_amqp_memory_bytes{pool="arriving"}"#) < 128 * MIB {
+        let mut sender = fixture.gateway.connect().await;
+        sender.send(to("q")).await;
+        let properties = Properties::default().to_bytes();
+        sender.send_frame(1, Payload::Header { body_bytes: 16 * MIB as u64, properties }).await;
+        stalled.push(sender);
+        sleep(Duration::from_millis(1)).await;
+    }
+    client.publish("q", &"x".repeat(100_000)).await;
+    assert_eq!(client.ready_count("q").await, 1);
+    timeout(Duration::from_secs(10), client.publish("q", &"x".repeat(MIB))).await.unwrap();
+    expect_method!(ConnectionBlocked, client.method().await);
+    expect_method!(ConnectionUnblocked, client.method().await);
+    assert_eq!(client.ready_count("q").await, 2);
+    assert_eq!(expect_method!(ConnectionClose, stalled[0].method().await).reply_code, 501);
 }

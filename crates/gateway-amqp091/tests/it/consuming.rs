@@ -161,3 +161,16 @@ async fn a_consumer_and_its_acks_outlast_a_restart_of_the_cluster() {
     expect_method!(ChannelCloseOk, client.call(ChannelClose::default()).await);
     assert_eq!(fixture.gateway.connect().await.drain("q").await, ["c"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_exclusive_consumer_can_pause_and_resume_while_it_holds_a_delivery() {
+    let (_fixture, mut client) = Fixture::with_queue(&["a"]).await;
+    let exclusive = BasicConsume { exclusive: true, ..from("q") };
+    let consumer_tag = expect_method!(BasicConsumeOk, client.call(exclusive.clone()).await).consumer_tag;
+    client.deliveries(1).await;
+    client.call(BasicCancel { consumer_tag, no_wait: false }).await;
+    client.publish("q", "b").await;
+    client.expect_silence().await;
+    expect_method!(BasicConsumeOk, client.call(exclusive).await);
+    assert_eq!(client.deliveries(1).await, ["b"]);
+}

@@ -133,14 +133,16 @@ async fn copies_go_to_each_queue_once_and_blind_ones_leave_no_trace() {
 #[tokio::test(start_paused = true)]
 async fn priority_expiration_and_deduplication_take_effect() {
     let (_fixture, mut client) = Fixture::with_queue(&[]).await;
-    client.declare("ranked", table([("x-max-priority", 5.into())])).await;
-    for (queue, expected) in [("q", ["once", "5", "200"]), ("ranked", ["5", "200", "once"])] {
+    client
+        .declare("ranked", table([("x-max-priority", 5.into()), ("x-message-deduplication", true.into())]))
+        .await;
+    for (queue, expected) in [("q", "same same 5 200"), ("ranked", "5 200 same")] {
         for _ in 0..2 {
             client
                 .publish_with(
                     to(queue),
                     &with_headers(table([("x-deduplication-header", "id".into())])),
-                    "once",
+                    "same",
                 )
                 .await;
         }
@@ -156,7 +158,7 @@ async fn priority_expiration_and_deduplication_take_effect() {
             )
             .await;
         client.expect_silence().await;
-        assert_eq!(client.drain(queue).await, expected);
+        assert_eq!(client.drain(queue).await.join(" "), expected);
     }
 }
 
@@ -213,4 +215,16 @@ async fn a_direct_reply_reaches_its_channel_through_any_gateway() {
     requester.open_channel(1).await;
     requester.publish_with(BasicPublish { mandatory: true, ..to(address) }, &Properties::default(), "").await;
     expect_method!(BasicReturn, requester.method().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_does_not_fit_keeps_no_smaller_one_out() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    let arguments = table([("x-max-length-bytes", 10_000.into()), ("x-overflow", "reject-publish".into())]);
+    client.declare("small", arguments).await;
+    client.call(ConfirmSelect::default()).await;
+    for bytes in [6_000, 6_000, 7_000, 1, 20_000, 1] {
+        client.publish("small", &"x".repeat(bytes)).await;
+    }
+    assert_eq!(client.confirms(6).await, [true, false, false, true, false, true]);
 }

@@ -70,6 +70,13 @@ impl Session {
         Ok(queue.status.clone())
     }
 
+    /// Whether a queue was declared to drop repeated messages.
+    pub(crate) async fn deduplicates(&self, queue: &str) -> Result<bool> {
+        let queue = self.host.cached_queue(queue).await?;
+        let argument = || queue.as_ref()?.declared.as_ref()?.arguments.get("x-message-deduplication");
+        Ok(argument().is_some_and(|value| *value == true || *value == "true"))
+    }
+
     /// The priority that a message has in a queue. If the queue cannot be read, the send reports why.
     pub(crate) async fn priority(&self, queue: &str, wanted: u8) -> u8 {
         self.host.cached_queue(queue).await.ok().flatten().map_or(0, |queue| wanted.min(queue.priority_max()))
