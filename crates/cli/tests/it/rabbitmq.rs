@@ -123,7 +123,8 @@ async fn exchanges_give_no_right_that_the_rules_deny() {
         201 PUT exchanges/%2F/ann
         201 POST bindings/%2F/e/ann/q/pay {"routing_key":"pay"}"#,
     );
-    let dead_to = |exchange| json!({"arguments": {"x-dead-letter-exchange": exchange, "x-dead-letter-routing-key": "pay"}});
+    let dead_to =
+        |name| json!({"arguments": {"x-dead-letter-exchange": name, "x-dead-letter-routing-key": "pay"}});
     gateway.expect(AS_ANN, &format!("401 PUT queues/%2F/ann {}", dead_to("pay")));
     gateway.expect(AS_ANN, &format!("401 PUT queues/%2F/ann {}", dead_to("")));
     gateway.expect(AS_ANN, &format!("201 PUT queues/%2F/ann {}", dead_to("ann")));

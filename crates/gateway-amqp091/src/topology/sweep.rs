@@ -64,7 +64,7 @@ impl VirtualHost {
     }
 
     async fn inventory(&self) -> Result<Inventory> {
-        // Records are read first: the queue of each one was created before, so it is listed unless it is gone.
+        // Records are read first: their queues were created before, so they are listed unless gone.
         self.mirror.sync().await?;
         let entries: Vec<_> = self.mirror.read().entries.values().cloned().collect();
         let queues = self.client.admin().list_queues().await?;

@@ -5,7 +5,7 @@ use phalanx_client::Message;
 use crate::codec::{FieldTable, FieldValue};
 use crate::message::AmqpMessage;
 
-/// The queues that a message has left since a client last published or rejected it, one a line. Clients do not
+/// The queues that a message left since a client last published or rejected it, one a line. Clients do not
 /// see this header, so a message that they publish again with its `x-death` is not taken for a cycle.
 pub(super) const TRAIL_HEADER: &str = "phalanx-amqp-trail";
 const DEATHS_HEADER: &str = "x-death";

@@ -1,7 +1,7 @@
 //! Dead-letter exchanges.
 //!
-//! The cluster knows no exchanges, so it moves dead letters to a transit queue. One gateway at a time consumes
-//! from each of these, adds `x-death`, and routes the messages ([`router`]).
+//! The cluster knows no exchanges, so it moves dead letters to a transit queue. One gateway at a time
+//! consumes from each of these, adds `x-death`, and routes the messages ([`router`]).
 
 mod history;
 mod router;

@@ -77,8 +77,8 @@ impl TrieNode {
         }
     }
 
-    /// `tried` has each `#` with the numbers of words that were left after it. Without it, a pattern with many
-    /// `#` would take exponential time.
+    /// `tried` has each `#` with the numbers of words that were left after it. Without it, a pattern with
+    /// many `#` would take exponential time.
     fn visit_matching<'a>(
         &'a self,
         words: &[&str],

@@ -23,7 +23,10 @@ async fn a_retry_loop_counts_each_death_for_as_long_as_the_consumer_rejects() {
     for death in headers["x-death"].as_array_mut().unwrap() {
         assert!(death.as_object_mut().unwrap().remove("time").unwrap().is_u64());
     }
-    let death = |queue, reason, exchange| json!({"count": 25, "queue": queue, "reason": reason, "exchange": exchange, "routing-keys": ["work"]});
+    let death = |queue, reason, exchange| {
+        let keys = ["work"];
+        json!({"count": 25, "queue": queue, "reason": reason, "exchange": exchange, "routing-keys": keys})
+    };
     let expected = json!({
         "x-death": [death("wait", "expired", "amq.direct"), death("work", "rejected", "")],
         "x-first-death-queue": "work", "x-first-death-reason": "rejected", "x-first-death-exchange": "",
