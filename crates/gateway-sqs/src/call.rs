@@ -1,15 +1,17 @@
 //! One call: who makes it, and what it is about.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use phalanx_client::{Client, Id};
+use phalanx_client::{Client, Error, Id};
 use ring::digest::{Context, SHA256};
 use serde_json::Value;
 
 use crate::client_errors::NO_QUEUE;
 use crate::gateway::State;
 use crate::message::id::message_id;
-use crate::queue::{Arn, StoredQueue, name, store};
+use crate::queue::cache::AGE_MAX;
+use crate::queue::{Arn, StoredQueue, name};
 use crate::wire::Input;
 use crate::wire::errors::{ApiError, QUEUE_DOES_NOT_EXIST};
 use crate::wire::input::missing;
@@ -35,6 +37,8 @@ macro_rules! define_actions {
 }
 pub(crate) use define_actions;
 
+/// No queue or subscription has a longer name, bytes. Names become keys of the cache.
+const NAME_BYTES_MAX: usize = 1_024;
 /// A queue whose messages have no higher sequences may have been created a moment ago.
 const YOUNG_SEQUENCE_MAX: u64 = 1_000;
 
@@ -96,7 +100,7 @@ impl Call {
                 format!("The specified queue does not exist: no namespace belongs to the account {account}.");
             QUEUE_DOES_NOT_EXIST.with(text)
         })?;
-        if name.is_empty() {
+        if name.is_empty() || name.len() > NAME_BYTES_MAX {
             return Err(QUEUE_DOES_NOT_EXIST.with(NO_QUEUE));
         }
         let client = self.client.in_namespace(namespace);
@@ -125,7 +129,12 @@ impl Call {
 
     /// What sends and receives need to know of a queue.
     pub(crate) async fn find_queue(&self, address: &QueueAddress) -> Result<Arc<StoredQueue>, ApiError> {
-        Ok(self.state.cache.find(&address.client, self.caller.as_deref(), &address.name).await?)
+        Ok(self.state.cache.find(&address.client, self.caller.as_deref(), &address.name, AGE_MAX).await?)
+    }
+
+    /// The queue that has the name now.
+    pub(crate) async fn current_queue(&self, address: &QueueAddress) -> Result<Arc<StoredQueue>, Error> {
+        self.state.cache.find(&address.client, self.caller.as_deref(), &address.name, Duration::ZERO).await
     }
 
     /// The uid of the queue that has just stored or delivered a message. Another node may have replaced the
@@ -141,12 +150,7 @@ impl Call {
             return cached;
         }
         // The call has taken effect, and must not fail here.
-        let found = store::find(&address.client, &address.name).await;
-        let uid = found.map_or(cached, |queue| queue.info.queue.uid);
-        if uid != cached {
-            self.state.cache.forget(&address.client, &address.name);
-        }
-        uid
+        self.current_queue(address).await.map_or(cached, |queue| queue.info.queue.uid)
     }
 
     /// Acts in the gateway's own name, in the namespace of a queue on which the caller has shown its right.

@@ -1,6 +1,7 @@
 //! What sends and receives need to know of a queue, kept for some seconds.
 //!
 //! A change of an attribute reaches messages on other nodes after at most [`AGE_MAX`]. SQS allows a minute.
+//! Calls that need a queue at the same time share one read: thousands of workers may connect at once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,58 +21,58 @@ const QUEUES_MAX: usize = 10_000;
 /// Namespace, name and caller: not every caller may see a queue.
 type Key = [String; 3];
 
-#[derive(Debug)]
+type Found = Result<Arc<StoredQueue>, Error>;
+
+#[derive(Debug, Default)]
 struct Entry {
-    queue: Arc<StoredQueue>,
-    read_at: Instant,
+    /// When the last read began, and its result.
+    last_read: Mutex<Option<(Instant, Found)>>,
+    reading: tokio::sync::Mutex<()>,
+}
+
+impl Entry {
+    /// An error counts only for those who asked before its read began.
+    fn known(&self, asked_at: Instant, age_max: Duration) -> Option<Found> {
+        let (read_at, found) = self.last_read.lock().clone()?;
+        let age_max = if found.is_ok() { age_max } else { Duration::ZERO };
+        (read_at + age_max > asked_at).then_some(found)
+    }
 }
 
 /// Queues that were read a short time ago.
 #[derive(Debug, Default)]
-pub struct QueueCache(Mutex<BTreeMap<Key, Entry>>);
+pub struct QueueCache(Mutex<BTreeMap<Key, Arc<Entry>>>);
 
 impl QueueCache {
-    /// The queue, without its consumers. Its counts may be old.
+    /// The queue as it was less than `age_max` before this call, without its consumers.
     ///
     /// # Errors
     /// [`Error::QueueNotFound`].
-    pub async fn find(
-        &self,
-        client: &Client,
-        caller: Option<&str>,
-        name: &str,
-    ) -> Result<Arc<StoredQueue>, Error> {
-        let key = [client.namespace(), name, caller.unwrap_or_default()].map(str::to_owned);
-        if let Some(known) = self.known(&key) {
-            return Ok(known);
+    pub async fn find(&self, client: &Client, caller: Option<&str>, name: &str, age_max: Duration) -> Found {
+        let asked_at = Instant::now();
+        let entry = self.entry([client.namespace(), name, caller.unwrap_or_default()].map(str::to_owned));
+        if let Some(known) = entry.known(asked_at, age_max) {
+            return known;
+        }
+        let _reading = entry.reading.lock().await;
+        if let Some(known) = entry.known(asked_at, age_max) {
+            return known;
         }
         let read_at = Instant::now();
-        let mut queue = match store::find(client, name).await {
-            Ok(queue) => queue,
-            Err(error) => {
-                self.0.lock().remove(&key);
-                return Err(error);
-            }
-        };
-        queue.info.consumers = Vec::new();
-        let queue = Arc::new(queue);
+        let found = store::find(client, name).await.map(|mut queue| {
+            queue.info.consumers = Vec::new();
+            Arc::new(queue)
+        });
+        *entry.last_read.lock() = Some((read_at, found.clone()));
+        found
+    }
+
+    fn entry(&self, key: Key) -> Arc<Entry> {
         let mut entries = self.0.lock();
         if entries.len() >= QUEUES_MAX {
             entries.clear();
         }
-        entries.insert(key, Entry { queue: Arc::clone(&queue), read_at });
-        Ok(queue)
-    }
-
-    fn known(&self, key: &Key) -> Option<Arc<StoredQueue>> {
-        let mut entries = self.0.lock();
-        let entry = entries.get_mut(key)?;
-        if entry.read_at.elapsed() < AGE_MAX {
-            return Some(Arc::clone(&entry.queue));
-        }
-        // One caller reads the queue again. The others use what is known until it has.
-        entry.read_at = Instant::now();
-        None
+        Arc::clone(entries.entry(key).or_default())
     }
 
     /// Forgets a queue that was changed.

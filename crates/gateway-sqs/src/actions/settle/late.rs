@@ -11,7 +11,7 @@ use super::{Change, Delivery, invalid_handle, not_in_flight};
 use crate::call::{Call, QueueAddress};
 use crate::client_errors::needs_upgrade;
 use crate::message::ReceiptHandle;
-use crate::queue::{StoredQueue, store};
+use crate::queue::StoredQueue;
 use crate::wire::ApiError;
 use crate::wire::input::invalid_value;
 
@@ -21,8 +21,8 @@ pub(super) async fn settle(
     address: &QueueAddress,
     deliveries: Vec<&Delivery>,
 ) -> Result<Vec<Result<(), ApiError>>, Error> {
-    // Not from the cache: another queue may have this name by now, and its messages have the same sequences.
-    let queue = store::find(&address.client, &address.name).await?;
+    // Another queue may have this name by now, and its messages have the same sequences.
+    let queue = call.current_queue(address).await?;
     let mut calls = Vec::new();
     for delivery in deliveries {
         calls.push(settle_one(call, address, &queue, delivery));
