@@ -132,6 +132,9 @@ async fn exchanges_give_no_right_that_the_rules_deny() {
         AS_ANN,
         r#"404 GET queues/other
         401 PUT vhosts/mine
+        401 PUT operator-policies/%2F/p {"pattern":"","definition":{"max-length":1}}
+        201 PUT queues/%2F/ann.dead
+        201 POST bindings/%2F/e/ann/q/ann.dead {"routing_key":"pay"}
         401 PUT users/ann {"tags":"administrator"}
         401 POST bindings/%2F/e/pay/q/ann
         401 POST bindings/%2F/e/ann/q/pay
@@ -153,9 +156,11 @@ async fn exchanges_give_no_right_that_the_rules_deny() {
         std::fs::read_to_string(dir.path().join("audit.log"))
             .is_ok_and(|log| log.contains("amqp/dead-letter"))
     });
+    wait_until(|| gateway.depth("%2F/ann.dead") == 1);
     assert_eq!(gateway.depth("%2F/pay"), 0);
     gateway.run(AS_ROOT, "access allow user:ann send pay", "").ok();
     wait_until(|| gateway.depth("%2F/pay") == 1);
+    assert_eq!(gateway.depth("%2F/ann.dead"), 1);
     gateway.cluster.stop().await.expect("it stops");
 }
 

@@ -1,21 +1,25 @@
 //! A request whose caller has logged in.
 
 use std::collections::HashMap;
+use std::net::Ipv4Addr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, ORIGIN};
+use http::header::{AUTHORIZATION, HOST, ORIGIN};
 use http::{Request, StatusCode};
 use phalanx_client::{AccessAction, Admin};
 use phalanx_gateway::{Caller, Credentials, LoginError, Resource};
 
 use super::ManagementApi;
-use super::fields::Fields;
+use super::fields::{Fields, count_values};
 use super::rates::Rates;
 use super::reply::{ApiError, Result};
 use crate::AmqpGateway;
 use crate::topology::Session;
+
+/// JSON values in the body of an ordinary request.
+const JSON_VALUES_MAX: usize = 10_000;
 
 pub(super) struct Call<'a> {
     pub(super) gateway: &'a AmqpGateway,
@@ -33,6 +37,11 @@ impl<'a> Call<'a> {
         if request.headers().contains_key(ORIGIN) && !request.method().is_safe() {
             return Err(ApiError::bad_request(
                 "web pages may not change anything: the request has an Origin",
+            ));
+        }
+        if is_rebound(&api.gateway, request) {
+            return Err(ApiError::bad_request(
+                "without access rules, address this listener as localhost or by IP",
             ));
         }
         let refused = || ApiError::new(StatusCode::UNAUTHORIZED, "Login failed");
@@ -63,6 +72,16 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn fields(&self) -> Result<Fields> {
+        self.fields_within(JSON_VALUES_MAX)
+    }
+
+    /// A parsed value takes hundreds of times the bytes of its text, so values are counted first.
+    pub(super) fn fields_within(&self, values_max: usize) -> Result<Fields> {
+        if count_values(self.request.body()) > values_max {
+            return Err(ApiError::bad_request(format!(
+                "the body has more than {values_max} JSON values; `phalanx import` takes larger definitions"
+            )));
+        }
         Fields::parse(self.request.body())
     }
 
@@ -96,6 +115,15 @@ impl<'a> Call<'a> {
     pub(super) fn node_name(&self) -> &str {
         &self.gateway.settings().node_name
     }
+}
+
+/// Whether a web site may have pointed its own name at a listener that only loopback protects.
+fn is_rebound(gateway: &AmqpGateway, request: &Request<Bytes>) -> bool {
+    let mut listeners = gateway.settings().listeners.iter();
+    let is_unprotected = !gateway.callers().directory().is_proof_required()
+        && listeners.any(|(protocol, address)| *protocol == "http" && address.ip().is_loopback());
+    let host = request.headers().get(HOST).and_then(|host| host.to_str().ok()?.split(':').next());
+    is_unprotected && host.is_some_and(|name| name.contains('.') && name.parse::<Ipv4Addr>().is_err())
 }
 
 /// User and password. A token is a password without a user.

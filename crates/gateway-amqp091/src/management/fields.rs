@@ -52,9 +52,14 @@ impl Fields {
         Ok(self.read(name, "an object", |value| Self::of(value.clone()))?.unwrap_or_default())
     }
 
-    pub(super) fn objects(&self, name: &str) -> Result<Vec<Self>> {
-        let objects = |value: &Value| value.as_array()?.iter().cloned().map(Self::of).collect();
-        Ok(self.read(name, "a list of objects", objects)?.unwrap_or_default())
+    /// Takes a list out, which may be too large to copy.
+    pub(super) fn take_objects(&mut self, name: &str) -> Result<Vec<Self>> {
+        let objects = match self.0.remove(name) {
+            None | Some(Value::Null) => Some(Vec::new()),
+            Some(Value::Array(items)) => items.into_iter().map(Self::of).collect(),
+            Some(_) => None,
+        };
+        objects.ok_or_else(|| ApiError::bad_request(format!("'{name}' must be a list of objects")))
     }
 
     pub(super) fn table(&self, name: &str) -> Result<FieldTable> {
@@ -91,6 +96,20 @@ impl Fields {
             .map(|value| convert(value).ok_or_else(wrong))
             .transpose()
     }
+}
+
+/// At least the number of values inside a JSON text.
+pub(super) fn count_values(text: &[u8]) -> usize {
+    let (mut bytes, mut is_quoted, mut count) = (text.iter(), false, 0);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_quoted = !is_quoted,
+            b'{' | b'[' | b',' if !is_quoted => count += 1,
+            _ => {}
+        }
+    }
+    count
 }
 
 fn has_short_names(value: &Value) -> bool {

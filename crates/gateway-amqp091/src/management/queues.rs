@@ -107,6 +107,7 @@ fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
         "node": crate::node_name(info.leader_node),
         "consumers": QueueStatus::of(info).consumers,
         "message_bytes": info.bytes,
+        "messages_parked": info.parked,
         "messages_delayed": info.delayed,
         "message_stats": figures.message_stats(),
         "policy": policy(false),

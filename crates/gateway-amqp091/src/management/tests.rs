@@ -19,8 +19,9 @@ impl Fixture {
     async fn start() -> Self {
         let broker = MemoryBroker::start().await.unwrap();
         let callers = Callers::new(broker.client().await.unwrap(), OpenDirectory);
-        let gateway =
-            AmqpGateway::new(Settings::default(), callers, &Metrics::default(), CancellationToken::new());
+        let settings =
+            Settings { listeners: vec![("http", ([127, 0, 0, 1], 0).into())], ..Settings::default() };
+        let gateway = AmqpGateway::new(settings, callers, &Metrics::default(), CancellationToken::new());
         Self { api: ManagementApi { gateway, rates: Rates::default() }, _broker: broker }
     }
 
@@ -158,4 +159,41 @@ async fn an_import_takes_what_it_can_and_names_the_rest() {
     let report = &fixture.call(&format!("400 POST definitions {document}")).await["report"];
     assert_eq!((&report["imported"], report["failed"].as_array().unwrap().len()), (&json!({"queues": 1}), 3));
     fixture.call(r#"400 POST definitions {"services":{}}"#).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn web_pages_and_bodies_with_too_many_values_are_refused() {
+    let fixture = Fixture::start().await;
+    for (name, value, status) in
+        [("host", "localhost:1", 401), ("host", "a.example:1", 400), ("origin", "null", 400)]
+    {
+        let request = Request::put("/api/vhosts/v").header(name, value).body(Bytes::new()).unwrap();
+        assert_eq!(fixture.api.respond(request).await.status(), status, "{value}");
+    }
+    let values = json!(vec![""; 10_001]);
+    fixture.call(&format!("400 PUT vhosts/v {}", json!({"other": values}))).await;
+    fixture.call(&format!("201 PUT vhosts/v {}", json!({"other": values.to_string()}))).await;
+    fixture.call(r#"400 PUT policies/v/p {"pattern":"","definition":{"dead-letter-exchange":""}}"#).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delay_and_a_copy_key_take_effect_once() {
+    let fixture = Fixture::start().await;
+    for line in [
+        r#"201 PUT exchanges/%2F/x {"type":"x-delayed-message","arguments":{"x-delayed-type":"fanout"}}"#,
+        r#"201 PUT queues/%2F/q {"arguments":{"x-dead-letter-exchange":"x","x-dead-letter-routing-key":""}}"#,
+        r#"201 POST bindings/%2F/e/x/q/q"#,
+        r#"200 POST exchanges/%2F/x/publish {"payload":"","properties":{"headers":{"x-delay":900,"CC":[]}}}"#,
+    ] {
+        fixture.call(line).await;
+    }
+    let reject_next = async || {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        let got = fixture.call(r#"200 POST queues/%2F/q/get {"ackmode":"reject_requeue_false"}"#).await;
+        got[0]["properties"]["headers"].clone()
+    };
+    assert_eq!(reject_next().await, Value::Null);
+    assert_eq!(reject_next().await, json!({"x-delay": -900, "CC": []}));
+    let dead = reject_next().await;
+    assert!(dead["x-death"].is_array() && dead["CC"].is_null(), "{dead}");
 }

@@ -33,6 +33,7 @@ impl Target {
         let headers = || message.properties.headers.clone().unwrap_or_default();
         let route =
             session.route(&message.exchange, &message.routing_key, headers, &copy_keys, received_at).await?;
+        route.mark_delayed(&mut message.properties);
         let deduplication_id = message.deduplication_id();
         let mut targets = Vec::with_capacity(route.queues.len());
         for (position, queue) in route.queues.iter().enumerate() {

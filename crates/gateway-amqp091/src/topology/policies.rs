@@ -6,9 +6,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use phalanx_client::{AccessAction, Error, Queue};
+use phalanx_gateway::Resource;
 
 use super::arguments::Arguments;
-use super::errors::{Result, check_name, is_queue_missing, precondition_failed};
+use super::errors::{Result, access_refused, check_name, is_queue_missing, precondition_failed};
 use super::host::{VirtualHost, for_each};
 use super::queue::{DeclaredQueue, check_argument};
 use super::records::{Entry, Policy, policy_key};
@@ -135,10 +136,17 @@ impl Session {
     /// Creates or replaces a policy. Returns whether it is new. [`Self::apply_policies`] must follow.
     pub(crate) async fn put_policy(&self, policy: Policy) -> Result<bool> {
         const OPERATION: &str = "amqp/policy.put";
-        self.authorize_all(AccessAction::Manage, OPERATION)?;
+        self.authorize_policy(policy.is_operator, OPERATION)?;
         if ROUTING_KEYS.iter().any(|key| policy.definition.contains_key(*key)) {
             self.authorize_all(AccessAction::Receive, OPERATION)?;
             self.authorize_all(AccessAction::Send, OPERATION)?;
+        }
+        let reaches_any_queue = policy.definition.get("dead-letter-exchange").is_some_and(|name| name == "")
+            && !policy.definition.contains_key("dead-letter-routing-key");
+        if reaches_any_queue {
+            return Err(precondition_failed(
+                "the default exchange needs a dead-letter-routing-key, or publishers could reach any queue",
+            ));
         }
         check_name("policy", &policy.name)?;
         policy.check().map_err(|why| precondition_failed(format!("Validation failed: {why}")))?;
@@ -154,8 +162,23 @@ impl Session {
 
     /// [`Self::apply_policies`] must follow.
     pub(crate) async fn delete_policy(&self, name: &str, is_operator: bool) -> Result<()> {
-        self.authorize_all(AccessAction::Manage, "amqp/policy.delete")?;
+        self.authorize_policy(is_operator, "amqp/policy.delete")?;
         self.host.delete(&policy_key(name, is_operator), None).await.map(drop)
+    }
+
+    /// Operator policies limit those who manage a virtual host.
+    fn authorize_policy(&self, is_operator: bool, operation: &'static str) -> Result<()> {
+        if is_operator
+            && !self.host.callers.allows(
+                &self.caller,
+                AccessAction::Manage,
+                Resource::Cluster,
+                Some(operation),
+            )
+        {
+            return Err(access_refused("operator policies are for administrators of the cluster"));
+        }
+        self.authorize_all(AccessAction::Manage, operation)
     }
 
     /// Puts changed policies into effect now, instead of with the next sweep.

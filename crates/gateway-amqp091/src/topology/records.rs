@@ -84,6 +84,12 @@ pub(super) struct DeadLetterRoute {
     /// The caller who must be allowed to send to the targets. `None`: the route is of somebody who could send
     /// to every queue.
     pub(super) declared_by: Option<String>,
+    /// Dead letters name their queue by this.
+    #[serde(default)]
+    pub(super) queue_uid: u64,
+    /// The routes of deleted queues of this name, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) earlier: Vec<DeadLetterRoute>,
 }
 
 impl Entry {

@@ -81,13 +81,14 @@ pub async fn import_definitions(
     let topology = Topology::without_maintenance(Callers::new(client, OpenDirectory), Vec::new());
     let import = async {
         let document = Fields::parse(document)?;
-        let host = virtual_host.or(document.text("original_vhost_name")?);
+        let original = document.text("original_vhost_name")?.map(str::to_owned);
+        let host = virtual_host.or(original.as_deref());
         if let Some(host) = host
             && !topology.hosts(&caller).await?.contains_key(host)
         {
             topology.put_host(&caller, host, HostSettings::default()).await?;
         }
-        Import::new(&topology, &caller, admin, host).run(&document).await
+        Import::new(&topology, &caller, admin, host).run(document).await
     };
     let report = import.await;
     topology.stop().await;
@@ -118,14 +119,14 @@ impl<'a> Import<'a> {
         Self { topology, caller, admin, host, sessions: Mutex::default(), users: Default::default() }
     }
 
-    pub(super) async fn run(&self, document: &Fields) -> Result<ImportReport> {
+    pub(super) async fn run(&self, mut document: Fields) -> Result<ImportReport> {
         if !SECTIONS.iter().any(|section| document.0.contains_key(*section)) {
             return Err(ApiError::bad_request(
                 "these are no definitions of RabbitMQ: there are no lists such as 'queues'",
             ));
         }
         let lists: Vec<_> =
-            SECTIONS.iter().map(|section| document.objects(section)).collect::<Result<_>>()?;
+            SECTIONS.iter().map(|section| document.take_objects(section)).collect::<Result<_>>()?;
         let mut report = ImportReport::default();
         for (section, mut items) in SECTIONS.into_iter().zip(lists) {
             items.retain(|item| self.is_wanted(section, item));
@@ -169,7 +170,7 @@ impl<'a> Import<'a> {
         match section {
             "vhosts" => drop(self.topology.put_host(self.caller, name?, hosts::read(item)?).await?),
             "users" => return self.import_user(name?, item).await,
-            "permissions" => self.import_permissions(item).await?,
+            "permissions" => return self.import_permissions(item).await,
             "parameters" if item.text("component")? == Some(OPERATOR_POLICY) => {
                 return self.import_policy(item, &item.object("value")?, true).await;
             }
@@ -211,7 +212,7 @@ impl<'a> Import<'a> {
         Ok((!lacks.is_empty()).then(|| lacks.join("; ")))
     }
 
-    async fn import_permissions(&self, item: &Fields) -> Result<()> {
+    async fn import_permissions(&self, item: &Fields) -> ItemOutcome {
         let (name, mut cached) = (item.required("user")?, self.users.lock().await);
         let access = match cached.as_mut().and_then(|known| known.remove(name)) {
             Some(access) => Some(access),
@@ -219,7 +220,9 @@ impl<'a> Import<'a> {
         };
         let mut access = access.ok_or_else(|| ApiError::bad_request("there is no such user"))?;
         permissions::replace(&mut access, self.session(item).await?.vhost(), item)?;
-        Ok(self.admin.put_access(access, None).await?)
+        self.admin.put_access(access, None).await?;
+        let is_partial = !matches!(item.text("write")?, None | Some("" | "^$" | ".*" | "^.*" | "^.*$"));
+        Ok(is_partial.then(|| "'write' must also match the queues that published messages reach".to_owned()))
     }
 
     async fn import_policy(&self, item: &Fields, fields: &Fields, is_operator: bool) -> ItemOutcome {

@@ -12,6 +12,8 @@ use super::{bindings, exchanges, hosts, permissions, policies, queues, users};
 use crate::topology::{Destination, Session};
 pub use import::{ImportProblem, ImportReport, import_definitions};
 
+/// JSON values in the definitions of an administrator: about 12,000 queues or bindings.
+const JSON_VALUES_MAX: usize = 100_000;
 /// Operator policies are among the parameters, as this component.
 const OPERATOR_POLICY: &str = "operator_policy";
 
@@ -28,7 +30,9 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
                 call.admin(),
                 path.first().copied(),
             );
-            let report = import.run(&call.fields()?).await?;
+            let is_administrator = call.has_cluster_right(AccessAction::Manage);
+            let document = if is_administrator { call.fields_within(JSON_VALUES_MAX) } else { call.fields() };
+            let report = import.run(document?).await?;
             if report.failed.is_empty() {
                 return Ok(if report.warnings.is_empty() {
                     Reply::NoContent

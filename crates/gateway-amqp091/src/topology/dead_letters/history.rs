@@ -4,15 +4,19 @@ use phalanx_client::Message;
 
 use crate::codec::{FieldTable, FieldValue};
 use crate::message::AmqpMessage;
+use crate::topology::records::DeadLetterRoute;
 
 /// The queues that a message left since a client last published or rejected it, one a line. Clients do not
 /// see this header, so a message that they publish again with its `x-death` is not taken for a cycle.
 pub(super) const TRAIL_HEADER: &str = "phalanx-amqp-trail";
 const DEATHS_HEADER: &str = "x-death";
+/// The times of day of two Raft groups differ by less than this, seconds.
+const CLOCK_SKEW_SECS_MAX: u64 = 5;
 
 /// Why a message left its queue.
 pub(super) struct Death {
     pub(super) queue: String,
+    queue_uid: Option<u64>,
     reason: &'static str,
     time_secs: u64,
     /// The new value of [`TRAIL_HEADER`].
@@ -35,7 +39,20 @@ impl Death {
             "rejected" => String::new(),
             _ => format!("{}{queue}\n", header(TRAIL_HEADER).unwrap_or_default()),
         };
-        Some(Self { queue, reason, time_secs, trail })
+        let queue_uid =
+            header("phalanx-dead-letter-origin").and_then(|origin| origin.split(' ').next()?.parse().ok());
+        Some(Self { queue, queue_uid, reason, time_secs, trail })
+    }
+
+    /// The route of the queue that the message died in, which may have been replaced since.
+    pub(super) fn route<'a>(&self, newest: &'a DeadLetterRoute) -> &'a DeadLetterRoute {
+        // After a restore, the newest queue may have the uid that an earlier one had.
+        let may_be_earlier = self.time_secs <= newest.queue_created_ms / 1_000 + CLOCK_SKEW_SECS_MAX;
+        newest
+            .earlier
+            .iter()
+            .find(|route| may_be_earlier && Some(route.queue_uid) == self.queue_uid)
+            .unwrap_or(newest)
     }
 
     /// Whether the message would go round for ever if it went to this queue.

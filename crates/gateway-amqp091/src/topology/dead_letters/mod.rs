@@ -21,6 +21,8 @@ use super::records::{DeadLetterRoute, Entry, KIND, created_ms};
 
 /// Transit queues of a virtual host: one queue takes dead letters from at most 10,000 others.
 const TRANSIT_QUEUES: u8 = 16;
+/// Deleted queues of one name whose waiting dead letters keep their own route.
+const EARLIER_ROUTES_MAX: usize = 8;
 /// Size of a transit queue, bytes. Further dead letters wait in the queues that they come from.
 const TRANSIT_BYTES_MAX: u64 = 1 << 30;
 
@@ -83,12 +85,22 @@ impl VirtualHost {
         declared_by: Option<String>,
     ) -> Result<()> {
         let Some(exchange) = declared.dead_letter_exchange() else { return Ok(()) };
+        let mut earlier = Vec::new();
+        if let Some(mut stored) = self.mirror.read().dead_letter_route(&queue.name).cloned() {
+            earlier = std::mem::take(&mut stored.earlier);
+            if stored.queue_created_ms != created_ms(queue) {
+                earlier.insert(0, stored);
+                earlier.truncate(EARLIER_ROUTES_MAX);
+            }
+        }
         let route = DeadLetterRoute {
             queue: queue.name.clone(),
             queue_created_ms: created_ms(queue),
             exchange: exchange.to_owned(),
             routing_key: declared.dead_letter_key().map(str::to_owned),
             declared_by,
+            queue_uid: queue.uid,
+            earlier,
         };
         self.put(&Entry::DeadLetterRoute(route), None).await.map(drop)
     }

@@ -7,16 +7,17 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use futures::{StreamExt as _, stream};
 use phalanx_client::{AccessAction, Delivery, Message};
 use phalanx_gateway::{Caller, Resource};
 
 use super::history::{Death, TRAIL_HEADER};
+use crate::error::ReplyError;
 use crate::message::AmqpMessage;
-use crate::topology::RETRY_PAUSE;
 use crate::topology::errors::{Result, access_refused, is_queue_missing, precondition_failed};
-use crate::topology::host::{VirtualHost, for_each};
+use crate::topology::host::VirtualHost;
 use crate::topology::records::DeadLetterRoute;
+use crate::topology::{PARALLEL_CALLS, RETRY_PAUSE};
 
 /// Attempts before a dead letter is parked. The pauses grow by a second, and together they are shorter than
 /// the five minutes for which queues remember ids.
@@ -83,7 +84,8 @@ impl Router {
             for delivery in deliveries {
                 let delivery = delivery?;
                 match self.copies(delivery.message(), &mut missing).await {
-                    Ok(copies) => self.forward(delivery, copies).await,
+                    Ok((copies, None)) => self.forward(delivery, copies).await,
+                    Ok((copies, refusal)) => self.send_each(delivery, copies, refusal).await,
                     Err(error) => self.settle(delivery, Err(error)),
                 }
             }
@@ -92,10 +94,16 @@ impl Router {
         Ok(())
     }
 
+    /// The copies for the allowed targets, and why another target is refused.
     /// `missing` has the queues that were not found since the message arrived.
-    async fn copies(&self, stored: &Message, missing: &mut HashSet<Arc<str>>) -> Result<Copies> {
+    async fn copies(
+        &self,
+        stored: &Message,
+        missing: &mut HashSet<Arc<str>>,
+    ) -> Result<(Copies, Option<ReplyError>)> {
         let death = Death::of(stored).ok_or_else(|| precondition_failed("the message is no dead letter"))?;
-        let rule = self.host.mirror.read().dead_letter_route(&death.queue).cloned();
+        let rule =
+            self.host.mirror.read().dead_letter_route(&death.queue).map(|newest| death.route(newest).clone());
         let rule = rule.ok_or_else(|| {
             precondition_failed(format!("queue '{}' has no dead-letter exchange", death.queue))
         })?;
@@ -106,12 +114,14 @@ impl Router {
         if let Some(key) = &rule.routing_key {
             letter.routing_key.clone_from(key);
             copy_keys.clear();
+            letter.properties.headers.get_or_insert_default().remove("CC");
         }
         let headers = || letter.properties.headers.clone().unwrap_or_default();
         let route = self.host.route(&rule.exchange, &letter.routing_key, &copy_keys, headers).await?;
+        route.mark_delayed(&mut letter.properties);
         let message =
             letter.into_message()?.header(TRAIL_HEADER, death.trail.clone()).group(stored.group.clone());
-        let mut copies = Vec::new();
+        let (mut copies, mut refusal) = (Vec::new(), None);
         for (position, name) in route.queues.iter().enumerate() {
             if death.is_cycle(name) || missing.contains(name) {
                 continue;
@@ -120,14 +130,17 @@ impl Router {
                 missing.insert(Arc::clone(name));
                 continue;
             };
-            self.authorize(&rule, name)?;
+            if let Err(error) = self.authorize(&rule, name) {
+                refusal = Some(error);
+                continue;
+            }
             let priority = message.priority.min(queue.priority_max().into());
             copies.push((
                 Arc::clone(name),
                 Message { priority, delay: route.delay(position), ..message.clone() },
             ));
         }
-        Ok(copies)
+        Ok((copies, refusal))
     }
 
     /// A dead letter goes only where the caller who declared its queue could send it.
@@ -156,6 +169,11 @@ impl Router {
         if !has_failed && self.batch.has_room(&copies) {
             return self.batch.push(delivery, copies);
         }
+        self.send_each(delivery, copies, None).await;
+    }
+
+    /// Sends to every target that takes its copy. With a `refusal`, the dead letter is kept in any case.
+    async fn send_each(&self, delivery: Delivery, copies: Copies, refusal: Option<ReplyError>) {
         let (client, id) = (&self.host.client, &format!("{}/{}", self.transit_queue, delivery.sequence()));
         let send = |(queue, message): (Arc<str>, Message)| async move {
             match client.send(queue, [message.deduplication_id(id)]).await {
@@ -163,8 +181,9 @@ impl Router {
                 _ => Ok(()),
             }
         };
-        let outcome = for_each(copies, send).await;
-        self.settle(delivery, outcome);
+        let outcomes: Vec<_> =
+            stream::iter(copies).map(send).buffer_unordered(PARALLEL_CALLS).collect().await;
+        self.settle(delivery, outcomes.into_iter().chain(refusal.map(Err)).collect());
     }
 
     async fn commit(&mut self) {

@@ -11,13 +11,13 @@ use std::time::Duration;
 use phalanx_client::AccessAction;
 use tokio::time::Instant;
 
-use super::errors::{Result, access_refused};
+use super::errors::{Result, access_refused, precondition_failed};
 use super::host::VirtualHost;
 use super::queue::is_client_queue;
 use super::records::Exchange;
 use super::table::Table;
 use super::{Session, arguments};
-use crate::codec::FieldTable;
+use crate::codec::{FieldTable, Properties};
 pub(super) use headers::check_match_argument;
 pub(super) use index::BindingIndex;
 
@@ -27,6 +27,8 @@ pub(super) const ALTERNATE_EXCHANGE: &str = "alternate-exchange";
 pub(super) const DELAYED_KIND: &str = "x-delayed-message";
 /// Argument that says how such an exchange routes.
 pub(super) const DELAYED_TYPE: &str = "x-delayed-type";
+/// Routing keys in `CC` and `BCC`. Each costs a lookup in every exchange on the way.
+const COPY_KEYS_MAX: usize = 1_024;
 const PUBLISH: &str = "amqp/basic.publish";
 
 /// Where a message goes.
@@ -52,6 +54,13 @@ pub(super) enum Matching {
 }
 
 impl Route {
+    /// Negates `x-delay` if it took effect, as RabbitMQ's plugin does, so that it never takes effect again.
+    pub(crate) fn mark_delayed(&self, properties: &mut Properties) {
+        if let (Some(delay), Some(headers)) = (self.delay, &mut properties.headers) {
+            headers.set("x-delay", -i64::try_from(delay.as_millis()).unwrap_or(i64::MAX));
+        }
+    }
+
     /// The delay for the queue at this position.
     pub(crate) fn delay(&self, position: usize) -> Option<Duration> {
         self.delay.filter(|_| position >= self.undelayed_count)
@@ -114,6 +123,9 @@ impl VirtualHost {
         extra_keys: &[String],
         headers: impl FnOnce() -> FieldTable,
     ) -> Result<Route> {
+        if extra_keys.len() > COPY_KEYS_MAX {
+            return Err(precondition_failed(format!("'CC' and 'BCC' have more than {COPY_KEYS_MAX} keys")));
+        }
         let headers = LazyCell::new(headers);
         let route = self.mirror.read().route(exchange, key, extra_keys, &headers);
         // Boxed, because every publish carries this future.
@@ -172,9 +184,11 @@ impl Table {
         route: &mut Route,
         visit_exchange: &mut impl FnMut(&'a str),
     ) {
-        let mut is_matched = false;
+        let mut matched = BTreeSet::new();
         let mut visit = |target: &'a index::Target| {
-            is_matched = true;
+            if !matched.insert((target.is_queue, &target.name)) {
+                return;
+            }
             if target.is_queue {
                 route.queues.push(Arc::clone(&target.name))
             } else {
@@ -192,7 +206,7 @@ impl Table {
             }
         }
         match self.alternate_of(exchange) {
-            Some(_) if is_matched => route.skips_alternate = true,
+            Some(_) if !matched.is_empty() => route.skips_alternate = true,
             Some(alternate) => visit_exchange(alternate),
             None => {}
         }

@@ -53,7 +53,7 @@ async fn a_long_chain_keeps_order_and_a_cycle_without_a_reject_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_target_gets_one_copy_although_one_was_full_and_the_source_is_gone() {
+async fn each_target_gets_one_copy_although_one_was_full_and_the_source_was_replaced() {
     // One transaction has room for the first number of targets, but not for the second.
     for count in [2, 70] {
         let fixture = Fixture::start().await;
@@ -68,6 +68,8 @@ async fn each_target_gets_one_copy_although_one_was_full_and_the_source_is_gone(
         fixture.client.send("full", ["first"]).await.unwrap();
         fixture.client.send("source", ["dead"]).await.unwrap();
         fixture.next("source").await.unwrap().reject().await.unwrap();
+        fixture.one.delete_queue("source", false, false).await.unwrap();
+        fixture.queue("source", json!({"x-dead-letter-exchange": "another"})).await;
         fixture.one.delete_queue("source", false, false).await.unwrap();
         sleep(SWEPT).await;
         fixture.next("full").await.unwrap().ack().await.unwrap();
