@@ -190,8 +190,8 @@ pub(super) fn to_amqp(message: Message, delivery: &Delivery, queue: &str, is_quo
     message
 }
 
-/// The priority in the arguments of a consumer. A negative one counts as 0, which is the lowest in Phalanx and
-/// that of its other consumers.
+/// The priority in the arguments of a consumer. A negative one counts as 0, which is the lowest in Phalanx
+/// and that of its other consumers.
 fn read_priority(arguments: &FieldTable) -> Result<u32, ReplyError> {
     if arguments.to_bytes().len() > CONSUMER_ARGUMENTS_BYTES_MAX {
         return Err(precondition_failed(format!(

@@ -251,7 +251,7 @@ impl ConsumerSet {
         self.shared_prefetch > 0 && self.unacked_count >= self.shared_prefetch.into()
     }
 
-    /// Resumes the consumers that have missed their turn, or else all. So no queue is starved by a faster one.
+    /// Resumes the consumers that have missed their turn, or else all. So a fast queue starves no other.
     fn resume(&mut self) {
         if !self.has_paused || self.is_full() {
             return;

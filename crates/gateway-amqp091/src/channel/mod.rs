@@ -164,7 +164,8 @@ impl Channel {
                     let Some(first) = command else { return Ok(ClosedBy::Connection) };
                     let mut next = Some(first);
                     for _ in 0..COMMANDS_PER_TURN {
-                        let Some((command, charge)) = next.take().or_else(|| commands.try_recv().ok()) else { break };
+                        let taken = next.take().or_else(|| commands.try_recv().ok());
+                        let Some((command, charge)) = taken else { break };
                         if matches!(command, Command::Close) {
                             return Ok(ClosedBy::Client);
                         }

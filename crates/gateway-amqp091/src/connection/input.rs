@@ -71,8 +71,8 @@ impl Input {
             .map_err(|_| ConnectionEnd::Lost("the handshake timed out".to_owned()))?
     }
 
-    /// Skips everything until the client closes its socket. Closing ours with unread bytes would reset it, and
-    /// the client might never see the last method. amqplib, for one, writes on after `connection.close`.
+    /// Skips everything until the client closes its socket. Closing ours with unread bytes would reset it,
+    /// and the client might never see the last method. amqplib, for one, writes on after `connection.close`.
     pub(super) async fn skip_to_end(&mut self) {
         while self.fill().await.is_ok() {
             self.buffer.clear();

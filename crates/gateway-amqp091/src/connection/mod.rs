@@ -163,7 +163,9 @@ impl Connection {
         let forced = |text: &str| ReplyError::new(ReplyCode::ConnectionForced, text).into();
         tokio::select! {
             biased;
-            () = self.gateway.shutdown.cancelled() => forced("broker forced connection closure with reason 'shutdown'"),
+            () = self.gateway.shutdown.cancelled() => {
+                forced("broker forced connection closure with reason 'shutdown'")
+            }
             (error, method) = self.entry.failure.wait() => ConnectionEnd::Failed(error.clone(), *method),
             _ = self.session.lost() => forced("the vhost was deleted, or the exclusive queues were lost"),
             () = self.token_expired() => forced("credential expired"),

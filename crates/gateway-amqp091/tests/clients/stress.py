@@ -1,0 +1,301 @@
+"""Many connections, short-lived queues, a cut cable and clients that misbehave, each on three new nodes.
+
+Usage: stress.py PHALANX [SCENARIO ...]. Needs pika and psutil, and `ulimit -n` above 12,000.
+"""
+
+import asyncio
+import contextlib
+import functools
+import json
+import re
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import psutil
+from pika import frame
+from pika.spec import Basic, BasicProperties, Channel, Confirm, Connection, Queue
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "clients/python/tests"))
+from cluster import NODES, Cluster
+
+HOST = "127.0.0.1"
+MIB = 1024 * 1024
+#: Time limit of a scenario, seconds.
+SCENARIO_S = 300
+
+
+class Client:
+    """One connection with one channel. Unlike a library, it reads only when it is told to."""
+
+    @classmethod
+    async def connect(cls, nodes, node):
+        self = cls()
+        self.reader, self.writer = await asyncio.open_connection(HOST, nodes.gateway_ports[node])
+        self.writer.write(frame.ProtocolHeader().marshal())
+        await self.read()
+        properties = {"capabilities": {"connection.blocked": True}}
+        await self.call(Connection.StartOk(properties, response="\0guest\0guest"), 0)
+        self.send(Connection.TuneOk(), 0)
+        await self.call(Connection.Open(), 0)
+        await self.call(Channel.Open())
+        return self
+
+    def send(self, method, channel=1):
+        self.writer.write(frame.Method(channel, method).marshal())
+
+    async def read(self):
+        head = await self.reader.readexactly(7)
+        rest = await self.reader.readexactly(int.from_bytes(head[3:], "big") + 1)
+        read = frame.decode_frame(head + rest)[1]
+        read = getattr(read, "method", read)
+        assert not isinstance(read, (Channel.Close, Connection.Close, Basic.Nack)), read
+        return read
+
+    async def call(self, method, channel=1):
+        self.send(method, channel)
+        return await self.read()
+
+    async def declare(self, queue):
+        return await self.call(Queue.Declare(queue=queue, durable=True))
+
+    async def consume(self, queue, prefetch=0):
+        await self.call(Basic.Qos(prefetch_count=prefetch))
+        await self.call(Basic.Consume(queue=queue))
+
+    async def publish(self, queue, body):
+        method = frame.Method(1, Basic.Publish(routing_key=queue))
+        frames = method, frame.Header(1, len(body), BasicProperties(delivery_mode=2)), frame.Body(1, body)
+        self.writer.write(b"".join(one.marshal() for one in frames))
+        await self.writer.drain()
+
+    async def publish_confirmed(self, queue, count, size, pause=0):
+        """Publishes numbers without waiting. Returns the longest time without a confirm, seconds."""
+
+        async def write():
+            for number in range(count):
+                await self.publish(queue, str(number).encode().ljust(size))
+                await asyncio.sleep(pause)
+
+        await self.call(Confirm.Select())
+        writing = asyncio.create_task(write())
+        confirmed, gap, last = 0, 0, time.monotonic()
+        while confirmed < count:
+            if isinstance(ack := await self.read(), Basic.Ack):
+                assert ack.multiple or ack.delivery_tag == confirmed + 1, f"no confirm after {confirmed}"
+                confirmed, gap, last = ack.delivery_tag, max(gap, time.monotonic() - last), time.monotonic()
+        await writing
+        return gap
+
+    async def receive(self):
+        """Acks the next delivery. Returns its body, and whether it is redelivered."""
+        deliver, _, body = await self.read(), await self.read(), await self.read()
+        self.send(Basic.Ack(deliver.delivery_tag))
+        return body.fragment, deliver.redelivered
+
+    async def receive_numbers(self, count):
+        """Checks that all numbers arrive in order. Returns how many came again, marked as redelivered."""
+        expected = repeats = 0
+        while expected < count:
+            body, redelivered = await self.receive()
+            if int(body) == expected:
+                expected += 1
+            else:
+                assert redelivered and int(body) < expected, f"{int(body)} instead of {expected}"
+                repeats += 1
+        return repeats
+
+    async def close(self):
+        await self.call(Connection.Close(200, "", 0, 0), 0)
+        self.writer.close()
+
+
+class Nodes(Cluster):
+    def process(self, node):
+        return psutil.Process(self._processes[node].pid)
+
+    def memory_mib(self):
+        return [self.process(node).memory_info().rss // MIB for node in NODES]
+
+    def cpu_s(self):
+        return sum(sum(self.process(node).cpu_times()[:2]) for node in NODES)
+
+    async def ask(self, *words):
+        command = [self._binary, *words, "--servers", self.addresses[0], "--output", "json"]
+        return json.loads(await asyncio.to_thread(subprocess.check_output, command))
+
+    async def gauge(self, node, name):
+        reader, writer = await asyncio.open_connection(HOST, self._ports[node][2])
+        writer.write(b"GET /metrics HTTP/1.0\r\n\r\n")
+        text = (await reader.read()).decode()
+        writer.close()
+        return int(re.search(f"^phalanx_amqp_{re.escape(name)} (.*)", text, re.MULTILINE)[1])
+
+
+class CabledNodes(Nodes):
+    """Nodes that reach each other through relays, which carry nothing between the pairs in `cut`."""
+
+    async def start_relays(self):
+        self.cut, self._relays = {}, {}
+        for node in NODES:
+            relay = await asyncio.start_server(lambda *ends, to=node: self._relay(to, *ends), HOST, 0)
+            self._relays[node] = relay.sockets[0].getsockname()[1]
+
+    def _config(self, node):
+        path = super()._config(node)
+        text = path.read_text()
+        for other, port in self._relays.items():
+            text = text.replace(f'peer = "{HOST}:{self._ports[other][1]}"', f'peer = "{HOST}:{port}"')
+        path.write_text(text)
+        return path
+
+    async def _relay(self, to, reader, writer):
+        @functools.cache
+        def comes_from(node):
+            """Slow, so it is only asked during a cut, and in a thread."""
+            return any(one.laddr == address for one in self.process(node).net_connections("tcp4"))
+
+        async def carry(source, sink):
+            with contextlib.closing(sink):
+                while data := await source.read(65536):
+                    while to in self.cut and await asyncio.to_thread(comes_from, self.cut[to]):
+                        await asyncio.sleep(0.05)
+                    sink.write(data)
+                    await sink.drain()
+
+        with contextlib.suppress(OSError, psutil.Error, asyncio.CancelledError), contextlib.closing(writer):
+            address = writer.get_extra_info("peername")
+            far_reader, far_writer = await asyncio.open_connection(HOST, self._ports[to][1])
+            await asyncio.gather(carry(reader, far_writer), carry(far_reader, writer))
+
+
+async def connections(nodes, count=10_000, queues=100):
+    """All on one node, each with a consumer that gets a message."""
+    publisher = await Client.connect(nodes, 2)
+    for queue in range(queues):
+        await publisher.declare(f"q{queue}")
+    clients = []
+
+    async def attach(queue):
+        for _ in range(count // queues):
+            clients.append(client := await Client.connect(nodes, 1))
+            await client.consume(f"q{queue}", prefetch=1)
+
+    before, start = sum(nodes.memory_mib()), time.monotonic()
+    await asyncio.gather(*map(attach, range(queues)))
+    opened_s, cpu_s = time.monotonic() - start, nodes.cpu_s()
+    await asyncio.sleep(10)
+    each_kib, idle = (sum(nodes.memory_mib()) - before) * 1024 // count, (nodes.cpu_s() - cpu_s) / 10
+    for number in range(count):
+        await publisher.publish(f"q{number % queues}", b"%d" % number)
+    await publisher.close()
+    assert len({await client.receive() for client in clients}) == count
+    start = time.monotonic()
+    await asyncio.gather(*(client.close() for client in clients))
+    assert await nodes.gauge(1, "consumers") == 0
+    closed_s = time.monotonic() - start
+    print(f"{count} opened in {opened_s:.1f} s, closed in {closed_s:.1f} s")
+    print(f"all nodes together: {each_kib} KiB each, {idle:.2f} cores when idle")
+
+
+async def reply_queues(nodes, count=5_000, minutes=2):
+    """Each call has a connection and an exclusive queue of its own."""
+    server = await Client.connect(nodes, 1)
+    await server.declare("requests")
+    await server.consume("requests")
+
+    async def serve():
+        for _ in range(count):
+            queue, _ = await server.receive()
+            await server.publish(queue, queue)
+
+    async def call(number):
+        await asyncio.sleep(number * 60 / count)
+        start = time.monotonic()
+        client = await Client.connect(nodes, NODES[number % len(NODES)])
+        queue = (await client.call(Queue.Declare(exclusive=True))).queue.encode()
+        await client.consume(queue)
+        await client.publish("requests", queue)
+        assert (await client.receive())[0] == queue
+        await client.close()
+        return (time.monotonic() - start) * 1000
+
+    for _ in range(minutes):
+        cpu_s = nodes.cpu_s()
+        times = sorted((await asyncio.gather(serve(), *map(call, range(count))))[1:])
+        print(f"{count} calls in a minute: p50 {times[count // 2]:.0f} ms, p99 {times[-count // 100]:.0f} ms")
+        print(f"{(nodes.cpu_s() - cpu_s) / 60:.2f} cores, {nodes.memory_mib()} MiB")
+    assert "amq.gen" not in str(await nodes.ask("queue", "list"))
+
+
+async def never_reads(nodes, count=20_000, size=50_000):
+    """A consumer without a prefetch count reads nothing until its queue has a gigabyte."""
+    publisher, consumer = await Client.connect(nodes, 1), await Client.connect(nodes, 2)
+    await publisher.declare("q")
+    await consumer.consume("q")
+    await publisher.publish_confirmed("q", count, size)
+    taken = count - (await publisher.declare("q")).message_count
+    print(f"it was given {taken * size / MIB:.0f} MiB, with what is in its socket")
+    assert taken * size < 48 * MIB
+    assert await consumer.receive_numbers(count) == 0
+
+
+async def too_fast(nodes, publishers=50, count=200, size=100_000):
+    """Publishers write a gigabyte as fast as their sockets take it."""
+    clients = [await Client.connect(nodes, 1) for _ in range(publishers)]
+    await clients[0].declare("q")
+    start, peak, resident = time.monotonic(), 0, 0
+    publishing = asyncio.gather(*(client.publish_confirmed("q", count, size) for client in clients))
+    while not publishing.done():
+        peak = max(peak, await nodes.gauge(1, 'memory_bytes{pool="publish"}'))
+        resident = max(resident, nodes.memory_mib()[0])
+        await asyncio.sleep(0.2)
+    await publishing
+    print(f"confirmed in {time.monotonic() - start:.0f} s; gateway {peak // MIB} MiB, node {resident} MiB")
+    assert peak < 260 * MIB
+    assert (await clients[0].declare("q")).message_count == publishers * count
+
+
+async def cut_cable(nodes, count=8_000):
+    """The gateway's node cannot reach the leader, for less and for more than the queue's `resume`."""
+    for cut_s in (5, 20):
+        queue = f"q{cut_s}"
+        await (await Client.connect(nodes, 1)).declare(queue)
+        leader = (await nodes.ask("queue", "info", queue))["leader_node"]
+        node = leader % len(NODES) + 1
+        publisher, consumer = await Client.connect(nodes, node), await Client.connect(nodes, node)
+        await consumer.consume(queue, prefetch=50)
+        publishing = publisher.publish_confirmed(queue, count, 4_000, pause=0.001)
+        running = asyncio.gather(publishing, consumer.receive_numbers(count))
+        await asyncio.sleep(2)
+        nodes.cut = {node: leader, leader: node}
+        await asyncio.sleep(cut_s)
+        held = await nodes.gauge(node, 'memory_bytes{pool="publish"}')
+        blocked = await nodes.gauge(node, "blocked_connections")
+        nodes.cut = {}
+        gap, repeats = await running
+        print(f"cut for {cut_s} s: {gap:.1f} s without confirms, {blocked} blocked, {held / MIB:.1f} MiB held")
+        print(f"all {count} confirmed and delivered in order, {repeats} redelivered")
+        assert held < 9 * MIB
+
+
+async def run(binary, scenario):
+    print(f"== {scenario.__name__}: {scenario.__doc__}", flush=True)
+    with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
+        nodes = (CabledNodes if scenario is cut_cable else Nodes)(binary, Path(directory), gateway="amqp")
+        if scenario is cut_cable:
+            await nodes.start_relays()
+        await asyncio.to_thread(stack.enter_context, nodes)
+        try:
+            await asyncio.wait_for(scenario(nodes), SCENARIO_S)
+        except Exception:
+            print(*(nodes.log(node).read_text()[-2000:] for node in NODES), sep="\n")
+            raise
+
+
+if __name__ == "__main__":
+    scenarios = {one.__name__: one for one in (connections, reply_queues, never_reads, too_fast, cut_cable)}
+    for name in sys.argv[2:] or scenarios:
+        asyncio.run(run(Path(sys.argv[1]), scenarios[name]))
