@@ -39,8 +39,9 @@ pub(crate) use define_actions;
 
 /// No queue or subscription has a longer name, bytes. Names become keys of the cache.
 const NAME_BYTES_MAX: usize = 1_024;
-/// A queue whose messages have no higher sequences may have been created a moment ago.
-const YOUNG_SEQUENCE_MAX: u64 = 1_000;
+/// A queue whose messages have no higher sequences may have been created a moment ago. Each of them costs
+/// a linearizable read, which takes longer than the send, so the number is small.
+const YOUNG_SEQUENCE_MAX: u64 = 30;
 
 /// A call of an action.
 pub(crate) struct Call {
