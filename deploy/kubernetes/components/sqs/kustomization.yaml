@@ -1,0 +1,15 @@
+# Serves clients of Amazon SQS on port 9324 of the service `phalanx`, to the pods that may reach the client port.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+patches:
+  - target: {kind: StatefulSet}
+    patch: |-
+      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: PHALANX_GATEWAY_SQS_LISTEN, value: "0.0.0.0:9324"}}
+      - {op: add, path: /spec/template/spec/containers/0/ports/-, value: {name: sqs, containerPort: 9324}}
+  - target: {kind: Service, name: phalanx$}
+    patch: |-
+      - {op: add, path: /spec/ports/-, value: {name: sqs, port: 9324, targetPort: sqs}}
+  - target: {kind: NetworkPolicy}
+    patch: |-
+      - {op: test, path: /spec/ingress/1/ports/0/port, value: client}
+      - {op: add, path: /spec/ingress/1/ports/-, value: {port: sqs}}
