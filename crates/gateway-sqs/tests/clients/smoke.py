@@ -1,42 +1,14 @@
-"""Uses a `phalanx dev` cluster with the unmodified boto3, and kills the leader in the middle.
+"""Uses standard queues, FIFO queues and a topic once with boto3: smoke.py ENDPOINT"""
 
-Needs boto3, and `phalanx` on the PATH to ask who leads. Run by .ci/gateway-sqs with a new boto3, which speaks JSON, and
-with one of 2023, which speaks the Query protocol.
-"""
-
-import argparse
-import collections
 import json
-import os
-import signal
-import subprocess
-import threading
-import time
-from pathlib import Path
+import sys
 
-import boto3
 import botocore
-from botocore.config import Config
-
-# Clients must not look for credentials or endpoints elsewhere.
-os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
-SENDERS = 3
-MESSAGES_EACH = 60
-
-
-def connect(service, endpoint):
-    return boto3.client(
-        service,
-        endpoint_url=endpoint,
-        region_name="us-east-1",
-        aws_access_key_id="test",
-        aws_secret_access_key="test",
-        config=Config(retries={"mode": "standard", "max_attempts": 8}),
-    )
+from nodes import connect
 
 
 def check_messages(sqs):
-    """Attributes, digests (boto3 checks them), batches and errors."""
+    """Attributes, batches and errors."""
     url = sqs.create_queue(QueueName="smoke", Attributes={"VisibilityTimeout": "60"})["QueueUrl"]
     attributes = {
         "number": {"DataType": "Number", "StringValue": "7"},
@@ -79,73 +51,37 @@ def check_topic(sqs, sns):
     (message,) = sqs.receive_message(QueueUrl=url, WaitTimeSeconds=10)["Messages"]
     news = json.loads(message["Body"])
     assert (news["Message"], news["Subject"], news["TopicArn"]) == ("hello", "greeting", topic), news
+    check_topic_attributes(sns, topic)
+    check_subscription(sqs, sns, topic, url)
     sns.delete_topic(TopicArn=topic)
     sqs.delete_queue(QueueUrl=url)
 
 
-def kill_leader(queue, data):
-    """Kills the process that leads the queue's shard, with `kill -9`."""
-    info = subprocess.run(
-        ["phalanx", "--output", "json", "queue", "info", queue], check=True, stdout=subprocess.PIPE
-    ).stdout
-    leader = json.loads(info)["leader_node"]
-    os.kill(int((Path(data) / f"node-{leader}" / "pid").read_text()), signal.SIGKILL)
-    print(f"killed node {leader}, which led the queue")
+def check_topic_attributes(sns, topic):
+    assert {"TopicArn": topic} in sns.list_topics()["Topics"]
+    sns.set_topic_attributes(TopicArn=topic, AttributeName="DisplayName", AttributeValue="News")
+    assert sns.get_topic_attributes(TopicArn=topic)["Attributes"]["DisplayName"] == "News"
+    tags = [{"Key": "a", "Value": "1"}, {"Key": "b", "Value": "2"}]
+    sns.tag_resource(ResourceArn=topic, Tags=tags)
+    for left, key in [(tags[1:], "a"), ([], "b")]:
+        sns.untag_resource(ResourceArn=topic, TagKeys=[key])
+        assert sns.list_tags_for_resource(ResourceArn=topic)["Tags"] == left
 
 
-def check_failover(endpoint, data):
-    """Every message arrives once, although the leader is killed while programs send and receive."""
-    name = "smoke-failover"
-    url = connect("sqs", endpoint).create_queue(QueueName=name, Attributes={"VisibilityTimeout": "120"})["QueueUrl"]
-    received = collections.Counter()
-    all_received = threading.Event()
-
-    def send(sender):
-        sqs = connect("sqs", endpoint)
-        for number in range(MESSAGES_EACH):
-            sqs.send_message(QueueUrl=url, MessageBody=f"{sender}-{number}")
-
-    def receive():
-        sqs = connect("sqs", endpoint)
-        while not all_received.is_set():
-            answer = sqs.receive_message(QueueUrl=url, MaxNumberOfMessages=10, WaitTimeSeconds=1)
-            for message in answer.get("Messages", []):
-                received[message["Body"]] += 1
-                sqs.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
-
-    senders = [threading.Thread(target=send, args=(sender,)) for sender in range(SENDERS)]
-    receivers = [threading.Thread(target=receive) for _ in range(2)]
-    for thread in senders + receivers:
-        thread.start()
-    while sum(received.values()) < MESSAGES_EACH // 2:
-        time.sleep(0.01)
-    kill_leader(name, data)
-    for thread in senders:
-        thread.join()
-    deadline = time.monotonic() + 30
-    while len(received) < SENDERS * MESSAGES_EACH and time.monotonic() < deadline:
-        time.sleep(0.1)
-    time.sleep(1)  # for messages that come twice
-    all_received.set()
-    for thread in receivers:
-        thread.join()
-    assert len(received) == SENDERS * MESSAGES_EACH, f"{len(received)} of {SENDERS * MESSAGES_EACH} messages came"
-    twice = [body for body, count in received.items() if count > 1]
-    assert not twice, f"these came twice: {twice}"
+def check_subscription(sqs, sns, topic, url):
+    (listed,) = sns.list_subscriptions_by_topic(TopicArn=topic)["Subscriptions"]
+    subscription = {"SubscriptionArn": listed["SubscriptionArn"]}
+    sns.set_subscription_attributes(**subscription, AttributeName="RawMessageDelivery", AttributeValue="true")
+    assert sns.get_subscription_attributes(**subscription)["Attributes"]["RawMessageDelivery"] == "true"
+    batch = sns.publish_batch(TopicArn=topic, PublishBatchRequestEntries=[{"Id": "a", "Message": "raw"}])
+    assert len(batch["Successful"]) == 1 and batch["Failed"] == [], batch
+    assert sqs.receive_message(QueueUrl=url, WaitTimeSeconds=10)["Messages"][0]["Body"] == "raw"
+    sns.unsubscribe(**subscription)
+    assert sns.list_subscriptions()["Subscriptions"] == []
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--endpoint", default="http://127.0.0.1:9324")
-    parser.add_argument("--kill-leader", metavar="DIR", help="data directory of the `phalanx dev` cluster")
-    options = parser.parse_args()
-    sqs = connect("sqs", options.endpoint)
-    check_messages(sqs)
-    check_fifo(sqs)
-    check_topic(sqs, connect("sns", options.endpoint))
-    if options.kill_leader:
-        check_failover(options.endpoint, options.kill_leader)
-    print(f"botocore {botocore.__version__}: ok")
-
-
-main()
+sqs = connect(sys.argv[1])
+check_messages(sqs)
+check_fifo(sqs)
+check_topic(sqs, connect(sys.argv[1], "sns"))
+print(f"botocore {botocore.__version__}: ok")

@@ -1,0 +1,161 @@
+"""Runs unmodified clients against three nodes, loses some of their answers, and kills the leader midway."""
+
+import argparse
+import contextlib
+import json
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+from balancer import Balancer
+from nodes import NODES, ROOT, connect, queue_arn, started
+
+HERE = Path(__file__).resolve().parent
+#: Time after which a program or a task counts as stuck, seconds.
+STUCK_S = 180
+#: A visibility timeout that no run reaches: a message that a lost answer hides would be missing.
+NEVER_S = 3600
+
+
+@contextlib.contextmanager
+def running(command, endpoint):
+    """A program, which is killed with its children in the end, or when it is stuck."""
+    variables = os.environ | {"AWS_ENDPOINT_URL": endpoint}
+    program = subprocess.Popen(command, env=variables, stdout=subprocess.PIPE, text=True, start_new_session=True)
+
+    def kill():
+        if program.returncode is None:
+            os.killpg(program.pid, signal.SIGKILL)
+
+    watchdog = threading.Timer(STUCK_S, kill)
+    watchdog.start()
+    try:
+        yield program
+    finally:
+        watchdog.cancel()
+        kill()
+        program.wait()
+
+
+def read_orders(program, orders, count):
+    """Reads what a program has processed, until `orders` has so many different ones."""
+    while len(set(orders)) < count:
+        line = program.stdout.readline()
+        assert line, f"{program.args} ended after {len(orders)} orders"
+        if line.startswith("processed "):
+            _, customer, number = line.split()
+            orders.append((customer, int(number)))
+
+
+def check_program(nodes, balancer, command, queue, count, visibility_s=NEVER_S):
+    """No order is lost or stored twice. Without timeouts, none is processed twice or out of its FIFO order."""
+    fifo = {"FifoQueue": "true"} if queue.endswith(".fifo") else {}
+    connect(balancer.endpoint).create_queue(QueueName=queue, Attributes={"VisibilityTimeout": str(visibility_s)} | fifo)
+    balancer.lost.clear()
+    orders = []
+    with running([*command, queue, str(count)], balancer.endpoint) as program:
+        read_orders(program, orders, max(count // 8, 1))
+        before = nodes.ask("queue", "info", queue)
+        with nodes.killed(before["leader_node"]):
+            read_orders(program, orders, count)
+            if visibility_s == NEVER_S:
+                assert program.wait() == 0
+                assert len(orders) == nodes.ask("queue", "info", queue)["acked_total"] == count, orders
+    assert sorted({number for _, number in orders}) == list(range(count)), orders
+    assert nodes.ask("queue", "info", queue)["sent_total"] == count, "a send was stored twice"
+    assert not fifo or sorted(orders, key=lambda order: order[0]) == sorted(orders), orders
+    assert b"SendMessage" in balancer.lost
+    print(f"{queue}: {count} orders, leader killed after {before['sent_total']}, {len(balancer.lost)} answers lost")
+
+
+def check_read_back(nodes, sqs):
+    """Terraform's rule: what was set reads back equal, at once, six times in a row, whichever node answers."""
+    sqs.create_queue(QueueName="failed.fifo", Attributes={"FifoQueue": "true"})
+    attributes = {
+        "FifoQueue": "true",
+        "ContentBasedDeduplication": "true",
+        "DeduplicationScope": "messageGroup",
+        "FifoThroughputLimit": "perMessageGroupId",
+        "VisibilityTimeout": "0",
+        "DelaySeconds": "900",
+        "MaximumMessageSize": "2048",
+        "MessageRetentionPeriod": "60",
+        "ReceiveMessageWaitTimeSeconds": "20",
+        "KmsDataKeyReusePeriodSeconds": "600",
+        "Policy": '{ "Version": "2012-10-17", "Statement": [] }',
+        "RedriveAllowPolicy": '{"redrivePermission":"denyAll"}',
+        "RedrivePolicy": json.dumps({"deadLetterTargetArn": queue_arn("failed.fifo"), "maxReceiveCount": 4}),
+    }
+    url = sqs.create_queue(QueueName="declared.fifo", Attributes=attributes)["QueueUrl"]
+
+    def read_back():
+        for _ in range(6):
+            read = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])["Attributes"]
+            assert {name: read.get(name, "") for name in attributes} == attributes, read
+
+    read_back()
+    changes = [{"KmsMasterKeyId": "alias/a"}, {"RedrivePolicy": "", "Policy": ""}, {"VisibilityTimeout": "43200"}]
+    for node, change in zip(NODES, changes):
+        with nodes.killed(node):
+            sqs.set_queue_attributes(QueueUrl=url, Attributes=change)
+            attributes.update(change)
+            read_back()
+    print("attributes read back as they were set, while each node was killed in turn")
+
+
+def check_move_task(nodes, sqs, count=100):
+    """A move task goes on after its node was killed, and moves each message once."""
+    dead = sqs.create_queue(QueueName="dead")["QueueUrl"]
+    policy = json.dumps({"deadLetterTargetArn": queue_arn("dead"), "maxReceiveCount": 1})
+    sqs.create_queue(QueueName="alive", Attributes={"RedrivePolicy": policy})
+    for _ in range(count // 10):
+        sqs.send_message_batch(QueueUrl=dead, Entries=[{"Id": str(n), "MessageBody": "m"} for n in range(10)])
+    node = nodes.leader("dead")
+    connect(nodes.endpoint(node)).start_message_move_task(
+        SourceArn=queue_arn("dead"), DestinationArn=queue_arn("alive"), MaxNumberOfMessagesPerSecond=25
+    )
+    assert nodes.metric(node, 'phalanx_sqs_calls_total{action="StartMessageMoveTask",code="OK"}') == 1
+    with nodes.killed(node):
+        deadline = time.monotonic() + STUCK_S
+        while True:
+            (task,) = sqs.list_message_move_tasks(SourceArn=queue_arn("dead"))["Results"]
+            if task["Status"] != "RUNNING" and nodes.ask("queue", "info", "dead")["leaving"] == 0:
+                break
+            assert time.monotonic() < deadline, task
+            time.sleep(0.5)
+    assert task["Status"] == "COMPLETED", task
+    assert [nodes.ask("queue", "info", queue)["ready"] for queue in ["dead", "alive"]] == [0, count]
+    print("another node finished the move task of a killed one")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("phalanx", help="the binary")
+    parser.add_argument("old_python", help="a Python with a boto3 that speaks the Query protocol")
+    parser.add_argument("javascript", help="examples/sqs/orders.mjs, where its packages are installed")
+    options = parser.parse_args()
+    example = ROOT / "examples/sqs/orders.py"
+    with started(options.phalanx) as nodes:
+        balancer = Balancer(nodes.gateway_ports.values())
+        for python in [sys.executable, options.old_python]:
+            subprocess.run([python, HERE / "smoke.py", nodes.endpoint(1)], check=True)
+        programs = {
+            "boto3": [sys.executable, example],
+            "boto3-query": [options.old_python, example],
+            "javascript": ["node", options.javascript],
+        }
+        for name, command in programs.items():
+            for queue in [name, f"{name}.fifo"]:
+                check_program(nodes, balancer, command, queue, 40)
+        check_program(nodes, balancer, ["bash", HERE / "orders.sh"], "cli.fifo", 7)
+        # Celery does not repeat a receive, so the messages of a lost answer come after their timeout.
+        check_program(nodes, balancer, [sys.executable, HERE / "celery_orders.py"], "celery", 40, visibility_s=3)
+        check_read_back(nodes, connect(balancer.endpoint))
+        check_move_task(nodes, connect(balancer.endpoint))
+
+
+main()
