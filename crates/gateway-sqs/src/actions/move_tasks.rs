@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use phalanx_client::{Error, Queue, Selection, SelectionAction};
+use phalanx_client::{Error, Queue};
 use serde_json::{Value, json};
 
 use super::listing::{self, Page};
@@ -159,10 +159,6 @@ async fn check_destination(call: &Call, source: &QueueAddress, arn: &str) -> Res
     if name::is_fifo(&target.name) != name::is_fifo(&source.name) {
         return Err(INVALID_PARAMETER_VALUE.with("The destination must be of the same type as the source."));
     }
-    // A move of no message shows whether the caller may move any there.
-    let action = SelectionAction::Move(target.name.clone());
-    let job = source.client.admin().run_on_selection(&source.name, Selection::default(), action).await?;
-    job.before_sequence(1).finish().await?;
     Ok(target.name)
 }
 

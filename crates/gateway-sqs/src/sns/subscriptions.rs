@@ -59,6 +59,7 @@ pub(super) async fn subscribe(call: &Call, mut input: Input) -> Result<Answer, A
         }
         Err(error) => return Err(topic_error(error)),
     };
+    call.state.subscriptions.forget();
     Ok(json!({ "SubscriptionArn": subscription_arn(&topic, &binding) }).into())
 }
 
