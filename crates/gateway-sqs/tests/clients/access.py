@@ -126,6 +126,25 @@ def check_worker(owner, topics, worker):
     assert "Messages" not in worker.receive_message(QueueUrl=url)
 
 
+def check_move_task(owner, no_send):
+    """A task moves in the name of its caller, who must be allowed to send to the destination."""
+    source = {"SourceArn": queue_arn("no-send-idle")}
+
+    def ended_task():
+        for _ in range(600):
+            (task,) = owner.list_message_move_tasks(**source)["Results"]
+            if task["Status"] != "RUNNING":
+                return task
+            time.sleep(0.1)
+        raise AssertionError(task)
+
+    ended_task()
+    owner.send_message(QueueUrl="no-send-idle", MessageBody="stays")
+    no_send.start_message_move_task(**source, DestinationArn=queue_arn("no-send-to-idle"))
+    assert ended_task()["FailureReason"] == "AccessDenied"
+    assert owner.receive_message(QueueUrl="no-send-idle")["Messages"][0]["Body"] == "stays"
+
+
 def check(nodes, password_file):
     # One node serves all, so that each caller finds the caches as the owner has filled them.
     endpoint = nodes.endpoint(1)
@@ -142,6 +161,7 @@ def check(nodes, password_file):
         assert {user: outcome(clients[user], action, parameters) for user in STRANGERS} == STRANGERS, action
         print(f"{action:30}", *(user if action in allowed[user] else "-".ljust(len(user)) for user in USERS))
     check_worker(clients["owner"], connect(endpoint, "sns", keys["owner"]), clients["receive"])
+    check_move_task(clients["owner"], clients["no-send"])
     print(f"access: {len(calls)} actions of {len(USERS)} users as through gRPC, none of {len(STRANGERS)} strangers")
 
 

@@ -141,8 +141,8 @@ def main():
     example = ROOT / "examples/sqs/orders.py"
     with started(options.phalanx) as nodes:
         balancer = Balancer(nodes.gateway_ports.values())
-        for python in [sys.executable, options.old_python]:
-            subprocess.run([python, HERE / "smoke.py", nodes.endpoint(1)], check=True)
+        for node, python in zip(NODES, [sys.executable, options.old_python]):
+            subprocess.run([python, HERE / "smoke.py", nodes.endpoint(node)], check=True)
         programs = {
             "boto3": [sys.executable, example],
             "boto3-query": [options.old_python, example],
