@@ -13,7 +13,6 @@ from nodes import NODES, connect, started
 from plain import PlainClient
 
 CLIENTS = 16
-WARM_UP_S = 0.7
 BODY = "x" * 256
 #: The kind of client, and the messages of one call.
 LOADS = [("boto3", 1), ("boto3", 10), ("plain", 1), ("plain", 10)]
@@ -68,8 +67,6 @@ def run(name, ports, pids, seconds):
     sqs = connect(f"http://127.0.0.1:{ports[0]}")
     for load in LOADS:
         url = sqs.create_queue(QueueName=f"speed-{os.urandom(4).hex()}")["QueueUrl"]
-        measure(send, ("plain", 10), ports, pids, url, WARM_UP_S)
-        sqs.purge_queue(QueueUrl=url)
         for step in [send, receive]:
             result = measure(step, load, ports, pids, url, seconds)
             print(f"{name:10} {load[0]} x{load[1]:<2} {step.__name__:7} {result}", flush=True)
