@@ -126,3 +126,5 @@ pub const EPHEMERAL_EXPIRES: Duration = Duration::from_secs(60);
 pub const REPLIES_WINDOW: u32 = 1_024;
 /// Requests of one requester that may wait for their replies. Further requests are refused.
 pub const REQUESTS_MAX: usize = 65_536;
+/// Rejects with details in one frame. With 4 KiB each, they fit the smallest request that a node may allow.
+pub(crate) const REJECT_DETAILS_PER_FRAME: usize = 8;

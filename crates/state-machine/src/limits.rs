@@ -161,6 +161,8 @@ pub const DEAD_LETTER_SETTINGS_LEVEL: u32 = 5;
 /// Feature level of the options that other protocols need: late acks, details of a reject, owners of queues,
 /// and the options of consumers and purges. Below it the machine ignores their fields, as older replicas do.
 pub const GATEWAY_OPTIONS_LEVEL: u32 = 5;
+/// Queues and kinds of records that begin with this belong to gateways. No policy applies to these queues.
+pub const GATEWAY_PREFIX: &str = "~gateway.";
 /// Longest key of a record, bytes.
 pub const RECORD_KEY_BYTES_MAX: usize = 1024;
 /// Largest value of a record, bytes.

@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::catalog::{QueueEntry, QueueState};
+use crate::catalog::{LEVEL, QueueEntry, QueueState};
 use crate::command::{QueueKind, QueueSettings, RestoredRow, Source};
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
-use crate::limits::{TOKENS_PER_QUEUE, first_token};
+use crate::limits::{GATEWAY_OPTIONS_LEVEL, TOKENS_PER_QUEUE, first_token};
 use crate::machine::LoadError;
-use crate::rows::{self, IdWindowRow, MachineRow, PageStateRow, ProducerRow, QueueRow, Table};
+use crate::rows::{self, ConsumerRow, IdWindowRow, MachineRow, PageStateRow, ProducerRow, QueueRow, Table};
 
 /// More messages than can leave a queue for another one while a backup is made.
 const TRANSFERS_DURING_BACKUP_MAX: u64 = 1 << 32;
@@ -53,6 +53,8 @@ pub struct Translator {
     bindings: BTreeMap<QueueUid, Sequence>,
     /// The queue whose rows are coming: the uid in their keys, and its own.
     current_uids: (QueueUid, QueueUid),
+    /// Feature level of the cluster that gets the rows.
+    level: u32,
 }
 
 fn decode<T: Message + Default>(value: &Bytes, what: &str) -> Result<T, LoadError> {
@@ -71,6 +73,7 @@ impl Translator {
             wall_offset_ms: 0,
             topics: BTreeMap::new(),
             bindings: BTreeMap::new(),
+            level: LEVEL,
             current_uids: (0, 0),
         }
     }
@@ -139,11 +142,19 @@ impl Translator {
                 let mut row: PageStateRow = decode(value, "state row")?;
                 for leaving in row.messages.iter_mut().filter_map(|message| message.outbox_entry.as_mut()) {
                     leaving.target = self.new_uid(leaving.target)?;
+                    if self.level < GATEWAY_OPTIONS_LEVEL {
+                        leaving.reject_details.clear();
+                    }
                 }
                 row.encode_to_vec().into()
             }
-            Table::Consumers
-            | Table::Pages
+            Table::Consumers => {
+                // They do not come back, so they must neither keep their leases nor lock others out.
+                let mut row: ConsumerRow = decode(value, "consumer row")?;
+                (row.exclusive, row.keep_leases, row.prioritized) = (false, false, false);
+                row.encode_to_vec().into()
+            }
+            Table::Pages
             | Table::Schedules
             | Table::GroupStates
             | Table::Leases
@@ -154,6 +165,12 @@ impl Translator {
         let (start, _) = rows::queue_row_range(self.new_uid(self.current_uids.1)?);
         let key = [&start[..], &key[start.len()..]].concat().into();
         Ok(Some(RestoredRow { key, value }))
+    }
+
+    /// Leaves out what some node of a cluster at this feature level may not know.
+    #[must_use]
+    pub fn for_level(self, level: u32) -> Self {
+        Self { level, ..self }
     }
 
     fn new_uid(&self, uid: QueueUid) -> Result<QueueUid, LoadError> {

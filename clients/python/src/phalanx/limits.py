@@ -118,3 +118,7 @@ REJECT_HEADERS_MAX = 16
 HEADER_NAME_BYTES_MAX = 255
 #: Cause, and names and values of the headers, of one reject, bytes.
 REJECT_DETAILS_BYTES_MAX = 4096
+#: Rejects with details in one frame, so that they fit the smallest request that a node may allow.
+REJECT_DETAILS_PER_FRAME = 8
+#: Feature level from which on all nodes know the options of a purge.
+PURGE_OPTIONS_LEVEL = 5

@@ -7,6 +7,9 @@ use crate::call::Idempotency;
 use crate::client::queues_client;
 use crate::error::Error;
 
+/// Feature level from which on all nodes know the options. An older one would purge everything.
+const OPTIONS_LEVEL: u32 = 5;
+
 /// Options of [`Admin::purge_queue_with`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -35,7 +38,13 @@ impl Admin {
     pub async fn purge_queue_with(&self, name: &str, options: PurgeOptions) -> Result<u64, Error> {
         let PurgeOptions { keep_in_flight, forget_deduplication_ids } = options;
         let key = self.client.key(name);
-        let uid = self.lookup(name).await?.uid;
+        let v1::LookupResponse { uid, feature_level, .. } = self.lookup(name).await?;
+        if options != PurgeOptions::default() && feature_level < OPTIONS_LEVEL {
+            let message = format!(
+                "the options of a purge need feature level {OPTIONS_LEVEL}: run `phalanx cluster upgrade`"
+            );
+            return Err(Error::Invalid { message });
+        }
         let request = v1::PurgeQueueRequest {
             namespace: self.namespace(),
             name: name.to_owned(),

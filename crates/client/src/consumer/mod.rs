@@ -152,7 +152,7 @@ impl ConsumerBuilder {
         self
     }
 
-    /// When the consumer is closed or lost, its leases last until their deadlines, so that any process can
+    /// When the consumer is dropped or lost, its leases last until their deadlines, so that any process can
     /// still end them with [`settle_as`](crate::Client::settle_as). Default: off.
     pub fn keep_leases(mut self, keep_leases: bool) -> Self {
         self.keep_leases = keep_leases;
@@ -210,15 +210,7 @@ impl ConsumerBuilder {
         };
         let first = worker.open(self.open_deadline).await?;
         let task = AbortOnDropHandle::new(tokio::spawn(worker.run(first)));
-        Ok(Consumer {
-            consumer_id,
-            in_flight,
-            settle_queue,
-            metrics,
-            task,
-            auto_ack: self.auto_ack,
-            keep_leases: self.keep_leases,
-        })
+        Ok(Consumer { consumer_id, in_flight, settle_queue, metrics, task, auto_ack: self.auto_ack })
     }
 }
 
@@ -237,7 +229,6 @@ pub struct Consumer {
     metrics: QueueMetrics,
     task: AbortOnDropHandle<Result<(), Error>>,
     auto_ack: bool,
-    keep_leases: bool,
 }
 
 impl Consumer {
@@ -275,14 +266,13 @@ impl Consumer {
     }
 
     /// Closes the consumer: waits until all settles are answered, then returns all other deliveries at once,
-    /// including those that wait in the client. With [`keep_leases`](ConsumerBuilder::keep_leases) it returns
-    /// only those.
+    /// including those that wait in the client.
     ///
     /// # Errors
     /// [`Error::OutcomeUnknown`] when this did not succeed within 5 s.
     pub async fn close(mut self) -> Result<(), Error> {
-        if self.auto_ack || self.keep_leases {
-            // In these modes closing returns no messages, so release them here.
+        if self.auto_ack {
+            // In this mode closing returns no messages, so release them here.
             self.settle_queue.release(self.in_flight.take_ready());
         }
         self.in_flight.close();

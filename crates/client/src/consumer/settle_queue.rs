@@ -202,7 +202,7 @@ impl SettleQueue {
     pub(crate) fn next_frame(&self) -> Vec<v1::SettleItem> {
         let now = Instant::now();
         let mut items: Vec<v1::SettleItem> = Vec::new();
-        let mut last = None;
+        let (mut last, mut details_count) = (None, 0);
         let mut state = self.state.lock();
         for _ in 0..limits::SETTLES_PER_FRAME {
             // Repeated settles come first, then extensions, because they are more urgent than new settles.
@@ -211,7 +211,11 @@ impl SettleQueue {
                 op = state.extensions.pop_first().map(|(_, op)| op);
             }
             let Some(op) = op.or_else(|| state.unsent.pop_front()) else { break };
+            details_count += usize::from(op.details.is_some());
             add_to_frame(&mut items, &mut last, op, now, &mut state.unanswered);
+            if details_count == limits::REJECT_DETAILS_PER_FRAME {
+                break;
+            }
         }
         items
     }

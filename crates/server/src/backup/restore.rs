@@ -140,7 +140,7 @@ impl<'a> RestoreProgress<'a> {
             after,
             through: after + uids,
             shards: shards as RaftGroupId,
-            translator: Translator::new(after),
+            translator: Translator::new(after).for_level(feature_level(state)),
             group: CATALOG,
             targets: BTreeMap::new(),
             entries: Vec::new(),
@@ -165,6 +165,9 @@ impl<'a> RestoreProgress<'a> {
                     }
                     if let Some(entry) = &entry {
                         catalog_reader::check_settings_level(self.state, &entry.settings)?;
+                        if !entry.owner.is_empty() {
+                            catalog_reader::check_option_level(self.state, "the owner of a queue")?;
+                        }
                     }
                     self.entries.extend(entry);
                     let record = RecordRow::from_checkpoint(&key, &value).map_err(unreadable)?;
@@ -239,8 +242,7 @@ impl<'a> RestoreProgress<'a> {
 
     /// A catalog that does not know records would leave them out.
     fn check_records_level(&self) -> Result<(), Status> {
-        let level =
-            self.state.catalog().group.read(|machine| machine.catalog_state().map_or(0, Catalog::level));
+        let level = feature_level(self.state);
         if self.records.is_empty() || level >= RECORDS_LEVEL {
             return Ok(());
         }
@@ -320,6 +322,10 @@ impl<'a> RestoreProgress<'a> {
             records: self.records.len() as u64,
         }
     }
+}
+
+fn feature_level(state: &NodeState) -> u32 {
+    state.catalog().group.read(|machine| machine.catalog_state().map_or(0, Catalog::level))
 }
 
 /// Splits off the rows that still fit a command, of which `bytes` are used. A command has at least one row.

@@ -34,8 +34,12 @@ async fn an_exclusive_consumer_stays_alone_through_a_restart_and_its_leases_outl
     delivery.extend(None).await.unwrap();
     let other = client.receive_as("jobs", client.random_id(), ReceiveOptions::default()).await;
     assert!(matches!(other, Err(Error::Exclusive { .. })), "{other:?}");
-    only.close().await.unwrap();
-    assert_eq!(client.receive_as("jobs", client.random_id(), ReceiveOptions::default()).await, Ok(vec![]));
+    let impatient = QueueSettings { resume: Some(Duration::from_secs(1)), ..QueueSettings::default() };
+    client.admin().update_queue("jobs", impatient, None).await.unwrap();
+    drop(only);
+    let receive =
+        async || client.receive_as("jobs", client.random_id(), ReceiveOptions::default()).await.ok();
+    assert_eq!(eventually("the reconnect grace ends", receive).await, []);
     let settled = client.settle_as("jobs", id, &[SettleItem::ack(delivery.token())]).await;
     assert_eq!(settled.unwrap(), [SettleOutcome::Acked]);
     cluster.stop_all().await;

@@ -53,6 +53,7 @@ impl Catalog {
         }
         if command.level > self.level() {
             self.replace_header(&super::rows::HeaderRow { level: command.level, ..self.header() });
+            self.exempt_gateway_queues();
         }
         Ok(Reply::Done)
     }

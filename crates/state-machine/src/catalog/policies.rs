@@ -62,6 +62,8 @@ pub(super) struct RankedPolicies {
     policies: Vec<ParsedPolicy>,
     /// Whether they are for queues. Nothing else has policies.
     for_queues: bool,
+    /// Whoever may put policies must not thereby redirect or drop the messages in the queues of gateways.
+    skips_gateways: bool,
 }
 
 /// Encoded settings by field number.
@@ -103,7 +105,7 @@ fn own_settings_of(entry: &QueueEntry) -> QueueSettings {
 }
 
 impl RankedPolicies {
-    fn new(policies: impl Iterator<Item = PutPolicy>) -> Self {
+    fn new(policies: impl Iterator<Item = PutPolicy>, level: u32) -> Self {
         let parsed = policies.filter_map(|policy| {
             let pattern = Pattern::parse(&policy.pattern).ok()?;
             Some(ParsedPolicy { pattern, fields: fields_of(&policy.settings), policy })
@@ -111,15 +113,16 @@ impl RankedPolicies {
         let mut policies: Vec<_> = parsed.collect();
         let rank = |one: &ParsedPolicy| (Reverse(one.policy.precedence), one.policy.name.clone());
         policies.sort_by_cached_key(rank);
-        Self { policies, for_queues: true }
+        Self { policies, for_queues: true, skips_gateways: level >= limits::GATEWAY_OPTIONS_LEVEL }
     }
 
     /// The settings of a queue with these own settings.
     pub(super) fn resolve(&self, name: &str, own: &QueueSettings) -> ResolvedSettings {
         let mut all_fields = fields_of(own);
         let mut policies = Vec::new();
-        let is_about =
-            |one: &&ParsedPolicy| one.pattern.matches(name) && !name.starts_with(limits::OUTBOX_PREFIX);
+        let is_exempt = name.starts_with(limits::OUTBOX_PREFIX)
+            || (self.skips_gateways && name.starts_with(limits::GATEWAY_PREFIX));
+        let is_about = |one: &&ParsedPolicy| one.pattern.matches(name) && !is_exempt;
         for ParsedPolicy { policy, fields, .. } in self.policies.iter().filter(is_about) {
             let mut share = fields.clone();
             share.retain(|number, _| !all_fields.contains_key(number));
@@ -209,9 +212,9 @@ impl Catalog {
     /// The policies that apply to queues of that kind.
     pub(super) fn policies_for(&self, kind: QueueKind, namespace: &str) -> RankedPolicies {
         if kind != QueueKind::Queue {
-            return RankedPolicies { policies: Vec::new(), for_queues: false };
+            return RankedPolicies { policies: Vec::new(), for_queues: false, skips_gateways: false };
         }
-        RankedPolicies::new(self.policies(namespace).into_iter().cloned())
+        RankedPolicies::new(self.policies(namespace).into_iter().cloned(), self.level())
     }
 
     fn policy_uid(&self, namespace: &str, name: &str) -> Option<QueueUid> {
@@ -263,9 +266,9 @@ impl Catalog {
         now: Option<&PutPolicy>,
     ) -> Result<Vec<QueueEntry>, Rejection> {
         let before = self.policy_uid(namespace, name).and_then(|uid| self.policies.get(&uid));
-        let touched = RankedPolicies::new(before.into_iter().chain(now).cloned());
+        let touched = RankedPolicies::new(before.into_iter().chain(now).cloned(), self.level());
         let others = self.policies(namespace).into_iter().filter(|policy| policy.name != name);
-        let ranked = RankedPolicies::new(others.chain(now).cloned());
+        let ranked = RankedPolicies::new(others.chain(now).cloned(), self.level());
         let mut changed = Vec::new();
         for (queue, uid) in self.names.get(namespace).into_iter().flatten() {
             let fits = touched.policies.iter().any(|one| one.pattern.matches(queue));
@@ -292,6 +295,13 @@ impl Catalog {
             self.policies_for(entry.kind(), &entry.namespace).resolve_existing(&entry);
         let version = entry.version + u64::from(settings != entry.settings);
         QueueEntry { settings, own_settings: own, policies, version, ..entry }
+    }
+
+    /// After the feature level was raised: the queues of gateways lose what policies had given them.
+    pub(super) fn exempt_gateway_queues(&mut self) {
+        let queues = self.queues.values().filter(|entry| entry.name.starts_with(limits::GATEWAY_PREFIX));
+        let exempted: Vec<QueueEntry> = queues.map(|entry| self.with_policies(entry.clone())).collect();
+        exempted.into_iter().for_each(|entry| self.put_queue(entry));
     }
 
     /// Checks that the settings of each queue follow from its own and the policies.

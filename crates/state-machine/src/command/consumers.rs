@@ -77,7 +77,7 @@ pub struct Attach {
     /// It is the only consumer for as long as it has a stream or may come back.
     #[prost(bool, tag = "11")]
     pub exclusive: bool,
-    /// Its leases last until their deadlines, however its stream ends.
+    /// Its leases last until their deadlines when its stream breaks.
     #[prost(bool, tag = "12")]
     pub keep_leases: bool,
 }

@@ -56,7 +56,7 @@ pub struct ConsumerRow {
     /// Other consumers are refused.
     #[prost(bool, tag = "23")]
     pub exclusive: bool,
-    /// Its leases last until their deadlines, however its stream ends.
+    /// Its leases last until their deadlines when its stream breaks.
     #[prost(bool, tag = "24")]
     pub keep_leases: bool,
     /// Its priority also counts on a queue that is not `single_active`.

@@ -329,3 +329,14 @@ fn reasons_for_dead_letters_need_their_level_and_own_ones_replace_those_of_a_pol
     let own = row(driver.one(create_with("own", on(LeaveReason::Rejected))));
     assert_eq!(own.settings.dead_letter_on, LeaveReason::Rejected.bit());
 }
+
+#[test]
+fn from_the_upgrade_on_no_policy_reaches_the_queues_of_gateways() {
+    let mut driver = started(1);
+    driver.apply(vec![put("all", "#", 1, lease(1_000)), create("~gateway.earlier")]);
+    assert_eq!(entry(&driver, "~gateway.earlier").settings.lease_ms, 1_000, "as on older replicas");
+    driver.apply(vec![CommandKind::RaiseLevel(RaiseLevel { level: 5 }), create("~gateway.later")]);
+    for name in ["~gateway.earlier", "~gateway.later"] {
+        assert_eq!(entry(&driver, name).policies, []);
+    }
+}

@@ -128,9 +128,9 @@ class ConsumerWorker:
 
     async def close(self) -> None:
         """Waits until all settles are answered, then returns all other deliveries."""
-        # In these modes closing returns no messages, so release them here. The later ones of a group must go
+        # In this mode closing returns no messages, so release them here. The later ones of a group must go
         # first, because a return also ends the leases behind it.
-        while self._options.auto_ack or self._options.keep_leases:
+        while self._options.auto_ack:
             lease = self.in_flight.take_latest_ready()
             if lease is None:
                 break

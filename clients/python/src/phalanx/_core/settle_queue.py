@@ -178,6 +178,7 @@ class SettleQueue:
         now = time.monotonic()
         items: List[pb.SettleItem] = []
         last: Optional[Action] = None
+        details_count = 0
         for _ in range(limits.SETTLES_PER_FRAME):
             # Repeated settles come first, then extensions, because they are more urgent than new settles.
             if self._unsent and (self._unsent[0].sends > 0 or not self._extensions):
@@ -190,6 +191,9 @@ class SettleQueue:
             settle.sends += 1
             last = _add_to_frame(items, last, settle)
             self._unanswered.append(settle)
+            details_count += bool(settle.action.details)
+            if details_count == limits.REJECT_DETAILS_PER_FRAME:
+                break
         return items
 
     def requeue_unanswered(self) -> List[LeaseUpdate]:

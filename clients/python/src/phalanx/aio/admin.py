@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Iterable, List, Optional, Tuple
 
-from phalanx import limits
+from phalanx import errors, limits
 from phalanx._core import rpc
 from phalanx._core.call import Core, Idempotency
 from phalanx._core.router import QueueKey
@@ -122,7 +122,11 @@ class Admin(TopicAdmin, BindingAdmin):
         :param keep_in_flight: leave the messages that are in flight, or on their way to another queue.
         :param forget_deduplication_ids: accept messages again whose deduplication ids the queue has seen.
         """
-        request = pb.PurgeQueueRequest(namespace=self._namespace, name=name, uid=await self._uid(name))
+        found, level = await self._lookup(name), limits.PURGE_OPTIONS_LEVEL
+        # An older node would ignore the options and purge everything.
+        if (keep_in_flight or forget_deduplication_ids) and found.feature_level < level:
+            raise errors.Invalid(f"the options of a purge need feature level {level}: run `phalanx cluster upgrade`")
+        request = pb.PurgeQueueRequest(namespace=self._namespace, name=name, uid=found.uid)
         request.keep_in_flight, request.forget_deduplication_ids = keep_in_flight, forget_deduplication_ids
         response = await self._core.call(
             rpc.PURGE_QUEUE, request, Idempotency.NOT_IDEMPOTENT, QueueKey(self._namespace, name)

@@ -346,7 +346,7 @@ class Client:
             flight are lost if this process dies, and no message is delivered twice.
         :param exclusive: be the only consumer of the queue. The call fails if there is another one, and
             others are refused until this one has closed or its reconnect grace is over.
-        :param keep_leases: when the consumer is closed or lost, its leases last until their deadlines, so
+        :param keep_leases: when the consumer is lost, its leases last until their deadlines, so
             that any process can still end them with :meth:`settle_as`.
         """
         options = ConsumerOptions(

@@ -27,12 +27,14 @@ class VersionedChanges:
 
     async def _uid(self, name: str) -> int:
         """The uid of the object that has this name now."""
+        return (await self._lookup(name)).uid
+
+    async def _lookup(self, name: str) -> pb.LookupResponse:
         request = pb.LookupRequest(namespace=self._namespace, name=name)
-        return (await self._core.call(rpc.LOOKUP, request, Idempotency.READ_ONLY)).uid
+        return await self._core.call(rpc.LOOKUP, request, Idempotency.READ_ONLY)
 
     async def _resolve(self, kind: str, name: str) -> pb.LookupResponse:
-        request = pb.LookupRequest(namespace=self._namespace, name=name)
-        found = await self._core.call(rpc.LOOKUP, request, Idempotency.READ_ONLY)
+        found = await self._lookup(name)
         if found.kind != kind:
             raise errors.QueueNotFound(f"no {kind} {name!r}: it is a {found.kind}")
         return found

@@ -256,14 +256,16 @@ class LookupRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class LookupResponse(_message.Message):
-    __slots__ = ("uid", "version", "kind")
+    __slots__ = ("uid", "version", "kind", "feature_level")
     UID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
+    FEATURE_LEVEL_FIELD_NUMBER: _ClassVar[int]
     uid: int
     version: int
     kind: str
-    def __init__(self, uid: _Optional[int] = ..., version: _Optional[int] = ..., kind: _Optional[str] = ...) -> None: ...
+    feature_level: int
+    def __init__(self, uid: _Optional[int] = ..., version: _Optional[int] = ..., kind: _Optional[str] = ..., feature_level: _Optional[int] = ...) -> None: ...
 
 class PurgeQueueRequest(_message.Message):
     __slots__ = ("namespace", "name", "uid", "keep_in_flight", "forget_deduplication_ids")

@@ -160,7 +160,7 @@ impl Queues for Node {
         self.queue(request.into_inner().name)?;
         let state = self.cluster.state.lock();
         let (uid, version) = (state.recreated_count + 1, state.updates.len() as u64 + 1);
-        Ok(Response::new(v1::LookupResponse { uid, version, kind: "queue".into() }))
+        Ok(Response::new(v1::LookupResponse { uid, version, kind: "queue".into(), feature_level: 0 }))
     }
 
     async fn get_queue(

@@ -225,9 +225,15 @@ impl Queues for AdminApi {
         call.read_catalog(|replica| {
             let (namespace, name) = (&call.namespace, &call.request.name);
             let found = replica.group.read(|machine| {
-                let entry = machine.catalog_state()?.lookup(namespace, name)?;
+                let catalog = machine.catalog_state()?;
+                let entry = catalog.lookup(namespace, name)?;
                 let kind = entry.kind().noun().to_owned();
-                Some(v1::LookupResponse { uid: entry.uid, version: entry.version, kind })
+                Some(v1::LookupResponse {
+                    uid: entry.uid,
+                    version: entry.version,
+                    kind,
+                    feature_level: catalog.level(),
+                })
             });
             found.ok_or_else(|| status::queue_not_found(namespace, name))
         })

@@ -11,8 +11,6 @@ use crate::auth::caller::Caller;
 
 /// The name in which gateways do work of their own. It has none of the prefixes that a login gives a name.
 pub(super) const GATEWAY: &str = "gateway";
-/// Beginning of the queue names and record kinds that only gateways and administrators of the cluster use.
-pub(crate) const GATEWAY_PREFIX: &str = "~gateway.";
 
 /// A caller who proved a name.
 #[derive(Clone, Debug)]

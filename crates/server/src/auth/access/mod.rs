@@ -34,13 +34,13 @@ use crate::auth::authorize::{Action, Authorizer, Denied, Principal, Target};
 use crate::config::AccessSection;
 use crate::status;
 
-pub(crate) use gateway::GATEWAY_PREFIX;
 pub use gateway::{GatewayAccess, Login};
 use keys::ClusterSecret;
 pub(crate) use keys::is_caller;
 pub use keys::{AccessKey, AccessKeys};
 use password::Passwords;
 pub use password::{PASSWORD_BYTES_MAX, PASSWORD_BYTES_MIN};
+pub(crate) use phalanx_state_machine::limits::GATEWAY_PREFIX;
 pub use quota::{Account, Allowance, Holder, InFlightReservation, QuotaPermit};
 use quota::{Accounts, QuotaKind};
 use table::AccessTable;

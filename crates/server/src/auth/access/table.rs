@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use phalanx_state_machine::command::{Access, AccessRule, Quota};
 
-use super::gateway::{GATEWAY, GATEWAY_PREFIX};
+use super::GATEWAY_PREFIX;
+use super::gateway::GATEWAY;
 use super::keys;
 use crate::auth::authorize::{Action, Target};
 

@@ -111,16 +111,16 @@ impl Queue {
         let current = self
             .consumers
             .get(number)
-            .filter(|consumer| consumer.attached() && consumer.incarnation == detach.incarnation);
-        let Some(options) = current.map(|consumer| consumer.options) else { return Reply::Done };
+            .is_some_and(|consumer| consumer.attached() && consumer.incarnation == detach.incarnation);
+        if !current {
+            return Reply::Done;
+        }
         let until_ms = context.now_ms.saturating_add(self.settings().resume_ms);
         self.record_use(context.now_ms);
         if detach.clean {
             // Its settle results are remembered as long as if its stream had broken.
             self.consumers.set_phase(number, ConsumerPhase::Unary(until_ms));
-            if !options.keep_leases {
-                self.end_leases_of(context, number, ReturnReason::ConsumerClosed, usize::MAX);
-            }
+            self.end_leases_of(context, number, ReturnReason::ConsumerClosed, usize::MAX);
             self.expire_if_abandoned(context.now_ms);
         } else {
             self.consumers.set_phase(number, ConsumerPhase::Detached(until_ms));
@@ -174,7 +174,6 @@ impl Queue {
         let numbers: Vec<u64> = self.consumers.iter().map(|(number, _)| number).collect();
         for number in numbers {
             self.consumers.set_phase(number, ConsumerPhase::Detached(context.now_ms));
-            self.consumers.set_options(number, StreamOptions::default());
         }
         self.refresh_consumers();
     }

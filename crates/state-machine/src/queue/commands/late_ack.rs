@@ -1,5 +1,5 @@
-//! Late acks: a worker that was slower than its lease still removes its message, unless somebody else was
-//! given it meanwhile. Without that, a worker that is always too slow gets the same messages for ever.
+//! Late acks: a worker that was slower than its lease still removes its message, unless that has had a
+//! later attempt. Without that, a worker that is always too slow gets the same messages for ever.
 //!
 //! The machine forgets a lease when it ends, so the caller names the message and its attempt. The result says
 //! whether the message is gone, whatever removed it: a repetition gets the same result, and nothing has to be

@@ -161,9 +161,6 @@ impl Queue {
             return Ok(());
         }
         known.stream = Stream::None { until_ms };
-        if known.keep_leases {
-            return Ok(());
-        }
         // Which of the leases counts as closed and which as returned with its group makes no difference: none
         // is an attempt.
         while let Some(Effect::LeaseEnded { consumer, token, reason, .. }) = effects.front() {

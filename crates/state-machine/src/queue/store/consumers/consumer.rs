@@ -25,7 +25,7 @@ pub(in crate::queue) enum ConsumerPhase {
 pub(in crate::queue) struct StreamOptions {
     /// Other consumers are refused.
     pub(in crate::queue) exclusive: bool,
-    /// Its leases last until their deadlines, however its stream ends.
+    /// Its leases last until their deadlines when its stream breaks.
     pub(in crate::queue) keep_leases: bool,
     /// Its priority also counts on a queue that is not `single_active`.
     pub(in crate::queue) prioritized: bool,
