@@ -29,7 +29,7 @@ use crate::routing::remote_command::{reply_result, run_on_leader};
 use crate::status;
 
 /// Rows that are worked on at the same time.
-const ROWS_AT_ONCE: usize = 16;
+const ROWS_AT_ONCE: usize = 128;
 /// Pause before a failed row is tried again.
 const ROW_RETRY: Duration = Duration::from_millis(100);
 /// Time that a shard's leader has for one row.
@@ -53,16 +53,18 @@ async fn run_as_leader(state: &Arc<NodeState>) {
     let mut tasks = tokio::task::JoinSet::new();
     loop {
         applied.borrow_and_update();
-        let pending: Vec<QueueEntry> = state.catalog().group.read(|machine| {
+        // One pass over the pending rows for all tasks that have ended, not one for each.
+        while tasks.try_join_next().is_some() {}
+        let pending: Vec<QueueUid> = state.catalog().group.read(|machine| {
             let catalog = machine.catalog_state();
-            catalog.map(|catalog| catalog.pending().cloned().collect()).unwrap_or_default()
+            catalog.map(|catalog| catalog.pending().map(|entry| entry.uid).collect()).unwrap_or_default()
         });
-        for entry in pending {
-            if busy.lock().insert(entry.uid) {
+        for uid in pending {
+            if busy.lock().insert(uid) {
                 let (state, busy, permits) = (Arc::clone(state), Arc::clone(&busy), Arc::clone(&permits));
                 tasks.spawn(async move {
-                    retry_until_done(&permits, || attempt_row(&state, entry.uid)).await;
-                    busy.lock().remove(&entry.uid);
+                    retry_until_done(&permits, || attempt_row(&state, uid)).await;
+                    busy.lock().remove(&uid);
                 });
             }
         }
