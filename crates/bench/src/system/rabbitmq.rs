@@ -87,14 +87,15 @@ impl RabbitMqCluster {
         format!("amqp://guest:guest@127.0.0.1:{}/%2f", self.ports[node].client)
     }
 
-    /// Starts the nodes one after the other. The first founds the cluster, and the others join it.
+    /// Starts all nodes together: since version 4, the first one waits for the others.
     async fn start_nodes(&mut self, place: &RunPaths) -> Result<(), Error> {
         for node in 0..limits::NODES {
             let log = self.dir.join(format!("n{node}")).join("output");
-            let mut started = Peer::spawn(NAME, self.script("rabbitmq-server", node), log, place)?;
-            let address = self.address(node);
+            self.nodes.push(Some(Peer::spawn(NAME, self.script("rabbitmq-server", node), log, place)?));
+        }
+        let addresses: Vec<String> = (0..limits::NODES).map(|node| self.address(node)).collect();
+        for (started, address) in self.nodes.iter_mut().flatten().zip(addresses) {
             started.wait_ready(|| RabbitMq::connect(address.clone())).await?;
-            self.nodes.push(Some(started));
         }
         Ok(())
     }
