@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use phalanx_testkit::Ports;
 
 use super::{PhalanxCluster, RunPaths, System};
-use crate::target::RabbitMq;
+use crate::target::{RabbitMq, Target as _};
 use crate::{Error, limits};
 
 /// Three nodes, each with its gateway.
@@ -14,6 +14,8 @@ pub struct PhalanxAmqpCluster {
     cluster: PhalanxCluster,
     /// Of the gateways, by node.
     addresses: Vec<String>,
+    /// The node that leads the shard of the first queue.
+    first_leader: usize,
 }
 
 impl System for PhalanxAmqpCluster {
@@ -25,7 +27,11 @@ impl System for PhalanxAmqpCluster {
             ports.iter().map(|ports| format!("127.0.0.1:{}", ports.client)).collect();
         let gateway = |address| format!("[gateway.amqp]\nlisten = \"{address}\"\n");
         let cluster = PhalanxCluster::start_with(paths, addresses.iter().map(gateway).collect()).await?;
-        Ok(Self { cluster, addresses })
+        let native = cluster.connect(None).await?;
+        native.create_queue("probe").await?;
+        let first_leader = cluster.leader(&native, "probe").await?.unwrap_or_default();
+        native.delete_queue("probe").await?;
+        Ok(Self { cluster, addresses, first_leader })
     }
 
     fn version(&self) -> &str {
@@ -40,9 +46,9 @@ impl System for PhalanxAmqpCluster {
         self.cluster.data_dirs()
     }
 
-    /// The node is not chosen by what it leads, as behind a load balancer.
+    /// As with RabbitMQ, the load talks to the leader of its first queue, unless that is to be killed.
     async fn connect(&self, avoid: Option<usize>) -> Result<RabbitMq, Error> {
-        let node = usize::from(avoid == Some(0));
+        let node = (self.first_leader + usize::from(avoid == Some(self.first_leader))) % limits::NODES;
         RabbitMq::connect(format!("amqp://guest:guest@{}/%2f", self.addresses[node])).await
     }
 

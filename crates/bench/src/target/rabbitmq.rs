@@ -1,15 +1,20 @@
 //! RabbitMQ quorum queues, through the client lapin.
+//!
+//! A publish or an ack of lapin returns when another thread has written it to the socket. Waiting for that
+//! would measure two thread switches and a system call for each message, so the next one does not wait.
 
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::task::Poll;
 
-use futures::StreamExt as _;
+use futures::future::{self, BoxFuture};
+use futures::{FutureExt as _, StreamExt as _};
 use lapin::options::{
     BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, BasicQosOptions, ConfirmSelectOptions,
     QueueDeclareOptions, QueueDeleteOptions,
 };
 use lapin::types::{AMQPValue, FieldTable};
-use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, PublisherConfirm};
+use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties};
+use tokio_util::task::TaskTracker;
 
 use super::{Consumer, Delivery, Producer, SendError, Target};
 use crate::Error;
@@ -25,7 +30,7 @@ pub struct RabbitMq {
     address: String,
     /// For administration.
     channel: Channel,
-    _connection: std::sync::Arc<Connection>,
+    _connection: Arc<Connection>,
 }
 
 impl From<lapin::Error> for Error {
@@ -71,7 +76,7 @@ impl Target for RabbitMq {
         let connection = connection(&self.address).await?;
         let channel = connection.create_channel().await?;
         channel.confirm_select(ConfirmSelectOptions::default()).await?;
-        Ok(RabbitMqProducer { connection, channel, queue: queue.to_owned() })
+        Ok(RabbitMqProducer { connection, channel: channel.into(), queue: queue.to_owned() })
     }
 
     async fn consumer(&self, queue: &str, window: usize) -> Result<Self::Consumer, Error> {
@@ -81,7 +86,7 @@ impl Target for RabbitMq {
         channel.basic_qos(prefetch, BasicQosOptions::default()).await?;
         let options = BasicConsumeOptions::default();
         let consumer = channel.basic_consume(queue.into(), "".into(), options, FieldTable::default()).await?;
-        Ok(RabbitMqConsumer { connection, consumer })
+        Ok(RabbitMqConsumer { connection, consumer, acks: TaskTracker::new() })
     }
 }
 
@@ -89,18 +94,35 @@ impl Target for RabbitMq {
 #[derive(Debug)]
 pub struct RabbitMqProducer {
     connection: Connection,
-    channel: Channel,
+    channel: Arc<Channel>,
     queue: String,
 }
 
 impl Producer for RabbitMqProducer {
-    type Confirmation = RabbitMqConfirmation;
+    type Confirmation = BoxFuture<'static, Result<(), SendError>>;
 
     async fn send(&mut self, body: Vec<u8>) -> Result<Self::Confirmation, SendError> {
         let properties = BasicProperties::default().with_delivery_mode(PERSISTENT);
         let options = BasicPublishOptions::default();
-        let sent = self.channel.basic_publish("".into(), (&*self.queue).into(), options, &body, properties);
-        sent.await.map(RabbitMqConfirmation).map_err(broken)
+        let (channel, queue) = (Arc::clone(&self.channel), self.queue.as_str().into());
+        let mut confirmed = async move {
+            let confirm = channel.basic_publish("".into(), queue, options, &body, properties).await;
+            match confirm.map_err(broken)?.await.map_err(broken)? {
+                Confirmation::Ack(_) => Ok(()),
+                Confirmation::Nack(_) => {
+                    Err(SendError::Refused { retry_after: None, message: "nack".into() })
+                }
+                Confirmation::NotRequested => {
+                    Err(SendError::Broken { message: "the channel does not confirm".into() })
+                }
+            }
+        }
+        .boxed();
+        // The first poll queues the frames, which fixes their order.
+        Ok(match futures::poll!(&mut confirmed) {
+            Poll::Ready(result) => future::ready(result).boxed(),
+            Poll::Pending => confirmed,
+        })
     }
 
     async fn close(self) -> Result<(), Error> {
@@ -112,57 +134,50 @@ fn broken(error: lapin::Error) -> SendError {
     SendError::Broken { message: error.to_string() }
 }
 
-/// See [`PublisherConfirm`].
-#[derive(Debug)]
-pub struct RabbitMqConfirmation(PublisherConfirm);
-
-impl Future for RabbitMqConfirmation {
-    type Output = Result<(), SendError>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.0).poll(cx).map(|confirmation| match confirmation {
-            Ok(Confirmation::Ack(_)) => Ok(()),
-            Ok(Confirmation::Nack(_)) => {
-                Err(SendError::Refused { retry_after: None, message: String::from("nack") })
-            }
-            Ok(Confirmation::NotRequested) => {
-                Err(SendError::Broken { message: String::from("the channel does not confirm") })
-            }
-            Err(error) => Err(broken(error)),
-        })
-    }
-}
-
 /// A channel with a prefetch count.
 #[derive(Debug)]
 pub struct RabbitMqConsumer {
     connection: Connection,
     consumer: lapin::Consumer,
+    /// At most as many as the prefetch count.
+    acks: TaskTracker,
 }
 
 impl Consumer for RabbitMqConsumer {
-    type Delivery = lapin::message::Delivery;
+    type Delivery = RabbitMqDelivery;
 
     async fn next(&mut self) -> Result<Option<Self::Delivery>, Error> {
-        Ok(self.consumer.next().await.transpose()?)
+        let delivery = self.consumer.next().await.transpose()?;
+        Ok(delivery.map(|delivery| RabbitMqDelivery { delivery, acks: self.acks.clone() }))
     }
 
     async fn close(self) -> Result<(), Error> {
+        self.acks.close();
+        self.acks.wait().await;
         Ok(self.connection.close(0, "".into()).await?)
     }
 }
 
-impl Delivery for lapin::message::Delivery {
+/// A delivery, with the acks of its consumer that are not written yet.
+#[derive(Debug)]
+pub struct RabbitMqDelivery {
+    delivery: lapin::message::Delivery,
+    acks: TaskTracker,
+}
+
+impl Delivery for RabbitMqDelivery {
     fn body(&self) -> &[u8] {
-        &self.data
+        &self.delivery.data
     }
 
     fn is_repeated(&self) -> bool {
-        self.redelivered
+        self.delivery.redelivered
     }
 
+    /// An ack fails only with its channel, and the consumer reports that.
     async fn ack(self) -> Result<(), Error> {
-        self.acker.ack(BasicAckOptions::default()).await?;
+        let acker = self.delivery.acker;
+        self.acks.spawn(async move { acker.ack(BasicAckOptions::default()).await });
         Ok(())
     }
 }
