@@ -302,14 +302,12 @@ fn shard_samples() -> Vec<CommandKind> {
         options: None,
     };
     let item = |action: SettleAction, first| SettleItem {
-        late: None,
-        reject_details: None,
         action: action.into(),
         tokens: vec![range(first), range(first + 100)],
         up_to: first + 300,
         delay_ms: 1_500,
         lease_ms: 2_500,
-        group_state: None,
+        ..SettleItem::default()
     };
     vec![
         CommandKind::Tick(Tick {}),

@@ -253,7 +253,7 @@ fn golden_rows_of_clients() {
 }
 
 #[test]
-fn golden_rows_of_messages_and_leases() {
+fn golden_rows_of_messages() {
     let message = |offset, payload, group| PageMessage {
         offset,
         payload: bytes(payload),
@@ -316,6 +316,10 @@ fn golden_rows_of_messages_and_leases() {
     let dated = MessageStateRow { offset: 13, due_ms, by_wall_clock: true, ..MessageStateRow::default() };
     check("row-state-dated", &PageStateRow { messages: vec![dated], ..PageStateRow::default() });
     check("row-state-aside", &PageStateRow { messages: vec![aside], ..PageStateRow::default() });
+}
+
+#[test]
+fn golden_rows_of_leases() {
     let lease = LeaseItem {
         offset: 9,
         sequence: 77,
