@@ -102,7 +102,7 @@ impl SettleItem {
     /// Like [`Self::ack`], and if the lease has ended or was given back, still removes the message: unless it
     /// is in flight again, or has had a later attempt. `sequence` and `attempt` are those of the delivery.
     ///
-    /// The outcome is [`SettleOutcome::Acked`] if the message is not in the queue any more, whatever removed it.
+    /// The outcome is [`SettleOutcome::Acked`] if the message has left the queue, whatever removed it.
     #[must_use]
     pub const fn late_ack(token: u64, sequence: u64, attempt: u32) -> Self {
         Self { token, action: Action::LateAck { sequence, attempt } }

@@ -122,8 +122,8 @@ impl Delivery {
         &self.received.message
     }
 
-    /// Takes the message out and leaves an empty one, so that a delivery which is held for long keeps only its
-    /// lease in memory.
+    /// Takes the message out and leaves an empty one, so that a delivery which is held for long keeps only
+    /// its lease in memory.
     pub fn take_message(&mut self) -> Message {
         std::mem::take(&mut self.received.message)
     }
