@@ -224,7 +224,7 @@ impl ClusterPlan {
         }
     }
 
-    /// The reverse of [`Plan::to_proto`]; `None` if an id is malformed.
+    /// The reverse of [`Self::to_proto`]; `None` if an id is malformed.
     #[must_use]
     pub fn from_proto(plan: &v1::ClusterPlan) -> Option<Self> {
         let nodes = plan.nodes.iter().map(|node| {
