@@ -260,6 +260,13 @@ impl Error {
         matches!(self, Self::OutcomeUnknown { .. })
     }
 
+    /// Whether the cluster is too old for the call: a node does not know it, or its feature level is too low.
+    /// Nothing was done.
+    #[must_use]
+    pub fn is_unsupported(&self) -> bool {
+        matches!(self, Self::Other { reason, .. } if reason == "UNSUPPORTED" || reason == "UNIMPLEMENTED")
+    }
+
     /// How long the server asks to wait before the next attempt.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
