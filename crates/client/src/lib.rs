@@ -94,6 +94,10 @@ pub use admin::{
     Schedule, ScheduleInfo, Selection, SelectionAction, SelectionJob, SelectionProgress, Subscription,
     SubscriptionSettings, Topic, TopicInfo, TopicSettings, Topology, Upgrade,
 };
+pub use admin::{
+    History, HistorySample, QueueCondition, QueueFilter, QueueOrder, QueueStats, QueueStatsPage,
+    QueueStatsQuery, QueueStatsReader, QueueTotals,
+};
 pub use builder::ClientBuilder;
 pub use channel::ChannelSettings;
 pub use client::Client;

@@ -1,5 +1,5 @@
-//! Generated gRPC code, the code with which it calls and decodes, and the checksum of a message. There is no
-//! other logic here.
+//! Generated gRPC code, the code with which it calls and decodes, and what nodes and clients must compute
+//! alike: the checksum of a message, and the conditions and orders of queues. There is no other logic here.
 //!
 //! The proto files are in `proto/` at the root of the repository; they document themselves.
 
@@ -7,6 +7,7 @@ pub mod call;
 pub mod channel;
 pub mod checksum;
 pub mod codec;
+pub mod queue_stats;
 
 /// The API for users: `phalanx.v1`.
 pub mod v1 {

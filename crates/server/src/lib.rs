@@ -25,6 +25,7 @@ pub mod net;
 pub mod platform;
 pub mod replica;
 pub mod routing;
+pub mod stats;
 #[cfg(phalanx_test)]
 mod trusted_deliveries;
 

@@ -16,6 +16,7 @@ use crate::reply::{Applied, Effect, Rejection, Reply};
 use crate::wall_clock::WallClock;
 
 pub mod accounting;
+mod activity;
 pub mod binding_transfer;
 mod checkpoint;
 mod commands;
@@ -27,6 +28,7 @@ mod queues;
 mod restore;
 mod transact;
 
+pub use activity::QueueActivity;
 pub use interface::{
     Changes, Conditions, ConsumerInfo, DelayedPage, Entry, GroupInfo, GroupPage, Holder, LoadError,
     MachineKind, MessagePage, MessageState, OutboxMessage, OutboxPage, PeekQuery, PeekedMessage, QueueInfo,

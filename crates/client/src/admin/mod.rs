@@ -15,6 +15,7 @@ mod purge;
 mod schedules;
 mod selection_job;
 mod settings;
+mod stats;
 mod subscriptions;
 mod topics;
 mod types;
@@ -34,6 +35,10 @@ pub use purge::PurgeOptions;
 pub use schedules::{Schedule, ScheduleInfo};
 pub use selection_job::{Selection, SelectionAction, SelectionJob, SelectionProgress};
 pub use settings::{Overflow, QueueSettings, SubscriptionSettings, TopicSettings};
+pub use stats::{
+    History, HistorySample, QueueCondition, QueueFilter, QueueOrder, QueueStats, QueueStatsPage,
+    QueueStatsQuery, QueueStatsReader, QueueTotals,
+};
 pub use subscriptions::Subscription;
 pub use topics::{Topic, TopicInfo};
 pub(crate) use types::system_time;

@@ -5,6 +5,7 @@ use crate::admin::{
     Annotations, ClusterStatus, DeletedMessages, OrderingGroup, Peek, PeekPage, Peeked, Policy, PurgeOptions,
     Queue, QueueInfo, QueueSettings, Schedule, ScheduleInfo, Topology,
 };
+use crate::admin::{History, QueueStats, QueueStatsPage, QueueStatsQuery};
 use crate::error::Error;
 
 /// Like [`crate::Admin`], but its calls block.
@@ -55,6 +56,11 @@ impl Admin {
         delete_policy(name: &str) -> ();
         policies() -> Vec<Policy>;
         queue_info(name: &str) -> QueueInfo;
+        queue_stats(query: &QueueStatsQuery) -> QueueStatsPage;
+        queue_stats_of(name: &str) -> QueueStats;
+        queue_history(name: &str) -> History;
+        cluster_history() -> History;
+        list_namespaces() -> Vec<String>;
         list_queues() -> Vec<Queue>;
         peek(queue: &str, peek: Peek) -> PeekPage;
         delayed_page(queue: &str, page_size: u32, page_token: Option<String>) -> (Vec<Peeked>, Option<String>);

@@ -13,12 +13,14 @@ mod admin_call;
 mod names;
 mod page;
 mod retry;
+mod stats;
 
 pub(crate) use messages::settle::items_from_proto;
 pub(crate) use messages::{accept_encoded, check_messages, new_messages};
 
 use std::sync::Arc;
 
+use phalanx_proto::raft::v1::shard_stats_server::ShardStatsServer;
 use phalanx_proto::v1::access_control_server::AccessControlServer;
 use phalanx_proto::v1::backups_server::BackupsServer;
 use phalanx_proto::v1::bindings_server::BindingsServer;
@@ -26,6 +28,7 @@ use phalanx_proto::v1::cluster_server::ClusterServer;
 use phalanx_proto::v1::messages_server::MessagesServer;
 use phalanx_proto::v1::queues_server::QueuesServer;
 use phalanx_proto::v1::records_server::RecordsServer;
+use phalanx_proto::v1::stats_server::StatsServer;
 use phalanx_proto::v1::topics_server::TopicsServer;
 use tonic::service::Routes;
 
@@ -44,7 +47,14 @@ pub fn routes(state: &Arc<NodeState>, listener: Listener) -> Routes {
     let admin = AdminApi::new(Arc::clone(state), listener);
     let messages = messages::MessagesApi::new(Arc::clone(state), listener);
     let records = records::RecordsApi::new(admin.clone(), listener);
-    Routes::new(QueuesServer::new(admin.clone()).max_decoding_message_size(request_bytes_max))
+    let stats = stats::StatsApi::new(Arc::clone(state), listener);
+    let for_nodes = match listener {
+        Listener::Client => Routes::default(),
+        Listener::Peer => Routes::new(ShardStatsServer::new(stats.clone())),
+    };
+    for_nodes
+        .add_service(StatsServer::new(stats).max_decoding_message_size(request_bytes_max))
+        .add_service(QueuesServer::new(admin.clone()).max_decoding_message_size(request_bytes_max))
         .add_service(TopicsServer::new(admin.clone()).max_decoding_message_size(request_bytes_max))
         .add_service(BindingsServer::new(admin.clone()).max_decoding_message_size(request_bytes_max))
         .add_service(AccessControlServer::new(admin.clone()).max_decoding_message_size(request_bytes_max))

@@ -194,6 +194,21 @@ pub const GET_BINDING: Rule =
 /// `Bindings.ListBindings`: checked for the topic.
 pub const LIST_BINDINGS: Rule =
     Rule::new("/phalanx.v1.Bindings/ListBindings", Action::Observe, TargetKind::Queue);
+/// `Stats.ListQueueStats`: the queues are checked one by one.
+pub const LIST_QUEUE_STATS: Rule =
+    Rule::new("/phalanx.v1.Stats/ListQueueStats", Action::Observe, TargetKind::Namespace);
+/// `Stats.GetQueueStats`.
+pub const GET_QUEUE_STATS: Rule =
+    Rule::new("/phalanx.v1.Stats/GetQueueStats", Action::Observe, TargetKind::Queue);
+/// `Stats.QueueHistory`.
+pub const QUEUE_HISTORY: Rule =
+    Rule::new("/phalanx.v1.Stats/QueueHistory", Action::Observe, TargetKind::Queue);
+/// `Stats.ClusterHistory`: the queues are checked one by one.
+pub const CLUSTER_HISTORY: Rule =
+    Rule::new("/phalanx.v1.Stats/ClusterHistory", Action::Observe, TargetKind::Namespace);
+/// `Stats.ListNamespaces`: checked for any one namespace; those in the answer are checked one by one.
+pub const LIST_NAMESPACES: Rule =
+    Rule::new("/phalanx.v1.Stats/ListNamespaces", Action::Observe, TargetKind::Namespace);
 /// `Records.GetRecord`.
 pub const GET_RECORD: Rule =
     Rule::new("/phalanx.v1.Records/GetRecord", Action::ReadRecords, TargetKind::Namespace);
@@ -292,6 +307,11 @@ pub const RULES: &[Rule] = &[
     DELETE_BINDING,
     GET_BINDING,
     LIST_BINDINGS,
+    LIST_QUEUE_STATS,
+    GET_QUEUE_STATS,
+    QUEUE_HISTORY,
+    CLUSTER_HISTORY,
+    LIST_NAMESPACES,
     GET_RECORD,
     PUT_RECORD,
     DELETE_RECORD,

@@ -53,6 +53,7 @@ use crate::replica::effects::EffectRouter;
 use crate::replica::leader_loop;
 use crate::replica::traces::Traces;
 use crate::routing::node_state::NodeState;
+use crate::stats::NodeStats;
 use binder::Binder;
 use bootstrap::{BootstrapError, Bootstrapper};
 use peer_service::NodeService;
@@ -314,6 +315,7 @@ async fn open_catalog(
             Arc::clone(&platform.authorizer)
         },
         dispatcher,
+        stats: NodeStats::new(Arc::clone(&platform.clock), Arc::clone(&catalog)),
         call_metrics: Arc::default(),
         gateway_metrics: OnceLock::new(),
         stop: manager.stop.clone(),
@@ -446,6 +448,10 @@ impl NodeRuntime {
         self.tasks.spawn(catalog_reconciler::run(Arc::clone(state)));
         self.tasks.spawn(clock_skew::run(Arc::clone(state)));
         self.tasks.spawn(disk_pressure::run(Arc::clone(state)));
+        let sampled = Arc::clone(state);
+        self.tasks.spawn(async move {
+            sampled.stop.run_until_cancelled(sampled.stats.keep_sampling(|| sampled.replicas())).await;
+        });
         let (probing, refused) = (Arc::clone(state), Arc::clone(&on_fatal));
         self.tasks.spawn(async move {
             refused(probing.peers.probe(placement::catalog_watch::hello_request(&probing)).await)

@@ -23,6 +23,7 @@ use crate::platform::clock::Clock;
 use crate::platform::disk_monitor::DiskMonitor;
 use crate::replica::Replica;
 use crate::replica::dispatch::Dispatcher;
+use crate::stats::NodeStats;
 use crate::status;
 
 /// A running node whose groups are open.
@@ -43,6 +44,8 @@ pub struct NodeState {
     pub authorizer: Arc<dyn Authorizer>,
     /// Streams of consumers, and receives that wait.
     pub dispatcher: Arc<Dispatcher>,
+    /// The numbers of its queues, and their last hour.
+    pub stats: NodeStats,
     /// Metrics of the clients' calls.
     pub call_metrics: Arc<ClientCalls>,
     /// The other nodes.

@@ -85,6 +85,23 @@ impl Catalog {
         self.queues.values()
     }
 
+    /// As [`Self::queues`], from the uid `first` on.
+    pub fn queues_from(&self, first: QueueUid) -> impl Iterator<Item = &QueueEntry> {
+        self.queues.range(first..).map(|(_, entry)| entry)
+    }
+
+    /// The namespaces behind `after` that have a queue or topic, by name.
+    pub fn namespaces_after(&self, after: &str) -> impl Iterator<Item = &str> {
+        self.names.range::<str, _>((Bound::Excluded(after), Bound::Unbounded)).map(|(name, _)| name.as_str())
+    }
+
+    /// The names of a namespace behind `after`, of all kinds and in whatever state, rising.
+    pub fn names_after(&self, namespace: &str, after: &str) -> impl Iterator<Item = &str> {
+        let later = (Bound::Excluded(after), Bound::Unbounded);
+        let names = self.names.get(namespace).map(|names| names.range::<str, _>(later));
+        names.into_iter().flatten().map(|(name, _)| name.as_str())
+    }
+
     /// The newest uid that was given; 0: none was.
     #[must_use]
     pub fn last_uid(&self) -> QueueUid {

@@ -240,7 +240,7 @@ impl Service<http::Request<Body>> for ClientRoutes {
 pub struct LateRoutes {
     /// Raft, once the cluster is known.
     pub raft: Arc<OnceLock<Routes>>,
-    /// The public API for forwarded calls, once the catalog is open.
+    /// The public API for forwarded calls, and `ShardStats`, once the catalog is open.
     pub api: Arc<OnceLock<Routes>>,
 }
 
@@ -264,7 +264,7 @@ impl Service<http::Request<Body>> for PeerRoutes {
         let path = request.uri().path();
         let routes = if path.starts_with("/phalanx.raft.v1.Node/") {
             Some(self.early.clone())
-        } else if path.starts_with("/phalanx.raft.") {
+        } else if path.starts_with("/phalanx.raft.") && !path.starts_with("/phalanx.raft.v1.ShardStats/") {
             self.late.raft.get().cloned()
         } else {
             self.late.api.get().cloned()

@@ -93,7 +93,7 @@ impl Schedules {
         self.by_name.values()
     }
 
-    fn len(&self) -> usize {
+    pub(in crate::queue) fn len(&self) -> usize {
         self.by_name.len()
     }
 

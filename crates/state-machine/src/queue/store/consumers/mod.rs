@@ -101,6 +101,18 @@ impl Consumers {
         self.by_number.len()
     }
 
+    /// Those that are attached, and those that poll: they hold messages, or have just had some. Of consumers
+    /// without a stream, only the last few to be heard of are looked at.
+    pub(in crate::queue) fn active_count(&self) -> usize {
+        const LOOKED_AT_MAX: usize = 256;
+        let others = self.due.iter().rev().take(LOOKED_AT_MAX).filter_map(|(_, number)| self.get(*number));
+        // One that has a window had a stream, and has closed it.
+        let polls = |one: &&Consumer| {
+            matches!(one.phase, ConsumerPhase::Unary(_)) && (one.in_flight > 0 || one.window_messages == 0)
+        };
+        self.attached.len() + others.filter(polls).count()
+    }
+
     /// All of them, by number.
     pub(in crate::queue) fn iter(&self) -> impl Iterator<Item = (u64, &Consumer)> {
         self.by_number.iter().map(|(number, consumer)| (*number, consumer))

@@ -1,0 +1,129 @@
+//! What the fields of `stats.proto` mean: conditions, filters, orders and totals.
+//!
+//! Nodes answer by these rules, and a client applies the same ones to nodes that are too old to answer.
+
+mod condition;
+mod selector;
+
+use std::borrow::Borrow;
+use std::cmp::Ordering;
+
+use crate::v1::{ListQueueStatsRequest, QueueCondition, QueueOrder, QueueStats, QueueTotals};
+
+pub use condition::{QueueSymptoms, fullness};
+pub use selector::QueueSelector;
+
+/// Rows on a page when the request names no number.
+const LIMIT_DEFAULT: u32 = 100;
+/// Most rows on a page.
+const LIMIT_MAX: u32 = 1_000;
+
+impl ListQueueStatsRequest {
+    /// Keeps the rows of this page and of all before it, in order.
+    pub fn keep_through_page<R: Borrow<QueueStats>>(&self, rows: &mut Vec<R>) {
+        let limit = if self.limit == 0 { LIMIT_DEFAULT } else { self.limit.min(LIMIT_MAX) };
+        let (count, order) = (self.offset.saturating_add(limit) as usize, self.order());
+        let by_order = |one: &R, other: &R| compare(order, self.reverse, one.borrow(), other.borrow());
+        if rows.len() > count {
+            rows.select_nth_unstable_by(count, by_order);
+            rows.truncate(count);
+        }
+        rows.sort_unstable_by(by_order);
+    }
+
+    /// Keeps the rows of this page, in order.
+    pub fn keep_page(&self, rows: &mut Vec<QueueStats>) {
+        self.keep_through_page(rows);
+        rows.drain(..rows.len().min(self.offset as usize));
+    }
+}
+
+impl QueueStats {
+    /// Its messages, in whatever state.
+    #[must_use]
+    pub fn message_count(&self) -> u64 {
+        self.waiting + self.delayed + self.in_flight + self.parked
+    }
+
+    /// Whether its condition is any but the best.
+    #[must_use]
+    pub fn is_in_trouble(&self) -> bool {
+        self.condition != QueueCondition::Well as i32
+    }
+}
+
+impl QueueTotals {
+    /// Counts a queue.
+    pub fn add_queue(&mut self, queue: &QueueStats) {
+        self.add_totals(&Self {
+            queues: 1,
+            in_trouble: u64::from(queue.is_in_trouble()),
+            waiting: queue.waiting,
+            in_flight: queue.in_flight,
+            parked: queue.parked,
+            dead_letters: if queue.is_dead_letter_target { queue.message_count() } else { 0 },
+            sent_per_second: queue.sent_per_second,
+            acked_per_second: queue.acked_per_second,
+        });
+    }
+
+    /// Counts the queues of other totals.
+    pub fn add_totals(&mut self, other: &Self) {
+        self.queues += other.queues;
+        self.in_trouble += other.in_trouble;
+        self.waiting += other.waiting;
+        self.in_flight += other.in_flight;
+        self.parked += other.parked;
+        self.dead_letters += other.dead_letters;
+        self.sent_per_second += other.sent_per_second;
+        self.acked_per_second += other.acked_per_second;
+    }
+}
+
+/// `Less`: `one` comes first.
+fn compare(order: QueueOrder, reverse: bool, one: &QueueStats, other: &QueueStats) -> Ordering {
+    let by_sent_rate = || other.sent_per_second.total_cmp(&one.sent_per_second);
+    let by_order = match order {
+        QueueOrder::Name => one.name.cmp(&other.name),
+        QueueOrder::Condition => {
+            (other.condition, other.waiting).cmp(&(one.condition, one.waiting)).then_with(by_sent_rate)
+        }
+        QueueOrder::Waiting => other.waiting.cmp(&one.waiting),
+        QueueOrder::OldestAge => other.oldest_age_ms.cmp(&one.oldest_age_ms),
+        QueueOrder::InFlight => other.in_flight.cmp(&one.in_flight),
+        QueueOrder::Parked => other.parked.cmp(&one.parked),
+        QueueOrder::SentRate => by_sent_rate(),
+        QueueOrder::AckedRate => other.acked_per_second.total_cmp(&one.acked_per_second),
+        QueueOrder::Consumers => other.consumers.cmp(&one.consumers),
+        QueueOrder::Fullness => other.fullness.total_cmp(&one.fullness),
+    };
+    let by_order = if reverse { by_order.reverse() } else { by_order };
+    by_order.then_with(|| (&one.name, one.uid).cmp(&(&other.name, other.uid)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn page(query: &ListQueueStatsRequest) -> String {
+        let row =
+            |(name, waiting): (&str, u64)| QueueStats { name: name.into(), waiting, ..Default::default() };
+        let mut rows = [("d", 5), ("b", 0), ("a", 5), ("e", 9), ("c", 0)].map(row).to_vec();
+        query.keep_page(&mut rows);
+        rows.into_iter().map(|row| row.name).collect()
+    }
+
+    #[test]
+    fn equal_queues_come_by_name_in_both_directions() {
+        let waiting = ListQueueStatsRequest { order: QueueOrder::Waiting.into(), ..Default::default() };
+        assert_eq!(page(&waiting), "eadbc");
+        assert_eq!(page(&ListQueueStatsRequest { reverse: true, ..waiting }), "bcade");
+        assert_eq!(page(&ListQueueStatsRequest { reverse: true, ..Default::default() }), "edcba");
+    }
+
+    #[test]
+    fn a_page_behind_the_last_row_is_empty() {
+        let at = |offset| page(&ListQueueStatsRequest { offset, limit: 2, ..Default::default() });
+        assert_eq!([at(0), at(2), at(4), at(5), at(u32::MAX)], ["ab", "cd", "e", "", ""]);
+    }
+}

@@ -1,0 +1,49 @@
+//! Which queues take dead letters. Their sources may be on any shard, so only the catalog knows.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use phalanx_state_machine::ids::QueueUid;
+
+use super::{MonotonicMs, NodeStats, WALK_KEPT_MS};
+
+/// Rows that are read while the catalog is locked.
+const ROWS_PER_LOCK: usize = 512;
+
+/// The result of the last walk over the catalog.
+#[derive(Debug, Default)]
+pub(super) struct DeadLetterTargets {
+    uids: Arc<BTreeSet<QueueUid>>,
+    /// The last entry that the catalog had applied before the walk.
+    applied_index: u64,
+    /// Until then it is used even if the catalog has changed.
+    kept_until_ms: MonotonicMs,
+}
+
+impl NodeStats {
+    /// The uids of all dead-letter targets, by this node's copy of the catalog.
+    pub(super) async fn dead_letter_targets(&self) -> Arc<BTreeSet<QueueUid>> {
+        let mut known = self.dead_letter_targets.lock().await;
+        let (applied_index, now_ms) =
+            (self.catalog.group.read(|all| all.applied_index()), self.monotonic_ms());
+        if known.applied_index != applied_index && now_ms >= known.kept_until_ms {
+            let (mut uids, mut first, mut kept_until_ms) = (BTreeSet::new(), 0, now_ms);
+            while let Some(next) = self.add_dead_letter_targets(first, &mut uids) {
+                (first, kept_until_ms) = (next, now_ms + WALK_KEPT_MS);
+                tokio::task::yield_now().await;
+            }
+            *known = DeadLetterTargets { uids: Arc::new(uids), applied_index, kept_until_ms };
+        }
+        Arc::clone(&known.uids)
+    }
+
+    /// Reads one slice of the catalog. Returns where the next one begins.
+    fn add_dead_letter_targets(&self, first: QueueUid, uids: &mut BTreeSet<QueueUid>) -> Option<QueueUid> {
+        self.catalog.group.read(|machine| {
+            let mut rows = machine.catalog_state()?.queues_from(first);
+            let targets = rows.by_ref().take(ROWS_PER_LOCK).map(|row| row.settings.dead_letter_uid);
+            uids.extend(targets.filter(|uid| *uid != 0));
+            rows.next().map(|row| row.uid)
+        })
+    }
+}

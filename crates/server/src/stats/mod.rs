@@ -1,0 +1,148 @@
+//! The numbers of all queues on this node, and their last hour.
+//!
+//! Every replica samples its own machine, whether it leads or not. Counts and totals are replicated, so a new
+//! leader has the same history as the old one. Nothing here is stored, and nothing is done on the path of a
+//! message. Invariant: a machine is locked for at most [`QUEUES_PER_LOCK`] queues at a time.
+
+mod dead_letter_targets;
+pub mod history_sum;
+mod node_history;
+mod queue_history;
+mod reading;
+mod sample_ring;
+mod sampler;
+pub mod shard_walk;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use phalanx_proto::v1;
+use phalanx_state_machine::command::QueueKind;
+use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
+use phalanx_state_machine::limits::OUTBOX_PREFIX;
+use phalanx_state_machine::machine::QueueActivity;
+
+use crate::platform::clock::Clock;
+use crate::replica::Replica;
+use dead_letter_targets::DeadLetterTargets;
+use history_sum::RecentSums;
+use node_history::NodeHistory;
+use shard_walk::ShardWalk;
+
+/// Queues that are read while a machine is locked, which takes some ten microseconds.
+const QUEUES_PER_LOCK: usize = 64;
+/// How long the result of a walk over many queues answers all who ask, ms.
+const WALK_KEPT_MS: i64 = 2_000;
+
+/// A time of the node's monotonic clock, ms. Negative before the process began.
+type MonotonicMs = i64;
+
+/// The last walk of a shard. The lock is held during a walk, so that those who ask meanwhile share it.
+type KeptWalk = tokio::sync::Mutex<Option<Arc<ShardWalk>>>;
+
+/// What a node knows about how its queues are doing.
+pub struct NodeStats {
+    clock: Arc<dyn Clock>,
+    catalog: Arc<Replica>,
+    history: Mutex<NodeHistory>,
+    walks: Mutex<BTreeMap<RaftGroupId, Arc<KeptWalk>>>,
+    dead_letter_targets: tokio::sync::Mutex<DeadLetterTargets>,
+    recent_sums: Mutex<RecentSums>,
+}
+
+/// One moment by both clocks. The history keeps monotonic times, so setting the clocks does not tear it.
+#[derive(Clone, Copy, Debug)]
+struct Moment {
+    monotonic_ms: MonotonicMs,
+    wall_ms: u64,
+}
+
+impl Moment {
+    /// The time of day at an earlier monotonic time.
+    fn wall_ms_at(self, monotonic_ms: MonotonicMs) -> u64 {
+        self.wall_ms.saturating_add_signed(monotonic_ms - self.monotonic_ms)
+    }
+}
+
+impl NodeStats {
+    /// Without any history. `catalog` is the node's replica of the catalog.
+    #[must_use]
+    pub fn new(clock: Arc<dyn Clock>, catalog: Arc<Replica>) -> Self {
+        Self {
+            clock,
+            catalog,
+            history: Mutex::default(),
+            walks: Mutex::default(),
+            dead_letter_targets: tokio::sync::Mutex::default(),
+            recent_sums: Mutex::default(),
+        }
+    }
+
+    /// How often the node has sampled its queues since it started.
+    #[must_use]
+    pub fn rounds_total(&self) -> u64 {
+        self.history.lock().last_round()
+    }
+
+    /// Fills in the trend of a row.
+    pub fn add_trend(&self, row: &mut v1::QueueStats) {
+        row.trend = self.history.lock().trend(row.uid, row.waiting);
+    }
+
+    /// The last hour of the queue of a row, which is its sample for now.
+    #[must_use]
+    pub fn history_of(&self, row: &v1::QueueStats) -> Vec<v1::HistorySample> {
+        let now = self.now();
+        let mut samples = self.history.lock().samples_of(row.uid, now);
+        samples.push(v1::HistorySample { at_ms: now.wall_ms, ..history_sum::sample_of(row) });
+        samples
+    }
+
+    fn monotonic_ms(&self) -> MonotonicMs {
+        self.clock.monotonic().as_millis() as MonotonicMs
+    }
+
+    fn now(&self) -> Moment {
+        let monotonic = self.clock.monotonic();
+        let wall_ms = self.catalog.clock.time_of_day().at(monotonic).unwrap_or_else(|| self.clock.wall_ms());
+        Moment { monotonic_ms: monotonic.as_millis() as MonotonicMs, wall_ms }
+    }
+
+    /// Time since a queue was created, ms; `None` if this node's copy of the catalog does not have it.
+    fn age_ms(&self, uid: QueueUid) -> Option<u64> {
+        let created_ms =
+            self.catalog.group.read(|machine| Some(machine.catalog_state()?.queue(uid)?.created_ms));
+        let (now_ms, wall) = self.catalog.clock.now();
+        Some(wall.wall_ms(now_ms).saturating_sub(created_ms?))
+    }
+}
+
+/// Whether users know it as a queue.
+fn is_listed(queue: &QueueActivity<'_>) -> bool {
+    queue.kind != QueueKind::Binding && !queue.numbers.name.starts_with(OUTBOX_PREFIX)
+}
+
+/// Reads all listed queues of a shard in slices. `read` runs while the machine is locked, and `take` gets its
+/// results for one slice after that.
+async fn walk_queues<R>(
+    replica: &Replica,
+    read: impl Fn(&QueueActivity<'_>) -> R,
+    mut take: impl FnMut(std::vec::Drain<'_, R>),
+) {
+    let (mut first, mut slice) = (0, Vec::new());
+    loop {
+        let mut count = 0;
+        replica.group.read(|machine| {
+            for queue in machine.queue_activity(first).take(QUEUES_PER_LOCK) {
+                (first, count) = (queue.numbers.uid + 1, count + 1);
+                slice.extend(is_listed(&queue).then(|| read(&queue)));
+            }
+        });
+        take(slice.drain(..));
+        if count < QUEUES_PER_LOCK {
+            return;
+        }
+        tokio::task::yield_now().await;
+    }
+}

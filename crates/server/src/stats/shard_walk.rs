@@ -1,0 +1,253 @@
+//! The rows of all queues of a shard. One walk over a large shard answers all queries of the next 2 s.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use phalanx_proto::queue_stats::{QueueSymptoms, fullness};
+use phalanx_proto::v1;
+use phalanx_state_machine::catalog::QueueState;
+use phalanx_state_machine::command::QueueKind;
+use phalanx_state_machine::ids::{QueueUid, RaftGroupId, TimestampMs};
+use phalanx_state_machine::machine::QueueActivity;
+
+use super::node_history::NodeHistory;
+use super::reading::Reading;
+use super::{Moment, MonotonicMs, NodeStats, QUEUES_PER_LOCK, WALK_KEPT_MS, is_listed, walk_queues};
+use crate::auth::authorize::Principal;
+use crate::replica::Replica;
+
+/// Most callers for which a walk remembers what they may see.
+const VIEWS_MAX: usize = 16;
+
+/// The queues of a shard at one time, without their trends.
+#[derive(Debug)]
+pub struct ShardWalk {
+    shard: RaftGroupId,
+    finished_ms: MonotonicMs,
+    /// Each by uid.
+    by_namespace: BTreeMap<String, Vec<v1::QueueStats>>,
+    /// Oldest first.
+    views: Mutex<VecDeque<(Viewer, Arc<VisibleRows>)>>,
+}
+
+/// All that decides which queues a caller sees.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Viewer {
+    /// Who asks.
+    pub principal: Principal,
+    /// The namespace that is asked for.
+    pub namespace: String,
+    /// Changes with the access rules.
+    pub rules_version: u64,
+}
+
+/// The part of a walk that one caller may see.
+#[derive(Debug)]
+pub struct ShardView {
+    walk: Arc<ShardWalk>,
+    namespace: String,
+    visible: Arc<VisibleRows>,
+}
+
+#[derive(Debug, Default)]
+struct VisibleRows {
+    /// Into the rows of the namespace.
+    indexes: Vec<usize>,
+    totals: v1::QueueTotals,
+}
+
+/// What is copied of a queue while its machine is locked.
+struct CopiedQueue {
+    namespace: String,
+    row: v1::QueueStats,
+    symptoms: QueueSymptoms,
+    reading: Reading,
+    is_closed: bool,
+}
+
+/// What all rows of one walk have in common.
+struct WalkContext {
+    shard: RaftGroupId,
+    now: Moment,
+    machine_ms: TimestampMs,
+    dead_letter_targets: Arc<BTreeSet<QueueUid>>,
+}
+
+impl NodeStats {
+    /// The queues of a shard: as they are now if they are few, otherwise at most 2 s ago.
+    pub async fn walk(&self, replica: &Replica) -> Arc<ShardWalk> {
+        let slot = Arc::clone(self.walks.lock().entry(replica.id()).or_default());
+        let mut kept = slot.lock().await;
+        if let Some(walk) = kept.as_ref().filter(|walk| walk.is_recent(self.monotonic_ms())) {
+            return Arc::clone(walk);
+        }
+        let context = self.walk_context(replica).await;
+        let (mut by_namespace, mut count) = (BTreeMap::<_, Vec<_>>::new(), 0);
+        walk_queues(
+            replica,
+            |queue| CopiedQueue::of(queue, &context),
+            |slice| {
+                let mut history = self.history.lock();
+                for mut queue in slice.filter(|queue| self.is_listed_here(queue)) {
+                    self.complete(&mut queue, &mut history, context.now);
+                    by_namespace.entry(queue.namespace).or_default().push(queue.row);
+                    count += 1;
+                }
+            },
+        )
+        .await;
+        let (shard, finished_ms) = (replica.id(), self.monotonic_ms());
+        let walk = Arc::new(ShardWalk { shard, finished_ms, by_namespace, views: Mutex::default() });
+        *kept = (count > QUEUES_PER_LOCK).then(|| Arc::clone(&walk));
+        walk
+    }
+
+    /// The row of one queue or subscription as it is now, without its trend.
+    pub async fn row_of(&self, replica: &Replica, uid: QueueUid) -> Option<v1::QueueStats> {
+        let context = self.walk_context(replica).await;
+        let mut queue = replica.group.read(|machine| {
+            let queue = machine.queue_activity(uid).next()?;
+            (queue.numbers.uid == uid && is_listed(&queue)).then(|| CopiedQueue::of(&queue, &context))
+        })?;
+        self.complete(&mut queue, &mut self.history.lock(), context.now);
+        Some(queue.row)
+    }
+
+    /// Frees the walks that nobody has asked for again.
+    pub(super) fn drop_old_walks(&self) {
+        let now_ms = self.monotonic_ms();
+        self.walks.lock().retain(|_, slot| {
+            let is_recent =
+                |kept: &Option<Arc<ShardWalk>>| kept.as_ref().is_some_and(|one| one.is_recent(now_ms));
+            slot.try_lock().map_or(true, |kept| is_recent(&kept))
+        });
+    }
+
+    async fn walk_context(&self, replica: &Replica) -> WalkContext {
+        let dead_letter_targets = self.dead_letter_targets().await;
+        WalkContext {
+            shard: replica.id(),
+            now: self.now(),
+            machine_ms: replica.clock.now_ms(),
+            dead_letter_targets,
+        }
+    }
+
+    /// A queue that moves is listed by its old shard until the new one has confirmed that it serves it.
+    fn is_listed_here(&self, queue: &CopiedQueue) -> bool {
+        !queue.is_closed
+            || self.catalog.group.read(|machine| {
+                let entry = machine.catalog_state().and_then(|catalog| catalog.queue(queue.row.uid));
+                entry.is_some_and(|entry| {
+                    entry.group == queue.row.shard || entry.state() == QueueState::Creating
+                })
+            })
+    }
+
+    /// Adds what follows from the queue's history.
+    fn complete(&self, queue: &mut CopiedQueue, history: &mut NodeHistory, now: Moment) {
+        let CopiedQueue { row, symptoms, reading, .. } = queue;
+        let recent = history.recent_activity(row.uid, reading, || self.age_ms(row.uid));
+        [row.sent_per_second, row.delivered_per_second, row.acked_per_second] = recent.rates;
+        row.no_consumer_since_ms = recent.no_consumer_since_ms.map_or(0, |at_ms| now.wall_ms_at(at_ms));
+        row.growing_since_ms = recent.growing_since_ms.map_or(0, |at_ms| now.wall_ms_at(at_ms));
+        symptoms.was_delivering = row.delivered_per_second > 0.0;
+        symptoms.unacknowledged_ms = recent.unacknowledged_ms;
+        symptoms.growing_ms = recent.growing_since_ms.map_or(0, |at_ms| now.monotonic_ms.abs_diff(at_ms));
+        symptoms.diagnose(row);
+    }
+}
+
+impl CopiedQueue {
+    fn of(queue: &QueueActivity<'_>, context: &WalkContext) -> Self {
+        let (numbers, reading) = (&queue.numbers, Reading::of(queue, context.now.monotonic_ms));
+        // 0 stands for an empty queue.
+        let age_ms =
+            |since_ms: Option<u64>| since_ms.map_or(0, |ms| context.machine_ms.saturating_sub(ms).max(1));
+        let length =
+            numbers.ready_count + numbers.leased_count + numbers.parked_count + numbers.leaving_count;
+        let row = v1::QueueStats {
+            name: numbers.name.to_owned(),
+            uid: numbers.uid,
+            shard: context.shard,
+            is_subscription: queue.kind == QueueKind::Subscription,
+            waiting: numbers.ready_count.saturating_sub(numbers.delayed_count),
+            delayed: numbers.delayed_count,
+            in_flight: numbers.leased_count,
+            parked: numbers.parked_count,
+            bytes: numbers.bytes,
+            groups: queue.group_count,
+            oldest_age_ms: age_ms(numbers.oldest_enqueued_ms),
+            consumers: reading.consumers,
+            fullness: fullness((length, queue.length_max), (numbers.bytes, queue.bytes_max)),
+            schedules: queue.schedule_count as u32,
+            dead_letter: queue.dead_letter.to_owned(),
+            is_dead_letter_target: context.dead_letter_targets.contains(&numbers.uid),
+            sent_total: numbers.sent_total,
+            delivered_total: numbers.delivered_total,
+            acked_total: numbers.acked_total,
+            read_at_ms: context.now.wall_ms,
+            ..v1::QueueStats::default()
+        };
+        let symptoms = QueueSymptoms {
+            waited_ms: age_ms(queue.waiting_since_ms),
+            has_deliverable: queue.has_offered || numbers.leased_count > 0,
+            drops_oldest: queue.drops_oldest,
+            ..QueueSymptoms::default()
+        };
+        Self { namespace: numbers.namespace.to_owned(), row, symptoms, reading, is_closed: queue.is_closed }
+    }
+}
+
+impl ShardWalk {
+    /// The queues that a caller may see. `is_visible` is asked once for each name, for all queries of the
+    /// caller that this walk answers.
+    pub fn view(self: Arc<Self>, viewer: &Viewer, is_visible: impl Fn(&str) -> bool) -> ShardView {
+        let known = self.views.lock().iter().find(|(one, _)| one == viewer).map(|(_, rows)| Arc::clone(rows));
+        let visible = known.unwrap_or_else(|| {
+            let mut visible = VisibleRows::default();
+            for (index, row) in self.rows_of(&viewer.namespace).iter().enumerate() {
+                if is_visible(&row.name) {
+                    visible.indexes.push(index);
+                    visible.totals.add_queue(row);
+                }
+            }
+            let (visible, mut views) = (Arc::new(visible), self.views.lock());
+            if views.len() == VIEWS_MAX {
+                views.pop_front();
+            }
+            views.push_back((viewer.clone(), Arc::clone(&visible)));
+            visible
+        });
+        ShardView { walk: self, namespace: viewer.namespace.clone(), visible }
+    }
+
+    fn rows_of(&self, namespace: &str) -> &[v1::QueueStats] {
+        self.by_namespace.get(namespace).map_or(&[], Vec::as_slice)
+    }
+
+    fn is_recent(&self, now_ms: MonotonicMs) -> bool {
+        now_ms - self.finished_ms < WALK_KEPT_MS
+    }
+}
+
+impl ShardView {
+    /// The shard.
+    #[must_use]
+    pub fn shard(&self) -> RaftGroupId {
+        self.walk.shard
+    }
+
+    /// The rows, by uid.
+    pub fn rows(&self) -> impl Iterator<Item = &v1::QueueStats> {
+        let all = self.walk.rows_of(&self.namespace);
+        self.visible.indexes.iter().map(|index| &all[*index])
+    }
+
+    /// The totals of the rows.
+    #[must_use]
+    pub fn totals(&self) -> &v1::QueueTotals {
+        &self.visible.totals
+    }
+}
