@@ -32,8 +32,8 @@ pub use import::ImportCommand;
 pub use message::{ConsumeArgs, ReceiveArgs, ReplyArgs, RequestArgs, SendArgs, SubscribeArgs};
 pub use policy::{PolicyArgs, PolicyCommand};
 pub use queue::{
-    ApplyArgs, CopyArgs, GroupOrder, GroupsArgs, PeekArgs, QueueCommand, QueueSettingsArgs, SelectionArgs,
-    SelectionJobArgs,
+    ApplyArgs, CopyArgs, GroupOrder, GroupsArgs, PeekArgs, QueueCommand, QueueSettingsArgs, ReplaceArgs,
+    SelectionArgs, SelectionJobArgs, StateArg,
 };
 pub use record::{RecordCommand, RecordPutArgs, RecordSelectionArgs, RecordWatchArgs};
 pub use run::{BenchArgs, DemoArgs, DevArgs, ServerArgs, Workload};

@@ -79,6 +79,7 @@ mod stream;
 mod trace;
 mod transaction;
 
+pub use admin::MessageState;
 /// The old name of [`SelectionAction`].
 pub use admin::SelectionAction as SiftAction;
 /// The old name of [`SelectionJob`].

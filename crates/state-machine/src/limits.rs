@@ -161,6 +161,9 @@ pub const DEAD_LETTER_SETTINGS_LEVEL: u32 = 5;
 /// Feature level of the options that other protocols need: late acks, details of a reject, owners of queues,
 /// and the options of consumers and purges. Below it the machine ignores their fields, as older replicas do.
 pub const GATEWAY_OPTIONS_LEVEL: u32 = 5;
+/// Feature level from which on a transaction can take messages by their sequences, and all nodes can select
+/// messages by state and by a part of the body.
+pub const TAKE_LEVEL: u32 = 6;
 /// Queues and kinds of records that begin with this belong to gateways. No policy applies to these queues.
 pub const GATEWAY_PREFIX: &str = "~gateway.";
 /// Longest key of a record, bytes.
@@ -194,6 +197,11 @@ pub const REQUEST_WINDOW_MS: u64 = 120_000;
 
 /// Most messages that one peek examines; it returns where to go on.
 pub const PEEK_STEPS_MAX: usize = 16_384;
+/// Most leases, or delayed messages, that one peek goes through to find the next ones by sequence. If a queue
+/// has more, they are not rare, and the peek walks its messages instead.
+pub const PEEK_INDEX_ENTRIES_MAX: usize = 16 * PEEK_STEPS_MAX;
+/// Most groups that one read compares in a search for the oldest ones.
+pub const GROUP_STEPS_MAX: usize = 4_096;
 /// Most messages that one command deletes by sequence, or purges one by one.
 pub const DELETE_MESSAGES_MAX: usize = 16_384;
 /// Most messages that one command or sweep drops from a queue over its limits; the rest is due in the next

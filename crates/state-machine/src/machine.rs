@@ -31,8 +31,8 @@ mod transact;
 pub use activity::QueueActivity;
 pub use interface::{
     Changes, Conditions, ConsumerInfo, DelayedPage, Entry, GroupInfo, GroupPage, Holder, LoadError,
-    MachineKind, MessagePage, MessageState, OutboxMessage, OutboxPage, PeekQuery, PeekedMessage, QueueInfo,
-    QueueNumbers, ReplayTask, RowChange, TransferInfo, TransferRoute,
+    MachineKind, MessagePage, MessageState, OutboxMessage, OutboxPage, PeekQuery, PeekScope, PeekedMessage,
+    QueueInfo, QueueNumbers, ReplayTask, RowChange, StateFilter, TransferInfo, TransferRoute,
 };
 
 /// The replicated state of one Raft group.

@@ -112,6 +112,9 @@ pub enum QueueCommand {
         #[arg(long)]
         parked: bool,
     },
+    /// Remove a message that is not in flight and send one with another body, both or neither: for example to
+    /// correct a dead letter. Headers and keys are kept, except for the dead-letter headers.
+    Replace(ReplaceArgs),
     /// Copy messages to another queue, which may be in another cluster. The originals stay, and consumers do
     /// not notice.
     Copy(CopyArgs),
@@ -150,12 +153,46 @@ pub struct SelectionArgs {
     /// Only messages whose body begins with this text.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub body_prefix: String,
+    /// Only messages whose body contains this text.
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    pub body_contains: String,
+    /// Only messages in this state.
+    #[arg(long, value_enum)]
+    pub state: Option<StateArg>,
     /// Only messages sent at least this long ago, such as 15m.
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub older: Option<u64>,
     /// Only messages sent at most this long ago.
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     pub newer: Option<u64>,
+}
+
+/// States that messages are selected by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum StateArg {
+    /// Waits for a consumer, or for earlier messages of its group.
+    Ready,
+    /// Waits for a time.
+    Delayed,
+    /// In flight.
+    Leased,
+    /// Waits until it is redriven.
+    Parked,
+}
+
+/// Arguments of `queue replace`.
+#[derive(Debug, Args)]
+pub struct ReplaceArgs {
+    /// The queue that has the message.
+    #[arg(value_name = "QUEUE")]
+    pub name: String,
+    /// Sequence of the message, as `queue peek` shows it.
+    pub sequence: u64,
+    /// Queue or topic to send the new message to; it may be the same queue.
+    #[arg(long, value_name = "TARGET")]
+    pub to: String,
+    /// Body of the new message.
+    pub body: String,
 }
 
 /// Arguments of `queue delete-messages`, `redrive` and `move`.
@@ -210,7 +247,7 @@ pub struct PeekArgs {
     /// Most messages to show.
     #[arg(long, short = 'n', default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub count: u64,
-    /// Start at this sequence. Default: the oldest message.
+    /// Start at this sequence. Default: the oldest message, or the newest with --newest-first.
     #[arg(long, value_name = "SEQUENCE", default_value_t = 0, hide_default_value = true)]
     pub from: u64,
     #[command(flatten)]
@@ -219,11 +256,17 @@ pub struct PeekArgs {
     #[arg(long, value_name = "SEQUENCE")]
     pub sequence: Vec<u64>,
     /// Only delayed messages, the next due first.
-    #[arg(long, conflicts_with_all = ["from", "group", "parked", "filter", "body_prefix", "older", "newer", "sequence"])]
+    #[arg(long, conflicts_with_all = ["from", "group", "parked", "filter", "body_prefix", "body_contains", "state", "older", "newer", "sequence", "newest_first"])]
     pub delayed: bool,
     /// Only parked messages, such as those that have used up their deliveries.
     #[arg(long)]
     pub parked: bool,
+    /// Begin with the newest message, and go on to older ones.
+    #[arg(long)]
+    pub newest_first: bool,
+    /// Show only the first N bytes of each body; 0 for none.
+    #[arg(long, value_name = "N")]
+    pub body_bytes: Option<u32>,
     /// Show headers and the other fields of a message, too.
     #[arg(long)]
     pub headers: bool,
@@ -255,6 +298,10 @@ pub struct GroupsArgs {
     /// Order of the groups.
     #[arg(long, value_enum, default_value_t = GroupOrder::Backlog)]
     pub sort: GroupOrder,
+    /// Oldest first, found by the cluster: quicker than --sort age if there are many groups. Shows at most
+    /// 1,000.
+    #[arg(long, conflicts_with = "sort")]
+    pub oldest: bool,
 }
 
 /// Arguments of `apply`.

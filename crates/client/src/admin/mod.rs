@@ -12,6 +12,7 @@ mod messages;
 mod peek;
 mod policies;
 mod purge;
+mod replace;
 mod schedules;
 mod selection_job;
 mod settings;
@@ -29,7 +30,9 @@ pub use dead_letter_reason::DeadLetterReason;
 pub use log::{LogMessage, LogPage, Mark, Place};
 pub use members::{NodeChange, Placement, Upgrade};
 pub use messages::DeletedMessages;
-pub use peek::{Holder, OrderingGroup, ParkedReason, PastDelivery, Peek, PeekPage, PeekState, Peeked};
+pub use peek::{
+    Holder, MessageState, OrderingGroup, ParkedReason, PastDelivery, Peek, PeekPage, PeekState, Peeked,
+};
 pub use policies::{AppliedPolicy, Policy};
 pub use purge::PurgeOptions;
 pub use schedules::{Schedule, ScheduleInfo};

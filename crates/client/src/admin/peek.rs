@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use phalanx_proto::v1;
 
+use super::replace::unsupported;
 use super::{Admin, Selection, system_time};
 use crate::call::Idempotency;
 use crate::client::queues_client;
@@ -13,6 +14,9 @@ use crate::error::Error;
 use crate::id::Id;
 use crate::limits;
 use crate::message::Message;
+
+/// Groups that are read from older nodes, which cannot order them, to find old ones.
+const UNORDERED_GROUPS_MAX: usize = 10_000;
 
 /// Selects the messages that [`Admin::peek`] returns.
 ///
@@ -24,7 +28,7 @@ use crate::message::Message;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peek {
-    /// Sequence to start at; 0: the oldest message.
+    /// Sequence to start at; 0: the oldest message, or the newest with `newest_first`.
     pub from_sequence: u64,
     /// Most messages per page, 1 to 1,000; 0 stands for 10.
     pub max_messages: u32,
@@ -43,9 +47,61 @@ pub struct Peek {
     pub sent_from: Option<SystemTime>,
     /// Only messages that were sent before this time.
     pub sent_until: Option<SystemTime>,
+    /// Only messages whose bodies contain these bytes.
+    pub body_contains: Bytes,
+    /// Only messages in this state.
+    pub state: Option<MessageState>,
+    /// Bodies are cut to this many bytes, after the conditions were checked; `Some(0)`: no bodies.
+    pub body_bytes_max: Option<u32>,
+    /// By falling sequence: [`PeekPage::next_sequence`] then continues with older messages.
+    pub newest_first: bool,
 }
 
-/// A page of messages, in the order of their sequences.
+impl From<Selection> for Peek {
+    /// The first page of the selected messages.
+    fn from(which: Selection) -> Self {
+        let Selection {
+            sequences,
+            group,
+            filter,
+            body_prefix,
+            sent_from,
+            sent_until,
+            parked,
+            body_contains,
+            state,
+        } = which;
+        Self {
+            sequences,
+            group,
+            filter,
+            body_prefix,
+            sent_from,
+            sent_until,
+            parked,
+            body_contains,
+            state,
+            ..Self::default()
+        }
+    }
+}
+
+/// A state that messages are selected by. See [`PeekState`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MessageState {
+    /// Waits for a consumer, or for earlier messages of its group.
+    #[default]
+    Ready,
+    /// Hidden from consumers for some time.
+    Delayed,
+    /// In flight.
+    Leased,
+    /// Hidden from consumers until it is redriven.
+    Parked,
+}
+
+/// A page of messages, by rising or falling sequence.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeekPage {
     /// There may be fewer than requested, or none, although more follow, because the work for one page is
@@ -53,6 +109,9 @@ pub struct PeekPage {
     pub messages: Vec<Peeked>,
     /// Where the next page begins; `None`: this was the last.
     pub next_sequence: Option<u64>,
+    /// Messages that were compared with the conditions for this page. Those of other groups and states do not
+    /// count. Older nodes count only the messages that they return.
+    pub looked_at: u64,
 }
 
 /// A message of a queue, as [`Admin::peek`] shows it.
@@ -77,8 +136,10 @@ pub struct Peeked {
     /// The last 16 attempts that have ended, oldest first. A queue remembers 16,384 of them for all its
     /// messages together.
     pub past: Vec<PastDelivery>,
-    /// The message.
+    /// The message. Its body may be cut: see [`Peek::body_bytes_max`].
     pub message: Message,
+    /// Length of the whole body, bytes.
+    pub body_len: u64,
 }
 
 /// A delivery after which the message was returned.
@@ -159,6 +220,8 @@ pub struct OrderingGroup {
     pub oldest_age: Duration,
     /// The consumer that has messages of the group in flight; `None` if there is none.
     pub holder: Option<Holder>,
+    /// Sequence of the group's first message; 0 from older nodes.
+    pub first_sequence: u64,
 }
 
 impl Admin {
@@ -166,21 +229,44 @@ impl Admin {
     /// Linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// [`Error::QueueNotFound`]; an error that [is unsupported](Error::is_unsupported) if an older node is
+    /// asked for the newest first.
     pub async fn peek(&self, queue: &str, peek: Peek) -> Result<PeekPage, Error> {
         let key = self.client.key(queue);
-        let (sequences, filter, body_prefix) = (peek.sequences, peek.filter, peek.body_prefix);
-        let (sent_from, sent_until) = (peek.sent_from, peek.sent_until);
-        let which =
-            Selection { sequences, filter, body_prefix, sent_from, sent_until, ..Selection::default() };
+        let Peek {
+            sequences,
+            group,
+            filter,
+            body_prefix,
+            sent_from,
+            sent_until,
+            parked,
+            body_contains,
+            state,
+            ..
+        } = peek;
+        let which = Selection {
+            sequences,
+            group,
+            filter,
+            body_prefix,
+            sent_from,
+            sent_until,
+            parked,
+            body_contains,
+            state,
+        };
+        let which = which.normalized();
         let request = v1::PeekRequest {
             selection: which.to_wire(),
             namespace: self.namespace(),
             name: queue.to_owned(),
             from_sequence: peek.from_sequence,
             max_messages: peek.max_messages,
-            group: peek.group,
-            parked: peek.parked,
+            group: which.group.clone(),
+            parked: which.parked,
+            body_bytes_max: peek.body_bytes_max,
+            newest_first: peek.newest_first,
             ..v1::PeekRequest::default()
         };
         let response = self
@@ -192,10 +278,19 @@ impl Admin {
             })
             .await?;
         let next_sequence = (response.next_sequence != 0).then_some(response.next_sequence);
-        Ok(PeekPage {
-            messages: response.messages.into_iter().map(Peeked::from_wire).collect(),
-            next_sequence,
-        })
+        let (returned, mut messages) = (response.messages.len() as u64, response.messages);
+        let is_from_older_node = response.looked_at.is_none();
+        if is_from_older_node {
+            if peek.newest_first {
+                return Err(unsupported("a node of an older version cannot show the newest messages first"));
+            }
+            messages.retain(|peeked| meets_newer_conditions(peeked, &which));
+        }
+        let mut messages: Vec<Peeked> = messages.into_iter().map(Peeked::from_wire).collect();
+        if let Some(bytes_max) = peek.body_bytes_max.filter(|_| is_from_older_node) {
+            messages.iter_mut().for_each(|peeked| peeked.message.body.truncate(bytes_max as usize));
+        }
+        Ok(PeekPage { messages, next_sequence, looked_at: response.looked_at.unwrap_or(returned) })
     }
 
     /// A page of the ordering groups that have messages, and the token of the next page (`None`: this was the
@@ -209,12 +304,38 @@ impl Admin {
         page_size: u32,
         page_token: Option<String>,
     ) -> Result<(Vec<OrderingGroup>, Option<String>), Error> {
+        self.list_groups(queue, page_size, page_token.unwrap_or_default(), v1::GroupOrder::Unspecified).await
+    }
+
+    /// The `most` ordering groups whose first messages are the oldest, oldest first; at most 1,000. Older
+    /// nodes cannot order groups: then these are the oldest of the first 10,000.
+    ///
+    /// # Errors
+    /// [`Error::QueueNotFound`].
+    pub async fn oldest_groups(&self, queue: &str, most: u32) -> Result<Vec<OrderingGroup>, Error> {
+        let (mut groups, _) = self.list_groups(queue, most, String::new(), v1::GroupOrder::Oldest).await?;
+        if groups.iter().any(|group| group.first_sequence == 0) {
+            groups = self.groups(queue, UNORDERED_GROUPS_MAX).await?;
+            groups.sort_by_key(|group| std::cmp::Reverse(group.oldest_age));
+        }
+        groups.truncate(most as usize);
+        Ok(groups)
+    }
+
+    async fn list_groups(
+        &self,
+        queue: &str,
+        page_size: u32,
+        page_token: String,
+        order: v1::GroupOrder,
+    ) -> Result<(Vec<OrderingGroup>, Option<String>), Error> {
         let key = self.client.key(queue);
         let request = v1::ListGroupsRequest {
             namespace: self.namespace(),
             name: queue.to_owned(),
             page_size,
-            page_token: page_token.unwrap_or_default(),
+            page_token,
+            order_by: order.into(),
         };
         let response = self
             .client
@@ -248,6 +369,25 @@ impl Admin {
     }
 }
 
+/// Checks the conditions that older nodes ignore.
+fn meets_newer_conditions(peeked: &v1::PeekedMessage, which: &Selection) -> bool {
+    let (body, part) =
+        (peeked.message.as_ref().map_or(&[][..], |message| &message.body), &which.body_contains);
+    which.state.is_none_or(|state| state.to_wire() == peeked.state())
+        && (part.is_empty() || body.windows(part.len()).any(|window| window == part))
+}
+
+impl MessageState {
+    pub(super) fn to_wire(self) -> v1::PeekedState {
+        match self {
+            Self::Ready => v1::PeekedState::Ready,
+            Self::Delayed => v1::PeekedState::Delayed,
+            Self::Leased => v1::PeekedState::Leased,
+            Self::Parked => v1::PeekedState::Parked,
+        }
+    }
+}
+
 impl Peeked {
     pub(super) fn from_wire(peeked: v1::PeekedMessage) -> Self {
         let left = Duration::from_millis(peeked.left_ms);
@@ -269,6 +409,7 @@ impl Peeked {
             v1::ParkedReason::DeadLetterCycle => ParkedReason::DeadLetterCycle,
             v1::ParkedReason::Unspecified => ParkedReason::Other,
         });
+        let message = Message::from_wire(peeked.message.unwrap_or_default());
         Self {
             sequence: peeked.sequence,
             enqueued: system_time(peeked.enqueued_ms),
@@ -280,7 +421,9 @@ impl Peeked {
                 .then(|| ReturnReason::from_wire(peeked.returned)),
             ttl_left: (peeked.ttl_left_ms != 0).then(|| Duration::from_millis(peeked.ttl_left_ms)),
             past: peeked.past.into_iter().map(PastDelivery::from_wire).collect(),
-            message: Message::from_wire(peeked.message.unwrap_or_default()),
+            // Older nodes send whole bodies, and no length.
+            body_len: peeked.body_bytes.max(message.body.len() as u64),
+            message,
         }
     }
 }
@@ -310,6 +453,7 @@ impl OrderingGroup {
             leased: group.leased,
             oldest_age: Duration::from_millis(group.oldest_age_ms),
             holder: group.holder.map(Holder::from_wire),
+            first_sequence: group.first_sequence,
         }
     }
 }

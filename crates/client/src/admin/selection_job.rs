@@ -6,7 +6,7 @@ use bytes::Bytes;
 use phalanx_proto::v1;
 use tokio::time::Instant;
 
-use super::Admin;
+use super::{Admin, MessageState};
 use crate::call::Idempotency;
 use crate::client::queues_client;
 use crate::error::Error;
@@ -35,9 +35,21 @@ pub struct Selection {
     pub sent_until: Option<SystemTime>,
     /// Only parked messages. In a subscription only these can be deleted and moved.
     pub parked: bool,
+    /// Messages whose bodies contain these bytes. A job with this needs feature level 6.
+    pub body_contains: Bytes,
+    /// Messages in this state. A job with another one than parked needs feature level 6.
+    pub state: Option<MessageState>,
 }
 
 impl Selection {
+    /// Asks for parked messages in the way that all nodes know.
+    pub(super) fn normalized(self) -> Self {
+        match self.state {
+            Some(MessageState::Parked) => Self { parked: true, state: None, ..self },
+            _ => self,
+        }
+    }
+
     /// The conditions that have no field of their own in requests: all but `group` and `parked`. `None` if
     /// there are none.
     pub(super) fn to_wire(&self) -> Option<v1::Selection> {
@@ -47,6 +59,8 @@ impl Selection {
             body_prefix: self.body_prefix.clone(),
             sent_from_ms: self.sent_from.map_or(0, unix_ms),
             sent_until_ms: self.sent_until.map_or(0, unix_ms),
+            body_contains: self.body_contains.clone(),
+            state: self.state.map_or(0, |state| state.to_wire().into()),
         };
         (selection != v1::Selection::default()).then_some(selection)
     }
@@ -123,13 +137,18 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// [`Error::QueueNotFound`]; an error that [is unsupported](Error::is_unsupported) for a condition that
+    /// some node may not know, since that node would ignore it and take too much.
     pub async fn run_on_selection(
         &self,
         queue: &str,
         which: Selection,
         action: SelectionAction,
     ) -> Result<SelectionJob, Error> {
+        let which = which.normalized();
+        if !which.body_contains.is_empty() || which.state.is_some() {
+            self.lookup_at_take_level(queue, "a selection by state or by a part of the body").await?;
+        }
         let info = self.queue_info(queue).await?;
         let (action, target) = match action {
             SelectionAction::Count => (v1::SiftAction::Count, String::new()),

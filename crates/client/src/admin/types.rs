@@ -119,6 +119,11 @@ pub struct QueueInfo {
     pub priorities: Vec<PriorityInfo>,
     /// Messages that were dropped because the queue was full, since it was created.
     pub dropped_total: u64,
+    /// While no consumer is attached: the one whose stream ended last. Known only if that was at the present
+    /// leader.
+    pub last_consumer: Option<ConsumerInfo>,
+    /// When that stream ended, by the cluster's clock.
+    pub last_consumer_left: Option<SystemTime>,
 }
 
 /// The backlog of one priority.
@@ -167,11 +172,17 @@ impl QueueInfo {
                 })
                 .collect(),
             dropped_total: info.dropped_total,
+            last_consumer: info.last_consumer.map(ConsumerInfo::from_wire),
+            last_consumer_left: non_zero(info.last_consumer_left_ms).map(system_time),
         }
     }
 }
 
 /// A consumer of a queue.
+///
+/// `user`, `address`, `since` and `acked_total` describe its stream to the present leader, and begin anew when
+/// it connects again. They are empty for a consumer without a stream, such as a
+/// [`Receiver`](crate::Receiver), and if the leader runs an older version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerInfo {
     /// Id of the consumer; `None` if the server sent no valid one.
@@ -188,6 +199,14 @@ pub struct ConsumerInfo {
     pub priority: u32,
     /// Whether the consumer waits for another one, which is active.
     pub stands_by: bool,
+    /// Who opened the stream, such as `user:ann`; empty without access control.
+    pub user: String,
+    /// Where the stream comes from, such as `10.0.4.17:51234`; empty for a gateway in a node.
+    pub address: String,
+    /// When the consumer attached, by the cluster's clock.
+    pub since: Option<SystemTime>,
+    /// Messages that it has acknowledged since then.
+    pub acked_total: u64,
 }
 
 impl ConsumerInfo {
@@ -200,6 +219,10 @@ impl ConsumerInfo {
             window_messages: info.window_messages,
             priority: info.priority,
             stands_by: info.stands_by,
+            user: info.user,
+            address: info.address,
+            since: non_zero(info.since_ms).map(system_time),
+            acked_total: info.acked_total,
         }
     }
 }

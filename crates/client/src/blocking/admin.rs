@@ -7,6 +7,7 @@ use crate::admin::{
 };
 use crate::admin::{History, QueueStats, QueueStatsPage, QueueStatsQuery};
 use crate::error::Error;
+use crate::message::Message;
 
 /// Like [`crate::Admin`], but its calls block.
 #[derive(Clone)]
@@ -65,6 +66,8 @@ impl Admin {
         peek(queue: &str, peek: Peek) -> PeekPage;
         delayed_page(queue: &str, page_size: u32, page_token: Option<String>) -> (Vec<Peeked>, Option<String>);
         groups(queue: &str, most: usize) -> Vec<OrderingGroup>;
+        oldest_groups(queue: &str, most: u32) -> Vec<OrderingGroup>;
+        replace_message(queue: &str, sequence: u64, target: &str, message: Message) -> ();
         status() -> ClusterStatus;
         topology(queue: &str) -> Topology;
     }

@@ -3,6 +3,7 @@
 //! Invariant: hop count and principal are read from metadata on the peer listener only. On the client
 //! listener the same names mean nothing, so that nobody can speak for somebody else.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use tonic::{Request, Status};
@@ -31,6 +32,8 @@ pub enum Listener {
 pub struct Caller {
     /// The name that was proven, if any.
     pub principal: Principal,
+    /// Where a consumer's stream comes from, for listings. Other calls have none.
+    pub address: Option<SocketAddr>,
     /// A peer has forwarded the call: it must not be forwarded again.
     pub is_forwarded: bool,
     /// Time the caller gives the call (`grpc-timeout`), at most [`UNARY_DEADLINE_DEFAULT`] for unary calls.
@@ -48,7 +51,7 @@ impl Caller {
         if listener == Listener::Client {
             // The listener has put it there, never the client.
             let principal = request.extensions().get().cloned().unwrap_or(Principal::Anonymous);
-            return Ok(Self { principal, is_forwarded: false, timeout });
+            return Ok(Self { principal, address: None, is_forwarded: false, timeout });
         }
         let forwarded = match metadata.get(HOP_HEADER).map(|hop| hop.as_bytes()) {
             Some(b"1") => true,
@@ -62,7 +65,7 @@ impl Caller {
             .get(PRINCIPAL_HEADER)
             .and_then(|text| Principal::from_header(text.to_str().ok()?))
             .ok_or_else(|| status::unauthenticated("a forwarded call without a valid phalanx-principal"))?;
-        Ok(Self { principal, is_forwarded: forwarded, timeout })
+        Ok(Self { principal, address: None, is_forwarded: forwarded, timeout })
     }
 
     /// The time a unary call may take.

@@ -164,6 +164,8 @@ pub fn queue_info_to_proto(
         marks: info.marks.into_iter().map(|(name, sequence)| v1::Mark { name, sequence }).collect(),
         expired_total: info.expired_total,
         dropped_total: info.dropped_total,
+        last_consumer: None,
+        last_consumer_left_ms: 0,
         parked: info.parked_count,
         leaving: info.leaving_count,
         dead_lettered_total: info.dead_letter_total,
@@ -187,6 +189,7 @@ fn consumer_to_proto(consumer: ConsumerInfo) -> v1::ConsumerInfo {
         window_messages: consumer.window_messages,
         priority: consumer.priority,
         stands_by: consumer.is_standby,
+        ..v1::ConsumerInfo::default()
     }
 }
 

@@ -5,6 +5,7 @@
 //! the outcome of any other transport error is unknown.
 
 use std::future::Future;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::Stream;
@@ -22,7 +23,11 @@ use tonic_prost::ProstCodec;
 use crate::auth::authorize::Rule;
 use crate::auth::caller::{Caller, HOP_HEADER, PRINCIPAL_HEADER};
 use crate::config::GRPC_MESSAGE_BYTES_MAX;
+use crate::net::listener::connection::ClientConnection;
 use crate::status::{self, Reason};
+
+/// Metadata: the address of the client whose stream is forwarded. Older nodes send none.
+const ADDRESS_HEADER: &str = "phalanx-address";
 
 /// Another node that leads a group.
 #[derive(Clone)]
@@ -117,13 +122,25 @@ where
     A: Message + Default + Send + Sync + 'static,
     S: Stream<Item = Q> + Send + 'static,
 {
-    let request = request(caller, frames)?;
+    let mut request = request(caller, frames)?;
+    if let Some(address) = caller.address.and_then(|address| address.to_string().parse().ok()) {
+        request.metadata_mut().insert(ADDRESS_HEADER, address);
+    }
     let mut grpc = client(remote);
     grpc.ready().await.map_err(|error| unreachable_error(remote, &error))?;
     let codec = ProstCodec::<Q, A>::default();
     grpc.streaming(request, PathAndQuery::from_static(rule.path), codec)
         .await
         .map_err(|error| stream_error(remote, error))
+}
+
+/// Where the client of a stream is. Only a peer may say that, never the client itself.
+#[must_use]
+pub fn client_address<T>(caller: &Caller, request: &Request<T>) -> Option<SocketAddr> {
+    if caller.is_forwarded {
+        return request.metadata().get(ADDRESS_HEADER)?.to_str().ok()?.parse().ok();
+    }
+    request.extensions().get::<ClientConnection>()?.address
 }
 
 /// Converts an error of a forwarded stream for its client. The outcome of what was not answered is unknown:

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 use phalanx_state_machine::command::{QueueKind, QueueSettings};
-use phalanx_state_machine::limits::GATEWAY_OPTIONS_LEVEL;
+use phalanx_state_machine::limits::{GATEWAY_OPTIONS_LEVEL, TAKE_LEVEL};
 use phalanx_state_machine::reply::Rejection;
 use tonic::Status;
 
@@ -123,17 +123,28 @@ fn check_level(state: &NodeState, check: impl Fn(&Catalog) -> Result<(), Rejecti
 /// # Errors
 /// `INVALID_ARGUMENT`, with the command that upgrades the cluster; `UNAVAILABLE` before the level is known.
 pub fn check_option_level(state: &NodeState, field: &str) -> Result<(), Status> {
+    missing_level(state, GATEWAY_OPTIONS_LEVEL)?.map_or(Ok(()), |why| Err(status::invalid(field, why)))
+}
+
+/// Checks that all nodes know a field of [`TAKE_LEVEL`]. Otherwise it would be ignored.
+///
+/// # Errors
+/// `UNSUPPORTED`, with the command that upgrades the cluster; `UNAVAILABLE` before the level is known.
+pub fn check_take_level(state: &NodeState, field: &str) -> Result<(), Status> {
+    let refusal = |why| status::new(Reason::Unsupported, format!("{field}: {why}"));
+    missing_level(state, TAKE_LEVEL)?.map(refusal).map_or(Ok(()), Err)
+}
+
+/// What to tell the caller if the cluster is below the level `needed`.
+fn missing_level(state: &NodeState, needed: u32) -> Result<Option<String>, Status> {
     let level = state.catalog().group.read(|machine| {
         machine.catalog_state().filter(|catalog| catalog.cluster().is_some()).map(Catalog::level)
     });
-    match level.ok_or_else(|| status::unavailable("this node does not know the catalog yet"))? {
-        GATEWAY_OPTIONS_LEVEL.. => Ok(()),
-        level => Err(status::invalid(
-            field,
-            format_args!(
-                "needs feature level {GATEWAY_OPTIONS_LEVEL}, and the cluster is at {level}: when all nodes \
-                 run this version, run `phalanx cluster upgrade`"
-            ),
-        )),
-    }
+    let level = level.ok_or_else(|| status::unavailable("this node does not know the catalog yet"))?;
+    Ok((level < needed).then(|| {
+        format!(
+            "needs feature level {needed}, and the cluster is at {level}: when all nodes run this version, run \
+             `phalanx cluster upgrade`"
+        )
+    }))
 }

@@ -138,6 +138,10 @@ pub struct Transaction {
     /// and request.
     #[prost(message, repeated, tag = "6")]
     pub sends: Vec<Send>,
+    /// Messages that are removed without a delivery; at most one item for each queue. All of them must be
+    /// there and not in flight. From [`TAKE_LEVEL`](crate::limits::TAKE_LEVEL) on.
+    #[prost(message, repeated, tag = "7")]
+    pub takes: Vec<DeleteMessages>,
 }
 
 impl Transaction {

@@ -303,7 +303,31 @@ pub struct PeekQuery<'a> {
     pub bytes_max: u64,
 }
 
-/// Messages of a queue, read without delivering them, in sequence order.
+/// Narrows a [`PeekQuery`], and gives its direction.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PeekScope<'a> {
+    /// By falling sequence; [`PeekQuery::from`] 0 then stands for the newest message.
+    pub newest_first: bool,
+    /// Only messages in this state.
+    pub state: Option<StateFilter>,
+    /// Only messages with these sequences, which must rise; empty: any.
+    pub sequences: &'a [Sequence],
+}
+
+/// A state that messages are selected by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateFilter {
+    /// See [`MessageState::Ready`].
+    Ready,
+    /// Waits for a time, by either clock.
+    Delayed,
+    /// See [`MessageState::Leased`].
+    Leased,
+    /// See [`MessageState::Parked`].
+    Parked,
+}
+
+/// Messages of a queue, read without delivering them, in the order that was asked for.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MessagePage {
     /// May be empty although there are more: the work for a page is bounded.
@@ -400,7 +424,7 @@ pub struct Holder {
 /// A page of a queue's ordering groups that have messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupPage {
-    /// In an internal order that changes of the queue do not disturb.
+    /// Unless the oldest were asked for: in an internal order that changes of the queue do not disturb.
     pub groups: Vec<GroupInfo>,
     /// The last position that was read: the next page begins behind it. `None`: there are no more.
     pub next: Option<u64>,
@@ -415,6 +439,8 @@ pub struct GroupInfo {
     pub message_count: u64,
     /// Of those, under a lease.
     pub leased_count: u64,
+    /// Sequence of its first message.
+    pub first_sequence: Sequence,
     /// Enqueue time of its first message, machine time, ms.
     pub oldest_enqueued_ms: TimestampMs,
     /// The consumer that holds the leases; `None`: nothing is leased.

@@ -3,8 +3,8 @@
 use std::ops::Bound;
 
 use super::{
-    DelayedPage, GroupPage, Machine, MachineKind, MessagePage, OutboxPage, PeekQuery, QueueInfo,
-    QueueNumbers, ReplayTask, TransferRoute,
+    DelayedPage, GroupInfo, GroupPage, Machine, MachineKind, MessagePage, OutboxPage, PeekQuery, PeekScope,
+    QueueInfo, QueueNumbers, ReplayTask, StateFilter, TransferRoute,
 };
 use crate::catalog::Catalog;
 use crate::command::{QueueKind, QueueSettings, Send, Transfer};
@@ -188,7 +188,8 @@ impl Machine {
     pub fn log_page(&self, uid: QueueUid, query: &PeekQuery<'_>) -> Option<(MessagePage, Sequence)> {
         let topic = self.topics.get(&uid)?;
         let first = topic.first_readable();
-        let mut page = topic.peek(&PeekQuery { from: query.from.max(first), ..*query }, None);
+        let mut page =
+            topic.peek(&PeekQuery { from: query.from.max(first), ..*query }, &PeekScope::default(), None);
         page.messages.retain(|seen| topic.is_readable(seen.sequence));
         Some((page, first))
     }
@@ -223,7 +224,19 @@ impl Machine {
     /// [`crate::limits::PEEK_STEPS_MAX`] steps.
     #[must_use]
     pub fn peek(&self, uid: QueueUid, query: &PeekQuery<'_>) -> Option<MessagePage> {
-        self.queue(uid).map(|queue| queue.peek(query, self.topic_of(queue)))
+        self.peek_in(uid, query, &PeekScope::default())
+    }
+
+    /// As [`Self::peek`], within a scope. Parked, leased and delayed messages are found without walking the
+    /// others: see [`crate::limits::PEEK_INDEX_ENTRIES_MAX`].
+    #[must_use]
+    pub fn peek_in(
+        &self,
+        uid: QueueUid,
+        query: &PeekQuery<'_>,
+        scope: &PeekScope<'_>,
+    ) -> Option<MessagePage> {
+        self.queue(uid).map(|queue| queue.peek(query, scope, self.topic_of(queue)))
     }
 
     /// Reads messages of a queue that wait for a time, the next due first, behind the position `after` (time
@@ -242,7 +255,7 @@ impl Machine {
     /// Reads the parked messages of a queue. As [`Self::peek`].
     #[must_use]
     pub fn parked_page(&self, uid: QueueUid, query: &PeekQuery<'_>) -> Option<MessagePage> {
-        self.queue(uid).map(|queue| queue.parked_page(query, self.topic_of(queue)))
+        self.peek_in(uid, query, &PeekScope { state: Some(StateFilter::Parked), ..PeekScope::default() })
     }
 
     /// A page of a queue's ordering groups that have messages: at least `count_max` of them if there are so
@@ -250,6 +263,26 @@ impl Machine {
     #[must_use]
     pub fn group_page(&self, uid: QueueUid, after: Option<u64>, count_max: usize) -> Option<GroupPage> {
         self.queue(uid).map(|queue| queue.group_page(after, count_max))
+    }
+
+    /// The `count_max` oldest groups of a queue, oldest first, if its first
+    /// [`crate::limits::PEEK_STEPS_MAX`] messages show them. Otherwise, and for an unknown uid, `None`: go
+    /// through the groups with [`Self::oldest_groups_after`].
+    #[must_use]
+    pub fn oldest_groups_at_front(&self, uid: QueueUid, count_max: usize) -> Option<Vec<GroupInfo>> {
+        self.queue(uid)?.oldest_groups_at_front(count_max)
+    }
+
+    /// The `count_max` oldest of the [`crate::limits::GROUP_STEPS_MAX`] groups behind `after`, oldest first.
+    /// Otherwise as [`Self::group_page`].
+    #[must_use]
+    pub fn oldest_groups_after(
+        &self,
+        uid: QueueUid,
+        after: Option<u64>,
+        count_max: usize,
+    ) -> Option<GroupPage> {
+        self.queue(uid).map(|queue| queue.oldest_groups_after(after, count_max))
     }
 
     /// All queues of this shard, rising; then all topics.

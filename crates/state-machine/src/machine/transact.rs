@@ -1,5 +1,5 @@
-//! Transactions: one entry settles deliveries and sends messages over several queues of this shard, all of it
-//! or nothing.
+//! Transactions: one entry settles deliveries, takes waiting messages and sends messages over several queues
+//! of this shard, all of it or nothing.
 //!
 //! First every part is checked, and nothing is changed. Then all parts are executed, and none can fail. What
 //! a part sets off in other queues (a publish that a binding carries on) comes last, so that each part finds
@@ -11,7 +11,10 @@ use super::binding_transfer::Cascade;
 use super::{Machine, mark_touched, queue_gone, queue_mut};
 use crate::command::{Send, Settle, Transaction};
 use crate::ids::QueueUid;
-use crate::limits::{PLANS_COUNTED_LEVEL, SEND_BYTES_MAX, TRANSACTION_QUEUES_MAX, TRANSACTION_RESULTS_LEVEL};
+use crate::limits::{
+    DELETE_MESSAGES_MAX, PLANS_COUNTED_LEVEL, SEND_BYTES_MAX, TAKE_LEVEL, TRANSACTION_QUEUES_MAX,
+    TRANSACTION_RESULTS_LEVEL,
+};
 use crate::queue::{ApplyContext, GroupStateUpdates, SendPlan};
 use crate::reply::{Effect, Rejection, Reply, Sent};
 use crate::wall_clock::ApplyTime;
@@ -22,6 +25,10 @@ impl Machine {
         let Some(recording_queue) = queue_mut(&mut self.queues, &mut self.topics, command.uid) else {
             return queue_gone();
         };
+        // No node proposes this below the level. To skip the takes would leave their messages in two places.
+        if !command.takes.is_empty() && self.level < TAKE_LEVEL {
+            return Reply::Rejected(Rejection::Unsupported);
+        }
         mark_touched(&mut self.touched, recording_queue);
         let key = command.repetition_key();
         if let Some(reply) = recording_queue.reply_without_append(&key, now_ms) {
@@ -46,6 +53,7 @@ impl Machine {
     /// was deleted.
     fn remember_in_other_queues(&mut self, command: &Transaction, key: &Send, reply: &Reply) {
         let settled = command.settles.iter().map(|settle| settle.uid);
+        let settled = settled.chain(command.takes.iter().map(|take| take.uid));
         let others: BTreeSet<QueueUid> = settled.chain(command.sends.iter().map(|send| send.uid)).collect();
         for uid in others.into_iter().filter(|uid| *uid != command.uid) {
             let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, uid) else { continue };
@@ -59,6 +67,9 @@ impl Machine {
     /// Checks that every part can be executed, and plans the sends.
     fn check_parts(&mut self, command: &Transaction) -> Result<Vec<SendPlan>, Rejection> {
         check_shape(command)?;
+        for take in &command.takes {
+            self.served_queue(take.uid)?.check_take(take)?;
+        }
         let mut state_updates: BTreeMap<QueueUid, GroupStateUpdates<'_>> = BTreeMap::new();
         for settle in &command.settles {
             let queue = self.served_queue(settle.uid)?;
@@ -99,13 +110,17 @@ impl Machine {
         self.queue(uid).filter(|_| !self.expired.contains(&uid)).ok_or(Rejection::QueueGone)
     }
 
-    /// Settles first, then sends to queues, then publishes. Returns the results of the sends, in their order.
+    /// Takes first, since a settle may have the next message of a group delivered. Then settles, sends to
+    /// queues, and publishes. Returns the results of the sends, in their order.
     fn execute(
         &mut self,
         command: &Transaction,
         plans: Vec<SendPlan>,
         effects: &mut Vec<Effect>,
     ) -> Vec<Sent> {
+        for take in &command.takes {
+            self.with_queue(take.uid, effects, |queue, context| queue.delete_messages(context, take));
+        }
         for settle in &command.settles {
             self.with_queue(settle.uid, effects, |queue, context| queue.settle(context, settle));
         }
@@ -150,7 +165,7 @@ impl Machine {
 /// Refuses too many parts, too many bytes, and a queue that comes twice.
 fn check_shape(command: &Transaction) -> Result<(), Rejection> {
     let invalid = |text: String| Err(Rejection::Invalid(text));
-    let count = command.settles.len() + command.sends.len();
+    let count = command.takes.len() + command.settles.len() + command.sends.len();
     if count == 0 || count > TRANSACTION_QUEUES_MAX {
         return invalid(format!(
             "{count} queues in a transaction: 1 to {TRANSACTION_QUEUES_MAX} are allowed"
@@ -159,8 +174,13 @@ fn check_shape(command: &Transaction) -> Result<(), Rejection> {
     let settled: BTreeSet<(QueueUid, _)> =
         command.settles.iter().map(|Settle { uid, consumer, .. }| (*uid, *consumer)).collect();
     let sent_to: BTreeSet<_> = command.sends.iter().map(|send| (send.uid, send.outbox_target)).collect();
-    if settled.len() + sent_to.len() < count {
+    let taken_from: BTreeSet<QueueUid> = command.takes.iter().map(|take| take.uid).collect();
+    if taken_from.len() + settled.len() + sent_to.len() < count {
         return invalid("a queue comes twice in a transaction".into());
+    }
+    let taken: usize = command.takes.iter().map(|take| take.sequences.len()).sum();
+    if taken > DELETE_MESSAGES_MAX {
+        return invalid(format!("a transaction takes {taken} messages, at most {DELETE_MESSAGES_MAX}"));
     }
     let messages = command.sends.iter().flat_map(|send| &send.messages);
     let bytes: u64 = messages.map(|message| message.payload.len() as u64).sum();

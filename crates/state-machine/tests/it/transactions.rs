@@ -192,6 +192,7 @@ impl World {
             request: (!is_numbered).then(|| id(1_000 + self.requests)),
             settles: settles.into_values().collect(),
             sends: vec![send(TOPIC), send(OUTPUT)],
+            takes: Vec::new(),
         };
         let reply = self.apply(CommandKind::Transaction(transaction.clone()));
         self.numbered += u64::from(is_numbered);

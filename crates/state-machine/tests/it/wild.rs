@@ -382,6 +382,12 @@ fn transaction(rng: &mut Rng) -> CommandKind {
         sends: (0..rng.below(3))
             .map(|_| Send { producer: None, producer_sequence: 0, request: None, ..send(rng) })
             .collect(),
+        takes: (0..rng.below(4) / 2)
+            .map(|_| DeleteMessages {
+                uid: uid(rng),
+                sequences: (0..rng.below(3)).map(|_| number(rng)).collect(),
+            })
+            .collect(),
     })
 }
 

@@ -51,6 +51,11 @@ class PeekedState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PEEKED_STATE_PARKED: _ClassVar[PeekedState]
     PEEKED_STATE_LEAVING: _ClassVar[PeekedState]
 
+class GroupOrder(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    GROUP_ORDER_UNSPECIFIED: _ClassVar[GroupOrder]
+    GROUP_ORDER_OLDEST: _ClassVar[GroupOrder]
+
 class NodeChange(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     NODE_CHANGE_UNSPECIFIED: _ClassVar[NodeChange]
@@ -84,6 +89,8 @@ PEEKED_STATE_DELAYED: PeekedState
 PEEKED_STATE_LEASED: PeekedState
 PEEKED_STATE_PARKED: PeekedState
 PEEKED_STATE_LEAVING: PeekedState
+GROUP_ORDER_UNSPECIFIED: GroupOrder
+GROUP_ORDER_OLDEST: GroupOrder
 NODE_CHANGE_UNSPECIFIED: NodeChange
 NODE_CHANGE_DRAIN: NodeChange
 NODE_CHANGE_RESUME: NodeChange
@@ -328,18 +335,22 @@ class RedriveResponse(_message.Message):
     def __init__(self, redriven: _Optional[int] = ..., left: _Optional[int] = ...) -> None: ...
 
 class Selection(_message.Message):
-    __slots__ = ("sequences", "filter", "body_prefix", "sent_from_ms", "sent_until_ms")
+    __slots__ = ("sequences", "filter", "body_prefix", "sent_from_ms", "sent_until_ms", "body_contains", "state")
     SEQUENCES_FIELD_NUMBER: _ClassVar[int]
     FILTER_FIELD_NUMBER: _ClassVar[int]
     BODY_PREFIX_FIELD_NUMBER: _ClassVar[int]
     SENT_FROM_MS_FIELD_NUMBER: _ClassVar[int]
     SENT_UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
+    BODY_CONTAINS_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
     sequences: _containers.RepeatedScalarFieldContainer[int]
     filter: str
     body_prefix: bytes
     sent_from_ms: int
     sent_until_ms: int
-    def __init__(self, sequences: _Optional[_Iterable[int]] = ..., filter: _Optional[str] = ..., body_prefix: _Optional[bytes] = ..., sent_from_ms: _Optional[int] = ..., sent_until_ms: _Optional[int] = ...) -> None: ...
+    body_contains: bytes
+    state: PeekedState
+    def __init__(self, sequences: _Optional[_Iterable[int]] = ..., filter: _Optional[str] = ..., body_prefix: _Optional[bytes] = ..., sent_from_ms: _Optional[int] = ..., sent_until_ms: _Optional[int] = ..., body_contains: _Optional[bytes] = ..., state: _Optional[_Union[PeekedState, str]] = ...) -> None: ...
 
 class SiftRequest(_message.Message):
     __slots__ = ("namespace", "name", "uid", "action", "target", "from_sequence", "end_sequence", "group", "parked", "selection", "max_messages")
@@ -520,7 +531,7 @@ class GetQueueRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class QueueInfo(_message.Message):
-    __slots__ = ("queue", "ready", "leased", "delayed", "bytes", "groups", "oldest_age_ms", "next_sequence", "producers", "sent_total", "acked_total", "delivered_total", "redelivered_total", "consumers", "leader_node", "unseen", "marks", "expired_total", "parked", "leaving", "dead_lettered_total", "priorities", "dropped_total")
+    __slots__ = ("queue", "ready", "leased", "delayed", "bytes", "groups", "oldest_age_ms", "next_sequence", "producers", "sent_total", "acked_total", "delivered_total", "redelivered_total", "consumers", "leader_node", "unseen", "marks", "expired_total", "parked", "leaving", "dead_lettered_total", "priorities", "dropped_total", "last_consumer", "last_consumer_left_ms")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
     LEASED_FIELD_NUMBER: _ClassVar[int]
@@ -544,6 +555,8 @@ class QueueInfo(_message.Message):
     DEAD_LETTERED_TOTAL_FIELD_NUMBER: _ClassVar[int]
     PRIORITIES_FIELD_NUMBER: _ClassVar[int]
     DROPPED_TOTAL_FIELD_NUMBER: _ClassVar[int]
+    LAST_CONSUMER_FIELD_NUMBER: _ClassVar[int]
+    LAST_CONSUMER_LEFT_MS_FIELD_NUMBER: _ClassVar[int]
     queue: Queue
     ready: int
     leased: int
@@ -567,7 +580,9 @@ class QueueInfo(_message.Message):
     dead_lettered_total: int
     priorities: _containers.RepeatedCompositeFieldContainer[PriorityInfo]
     dropped_total: int
-    def __init__(self, queue: _Optional[_Union[Queue, _Mapping]] = ..., ready: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., bytes: _Optional[int] = ..., groups: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., next_sequence: _Optional[int] = ..., producers: _Optional[int] = ..., sent_total: _Optional[int] = ..., acked_total: _Optional[int] = ..., delivered_total: _Optional[int] = ..., redelivered_total: _Optional[int] = ..., consumers: _Optional[_Iterable[_Union[ConsumerInfo, _Mapping]]] = ..., leader_node: _Optional[int] = ..., unseen: _Optional[int] = ..., marks: _Optional[_Iterable[_Union[Mark, _Mapping]]] = ..., expired_total: _Optional[int] = ..., parked: _Optional[int] = ..., leaving: _Optional[int] = ..., dead_lettered_total: _Optional[int] = ..., priorities: _Optional[_Iterable[_Union[PriorityInfo, _Mapping]]] = ..., dropped_total: _Optional[int] = ...) -> None: ...
+    last_consumer: ConsumerInfo
+    last_consumer_left_ms: int
+    def __init__(self, queue: _Optional[_Union[Queue, _Mapping]] = ..., ready: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., bytes: _Optional[int] = ..., groups: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., next_sequence: _Optional[int] = ..., producers: _Optional[int] = ..., sent_total: _Optional[int] = ..., acked_total: _Optional[int] = ..., delivered_total: _Optional[int] = ..., redelivered_total: _Optional[int] = ..., consumers: _Optional[_Iterable[_Union[ConsumerInfo, _Mapping]]] = ..., leader_node: _Optional[int] = ..., unseen: _Optional[int] = ..., marks: _Optional[_Iterable[_Union[Mark, _Mapping]]] = ..., expired_total: _Optional[int] = ..., parked: _Optional[int] = ..., leaving: _Optional[int] = ..., dead_lettered_total: _Optional[int] = ..., priorities: _Optional[_Iterable[_Union[PriorityInfo, _Mapping]]] = ..., dropped_total: _Optional[int] = ..., last_consumer: _Optional[_Union[ConsumerInfo, _Mapping]] = ..., last_consumer_left_ms: _Optional[int] = ...) -> None: ...
 
 class PriorityInfo(_message.Message):
     __slots__ = ("priority", "oldest_age_ms")
@@ -578,7 +593,7 @@ class PriorityInfo(_message.Message):
     def __init__(self, priority: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ...) -> None: ...
 
 class ConsumerInfo(_message.Message):
-    __slots__ = ("consumer_id", "name", "attached", "in_hand", "window_messages", "priority", "stands_by")
+    __slots__ = ("consumer_id", "name", "attached", "in_hand", "window_messages", "priority", "stands_by", "user", "address", "since_ms", "acked_total")
     CONSUMER_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     ATTACHED_FIELD_NUMBER: _ClassVar[int]
@@ -586,6 +601,10 @@ class ConsumerInfo(_message.Message):
     WINDOW_MESSAGES_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
     STANDS_BY_FIELD_NUMBER: _ClassVar[int]
+    USER_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    ACKED_TOTAL_FIELD_NUMBER: _ClassVar[int]
     consumer_id: bytes
     name: str
     attached: bool
@@ -593,7 +612,11 @@ class ConsumerInfo(_message.Message):
     window_messages: int
     priority: int
     stands_by: bool
-    def __init__(self, consumer_id: _Optional[bytes] = ..., name: _Optional[str] = ..., attached: bool = ..., in_hand: _Optional[int] = ..., window_messages: _Optional[int] = ..., priority: _Optional[int] = ..., stands_by: bool = ...) -> None: ...
+    user: str
+    address: str
+    since_ms: int
+    acked_total: int
+    def __init__(self, consumer_id: _Optional[bytes] = ..., name: _Optional[str] = ..., attached: bool = ..., in_hand: _Optional[int] = ..., window_messages: _Optional[int] = ..., priority: _Optional[int] = ..., stands_by: bool = ..., user: _Optional[str] = ..., address: _Optional[str] = ..., since_ms: _Optional[int] = ..., acked_total: _Optional[int] = ...) -> None: ...
 
 class ListQueuesRequest(_message.Message):
     __slots__ = ("namespace", "page_size", "page_token")
@@ -614,7 +637,7 @@ class ListQueuesResponse(_message.Message):
     def __init__(self, queues: _Optional[_Iterable[_Union[Queue, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class PeekRequest(_message.Message):
-    __slots__ = ("namespace", "name", "from_sequence", "max_messages", "group", "delayed", "page_token", "parked", "selection")
+    __slots__ = ("namespace", "name", "from_sequence", "max_messages", "group", "delayed", "page_token", "parked", "selection", "body_bytes_max", "newest_first")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     FROM_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
@@ -624,6 +647,8 @@ class PeekRequest(_message.Message):
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     PARKED_FIELD_NUMBER: _ClassVar[int]
     SELECTION_FIELD_NUMBER: _ClassVar[int]
+    BODY_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
+    NEWEST_FIRST_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     from_sequence: int
@@ -633,20 +658,24 @@ class PeekRequest(_message.Message):
     page_token: str
     parked: bool
     selection: Selection
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., from_sequence: _Optional[int] = ..., max_messages: _Optional[int] = ..., group: _Optional[bytes] = ..., delayed: bool = ..., page_token: _Optional[str] = ..., parked: bool = ..., selection: _Optional[_Union[Selection, _Mapping]] = ...) -> None: ...
+    body_bytes_max: int
+    newest_first: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., from_sequence: _Optional[int] = ..., max_messages: _Optional[int] = ..., group: _Optional[bytes] = ..., delayed: bool = ..., page_token: _Optional[str] = ..., parked: bool = ..., selection: _Optional[_Union[Selection, _Mapping]] = ..., body_bytes_max: _Optional[int] = ..., newest_first: bool = ...) -> None: ...
 
 class PeekResponse(_message.Message):
-    __slots__ = ("messages", "next_sequence", "next_page_token")
+    __slots__ = ("messages", "next_sequence", "next_page_token", "looked_at")
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     NEXT_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    LOOKED_AT_FIELD_NUMBER: _ClassVar[int]
     messages: _containers.RepeatedCompositeFieldContainer[PeekedMessage]
     next_sequence: int
     next_page_token: str
-    def __init__(self, messages: _Optional[_Iterable[_Union[PeekedMessage, _Mapping]]] = ..., next_sequence: _Optional[int] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+    looked_at: int
+    def __init__(self, messages: _Optional[_Iterable[_Union[PeekedMessage, _Mapping]]] = ..., next_sequence: _Optional[int] = ..., next_page_token: _Optional[str] = ..., looked_at: _Optional[int] = ...) -> None: ...
 
 class PeekedMessage(_message.Message):
-    __slots__ = ("sequence", "enqueued_ms", "state", "attempts", "returned", "until_ms", "left_ms", "token", "holder", "message", "ttl_left_ms", "past", "parked_reason", "unproven_attempts")
+    __slots__ = ("sequence", "enqueued_ms", "state", "attempts", "returned", "until_ms", "left_ms", "token", "holder", "message", "ttl_left_ms", "past", "parked_reason", "unproven_attempts", "body_bytes")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     ENQUEUED_MS_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -661,6 +690,7 @@ class PeekedMessage(_message.Message):
     PAST_FIELD_NUMBER: _ClassVar[int]
     PARKED_REASON_FIELD_NUMBER: _ClassVar[int]
     UNPROVEN_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    BODY_BYTES_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     enqueued_ms: int
     state: PeekedState
@@ -675,7 +705,8 @@ class PeekedMessage(_message.Message):
     past: _containers.RepeatedCompositeFieldContainer[PastDelivery]
     parked_reason: ParkedReason
     unproven_attempts: int
-    def __init__(self, sequence: _Optional[int] = ..., enqueued_ms: _Optional[int] = ..., state: _Optional[_Union[PeekedState, str]] = ..., attempts: _Optional[int] = ..., returned: _Optional[_Union[_messages_pb2.ReturnReason, str]] = ..., until_ms: _Optional[int] = ..., left_ms: _Optional[int] = ..., token: _Optional[int] = ..., holder: _Optional[_Union[Holder, _Mapping]] = ..., message: _Optional[_Union[_messages_pb2.Message, _Mapping]] = ..., ttl_left_ms: _Optional[int] = ..., past: _Optional[_Iterable[_Union[PastDelivery, _Mapping]]] = ..., parked_reason: _Optional[_Union[ParkedReason, str]] = ..., unproven_attempts: _Optional[int] = ...) -> None: ...
+    body_bytes: int
+    def __init__(self, sequence: _Optional[int] = ..., enqueued_ms: _Optional[int] = ..., state: _Optional[_Union[PeekedState, str]] = ..., attempts: _Optional[int] = ..., returned: _Optional[_Union[_messages_pb2.ReturnReason, str]] = ..., until_ms: _Optional[int] = ..., left_ms: _Optional[int] = ..., token: _Optional[int] = ..., holder: _Optional[_Union[Holder, _Mapping]] = ..., message: _Optional[_Union[_messages_pb2.Message, _Mapping]] = ..., ttl_left_ms: _Optional[int] = ..., past: _Optional[_Iterable[_Union[PastDelivery, _Mapping]]] = ..., parked_reason: _Optional[_Union[ParkedReason, str]] = ..., unproven_attempts: _Optional[int] = ..., body_bytes: _Optional[int] = ...) -> None: ...
 
 class PastDelivery(_message.Message):
     __slots__ = ("holder", "delivered_ms", "ended_ms", "returned")
@@ -698,16 +729,18 @@ class Holder(_message.Message):
     def __init__(self, consumer_id: _Optional[bytes] = ..., name: _Optional[str] = ...) -> None: ...
 
 class ListGroupsRequest(_message.Message):
-    __slots__ = ("namespace", "name", "page_size", "page_token")
+    __slots__ = ("namespace", "name", "page_size", "page_token", "order_by")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    ORDER_BY_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     page_size: int
     page_token: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+    order_by: GroupOrder
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., order_by: _Optional[_Union[GroupOrder, str]] = ...) -> None: ...
 
 class ListGroupsResponse(_message.Message):
     __slots__ = ("groups", "next_page_token")
@@ -718,18 +751,20 @@ class ListGroupsResponse(_message.Message):
     def __init__(self, groups: _Optional[_Iterable[_Union[QueueGroup, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class QueueGroup(_message.Message):
-    __slots__ = ("key", "messages", "leased", "oldest_age_ms", "holder")
+    __slots__ = ("key", "messages", "leased", "oldest_age_ms", "holder", "first_sequence")
     KEY_FIELD_NUMBER: _ClassVar[int]
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     LEASED_FIELD_NUMBER: _ClassVar[int]
     OLDEST_AGE_MS_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
+    FIRST_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     key: bytes
     messages: int
     leased: int
     oldest_age_ms: int
     holder: Holder
-    def __init__(self, key: _Optional[bytes] = ..., messages: _Optional[int] = ..., leased: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., holder: _Optional[_Union[Holder, _Mapping]] = ...) -> None: ...
+    first_sequence: int
+    def __init__(self, key: _Optional[bytes] = ..., messages: _Optional[int] = ..., leased: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., holder: _Optional[_Union[Holder, _Mapping]] = ..., first_sequence: _Optional[int] = ...) -> None: ...
 
 class TopicSettings(_message.Message):
     __slots__ = ("length_max", "bytes_max", "dedup_window_ms", "body_bytes_max", "retain_ms", "retain_bytes", "compact")

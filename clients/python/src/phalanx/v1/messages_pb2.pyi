@@ -412,18 +412,22 @@ class TransactRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., request_id: _Optional[bytes] = ..., producer_id: _Optional[bytes] = ..., number: _Optional[int] = ..., settles: _Optional[_Iterable[_Union[TransactSettle, _Mapping]]] = ..., sends: _Optional[_Iterable[_Union[TransactSend, _Mapping]]] = ...) -> None: ...
 
 class TransactSettle(_message.Message):
-    __slots__ = ("queue", "consumer_id", "acked", "rejected", "kept")
+    __slots__ = ("queue", "consumer_id", "acked", "rejected", "kept", "taken", "uid")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_ID_FIELD_NUMBER: _ClassVar[int]
     ACKED_FIELD_NUMBER: _ClassVar[int]
     REJECTED_FIELD_NUMBER: _ClassVar[int]
     KEPT_FIELD_NUMBER: _ClassVar[int]
+    TAKEN_FIELD_NUMBER: _ClassVar[int]
+    UID_FIELD_NUMBER: _ClassVar[int]
     queue: str
     consumer_id: bytes
     acked: _containers.RepeatedScalarFieldContainer[int]
     rejected: _containers.RepeatedScalarFieldContainer[int]
     kept: _containers.RepeatedCompositeFieldContainer[KeptState]
-    def __init__(self, queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., acked: _Optional[_Iterable[int]] = ..., rejected: _Optional[_Iterable[int]] = ..., kept: _Optional[_Iterable[_Union[KeptState, _Mapping]]] = ...) -> None: ...
+    taken: _containers.RepeatedScalarFieldContainer[int]
+    uid: int
+    def __init__(self, queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., acked: _Optional[_Iterable[int]] = ..., rejected: _Optional[_Iterable[int]] = ..., kept: _Optional[_Iterable[_Union[KeptState, _Mapping]]] = ..., taken: _Optional[_Iterable[int]] = ..., uid: _Optional[int] = ...) -> None: ...
 
 class KeptState(_message.Message):
     __slots__ = ("token", "state")

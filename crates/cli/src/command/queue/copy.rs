@@ -89,17 +89,7 @@ async fn send_messages(source: &Client, args: &CopyArgs, stream: &mut StreamSend
     let which = selection_job::to_selection(&args.which, &[], args.parked);
     let mut next = Some(args.from);
     while let Some(from_sequence) = next.filter(|next| *next < end) {
-        let peek = Peek {
-            from_sequence,
-            max_messages: PAGE,
-            group: which.group.clone(),
-            parked: which.parked,
-            sequences: Vec::new(),
-            filter: which.filter.clone(),
-            body_prefix: which.body_prefix.clone(),
-            sent_from: which.sent_from,
-            sent_until: which.sent_until,
-        };
+        let peek = Peek { from_sequence, max_messages: PAGE, ..which.clone().into() };
         let page = admin.peek(&args.source, peek).await?;
         for peeked in page.messages.into_iter().filter(|peeked| peeked.sequence < end) {
             if stop.has_arrived() {

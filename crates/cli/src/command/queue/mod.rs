@@ -1,9 +1,11 @@
 //! `phalanx queue ...`: create, list, info, update, delete and purge. The other commands have files of their
 //! own.
 
+mod consumers;
 pub mod copy;
 pub mod peek;
 pub mod policy;
+mod replace;
 pub mod schedule;
 pub mod selection_job;
 
@@ -19,7 +21,7 @@ use crate::command::connect;
 use crate::messages::print;
 use crate::output::{self, Failure, Outcome, duration, messages, millis, pairs, show, table, thousands};
 use crate::settings::{self, SettingsJson, apply_to_queue};
-use peek::ConsumerJson;
+use consumers::ConsumerJson;
 use policy::{AppliedJson, applied};
 
 /// A queue, as `--output json` shows it.
@@ -65,6 +67,8 @@ struct InfoJson {
     marks: BTreeMap<String, u64>,
     priorities: Vec<PriorityJson>,
     consumers: Vec<ConsumerJson>,
+    last_consumer: Option<ConsumerJson>,
+    last_consumer_left_ms: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -110,10 +114,11 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
         }
         QueueCommand::Peek(args) => peek::peek(&admin, &args, common.output).await,
         QueueCommand::Groups(args) => peek::groups(&admin, &args, common.output).await,
-        QueueCommand::Consumers { name } => peek::consumers(&admin, &name, common.output).await,
+        QueueCommand::Consumers { name } => consumers::consumers(&admin, &name, common.output).await,
         QueueCommand::DeleteMessages { sift, parked, all, yes } => {
             selection_job::delete(&admin, &sift, (parked, all, yes), common.output).await
         }
+        QueueCommand::Replace(args) => replace::run(&admin, args, common.output).await,
         QueueCommand::Redrive(sift) => selection_job::redrive(&admin, &sift, common.output).await,
         QueueCommand::Move { sift, to, back: _, parked } => {
             selection_job::move_messages(&admin, &sift, to, parked, common.output).await
@@ -206,7 +211,7 @@ fn info(info: &QueueInfo, output: OutputFormat) -> Outcome {
         }
         if !info.consumers.is_empty() {
             text.push('\n');
-            text.push_str(&peek::consumers_table(&info.consumers));
+            text.push_str(&consumers::consumers_table(&info.consumers));
         }
         text
     })
@@ -229,6 +234,7 @@ fn extra_lines(info: &QueueInfo) -> Vec<String> {
         lines.extend(info.priorities.iter().map(waits));
     }
     lines.extend(info.marks.iter().map(|mark| format!("mark {} at sequence {}", mark.name, mark.sequence)));
+    lines.extend(consumers::last_consumer_line(info));
     lines
 }
 
@@ -274,6 +280,8 @@ fn info_json(info: &QueueInfo) -> InfoJson {
         marks: info.marks.iter().map(|mark| (mark.name.clone(), mark.sequence)).collect(),
         priorities: info.priorities.iter().map(priority_json).collect(),
         consumers: info.consumers.iter().map(ConsumerJson::of).collect(),
+        last_consumer: info.last_consumer.as_ref().map(ConsumerJson::of),
+        last_consumer_left_ms: info.last_consumer_left.map(print::unix_ms),
     }
 }
 

@@ -1,10 +1,9 @@
-//! `phalanx queue peek`, `groups` and `consumers`: read a queue without changing it.
+//! `phalanx queue peek` and `groups`: read a queue without changing it.
 
 use std::time::SystemTime;
 
 use phalanx_client::{
-    Admin, ConsumerInfo, Holder, OrderingGroup, ParkedReason, PastDelivery, Peek, PeekState, Peeked,
-    ReturnReason,
+    Admin, Holder, OrderingGroup, ParkedReason, PastDelivery, Peek, PeekState, Peeked, ReturnReason,
 };
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -12,7 +11,7 @@ use serde_json::{Map, Value, json};
 use crate::args::{GroupOrder, GroupsArgs, OutputFormat, PeekArgs};
 use crate::command::queue::selection_job;
 use crate::messages::print;
-use crate::output::{self, Outcome, duration, messages, millis, show, table, thousands};
+use crate::output::{self, Failure, Outcome, duration, messages, millis, show, table, thousands};
 
 /// Messages per request.
 const PAGE: u64 = 100;
@@ -28,17 +27,8 @@ pub async fn peek(admin: &Admin, args: &PeekArgs, output: OutputFormat) -> Outco
     while let Some(from_sequence) = next.filter(|_| left > 0) {
         let max_messages = u32::try_from(left.min(PAGE)).unwrap_or(u32::MAX);
         let which = selection_job::to_selection(&args.which, &args.sequence, args.parked);
-        let peek = Peek {
-            from_sequence,
-            max_messages,
-            group: which.group,
-            parked: which.parked,
-            sequences: which.sequences,
-            filter: which.filter,
-            body_prefix: which.body_prefix,
-            sent_from: which.sent_from,
-            sent_until: which.sent_until,
-        };
+        let (newest_first, body_bytes_max) = (args.newest_first, args.body_bytes);
+        let peek = Peek { from_sequence, max_messages, newest_first, body_bytes_max, ..which.into() };
         let page = admin.peek(&args.name, peek).await?;
         let mut text = Vec::new();
         for message in &page.messages {
@@ -63,9 +53,10 @@ async fn delayed(admin: &Admin, args: &PeekArgs, output: OutputFormat) -> Outcom
     let (mut left, mut token) = (args.count, None);
     loop {
         let page_size = u32::try_from(left.min(PAGE)).unwrap_or(u32::MAX);
-        let (page, next) = admin.delayed_page(&args.name, page_size, token).await?;
+        let (mut page, next) = admin.delayed_page(&args.name, page_size, token).await?;
         let mut text = Vec::new();
-        for message in &page {
+        for message in &mut page {
+            message.message.body.truncate(args.body_bytes.map_or(usize::MAX, |bytes| bytes as usize));
             write_message(&mut text, message, args, output)?;
         }
         output::print_bytes(&text, false);
@@ -113,12 +104,22 @@ fn write_message(text: &mut Vec<u8>, peeked: &Peeked, args: &PeekArgs, output: O
         if let Some(left) = peeked.ttl_left {
             notes.push(format!("expires in {}", duration(millis(left))));
         }
+        let shown_bytes = peeked.message.body.len() as u64;
+        if shown_bytes < peeked.body_len {
+            notes.push(format!("{} of {} bytes", thousands(shown_bytes), thousands(peeked.body_len)));
+        }
         print::describe(text, peeked.sequence, &notes, &peeked.message, args.headers);
         if args.history {
             peeked.past.iter().for_each(|past| text.extend(past_text(past, peeked.enqueued).bytes()));
         }
     };
-    print::write(text, &peeked.message, output, || peeked_fields(peeked), describe)
+    let fields = || {
+        let mut fields = peeked_fields(peeked);
+        // `send --json` refuses this field, so bodies that may be cut are not sent on by mistake.
+        fields.extend(args.body_bytes.map(|_| ("body_bytes".to_owned(), json!(peeked.body_len))));
+        fields
+    };
+    print::write(text, &peeked.message, output, fields, describe)
 }
 
 /// Describes a past delivery of a message that was sent at `enqueued`.
@@ -224,14 +225,7 @@ fn holder_text(holder: &Holder) -> String {
 
 /// Runs `phalanx queue groups`.
 pub async fn groups(admin: &Admin, args: &GroupsArgs, output: OutputFormat) -> Outcome {
-    let mut groups = admin.groups(&args.name, GROUPS_MAX).await?;
-    let all = groups.len();
-    match args.sort {
-        GroupOrder::Backlog => groups.sort_by_key(|group| std::cmp::Reverse(group.messages)),
-        GroupOrder::Age => groups.sort_by_key(|group| std::cmp::Reverse(group.oldest_age)),
-        GroupOrder::Key => groups.sort_by(|one, other| one.key.cmp(&other.key)),
-    }
-    groups.truncate(args.count as usize);
+    let (groups, all) = find_groups(admin, args).await?;
     let rows: Vec<Value> = groups.iter().map(group_json).collect();
     let document = json!({ "queue": args.name, "groups_total": all, "groups": rows });
     show(output, &document, || {
@@ -265,65 +259,37 @@ pub async fn groups(admin: &Admin, args: &GroupsArgs, output: OutputFormat) -> O
     })
 }
 
+/// The groups to show, and how many the queue has.
+async fn find_groups(admin: &Admin, args: &GroupsArgs) -> Result<(Vec<OrderingGroup>, usize), Failure> {
+    if args.oldest {
+        let groups = admin.oldest_groups(&args.name, args.count).await?;
+        let info = admin.queue_info(&args.name).await?;
+        // A strict queue is one group, however many keys it has.
+        let keys = if info.queue.settings.strict { 0 } else { info.groups as usize };
+        let all = keys.max(groups.len());
+        return Ok((groups, all));
+    }
+    let mut groups = admin.groups(&args.name, GROUPS_MAX).await?;
+    let all = groups.len();
+    match args.sort {
+        GroupOrder::Backlog => groups.sort_by_key(|group| std::cmp::Reverse(group.messages)),
+        GroupOrder::Age => groups.sort_by_key(|group| std::cmp::Reverse(group.oldest_age)),
+        GroupOrder::Key => groups.sort_by(|one, other| one.key.cmp(&other.key)),
+    }
+    groups.truncate(args.count as usize);
+    Ok((groups, all))
+}
+
 fn group_json(group: &OrderingGroup) -> Value {
     let mut object = Map::new();
     print::text_or_base64(&mut object, "key", &group.key);
     object.insert("messages".to_owned(), json!(group.messages));
     object.insert("leased".to_owned(), json!(group.leased));
+    object.insert(
+        "first_sequence".to_owned(),
+        json!((group.first_sequence != 0).then_some(group.first_sequence)),
+    );
     object.insert("oldest_age_ms".to_owned(), json!(millis(group.oldest_age)));
     object.insert("holder".to_owned(), json!(group.holder.as_ref().map(HolderJson::of)));
     Value::Object(object)
-}
-
-/// Runs `phalanx queue consumers`.
-pub async fn consumers(admin: &Admin, name: &str, output: OutputFormat) -> Outcome {
-    let consumers = admin.queue_info(name).await?.consumers;
-    let rows: Vec<ConsumerJson> = consumers.iter().map(ConsumerJson::of).collect();
-    show(output, &json!({ "queue": name, "consumers": rows }), || {
-        if consumers.is_empty() { "no consumers".to_owned() } else { consumers_table(&consumers) }
-    })
-}
-
-/// A consumer, as `--output json` shows it.
-#[derive(Serialize)]
-pub struct ConsumerJson {
-    consumer_id: Option<String>,
-    name: String,
-    attached: bool,
-    in_hand: u32,
-    window_messages: u32,
-    priority: u32,
-    stands_by: bool,
-}
-
-impl ConsumerJson {
-    /// Converts what the cluster reports.
-    pub fn of(consumer: &ConsumerInfo) -> Self {
-        Self {
-            consumer_id: consumer.consumer_id.map(|id| id.to_string()),
-            name: consumer.name.clone(),
-            attached: consumer.attached,
-            in_hand: consumer.in_hand,
-            window_messages: consumer.window_messages,
-            priority: consumer.priority,
-            stands_by: consumer.stands_by,
-        }
-    }
-}
-
-/// The table of a queue's consumers.
-pub fn consumers_table(consumers: &[ConsumerInfo]) -> String {
-    let row = |consumer: &ConsumerInfo| {
-        vec![
-            consumer.name.clone(),
-            consumer.consumer_id.map(|id| id.to_string()).unwrap_or_default(),
-            match (consumer.attached, consumer.stands_by) {
-                (true, true) => format!("standby, priority {}", consumer.priority),
-                (true, false) => "attached".to_owned(),
-                (false, _) => "away".to_owned(),
-            },
-            format!("{} / {}", consumer.in_hand, consumer.window_messages),
-        ]
-    };
-    table(&["consumer", "id", "state", "in flight / window"], consumers.iter().map(row).collect())
 }

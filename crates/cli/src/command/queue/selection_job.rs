@@ -2,10 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
-use phalanx_client::{Admin, Selection, SelectionAction, SelectionProgress};
+use phalanx_client::{Admin, MessageState, Selection, SelectionAction, SelectionProgress};
 use serde_json::json;
 
-use crate::args::{OutputFormat, SelectionArgs, SelectionJobArgs};
+use crate::args::{OutputFormat, SelectionArgs, SelectionJobArgs, StateArg};
 use crate::command::queue::confirm;
 use crate::command::queue::peek;
 use crate::output::progress;
@@ -22,6 +22,13 @@ pub fn to_selection(args: &SelectionArgs, sequences: &[u64], parked: bool) -> Se
         sent_from: ago(args.newer),
         sent_until: ago(args.older),
         parked,
+        body_contains: args.body_contains.clone().into(),
+        state: args.state.map(|state| match state {
+            StateArg::Ready => MessageState::Ready,
+            StateArg::Delayed => MessageState::Delayed,
+            StateArg::Leased => MessageState::Leased,
+            StateArg::Parked => MessageState::Parked,
+        }),
     }
 }
 

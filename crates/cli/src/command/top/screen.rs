@@ -315,6 +315,8 @@ mod tests {
             dead_lettered_total: 0,
             priorities: Vec::new(),
             dropped_total: 0,
+            last_consumer: None,
+            last_consumer_left: None,
             consumers: Vec::new(),
             leader_node: 2,
             unseen: 0,

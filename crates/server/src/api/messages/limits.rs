@@ -55,6 +55,10 @@ pub const PEEK_MESSAGES_DEFAULT: u32 = 10;
 pub const PEEK_MESSAGES_MAX: u32 = 1_000;
 /// Payload of one peek's answer, bytes. A single message may be larger.
 pub const PEEK_BYTES_MAX: u64 = RECEIVE_BYTES_MAX;
+/// A peek that cuts bodies reads [`PEEK_BYTES_MAX`] at a time, at most so often.
+pub const PEEK_READS_MAX: usize = 10;
+/// It begins no further read when it has read this much payload, bytes.
+pub const PEEK_READ_BYTES_MAX: u64 = 24 * 1024 * 1024;
 /// Ordering groups on a page when the request names no number.
 pub const GROUPS_PAGE_DEFAULT: u32 = 100;
 /// Most ordering groups on a page. Those that share a hash with the last one are added.

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
-    Command, CommandKind, CreateQueue, DeliveryOptions, NewMessage, QueueKind, QueueSettings, Send, Settle,
-    SettleAction, SettleItem, TokenRange, Transaction,
+    Command, CommandKind, CreateQueue, DeleteMessages, DeliveryOptions, NewMessage, QueueKind, QueueSettings,
+    Send, Settle, SettleAction, SettleItem, TokenRange, Transaction,
 };
 use phalanx_state_machine::ids::{Id128, QueueUid};
 use phalanx_state_machine::limits::{BODY_BYTES_MAX, OUTBOX_PREFIX, TRANSACTION_QUEUES_MAX};
@@ -30,6 +30,7 @@ use crate::auth::authorize;
 use crate::convert;
 use crate::net::forward::CallKind;
 use crate::replica::CATALOG;
+use crate::routing::catalog_reader::check_take_level;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::run_on_leader;
 use crate::routing::router::{self, LocalQueue};
@@ -67,6 +68,9 @@ pub(in crate::api) async fn transact(
         }
     }
     let transaction_key = check_request(&request)?;
+    if request.settles.iter().any(is_take) {
+        check_take_level(&api.state, "settles.taken")?;
+    }
     let namespace = convert::namespace(&request.namespace)?;
     let mut names: Vec<&str> = settled.iter().chain(&sent_to).map(|(_, queue)| queue.as_str()).collect();
     let home_queue = names.remove(0);
@@ -145,7 +149,8 @@ fn check_request(request: &v1::TransactRequest) -> Result<TransactionKey, Status
         let why = format!("settles and sends together: {count}, 1 to {TRANSACTION_QUEUES_MAX} are allowed");
         return Err(status::invalid("settles", why));
     }
-    let tokens: usize = request.settles.iter().map(|one| one.acked.len() + one.rejected.len()).sum();
+    let tokens: usize =
+        request.settles.iter().map(|one| one.acked.len() + one.rejected.len() + one.taken.len()).sum();
     if tokens > TOKEN_RANGES_MAX {
         return Err(status::invalid("settles", format!("tokens: {tokens}, at most {TOKEN_RANGES_MAX}")));
     }
@@ -184,7 +189,9 @@ async fn serve(
     let command = Command::from(CommandKind::Transaction(command));
     let reply = local.replica.batcher.enqueue(command, deadline)?.await?;
     let response = response_from_reply(reply, &via_outbox)?;
-    for (uid, settle) in settled_uids.into_iter().zip(&request.settles) {
+    for (uid, settle) in
+        settled_uids.into_iter().zip(request.settles.iter().filter(|settle| !is_take(settle)))
+    {
         allowance.release_settled(uid, settle.acked.iter().chain(&settle.rejected).copied());
     }
     Ok(response)
@@ -210,9 +217,14 @@ async fn build_transaction(
     deadline: Instant,
 ) -> Result<Transaction, Status> {
     let mut settles = Vec::with_capacity(request.settles.len());
+    let mut takes = Vec::new();
     for settle in &request.settles {
-        let uid = find_on_shard(state, local, namespace, &settle.queue).await?.uid;
-        settles.push(settle_from_proto(uid, settle)?);
+        let entry = find_on_shard(state, local, namespace, &settle.queue).await?;
+        if is_take(settle) {
+            takes.push(take_from_proto(&entry, settle)?);
+        } else {
+            settles.push(settle_from_proto(entry.uid, settle)?);
+        }
     }
     let mut sends = Vec::with_capacity(request.sends.len());
     for send in &request.sends {
@@ -232,7 +244,7 @@ async fn build_transaction(
         });
     }
     let TransactionKey { request, producer, number: producer_sequence } = transaction_key;
-    Ok(Transaction { uid: local.uid, producer, producer_sequence, request, settles, sends })
+    Ok(Transaction { uid: local.uid, producer, producer_sequence, request, settles, sends, takes })
 }
 
 /// Checks the messages of a send to another shard, and keeps only their priority beside the payload: the
@@ -347,6 +359,25 @@ async fn find_on_shard(
         local.replica.id()
     );
     Err(status::invalid("queue", text))
+}
+
+fn is_take(settle: &v1::TransactSettle) -> bool {
+    !settle.taken.is_empty()
+}
+
+/// A take has no consumer id. So a node that does not know takes refuses it, instead of only sending.
+fn take_from_proto(entry: &QueueEntry, take: &v1::TransactSettle) -> Result<DeleteMessages, Status> {
+    if !(take.consumer_id.is_empty()
+        && take.acked.is_empty()
+        && take.rejected.is_empty()
+        && take.kept.is_empty())
+    {
+        return Err(status::invalid("settles.taken", "does not go with a consumer or its deliveries"));
+    }
+    if take.uid != 0 && take.uid != entry.uid {
+        return Err(status::queue_not_found(&entry.namespace, &entry.name));
+    }
+    Ok(DeleteMessages { uid: entry.uid, sequences: take.taken.clone() })
 }
 
 fn settle_from_proto(uid: u64, settle: &v1::TransactSettle) -> Result<Settle, Status> {

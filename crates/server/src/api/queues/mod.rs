@@ -3,6 +3,8 @@
 //! The catalog's leader makes changes of the catalog, and answers once the queue's shard has applied them.
 //! Reads are linearizable.
 
+mod consumers;
+mod groups;
 pub mod peek;
 pub mod policies;
 mod purge;
@@ -129,6 +131,9 @@ impl Queues for AdminApi {
 
     async fn sift(&self, request: Request<v1::SiftRequest>) -> Result<Response<v1::SiftResponse>, Status> {
         let call = self.admit(request, &authorize::SIFT, |asked| queue(&asked.namespace, &asked.name))?;
+        if call.request.selection.as_ref().is_some_and(selection::needs_take_level) {
+            catalog_reader::check_take_level(call.state, "a selection by state or by a part of the body")?;
+        }
         let expected = ExpectedQueue::Uid(call.request.uid);
         call.at_queue(&call.request.name, expected, CallKind::Write, async |replica, entry| {
             catalog_reader::linearize(&replica, time_left(call.deadline)).await?;
@@ -249,7 +254,10 @@ impl Queues for AdminApi {
         call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| {
             let info = replica.group.read(|machine| machine.queue_info(entry.uid));
             let info = info.ok_or_else(peek::queue_gone)?;
-            Ok(convert::queue_info_to_proto(&entry, info, replica.clock.now_ms(), call.state.node()))
+            let mut info =
+                convert::queue_info_to_proto(&entry, info, replica.clock.now_ms(), call.state.node());
+            consumers::add_streams(&mut info, &call.state.dispatcher.directory, &replica, entry.uid);
+            Ok(info)
         })
         .await
     }
@@ -287,7 +295,7 @@ impl Queues for AdminApi {
         let call =
             self.admit(request, &authorize::LIST_GROUPS, |asked| queue(&asked.namespace, &asked.name))?;
         call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| {
-            peek::list_groups(&replica, entry.uid, &call.request)
+            groups::list_groups(&replica, entry.uid, &call.request).await
         })
         .await
     }

@@ -1,15 +1,17 @@
-//! `Queues.Peek`, `Queues.ListGroups` and `Topics.ReadLog`, on the leader of the queue's shard.
+//! `Queues.Peek` and `Topics.ReadLog`, on the leader of the queue's shard.
 
+use bytes::Bytes;
 use phalanx_proto::v1;
 use phalanx_state_machine::ids::{QueueUid, Sequence, TimestampMs};
-use phalanx_state_machine::machine::{GroupInfo, Holder, MessageState, PeekQuery, PeekedMessage};
+use phalanx_state_machine::machine::{Holder, MessageState, PeekQuery, PeekedMessage};
 use phalanx_state_machine::rows::PastDelivery;
 use phalanx_state_machine::wall_clock::WallClock;
+use prost::Message as _;
 use tonic::Status;
 
 use super::selection::Matcher;
 use crate::api::messages::limits::{
-    GROUPS_PAGE_DEFAULT, GROUPS_PAGE_MAX, PEEK_BYTES_MAX, PEEK_MESSAGES_DEFAULT, PEEK_MESSAGES_MAX,
+    PEEK_BYTES_MAX, PEEK_MESSAGES_DEFAULT, PEEK_MESSAGES_MAX, PEEK_READ_BYTES_MAX, PEEK_READS_MAX,
 };
 use crate::convert;
 use crate::replica::Replica;
@@ -31,22 +33,53 @@ pub(in crate::api) async fn peek(
     if request.delayed {
         return peek_delayed(replica, uid, request, count_max).await;
     }
-    let matcher = Matcher::new(&request.group, request.parked, request.selection.as_ref())?;
+    let mut matcher = Matcher::new(&request.group, request.parked, request.selection.as_ref())?;
+    matcher.newest_first = request.newest_first;
     // With conditions, more messages are scanned than may be returned.
     let scanned_max = if matcher.matches_all() { count_max } else { PEEK_MESSAGES_MAX as usize };
-    let mut matched = matcher.page(replica, uid, request.from_sequence, scanned_max, true).await?;
-    if let Some((_, next)) = matched.messages.get(count_max) {
-        matched.next = Some(next.sequence);
-        matched.messages.truncate(count_max);
+    // One read fills an answer with whole bodies. Cut ones leave room for further reads.
+    let reads_max = if request.body_bytes_max.is_some() { PEEK_READS_MAX } else { 1 };
+    let (mut messages, mut answer_bytes) = (Vec::new(), 0);
+    let (mut next, mut looked_at, mut read_bytes) = (Some(request.from_sequence), 0, 0);
+    for read in 0..reads_max {
+        let Some(from) = next else { break };
+        let matched = matcher.page(replica, uid, from, scanned_max - looked_at, true).await?;
+        let (now, mut left_out) = (replica.clock.now(), None);
+        for (message, seen) in matched.messages {
+            let peeked = cut_body(peeked_to_proto(seen, message, now), request.body_bytes_max);
+            answer_bytes += peeked.encoded_len() as u64;
+            let is_too_large = read > 0 && !messages.is_empty() && answer_bytes > PEEK_BYTES_MAX;
+            if messages.len() == count_max || is_too_large {
+                left_out = Some(peeked.sequence);
+                break;
+            }
+            messages.push(peeked);
+        }
+        looked_at += matched.scanned.iter().take_while(|sequence| Some(**sequence) != left_out).count();
+        read_bytes += matched.scanned_bytes;
+        next = left_out.or(matched.next);
+        let is_full = left_out.is_some() || messages.len() == count_max;
+        if is_full || looked_at == scanned_max || read_bytes >= PEEK_READ_BYTES_MAX {
+            break;
+        }
+        tokio::task::yield_now().await;
     }
-    let now = replica.clock.now();
-    let messages =
-        matched.messages.into_iter().map(|(message, seen)| peeked_to_proto(seen, message, now)).collect();
-    Ok(v1::PeekResponse {
-        messages,
-        next_sequence: matched.next.unwrap_or(0),
-        next_page_token: String::new(),
-    })
+    let (next_sequence, looked_at) = (next.unwrap_or(0), Some(looked_at as u64));
+    Ok(v1::PeekResponse { messages, next_sequence, next_page_token: String::new(), looked_at })
+}
+
+/// Keeps at most `bytes_max` of the body.
+fn cut_body(mut peeked: v1::PeekedMessage, bytes_max: Option<u32>) -> v1::PeekedMessage {
+    let (Some(message), Some(bytes_max)) = (&mut peeked.message, bytes_max) else { return peeked };
+    if message.body.len() > bytes_max as usize {
+        message.body.truncate(bytes_max as usize);
+        message.checksum = None;
+    }
+    // These are slices of what was read, and would keep all of that in memory.
+    for part in [&mut message.body, &mut message.group].into_iter().chain(message.headers.values_mut()) {
+        *part = Bytes::copy_from_slice(part);
+    }
+    peeked
 }
 
 /// A page of delayed messages, the next due first.
@@ -59,6 +92,9 @@ async fn peek_delayed(
     if request.selection.is_some() {
         return Err(status::invalid("selection", "does not go with delayed messages"));
     }
+    if request.newest_first {
+        return Err(status::invalid("newest_first", "does not go with delayed messages"));
+    }
     let group = (!request.group.is_empty()).then_some(&request.group[..]);
     let query = PeekQuery { from: request.from_sequence, group, count_max, bytes_max: PEEK_BYTES_MAX };
     let after = parse_page_token(&request.page_token)?;
@@ -69,8 +105,14 @@ async fn peek_delayed(
     let now = replica.clock.now();
     let wanted = page.messages.into_iter().map(|seen| (seen.sequence, seen.payload.clone(), seen)).collect();
     let found = read_messages(&replica.group, uid, wanted).await?;
-    let messages = found.into_iter().map(|(message, seen)| peeked_to_proto(seen, message, now)).collect();
-    Ok(v1::PeekResponse { messages, next_sequence: 0, next_page_token })
+    let looked_at = Some(found.len() as u64);
+    let cut = |(message, seen)| cut_body(peeked_to_proto(seen, message, now), request.body_bytes_max);
+    Ok(v1::PeekResponse {
+        messages: found.into_iter().map(cut).collect(),
+        next_sequence: 0,
+        next_page_token,
+        looked_at,
+    })
 }
 
 /// Time of day and sequence of the position after which a page of delayed messages begins.
@@ -122,33 +164,6 @@ pub(in crate::api) async fn read_log(
     })
 }
 
-/// A page of ordering groups.
-///
-/// # Errors
-/// `QUEUE_GONE`; `INVALID_ARGUMENT` for a malformed page token.
-pub(in crate::api) fn list_groups(
-    replica: &Replica,
-    uid: QueueUid,
-    request: &v1::ListGroupsRequest,
-) -> Result<v1::ListGroupsResponse, Status> {
-    let size =
-        if request.page_size == 0 { GROUPS_PAGE_DEFAULT } else { request.page_size.min(GROUPS_PAGE_MAX) };
-    let after = match request.page_token.as_str() {
-        "" => None,
-        token => {
-            let parsed = u64::from_str_radix(token, 16);
-            Some(parsed.map_err(|_| status::invalid("page_token", "is not from an earlier page"))?)
-        }
-    };
-    let page =
-        replica.group.read(|machine| machine.group_page(uid, after, size as usize)).ok_or_else(queue_gone)?;
-    let now_ms = replica.clock.now_ms();
-    Ok(v1::ListGroupsResponse {
-        groups: page.groups.into_iter().map(|group| group_to_proto(group, now_ms)).collect(),
-        next_page_token: page.next.map_or(String::new(), |next| format!("{next:016x}")),
-    })
-}
-
 /// The error for a queue that was deleted after its name was looked up.
 pub(in crate::api) fn queue_gone() -> Status {
     status::new(status::Reason::QueueGone, "the queue was deleted just now")
@@ -187,6 +202,7 @@ fn peeked_to_proto(
         left_ms: until_ms.saturating_sub(now_ms),
         token,
         holder,
+        body_bytes: message.body.len() as u64,
         message: Some(message),
         past: seen.past_deliveries.into_iter().map(|past| past_delivery_to_proto(past, wall)).collect(),
         // An expired message that is not removed yet has 1 ms left: 0 means that it never expires.
@@ -201,16 +217,6 @@ fn past_delivery_to_proto(past: PastDelivery, wall: WallClock) -> v1::PastDelive
     v1::PastDelivery { holder, delivered_ms, ended_ms, returned }
 }
 
-fn group_to_proto(group: GroupInfo, now_ms: TimestampMs) -> v1::QueueGroup {
-    v1::QueueGroup {
-        key: group.key,
-        messages: group.message_count,
-        leased: group.leased_count,
-        oldest_age_ms: now_ms.saturating_sub(group.oldest_enqueued_ms),
-        holder: group.holder.map(holder_to_proto),
-    }
-}
-
-fn holder_to_proto(holder: Holder) -> v1::Holder {
+pub(super) fn holder_to_proto(holder: Holder) -> v1::Holder {
     v1::Holder { consumer_id: convert::id_bytes(holder.consumer), name: holder.name }
 }

@@ -1,12 +1,12 @@
-//! Selects messages of a queue: parked or not, by ordering key, headers, the beginning of the body, time, or
-//! sequence.
+//! Selects messages of a queue: by state, ordering key, headers, body, time, or sequence.
 //!
 //! The state machine returns pages of messages, and may not have their payloads in memory. So the conditions
 //! are checked here, outside of it.
 
+use memchr::memmem::Finder;
 use phalanx_proto::v1;
 use phalanx_state_machine::ids::{QueueUid, Sequence, TimestampMs};
-use phalanx_state_machine::machine::{Conditions, Machine, MessagePage, PeekQuery, PeekedMessage};
+use phalanx_state_machine::machine::{Conditions, PeekQuery, PeekScope, PeekedMessage, StateFilter};
 use tonic::Status;
 
 use super::peek::queue_gone;
@@ -18,9 +18,10 @@ use crate::status;
 /// The conditions that a message must meet.
 pub(in crate::api) struct Matcher<'a> {
     /// Ordering key. Empty: any.
-    pub(in crate::api) group: &'a [u8],
-    /// Only parked messages.
-    pub(in crate::api) parked: bool,
+    group: &'a [u8],
+    state: Option<StateFilter>,
+    /// Pages go by falling sequence.
+    pub(in crate::api) newest_first: bool,
     selection: v1::Selection,
     conditions: Conditions,
 }
@@ -29,15 +30,17 @@ pub(in crate::api) struct Matcher<'a> {
 pub(in crate::api) struct Matched {
     /// Empty messages, if the payloads were not read.
     pub(in crate::api) messages: Vec<(v1::Message, PeekedMessage)>,
-    /// How many messages were scanned.
-    pub(in crate::api) looked_at: u64,
+    /// The messages that were scanned, in order.
+    pub(in crate::api) scanned: Vec<Sequence>,
+    /// Their size, bytes.
+    pub(in crate::api) scanned_bytes: u64,
     /// Where the next page begins.
     pub(in crate::api) next: Option<Sequence>,
 }
 
 impl<'a> Matcher<'a> {
     /// # Errors
-    /// `INVALID_ARGUMENT` for a malformed filter, and for too many sequences.
+    /// `INVALID_ARGUMENT` for a malformed filter, too many sequences, and a state that cannot be selected.
     pub(in crate::api) fn new(
         group: &'a [u8],
         parked: bool,
@@ -52,7 +55,8 @@ impl<'a> Matcher<'a> {
         selection.sequences.dedup();
         let conditions = Conditions::parse("", &selection.filter);
         let conditions = conditions.map_err(|why| status::invalid("selection", why))?;
-        Ok(Self { group, parked, selection, conditions })
+        let state = state_filter(std::mem::take(&mut selection.state), parked)?;
+        Ok(Self { group, state, newest_first: false, selection, conditions })
     }
 
     /// Whether every message matches that the state machine returns.
@@ -62,7 +66,9 @@ impl<'a> Matcher<'a> {
 
     /// Whether the conditions need the payloads.
     fn needs_payloads(&self) -> bool {
-        !self.selection.filter.is_empty() || !self.selection.body_prefix.is_empty()
+        !self.selection.filter.is_empty()
+            || !self.selection.body_prefix.is_empty()
+            || !self.selection.body_contains.is_empty()
     }
 
     /// Scans at most `count_max` messages from the sequence `from` on, and no more payload bytes than one
@@ -80,51 +86,30 @@ impl<'a> Matcher<'a> {
     ) -> Result<Matched, Status> {
         let with_payloads = with_payloads || self.needs_payloads();
         let bytes_max = if with_payloads { PEEK_BYTES_MAX } else { u64::MAX };
-        let page = replica.group.read(|machine| self.scan(machine, uid, from, count_max, bytes_max));
-        let page = page.ok_or_else(queue_gone)?;
-        let (looked_at, wall) = (page.messages.len() as u64, replica.clock.wall_clock());
+        let query =
+            PeekQuery { from, group: (!self.group.is_empty()).then_some(self.group), count_max, bytes_max };
+        let scope = PeekScope {
+            newest_first: self.newest_first,
+            state: self.state,
+            sequences: &self.selection.sequences,
+        };
+        let page =
+            replica.group.read(|machine| machine.peek_in(uid, &query, &scope)).ok_or_else(queue_gone)?;
+        let scanned = page.messages.iter().map(|seen| seen.sequence).collect();
+        let scanned_bytes = page.messages.iter().map(PeekedMessage::bytes).sum();
+        let wall = replica.clock.wall_clock();
         let in_time_range =
             page.messages.into_iter().filter(|seen| self.is_in_time_range(wall.wall_ms(seen.enqueued_ms)));
         let messages = if with_payloads {
             let wanted = in_time_range.map(|seen| (seen.sequence, seen.payload.clone(), seen)).collect();
             let mut found = read_messages(&replica.group, uid, wanted).await?;
-            found.retain(|(message, _)| self.matches(message));
+            let part = Finder::new(&self.selection.body_contains);
+            found.retain(|(message, _)| self.matches(message) && part.find(&message.body).is_some());
             found
         } else {
             in_time_range.map(|seen| (v1::Message::default(), seen)).collect()
         };
-        Ok(Matched { messages, looked_at, next: page.next })
-    }
-
-    /// A page of the queue, or those messages that the selection names by sequence.
-    fn scan(
-        &self,
-        machine: &Machine,
-        uid: QueueUid,
-        from: Sequence,
-        count_max: usize,
-        bytes_max: u64,
-    ) -> Option<MessagePage> {
-        let group = (!self.group.is_empty()).then_some(self.group);
-        let read_page = if self.parked { Machine::parked_page } else { Machine::peek };
-        let query = PeekQuery { from, group, count_max, bytes_max };
-        if self.selection.sequences.is_empty() {
-            return read_page(machine, uid, &query);
-        }
-        let mut page = MessagePage::default();
-        let mut bytes = 0;
-        for &sequence in self.selection.sequences.iter().filter(|sequence| **sequence >= from) {
-            let found =
-                read_page(machine, uid, &PeekQuery { from: sequence, count_max: 1, ..query })?.messages.pop();
-            let Some(seen) = found.filter(|seen| seen.sequence == sequence) else { continue };
-            bytes += seen.bytes();
-            if page.messages.len() >= count_max || (!page.messages.is_empty() && bytes > bytes_max) {
-                page.next = Some(sequence);
-                break;
-            }
-            page.messages.push(seen);
-        }
-        Some(page)
+        Ok(Matched { messages, scanned, scanned_bytes, next: page.next })
     }
 
     fn is_in_time_range(&self, enqueued_ms: TimestampMs) -> bool {
@@ -138,5 +123,23 @@ impl<'a> Matcher<'a> {
                 let headers = message.headers.clone().into_iter().collect();
                 self.conditions.matches(&message.routing_key, &headers)
             })
+    }
+}
+
+/// Whether an older node would ignore a condition, and so select too much.
+pub(in crate::api) fn needs_take_level(selection: &v1::Selection) -> bool {
+    !selection.body_contains.is_empty() || selection.state != 0
+}
+
+fn state_filter(state: i32, parked: bool) -> Result<Option<StateFilter>, Status> {
+    let refused = |why| Err(status::invalid("selection.state", why));
+    match v1::PeekedState::try_from(state) {
+        Ok(v1::PeekedState::Unspecified) => Ok(parked.then_some(StateFilter::Parked)),
+        Ok(v1::PeekedState::Parked) => Ok(Some(StateFilter::Parked)),
+        Ok(v1::PeekedState::Leaving) | Err(_) => refused("must be ready, delayed, leased or parked"),
+        Ok(_) if parked => refused("must be parked, since only parked messages are asked for"),
+        Ok(v1::PeekedState::Ready) => Ok(Some(StateFilter::Ready)),
+        Ok(v1::PeekedState::Delayed) => Ok(Some(StateFilter::Delayed)),
+        Ok(v1::PeekedState::Leased) => Ok(Some(StateFilter::Leased)),
     }
 }

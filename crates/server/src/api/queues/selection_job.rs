@@ -49,7 +49,7 @@ impl AdminCall<'_, v1::SiftRequest> {
         let end = Some(self.request.end_sequence).filter(|end| *end != 0).unwrap_or(Sequence::MAX);
         matched.messages.retain(|(_, seen)| seen.sequence < end);
         let mut answer = v1::SiftResponse {
-            looked_at: matched.looked_at,
+            looked_at: matched.scanned.len() as u64,
             chosen: matched.messages.len() as u64,
             next_sequence: matched.next.filter(|next| *next < end).unwrap_or(0),
             ..v1::SiftResponse::default()

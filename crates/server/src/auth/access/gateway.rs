@@ -71,7 +71,7 @@ impl GatewayAccess {
         let is_allowed = !self.0.is_enabled || self.0.table.read().allows(name, action, target);
         if let Some(path) = operation {
             let principal = Principal::Named(name.to_owned());
-            let caller = Caller { principal, is_forwarded: false, timeout: None };
+            let caller = Caller { principal, address: None, is_forwarded: false, timeout: None };
             let rule = Rule { path, action, target: target.kind() };
             self.0.audit.record_call(&caller, &rule, target, is_allowed);
         }

@@ -1,6 +1,7 @@
 //! What one client connection may hold of this node's memory: requests that arrive, and answers that the
 //! client has not read.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Waker};
@@ -51,6 +52,8 @@ pub struct ClientConnection {
     pub connection: Arc<Connection>,
     /// Who calls, for a call from this process. A connection never has this.
     pub stated_caller: Option<Principal>,
+    /// The other end of the connection, if it has an address.
+    pub address: Option<SocketAddr>,
 }
 
 impl ClientConnection {

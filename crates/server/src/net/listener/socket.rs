@@ -119,7 +119,7 @@ impl Drop for GuardedSocket {
 impl Connected for GuardedSocket {
     type ConnectInfo = ClientConnection;
     fn connect_info(&self) -> ClientConnection {
-        self.socket.client.clone()
+        ClientConnection { address: self.socket.address, ..self.socket.client.clone() }
     }
 }
 

@@ -7,6 +7,7 @@
 //! Invariants: [`Dispatcher::apply_effects`] never waits. A stream gets its events in the order of the
 //! effects. A stream is registered before its attach is proposed, so that it misses nothing.
 
+mod directory;
 mod stream;
 mod waiters;
 
@@ -20,6 +21,7 @@ use phalanx_state_machine::reply::Effect;
 use stream::StreamSender;
 use waiters::ReceiveWaiters;
 
+pub use directory::{ConsumerDirectory, ListedStream, QueueStreams, StreamRecord};
 pub use stream::{EVENTS_MAX, StreamEnd, StreamEvent, StreamEvents};
 pub use waiters::{ReceiveWaiter, Wake};
 
@@ -41,6 +43,8 @@ pub enum RegisterError {
 #[derive(Default)]
 pub struct Dispatcher {
     groups: RwLock<BTreeMap<RaftGroupId, Arc<GroupRegistry>>>,
+    /// Who is behind the streams.
+    pub directory: Arc<ConsumerDirectory>,
 }
 
 /// Messages that were passed to consumers' streams since the node started.

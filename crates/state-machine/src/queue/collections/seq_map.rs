@@ -71,6 +71,11 @@ pub(crate) fn bits(mut mask: u64) -> impl Iterator<Item = u64> {
     })
 }
 
+/// Positions of the set bits, falling.
+pub(crate) fn bits_down(mask: u64) -> impl Iterator<Item = u64> {
+    bits(mask.reverse_bits()).map(|position| CHUNK - 1 - position)
+}
+
 impl<T: Default, M: Default> Chunk<T, M> {
     #[inline]
     fn index(&self, bit: u64) -> usize {
@@ -264,6 +269,19 @@ impl<T: Default, M: Default> SeqMap<T, M> {
         all.skip_while(move |(found, _)| *found < number)
     }
 
+    /// All entries up to `number`, falling.
+    pub(crate) fn iter_down_from(&self, number: u64) -> impl Iterator<Item = (u64, &T)> {
+        let chunks = self.chunks.range(..self.position_from(chunk_of(number) + 1)).rev();
+        let all = chunks.filter_map(|(index, chunk)| Some((*index, chunk.as_deref()?))).flat_map(
+            |(index, chunk)| {
+                bits_down(chunk.live).filter_map(move |position| {
+                    chunk.at(position).map(|slot| (index * CHUNK + position, slot))
+                })
+            },
+        );
+        all.skip_while(move |(found, _)| *found > number)
+    }
+
     /// Frees the first chunk whatever it holds; `false` if there was none.
     pub(crate) fn drop_first_chunk(&mut self) -> bool {
         let Some((number, _)) = self.chunks.front() else { return false };
@@ -366,6 +384,8 @@ mod tests {
             prop_assert!(map.iter().map(|(number, value)| (number, *value)).eq(expected.clone()));
             let later = map.iter_from(from).map(|(number, _)| number);
             prop_assert!(later.eq(expected.range(from..).map(|(number, _)| *number)));
+            let earlier = map.iter_down_from(from).map(|(number, _)| number);
+            prop_assert!(earlier.eq(expected.range(..=from).rev().map(|(number, _)| *number)));
         });
     }
 }

@@ -1,7 +1,10 @@
 //! `DeleteMessages` and `MoveMessages`: take messages out by sequence, wherever they wait. That is how a
-//! delayed one is cancelled.
+//! delayed one is cancelled, and how a transaction takes one.
+//!
+//! No lease is involved, so a message may leave from the middle of its group, also while a consumer holds the
+//! group: the holder keeps it, and the other messages keep their order.
 
-use crate::command::{DeleteMessages, MoveMessages};
+use crate::command::{DeleteMessages, MoveMessages, QueueKind};
 use crate::ids::Sequence;
 use crate::limits::DELETE_MESSAGES_MAX;
 use crate::queue::store::messages::{PendingTransfer, Slot, SlotState};
@@ -58,6 +61,24 @@ impl Queue {
         }
         self.assign(context);
         Reply::Moved { moved, leased }
+    }
+
+    /// Checks a part of a transaction: whether [`Self::delete_messages`] would remove all that it names.
+    pub(crate) fn check_take(&self, take: &DeleteMessages) -> Result<(), Rejection> {
+        if !matches!(self.kind(), QueueKind::Queue | QueueKind::Subscription) {
+            return Err(Rejection::Invalid("messages are taken from a queue or a subscription".into()));
+        }
+        for &sequence in &take.sequences {
+            let why = match self.messages.get(sequence).map(|slot| slot.state) {
+                Some(state) if self.may_remove(state) => continue,
+                Some(SlotState::Leased) => "is in flight",
+                _ if self.subscription().is_some() => "is not parked in the subscription",
+                Some(_) => "is on its way to another queue",
+                None => "is not in the queue",
+            };
+            return Err(Rejection::Invalid(format!("message {sequence} {why}")));
+        }
+        Ok(())
     }
 
     /// Whether a message in this state may be deleted or moved. One in the outbox may have reached its target

@@ -1,6 +1,8 @@
 //! Reads a queue without changing it: peeks, figures, and the check of all invariants.
 
 mod activity;
+mod candidates;
 pub mod check;
+mod groups;
 pub mod info;
 pub mod peek;

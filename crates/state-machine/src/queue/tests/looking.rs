@@ -177,7 +177,8 @@ fn groups_show_backlog_age_and_holder() {
         }
     }
     groups.sort_by(|one, other| one.key.cmp(&other.key));
-    let group = |key: &'static str, leased_count, holder| GroupInfo {
+    let group = |key: &'static str, first_sequence, leased_count, holder| GroupInfo {
+        first_sequence,
         key: key.into(),
         message_count: 2,
         leased_count,
@@ -185,7 +186,7 @@ fn groups_show_backlog_age_and_holder() {
         holder,
     };
     let ann = Holder { consumer: id("ann"), name: String::new() };
-    assert_eq!(groups, [group("a", 1, Some(ann)), group("b", 0, None)]);
+    assert_eq!(groups, [group("a", 1, 1, Some(ann)), group("b", 2, 0, None)]);
 }
 
 #[test]
@@ -194,7 +195,13 @@ fn a_strict_queue_is_one_group_without_a_key() {
     assert_eq!(queue.machine.group_page(UID, None, 9).unwrap().groups, []);
     queue.at(5).send(&["a:a1", "b:b1", "loose"]);
     let groups = queue.machine.group_page(UID, None, 9).unwrap().groups;
-    let whole =
-        GroupInfo { key: "".into(), message_count: 3, leased_count: 0, oldest_enqueued_ms: 5, holder: None };
+    let whole = GroupInfo {
+        key: "".into(),
+        message_count: 3,
+        leased_count: 0,
+        first_sequence: 1,
+        oldest_enqueued_ms: 5,
+        holder: None,
+    };
     assert_eq!(groups, [whole]);
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::digest;
 use crate::ids::Sequence;
-use crate::queue::collections::seq_map::{CHUNK, bit_of, bits, chunk_of, first_in_chunk};
+use crate::queue::collections::seq_map::{CHUNK, bit_of, bits, bits_down, chunk_of, first_in_chunk};
 use crate::queue::persist::rows::RowWriter;
 use crate::rows::{MatchRow, Table};
 
@@ -84,6 +84,13 @@ impl Matches {
         let all = self.by_chunk.range(chunk_of(from)..);
         all.flat_map(|(chunk, mask)| bits(*mask).map(move |at| first_in_chunk(*chunk) + at))
             .filter(move |at| *at >= from)
+    }
+
+    /// All of them up to `from`, falling.
+    pub(super) fn iter_down_from(&self, from: Sequence) -> impl Iterator<Item = Sequence> + '_ {
+        let all = self.by_chunk.range(..=chunk_of(from)).rev();
+        all.flat_map(|(chunk, mask)| bits_down(*mask).map(move |at| first_in_chunk(*chunk) + at))
+            .filter(move |at| *at <= from)
     }
 
     pub(super) fn recompute(&self) -> u64 {

@@ -400,6 +400,24 @@ impl Queue {
         }
     }
 
+    /// The waiting messages up to `from`, falling.
+    pub(in crate::queue) fn waiting_down_from<'a>(
+        &'a self,
+        topic: &'a Self,
+        from: Sequence,
+    ) -> Box<dyn Iterator<Item = (Sequence, &'a Slot)> + 'a> {
+        let cursor = self.messages.next_sequence();
+        match self.subscription().map(|subscription| &subscription.matches) {
+            None => Box::new(std::iter::empty()),
+            Some(None) => {
+                Box::new(topic.messages.iter_down_from(from).take_while(move |(at, _)| *at >= cursor))
+            }
+            Some(Some(matches)) => Box::new(
+                matches.iter_down_from(from).filter_map(|at| topic.messages.get(at).map(|slot| (at, slot))),
+            ),
+        }
+    }
+
     /// After a load: joins its topic again, and counts what waits.
     ///
     /// # Errors

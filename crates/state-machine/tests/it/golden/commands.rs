@@ -418,6 +418,7 @@ fn letter_samples() -> Vec<CommandKind> {
             request: Some(id(2)),
             settles: vec![Settle { uid: 3, consumer: id(4), items: Vec::new() }],
             sends: vec![Send { uid: 11, mandatory: true, ..Send::default() }],
+            takes: Vec::new(),
         }),
         CommandKind::CreateQueue(CreateQueue { colocate_with: "orders".into(), ..CreateQueue::default() }),
         CommandKind::Send(Send { uid: 3, outbox_target: 11, ..Send::default() }),

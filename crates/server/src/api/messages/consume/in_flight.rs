@@ -5,7 +5,7 @@
 
 use phalanx_proto::v1;
 use phalanx_state_machine::command::TokenRange;
-use phalanx_state_machine::reply::SettleOutcome;
+use phalanx_state_machine::reply::{SettleOutcome, SettleResult};
 
 use super::Window;
 
@@ -35,8 +35,15 @@ impl InFlightTokens {
         self.messages = self.messages.saturating_sub(leases as u64);
     }
 
-    pub(super) fn settled(&mut self, outcomes: &[SettleOutcome]) {
-        self.ended(outcomes.iter().filter(|outcome| outcome.result.ends_lease()).count());
+    /// Returns how many of the outcomes are acknowledgements.
+    pub(super) fn settled(&mut self, outcomes: &[SettleOutcome]) -> u64 {
+        let (mut ended, mut acked) = (0, 0);
+        for SettleOutcome { result, .. } in outcomes {
+            ended += usize::from(result.ends_lease());
+            acked += u64::from(matches!(result, SettleResult::Acked));
+        }
+        self.ended(ended);
+        acked
     }
 
     /// Whether at least half of the window is free, by messages and by bytes.
@@ -49,8 +56,6 @@ impl InFlightTokens {
 
 #[cfg(test)]
 mod tests {
-    use phalanx_state_machine::reply::SettleResult;
-
     use super::*;
 
     fn delivery(bytes: usize) -> v1::Delivery {

@@ -19,8 +19,10 @@ use super::limits::{LEASE_MS_MAX, WINDOW_BYTES_DEFAULT, WINDOW_MESSAGES_DEFAULT,
 use super::settle::{command as settle_command, items_from_proto, outcomes_to_proto, ranges_from_proto};
 use super::{FrameStream, MessagesApi, first_frame, frame_channel, queue_target, relay};
 use crate::auth::access::{Allowance, Holder};
-use crate::auth::authorize;
+use crate::auth::authorize::{self, Principal};
+use crate::auth::caller::Caller;
 use crate::convert;
+use crate::net::forward;
 use crate::routing::catalog_reader::check_option_level;
 use crate::routing::router::{self, LocalQueue, Route};
 use crate::status;
@@ -29,7 +31,8 @@ pub(in crate::api) async fn consume(
     api: &MessagesApi,
     request: Request<Streaming<v1::ConsumeRequest>>,
 ) -> Result<Response<FrameStream<v1::ConsumeResponse>>, Status> {
-    let caller = api.caller(&request)?;
+    let mut caller = api.caller(&request)?;
+    caller.address = forward::client_address(&caller, &request);
     let mut inbound = request.into_inner();
     let mut first = first_frame(&mut inbound).await?;
     let rule = &authorize::CONSUME;
@@ -42,7 +45,7 @@ pub(in crate::api) async fn consume(
         first.attach.as_ref().ok_or_else(|| status::invalid("attach", "must be in the first frame"))?;
     let namespace = convert::namespace(&attach.namespace)?.to_owned();
     let queue = convert::queue_name("attach.queue", &attach.queue)?.to_owned();
-    let attach_request = AttachRequest::from_proto(attach)?;
+    let attach_request = AttachRequest::from_proto(attach, &caller)?;
     if attach.exclusive || attach.keep_leases {
         check_option_level(
             &api.state,
@@ -103,6 +106,9 @@ struct AttachRequest {
     auto_ack: bool,
     exclusive: bool,
     keep_leases: bool,
+    /// Name and address of the caller, for listings.
+    user: String,
+    address: String,
 }
 
 #[derive(Clone, Copy)]
@@ -112,7 +118,7 @@ struct Window {
 }
 
 impl AttachRequest {
-    fn from_proto(attach: &v1::ConsumerAttach) -> Result<Self, Status> {
+    fn from_proto(attach: &v1::ConsumerAttach, caller: &Caller) -> Result<Self, Status> {
         if attach.lease_ms > LEASE_MS_MAX {
             let why = format_args!("{} ms, at most {LEASE_MS_MAX}", attach.lease_ms);
             return Err(status::invalid("attach.lease_ms", why));
@@ -136,6 +142,11 @@ impl AttachRequest {
             auto_ack: attach.auto_ack,
             exclusive: attach.exclusive,
             keep_leases: attach.keep_leases,
+            user: match &caller.principal {
+                Principal::Anonymous => String::new(),
+                Principal::Named(name) => name.clone(),
+            },
+            address: caller.address.map(|address| address.to_string()).unwrap_or_default(),
         })
     }
 

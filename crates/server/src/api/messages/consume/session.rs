@@ -1,6 +1,7 @@
 //! One consumer's stream, on the leader of the queue's shard.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -20,7 +21,9 @@ use crate::api::messages::limits::FRAME_DELIVERIES_MAX;
 use crate::api::messages::{Pipeline, deliveries_to_proto};
 use crate::auth::access::{Allowance, Holder, InFlightReservation};
 use crate::replica::batcher::{Urgency, WriteError};
-use crate::replica::dispatch::{Dispatcher, RegisterError, StreamEnd, StreamEvent, StreamEvents};
+use crate::replica::dispatch::{
+    Dispatcher, ListedStream, RegisterError, StreamEnd, StreamEvent, StreamEvents, StreamRecord,
+};
 use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 use crate::status::{self, Reason};
@@ -87,6 +90,7 @@ struct AttachedStream<'a> {
     reserved: InFlightReservation,
     stop: &'a CancellationToken,
     events: StreamEvents,
+    listed: ListedStream,
     pending_events: Vec<StreamEvent>,
     /// Events whose bodies are being read back, in order.
     reading_back: Option<BoxFuture<'a, Result<ReadyEvents, Status>>>,
@@ -206,6 +210,7 @@ impl ConsumeSession {
             reserved: InFlightReservation::default(),
             stop: &self.stop,
             events,
+            listed: self.list_stream(),
             pending_events: Vec::new(),
             reading_back: None,
             pipeline: Pipeline::new(Arc::clone(&local.replica.batcher)),
@@ -216,6 +221,20 @@ impl ConsumeSession {
             is_input_closed: false,
             end: None,
         }
+    }
+
+    fn list_stream(&self) -> ListedStream {
+        let (replica, attach_request) = (&self.local.replica, &self.attach_request);
+        let record = StreamRecord {
+            consumer: attach_request.consumer,
+            name: attach_request.name.clone(),
+            user: attach_request.user.clone(),
+            address: attach_request.address.clone(),
+            term: (replica.id(), replica.group.leadership().borrow().term),
+            since_ms: replica.clock.now_ms(),
+            acked: AtomicU64::new(0),
+        };
+        self.dispatcher.directory.list(self.local.uid, record, Arc::clone(&replica.clock))
     }
 
     /// Detaches, and retries until that succeeds: messages that are assigned to an attached consumer without
@@ -412,7 +431,7 @@ impl AttachedStream<'_> {
     fn handle_reply(&mut self, command: StreamCommand, answer: Result<Reply, WriteError>) {
         match (command, answer) {
             (StreamCommand::Settle, Ok(Reply::Settled { outcomes })) => {
-                self.in_flight.settled(&outcomes);
+                self.listed.count_acked(self.in_flight.settled(&outcomes));
                 self.frame_buffer
                     .settled(outcomes_to_proto(&outcomes, self.local.replica.clock.wall_clock()));
             }

@@ -79,6 +79,11 @@ impl Delayed {
         self.by_machine_time.len() + self.by_wall_clock.len()
     }
 
+    /// All of them, in no useful order.
+    pub(in crate::queue) fn sequences(&self) -> impl Iterator<Item = Sequence> + '_ {
+        self.by_machine_time.iter().chain(&self.by_wall_clock).map(|(_, sequence)| *sequence)
+    }
+
     /// Frees one; `false` if there was none.
     pub(super) fn pop(&mut self) -> bool {
         self.by_machine_time.pop_first().is_some() || self.by_wall_clock.pop_first().is_some()

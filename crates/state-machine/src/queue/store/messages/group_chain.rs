@@ -167,17 +167,40 @@ impl Messages {
         chain_id: u32,
         from: Sequence,
     ) -> impl Iterator<Item = (Sequence, &Slot)> {
-        let is_in_chain = |slot: &&Slot| self.chain_of(slot.group) == Some(chain_id) && !slot.is_overtaken();
-        let begins_there = self.table.get(from).filter(is_in_chain).is_some();
-        let mut next_in_chain = if begins_there { from } else { self.groups.chain(chain_id).head };
-        let mut overtaken = self.overtaken.of_chain(chain_id, from).peekable();
+        let first = if self.is_in_chain(chain_id, from) { from } else { self.groups.chain(chain_id).head };
+        self.merge_chain(first, self.overtaken.of_chain(chain_id, from), false)
+    }
+
+    /// The same, falling. May begin behind `from`.
+    pub(in crate::queue) fn of_chain_down(
+        &self,
+        chain_id: u32,
+        from: Sequence,
+    ) -> impl Iterator<Item = (Sequence, &Slot)> {
+        let first = if self.is_in_chain(chain_id, from) { from } else { self.groups.chain(chain_id).tail };
+        self.merge_chain(first, self.overtaken.of_chain_down(chain_id, from), true)
+    }
+
+    fn is_in_chain(&self, chain_id: u32, sequence: Sequence) -> bool {
+        let slot = self.table.get(sequence);
+        slot.is_some_and(|slot| self.chain_of(slot.group) == Some(chain_id) && !slot.is_overtaken())
+    }
+
+    /// Follows a chain from `next_in_chain` on, and puts the overtaken messages in between.
+    fn merge_chain(
+        &self,
+        mut next_in_chain: Sequence,
+        overtaken: impl Iterator<Item = Sequence>,
+        is_falling: bool,
+    ) -> impl Iterator<Item = (Sequence, &Slot)> {
+        let mut overtaken = overtaken.peekable();
         std::iter::from_fn(move || {
             let next = overtaken
-                .next_if(|sequence| next_in_chain == 0 || *sequence < next_in_chain)
+                .next_if(|sequence| next_in_chain == 0 || (*sequence < next_in_chain) != is_falling)
                 .unwrap_or(next_in_chain);
             let slot = self.table.get(next)?;
             if next == next_in_chain {
-                next_in_chain = slot.next;
+                next_in_chain = if is_falling { slot.prev } else { slot.next };
             }
             Some((next, slot))
         })

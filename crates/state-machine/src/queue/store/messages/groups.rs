@@ -175,6 +175,10 @@ impl Groups {
         std::iter::successors(at(first), move |(_, group)| at(group.next_same_hash))
     }
 
+    pub(in crate::queue) fn get(&self, index: u32) -> &Group {
+        &self.slots[index as usize]
+    }
+
     pub(in crate::queue) fn key(&self, index: u32) -> Bytes {
         if index == NO_GROUP { Bytes::new() } else { self.slots[index as usize].key.clone() }
     }

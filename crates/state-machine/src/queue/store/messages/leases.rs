@@ -116,6 +116,11 @@ impl Leases {
         })
     }
 
+    /// The leased messages, in the order of their tokens.
+    pub(in crate::queue) fn sequences(&self) -> impl Iterator<Item = Sequence> + '_ {
+        self.by_token.iter().map(|(_, lease)| lease.sequence)
+    }
+
     /// The first lease whose deadline comes.
     pub(in crate::queue) fn first_deadline(&self) -> Option<(TimestampMs, Token)> {
         self.deadlines.first()

@@ -164,6 +164,11 @@ impl Messages {
         self.table.slots.iter_from(from)
     }
 
+    /// All messages up to `from`, falling.
+    pub(in crate::queue) fn iter_down_from(&self, from: Sequence) -> impl Iterator<Item = (Sequence, &Slot)> {
+        self.table.slots.iter_down_from(from)
+    }
+
     /// The first message from `from` on that was sent at that time or later.
     pub(in crate::queue) fn first_since(&self, from: Sequence, time_ms: TimestampMs) -> Option<Sequence> {
         self.table.first_since(from, time_ms)

@@ -30,6 +30,11 @@ impl Overtaken {
         self.all.range((chain_id, from)..=(chain_id, Sequence::MAX)).map(|(_, sequence)| *sequence)
     }
 
+    /// The overtaken messages of a chain up to `from`, falling.
+    pub(super) fn of_chain_down(&self, chain_id: u32, from: Sequence) -> impl Iterator<Item = Sequence> + '_ {
+        self.all.range((chain_id, 0)..=(chain_id, from)).rev().map(|(_, sequence)| *sequence)
+    }
+
     /// The chains that have overtaken messages.
     pub(super) fn chain_ids(&self) -> BTreeSet<u32> {
         self.all.iter().map(|(chain_id, _)| *chain_id).collect()

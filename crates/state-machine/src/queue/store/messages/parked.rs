@@ -46,6 +46,11 @@ impl Parked {
         self.all.range(first..).copied()
     }
 
+    /// The parked messages up to `last`, falling.
+    pub(in crate::queue) fn iter_down_from(&self, last: Sequence) -> impl Iterator<Item = Sequence> + '_ {
+        self.all.range(..=last).rev().copied()
+    }
+
     /// Frees one; `false` if there was none.
     pub(super) fn pop(&mut self) -> bool {
         self.all.pop_first().is_some()

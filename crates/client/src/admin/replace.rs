@@ -1,0 +1,99 @@
+//! Replaces a message that waits by another one, in one transaction.
+
+use phalanx_proto::v1;
+
+use super::Admin;
+use crate::call::Idempotency;
+use crate::client::messages_client;
+use crate::error::Error;
+use crate::message::Message;
+
+/// Feature level from which on all nodes know takes, and selections by state and by a part of the body.
+const TAKE_LEVEL: u32 = 6;
+
+impl Admin {
+    /// Removes the message `sequence` from `queue` and sends `message` to `target`, both or neither: for
+    /// example to correct a dead letter and send it back. The target is a queue or topic on any shard, or
+    /// `queue` itself. The caller needs the rights to receive from `queue` and to send to `target`.
+    ///
+    /// The old message may be ready, delayed or parked; in a subscription only parked. It is not delivered for
+    /// this, so it may be anywhere in its ordering group, also while a consumer holds that group. The new one
+    /// joins the end of the target, like any message that is sent. Its deduplication id is dropped: the target
+    /// may remember it from the old one, and both would be gone.
+    ///
+    /// ```
+    /// # phalanx_memory::example(async |client| {
+    /// use phalanx_client::{Message, QueueSettings};
+    ///
+    /// let admin = client.admin();
+    /// for queue in ["invoices", "failed"] {
+    ///     admin.create_queue(queue, QueueSettings::default()).await?;
+    /// }
+    /// let sequence = client.send("failed", ["amount: twelve"]).await?[0].sequence;
+    /// admin.replace_message("failed", sequence, "invoices", Message::new("amount: 12")).await?;
+    /// # Ok(())
+    /// # });
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::OutcomeUnknown`]: it may have happened. It is safe to call again, since the old message can be
+    /// taken only once. After every other error the old message is as it was: [`Error::Invalid`] if it is in
+    /// flight or gone, [`Error::QueueNotFound`], [`Error::QueueFull`], and an error that
+    /// [is unsupported](Error::is_unsupported) below feature level 6.
+    pub async fn replace_message(
+        &self,
+        queue: &str,
+        sequence: u64,
+        target: &str,
+        message: Message,
+    ) -> Result<(), Error> {
+        let uid = self.lookup_at_take_level(queue, "replacing a message").await?.uid;
+        let checksum_for = self.client.shared.settings.checksums.then(|| self.client.key(target));
+        let message =
+            Message { deduplication_id: String::new(), ..message }.into_wire_for(checksum_for.as_ref());
+        let take = v1::TransactSettle {
+            queue: queue.to_owned(),
+            taken: vec![sequence],
+            uid,
+            ..v1::TransactSettle::default()
+        };
+        let request = v1::TransactRequest {
+            namespace: self.namespace(),
+            request_id: self.client.random_id().to_bytes(),
+            settles: vec![take],
+            sends: vec![v1::TransactSend {
+                queue: target.to_owned(),
+                messages: vec![message],
+                mandatory: false,
+            }],
+            ..v1::TransactRequest::default()
+        };
+        let (shared, key) = (&self.client.shared, self.client.key(queue));
+        let call = shared.call(shared.to_queue(&key, Idempotency::Idempotent), |target, _| {
+            let request = request.clone();
+            async move { messages_client(&target).transact(request).await }
+        });
+        call.await.map(drop)
+    }
+
+    /// Looks a name up, and fails unless the cluster is at [`TAKE_LEVEL`], which `what` needs.
+    pub(super) async fn lookup_at_take_level(
+        &self,
+        name: &str,
+        what: &str,
+    ) -> Result<v1::LookupResponse, Error> {
+        let found = self.lookup(name).await?;
+        if found.feature_level < TAKE_LEVEL {
+            return Err(unsupported(format!(
+                "{what} needs feature level {TAKE_LEVEL}: when all nodes run a version that knows it, run \
+                 `phalanx cluster upgrade`"
+            )));
+        }
+        Ok(found)
+    }
+}
+
+/// The error for a call that the client refuses, because the cluster is too old for it.
+pub(super) fn unsupported(message: impl Into<String>) -> Error {
+    Error::Other { reason: "UNSUPPORTED".to_owned(), message: message.into(), retry_after: None }
+}

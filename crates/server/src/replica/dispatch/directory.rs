@@ -1,0 +1,174 @@
+//! Who is behind the consumers' streams, and who was last: for people who ask why a queue stands still.
+//!
+//! This is what a leader has seen in its present term. Nothing of it is replicated or stored.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use phalanx_state_machine::ids::{Id128, QueueUid, RaftGroupId, TimestampMs};
+
+use crate::platform::clock::MachineClock;
+
+/// Ended streams that are remembered for one queue. Their consumers may still hold messages.
+const ENDED_PER_QUEUE_MAX: usize = 4;
+/// Queues for which ended streams are remembered. The one whose last stream ended first is forgotten.
+const ENDED_QUEUES_MAX: usize = 10_000;
+
+/// The streams of all queues that this node leads.
+#[derive(Default)]
+pub struct ConsumerDirectory {
+    state: Mutex<DirectoryState>,
+}
+
+/// A consumer's stream.
+#[derive(Debug)]
+pub struct StreamRecord {
+    /// The consumer.
+    pub consumer: Id128,
+    /// Its name.
+    pub name: String,
+    /// The caller that opened the stream; empty: anonymous.
+    pub user: String,
+    /// Where the caller is; empty: not known.
+    pub address: String,
+    /// The shard, and its Raft term when the consumer attached.
+    pub term: (RaftGroupId, u64),
+    /// When it attached, machine time, ms.
+    pub since_ms: TimestampMs,
+    /// Acknowledgements on the stream.
+    pub acked: AtomicU64,
+}
+
+/// What is known of the streams of one queue.
+#[derive(Default)]
+pub struct QueueStreams {
+    /// The newest stream of each consumer, open or ended.
+    pub by_consumer: BTreeMap<Id128, Arc<StreamRecord>>,
+    /// The stream that ended last, and when, in machine time.
+    pub last_ended: Option<(Arc<StreamRecord>, TimestampMs)>,
+}
+
+/// Keeps a stream listed as open. Dropping it ends the stream.
+pub struct ListedStream {
+    directory: Arc<ConsumerDirectory>,
+    clock: Arc<MachineClock>,
+    key: (QueueUid, u64),
+    record: Arc<StreamRecord>,
+}
+
+#[derive(Default)]
+struct DirectoryState {
+    /// Numbers the beginnings and ends of streams.
+    last_event: u64,
+    /// By queue and the event that began them.
+    open: BTreeMap<(QueueUid, u64), Arc<StreamRecord>>,
+    ended: BTreeMap<QueueUid, EndedStreams>,
+    /// The queues of `ended`, by their last event.
+    ended_order: BTreeMap<u64, QueueUid>,
+}
+
+#[derive(Default)]
+struct EndedStreams {
+    last_event: u64,
+    /// With the time of the end, oldest first.
+    streams: VecDeque<(Arc<StreamRecord>, TimestampMs)>,
+}
+
+impl ConsumerDirectory {
+    /// Lists the stream of a consumer that has attached. `clock` is that of the queue's shard.
+    #[must_use]
+    pub fn list(
+        self: &Arc<Self>,
+        uid: QueueUid,
+        record: StreamRecord,
+        clock: Arc<MachineClock>,
+    ) -> ListedStream {
+        let record = Arc::new(record);
+        let mut state = self.state.lock();
+        state.last_event += 1;
+        let key = (uid, state.last_event);
+        state.open.insert(key, Arc::clone(&record));
+        ListedStream { directory: Arc::clone(self), clock, key, record }
+    }
+
+    /// The streams that a queue has had in this term of its shard. Those of earlier terms are left out, since
+    /// another leader may have had later ones.
+    #[must_use]
+    pub fn streams_of(&self, uid: QueueUid, term: (RaftGroupId, u64)) -> QueueStreams {
+        let state = self.state.lock();
+        let ended = state.ended.get(&uid).into_iter().flat_map(|ended| &ended.streams);
+        let mut ended = ended.filter(|(record, _)| record.term == term);
+        let open = state.open.range((uid, 0)..=(uid, u64::MAX)).map(|(_, record)| record);
+        let all = ended.clone().map(|(record, _)| record).chain(open.filter(|record| record.term == term));
+        let mut by_consumer = BTreeMap::new();
+        all.for_each(|record| _ = by_consumer.insert(record.consumer, Arc::clone(record)));
+        QueueStreams { by_consumer, last_ended: ended.next_back().cloned() }
+    }
+}
+
+impl DirectoryState {
+    fn end(&mut self, key: (QueueUid, u64), now_ms: TimestampMs) {
+        let Some(record) = self.open.remove(&key) else { return };
+        self.last_event += 1;
+        let ended = self.ended.entry(key.0).or_default();
+        self.ended_order.remove(&std::mem::replace(&mut ended.last_event, self.last_event));
+        self.ended_order.insert(self.last_event, key.0);
+        if ended.streams.len() == ENDED_PER_QUEUE_MAX {
+            ended.streams.pop_front();
+        }
+        ended.streams.push_back((record, now_ms));
+        if self.ended.len() > ENDED_QUEUES_MAX
+            && let Some((_, uid)) = self.ended_order.pop_first()
+        {
+            self.ended.remove(&uid);
+        }
+    }
+}
+
+impl ListedStream {
+    /// Counts the acknowledgements of one settle.
+    pub fn count_acked(&self, count: u64) {
+        self.record.acked.fetch_add(count, Ordering::Relaxed);
+    }
+}
+
+impl Drop for ListedStream {
+    fn drop(&mut self) {
+        let now_ms = self.clock.now_ms();
+        self.directory.state.lock().end(self.key, now_ms);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn open_and_end(directory: &ConsumerDirectory, uid: QueueUid, consumer: u64) {
+        let record = StreamRecord {
+            consumer: Id128 { hi: 0, lo: consumer },
+            name: String::new(),
+            user: String::new(),
+            address: String::new(),
+            term: (1, 1),
+            since_ms: 0,
+            acked: AtomicU64::new(0),
+        };
+        let mut state = directory.state.lock();
+        state.open.insert((uid, 0), Arc::new(record));
+        state.end((uid, 0), consumer);
+    }
+
+    #[test]
+    fn only_the_latest_ended_streams_are_remembered_and_only_for_their_term() {
+        let directory = ConsumerDirectory::default();
+        (1..=ENDED_QUEUES_MAX as u64).for_each(|uid| open_and_end(&directory, uid, 1));
+        (2..=9).for_each(|consumer| open_and_end(&directory, 1, consumer));
+        open_and_end(&directory, 0, 1);
+        let known = |uid, term| directory.streams_of(uid, (1, term)).by_consumer.len();
+        assert_eq!([known(0, 1), known(1, 1), known(2, 1), known(3, 1)], [1, ENDED_PER_QUEUE_MAX, 0, 1]);
+        assert_eq!(directory.streams_of(1, (1, 1)).last_ended.unwrap().1, 9);
+        assert_eq!(known(1, 2), 0);
+    }
+}
