@@ -27,6 +27,7 @@ from phalanx.admin_types import (
     ConsumerInfo,
     DeletedMessages,
     GroupStatus,
+    MessageState,
     NodeStatus,
     Policy,
     Queue,
@@ -70,6 +71,7 @@ from phalanx.errors import (
     VersionMismatch,
 )
 from phalanx.message import Message, MessageLike, Sent
+from phalanx.peek_types import Holder, OrderingGroup, Peeked, PeekPage
 from phalanx.record_types import Record, RecordChange, RecordPage
 from phalanx.topic_types import (
     LogMessage,
@@ -85,6 +87,7 @@ from phalanx.topic_types import (
 __version__ = "0.1.0"
 
 __all__ = [
+    "Holder", "MessageState", "OrderingGroup", "PeekPage", "Peeked",
     "AccessKey", "Admin", "AlreadyExists", "AppliedPolicy", "Backoff", "BatchRefused", "Binding", "BindingInfo", "Client", "Closed", "ClusterStatus",
     "Conditions", "Consumer", "ConsumerInfo", "ConsumerReplaced", "DedupFull", "DeletedMessages", "Delivery", "Denied",
     "Duplicate", "Error", "Exclusive", "GroupStatus", "Invalid", "LeaseOver", "LogMessage", "LogPage", "Message", "MessageLike",

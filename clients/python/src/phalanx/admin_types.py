@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timezone
-from typing import Iterable, List, Mapping, Optional, Tuple
+from typing import Iterable, List, Literal, Mapping, Optional, Tuple
 
 from phalanx.annotation_types import annotations_from_wire
 from phalanx.message import MessageLike, from_wire, to_wire
@@ -296,6 +296,10 @@ class DeletedMessages:
     leased: Tuple[int, ...]
 
 
+#: A state that messages are selected by.
+MessageState = Literal["ready", "delayed", "leased", "parked"]
+
+
 @dataclass(frozen=True)
 class Selection:
     """Selects messages that meet all conditions. The default selects every message."""
@@ -310,10 +314,24 @@ class Selection:
     body_prefix: bytes = b""
     #: Only parked messages.
     parked: bool = False
+    #: Messages whose bodies contain these bytes. ``run_on_selection`` needs feature level 6 for it.
+    body_contains: bytes = b""
+    #: Messages in this state. ``run_on_selection`` needs feature level 6 for another one than parked.
+    state: Optional[MessageState] = None
+
+    def normalized(self) -> Selection:
+        """Asks for parked messages in the way that all nodes know."""
+        return replace(self, parked=True, state=None) if self.state == "parked" else self
 
     def to_wire(self) -> pb.Selection:
         """The conditions that have no field of their own in requests: all but `group` and `parked`."""
-        return pb.Selection(sequences=self.sequences, filter=self.filter, body_prefix=self.body_prefix)
+        return pb.Selection(
+            sequences=self.sequences,
+            filter=self.filter,
+            body_prefix=self.body_prefix,
+            body_contains=self.body_contains,
+            state=None if self.state is None else f"PEEKED_STATE_{self.state.upper()}",
+        )
 
 
 @dataclass(frozen=True)
@@ -397,7 +415,11 @@ class ScheduleInfo:
 
 @dataclass(frozen=True)
 class ConsumerInfo:
-    """A consumer of a queue."""
+    """A consumer of a queue.
+
+    `user`, `address`, `since` and `acked_total` describe its stream to the present leader, and begin anew when
+    it connects again. They are empty for a consumer without a stream.
+    """
 
     #: Id of the consumer, 16 bytes.
     consumer_id: bytes
@@ -413,6 +435,31 @@ class ConsumerInfo:
     priority: int = 0
     #: Whether the consumer waits for another one, which is active.
     stands_by: bool = False
+    #: Who opened the stream, such as ``user:ann``; empty without access control.
+    user: str = ""
+    #: Where the stream comes from, such as ``10.0.4.17:51234``; empty for a gateway in a node.
+    address: str = ""
+    #: When the consumer attached, by the cluster's clock.
+    since: Optional[datetime] = None
+    #: Messages that it has acknowledged since then.
+    acked_total: int = 0
+
+    @classmethod
+    def from_wire(cls, one: pb.ConsumerInfo) -> ConsumerInfo:
+        """From the protobuf form."""
+        return cls(
+            consumer_id=one.consumer_id,
+            name=one.name,
+            attached=one.attached,
+            in_hand=one.in_hand,
+            window_messages=one.window_messages,
+            priority=one.priority,
+            stands_by=one.stands_by,
+            user=one.user,
+            address=one.address,
+            since=time_of(one.since_ms) if one.since_ms else None,
+            acked_total=one.acked_total,
+        )
 
 
 @dataclass(frozen=True)
@@ -467,14 +514,14 @@ class QueueInfo:
     priorities: Tuple[Tuple[int, float], ...]
     #: Messages that were dropped because the queue was full, since it was created.
     dropped_total: int
+    #: While no consumer is attached: the one whose stream ended last, if that was at the present leader.
+    last_consumer: Optional[ConsumerInfo] = None
+    #: When that stream ended, by the cluster's clock.
+    last_consumer_left: Optional[datetime] = None
 
     @classmethod
     def from_wire(cls, info: pb.QueueInfo) -> QueueInfo:
         """From the protobuf form."""
-        consumers = tuple(
-            ConsumerInfo(c.consumer_id, c.name, c.attached, c.in_hand, c.window_messages, c.priority, c.stands_by)
-            for c in info.consumers
-        )
         return cls(
             queue=Queue.from_wire(info.queue),
             ready=info.ready,
@@ -489,7 +536,7 @@ class QueueInfo:
             acked_total=info.acked_total,
             delivered_total=info.delivered_total,
             redelivered_total=info.redelivered_total,
-            consumers=consumers,
+            consumers=tuple(ConsumerInfo.from_wire(one) for one in info.consumers),
             leader_node=info.leader_node,
             unseen=info.unseen,
             marks=tuple((mark.name, mark.sequence) for mark in info.marks),
@@ -499,6 +546,8 @@ class QueueInfo:
             dead_lettered_total=info.dead_lettered_total,
             priorities=tuple((one.priority, one.oldest_age_ms / 1000) for one in info.priorities),
             dropped_total=info.dropped_total,
+            last_consumer=ConsumerInfo.from_wire(info.last_consumer) if info.HasField("last_consumer") else None,
+            last_consumer_left=time_of(info.last_consumer_left_ms) if info.last_consumer_left_ms else None,
         )
 
 

@@ -122,3 +122,7 @@ REJECT_DETAILS_BYTES_MAX = 4096
 REJECT_DETAILS_PER_FRAME = 8
 #: Feature level from which on all nodes know the options of a purge.
 PURGE_OPTIONS_LEVEL = 5
+#: Feature level from which on all nodes can replace messages, and select them by state or a part of the body.
+TAKE_LEVEL = 6
+#: Groups that are read from older nodes, which cannot order them, to find old ones.
+UNORDERED_GROUPS_MAX = 10_000

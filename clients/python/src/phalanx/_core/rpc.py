@@ -49,6 +49,8 @@ DELETE_MESSAGES = Method(
 )
 REDRIVE = Method("/phalanx.v1.Queues/Redrive", admin.RedriveRequest, admin.RedriveResponse)
 SIFT = Method("/phalanx.v1.Queues/Sift", admin.SiftRequest, admin.SiftResponse)
+PEEK = Method("/phalanx.v1.Queues/Peek", admin.PeekRequest, admin.PeekResponse)
+LIST_GROUPS = Method("/phalanx.v1.Queues/ListGroups", admin.ListGroupsRequest, admin.ListGroupsResponse)
 PUT_SCHEDULE = Method("/phalanx.v1.Queues/PutSchedule", admin.PutScheduleRequest, admin.PutScheduleResponse)
 PAUSE_SCHEDULE = Method("/phalanx.v1.Queues/PauseSchedule", admin.PauseScheduleRequest, admin.PauseScheduleResponse)
 DELETE_SCHEDULE = Method(

@@ -24,12 +24,13 @@ from phalanx.admin_types import (
 )
 from phalanx.annotation_types import AnnotationsLike, annotations_to_wire
 from phalanx.aio.bindings import BindingAdmin
+from phalanx.aio.peek import PeekAdmin
 from phalanx.aio.topics import TopicAdmin
 from phalanx.v1 import access_pb2
 from phalanx.v1 import admin_pb2 as pb
 
 
-class Admin(TopicAdmin, BindingAdmin):
+class Admin(TopicAdmin, BindingAdmin, PeekAdmin):
     """Administration of one namespace and of the cluster. Created by ``client.admin``."""
 
     def __init__(self, core: Core, namespace: str) -> None:
@@ -183,8 +184,12 @@ class Admin(TopicAdmin, BindingAdmin):
         with the rest.
 
         :raises QueueNotFound: the queue or the target does not exist.
+        :raises Other: with the reason ``UNSUPPORTED``, for a condition that some node may not know.
         """
-        which, info = which or Selection(), await self.queue_info(name)
+        which, info = (which or Selection()).normalized(), await self.queue_info(name)
+        if which.body_contains or which.state is not None:
+            # An older node would ignore these conditions and take too much.
+            await self._uid_at_take_level(name, "a selection by state or by a part of the body")
         request = pb.SiftRequest(
             namespace=self._namespace,
             name=name,

@@ -28,6 +28,7 @@ from phalanx.annotation_types import AnnotationsLike
 from phalanx.blocking import loop
 from phalanx.blocking.bindings import BindingAdmin
 from phalanx.blocking.consumer import Consumer, Delivery, Receiver
+from phalanx.blocking.peek import PeekAdmin
 from phalanx.blocking.producer import Producer
 from phalanx.blocking.records import Records
 from phalanx.blocking.topics import TopicAdmin
@@ -297,7 +298,7 @@ class Client:
         return Transaction(self._aio.transaction())
 
 
-class Admin(TopicAdmin, BindingAdmin):
+class Admin(TopicAdmin, BindingAdmin, PeekAdmin):
     """Administration of one namespace and of the cluster.
 
     Created by ``client.admin``. See :class:`phalanx.aio.Admin`.

@@ -1,0 +1,122 @@
+"""Reads messages and ordering groups without receiving them, and replaces single messages."""
+
+from __future__ import annotations
+
+from typing import List, Optional
+
+from phalanx import errors, limits
+from phalanx._core import rpc
+from phalanx._core.call import Idempotency, random_id
+from phalanx._core.router import QueueKey
+from phalanx.admin_types import Selection
+from phalanx.aio.versioned_changes import VersionedChanges
+from phalanx.message import MessageLike, seal, to_wire
+from phalanx.peek_types import OrderingGroup, Peeked, PeekPage
+from phalanx.v1 import admin_pb2 as pb
+from phalanx.v1 import messages_pb2
+
+
+class PeekAdmin(VersionedChanges):
+    """The part of ``client.admin`` for looking into queues."""
+
+    async def peek(
+        self,
+        name: str,
+        which: Optional[Selection] = None,
+        *,
+        from_sequence: int = 0,
+        max_messages: int = 10,
+        newest_first: bool = False,
+        body_bytes_max: Optional[int] = None,
+    ) -> PeekPage:
+        """Reads a page of messages without receiving them: nothing is leased, counted or reordered.
+
+        :param from_sequence: ``next_sequence`` of the page before. Default: the oldest or newest message.
+        :param max_messages: at most 1,000.
+        :param body_bytes_max: bodies are cut to this, after the conditions were checked; 0: no bodies.
+        :raises Other: with the reason ``UNSUPPORTED``, if an older node is asked for the newest first.
+        """
+        which = (which or Selection()).normalized()
+        request = pb.PeekRequest(
+            namespace=self._namespace,
+            name=name,
+            from_sequence=from_sequence,
+            max_messages=max_messages,
+            group=which.group,
+            parked=which.parked,
+            selection=which.to_wire(),
+            body_bytes_max=body_bytes_max,
+            newest_first=newest_first,
+        )
+        response = await self._core.call(rpc.PEEK, request, Idempotency.READ_ONLY, QueueKey(self._namespace, name))
+        if not response.HasField("looked_at"):
+            response = _mend_older_answer(request, response)
+        messages = tuple(Peeked.from_wire(one) for one in response.messages)
+        return PeekPage(messages, response.next_sequence or None, response.looked_at)
+
+    async def oldest_groups(self, name: str, most: int = 20) -> List[OrderingGroup]:
+        """The ordering groups whose first messages are the oldest, oldest first; at most 1,000.
+
+        Older nodes cannot order groups: then these are the oldest of the first 10,000.
+        """
+        key = QueueKey(self._namespace, name)
+        request = pb.ListGroupsRequest(
+            namespace=self._namespace, name=name, page_size=most, order_by=pb.GROUP_ORDER_OLDEST
+        )
+        response = await self._core.call(rpc.LIST_GROUPS, request, Idempotency.READ_ONLY, key)
+        groups = list(response.groups)
+        if not all(group.first_sequence for group in groups):
+            while response.next_page_token and len(groups) < limits.UNORDERED_GROUPS_MAX:
+                request = pb.ListGroupsRequest(
+                    namespace=self._namespace,
+                    name=name,
+                    page_size=limits.PAGE_SIZE,
+                    page_token=response.next_page_token,
+                )
+                response = await self._core.call(rpc.LIST_GROUPS, request, Idempotency.READ_ONLY, key)
+                groups += response.groups
+            groups.sort(key=lambda group: -group.oldest_age_ms)
+        return [OrderingGroup.from_wire(group) for group in groups[:most]]
+
+    async def replace_message(self, name: str, sequence: int, target: str, message: MessageLike) -> None:
+        """Removes a message from a queue and sends `message` to the queue or topic `target`, both or neither.
+
+        The old message may be ready, delayed or parked, anywhere in its ordering group; in a subscription only
+        parked. The new one joins the end of the target. Its deduplication id is dropped: the target may
+        remember it from the old one, and both would be gone.
+
+        :raises Invalid: the old message is in flight or gone.
+        :raises OutcomeUnknown: it may have happened. It is safe to call again.
+        :raises Other: with the reason ``UNSUPPORTED``, below feature level 6.
+        """
+        uid = await self._uid_at_take_level(name, "replacing a message")
+        new = to_wire(message)
+        new.deduplication_id = ""
+        seal([new], self._core.settings.sealed_for(self._namespace, target))
+        request = messages_pb2.TransactRequest(
+            namespace=self._namespace,
+            request_id=random_id(),
+            settles=[messages_pb2.TransactSettle(queue=name, taken=[sequence], uid=uid)],
+            sends=[messages_pb2.TransactSend(queue=target, messages=[new])],
+        )
+        await self._core.call(rpc.TRANSACT, request, Idempotency.IDEMPOTENT, QueueKey(self._namespace, name))
+
+    async def _uid_at_take_level(self, name: str, what: str) -> int:
+        found = await self._lookup(name)
+        if found.feature_level < limits.TAKE_LEVEL:
+            why = f"{what} needs feature level {limits.TAKE_LEVEL}: run `phalanx cluster upgrade`"
+            raise errors.Other(why, reason="UNSUPPORTED")
+        return found.uid
+
+
+def _mend_older_answer(request: pb.PeekRequest, response: pb.PeekResponse) -> pb.PeekResponse:
+    """Applies the options that an older node has ignored."""
+    if request.newest_first:
+        raise errors.Other("a node of an older version cannot show the newest messages first", reason="UNSUPPORTED")
+    state, part = request.selection.state, request.selection.body_contains
+    kept = [one for one in response.messages if (not state or one.state == state) and part in one.message.body]
+    for one in kept:
+        one.body_bytes = len(one.message.body)
+        if request.HasField("body_bytes_max"):
+            one.message.body = one.message.body[: request.body_bytes_max]
+    return pb.PeekResponse(messages=kept, next_sequence=response.next_sequence, looked_at=len(response.messages))
