@@ -38,14 +38,25 @@ pub struct GroupView {
 }
 
 impl ClusterView {
-    /// Asks one node for its status, then all nodes that it lists.
+    /// Asks one node for its status, then through it all nodes that it lists.
     ///
     /// # Errors
     /// When no node answers.
     pub async fn take(admin: &Admin) -> Result<Self, Error> {
         let status = admin.status().await?;
+        let is_cut_off = status.nodes.iter().filter(|node| node.reachable).count() * 2 <= status.nodes.len();
         let asked = status.nodes.iter().filter(|node| node.node != status.node).map(|node| async move {
-            let view = tokio::time::timeout(VIEW_DEADLINE, admin.status_at(&node.client_address)).await;
+            let ask = async {
+                match admin.status_of(node.node).await {
+                    // An old node cannot ask another, and one that reaches no majority may be the one that
+                    // is cut off.
+                    Err(error) if error.is_unsupported() || is_cut_off => {
+                        admin.status_at(&node.client_address).await
+                    }
+                    answer => answer,
+                }
+            };
+            let view = tokio::time::timeout(VIEW_DEADLINE, ask).await;
             // A node that does not answer is reported as silent, whatever the reason.
             view.ok().and_then(Result::ok).filter(|view| view.node == node.node)
         });
@@ -136,6 +147,8 @@ pub mod tests {
             replicas: 0,
             disk: None,
             version: "0.1.0".into(),
+            silent_since: None,
+            repair_at: None,
         };
         ClusterStatus {
             cluster_id: None,
@@ -147,6 +160,7 @@ pub mod tests {
             rebalancing: false,
             feature_level: 2,
             clock: ClockStatus::default(),
+            resources: None,
         }
     }
 

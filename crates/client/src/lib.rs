@@ -96,6 +96,9 @@ pub use admin::{
     SubscriptionSettings, Topic, TopicInfo, TopicSettings, Topology, Upgrade,
 };
 pub use admin::{
+    AccessCheck, AccessDecision, AccessQuestion, AuditEntry, AuditPage, AuditQuery, NodeResources,
+};
+pub use admin::{
     History, HistorySample, QueueCondition, QueueFilter, QueueOrder, QueueStats, QueueStatsPage,
     QueueStatsQuery, QueueStatsReader, QueueTotals,
 };

@@ -128,6 +128,7 @@ impl MemoryBroker {
             log_driver: Arc::new(TaskLogDriver { sync_time: Duration::ZERO }),
             authorizer: Arc::new(AllowAll),
             span_sink: None,
+            resident_bytes: phalanx_server::platform::resident_bytes,
             raft,
             on_fatal: Arc::new(move |why| {
                 fatal.lock().get_or_insert(why);

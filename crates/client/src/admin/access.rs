@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::limits;
 
 /// An action that a rule allows or denies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum AccessAction {
     /// Send to queues and publish to topics.
@@ -23,6 +23,7 @@ pub enum AccessAction {
     /// Create, change, purge and delete.
     Manage,
     /// Read settings and counts. Included in every other action on a queue.
+    #[default]
     Observe,
     /// Administer the cluster: nodes, backups and access. Only valid in a rule for all names of all
     /// namespaces.
@@ -34,7 +35,7 @@ impl AccessAction {
     pub const ALL: [Self; 6] =
         [Self::Send, Self::Receive, Self::Browse, Self::Manage, Self::Observe, Self::Cluster];
 
-    fn to_wire(self) -> v1::AccessAction {
+    pub(super) fn to_wire(self) -> v1::AccessAction {
         match self {
             Self::Send => v1::AccessAction::Send,
             Self::Receive => v1::AccessAction::Receive,
@@ -86,7 +87,7 @@ impl AccessRule {
         v1::AccessRule { deny: self.deny, actions, namespace, queue, is_prefix }
     }
 
-    fn from_wire(rule: v1::AccessRule) -> Self {
+    pub(super) fn from_wire(rule: v1::AccessRule) -> Self {
         // Actions that only newer versions know are left out.
         let known = |action| AccessAction::ALL.into_iter().find(|known| known.to_wire() == action);
         let actions = rule.actions().filter_map(known).collect();

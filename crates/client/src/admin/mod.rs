@@ -1,7 +1,9 @@
 //! Administration of queues, topics and the cluster.
 
 mod access;
+mod access_check;
 mod annotations;
+mod audit;
 mod backoff;
 mod backup;
 mod bindings;
@@ -9,6 +11,7 @@ mod dead_letter_reason;
 mod log;
 mod members;
 mod messages;
+mod node_status;
 mod peek;
 mod policies;
 mod purge;
@@ -22,7 +25,9 @@ mod topics;
 mod types;
 
 pub use access::{Access, AccessAction, AccessKey, AccessNames, AccessRule, Quota};
+pub use access_check::{AccessCheck, AccessDecision, AccessQuestion};
 pub use annotations::Annotations;
+pub use audit::{AuditEntry, AuditPage, AuditQuery};
 pub use backoff::{Backoff, Growth};
 pub use backup::Restored;
 pub use bindings::{Binding, BindingInfo, Conditions};
@@ -30,6 +35,7 @@ pub use dead_letter_reason::DeadLetterReason;
 pub use log::{LogMessage, LogPage, Mark, Place};
 pub use members::{NodeChange, Placement, Upgrade};
 pub use messages::DeletedMessages;
+pub use node_status::NodeResources;
 pub use peek::{
     Holder, MessageState, OrderingGroup, ParkedReason, PastDelivery, Peek, PeekPage, PeekState, Peeked,
 };
@@ -340,7 +346,9 @@ impl Admin {
         let status = self
             .client
             .shared
-            .call(call, |target, _| async move { cluster_client(&target).status(v1::StatusRequest {}).await })
+            .call(call, |target, _| async move {
+                cluster_client(&target).status(v1::StatusRequest::default()).await
+            })
             .await?;
         Ok(ClusterStatus::from_wire(status))
     }

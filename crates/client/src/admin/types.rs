@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use phalanx_proto::v1;
 
 use super::annotations::annotations_from_wire;
-use super::{Annotations, AppliedPolicy, Mark, Placement, QueueSettings};
+use super::{Annotations, AppliedPolicy, Mark, NodeResources, Placement, QueueSettings};
 use crate::id::Id;
 
 pub(super) fn millis(duration: Option<Duration>) -> u64 {
@@ -248,6 +248,8 @@ pub struct ClusterStatus {
     pub feature_level: u32,
     /// Clock of the node that answered.
     pub clock: ClockStatus,
+    /// What the node that answered uses of its machine; `None`: it runs an older version.
+    pub resources: Option<NodeResources>,
 }
 
 /// A node's clock. The cluster's time of day, which `deliver_at` and schedules use, is the median of the wall
@@ -280,6 +282,7 @@ impl ClusterStatus {
             rebalancing: status.rebalancing,
             feature_level: status.feature_level,
             clock: status.clock.map(ClockStatus::from_wire).unwrap_or_default(),
+            resources: status.resources.map(NodeResources::from_wire),
         }
     }
 }
@@ -305,6 +308,11 @@ pub struct NodeStatus {
     pub disk: Option<Id>,
     /// Version that the node runs, from its last answer; empty if it never answered.
     pub version: String,
+    /// Since when the answering node has not reached it.
+    pub silent_since: Option<SystemTime>,
+    /// About when its replicas are created on other nodes if it stays silent. `None`: it is not silent, the
+    /// repair is switched off, or no node can take any of them.
+    pub repair_at: Option<SystemTime>,
 }
 
 impl NodeStatus {
@@ -319,6 +327,8 @@ impl NodeStatus {
             replicas: node.replicas,
             disk: Id::from_slice(&node.disk),
             version: node.version,
+            silent_since: non_zero(node.silent_since_ms).map(system_time),
+            repair_at: non_zero(node.repair_at_ms).map(system_time),
         }
     }
 }

@@ -69,6 +69,7 @@ impl Admin {
         oldest_groups(queue: &str, most: u32) -> Vec<OrderingGroup>;
         replace_message(queue: &str, sequence: u64, target: &str, message: Message) -> ();
         status() -> ClusterStatus;
+        status_of(node: u64) -> ClusterStatus;
         topology(queue: &str) -> Topology;
     }
 }

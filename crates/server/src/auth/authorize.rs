@@ -23,6 +23,8 @@ pub enum Action {
     Observe,
     /// Read the records of a namespace.
     ReadRecords,
+    /// Ask about its own name and rights. Access rules allow this to everybody who has proved a name.
+    Identify,
 }
 
 /// What the caller wants to do it to.
@@ -262,6 +264,11 @@ pub const CREATE_ACCESS_KEY: Rule =
 /// `AccessControl.RevokeAccessKeys`.
 pub const REVOKE_ACCESS_KEYS: Rule =
     Rule::new("/phalanx.v1.AccessControl/RevokeAccessKeys", Action::Manage, TargetKind::Cluster);
+/// `AccessControl.Check`: about another caller, it is checked like `ListAccess`, too.
+pub const CHECK: Rule = Rule::new("/phalanx.v1.AccessControl/Check", Action::Identify, TargetKind::Cluster);
+/// `AccessControl.ReadAudit`: each entry is checked by itself.
+pub const READ_AUDIT: Rule =
+    Rule::new("/phalanx.v1.AccessControl/ReadAudit", Action::Observe, TargetKind::Namespace);
 
 /// All rules: one for each RPC of `phalanx.v1`.
 pub const RULES: &[Rule] = &[
@@ -331,6 +338,8 @@ pub const RULES: &[Rule] = &[
     LIST_ACCESS,
     CREATE_ACCESS_KEY,
     REVOKE_ACCESS_KEYS,
+    CHECK,
+    READ_AUDIT,
 ];
 
 /// Who calls.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tonic::{Request, Status};
 
+use crate::auth::audit::AuditContext;
 use crate::auth::authorize::Principal;
 use crate::status;
 
@@ -28,7 +29,7 @@ pub enum Listener {
 }
 
 /// Who made a call, and how it arrived.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Caller {
     /// The name that was proven, if any.
     pub principal: Principal,
@@ -38,6 +39,8 @@ pub struct Caller {
     pub is_forwarded: bool,
     /// Time the caller gives the call (`grpc-timeout`), at most [`UNARY_DEADLINE_DEFAULT`] for unary calls.
     pub timeout: Option<Duration>,
+    /// What the audit log needs to record the call.
+    pub audit: AuditContext,
 }
 
 impl Caller {
@@ -51,7 +54,8 @@ impl Caller {
         if listener == Listener::Client {
             // The listener has put it there, never the client.
             let principal = request.extensions().get().cloned().unwrap_or(Principal::Anonymous);
-            return Ok(Self { principal, address: None, is_forwarded: false, timeout });
+            let audit = request.extensions().get().cloned().unwrap_or_default();
+            return Ok(Self { principal, address: None, is_forwarded: false, timeout, audit });
         }
         let forwarded = match metadata.get(HOP_HEADER).map(|hop| hop.as_bytes()) {
             Some(b"1") => true,
@@ -65,7 +69,13 @@ impl Caller {
             .get(PRINCIPAL_HEADER)
             .and_then(|text| Principal::from_header(text.to_str().ok()?))
             .ok_or_else(|| status::unauthenticated("a forwarded call without a valid phalanx-principal"))?;
-        Ok(Self { principal, address: None, is_forwarded: forwarded, timeout })
+        Ok(Self {
+            principal,
+            address: None,
+            is_forwarded: forwarded,
+            timeout,
+            audit: AuditContext::default(),
+        })
     }
 
     /// The time a unary call may take.

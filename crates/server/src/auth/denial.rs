@@ -15,6 +15,7 @@ pub fn to_status(principal: &Principal, denied: &Denied, target: &Target<'_>) ->
         Action::Manage => "administrate",
         Action::Observe => "see",
         Action::ReadRecords => "read the records of",
+        Action::Identify => "sign in to",
     };
     let whom = match target {
         Target::Cluster => "the cluster".to_owned(),

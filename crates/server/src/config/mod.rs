@@ -4,6 +4,7 @@
 //! Every key is described in docs/operating/configuration.md (a test compares it with [`KEYS`]). Invariant: a
 //! [`NodeConfig`] that came out of [`load`] satisfies every rule of `rules`.
 
+mod console;
 mod gateways;
 mod keys;
 mod rules;
@@ -12,6 +13,7 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
+pub use console::ConsoleSection;
 pub use gateways::{AmqpSection, GatewaySection, SqsSection};
 pub use keys::{KEYS, Key, ValueKind, environment_names};
 pub use rules::{ConfigError, split_address};
@@ -39,6 +41,8 @@ pub struct NodeConfig {
     pub peer: PeerListener,
     /// `[admin]`: health checks and metrics.
     pub admin: AdminListener,
+    /// `[console]`: the web console.
+    pub console: ConsoleSection,
     /// `[tls]`: certificates. Without it, no listener is encrypted.
     pub tls: TlsSection,
     /// `[access]`: who may do what; without it everybody may do everything.
@@ -249,6 +253,8 @@ impl AccessSection {
 pub struct AuditSection {
     /// `audit.file`: administration and refusals are appended to it. Empty: they are in the node's log.
     pub file: PathBuf,
+    /// `audit.browse`: calls that read messages without receiving them are recorded, too.
+    pub browse: bool,
 }
 
 /// `[limits]`.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::IpAddr;
 
-use super::{GRPC_MESSAGE_BYTES_MAX, NODES_MAX, NodeConfig, SHARDS_MAX, gateways};
+use super::{GRPC_MESSAGE_BYTES_MAX, NODES_MAX, NodeConfig, SHARDS_MAX, console, gateways};
 
 /// Largest `node.id`.
 const NODE_ID_MAX: u64 = 65_535;
@@ -76,6 +76,7 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), ConfigError> {
     check_tls(config)?;
     check_access(config)?;
     check_listeners(config)?;
+    console::check(config)?;
     gateways::check(config)?;
     check_peers(config)?;
     check_cluster(config)?;

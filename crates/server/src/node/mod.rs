@@ -32,6 +32,7 @@ use tonic::service::Routes;
 use crate::admin_http::metrics::Metrics;
 use crate::admin_http::{self, Health};
 use crate::api;
+use crate::auth::audit::AuditOptions;
 use crate::auth::authorize::Authorizer;
 use crate::auth::caller::Listener;
 use crate::config::{ConfigError, Limits, NodeConfig};
@@ -53,6 +54,7 @@ use crate::replica::effects::EffectRouter;
 use crate::replica::leader_loop;
 use crate::replica::traces::Traces;
 use crate::routing::node_state::NodeState;
+use crate::routing::resources::{self, ResourceMonitor};
 use crate::stats::NodeStats;
 use binder::Binder;
 use bootstrap::{BootstrapError, Bootstrapper};
@@ -290,12 +292,18 @@ async fn open_catalog(
     platform: &Platform,
     manager: &ReplicaManager,
     dispatcher: Arc<Dispatcher>,
+    resources: ResourceMonitor,
 ) -> Result<Arc<NodeState>, OpenReplicaError> {
     let hosted = manager.hosted_replicas();
     let first = hosted.first().expect("a plan is kept only if it gives this node a replica of the catalog");
     let catalog = manager.open(first).await?;
     let shards = BTreeMap::from([(catalog.id(), Arc::clone(&catalog))]);
     let identity = manager.identity.clone();
+    platform.access.audit.start(AuditOptions {
+        clock: Arc::clone(&platform.clock),
+        records_browsing: config.audit.browse,
+        has_names: platform.access.is_enabled(),
+    });
     Ok(Arc::new(NodeState {
         disk_monitor: DiskMonitor::new(
             &config,
@@ -303,6 +311,7 @@ async fn open_catalog(
             Arc::clone(&platform.engine),
             Arc::clone(&platform.executor),
         ),
+        resources,
         peers: Arc::clone(&manager.peers),
         config,
         identity,
@@ -336,6 +345,8 @@ impl NodeRuntime {
         [client, peer, admin]: [BoundListener; 3],
         on_fatal: OnFatal,
     ) -> Result<(Arc<NodeState>, Arc<LocalCalls>), StartError> {
+        let (started, log_writes) = (platform.clock.monotonic(), self.committer.write_times());
+        let resources = ResourceMonitor::new(started, log_writes, platform.resident_bytes);
         let (late_state, late_routes) = (Arc::new(OnceLock::new()), LateRoutes::default());
         let service = NodeService::new(Arc::clone(&identity_store), Arc::clone(&late_state));
         let metrics = Metrics {
@@ -382,7 +393,7 @@ impl NodeRuntime {
             traces,
             stop,
         });
-        let state = open_catalog(config, platform, &manager, dispatcher).await?;
+        let state = open_catalog(config, platform, &manager, dispatcher, resources).await?;
         placement::catalog_watch::update_peers(&state, &manager);
         let _ = late_state.set(Arc::clone(&state));
         let _ = late_routes.api.set(api::routes(&state, Listener::Peer));
@@ -452,6 +463,7 @@ impl NodeRuntime {
         self.tasks.spawn(async move {
             sampled.stop.run_until_cancelled(sampled.stats.keep_sampling(|| sampled.replicas())).await;
         });
+        self.tasks.spawn(resources::run(Arc::clone(state)));
         let (probing, refused) = (Arc::clone(state), Arc::clone(&on_fatal));
         self.tasks.spawn(async move {
             refused(probing.peers.probe(placement::catalog_watch::hello_request(&probing)).await)

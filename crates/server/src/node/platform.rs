@@ -19,7 +19,7 @@ use crate::net::tls::{Tls, TlsDialer, TlsError};
 use crate::net::transport::Listen;
 use crate::platform::clock::{Clock, SystemClock};
 use crate::platform::threads::{LogDriver, ThreadExecutor, ThreadLogDriver};
-use crate::platform::{Entropy, SystemEntropy};
+use crate::platform::{Entropy, SystemEntropy, resident_bytes};
 use crate::replica::traces::SpanSink;
 
 /// Everything that a node needs from outside: see the module.
@@ -49,6 +49,8 @@ pub struct Platform {
     pub authorizer: Arc<dyn Authorizer>,
     /// Receives the spans of traced messages; `None`: no traces are made.
     pub span_sink: Option<Arc<dyn SpanSink>>,
+    /// Measures the resident memory of the process, bytes; `None`: not known.
+    pub resident_bytes: fn() -> Option<u64>,
     /// Limits and intervals of the Raft groups.
     pub raft: RaftOptions,
     /// Called once when the node must not go on, for example after a failed sync. The binary exits with an
@@ -105,6 +107,7 @@ impl Platform {
             log_driver: Arc::new(ThreadLogDriver),
             authorizer: Arc::new(AllowAll),
             span_sink: None,
+            resident_bytes,
             raft: RaftOptions::default(),
             on_fatal,
         })

@@ -32,6 +32,7 @@ pub struct DiskMonitor {
     /// `limits.disk_free_bytes`.
     configured_bytes: u64,
     free_bytes: AtomicU64,
+    total_bytes: AtomicU64,
     is_low: AtomicBool,
 }
 
@@ -72,6 +73,7 @@ impl DiskMonitor {
             dir: config.node.data_dir.clone(),
             configured_bytes: config.limits.disk_free_bytes,
             free_bytes: AtomicU64::new(u64::MAX),
+            total_bytes: AtomicU64::new(0),
             is_low: AtomicBool::new(false),
         })
     }
@@ -86,6 +88,12 @@ impl DiskMonitor {
     #[must_use]
     pub fn free_bytes(&self) -> Option<u64> {
         Some(self.free_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes < u64::MAX)
+    }
+
+    /// Size of its file system, bytes; 0: not known.
+    #[must_use]
+    pub fn total_bytes(&self) -> u64 {
+        self.total_bytes.load(Ordering::Relaxed)
     }
 
     /// Checks the disk, on a thread that may block.
@@ -111,6 +119,7 @@ impl DiskMonitor {
             self.is_low.store(false, Ordering::Relaxed);
             return self.free_bytes.store(u64::MAX, Ordering::Relaxed);
         };
+        self.total_bytes.store(total_bytes, Ordering::Relaxed);
         self.free_bytes.store(free_bytes, Ordering::Relaxed);
         let min_bytes = free_bytes_min(self.configured_bytes, total_bytes);
         let is_low = is_low(self.is_low(), free_bytes, min_bytes, is_reserve_complete);

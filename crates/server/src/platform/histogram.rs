@@ -44,9 +44,45 @@ pub struct HistogramTotals {
     pub sum_us: u64,
 }
 
+impl HistogramTotals {
+    /// The 99th percentile of the durations that were added after `earlier`, µs; `None`: there are none. It
+    /// is interpolated within its bucket, as Prometheus does, and is at most the highest bound.
+    #[must_use]
+    pub fn p99_us_since(&self, earlier: &Self) -> Option<u64> {
+        // A sum loses the counts of a histogram that is gone.
+        let counts =
+            || self.buckets.iter().zip(&earlier.buckets).map(|(now, then)| now.saturating_sub(*then));
+        let mut rank = (counts().sum::<u64>() * 99).div_ceil(100);
+        let mut lower_us = 0;
+        for (count, upper_us) in counts().zip(BUCKET_BOUNDS_US) {
+            if count > 0 && rank <= count {
+                return Some(lower_us + ((upper_us - lower_us) * rank).div_ceil(count));
+            }
+            (rank, lower_us) = (rank - count, upper_us);
+        }
+        (rank > 0).then_some(lower_us)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_percentile_is_of_the_durations_since_the_earlier_sum() {
+        let histogram = Histogram::default();
+        let after = |count, took_us| {
+            (0..count).for_each(|_| histogram.observe(Duration::from_micros(took_us)));
+            let mut sum = HistogramTotals::default();
+            histogram.add_to(&mut sum);
+            sum
+        };
+        let slow = after(10, 60_000_000);
+        assert_eq!(slow.p99_us_since(&HistogramTotals::default()), Some(10_000_000));
+        assert_eq!(slow.p99_us_since(&slow), None);
+        assert_eq!(after(100, 700).p99_us_since(&slow), Some(995));
+        assert_eq!(after(2, 4_000).p99_us_since(&slow), Some(3_750));
+    }
 
     #[test]
     fn a_time_counts_in_the_first_bucket_whose_bound_it_does_not_pass() {

@@ -27,3 +27,11 @@ impl Entropy for SystemEntropy {
         Id128::from_bytes(bits.max(1).to_be_bytes())
     }
 }
+
+/// Resident memory of this process, bytes; `None` on other systems than Linux.
+#[must_use]
+pub fn resident_bytes() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
+}

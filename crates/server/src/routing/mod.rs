@@ -4,4 +4,5 @@
 pub mod catalog_reader;
 pub mod node_state;
 pub mod remote_command;
+pub mod resources;
 pub mod router;

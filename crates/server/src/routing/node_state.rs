@@ -23,6 +23,7 @@ use crate::platform::clock::Clock;
 use crate::platform::disk_monitor::DiskMonitor;
 use crate::replica::Replica;
 use crate::replica::dispatch::Dispatcher;
+use crate::routing::resources::ResourceMonitor;
 use crate::stats::NodeStats;
 use crate::status;
 
@@ -36,6 +37,8 @@ pub struct NodeState {
     pub groups: Arc<Groups>,
     /// Whether the disk has space for more messages.
     pub disk_monitor: Arc<DiskMonitor>,
+    /// What the node uses of its machine.
+    pub resources: ResourceMonitor,
     /// The node's clocks.
     pub clock: Arc<dyn Clock>,
     /// Authenticates clients, and hashes new passwords.

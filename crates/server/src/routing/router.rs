@@ -165,8 +165,7 @@ pub async fn find_leader(state: &NodeState, caller: &Caller, group: RaftGroupId)
 /// # Errors
 /// `NO_LEADER`.
 pub async fn find_leader_for_node(state: &NodeState, group: RaftGroupId) -> Result<Leader, Status> {
-    let caller =
-        Caller { principal: Principal::Anonymous, address: None, is_forwarded: false, timeout: None };
+    let caller = Caller { principal: Principal::Anonymous, ..Caller::default() };
     find_leader(state, &caller, group).await
 }
 

@@ -43,7 +43,7 @@ async fn three_empty_nodes_found_one_cluster_with_leaders_everywhere() {
     assert_eq!(unique.len(), replicas.len(), "a replica id is used once in the whole cluster");
     for node in 1..=3 {
         eventually("every group has a leader that the node knows", async || {
-            let status = cluster.cluster(node).status(StatusRequest {}).await.ok()?.into_inner();
+            let status = cluster.cluster(node).status(StatusRequest::default()).await.ok()?.into_inner();
             let all = status.groups.len() == 4
                 && status.groups.iter().all(|group| group.leader_node != 0 && group.voter_nodes == [1, 2, 3])
                 && status.nodes.iter().all(|node| node.reachable);

@@ -44,7 +44,7 @@ async fn agree(cluster: &TestCluster) {
         eventually("all replicas vote and have the same digest", async || {
             let mut seen = Vec::new();
             for node in 1..=3 {
-                let status = cluster.cluster(node).status(StatusRequest {}).await.ok()?.into_inner();
+                let status = cluster.cluster(node).status(StatusRequest::default()).await.ok()?.into_inner();
                 let status = status.groups.into_iter().find(|status| status.group == group)?;
                 if status.state != "healthy" || status.voter_nodes != [1, 2, 3] {
                     return None;

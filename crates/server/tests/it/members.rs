@@ -9,7 +9,7 @@ use phalanx_server::node::bootstrap::BootstrapError;
 use crate::support::{TestCluster, eventually};
 
 async fn status(cluster: &TestCluster, by: u64) -> Option<StatusResponse> {
-    Some(cluster.cluster(by).status(StatusRequest {}).await.ok()?.into_inner())
+    Some(cluster.cluster(by).status(StatusRequest::default()).await.ok()?.into_inner())
 }
 
 fn is_settled(placement: &Placement) -> bool {

@@ -201,6 +201,7 @@ impl TestCluster {
             log_driver: Arc::new(ThreadLogDriver),
             authorizer: Arc::clone(&self.authorizer),
             span_sink: None,
+            resident_bytes: phalanx_server::platform::resident_bytes,
             raft: RaftOptions::default(),
             on_fatal: Arc::new(move |why| fatal.lock().push(why)),
         }

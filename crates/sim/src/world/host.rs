@@ -206,6 +206,7 @@ impl SimMachine {
             log_driver: Arc::new(TaskLogDriver { sync_time: SYNC_TIME }),
             authorizer: Arc::new(AllowAll),
             span_sink: None,
+            resident_bytes: || None,
             raft: self.raft.clone(),
             on_fatal: Arc::new(move |why| {
                 trace::record(&format!("fatal {name}: {why}"));

@@ -130,3 +130,91 @@ class RevokeAccessKeysRequest(_message.Message):
 class RevokeAccessKeysResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
+
+class CheckRequest(_message.Message):
+    __slots__ = ("subject", "questions")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    QUESTIONS_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    questions: _containers.RepeatedCompositeFieldContainer[AccessQuestion]
+    def __init__(self, subject: _Optional[str] = ..., questions: _Optional[_Iterable[_Union[AccessQuestion, _Mapping]]] = ...) -> None: ...
+
+class AccessQuestion(_message.Message):
+    __slots__ = ("action", "namespace", "queue")
+    ACTION_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    action: AccessAction
+    namespace: str
+    queue: str
+    def __init__(self, action: _Optional[_Union[AccessAction, str]] = ..., namespace: _Optional[str] = ..., queue: _Optional[str] = ...) -> None: ...
+
+class CheckResponse(_message.Message):
+    __slots__ = ("subject", "is_enforced", "decisions")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    IS_ENFORCED_FIELD_NUMBER: _ClassVar[int]
+    DECISIONS_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    is_enforced: bool
+    decisions: _containers.RepeatedCompositeFieldContainer[AccessDecision]
+    def __init__(self, subject: _Optional[str] = ..., is_enforced: bool = ..., decisions: _Optional[_Iterable[_Union[AccessDecision, _Mapping]]] = ...) -> None: ...
+
+class AccessDecision(_message.Message):
+    __slots__ = ("is_allowed", "is_administrator", "rule", "entry")
+    IS_ALLOWED_FIELD_NUMBER: _ClassVar[int]
+    IS_ADMINISTRATOR_FIELD_NUMBER: _ClassVar[int]
+    RULE_FIELD_NUMBER: _ClassVar[int]
+    ENTRY_FIELD_NUMBER: _ClassVar[int]
+    is_allowed: bool
+    is_administrator: bool
+    rule: AccessRule
+    entry: str
+    def __init__(self, is_allowed: bool = ..., is_administrator: bool = ..., rule: _Optional[_Union[AccessRule, _Mapping]] = ..., entry: _Optional[str] = ...) -> None: ...
+
+class ReadAuditRequest(_message.Message):
+    __slots__ = ("namespace", "name", "subject", "before_us", "limit")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_US_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    subject: str
+    before_us: int
+    limit: int
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., subject: _Optional[str] = ..., before_us: _Optional[int] = ..., limit: _Optional[int] = ...) -> None: ...
+
+class ReadAuditResponse(_message.Message):
+    __slots__ = ("entries", "silent_nodes", "has_more")
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    SILENT_NODES_FIELD_NUMBER: _ClassVar[int]
+    HAS_MORE_FIELD_NUMBER: _ClassVar[int]
+    entries: _containers.RepeatedCompositeFieldContainer[AuditEntry]
+    silent_nodes: _containers.RepeatedScalarFieldContainer[int]
+    has_more: bool
+    def __init__(self, entries: _Optional[_Iterable[_Union[AuditEntry, _Mapping]]] = ..., silent_nodes: _Optional[_Iterable[int]] = ..., has_more: bool = ...) -> None: ...
+
+class AuditEntry(_message.Message):
+    __slots__ = ("at_us", "node", "subject", "address", "call", "namespace", "name", "detail", "outcome", "count")
+    AT_US_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    CALL_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    DETAIL_FIELD_NUMBER: _ClassVar[int]
+    OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    at_us: int
+    node: int
+    subject: str
+    address: str
+    call: str
+    namespace: str
+    name: str
+    detail: str
+    outcome: str
+    count: int
+    def __init__(self, at_us: _Optional[int] = ..., node: _Optional[int] = ..., subject: _Optional[str] = ..., address: _Optional[str] = ..., call: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., detail: _Optional[str] = ..., outcome: _Optional[str] = ..., count: _Optional[int] = ...) -> None: ...

@@ -1279,11 +1279,13 @@ class ListBindingsResponse(_message.Message):
     def __init__(self, bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class StatusRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("node",)
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    node: int
+    def __init__(self, node: _Optional[int] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "node", "version", "nodes", "groups", "placements", "rebalancing", "feature_level", "clock")
+    __slots__ = ("cluster_id", "node", "version", "nodes", "groups", "placements", "rebalancing", "feature_level", "clock", "resources")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -1293,6 +1295,7 @@ class StatusResponse(_message.Message):
     REBALANCING_FIELD_NUMBER: _ClassVar[int]
     FEATURE_LEVEL_FIELD_NUMBER: _ClassVar[int]
     CLOCK_FIELD_NUMBER: _ClassVar[int]
+    RESOURCES_FIELD_NUMBER: _ClassVar[int]
     cluster_id: bytes
     node: int
     version: str
@@ -1302,7 +1305,32 @@ class StatusResponse(_message.Message):
     rebalancing: bool
     feature_level: int
     clock: ClockStatus
-    def __init__(self, cluster_id: _Optional[bytes] = ..., node: _Optional[int] = ..., version: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupStatus, _Mapping]]] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., rebalancing: bool = ..., feature_level: _Optional[int] = ..., clock: _Optional[_Union[ClockStatus, _Mapping]] = ...) -> None: ...
+    resources: NodeResources
+    def __init__(self, cluster_id: _Optional[bytes] = ..., node: _Optional[int] = ..., version: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupStatus, _Mapping]]] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., rebalancing: bool = ..., feature_level: _Optional[int] = ..., clock: _Optional[_Union[ClockStatus, _Mapping]] = ..., resources: _Optional[_Union[NodeResources, _Mapping]] = ...) -> None: ...
+
+class NodeResources(_message.Message):
+    __slots__ = ("disk_free_bytes", "disk_bytes", "is_disk_nearly_full", "log_bytes", "log_bytes_max", "memory_bytes", "connections", "commit_p99_us", "fsync_p99_us", "started_ms")
+    DISK_FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
+    IS_DISK_NEARLY_FULL_FIELD_NUMBER: _ClassVar[int]
+    LOG_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LOG_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
+    COMMIT_P99_US_FIELD_NUMBER: _ClassVar[int]
+    FSYNC_P99_US_FIELD_NUMBER: _ClassVar[int]
+    STARTED_MS_FIELD_NUMBER: _ClassVar[int]
+    disk_free_bytes: int
+    disk_bytes: int
+    is_disk_nearly_full: bool
+    log_bytes: int
+    log_bytes_max: int
+    memory_bytes: int
+    connections: int
+    commit_p99_us: int
+    fsync_p99_us: int
+    started_ms: int
+    def __init__(self, disk_free_bytes: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., is_disk_nearly_full: bool = ..., log_bytes: _Optional[int] = ..., log_bytes_max: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., connections: _Optional[int] = ..., commit_p99_us: _Optional[int] = ..., fsync_p99_us: _Optional[int] = ..., started_ms: _Optional[int] = ...) -> None: ...
 
 class ClockStatus(_message.Message):
     __slots__ = ("ahead_ms", "stepped_ms", "step_ms")
@@ -1315,7 +1343,7 @@ class ClockStatus(_message.Message):
     def __init__(self, ahead_ms: _Optional[int] = ..., stepped_ms: _Optional[int] = ..., step_ms: _Optional[int] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("node", "client_address", "peer_address", "zone", "reachable", "state", "replicas", "disk", "version")
+    __slots__ = ("node", "client_address", "peer_address", "zone", "reachable", "state", "replicas", "disk", "version", "silent_since_ms", "repair_at_ms")
     NODE_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     PEER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -1325,6 +1353,8 @@ class NodeStatus(_message.Message):
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     DISK_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    SILENT_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    REPAIR_AT_MS_FIELD_NUMBER: _ClassVar[int]
     node: int
     client_address: str
     peer_address: str
@@ -1334,7 +1364,9 @@ class NodeStatus(_message.Message):
     replicas: int
     disk: bytes
     version: str
-    def __init__(self, node: _Optional[int] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., zone: _Optional[str] = ..., reachable: bool = ..., state: _Optional[str] = ..., replicas: _Optional[int] = ..., disk: _Optional[bytes] = ..., version: _Optional[str] = ...) -> None: ...
+    silent_since_ms: int
+    repair_at_ms: int
+    def __init__(self, node: _Optional[int] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., zone: _Optional[str] = ..., reachable: bool = ..., state: _Optional[str] = ..., replicas: _Optional[int] = ..., disk: _Optional[bytes] = ..., version: _Optional[str] = ..., silent_since_ms: _Optional[int] = ..., repair_at_ms: _Optional[int] = ...) -> None: ...
 
 class Placement(_message.Message):
     __slots__ = ("group", "nodes", "learner_nodes", "leaving_nodes", "leader_node", "missing", "doing")

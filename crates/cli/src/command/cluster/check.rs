@@ -16,6 +16,10 @@ use crate::output::{self, Failure, Outcome, duration, millis};
 const CLOCK_AHEAD_MS_MAX: u64 = 2_000;
 /// A change of the clocks is reported for this long.
 const CLOCK_STEP_REPORTED: Duration = Duration::from_secs(24 * 60 * 60);
+/// A disk is reported when less than its size divided by this is free, and less than [`DISK_FREE_BYTES_AMPLE`].
+const DISK_FREE_DIVISOR: u64 = 10;
+/// Free space that is never reported, bytes: a tenth of a large disk lasts long.
+const DISK_FREE_BYTES_AMPLE: u64 = 4 << 30;
 
 /// Severity. Its number is the exit status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -141,6 +145,7 @@ fn check_cluster(cluster: &ClusterView, lag_warning: u64) -> Finding {
         finding.add(Severity::Warning, format!("node {node} does not answer"));
     }
     check_clocks(cluster, SystemTime::now(), &mut finding);
+    check_disks(cluster, &mut finding);
     for group in &groups {
         let name = if group.group == 0 { "the catalog".to_owned() } else { format!("shard {}", group.group) };
         if group.leader_node.is_none() {
@@ -156,6 +161,23 @@ fn check_cluster(cluster: &ClusterView, lag_warning: u64) -> Finding {
         }
     }
     finding
+}
+
+/// Reports disks that will soon be full. A node that refuses messages already says so in the state of its
+/// replica of the catalog.
+fn check_disks(cluster: &ClusterView, finding: &mut Finding) {
+    for (node, view) in &cluster.status_by_node {
+        let Some(resources) = view.resources.filter(|resources| !resources.is_disk_nearly_full) else {
+            continue;
+        };
+        let Some((free_bytes, bytes)) = resources.disk_free_bytes.zip(resources.disk_bytes) else { continue };
+        if free_bytes < DISK_FREE_BYTES_AMPLE.min(bytes / DISK_FREE_DIVISOR) {
+            let (free_mib, percent) = (free_bytes >> 20, free_bytes * 100 / bytes);
+            let what =
+                format!("the disk of node {node} is nearly full: {free_mib} MiB are free ({percent} %)");
+            finding.add(Severity::Warning, what);
+        }
+    }
 }
 
 /// Reports clocks that are wrong, and the last time that the cluster's time of day was changed.
@@ -214,7 +236,7 @@ fn check_queue(args: &CheckQueueArgs, info: &QueueInfo) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use phalanx_client::ClockStatus;
+    use phalanx_client::{ClockStatus, NodeResources};
 
     use super::*;
     use crate::cluster_view::tests::{cluster_view, group, view};
@@ -266,6 +288,20 @@ mod tests {
             told(-600_000, 25 * hour),
             "PHALANX WARNING: the clock of node 2 is 10 min 0 s behind the others'"
         );
+    }
+
+    #[test]
+    fn a_disk_is_a_warning_when_little_is_free_for_its_size() {
+        let told = |free_mib: u64, size_mib: u64| {
+            let (mut status, mut resources) = (view(1, [true; 3], vec![]), NodeResources::default());
+            (resources.disk_free_bytes, resources.disk_bytes) = (Some(free_mib << 20), Some(size_mib << 20));
+            status.resources = Some(resources);
+            check_cluster(&cluster_view(vec![status]), u64::MAX)
+        };
+        assert_eq!([told(1_000, 10_000).status, told(5_000, 1_000_000).status], [Severity::Ok; 2]);
+        let line = told(900, 10_000).line();
+        let expected = "PHALANX WARNING: the disk of node 1 is nearly full: 900 MiB are free (9 %) |";
+        assert!(line.starts_with(expected), "{line}");
     }
 
     #[test]

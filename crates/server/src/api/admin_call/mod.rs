@@ -4,7 +4,9 @@
 //! leaders only through an [`AdminCall`], and only [`AdminApi::admit`] makes one.
 
 mod at_leader;
+mod audit_detail;
 mod change;
+mod settings_diff;
 
 use std::sync::Arc;
 
@@ -19,6 +21,7 @@ use crate::routing::catalog_reader;
 use crate::routing::node_state::NodeState;
 
 pub(super) use at_leader::ExpectedQueue;
+pub(super) use audit_detail::topic_of;
 pub(super) use change::{submit, wait_applied, wait_founded};
 
 /// All administrative services, mounted on one listener. The folder of a service has its RPCs.
@@ -76,7 +79,7 @@ impl AdminApi {
     ///
     /// # Errors
     /// `UNAUTHENTICATED`, `PERMISSION_DENIED`, `UNAVAILABLE`; `INVALID_ARGUMENT` for a malformed name.
-    pub(super) fn admit<Q>(
+    pub(super) fn admit<Q: 'static>(
         &self,
         request: Request<Q>,
         rule: &'static Rule,
@@ -84,23 +87,24 @@ impl AdminApi {
     ) -> Result<AdminCall<'_, Q>, Status> {
         let caller = Caller::from_request(self.listener, &request)?;
         let request = request.into_inner();
-        let namespace = match target_of(&request) {
-            RequestTarget::Cluster => {
-                self.state.admit(&caller, rule, &Target::Cluster)?;
-                ""
-            }
+        let asked = target_of(&request);
+        let (namespace, target) = match asked {
+            RequestTarget::Cluster => ("", Target::Cluster),
             RequestTarget::Namespace(namespace) => {
                 let namespace = convert::namespace(namespace)?;
-                self.state.admit(&caller, rule, &Target::Namespace(namespace))?;
-                namespace
+                (namespace, Target::Namespace(namespace))
             }
-            RequestTarget::Queue { namespace, name, field } => {
+            RequestTarget::Queue { namespace, name, .. } => {
                 let namespace = convert::namespace(namespace)?;
-                self.state.admit(&caller, rule, &Target::Queue { namespace, name })?;
-                convert::queue_name(field, name)?;
-                namespace
+                (namespace, Target::Queue { namespace, name })
             }
         };
+        self.state.admit(&caller, rule, &target)?;
+        let describe = |entry| audit_detail::describe(&self.state, &request, entry);
+        self.state.access.audit.begin_entry((&caller, rule), &target, describe);
+        if let RequestTarget::Queue { name, field, .. } = asked {
+            convert::queue_name(field, name)?;
+        }
         let (namespace, deadline) = (namespace.to_owned(), Instant::now() + caller.unary_deadline());
         Ok(AdminCall { state: &self.state, caller, request, namespace, deadline, rule })
     }

@@ -11,6 +11,7 @@ use phalanx_state_machine::reply::Reply;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
+use super::{access_check, audit};
 use crate::api::admin_call::{AdminApi, AdminCall, RequestTarget, submit, wait_founded};
 use crate::api::page::page_size;
 use crate::api::retry::time_left;
@@ -98,6 +99,20 @@ impl AccessControl for AdminApi {
             change(&call, &replica, revoke).await.map(|()| v1::RevokeAccessKeysResponse {})
         })
         .await
+    }
+
+    async fn check(&self, request: Request<v1::CheckRequest>) -> Result<Response<v1::CheckResponse>, Status> {
+        let call = self.admit(request, &authorize::CHECK, |_| RequestTarget::Cluster)?;
+        access_check::answer(&call).map(Response::new)
+    }
+
+    async fn read_audit(
+        &self,
+        request: Request<v1::ReadAuditRequest>,
+    ) -> Result<Response<v1::ReadAuditResponse>, Status> {
+        let call =
+            self.admit(request, &authorize::READ_AUDIT, |asked| RequestTarget::Namespace(&asked.namespace))?;
+        audit::read(&call).await.map(Response::new)
     }
 }
 
@@ -244,21 +259,22 @@ fn rule_from_proto(rule: v1::AccessRule) -> Result<AccessRule, Status> {
     Ok(AccessRule { deny, actions, namespace, queue, is_prefix })
 }
 
+pub(super) fn rule_to_proto(rule: &AccessRule) -> v1::AccessRule {
+    let actions = ACTIONS.iter().filter(|(_, bit)| rule.actions & bit != 0);
+    v1::AccessRule {
+        deny: rule.deny,
+        actions: actions.map(|(action, _)| (*action).into()).collect(),
+        namespace: rule.namespace.clone(),
+        queue: rule.queue.clone(),
+        is_prefix: rule.is_prefix,
+    }
+}
+
 fn access_to_proto(access: &Access) -> v1::Access {
-    let rule = |rule: &AccessRule| {
-        let actions = ACTIONS.iter().filter(|(_, bit)| rule.actions & bit != 0);
-        v1::AccessRule {
-            deny: rule.deny,
-            actions: actions.map(|(action, _)| (*action).into()).collect(),
-            namespace: rule.namespace.clone(),
-            queue: rule.queue.clone(),
-            is_prefix: rule.is_prefix,
-        }
-    };
     v1::Access {
         name: access.name.clone(),
         version: access.version,
-        rules: access.rules.iter().map(rule).collect(),
+        rules: access.rules.iter().map(rule_to_proto).collect(),
         roles: access.roles.clone(),
         has_password: !access.password.is_empty(),
         quota: access.quota.map(quota_to_proto),

@@ -40,6 +40,8 @@ pub(in crate::api) fn nodes(state: &NodeState) -> Vec<v1::NodeStatus> {
     let member_states = member_states.unwrap_or_default();
     let nodes = state.peers.all().into_iter().map(|(node, peer)| {
         let (member_state, replicas) = member_states.get(&node).copied().unwrap_or(("up", 0));
+        let silent_since_ms = (!peer.is_reachable())
+            .then(|| state.clock.wall_ms().saturating_sub(peer.silent_for().as_millis() as u64));
         v1::NodeStatus {
             node,
             client_address: peer.client_address.clone(),
@@ -50,9 +52,34 @@ pub(in crate::api) fn nodes(state: &NodeState) -> Vec<v1::NodeStatus> {
             replicas,
             disk: id_bytes(peer.store),
             version: if node == state.node() { env!("CARGO_PKG_VERSION").to_owned() } else { peer.version() },
+            silent_since_ms: silent_since_ms.unwrap_or(0),
+            repair_at_ms: silent_since_ms
+                .and_then(|since_ms| repair_at_ms(state, node, since_ms))
+                .unwrap_or(0),
         }
     });
     nodes.collect()
+}
+
+/// When replicas of a silent node are created on others. That needs a shard that still has a majority, and a
+/// spare node for it. The catalog's leader decides by its own probes, so the time may be off by seconds.
+fn repair_at_ms(state: &NodeState, node: NodeId, silent_since_ms: u64) -> Option<u64> {
+    let repair_after_ms = state.config.cluster.repair_after_seconds.saturating_mul(1000);
+    let is_reachable = |node| state.peers.get(node).is_some_and(|peer| peer.is_reachable());
+    let has_majority = |row: &GroupRow| {
+        let voters = || row.replicas.iter().filter(|replica| !replica.learner);
+        voters().filter(|voter| is_reachable(voter.node)).count() * 2 > voters().count()
+    };
+    let can_repair = read_catalog(state, |catalog| {
+        let can_move = |row: &GroupRow| {
+            let is_on = |node| row.replicas.iter().chain(&row.leaving).any(|replica| replica.node == node);
+            let is_spare =
+                |one: &NodeRow| one.state() == Life::Up && is_reachable(one.node) && !is_on(one.node);
+            row.group != CATALOG && is_on(node) && has_majority(row) && catalog.nodes().any(is_spare)
+        };
+        catalog.group(CATALOG).is_some_and(has_majority) && catalog.groups().any(can_move)
+    })?;
+    (can_repair && repair_after_ms > 0).then(|| silent_since_ms.saturating_add(repair_after_ms))
 }
 
 /// State of a node, in a word, and the number of shard replicas on it.

@@ -4,6 +4,10 @@ pub mod access;
 pub mod backups;
 pub mod members;
 
+mod access_check;
+mod ask_node;
+mod audit;
+
 use std::sync::atomic::Ordering;
 
 use phalanx_proto::v1;
@@ -17,7 +21,7 @@ use crate::convert;
 use crate::platform::time_of_day::WallClockStatus;
 use crate::replica::{CATALOG, Replica};
 use crate::routing::node_state::NodeState;
-use crate::routing::router;
+use crate::routing::{resources, router};
 use crate::status;
 
 fn clock_to_proto(seen: WallClockStatus) -> v1::ClockStatus {
@@ -31,7 +35,20 @@ impl Cluster for AdminApi {
         &self,
         request: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusResponse>, Status> {
-        let state = self.admit(request, &authorize::STATUS, |_| RequestTarget::Cluster)?.state;
+        let call = self.admit(request, &authorize::STATUS, |_| RequestTarget::Cluster)?;
+        let (state, node) = (call.state, call.request.node);
+        if node != 0 && node != state.node() {
+            if call.caller.is_forwarded {
+                return Err(status::unavailable(format!(
+                    "node {} has the address of node {node}",
+                    state.node()
+                )));
+            }
+            if state.peers.get(node).is_none() {
+                return Err(status::invalid("node", format!("the cluster has no node {node}")));
+            }
+            return ask_node::ask(&call, &authorize::STATUS, node).await.map(Response::new);
+        }
         Ok(Response::new(v1::StatusResponse {
             cluster_id: convert::id_bytes(state.cluster()),
             node: state.node(),
@@ -42,6 +59,7 @@ impl Cluster for AdminApi {
             rebalancing: members::is_balancing(state),
             feature_level: members::feature_level(state),
             clock: Some(clock_to_proto(state.catalog().clock.time_of_day().status())),
+            resources: Some(resources::report(state)),
         }))
     }
 

@@ -10,7 +10,7 @@ use crate::auth::authorize::{Action, Principal, Rule, Target};
 use crate::auth::caller::Caller;
 
 /// The name in which gateways do work of their own. It has none of the prefixes that a login gives a name.
-pub(super) const GATEWAY: &str = "gateway";
+pub(crate) const GATEWAY: &str = "gateway";
 
 /// A caller who proved a name.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ impl GatewayAccess {
             let expires_at = Instant::now().checked_add(proven.time_left);
             return Ok(Login { name: format!("token:{}", proven.subject), expires_at });
         }
-        let name = access.check_password(user, secret.to_owned()).await?;
+        let name = access.check_password(user, secret.to_owned(), None).await?;
         Ok(Login { name, expires_at: None })
     }
 
@@ -71,9 +71,9 @@ impl GatewayAccess {
         let is_allowed = !self.0.is_enabled || self.0.table.read().allows(name, action, target);
         if let Some(path) = operation {
             let principal = Principal::Named(name.to_owned());
-            let caller = Caller { principal, address: None, is_forwarded: false, timeout: None };
+            let caller = Caller { principal, ..Caller::default() };
             let rule = Rule { path, action, target: target.kind() };
-            self.0.audit.record_call(&caller, &rule, target, is_allowed);
+            self.0.audit.record_operation(&caller, &rule, target, is_allowed);
         }
         is_allowed
     }

@@ -4,6 +4,7 @@
 //! name was proven to this node, or to the node that forwards the call. Every node has the rules, and follows
 //! a change as soon as its replica of the catalog does.
 
+mod decision;
 mod gateway;
 mod keys;
 mod password;
@@ -12,6 +13,7 @@ mod table;
 mod token;
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -34,6 +36,8 @@ use crate::auth::authorize::{Action, Authorizer, Denied, Principal, Target};
 use crate::config::AccessSection;
 use crate::status;
 
+pub use decision::Decision;
+pub(crate) use gateway::GATEWAY;
 pub use gateway::{GatewayAccess, Login};
 use keys::ClusterSecret;
 pub(crate) use keys::is_caller;
@@ -69,8 +73,8 @@ impl Default for ConnectionLogin {
 pub enum CallOrigin<'a> {
     /// This process, which states who calls.
     Local(&'a Principal),
-    /// A connection, with the URI in its certificate.
-    Remote(&'a ConnectionLogin, Option<&'a str>),
+    /// A connection, with the URI in its certificate, and its address.
+    Remote(&'a ConnectionLogin, Option<&'a str>, Option<SocketAddr>),
 }
 
 /// A call whose caller was authenticated.
@@ -127,7 +131,7 @@ pub struct AccessControl {
     load_lock: Mutex<()>,
     changes: watch::Sender<u64>,
     /// The audit log.
-    pub audit: Audit,
+    pub audit: Arc<Audit>,
 }
 
 impl AccessControl {
@@ -174,7 +178,7 @@ impl AccessControl {
     ) -> Arc<Self> {
         let table = RwLock::new(Arc::new(AccessTable::new(std::iter::empty(), &administrators)));
         let (passwords, changes) = (Passwords::new(executor), watch::Sender::new(0));
-        let (load_lock, audit) = (Mutex::default(), Audit::default());
+        let (load_lock, audit) = (Mutex::default(), Arc::default());
         Arc::new(Self {
             is_enabled,
             administrators,
@@ -239,12 +243,14 @@ impl AccessControl {
     ) -> Result<AuthenticatedCall, Status> {
         let (principal, token_expires_at) = match origin {
             CallOrigin::Local(principal) => (principal.clone(), None),
-            CallOrigin::Remote(login, certificate) => self.identify(headers, login, certificate).await?,
+            CallOrigin::Remote(login, certificate, address) => {
+                self.identify(headers, login, certificate, address).await?
+            }
         };
         let Some((account, quota)) = self.account_of(&principal) else {
             return Ok(AuthenticatedCall { principal, token_expires_at, ..AuthenticatedCall::default() });
         };
-        if let CallOrigin::Remote(login, _) = origin {
+        if let CallOrigin::Remote(login, ..) = origin {
             let mut permit = login.quota_permit.lock();
             if permit.as_ref().is_none_or(|held| held.name() != account.name()) {
                 *permit = Some(account.acquire(QuotaKind::Connections, quota.connections)?);
@@ -277,6 +283,7 @@ impl AccessControl {
         headers: &HeaderMap,
         login: &ConnectionLogin,
         certificate: Option<&str>,
+        address: Option<SocketAddr>,
     ) -> Result<(Principal, Option<Instant>), Status> {
         let Some(authorization) = headers.get(AUTHORIZATION) else {
             let named = |uri| Principal::Named(format!("cert:{uri}"));
@@ -285,7 +292,7 @@ impl AccessControl {
         let authorization = authorization.to_str().unwrap_or_default();
         if let (Some(token), Some(tokens)) = (bearer(authorization), &self.tokens) {
             let proven = tokens.check(token).await.map_err(|why| {
-                self.audit.record_failed_login("token:");
+                self.audit.record_failed_login("token:", address);
                 status::unauthenticated(format!("the token is not valid: {why}"))
             })?;
             let name = Principal::Named(format!("token:{}", proven.subject));
@@ -300,18 +307,23 @@ impl AccessControl {
         // Passwords of one connection are checked one after the other, so a client that guesses slows down
         // only itself.
         let _permit = login.password_check.acquire().await;
-        Ok((Principal::Named(self.check_password(&user, password).await?), None))
+        Ok((Principal::Named(self.check_password(&user, password, address).await?), None))
     }
 
     /// The name of a user in access rules, if this is the user's password.
-    async fn check_password(&self, user: &str, password: String) -> Result<String, Status> {
+    async fn check_password(
+        &self,
+        user: &str,
+        password: String,
+        address: Option<SocketAddr>,
+    ) -> Result<String, Status> {
         let name = format!("user:{user}");
         let table = Arc::clone(&self.table.read());
         let hashed = if name == ADMINISTRATOR { self.password.as_deref() } else { table.password(&name) };
         if self.passwords.matches_hash(password, hashed).await? {
             return Ok(name);
         }
-        self.audit.record_failed_login(&name);
+        self.audit.record_failed_login(&name, address);
         self.check_rules_are_current()?;
         Err(status::unauthenticated("the user name or the password is wrong"))
     }
@@ -444,29 +456,29 @@ mod tests {
             ("ann", "correct horse", false),
             ("bob", "battery staple", false),
         ] {
-            let who = access.identify(&giving(user, password), &login, None).await;
+            let who = access.identify(&giving(user, password), &login, None, None).await;
             let expected = is_right.then(|| Principal::Named(format!("user:{user}")));
             assert_eq!(who.ok().map(|(who, _)| who), expected, "{user} with {password:?}");
         }
         ann("another one");
-        assert!(access.identify(&giving("ann", "battery staple"), &login, None).await.is_err());
-        assert!(access.identify(&giving("ann", "another one"), &login, None).await.is_ok());
+        assert!(access.identify(&giving("ann", "battery staple"), &login, None, None).await.is_err());
+        assert!(access.identify(&giving("ann", "another one"), &login, None, None).await.is_ok());
     }
 
     #[tokio::test]
     async fn who_gives_no_password_is_who_the_certificate_says() {
         let access = with_password("correct horse").unwrap();
         let (login, certificate) = (ConnectionLogin::default(), Some("phalanx:client:billing"));
-        let (who, _) = access.identify(&HeaderMap::new(), &login, certificate).await.unwrap();
+        let (who, _) = access.identify(&HeaderMap::new(), &login, certificate, None).await.unwrap();
         assert_eq!(who, Principal::Named("cert:phalanx:client:billing".into()));
-        let (nobody, _) = access.identify(&HeaderMap::new(), &login, None).await.unwrap();
+        let (nobody, _) = access.identify(&HeaderMap::new(), &login, None, None).await.unwrap();
         assert_eq!(nobody, Principal::Anonymous);
         assert!(access.authorize(&nobody, Action::Observe, &Target::Cluster).is_err());
         // A wrong password is not made good by a certificate.
-        assert!(access.identify(&giving("administrator", "wrong"), &login, certificate).await.is_err());
+        assert!(access.identify(&giving("administrator", "wrong"), &login, certificate, None).await.is_err());
         for header in ["", "Basic", "Basic !", "Basic YQ==", "Bearer YTpi"] {
             let headers = HeaderMap::from_iter([(AUTHORIZATION, header.parse().unwrap())]);
-            assert!(access.identify(&headers, &login, certificate).await.is_err(), "{header:?}");
+            assert!(access.identify(&headers, &login, certificate, None).await.is_err(), "{header:?}");
         }
     }
 

@@ -14,12 +14,20 @@ use super::gateway::GATEWAY;
 use super::keys;
 use crate::auth::authorize::{Action, Target};
 
-type Rules = Arc<[AccessRule]>;
+type Rules = Arc<EntryRules>;
+
+/// The rules of one user or role.
+#[derive(Debug)]
+pub(super) struct EntryRules {
+    /// Empty for those of administrators.
+    pub(super) entry: String,
+    pub(super) rules: Vec<AccessRule>,
+}
 
 /// The rules of all callers, with those of their roles.
 #[derive(Debug, Default)]
 pub struct AccessTable {
-    rules: HashMap<String, Vec<Rules>>,
+    pub(super) rules: HashMap<String, Vec<Rules>>,
     /// The hashes of users' passwords, by their full names.
     passwords: HashMap<String, String>,
     /// Quotas of callers that have one, of their own or by a role.
@@ -35,8 +43,10 @@ impl AccessTable {
         entries: impl Iterator<Item = &'a Access> + Clone,
         administrators: &BTreeSet<String>,
     ) -> Self {
+        let rules_of =
+            |access: &Access| EntryRules { entry: access.name.clone(), rules: access.rules.clone() };
         let own: HashMap<&str, Rules> =
-            entries.clone().map(|access| (access.name.as_str(), access.rules.clone().into())).collect();
+            entries.clone().map(|access| (access.name.as_str(), Arc::new(rules_of(access)))).collect();
         let quotas: HashMap<&str, Quota> =
             entries.clone().filter_map(|access| Some((access.name.as_str(), access.quota?))).collect();
         let mut table = Self::default();
@@ -53,7 +63,7 @@ impl AccessTable {
             }
         }
         let everything = AccessRule { actions: AccessRule::ALL, is_prefix: true, ..AccessRule::default() };
-        let everything: Rules = Arc::new([everything]);
+        let everything: Rules = Arc::new(EntryRules { entry: String::new(), rules: vec![everything] });
         for administrator in administrators {
             table.rules.insert(administrator.clone(), vec![Arc::clone(&everything)]);
         }
@@ -82,6 +92,9 @@ impl AccessTable {
 
     /// Whether the caller `name` may do `action` to `target`.
     pub fn allows(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
+        if action == Action::Identify {
+            return true;
+        }
         if name == GATEWAY {
             return *target != Target::Cluster || action == Action::Observe;
         }
@@ -91,7 +104,7 @@ impl AccessTable {
             return false;
         }
         let Some(rules) = self.rules.get(name) else { return false };
-        let rules = || rules.iter().flat_map(|rules| rules.iter());
+        let rules = || rules.iter().flat_map(|entry| &entry.rules);
         match target {
             Target::Queue { namespace, name } => {
                 let about: Vec<&AccessRule> =
@@ -153,20 +166,20 @@ fn combine_quotas<'a>(own: Option<&Quota>, roles: impl Iterator<Item = &'a Quota
 }
 
 /// The actions that can be done to a queue.
-const QUEUE_ACTIONS: [u32; 5] =
+pub(super) const QUEUE_ACTIONS: [u32; 5] =
     [AccessRule::SEND, AccessRule::RECEIVE, AccessRule::BROWSE, AccessRule::MANAGE, AccessRule::OBSERVE];
 
-fn bit_of(action: Action) -> u32 {
+pub(super) fn bit_of(action: Action) -> u32 {
     match action {
         Action::Send => AccessRule::SEND,
         Action::Receive => AccessRule::RECEIVE,
         Action::Browse => AccessRule::BROWSE,
         Action::Manage => AccessRule::MANAGE,
-        Action::Observe | Action::ReadRecords => AccessRule::OBSERVE,
+        Action::Observe | Action::ReadRecords | Action::Identify => AccessRule::OBSERVE,
     }
 }
 
-fn applies_to(rule: &AccessRule, namespace: &str, name: &str) -> bool {
+pub(super) fn applies_to(rule: &AccessRule, namespace: &str, name: &str) -> bool {
     let fits = if rule.is_prefix { name.starts_with(&rule.queue) } else { name == rule.queue };
     fits && (rule.namespace.is_empty() || rule.namespace == namespace)
 }

@@ -58,7 +58,7 @@ pub struct ClientConnection {
 
 impl ClientConnection {
     pub(super) fn origin(&self) -> CallOrigin<'_> {
-        let remote = CallOrigin::Remote(&self.connection.login, self.certificate.as_deref());
+        let remote = CallOrigin::Remote(&self.connection.login, self.certificate.as_deref(), self.address);
         self.stated_caller.as_ref().map_or(remote, CallOrigin::Local)
     }
 }

@@ -25,6 +25,7 @@ use tonic::transport::Server;
 use tower::Service;
 
 use crate::auth::access::{AccessControl, AuthenticatedCall};
+use crate::auth::audit::{AuditContext, PendingEntry};
 use crate::config::{GRPC_MESSAGE_BYTES_MAX, Limits};
 use crate::net::call_metrics::ClientCalls;
 use crate::net::transport::{BoundListener, CallService};
@@ -176,6 +177,23 @@ impl ClientRoutes {
         Self { routes: routes.prepare(), calls, access, budget }
     }
 
+    /// Prepares the audit log for a call. Calls for messages are recorded only if access rules refuse them.
+    fn begin_audit(&self, request: &mut http::Request<Body>) -> Option<PendingEntry> {
+        let is_for_messages = request.uri().path().starts_with("/phalanx.v1.Messages/");
+        if is_for_messages && !self.access.is_enabled() {
+            return None;
+        }
+        let client = request.extensions().get::<ClientConnection>();
+        let address = client.and_then(|client| client.address);
+        if is_for_messages {
+            request.extensions_mut().insert(AuditContext::for_refusals(address));
+            return None;
+        }
+        let (pending, context) = PendingEntry::begin(&self.access.audit, address);
+        request.extensions_mut().insert(context);
+        Some(pending)
+    }
+
     fn answer(&mut self, mut request: http::Request<Body>) -> BoxFuture<'static, RouteResult> {
         let client = request.extensions().get::<ClientConnection>().cloned();
         if let Some(why) = client.as_ref().and_then(|visitor| visitor.refusal.as_deref()) {
@@ -223,13 +241,17 @@ impl Service<http::Request<Body>> for ClientRoutes {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let (path, since) = (request.uri().clone(), Instant::now());
+        let audit_entry = self.begin_audit(&mut request);
         let (answer, calls) = (self.answer(request), Arc::clone(&self.calls));
         Box::pin(async move {
             let answer = answer.await?;
             calls.record_duration(path.path(), since.elapsed());
             calls.record_headers(answer.headers());
+            if let Some(entry) = audit_entry {
+                entry.finish(answer.headers());
+            }
             Ok(answer)
         })
     }

@@ -1,0 +1,199 @@
+//! What the audit log says about a request, beside its RPC and its target.
+//!
+//! Invariant: no body, password, value of a record, or value that is searched for gets into an entry. Who may
+//! manage a queue reads its entries, and need not be allowed to read its messages.
+
+use std::any::Any;
+
+use phalanx_proto::v1;
+use phalanx_state_machine::catalog::QueueEntry;
+use phalanx_state_machine::command::QueueKind;
+
+use super::settings_diff;
+use crate::auth::audit::recent::{AuditEntry, EntryKind};
+use crate::convert;
+use crate::routing::node_state::NodeState;
+use crate::routing::router;
+
+/// Runs the arm whose type the request has, if there is one.
+macro_rules! match_request {
+    ($request:ident { $($type:ident => $arm:expr,)* }) => {
+        $(if let Some($request) = $request.downcast_ref::<v1::$type>() {
+            $arm;
+        })*
+    };
+}
+
+/// Completes the entry of a request. `None`: the request changes nothing, although its RPC needs the right
+/// to.
+pub(super) fn describe(state: &NodeState, asked: &dyn Any, mut entry: AuditEntry) -> Option<AuditEntry> {
+    let only_counts = |asked: &v1::SiftRequest| asked.action == i32::from(v1::SiftAction::Count);
+    if asked.is::<v1::ListAccessRequest>()
+        || asked.downcast_ref().is_some_and(only_counts)
+        || asked.downcast_ref().is_some_and(|asked: &v1::MoveQueueRequest| asked.shard == 0)
+    {
+        return None;
+    }
+    name_target(state, asked, &mut entry);
+    describe_settings(state, asked, &mut entry);
+    describe_messages(asked, &mut entry);
+    describe_others(asked, &mut entry);
+    Some(entry)
+}
+
+/// The topic of a subscription or binding that this node knows, by its full name.
+pub(in crate::api) fn topic_of<'a>(state: &NodeState, namespace: &str, name: &'a str) -> Option<&'a str> {
+    let (topic, _) = name.rsplit_once('/')?;
+    let kind = router::find_queue_local(state, namespace, name)?.kind();
+    matches!(kind, QueueKind::Subscription | QueueKind::Binding).then_some(topic)
+}
+
+/// Names what the request is about, where that is not what its right is checked for.
+fn name_target(state: &NodeState, asked: &dyn Any, entry: &mut AuditEntry) {
+    topic_of(state, &entry.namespace, &entry.name).unwrap_or_default().clone_into(&mut entry.topic);
+    let mut of_topic = |name: &str| {
+        entry.topic = std::mem::take(&mut entry.name);
+        entry.name = format!("{}/{name}", entry.topic);
+    };
+    match_request!(asked {
+        CreateSubscriptionRequest => of_topic(&asked.name),
+        UpdateSubscriptionRequest => of_topic(&asked.name),
+        DeleteSubscriptionRequest => of_topic(&asked.name),
+        SeekSubscriptionRequest => of_topic(&asked.name),
+        MarkSubscriptionRequest => of_topic(&asked.name),
+        CreateBindingRequest => of_topic(&asked.name),
+        UpdateBindingRequest => of_topic(&asked.name),
+        DeleteBindingRequest => of_topic(&asked.name),
+    });
+    let mut named = |name: &str| name.clone_into(&mut entry.name);
+    match_request!(asked {
+        PutPolicyRequest => named(asked.policy.as_ref().map_or("", |policy| &policy.name)),
+        DeletePolicyRequest => named(&asked.name),
+        PutAccessRequest => named(asked.access.as_ref().map_or("", |access| &access.name)),
+        DeleteAccessRequest => named(&asked.name),
+        CreateAccessKeyRequest => named(&asked.name),
+        RevokeAccessKeysRequest => named(&asked.name),
+        MoveQueueRequest => named(&asked.name),
+    });
+    if let Some(asked) = asked.downcast_ref::<v1::MoveQueueRequest>() {
+        convert::namespace(&asked.namespace).unwrap_or_default().clone_into(&mut entry.namespace);
+        entry.is_about_queue = true;
+    }
+}
+
+fn describe_settings(state: &NodeState, asked: &dyn Any, entry: &mut AuditEntry) {
+    // This node's copy of the catalog may lag. Then the entry has the new settings alone.
+    let replaced = |version: u64| {
+        let row = router::find_queue_local(state, &entry.namespace, &entry.name);
+        row.filter(|row: &QueueEntry| row.version == version)
+    };
+    let mut detail = String::new();
+    match_request!(asked {
+        CreateQueueRequest => detail = settings_diff::describe(None, asked.settings.as_ref()),
+        CreateTopicRequest => detail = settings_diff::describe(None, asked.settings.as_ref()),
+        CreateSubscriptionRequest => detail = settings_diff::describe(None, asked.settings.as_ref()),
+        UpdateQueueRequest => {
+            let old = replaced(asked.if_version).map(|row| convert::settings_to_proto(&row.settings));
+            detail = settings_diff::describe(old, asked.settings.as_ref());
+        },
+        UpdateTopicRequest => {
+            let old = replaced(asked.if_version).and_then(|row| convert::topics::topic_to_proto(&row).settings);
+            detail = settings_diff::describe(old, asked.settings.as_ref());
+        },
+        UpdateSubscriptionRequest => {
+            let old = replaced(asked.if_version).map(|row| convert::topics::subscription_to_proto(&row));
+            let is_other_choice =
+                old.as_ref().is_some_and(|old| (&old.pattern, &old.filter) != (&asked.pattern, &asked.filter));
+            detail = settings_diff::describe(old.and_then(|old| old.settings), asked.settings.as_ref());
+            if is_other_choice {
+                detail = join(["another pattern or filter".to_owned(), detail]);
+            }
+        },
+        PutPolicyRequest => if let Some(policy) = &asked.policy {
+            let settings = settings_diff::describe(None, policy.settings.as_ref());
+            detail = join([format!("for {}", policy.pattern), settings]);
+        },
+    });
+    entry.detail = detail;
+}
+
+/// Jobs make these calls page by page, so the text says nothing that differs between their pages.
+fn describe_messages(asked: &dyn Any, entry: &mut AuditEntry) {
+    let mut page_of = |job: String| (entry.detail, entry.is_repeatable) = (job, true);
+    match_request!(asked {
+        DeleteMessagesRequest => page_of(describe_sequences(&asked.sequences)),
+        RedriveRequest => page_of(describe_sequences(&asked.sequences)),
+        SiftRequest => page_of(describe_job(asked)),
+    });
+}
+
+fn describe_sequences(sequences: &[u64]) -> String {
+    match sequences {
+        [] => String::new(),
+        [sequence] => format!("message {sequence}"),
+        _ => "chosen messages".to_owned(),
+    }
+}
+
+fn describe_job(asked: &v1::SiftRequest) -> String {
+    let has_selection = asked.selection.as_ref().is_some_and(|chosen| *chosen != v1::Selection::default());
+    let which = if has_selection || !asked.group.is_empty() { "chosen" } else { "all" };
+    let parked = if asked.parked || asked.action() == v1::SiftAction::Redrive { " parked" } else { "" };
+    match asked.action() {
+        v1::SiftAction::Count => String::new(),
+        v1::SiftAction::Delete => format!("delete {which}{parked} messages"),
+        v1::SiftAction::Redrive => format!("redrive {which}{parked} messages"),
+        v1::SiftAction::Move if asked.target.is_empty() => format!("send {which}{parked} messages back"),
+        v1::SiftAction::Move => format!("move {which}{parked} messages to {}", asked.target),
+    }
+}
+
+fn describe_others(asked: &dyn Any, entry: &mut AuditEntry) {
+    let mut say = |detail: String| entry.detail = detail;
+    match_request!(asked {
+        PutScheduleRequest => say(format!("schedule {}", asked.schedule.as_ref().map_or("", |one| &one.name))),
+        PauseScheduleRequest => {
+            say(format!("{} schedule {}", if asked.paused { "pause" } else { "resume" }, asked.name));
+        },
+        DeleteScheduleRequest => say(format!("schedule {}", asked.name)),
+        SeekSubscriptionRequest => say(describe_place(asked.place.as_ref())),
+        MarkSubscriptionRequest => {
+            say(format!("{} mark {}", if asked.remove { "remove" } else { "set" }, asked.mark));
+        },
+        CreateBindingRequest => say(format!("to {}", asked.target)),
+        PutRecordRequest => say(format!("record {}/{}", asked.kind, asked.key)),
+        DeleteRecordRequest => say(format!("record {}/{}", asked.kind, asked.key)),
+        PutAccessRequest => say(describe_access(asked)),
+        ChangeNodeRequest => {
+            let change = asked.change().as_str_name().trim_start_matches("NODE_CHANGE_").to_lowercase();
+            say(format!("{change} node {}", asked.node));
+        },
+        TransferLeaderRequest => say(format!("group {} to node {}", asked.group, asked.node)),
+        MoveQueueRequest => say(format!("to shard {}", asked.shard)),
+    });
+    // Programs write records as part of their work.
+    if asked.is::<v1::PutRecordRequest>() || asked.is::<v1::DeleteRecordRequest>() {
+        (entry.kind, entry.is_repeatable) = (EntryKind::Routine, true);
+    }
+}
+
+fn describe_place(place: Option<&v1::Place>) -> String {
+    match place.and_then(|place| place.kind.as_ref()) {
+        None => String::new(),
+        Some(v1::place::Kind::Earliest(_)) => "to the earliest message".to_owned(),
+        Some(v1::place::Kind::Latest(_)) => "to the end".to_owned(),
+        Some(v1::place::Kind::Sequence(sequence)) => format!("to message {sequence}"),
+        Some(v1::place::Kind::TimeMs(time_ms)) => format!("to time_ms {time_ms}"),
+        Some(v1::place::Kind::Mark(mark)) => format!("to mark {mark}"),
+    }
+}
+
+fn describe_access(asked: &v1::PutAccessRequest) -> String {
+    let Some(access) = &asked.access else { return String::new() };
+    let password = if asked.password.is_empty() { "" } else { "a new password" };
+    join([password.to_owned(), format!("rules: {}", access.rules.len()), access.roles.join(", ")])
+}
+
+fn join<const N: usize>(parts: [String; N]) -> String {
+    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,73 @@
+//! `AccessControl.Check`: who calls, what a caller may do, and by which rule.
+
+use phalanx_proto::v1;
+use tonic::Status;
+
+use super::access::rule_to_proto;
+use crate::api::admin_call::AdminCall;
+use crate::auth::access::Decision;
+use crate::auth::authorize::{self, Action, Rule, Target};
+use crate::{convert, status};
+
+/// Questions of one call. Each walks the rules of its subject.
+const QUESTIONS_MAX: usize = 1_000;
+/// The rights of others show which names are worth impersonating.
+const CHECK_ANOTHER: Rule = Rule { action: Action::Manage, ..authorize::CHECK };
+
+/// Answers by the rules that this node has.
+pub(super) fn answer(call: &AdminCall<'_, v1::CheckRequest>) -> Result<v1::CheckResponse, Status> {
+    let (access, own_name) = (&call.state.access, call.caller.principal.name());
+    let v1::CheckRequest { subject, questions } = &call.request;
+    let subject = if subject.is_empty() { own_name } else { subject };
+    if subject != own_name {
+        call.state.admit(&call.caller, &CHECK_ANOTHER, &Target::Cluster)?;
+    }
+    if questions.len() > QUESTIONS_MAX {
+        return Err(status::invalid("questions", format!("are more than {QUESTIONS_MAX}")));
+    }
+    let is_enforced = access.is_enabled();
+    let decide = |question| {
+        let (action, target) = question_from_proto(question)?;
+        if !is_enforced {
+            return Ok(v1::AccessDecision { is_allowed: true, ..v1::AccessDecision::default() });
+        }
+        let decision = access.decide(subject, action, &target);
+        if !decision.is_allowed {
+            access.check_rules_are_current()?;
+        }
+        Ok(decision_to_proto(decision))
+    };
+    let decisions = questions.iter().map(decide).collect::<Result<_, Status>>()?;
+    let subject = if is_enforced { subject.to_owned() } else { String::new() };
+    Ok(v1::CheckResponse { subject, is_enforced, decisions })
+}
+
+fn question_from_proto(question: &v1::AccessQuestion) -> Result<(Action, Target<'_>), Status> {
+    let v1::AccessQuestion { namespace, queue, .. } = question;
+    let action = match question.action() {
+        v1::AccessAction::Cluster => return Ok((Action::Manage, Target::Cluster)),
+        v1::AccessAction::Observe if namespace.is_empty() && queue.is_empty() => {
+            return Ok((Action::Observe, Target::Cluster));
+        }
+        v1::AccessAction::Observe => Action::Observe,
+        v1::AccessAction::Send => Action::Send,
+        v1::AccessAction::Receive => Action::Receive,
+        v1::AccessAction::Browse => Action::Browse,
+        v1::AccessAction::Manage => Action::Manage,
+        v1::AccessAction::Unspecified => {
+            return Err(status::invalid("questions.action", "names an unknown action"));
+        }
+    };
+    let namespace = convert::namespace(namespace)?;
+    let target = if queue.is_empty() {
+        Target::Namespace(namespace)
+    } else {
+        Target::Queue { namespace, name: queue }
+    };
+    Ok((action, target))
+}
+
+fn decision_to_proto(Decision { is_allowed, is_administrator, rule }: Decision) -> v1::AccessDecision {
+    let (entry, rule) = rule.map(|(entry, rule)| (entry, rule_to_proto(&rule))).unzip();
+    v1::AccessDecision { is_allowed, is_administrator, rule, entry: entry.unwrap_or_default() }
+}

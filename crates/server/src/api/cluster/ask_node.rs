@@ -1,0 +1,42 @@
+//! Passes a read on to one certain node, for what only that node knows.
+
+use std::time::Duration;
+
+use phalanx_state_machine::ids::NodeId;
+use prost::Message;
+use tonic::Status;
+
+use crate::api::admin_call::AdminCall;
+use crate::api::retry::time_left;
+use crate::auth::authorize::Rule;
+use crate::net::forward::{self, CallKind};
+use crate::routing::router;
+use crate::status::{self, Reason};
+
+/// Time that a node has to answer if it answered the last probe. It may have to wait for silent nodes itself.
+const ANSWER_DEADLINE: Duration = Duration::from_millis(2_500);
+/// The same if it did not. It is asked all the same, because it may just have come back.
+const SILENT_DEADLINE: Duration = Duration::from_millis(500);
+
+/// The answer of another node to the same request of the same caller.
+///
+/// # Errors
+/// Its refusal; `PEER_UNREACHABLE` if it does not answer in time, starts or stops.
+pub(super) async fn ask<Q, A>(call: &AdminCall<'_, Q>, rule: &Rule, node: NodeId) -> Result<A, Status>
+where
+    Q: Message + Clone + 'static,
+    A: Message + Default + 'static,
+{
+    let is_reachable = call.state.peers.get(node).is_some_and(|peer| peer.is_reachable());
+    let deadline = if is_reachable { ANSWER_DEADLINE } else { SILENT_DEADLINE }.min(time_left(call.deadline));
+    let (remote, request) = (router::connect_to(call.state, node)?, call.request.clone());
+    match forward::unary(&call.caller, &remote, rule, request, CallKind::Read, deadline).await {
+        Ok(answer) => Ok(answer.into_inner()),
+        Err(error) if status::is_transient(&error) => {
+            tracing::debug!(node, message = error.message(), "a node did not answer a read");
+            let message = format!("node {node} does not answer node {}", call.state.node());
+            Err(status::retry(Reason::PeerUnreachable, message, status::RETRY_LEADER))
+        }
+        Err(error) => Err(error),
+    }
+}

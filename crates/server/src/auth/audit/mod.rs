@@ -1,0 +1,232 @@
+//! The audit log: administrative calls, and calls that were refused. The program that starts the node decides
+//! where the events are written. The newest are also kept in memory, with their outcomes.
+//!
+//! Each call is recorded once, on the node that the client called, whichever node answers it.
+
+mod pending;
+pub mod recent;
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::auth::access::GATEWAY;
+use crate::auth::authorize::{Action, PEEK, Principal, READ_LOG, Rule, Target};
+use crate::auth::caller::Caller;
+use crate::platform::clock::Clock;
+use crate::status::Reason;
+
+pub use pending::AuditContext;
+pub(crate) use pending::PendingEntry;
+use recent::{AuditEntry, EntryKind, RecentEntries};
+
+/// The `tracing` target of audit events.
+pub const TARGET: &str = "phalanx_audit";
+/// Refused calls that are recorded in one [`REFUSALS_PERIOD`]: strangers must not be able to fill the disk.
+const REFUSALS_MAX: u64 = 100;
+/// See [`REFUSALS_MAX`].
+const REFUSALS_PERIOD: Duration = Duration::from_secs(1);
+
+/// The outcome of a call that succeeded.
+const OK: &str = "ok";
+/// What a failed login is recorded as.
+const LOG_IN: &str = "log in";
+
+/// Records calls, and limits how many refused ones are recorded.
+#[derive(Default)]
+pub struct Audit {
+    refusals: Mutex<Refusals>,
+    recent: Mutex<RecentEntries>,
+    options: OnceLock<AuditOptions>,
+}
+
+/// What the audit log needs of its node.
+pub(crate) struct AuditOptions {
+    /// Gives entries their times.
+    pub(crate) clock: Arc<dyn Clock>,
+    /// `audit.browse`.
+    pub(crate) records_browsing: bool,
+    /// `access.enabled`: without it, callers have no names.
+    pub(crate) has_names: bool,
+}
+
+#[derive(Debug, Default)]
+struct Refusals {
+    period_start: Option<Instant>,
+    count: u64,
+}
+
+impl Audit {
+    /// Begins to keep entries in memory. The node calls this before it accepts clients.
+    pub(crate) fn start(&self, options: AuditOptions) {
+        self.options.get_or_init(|| options);
+    }
+
+    /// Records a call if it was refused. Writes the event of an administrative one.
+    pub(crate) fn record_call(&self, caller: &Caller, rule: &Rule, target: &Target<'_>, is_allowed: bool) {
+        if caller.is_forwarded || is_allowed && !self.is_recorded(rule) {
+            return;
+        }
+        let silent = if is_allowed { Some(0) } else { self.count_refusal() };
+        let Some(silent) = silent else { return };
+        let (namespace, queue) = names_of(target);
+        let (who, action) = (caller.principal.name(), rule.path);
+        let outcome = if is_allowed { "allowed" } else { "refused" };
+        tracing::info!(target: TARGET, who, action, namespace, queue, outcome, silent);
+        // A call that passed its first check has an entry already, which gets the refusal as its outcome.
+        if !is_allowed && !caller.audit.is_pending() {
+            let outcome = Reason::PermissionDenied.name_and_code().0;
+            self.remember(AuditEntry { outcome, ..self.new_entry(caller, rule, target) });
+        }
+    }
+
+    /// Gives an admitted call an entry, which is kept when the call ends. `describe` completes it, or says
+    /// with `None` that this request changes nothing.
+    pub(crate) fn begin_entry(
+        &self,
+        (caller, rule): (&Caller, &Rule),
+        target: &Target<'_>,
+        describe: impl FnOnce(AuditEntry) -> Option<AuditEntry>,
+    ) {
+        if let Some(slot) = caller.audit.slot.as_ref().filter(|_| self.is_recorded(rule)) {
+            let entry = describe(self.new_entry(caller, rule, target));
+            *slot.lock() = entry;
+        }
+    }
+
+    /// Records an operation of a gateway like a call. The node learns only whether it is allowed.
+    pub(crate) fn record_operation(
+        &self,
+        caller: &Caller,
+        rule: &Rule,
+        target: &Target<'_>,
+        is_allowed: bool,
+    ) {
+        self.record_call(caller, rule, target, is_allowed);
+        if is_allowed && self.is_recorded(rule) {
+            // Clients of RabbitMQ declare what they use each time they connect.
+            self.remember(AuditEntry { is_repeatable: true, ..self.new_entry(caller, rule, target) });
+        }
+    }
+
+    /// Records a caller that did not prove the name it gave.
+    pub(crate) fn record_failed_login(&self, name: &str, address: Option<SocketAddr>) {
+        if let Some(silent) = self.count_refusal() {
+            let (action, outcome) = (LOG_IN, "refused");
+            tracing::info!(target: TARGET, who = name, action, outcome, silent);
+            let (subject, outcome) = (name.to_owned(), Reason::Unauthenticated.name_and_code().0);
+            self.remember(AuditEntry { subject, address, call: LOG_IN, outcome, ..AuditEntry::default() });
+        }
+    }
+
+    /// Records whose access entry a call changes.
+    pub(crate) fn record_access_change(&self, caller: &Caller, rule: &Rule, whose: &str) {
+        if !caller.is_forwarded {
+            let (who, action) = (caller.principal.name(), rule.path);
+            tracing::info!(target: TARGET, who, action, whose, outcome = "allowed");
+        }
+    }
+
+    /// Records which record a call changes.
+    pub(crate) fn record_key_change(
+        &self,
+        caller: &Caller,
+        rule: &Rule,
+        namespace: &str,
+        (kind, key): (&str, &str),
+    ) {
+        if !caller.is_forwarded {
+            let (who, action) = (caller.principal.name(), rule.path);
+            tracing::info!(target: TARGET, who, action, namespace, kind, key, outcome = "allowed");
+        }
+    }
+
+    /// The entries in memory that `is_wanted`, newest first.
+    pub(crate) fn recent(&self, is_wanted: impl Fn(&AuditEntry) -> bool) -> Vec<Arc<AuditEntry>> {
+        let mut entries: Vec<_> =
+            self.recent.lock().iter().filter(|entry| is_wanted(entry)).cloned().collect();
+        entries.sort_by_key(|entry| std::cmp::Reverse(entry.at_us));
+        entries
+    }
+
+    /// Whether allowed calls of this RPC are recorded.
+    fn is_recorded(&self, rule: &Rule) -> bool {
+        match rule.action {
+            Action::Manage => true,
+            Action::Browse if [PEEK.path, READ_LOG.path].contains(&rule.path) => {
+                self.options.get().is_some_and(|options| options.records_browsing)
+            }
+            _ => false,
+        }
+    }
+
+    fn new_entry(&self, caller: &Caller, rule: &Rule, target: &Target<'_>) -> AuditEntry {
+        let (namespace, name) = names_of(target);
+        let has_names = self.options.get().is_some_and(|options| options.has_names);
+        let is_read = rule.action == Action::Browse;
+        let is_gateway = matches!(&caller.principal, Principal::Named(name) if name == GATEWAY);
+        let method = rule.path.strip_prefix('/').and_then(|path| path.split_once('/'));
+        AuditEntry {
+            kind: if is_read || is_gateway { EntryKind::Routine } else { EntryKind::Change },
+            subject: if has_names { caller.principal.name().to_owned() } else { String::new() },
+            address: caller.audit.address,
+            call: method.map_or(rule.path, |(_, method)| method),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            is_about_queue: matches!(target, Target::Queue { .. }),
+            outcome: OK,
+            is_repeatable: is_read,
+            ..AuditEntry::default()
+        }
+    }
+
+    fn remember(&self, mut entry: AuditEntry) {
+        let Some(options) = self.options.get() else { return };
+        let refusals = [Reason::PermissionDenied, Reason::Unauthenticated];
+        if refusals.iter().any(|reason| reason.name_and_code().0 == entry.outcome) {
+            entry.kind = EntryKind::Refusal;
+        }
+        // Clients repeat what failed.
+        entry.is_repeatable |= entry.outcome != OK;
+        self.recent.lock().push(entry, options.clock.wall_ms());
+    }
+
+    /// Counts a refused call. `Some` if it is to be recorded, with the number of those before it that were
+    /// not.
+    fn count_refusal(&self) -> Option<u64> {
+        let mut refusals = self.refusals.lock();
+        let mut silent = 0;
+        if refusals.period_start.is_none_or(|since| since.elapsed() >= REFUSALS_PERIOD) {
+            silent = refusals.count.saturating_sub(REFUSALS_MAX);
+            *refusals = Refusals { period_start: Some(Instant::now()), count: 0 };
+        }
+        refusals.count += 1;
+        (refusals.count <= REFUSALS_MAX).then_some(silent)
+    }
+}
+
+/// The namespace and the name of a target; empty where it has none.
+fn names_of<'a>(target: &Target<'a>) -> (&'a str, &'a str) {
+    match *target {
+        Target::Cluster => ("", ""),
+        Target::Namespace(namespace) => (namespace, ""),
+        Target::Queue { namespace, name } => (namespace, name),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_flood_of_refusals_is_counted_and_not_written() {
+        let audit = Audit::default();
+        let noted = (0..REFUSALS_MAX + 7).filter(|_| audit.count_refusal() == Some(0)).count();
+        assert_eq!(noted as u64, REFUSALS_MAX);
+        tokio::time::advance(REFUSALS_PERIOD).await;
+        assert_eq!([audit.count_refusal(), audit.count_refusal()], [Some(7), Some(0)]);
+    }
+}

@@ -1,0 +1,82 @@
+//! What a node uses of its machine, and how fast it has been of late, for `Cluster.Status`.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use phalanx_proto::v1;
+
+use super::node_state::NodeState;
+use crate::platform::histogram::{Histogram, HistogramTotals};
+
+/// Time between two samples of the histograms. Percentiles cover one to two of these.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The sources of a node's numbers that its other parts do not have.
+pub struct ResourceMonitor {
+    /// The node's monotonic time at its start.
+    started: Duration,
+    log_writes: Arc<Histogram>,
+    resident_bytes: fn() -> Option<u64>,
+    /// The last two samples, the older one first.
+    samples: Mutex<[LatencySample; 2]>,
+}
+
+/// The histograms as they were at some time. They count since the start, so recent calls are a difference.
+#[derive(Clone, Default)]
+struct LatencySample {
+    commits: HistogramTotals,
+    log_writes: HistogramTotals,
+}
+
+impl ResourceMonitor {
+    /// For a node that started at the monotonic time `started`.
+    pub(crate) fn new(
+        started: Duration,
+        log_writes: Arc<Histogram>,
+        resident_bytes: fn() -> Option<u64>,
+    ) -> Self {
+        Self { started, log_writes, resident_bytes, samples: Mutex::default() }
+    }
+}
+
+/// Samples the histograms until the node stops.
+pub async fn run(state: Arc<NodeState>) {
+    while state.stop.run_until_cancelled(tokio::time::sleep(SAMPLE_INTERVAL)).await.is_some() {
+        let sample = take_sample(&state);
+        let mut samples = state.resources.samples.lock();
+        samples[0] = std::mem::replace(&mut samples[1], sample);
+    }
+}
+
+/// The numbers of this node, now.
+#[must_use]
+pub fn report(state: &NodeState) -> v1::NodeResources {
+    let monitor = &state.resources;
+    let (earlier, now) = (monitor.samples.lock()[0].clone(), take_sample(state));
+    let uptime = state.clock.monotonic().saturating_sub(monitor.started);
+    let (disk_free_bytes, disk_bytes) =
+        state.disk_monitor.free_bytes().map_or((0, 0), |free| (free, state.disk_monitor.total_bytes()));
+    v1::NodeResources {
+        disk_free_bytes,
+        disk_bytes,
+        is_disk_nearly_full: state.disk_monitor.is_low(),
+        log_bytes: state.groups.disk_usage().log_bytes,
+        log_bytes_max: state.config.wal.budget_bytes,
+        memory_bytes: (monitor.resident_bytes)().unwrap_or(0),
+        connections: state.call_metrics.connections.load(Ordering::Relaxed),
+        commit_p99_us: now.commits.p99_us_since(&earlier.commits).unwrap_or(0),
+        fsync_p99_us: now.log_writes.p99_us_since(&earlier.log_writes).unwrap_or(0),
+        started_ms: state.clock.wall_ms().saturating_sub(uptime.as_millis() as u64),
+    }
+}
+
+fn take_sample(state: &NodeState) -> LatencySample {
+    let mut sample = LatencySample::default();
+    state.resources.log_writes.add_to(&mut sample.log_writes);
+    for replica in state.replicas() {
+        replica.batcher.traffic().commit_times.add_to(&mut sample.commits);
+    }
+    sample
+}
