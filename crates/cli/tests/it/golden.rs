@@ -28,7 +28,7 @@ async fn golden_json_keeps_every_field() {
     note("queue info", "queue info orders");
     note("queue consumers", "queue consumers orders");
     note("queue groups", "queue groups orders");
-    note("queue peek", "queue peek orders --count 1");
+    note("queue peek", "queue peek orders --count 1 --body-bytes 1");
     shell.run("send orders later --delay 1h").ok();
     note("queue peek", "queue peek orders --delayed");
     note("queue delete-messages", "queue delete-messages orders 1 2 3");
@@ -49,6 +49,8 @@ async fn golden_json_keeps_every_field() {
     shell.run("queue create others").ok();
     note("queue move", "queue move orders --to others");
     shell.run("queue delete others --yes").ok();
+    shell.run("send orders wrong").ok();
+    note("queue replace", "queue replace orders 3 --to orders right");
     note("queue purge", "queue purge orders --yes");
     shell.run_with_input("send orders --json", r#"{"body":"b","group":"g","headers":{"h":"1"},"content_type":"t","deduplication_id":"d","correlation_id":"c","reply_to":"r","traceparent":"t"}"#).ok();
     note("receive", "receive orders");

@@ -22,5 +22,6 @@ mod proxy;
 mod rabbitmq;
 mod recover;
 mod recovery;
+mod search;
 mod streams;
 mod traces;

@@ -9,6 +9,7 @@ mod leader_probe;
 mod linger;
 mod metrics;
 mod old_names;
+mod older_nodes;
 mod producer;
 mod routing;
 mod send_all;

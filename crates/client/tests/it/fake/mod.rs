@@ -60,6 +60,11 @@ pub struct State {
     pub settle_faults: VecDeque<Fault>,
     pub receive_faults: VecDeque<Fault>,
     pub purges: usize,
+    pub sifts: usize,
+    /// What every peek shows.
+    pub peeked: Vec<phalanx_proto::v1::PeekedMessage>,
+    /// What every list of groups shows.
+    pub groups: Vec<phalanx_proto::v1::QueueGroup>,
     /// With `BreakAfter`, someone else creates the queue again at once.
     pub delete_faults: VecDeque<Fault>,
     /// How often the queue was created again. The uid of every queue is one higher.

@@ -101,7 +101,8 @@ impl Queues for Node {
     }
 
     async fn sift(&self, _: Request<v1::SiftRequest>) -> Result<Response<v1::SiftResponse>, Status> {
-        Err(Status::unimplemented("the scripted server has no messages to sift"))
+        self.cluster.state.lock().sifts += 1;
+        Ok(Response::new(v1::SiftResponse::default()))
     }
 
     async fn put_schedule(
@@ -171,15 +172,18 @@ impl Queues for Node {
         Ok(Response::new(v1::QueueInfo { queue: Some(queue), ..v1::QueueInfo::default() }))
     }
 
+    /// Answers as a node that knows no conditions.
     async fn peek(&self, _: Request<v1::PeekRequest>) -> Result<Response<v1::PeekResponse>, Status> {
-        Err(Status::unimplemented("the scripted server shows nothing"))
+        let messages = self.cluster.state.lock().peeked.clone();
+        Ok(Response::new(v1::PeekResponse { messages, ..v1::PeekResponse::default() }))
     }
 
     async fn list_groups(
         &self,
         _: Request<v1::ListGroupsRequest>,
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
-        Err(Status::unimplemented("the scripted server shows nothing"))
+        let groups = self.cluster.state.lock().groups.clone();
+        Ok(Response::new(v1::ListGroupsResponse { groups, next_page_token: String::new() }))
     }
 
     async fn list_queues(

@@ -1,13 +1,15 @@
-//! The fields that feature level 5 added to commands and rows.
+//! The fields that feature levels 5 and 6 added to commands and rows.
 
 use phalanx_state_machine::catalog::QueueEntry;
-use phalanx_state_machine::command::{Attach, CreateQueue, LateAck, Purge, SettleItem};
+use phalanx_state_machine::command::{
+    Attach, CreateQueue, DeleteMessages, LateAck, Purge, SettleItem, Transaction,
+};
 use phalanx_state_machine::rows::{ConsumerRow, OutboxRow};
 
 use super::{bytes, check};
 
 /// Each switch has a file of its own, since two that are both set could change places unnoticed.
-pub const NAMES: [&str; 11] = [
+pub const NAMES: [&str; 12] = [
     "option-attach-exclusive",
     "option-attach-keep-leases",
     "option-consumer-exclusive",
@@ -19,6 +21,7 @@ pub const NAMES: [&str; 11] = [
     "option-purge-forget",
     "option-purge-keep",
     "option-settle",
+    "option-transaction-takes",
 ];
 
 #[test]
@@ -35,4 +38,6 @@ fn golden_options_decode_to_the_same_and_encode_to_the_same() {
     check("option-purge-keep", &Purge { keep_in_flight: true, before: 70, ..Purge::all(3) });
     let (late, reject_details) = (Some(LateAck { sequence: 70, attempt: 2 }), Some(bytes("why")));
     check("option-settle", &SettleItem { late, reject_details, ..SettleItem::default() });
+    let takes = vec![DeleteMessages { uid: 3, sequences: vec![70, 72] }];
+    check("option-transaction-takes", &Transaction { takes, ..Transaction::default() });
 }

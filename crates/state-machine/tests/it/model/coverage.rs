@@ -9,7 +9,7 @@ use phalanx_state_machine::reply::{Applied, Effect, Rejection, Reply, ReturnReas
 pub const HISTORIES_MIN: u64 = 1_000;
 
 /// What random histories must meet.
-const EXPECTED: [&str; 67] = [
+const EXPECTED: [&str; 68] = [
     "a higher priority comes first",
     "another tenant comes first",
     "dropped to make room",
@@ -25,6 +25,7 @@ const EXPECTED: [&str; 67] = [
     "delayed, and passed by its group",
     "dead letters of a queue that makes room by them",
     "deleted",
+    "taken by a transaction",
     "delivered again: closed",
     "delivered again: expired",
     "delivered again: group returned",
@@ -139,6 +140,7 @@ impl Coverage {
                 }
             }
             Reply::Redriven { count, .. } if *count > 0 => self.met("redriven"),
+            Reply::Transacted { .. } => self.met("taken by a transaction"),
             Reply::Transferred { .. } => self.met("transferred"),
             Reply::Digest { agrees: true } => self.met("digest agrees"),
             Reply::Digest { agrees: false } => self.met("digest differs"),
@@ -146,7 +148,6 @@ impl Coverage {
             Reply::Redriven { .. }
             | Reply::Purged { .. }
             | Reply::Moved { .. }
-            | Reply::Transacted { .. }
             | Reply::Position { .. }
             | Reply::Restoring { .. }
             | Reply::RecordVersion { .. }

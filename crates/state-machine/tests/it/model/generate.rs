@@ -4,7 +4,7 @@ use bytes::Bytes;
 use phalanx_state_machine::command::{
     Attach, Backoff, CommandKind, DeleteMessages, DeliveryOptions, Detach, DropQueue, LateAck, NewMessage,
     ParkUndeliverable, Purge, PutQueue, QueueSettings, Receive, Redrive, Send, SetWindow, Settle,
-    SettleAction, SettleItem, TermStart, Tick, TokenRange, Transfer, TransferMessage,
+    SettleAction, SettleItem, TermStart, Tick, TokenRange, Transaction, Transfer, TransferMessage,
 };
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::limits::first_token;
@@ -156,7 +156,7 @@ impl Profile {
             (14..24, queue) => {
                 let end = queue.map_or(1, |queue| queue.next_sequence) + 1;
                 let sequences = (0..1 + rng.below(4)).map(|_| end.saturating_sub(rng.below(8))).collect();
-                CommandKind::DeleteMessages(DeleteMessages { uid, sequences })
+                delete_or_take(rng, DeleteMessages { uid, sequences })
             }
             (24..34, queue) => {
                 let version = queue.map_or(1, |queue| queue.version);
@@ -485,4 +485,13 @@ fn incarnation(rng: &mut Rng, queue: Option<&Queue>, consumer: Id128) -> u64 {
         }
         _ => rng.below(3),
     }
+}
+
+fn delete_or_take(rng: &mut Rng, mut delete: DeleteMessages) -> CommandKind {
+    if rng.chance(50) {
+        return CommandKind::DeleteMessages(delete);
+    }
+    // A single message that is missing refuses a take.
+    delete.sequences.truncate(2);
+    CommandKind::Transaction(Transaction { uid: delete.uid, takes: vec![delete], ..Transaction::default() })
 }

@@ -1,7 +1,8 @@
 //! `Send` by the contract.
 
-use phalanx_state_machine::command::{DeleteMessages, DeliveryOptions, NewMessage, Send};
+use phalanx_state_machine::command::{DeleteMessages, DeliveryOptions, NewMessage, Send, Transaction};
 use phalanx_state_machine::ids::Id128;
+use phalanx_state_machine::limits::TAKE_LEVEL;
 use phalanx_state_machine::reply::{Rejection, Reply, Sent};
 
 use super::queue::{Check, Message, MessageState, Original, Producer, Queue, SendRequest, ensure};
@@ -102,6 +103,29 @@ impl Queue {
             }
         }
         same_reply(reply, &Reply::Deleted { removed, leased })
+    }
+
+    /// A transaction that only takes messages of this queue: all of them or none.
+    pub fn take(&mut self, transaction: &Transaction, reply: &Reply) -> Check {
+        let sequences = || transaction.takes.iter().flat_map(|take| &take.sequences);
+        let may_go = |sequence: &u64| {
+            let found = self.messages.iter().find(|message| message.sequence == *sequence);
+            found.is_some_and(|message| {
+                message.lease().is_none() && !matches!(message.state, MessageState::Leaving { .. })
+            })
+        };
+        if self.level < TAKE_LEVEL {
+            return same_reply(reply, &Reply::Rejected(Rejection::Unsupported));
+        }
+        if !sequences().all(may_go) {
+            return same_reply(reply, &Reply::Rejected(Rejection::Invalid(String::new())));
+        }
+        for sequence in sequences() {
+            if let Some(place) = self.messages.iter().position(|message| message.sequence == *sequence) {
+                self.remove_message(place);
+            }
+        }
+        same_reply(reply, &Reply::Transacted { sent: Vec::new(), repeated: false })
     }
 
     /// Appends all messages or none. Returns the expected reply.

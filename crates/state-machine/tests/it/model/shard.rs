@@ -37,6 +37,7 @@ pub fn uid_of(kind: &CommandKind) -> Option<u64> {
         CommandKind::Settle(command) => Some(command.uid),
         CommandKind::DeleteMessages(command) => Some(command.uid),
         CommandKind::Redrive(command) => Some(command.uid),
+        CommandKind::Transaction(command) => Some(command.uid),
         CommandKind::ParkUndeliverable(command) => Some(command.uid),
         _ => None,
     }
@@ -199,6 +200,7 @@ impl Queue {
             CommandKind::Settle(settle) => self.settle(now_ms, settle, reply, effects),
             CommandKind::Purge(purge) => self.purge(purge, reply, effects),
             CommandKind::DeleteMessages(delete) => self.delete(delete, reply),
+            CommandKind::Transaction(transaction) => self.take(transaction, reply),
             CommandKind::Redrive(redrive) => self.redrive(redrive, reply),
             CommandKind::ParkUndeliverable(strand) => self.park_undeliverable(strand, reply),
             other => Err(format!("the model does not know {other:?}")),

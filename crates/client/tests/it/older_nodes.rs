@@ -1,0 +1,56 @@
+//! Older nodes ignore fields that they do not know. The fake cluster is such a one.
+
+use phalanx_client::{MessageState, Peek, Selection, SelectionAction};
+use phalanx_proto::v1;
+
+use crate::fake::Cluster;
+
+#[tokio::test(start_paused = true)]
+async fn what_an_older_node_would_do_to_too_many_messages_is_never_asked_of_it() {
+    let cluster = Cluster::start(1);
+    let admin = cluster.client().await.admin();
+    let by_body = Selection { body_contains: "x".into(), ..Selection::default() };
+    let by_state = |state| Selection { state: Some(state), ..Selection::default() };
+    for which in [by_body, by_state(MessageState::Delayed)] {
+        assert!(
+            admin.run_on_selection("q", which, SelectionAction::Delete).await.unwrap_err().is_unsupported()
+        );
+    }
+    assert!(admin.replace_message("q", 1, "q", "new".into()).await.unwrap_err().is_unsupported());
+    assert_eq!(cluster.lock().sifts, 0);
+    let parked = admin.run_on_selection("q", by_state(MessageState::Parked), SelectionAction::Delete).await;
+    parked.expect("all nodes know parked messages").finish().await.unwrap();
+    assert_eq!(cluster.lock().sifts, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peek_at_an_older_node_shows_the_right_messages_or_is_refused() {
+    let cluster = Cluster::start(1);
+    let admin = cluster.client().await.admin();
+    let peeked = |sequence, state: v1::PeekedState, body: &'static str| v1::PeekedMessage {
+        sequence,
+        state: state.into(),
+        message: Some(v1::Message { body: body.into(), ..v1::Message::default() }),
+        ..v1::PeekedMessage::default()
+    };
+    let (ready, leased) = (v1::PeekedState::Ready, v1::PeekedState::Leased);
+    cluster.lock().peeked =
+        vec![peeked(1, leased, "an anvil"), peeked(2, ready, "a rope"), peeked(3, ready, "two anvils")];
+    let (state, body_bytes_max) = (Some(MessageState::Ready), Some(3));
+    let peek = Peek { body_contains: "anvil".into(), state, body_bytes_max, ..Peek::default() };
+    let page = admin.peek("q", peek).await.unwrap();
+    let shown: Vec<_> =
+        page.messages.iter().map(|one| (one.sequence, &one.message.body[..], one.body_len)).collect();
+    assert_eq!((shown, page.looked_at), (vec![(3, &b"two"[..], 10)], 3));
+    let newest = admin.peek("q", Peek { newest_first: true, ..Peek::default() }).await;
+    assert!(newest.unwrap_err().is_unsupported());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_client_orders_the_groups_of_an_older_node() {
+    let cluster = Cluster::start(1);
+    let group = |oldest_age_ms| v1::QueueGroup { oldest_age_ms, ..v1::QueueGroup::default() };
+    cluster.lock().groups = [5, 1, 9].map(group).to_vec();
+    let oldest = cluster.client().await.admin().oldest_groups("q", 2).await.unwrap();
+    assert_eq!(oldest.iter().map(|group| group.oldest_age.as_millis()).collect::<Vec<_>>(), [9, 5]);
+}
