@@ -256,7 +256,10 @@ pub struct PeekArgs {
     #[arg(long, value_name = "SEQUENCE")]
     pub sequence: Vec<u64>,
     /// Only delayed messages, the next due first.
-    #[arg(long, conflicts_with_all = ["from", "group", "parked", "filter", "body_prefix", "body_contains", "state", "older", "newer", "sequence", "newest_first"])]
+    #[arg(long, conflicts_with_all = [
+        "from", "group", "parked", "filter", "body_prefix", "body_contains", "state", "older", "newer",
+        "sequence", "newest_first",
+    ])]
     pub delayed: bool,
     /// Only parked messages, such as those that have used up their deliveries.
     #[arg(long)]

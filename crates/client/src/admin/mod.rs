@@ -8,6 +8,7 @@ mod backoff;
 mod backup;
 mod bindings;
 mod dead_letter_reason;
+mod groups;
 mod log;
 mod members;
 mod messages;
@@ -32,13 +33,12 @@ pub use backoff::{Backoff, Growth};
 pub use backup::Restored;
 pub use bindings::{Binding, BindingInfo, Conditions};
 pub use dead_letter_reason::DeadLetterReason;
+pub use groups::OrderingGroup;
 pub use log::{LogMessage, LogPage, Mark, Place};
 pub use members::{NodeChange, Placement, Upgrade};
 pub use messages::DeletedMessages;
 pub use node_status::NodeResources;
-pub use peek::{
-    Holder, MessageState, OrderingGroup, ParkedReason, PastDelivery, Peek, PeekPage, PeekState, Peeked,
-};
+pub use peek::{Holder, MessageState, ParkedReason, PastDelivery, Peek, PeekPage, PeekState, Peeked};
 pub use policies::{AppliedPolicy, Policy};
 pub use purge::PurgeOptions;
 pub use schedules::{Schedule, ScheduleInfo};

@@ -16,10 +16,10 @@ impl Admin {
     /// example to correct a dead letter and send it back. The target is a queue or topic on any shard, or
     /// `queue` itself. The caller needs the rights to receive from `queue` and to send to `target`.
     ///
-    /// The old message may be ready, delayed or parked; in a subscription only parked. It is not delivered for
-    /// this, so it may be anywhere in its ordering group, also while a consumer holds that group. The new one
-    /// joins the end of the target, like any message that is sent. Its deduplication id is dropped: the target
-    /// may remember it from the old one, and both would be gone.
+    /// The old message may be ready, delayed or parked; in a subscription only parked. It is not delivered
+    /// for this, so it may be anywhere in its ordering group, also while a consumer holds that group. The new
+    /// one joins the end of the target, like any message that is sent. Its deduplication id is dropped: the
+    /// target may remember it from the old one, and both would be gone.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -36,10 +36,10 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`]: it may have happened. It is safe to call again, since the old message can be
-    /// taken only once. After every other error the old message is as it was: [`Error::Invalid`] if it is in
-    /// flight or gone, [`Error::QueueNotFound`], [`Error::QueueFull`], and an error that
-    /// [is unsupported](Error::is_unsupported) below feature level 6.
+    /// [`Error::OutcomeUnknown`]: it may have happened. It is safe to call again, since the old message can
+    /// be taken only once. After every other error the old message is as it was: [`Error::Invalid`] if it is
+    /// in flight or gone, [`Error::QueueNotFound`], [`Error::QueueFull`], and an error that [is
+    /// unsupported](Error::is_unsupported) below feature level 6.
     pub async fn replace_message(
         &self,
         queue: &str,

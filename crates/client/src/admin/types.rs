@@ -180,8 +180,8 @@ impl QueueInfo {
 
 /// A consumer of a queue.
 ///
-/// `user`, `address`, `since` and `acked_total` describe its stream to the present leader, and begin anew when
-/// it connects again. They are empty for a consumer without a stream, such as a
+/// `user`, `address`, `since` and `acked_total` describe its stream to the present leader, and begin anew
+/// when it connects again. They are empty for a consumer without a stream, such as a
 /// [`Receiver`](crate::Receiver), and if the leader runs an older version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerInfo {

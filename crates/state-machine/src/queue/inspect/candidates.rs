@@ -1,8 +1,8 @@
 //! The messages that a peek examines, found by the index that leaves out most others.
 //!
-//! Invariant: candidates come in the order of the peek, none before its first sequence, and every message that
-//! the peek wants is among them, as far as one page can reach. So pages that continue each other find each
-//! message once.
+//! Invariant: candidates come in the order of the peek, none before its first sequence, and every message
+//! that the peek wants is among them, as far as one page can reach. So pages that continue each other find
+//! each message once.
 
 use crate::digest;
 use crate::ids::Sequence;
