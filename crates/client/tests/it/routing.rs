@@ -23,6 +23,15 @@ async fn calls_go_to_the_leader_directly() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_status_of_a_node_that_ignores_the_question_does_not_pass_for_that_of_another() {
+    let cluster = Cluster::start(2);
+    let builder = Client::builder().addresses(["http://n1"]).connector(cluster.net().connector());
+    let admin = builder.build().unwrap().admin();
+    assert_eq!(admin.status_of(1).await.unwrap().resources, None);
+    assert!(admin.status_of(2).await.unwrap_err().is_unsupported());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_leader_is_found_after_a_refusal() {
     let cluster = Cluster::start(3);
     cluster.lock().forwarding = false;

@@ -43,12 +43,12 @@ pub async fn user(cluster: &TestCluster, node: u64, name: &str, password: &str) 
     builder.user(name, password).request_deadline(Duration::from_secs(10)).connect().await
 }
 
-fn rule(actions: &[AccessAction], beginning: &str) -> AccessRule {
+pub fn rule(actions: &[AccessAction], beginning: &str) -> AccessRule {
     let names = AccessNames::Beginning(beginning.into());
     AccessRule { deny: false, actions: actions.to_vec(), namespace: Some("default".into()), names }
 }
 
-fn denied<T: std::fmt::Debug>(outcome: Result<T, Error>, why: &str) {
+pub fn denied<T: std::fmt::Debug>(outcome: Result<T, Error>, why: &str) {
     let error = outcome.expect_err("refused");
     assert!(matches!(error, Error::Denied { .. }) && error.to_string().contains(why), "{error}");
 }

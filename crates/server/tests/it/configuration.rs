@@ -170,6 +170,33 @@ fn a_gateway_is_off_unless_configured_and_keeps_to_the_rules_of_listeners() {
 }
 
 #[test]
+fn the_console_is_on_loopback_unless_access_rules_and_tls_protect_it() {
+    let listen = |variables: &[(&str, &str)]| {
+        let console = with(variables).unwrap().console;
+        (console.listen, console.is_listen_explicit)
+    };
+    let default = Some("127.0.0.1:7720".to_owned());
+    assert_eq!(listen(&[]), (default.clone(), false));
+    assert_eq!(listen(&[("PHALANX_CONSOLE_NAME", "shop-prod")]), (default.clone(), false));
+    assert_eq!(listen(&[("PHALANX_CONSOLE_LISTEN", "127.0.0.1:7720")]), (default, true));
+    assert_eq!(listen(&[("PHALANX_CONSOLE_LISTEN", "off")]), (None, true));
+
+    let open = [("PHALANX_CONSOLE_LISTEN", "0.0.0.0:7720"), ("PHALANX_INSECURE", "true")];
+    let access = [("PHALANX_ACCESS_ENABLED", "true"), ("PHALANX_ACCESS_PASSWORD_FILE", "password")];
+    let tls = [("PHALANX_TLS_CA", "ca"), ("PHALANX_TLS_CERTIFICATE", "node"), ("PHALANX_TLS_KEY", "key")];
+    let own = [("PHALANX_CONSOLE_CERTIFICATE", "console"), ("PHALANX_CONSOLE_KEY", "key")];
+    for more in [&[][..], &access, &tls, &[access, own].concat()] {
+        refused(&[&open[..], more].concat(), "console.access");
+    }
+    assert!(!with(&[&open[..], &access, &tls].concat()).unwrap().console.is_on_loopback());
+    refused(&own[..1], "console.files");
+    refused(&own[1..], "console.files");
+    refused(&[("PHALANX_CONSOLE_LISTEN", "7720")], "listen.address");
+    refused(&[("PHALANX_CONSOLE_NAME", "two\nlines")], "console.name");
+    assert_eq!(config::load(&format!("{GOOD}\n[console]\nport = 1"), []).unwrap_err().rule, "file.shape");
+}
+
+#[test]
 fn a_node_that_joins_need_not_list_the_nodes_that_hold_its_replicas() {
     let joins = "node = { id = 4, data_dir = \"x\" }\ncluster = { join = \"127.0.0.1:7520\", replicas = 3 }";
     config::load(joins, []).unwrap();

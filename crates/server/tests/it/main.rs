@@ -2,10 +2,12 @@
 #![allow(clippy::unwrap_used)] // helpers of tests are tests
 
 mod access;
+mod access_check;
 mod access_keys;
 mod annotations;
 mod answers;
 mod api_golden;
+mod audit;
 mod authorization;
 mod batcher;
 mod bindings;
@@ -28,6 +30,7 @@ mod messages;
 mod metrics;
 mod moves;
 mod names;
+mod node_status;
 mod overload;
 mod peek;
 mod queues;
