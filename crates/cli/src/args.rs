@@ -21,7 +21,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-pub use access::{AccessCommand, ActionArg, LimitArgs, RuleArgs};
+pub use access::{AccessCheckArgs, AccessCommand, ActionArg, AuditArgs, LimitArgs, RuleArgs};
 pub use backup::BackupCommand;
 pub use binding::{BindingCommand, ConditionArgs};
 pub use cert::{CertArgs, CertCommand};
@@ -169,6 +169,8 @@ pub enum Command {
     /// Manage access: users, roles, passwords, permissions, quotas and access keys.
     #[command(subcommand)]
     Access(AccessCommand),
+    /// Show who changed what, and who was refused: the newest entries of the audit log of all nodes.
+    Audit(AuditArgs),
     /// Check a cluster or a queue for a monitoring system. Exit status: 0 ok, 1 warning, 2 critical, 3
     /// unknown.
     Check(CheckArgs),

@@ -95,6 +95,7 @@ async fn run(cli: Cli) -> Outcome {
         Command::Backup(backup) => command::cluster::backup::run(backup, &common).await,
         Command::Cluster(cluster) => command::cluster::run(cluster, &common).await,
         Command::Access(access) => command::cluster::access::run(access, &common).await,
+        Command::Audit(args) => command::cluster::audit::run(args, &common).await,
         Command::Cert(args) => command::server::cert::run(args, &common),
         Command::Check(args) => command::cluster::check::run(args, &common).await,
         Command::Top(args) => command::top::run(args, &common).await,

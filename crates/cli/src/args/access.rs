@@ -79,6 +79,34 @@ pub struct LimitArgs {
     pub bytes: Option<u64>,
 }
 
+/// Arguments of `access check`.
+#[derive(Debug, Args)]
+pub struct AccessCheckArgs {
+    /// Actions, comma-separated: send, receive, browse, manage, observe, all (of these), or cluster. Without
+    /// them, only print who you are.
+    #[arg(value_parser = actions)]
+    pub actions: Option<Actions>,
+    /// Queue or topic; it need not exist. Without it: the namespace as a whole, as for policies.
+    pub queue: Option<String>,
+    /// Ask about somebody else: user:NAME, cert:URI, token:SUBJECT or role:NAME. Needs the action `cluster`.
+    #[arg(long = "as", value_name = "NAME", requires = "actions")]
+    pub subject: Option<String>,
+}
+
+/// Arguments of `audit`.
+#[derive(Debug, Args)]
+pub struct AuditArgs {
+    /// Only entries about this queue, policy, or topic with its subscriptions. Without it: all that you may
+    /// see, of all namespaces.
+    pub name: Option<String>,
+    /// Only entries of this caller, such as user:NAME.
+    #[arg(long, value_name = "NAME")]
+    pub by: Option<String>,
+    /// Most entries to show.
+    #[arg(long, short = 'n', default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+    pub count: u32,
+}
+
 /// Commands of `phalanx access`.
 #[derive(Debug, Subcommand)]
 pub enum AccessCommand {
@@ -125,6 +153,10 @@ pub enum AccessCommand {
         /// The user: user:NAME, cert:URI or token:SUBJECT.
         name: String,
     },
+    /// Say who you are, whether you or somebody else may do something, and which rule decides.
+    ///
+    /// The exit status is 1 if one of the actions is not allowed.
+    Check(AccessCheckArgs),
     /// List users and roles with their rules and limits.
     List,
     /// Delete a user, or a role that nobody has.

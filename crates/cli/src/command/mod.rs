@@ -19,7 +19,7 @@ pub mod top;
 pub mod topic;
 mod worker;
 
-use phalanx_client::{Client, Error};
+use phalanx_client::{Client, ClientBuilder, Error};
 
 use crate::args::CommonArgs;
 use crate::context::{ClusterConnection, Credentials, read_secret};
@@ -28,6 +28,18 @@ use crate::output::Failure;
 /// Connects to the cluster that the options, the environment or a context name.
 pub async fn connect(common: &CommonArgs) -> Result<Client, Failure> {
     let destination = ClusterConnection::of(common)?;
+    let client = client_builder(&destination)?.connect().await;
+    client.map_err(|error| {
+        let from = destination.context.map_or(String::new(), |name| format!(" of context {name}"));
+        let servers = destination.servers.join(", ");
+        Failure::new(format!(
+            "{error} (servers{from}: {servers}; is a cluster running? `phalanx dev` starts one)"
+        ))
+    })
+}
+
+/// The addresses, certificates and credentials of a cluster.
+pub fn client_builder(destination: &ClusterConnection) -> Result<ClientBuilder, Failure> {
     let mut builder = Client::builder()
         .addresses(destination.servers.iter().cloned())
         .namespace(&destination.namespace)
@@ -35,20 +47,12 @@ pub async fn connect(common: &CommonArgs) -> Result<Client, Failure> {
     if let Some(tls) = destination.tls.read()? {
         builder = builder.tls(move |endpoint| endpoint.tls_config(tls.clone()));
     }
-    builder = match destination.login.read()? {
+    Ok(match destination.login.read()? {
         Some(Credentials::Password(user, password)) => builder.user(user, password),
         // If the file cannot be read at the moment, the token is empty, and the cluster answers that it is
         // wrong.
         Some(Credentials::Token(file)) => builder.token(move || read_secret(&file).unwrap_or_default()),
         None => builder,
-    };
-    let client = builder.connect().await;
-    client.map_err(|error| {
-        let from = destination.context.map_or(String::new(), |name| format!(" of context {name}"));
-        let servers = destination.servers.join(", ");
-        Failure::new(format!(
-            "{error} (servers{from}: {servers}; is a cluster running? `phalanx dev` starts one)"
-        ))
     })
 }
 

@@ -46,6 +46,30 @@ fn use_access_key(root: impl Fn(&str) -> CommandResult, ann: impl Fn(&str) -> Co
     secret.to_owned()
 }
 
+/// Asks what `user:ann` may do, and what she and the administrator did.
+fn check_and_audit(root: impl Fn(&str) -> CommandResult, ann: impl Fn(&str) -> CommandResult) {
+    assert_eq!(ann("access check --namespace elsewhere").ok().trim(), "user:ann");
+    let said = ann("access check send orders.eu").ok();
+    let by_role = "(role:shop has `allow send,observe orders.* in default`)";
+    assert_eq!(said.trim(), format!("yes, user:ann: send orders.eu in default {by_role}"));
+    let refused = root("access check --as user:ann send,observe,cluster orders.secret --output json");
+    assert_eq!(refused.status, 1);
+    let check: Value = serde_json::from_str(&refused.out).expect("JSON");
+    let told =
+        |at: usize| ["allowed", "entry"].map(|field| check["decisions"][at][field].to_string()).join(" ");
+    assert_eq!([0, 1, 2].map(told), [r#"false "user:ann""#, r#"true "role:shop""#, "false null"]);
+    assert_eq!(check["decisions"][0]["rule"]["rule"], "deny");
+    ann("access check --as user:bob send orders.eu").fails(1, &["may not administrate the cluster"]);
+
+    let said = root("audit bills").ok();
+    assert!(["user:administrator", "CreateQueue", "bills"].iter().all(|word| said.contains(word)), "{said}");
+    let audit: Value =
+        serde_json::from_str(&root("audit --by user:ann --count 1 --output json").ok()).expect("JSON");
+    assert_eq!((audit["entries"].as_array().map(Vec::len), &audit["has_more"]), (Some(1), &json!(true)));
+    assert_eq!(audit["entries"][0]["outcome"], "PERMISSION_DENIED");
+    ann("audit bills").fails(1, &["user:ann may not administrate \"bills\""]);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s14_users_work_with_what_is_theirs_and_no_log_has_a_password() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -88,6 +112,7 @@ async fn s14_users_work_with_what_is_theirs_and_no_log_has_a_password() {
     assert_eq!(listed[1], expected);
 
     let secret = use_access_key(root, ann);
+    check_and_audit(root, ann);
     ann("send orders.eu hello").ok();
     assert!(ann("receive orders.eu").ok().contains("hello"));
     assert!(!ann("queue list").ok().contains("bills"));

@@ -16,8 +16,8 @@ const DEADLINE: Duration = Duration::from_secs(60);
 /// The result of a command.
 pub struct CommandResult {
     line: String,
-    status: i32,
-    out: String,
+    pub status: i32,
+    pub out: String,
     err: String,
 }
 
@@ -434,6 +434,12 @@ async fn check_and_top_tell_what_is_wrong() {
         }
     };
     assert!(degraded.out.starts_with("PHALANX WARNING: node 3 does not answer"), "{}", degraded.out);
+    let nodes = &shell.json("cluster status")["nodes"];
+    let told =
+        |at: usize| (nodes[at]["resources"]["log_bytes"].is_u64(), nodes[at]["silent_since_ms"].is_u64());
+    assert_eq!([0, 1, 2].map(told), [(true, false), (true, false), (false, true)], "{nodes}");
+    let status = shell.run("cluster status").ok();
+    assert!(status.contains("disk free") && status.contains("node 3 has not answered for"), "{status}");
     cluster.node(2).kill().await.expect("node 2 is running");
     cluster.node(1).kill().await.expect("node 1 is running");
     let dead = shell.run("check --timeout 2");

@@ -57,6 +57,8 @@ async fn golden_json_keeps_every_field() {
     note("cluster status", "cluster status");
     note("cluster move-queue", "cluster move-queue orders 2");
     note("cluster upgrade", "cluster upgrade");
+    note("access check", "access check manage orders");
+    note("audit", "audit orders");
     note("check", "check queue orders");
     note("top", "top --once --interval 200ms");
     note("export", "export");

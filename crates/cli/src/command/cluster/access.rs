@@ -8,6 +8,7 @@ use phalanx_client::{Access, AccessAction, AccessKey, AccessNames, AccessRule, A
 use serde::Serialize;
 use serde_json::json;
 
+use super::access_check;
 use crate::args::{AccessCommand, ActionArg, CommonArgs, LimitArgs, RuleArgs};
 use crate::command::connect;
 use crate::context::{ClusterConnection, read_secret};
@@ -29,7 +30,7 @@ struct AccessJson {
 }
 
 #[derive(Serialize)]
-struct RuleJson {
+pub(super) struct RuleJson {
     rule: &'static str,
     actions: Vec<&'static str>,
     namespace: Option<String>,
@@ -65,7 +66,7 @@ impl From<AccessRule> for RuleJson {
 }
 
 impl RuleJson {
-    fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         let scope = match &self.namespace {
             _ if self.actions == ["cluster"] => return format!("{} cluster", self.rule),
             Some(namespace) => format!("in {namespace}"),
@@ -75,7 +76,7 @@ impl RuleJson {
     }
 }
 
-fn name_of(action: AccessAction) -> &'static str {
+pub(super) fn name_of(action: AccessAction) -> &'static str {
     match action {
         AccessAction::Send => "send",
         AccessAction::Receive => "receive",
@@ -89,8 +90,13 @@ fn name_of(action: AccessAction) -> &'static str {
 
 /// Runs `phalanx access ...`.
 pub async fn run(command: AccessCommand, common: &CommonArgs) -> Outcome {
+    if let AccessCommand::Check(args) = command {
+        return access_check::run(args, common).await;
+    }
     let admin = connect(common).await?.admin();
     let (name, password, mut change): (_, _, AccessChange) = match command {
+        // Handled above, because it needs no right.
+        AccessCommand::Check(_) => return Ok(()),
         AccessCommand::List => return list(&admin, common).await,
         AccessCommand::Delete { name } => {
             admin.delete_access(&name).await?;
@@ -158,26 +164,25 @@ fn role_name(role: &str) -> String {
     if role.starts_with(ROLE) { role.to_owned() } else { format!("{ROLE}{role}") }
 }
 
+/// The actions that the arguments stand for, each once.
+pub(super) fn actions_of(args: &[ActionArg]) -> Vec<AccessAction> {
+    let is_named = |action: AccessAction, arg: &ActionArg| match arg {
+        ActionArg::Send => action == AccessAction::Send,
+        ActionArg::Receive => action == AccessAction::Receive,
+        ActionArg::Browse => action == AccessAction::Browse,
+        ActionArg::Manage => action == AccessAction::Manage,
+        ActionArg::Observe => action == AccessAction::Observe,
+        ActionArg::Cluster => action == AccessAction::Cluster,
+        ActionArg::All => action != AccessAction::Cluster,
+    };
+    AccessAction::ALL.into_iter().filter(|action| args.iter().any(|arg| is_named(*action, arg))).collect()
+}
+
 /// Converts the arguments to rules. The action `cluster` gets a rule of its own, which has no namespace and
 /// no queue.
 fn rules(deny: bool, args: &RuleArgs, common: &CommonArgs) -> Result<Vec<AccessRule>, Failure> {
-    let (mut with_queues, mut with_cluster) = (Vec::new(), Vec::new());
-    for action in &args.actions.0 {
-        match action {
-            ActionArg::Send => with_queues.push(AccessAction::Send),
-            ActionArg::Receive => with_queues.push(AccessAction::Receive),
-            ActionArg::Browse => with_queues.push(AccessAction::Browse),
-            ActionArg::Manage => with_queues.push(AccessAction::Manage),
-            ActionArg::Observe => with_queues.push(AccessAction::Observe),
-            ActionArg::Cluster => with_cluster.push(AccessAction::Cluster),
-            ActionArg::All => {
-                with_queues.extend(AccessAction::ALL.into_iter().filter(|one| *one != AccessAction::Cluster));
-            }
-        }
-    }
-    with_queues.sort();
-    with_queues.dedup();
-    with_cluster.dedup();
+    let (with_cluster, with_queues): (Vec<_>, _) =
+        actions_of(&args.actions.0).into_iter().partition(|action| *action == AccessAction::Cluster);
     let names = match args.queue.strip_suffix('*') {
         Some(beginning) => AccessNames::Beginning(beginning.to_owned()),
         None => AccessNames::Exactly(args.queue.clone()),

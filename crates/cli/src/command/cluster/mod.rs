@@ -1,8 +1,11 @@
 //! `phalanx cluster ...`: state of the cluster, and changes to its nodes, leaders and placement.
 
 pub mod access;
+mod access_check;
+pub mod audit;
 pub mod backup;
 pub mod check;
+mod resources;
 
 use std::time::Duration;
 
@@ -12,7 +15,9 @@ use serde::Serialize;
 use crate::args::{ClusterCommand, CommonArgs};
 use crate::command::connect;
 use crate::command::server::recover;
+use crate::messages::print::unix_ms;
 use crate::output::{Outcome, note, show, table, thousands};
+use resources::{ResourcesByNode, ResourcesJson};
 
 /// Pause between two status requests while the command waits.
 const POLL_PAUSE: Duration = Duration::from_millis(500);
@@ -42,6 +47,10 @@ struct NodeJson {
     replicas: u32,
     disk: Option<String>,
     version: String,
+    silent_since_ms: Option<u64>,
+    repair_at_ms: Option<u64>,
+    /// As that node reports them.
+    resources: Option<ResourcesJson>,
 }
 
 #[derive(Serialize)]
@@ -88,16 +97,7 @@ pub async fn run(command: ClusterCommand, common: &CommonArgs) -> Outcome {
     }
     let admin = connect(common).await?.admin();
     match command {
-        ClusterCommand::Status { wait } => {
-            let mut status = admin.status().await?;
-            let mut last_note = String::new();
-            while let Some(why) = pending_change(&status).filter(|_| wait) {
-                report_progress(&mut last_note, why);
-                tokio::time::sleep(POLL_PAUSE).await;
-                status = admin.status().await?;
-            }
-            show(common.output, &json(&status), || text(&status))
-        }
+        ClusterCommand::Status { wait } => show_status(&admin, wait, common).await,
         ClusterCommand::Drain { node, no_wait } => {
             admin.change_node(node, NodeChange::Drain).await?;
             if no_wait {
@@ -126,7 +126,7 @@ pub async fn run(command: ClusterCommand, common: &CommonArgs) -> Outcome {
         ClusterCommand::Rebalance => {
             admin.rebalance().await?;
             let status = admin.status().await?;
-            show(common.output, &json(&status), || {
+            show(common.output, &json(&status, &resources::collect(&admin, &status).await), || {
                 "replicas and leaders are being spread evenly: `phalanx cluster status` shows how far it is"
                     .to_owned()
             })
@@ -145,6 +145,18 @@ pub async fn run(command: ClusterCommand, common: &CommonArgs) -> Outcome {
         // Handled above, because it needs no cluster.
         ClusterCommand::Recover(_) => Ok(()),
     }
+}
+
+async fn show_status(admin: &Admin, wait: bool, common: &CommonArgs) -> Outcome {
+    let mut status = admin.status().await?;
+    let mut last_note = String::new();
+    while let Some(why) = pending_change(&status).filter(|_| wait) {
+        report_progress(&mut last_note, why);
+        tokio::time::sleep(POLL_PAUSE).await;
+        status = admin.status().await?;
+    }
+    let resources = resources::collect(admin, &status).await;
+    show(common.output, &json(&status, &resources), || text(&status, &resources))
 }
 
 #[derive(Serialize)]
@@ -245,7 +257,7 @@ fn placements(status: &ClusterStatus) -> String {
     table(&head, status.placements.iter().map(row).collect())
 }
 
-fn text(status: &ClusterStatus) -> String {
+fn text(status: &ClusterStatus, resources: &ResourcesByNode) -> String {
     let node = |node: &NodeStatus| {
         let leads = status.placements.iter().filter(|group| group.leader_node == Some(node.node)).count();
         vec![
@@ -274,13 +286,14 @@ fn text(status: &ClusterStatus) -> String {
     let id = status.cluster_id.map(|id| id.to_string()).unwrap_or_default();
     let rebalancing = if status.rebalancing { "; replicas and leaders are being spread evenly" } else { "" };
     format!(
-        "cluster {id}, feature level {}, as node {} sees it{rebalancing}\n{}\n{}\nits own replicas\n{}",
+        "cluster {id}, feature level {}, as node {} sees it{rebalancing}\n{}{}\n{}\nits own replicas\n{}",
         status.feature_level,
         status.node,
         table(
             &["node", "clients", "peers", "zone", "state", "reachable", "replicas", "leads", "version"],
             status.nodes.iter().map(node).collect()
         ),
+        resources::text(status, resources),
         placements(status),
         table(
             &["group", "leader", "term", "on nodes", "applied / last index", "state"],
@@ -289,7 +302,7 @@ fn text(status: &ClusterStatus) -> String {
     )
 }
 
-fn json(status: &ClusterStatus) -> StatusJson {
+fn json(status: &ClusterStatus, resources: &ResourcesByNode) -> StatusJson {
     let node = |node: &NodeStatus| NodeJson {
         node: node.node,
         client_address: node.client_address.clone(),
@@ -300,6 +313,9 @@ fn json(status: &ClusterStatus) -> StatusJson {
         replicas: node.replicas,
         disk: node.disk.map(|disk| disk.to_string()),
         version: node.version.clone(),
+        silent_since_ms: node.silent_since.map(unix_ms),
+        repair_at_ms: node.repair_at.map(unix_ms),
+        resources: resources.get(&node.node).map(ResourcesJson::from),
     };
     let placement = |placement: &Placement| PlacementJson {
         group: placement.group,

@@ -1,0 +1,88 @@
+//! `phalanx access check`: who calls, what a caller may do, and which rule decides.
+
+use phalanx_client::{AccessAction, AccessDecision, AccessQuestion};
+use serde::Serialize;
+
+use super::access::{RuleJson, actions_of, name_of};
+use crate::args::{AccessCheckArgs, CommonArgs};
+use crate::command::client_builder;
+use crate::context::ClusterConnection;
+use crate::output::{EXIT_FAILED, Failure, Outcome, show};
+
+/// The answer, as `--output json` shows it.
+#[derive(Serialize)]
+struct CheckJson {
+    /// Empty without access control.
+    subject: String,
+    enforced: bool,
+    decisions: Vec<DecisionJson>,
+}
+
+#[derive(Serialize)]
+struct DecisionJson {
+    action: &'static str,
+    namespace: Option<String>,
+    queue: Option<String>,
+    allowed: bool,
+    administrator: bool,
+    rule: Option<RuleJson>,
+    /// The user or role that has the rule.
+    entry: Option<String>,
+}
+
+/// Runs `phalanx access check`.
+pub async fn run(args: AccessCheckArgs, common: &CommonArgs) -> Outcome {
+    let destination = ClusterConnection::of(common)?;
+    // Connecting first would refuse a caller who has no right in the namespace.
+    let admin = client_builder(&destination)?.build()?.admin();
+    let queue = args.queue.unwrap_or_default();
+    let actions = args.actions.map(|actions| actions_of(&actions.0)).unwrap_or_default();
+    let question = |action| AccessQuestion::new(action, &destination.namespace, &queue);
+    let questions: Vec<_> = actions.into_iter().map(question).collect();
+    let check = admin.check_access(args.subject.as_deref(), &questions).await?;
+    let decisions = questions.into_iter().zip(check.decisions).map(decision_json).collect();
+    let json = CheckJson { subject: check.subject, enforced: check.is_enforced, decisions };
+    show(common.output, &json, || text(&json))?;
+    if json.decisions.iter().all(|decision| decision.allowed) {
+        Ok(())
+    } else {
+        Err(Failure::silent(EXIT_FAILED))
+    }
+}
+
+fn decision_json((question, decision): (AccessQuestion, AccessDecision)) -> DecisionJson {
+    let is_for_queues = question.action != AccessAction::Cluster;
+    DecisionJson {
+        action: name_of(question.action),
+        namespace: Some(question.namespace).filter(|_| is_for_queues),
+        queue: Some(question.queue).filter(|queue| is_for_queues && !queue.is_empty()),
+        allowed: decision.is_allowed,
+        administrator: decision.is_administrator,
+        rule: decision.rule.map(RuleJson::from),
+        entry: Some(decision.entry).filter(|entry| !entry.is_empty()),
+    }
+}
+
+fn text(check: &CheckJson) -> String {
+    if !check.enforced {
+        return "the cluster has no access control: everybody may do everything".to_owned();
+    }
+    if check.decisions.is_empty() {
+        return check.subject.clone();
+    }
+    let line = |decision: &DecisionJson| {
+        let action = decision.action;
+        let what = match (&decision.queue, &decision.namespace) {
+            (Some(queue), Some(namespace)) => format!("{action} {queue} in {namespace}"),
+            (None, Some(namespace)) => format!("{action} namespace {namespace}"),
+            (_, None) => action.to_owned(),
+        };
+        let why = match decision.rule.as_ref().zip(decision.entry.as_ref()) {
+            Some((rule, entry)) => format!("{entry} has `{}`", rule.text()),
+            None if decision.administrator => "is an administrator".to_owned(),
+            None => "no rule allows it".to_owned(),
+        };
+        format!("{} {}: {what} ({why})", if decision.allowed { "yes," } else { "no, " }, check.subject)
+    };
+    check.decisions.iter().map(line).collect::<Vec<_>>().join("\n")
+}
