@@ -41,9 +41,14 @@ def _free_ports(count: int) -> List[int]:
 class Cluster:
     """Use it with `with`, which starts the nodes."""
 
-    def __init__(self, binary: Path, directory: Path, *, shards: int = SHARDS, gateway: str = "") -> None:
-        """`gateway` names a section of `[gateway]`. Each node then serves it on its `gateway_ports`."""
-        self._shards, self._gateway = shards, gateway
+    def __init__(
+        self, binary: Path, directory: Path, *, shards: int = SHARDS, gateway: str = "", config: str = ""
+    ) -> None:
+        """`gateway` names a section of `[gateway]`. Each node then serves it on its `gateway_ports`.
+
+        `config` has further sections for every node.
+        """
+        self._shards, self._gateway, self._sections = shards, gateway, config
         self._binary = binary.resolve()
         self._directory = directory
         free = iter(_free_ports(4 * len(NODES)))
@@ -64,7 +69,7 @@ class Cluster:
         for other, ports in self._ports.items():
             text += f'[[peers]]\nid = {other}\npeer = "127.0.0.1:{ports[1]}"\nclient = "127.0.0.1:{ports[0]}"\n'
         path = home / "config.toml"
-        path.write_text(text + LOG)
+        path.write_text(text + LOG + self._sections)
         return path
 
     def start(self, node: int) -> None:

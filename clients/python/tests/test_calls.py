@@ -47,6 +47,25 @@ class Calls(unittest.TestCase):
         self.assertEqual(len(ids[0]), 16)
 
     @fake.on_the_loop
+    async def test_the_status_of_another_node_is_never_that_of_an_old_node_which_answered(self) -> None:
+        async def status(request: admin_pb2.StatusRequest, context: Any) -> admin_pb2.StatusResponse:
+            asked.append(request.node)
+            if request.node == 3:
+                await fake.refuse(context, grpc.StatusCode.UNAVAILABLE, "PEER_UNREACHABLE", 10)
+            return admin_pb2.StatusResponse(node=1)
+
+        asked: List[int] = []
+        node = fake.Node()
+        node.unary(rpc.STATUS, status)
+        async with node, aio.Client([node.address]) as client:
+            self.assertIsNone((await client.admin.status_of(1)).resources)
+            with self.assertRaisesRegex(phalanx.Other, "UNSUPPORTED"):
+                await client.admin.status_of(2)
+            with self.assertRaises(phalanx.Unavailable):
+                await client.admin.status_of(3)
+        self.assertEqual(asked, [1, 2, 3])
+
+    @fake.on_the_loop
     async def test_an_access_key_hides_its_secret_and_is_revoked_once(self) -> None:
         revoked: List[str] = []
 

@@ -19,7 +19,7 @@ package runs on it.
 from phalanx import aio
 from phalanx._core.call import random_id
 from phalanx._core.lease import ReturnReason
-from phalanx.access_types import AccessKey
+from phalanx.access_types import AccessCheck, AccessDecision, AccessKey, AccessQuestion, AccessRule, AuditEntry, AuditPage
 from phalanx.admin_types import (
     AppliedPolicy,
     Backoff,
@@ -28,6 +28,7 @@ from phalanx.admin_types import (
     DeletedMessages,
     GroupStatus,
     MessageState,
+    NodeResources,
     NodeStatus,
     Policy,
     Queue,
@@ -88,6 +89,7 @@ __version__ = "0.1.0"
 
 __all__ = [
     "Holder", "MessageState", "OrderingGroup", "PeekPage", "Peeked",
+    "AccessCheck", "AccessDecision", "AccessQuestion", "AccessRule", "AuditEntry", "AuditPage", "NodeResources",
     "AccessKey", "Admin", "AlreadyExists", "AppliedPolicy", "Backoff", "BatchRefused", "Binding", "BindingInfo", "Client", "Closed", "ClusterStatus",
     "Conditions", "Consumer", "ConsumerInfo", "ConsumerReplaced", "DedupFull", "DeletedMessages", "Delivery", "Denied",
     "Duplicate", "Error", "Exclusive", "GroupStatus", "Invalid", "LeaseOver", "LogMessage", "LogPage", "Message", "MessageLike",

@@ -565,6 +565,59 @@ class NodeStatus:
     zone: str
     #: Whether the answering node can reach it.
     reachable: bool
+    #: Since when the answering node has not reached it.
+    silent_since: Optional[datetime] = None
+    #: About when its replicas are created on other nodes if it stays silent. `None`: it is not silent, the
+    #: repair is switched off, or no node can take any of them.
+    repair_at: Optional[datetime] = None
+
+    @classmethod
+    def from_wire(cls, node: pb.NodeStatus) -> NodeStatus:
+        """From the protobuf form."""
+        silent_since, repair_at = (time_of(ms) if ms else None for ms in (node.silent_since_ms, node.repair_at_ms))
+        return cls(node.node, node.client_address, node.peer_address, node.zone, node.reachable, silent_since, repair_at)
+
+
+@dataclass(frozen=True)
+class NodeResources:
+    """What a node uses of its machine, and how fast it has been of late."""
+
+    #: Free on the file system of its data directory; `None`: not known.
+    disk_free_bytes: Optional[int]
+    #: Size of that file system; `None`: not known.
+    disk_bytes: Optional[int]
+    #: Whether it refuses messages for want of disk space.
+    is_disk_nearly_full: bool
+    #: Segments of its log that hold something needed.
+    log_bytes: int
+    #: Disk space that its log may use.
+    log_bytes_max: int
+    #: Resident memory of its process; 0: not known.
+    memory_bytes: int
+    #: Open connections of clients.
+    connections: int
+    #: 99th percentile of the commits that it led in about the last minute, seconds; `None`: there were none.
+    commit_p99: Optional[float]
+    #: The same for writes to its log, each with its fsync.
+    fsync_p99: Optional[float]
+    #: When it started.
+    started: datetime
+
+    @classmethod
+    def from_wire(cls, resources: pb.NodeResources) -> NodeResources:
+        """From the protobuf form."""
+        return cls(
+            disk_free_bytes=resources.disk_free_bytes if resources.disk_bytes else None,
+            disk_bytes=resources.disk_bytes or None,
+            is_disk_nearly_full=resources.is_disk_nearly_full,
+            log_bytes=resources.log_bytes,
+            log_bytes_max=resources.log_bytes_max,
+            memory_bytes=resources.memory_bytes,
+            connections=resources.connections,
+            commit_p99=resources.commit_p99_us / 1e6 or None,
+            fsync_p99=resources.fsync_p99_us / 1e6 or None,
+            started=time_of(resources.started_ms),
+        )
 
 
 @dataclass(frozen=True)
@@ -603,11 +656,13 @@ class ClusterStatus:
     nodes: Tuple[NodeStatus, ...]
     #: The catalog (0) and all shards of which that node has a replica.
     groups: Tuple[GroupStatus, ...]
+    #: What that node uses of its machine; `None`: it runs an older version.
+    resources: Optional[NodeResources] = None
 
     @classmethod
     def from_wire(cls, status: pb.StatusResponse) -> ClusterStatus:
         """From the protobuf form."""
-        nodes = tuple(NodeStatus(n.node, n.client_address, n.peer_address, n.zone, n.reachable) for n in status.nodes)
+        nodes = tuple(map(NodeStatus.from_wire, status.nodes))
         groups = tuple(
             GroupStatus(
                 group=g.group,
@@ -621,7 +676,8 @@ class ClusterStatus:
             )
             for g in status.groups
         )
-        return cls(status.cluster_id, status.node, status.version, nodes, groups)
+        resources = NodeResources.from_wire(status.resources) if status.HasField("resources") else None
+        return cls(status.cluster_id, status.node, status.version, nodes, groups, resources)
 
 
 @dataclass(frozen=True)

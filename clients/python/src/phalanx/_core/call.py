@@ -68,13 +68,14 @@ class Core:
         extra: float = 0.0,
         on_outcome_unknown: Optional[Callable[[], object]] = None,
         definite_error: Optional[Type[errors.Error]] = None,
+        final_reason: Optional[str] = None,
     ) -> Response:
         """Calls the method until it succeeds, is refused, or reaches its deadline.
 
         That is `deadline` + `extra` seconds from now. `request` may be a function that creates the request
         for each attempt. `on_outcome_unknown` is called after each attempt that may have been carried out but
         was not answered. A `definite_error` is reported as it is, even if earlier attempts may have been
-        carried out.
+        carried out. An error with the `final_reason` is not retried.
         """
         end = time.monotonic() + (self.settings.request_deadline if deadline is None else deadline) + extra
         # An attempt may take longer than a stream may stall, because the node itself may be waiting for an
@@ -106,7 +107,7 @@ class Core:
             pause = backoff.next(outcome.retry_after)
             if definite_error is not None and isinstance(outcome.error, definite_error):
                 raise outcome.error
-            if not may_retry or time.monotonic() + pause >= end:
+            if not may_retry or outcome.error.reason == final_reason or time.monotonic() + pause >= end:
                 raise _final_error(idempotency, outcome_unknown, outcome.error)
             await asyncio.sleep(pause)
 

@@ -105,6 +105,8 @@ CREATE_ACCESS_KEY = Method(
 REVOKE_ACCESS_KEYS = Method(
     "/phalanx.v1.AccessControl/RevokeAccessKeys", access.RevokeAccessKeysRequest, access.RevokeAccessKeysResponse
 )
+CHECK = Method("/phalanx.v1.AccessControl/Check", access.CheckRequest, access.CheckResponse)
+READ_AUDIT = Method("/phalanx.v1.AccessControl/ReadAudit", access.ReadAuditRequest, access.ReadAuditResponse)
 
 
 #: Headers of a call.

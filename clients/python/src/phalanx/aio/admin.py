@@ -23,6 +23,7 @@ from phalanx.admin_types import (
     Topology,
 )
 from phalanx.annotation_types import AnnotationsLike, annotations_to_wire
+from phalanx.aio.access import AccessAdmin
 from phalanx.aio.bindings import BindingAdmin
 from phalanx.aio.peek import PeekAdmin
 from phalanx.aio.topics import TopicAdmin
@@ -30,7 +31,7 @@ from phalanx.v1 import access_pb2
 from phalanx.v1 import admin_pb2 as pb
 
 
-class Admin(TopicAdmin, BindingAdmin, PeekAdmin):
+class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin):
     """Administration of one namespace and of the cluster. Created by ``client.admin``."""
 
     def __init__(self, core: Core, namespace: str) -> None:
@@ -289,6 +290,19 @@ class Admin(TopicAdmin, BindingAdmin, PeekAdmin):
         return ClusterStatus.from_wire(
             await self._core.call(rpc.STATUS, pb.StatusRequest(), Idempotency.READ_ONLY, only_target=target)
         )
+
+    async def status_of(self, node: int) -> ClusterStatus:
+        """Like :meth:`status`, as this node sees it. Whichever node answers asks it.
+
+        :raises Unavailable: that node is silent. The call is not retried.
+        :raises Other: with the reason ``UNSUPPORTED``, if the node that answers is too old to ask another.
+        """
+        request = pb.StatusRequest(node=node)
+        status = await self._core.call(rpc.STATUS, request, Idempotency.READ_ONLY, final_reason="PEER_UNREACHABLE")
+        if node not in (0, status.node):
+            message = f"node {status.node} runs an older version, which cannot ask node {node}"
+            raise errors.Other(message, reason="UNSUPPORTED")
+        return ClusterStatus.from_wire(status)
 
     async def topology(self, queue: str) -> Topology:
         """The leader of a queue's shard, and the addresses of all nodes."""

@@ -26,6 +26,7 @@ from phalanx.admin_types import (
 )
 from phalanx.annotation_types import AnnotationsLike
 from phalanx.blocking import loop
+from phalanx.blocking.access import AccessAdmin
 from phalanx.blocking.bindings import BindingAdmin
 from phalanx.blocking.consumer import Consumer, Delivery, Receiver
 from phalanx.blocking.peek import PeekAdmin
@@ -298,7 +299,7 @@ class Client:
         return Transaction(self._aio.transaction())
 
 
-class Admin(TopicAdmin, BindingAdmin, PeekAdmin):
+class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin):
     """Administration of one namespace and of the cluster.
 
     Created by ``client.admin``. See :class:`phalanx.aio.Admin`.
@@ -416,6 +417,10 @@ class Admin(TopicAdmin, BindingAdmin, PeekAdmin):
     def status(self, address: Optional[str] = None) -> ClusterStatus:
         """Nodes, Raft groups and leaders, as the node at `address` sees them, or any node."""
         return loop.run(self._aio.status(address))
+
+    def status_of(self, node: int) -> ClusterStatus:
+        """Like :meth:`status`, as this node sees it. Whichever node answers asks it."""
+        return loop.run(self._aio.status_of(node))
 
     def topology(self, queue: str) -> Topology:
         """The leader of a queue's shard, and the addresses of all nodes."""
