@@ -1,5 +1,6 @@
 # Three nodes, Prometheus and Grafana on one machine, to try them out:   docker compose -f deploy/compose/compose.yaml up
 # Then:   phalanx --servers 127.0.0.1:7420 queue create orders,   and http://localhost:3000 for the dashboard.
+# The web console:   phalanx --servers 127.0.0.1:7420 console.   These nodes have neither TLS nor access rules, so they cannot publish theirs.
 #
 # All three nodes share this machine's disk and its fate. For real use see docs/operating/deploying.md.
 name: phalanx

@@ -32,6 +32,19 @@ tls:
   # Programs need a certificate of the same CA to get in.
   clientCertificates: false
 
+# The web console. Unless it is exposed, it listens on the loopback of each pod: kubectl port-forward pod/phalanx-1 7720.
+console:
+  enabled: true
+  # The cluster's name for people, shown on every page.
+  name: ""
+  # Also serve it on port 7720 of the service NAME-console, to the pods that may use the client port. Needs config.access.enabled and tls.
+  expose: false
+  # A secret with tls.crt and tls.key of a certificate that browsers trust. That of the nodes unless given.
+  tlsSecret: ""
+  service:
+    type: ClusterIP
+    annotations: {}
+
 persistence:
   # Of each node: the log takes up to twice wal.budget_bytes, the rest is for messages that stay.
   size: 20Gi

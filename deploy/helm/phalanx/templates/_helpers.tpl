@@ -41,6 +41,28 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- toJson $ports -}}
 {{- end -}}
 
+{{- /* "true" if the console is served beyond loopback. A node would refuse that without access rules and TLS, so the chart does first. */ -}}
+{{- define "phalanx.exposesConsole" -}}
+{{- if and .Values.console.enabled .Values.console.expose -}}
+{{- if not (and (dig "access" "enabled" false .Values.config) (include "phalanx.tlsSecret" .)) -}}
+{{- fail "console.expose needs config.access.enabled, and tls.secret or tls.issuer; without them use kubectl port-forward" -}}
+{{- end -}}
+true
+{{- end -}}
+{{- end -}}
+
+{{- /* The keys of [console] that differ from their defaults, as JSON. */ -}}
+{{- define "phalanx.consoleKeys" -}}
+{{- $keys := dict -}}
+{{- if not .Values.console.enabled }}{{ $_ := set $keys "listen" "off" }}{{ end -}}
+{{- if include "phalanx.exposesConsole" . }}{{ $_ := set $keys "listen" "0.0.0.0:7720" }}{{ end -}}
+{{- with .Values.console.name }}{{ $_ := set $keys "name" . }}{{ end -}}
+{{- if .Values.console.tlsSecret -}}
+{{- $_ := merge $keys (dict "certificate" "/etc/phalanx-console/tls.crt" "key" "/etc/phalanx-console/tls.key") -}}
+{{- end -}}
+{{- toJson $keys -}}
+{{- end -}}
+
 {{- /* The configuration of every node. Values of its sections are written as JSON, which TOML reads. */ -}}
 {{- define "phalanx.config" -}}
 {{- if include "phalanx.tlsSecret" . -}}
@@ -64,6 +86,13 @@ listen = "0.0.0.0:7520"
 
 [admin]
 listen = "0.0.0.0:7620"
+{{- with include "phalanx.consoleKeys" . | fromJson }}
+
+[console]
+{{- range $key, $value := . }}
+{{ $key }} = {{ toJson $value }}
+{{- end }}
+{{- end }}
 {{- range $section, $keys := .Values.config }}
 
 [{{ $section }}]

@@ -15,6 +15,9 @@ spec:
     - {{ $name }}
     - {{ $service }}
     - {{ printf "*.%s-headless.%s.svc" $name .Release.Namespace | quote }}
+    {{- if include "phalanx.exposesConsole" . }}
+    - {{ printf "%s-console.%s.svc" $name .Release.Namespace }}
+    {{- end }}
   usages: [digital signature, server auth, client auth]
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
 {{- end }}

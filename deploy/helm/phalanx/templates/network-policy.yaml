@@ -14,7 +14,7 @@ spec:
         - podSelector:
             matchLabels: {{- include "phalanx.selector" . | nindent 14 }}
       ports: [{port: peer}]
-    - ports: [{port: client}{{ range $name, $port := include "phalanx.gatewayPorts" . | fromJson }}, {port: {{ $name }}}{{ end }}]
+    - ports: [{port: client}{{ range $name, $port := include "phalanx.gatewayPorts" . | fromJson }}, {port: {{ $name }}}{{ end }}{{ if include "phalanx.exposesConsole" . }}, {port: console}{{ end }}]
       {{- with .Values.networkPolicy.clientLabels }}
       from:
         - namespaceSelector: {}

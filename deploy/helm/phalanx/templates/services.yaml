@@ -31,3 +31,23 @@ spec:
     {{- range $name, $port := include "phalanx.gatewayPorts" . | fromJson }}
     - {name: {{ $name }}, port: {{ $port }}, targetPort: {{ $name }}}
     {{- end }}
+{{- if include "phalanx.exposesConsole" . }}
+---
+# A sign-in is known to one node only, so a browser must stay with it. Affinity holds for all ports of a service: hence one of its own.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-console
+  labels: {{- include "phalanx.labels" . | nindent 4 }}
+  {{- with .Values.console.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.console.service.type }}
+  selector: {{- include "phalanx.selector" . | nindent 4 }}
+  sessionAffinity: ClientIP
+  # As long as a sign-in lasts.
+  sessionAffinityConfig: {clientIP: {timeoutSeconds: 43200}}
+  ports:
+    - {name: console, port: 7720, targetPort: console, appProtocol: https}
+{{- end }}

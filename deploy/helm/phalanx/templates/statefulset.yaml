@@ -105,6 +105,9 @@ spec:
             - {name: client, containerPort: 7420}
             - {name: peer, containerPort: 7520}
             - {name: admin, containerPort: 7620}
+            {{- if include "phalanx.exposesConsole" . }}
+            - {name: console, containerPort: 7720}
+            {{- end }}
             {{- range $name, $port := include "phalanx.gatewayPorts" . | fromJson }}
             - {name: {{ $name }}, containerPort: {{ $port }}}
             {{- end }}
@@ -134,12 +137,19 @@ spec:
             {{- if $certificates }}
             - {name: certificates, mountPath: /etc/phalanx-tls, readOnly: true}
             {{- end }}
+            {{- if .Values.console.tlsSecret }}
+            - {name: console-certificate, mountPath: /etc/phalanx-console, readOnly: true}
+            {{- end }}
       volumes:
         - name: config
           configMap: {name: {{ $name }}}
         {{- with $certificates }}
         # New ones are used without a restart.
         - name: certificates
+          secret: {secretName: {{ . }}, defaultMode: 0440}
+        {{- end }}
+        {{- with .Values.console.tlsSecret }}
+        - name: console-certificate
           secret: {secretName: {{ . }}, defaultMode: 0440}
         {{- end }}
   volumeClaimTemplates:
