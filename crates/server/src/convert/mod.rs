@@ -15,7 +15,7 @@ use crate::status;
 use annotations::{annotations_to_proto, updated_ms};
 
 mod annotations;
-mod settings;
+pub mod settings;
 pub mod topics;
 
 pub use annotations::{create_command, update_command};

@@ -286,6 +286,14 @@ impl Catalog {
         Ok(changed)
     }
 
+    /// The settings that would be in force after an update to `wanted`, with policies and defaults. `None`:
+    /// its kind does not take them.
+    #[must_use]
+    pub fn settings_after_update(&self, entry: &QueueEntry, wanted: &QueueSettings) -> Option<QueueSettings> {
+        super::settings::check_kind(entry.kind(), wanted).ok()?;
+        Some(self.policies_for(entry.kind(), &entry.namespace).resolve_replaced(entry, wanted).settings)
+    }
+
     /// A queue of a backup, with the settings that the policies here give it.
     pub(super) fn with_policies(&self, entry: QueueEntry) -> QueueEntry {
         if !takes_policies(&entry) {

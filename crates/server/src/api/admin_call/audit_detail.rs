@@ -6,12 +6,15 @@
 use std::any::Any;
 
 use phalanx_proto::v1;
-use phalanx_state_machine::catalog::QueueEntry;
-use phalanx_state_machine::command::QueueKind;
+use phalanx_state_machine::command::{QueueKind, QueueSettings};
 
 use super::settings_diff;
 use crate::auth::audit::recent::{AuditEntry, EntryKind};
 use crate::convert;
+use crate::convert::settings::{
+    settings_from_proto, settings_to_proto, subscription_settings_from_proto, subscription_settings_to_proto,
+    topic_settings_from_proto, topic_settings_to_proto,
+};
 use crate::routing::node_state::NodeState;
 use crate::routing::router;
 
@@ -38,6 +41,11 @@ pub(super) fn describe(state: &NodeState, asked: &dyn Any, mut entry: AuditEntry
     describe_settings(state, asked, &mut entry);
     describe_messages(asked, &mut entry);
     describe_others(asked, &mut entry);
+    // Programs create and delete reply queues and ephemeral subscriptions as part of their work.
+    let own_name = entry.name.strip_prefix(&entry.topic).map_or("", |rest| rest.trim_start_matches('/'));
+    if entry.is_about_queue && own_name.starts_with('~') {
+        entry.kind = EntryKind::Routine;
+    }
     Some(entry)
 }
 
@@ -82,10 +90,16 @@ fn name_target(state: &NodeState, asked: &dyn Any, entry: &mut AuditEntry) {
 }
 
 fn describe_settings(state: &NodeState, asked: &dyn Any, entry: &mut AuditEntry) {
-    // This node's copy of the catalog may lag. Then the entry has the new settings alone.
-    let replaced = |version: u64| {
-        let row = router::find_queue_local(state, &entry.namespace, &entry.name);
-        row.filter(|row: &QueueEntry| row.version == version)
+    // An update replaces all settings, and those that it leaves out come from policies and defaults. So only
+    // a comparison of the settings in force shows what it changes. If this node's copy of the catalog lags,
+    // the entry lists what was asked for.
+    let replaced = |version: u64, wanted: QueueSettings| {
+        state.catalog().group.read(|machine| {
+            let catalog = machine.catalog_state()?;
+            let row = catalog.lookup(&entry.namespace, &entry.name)?;
+            let row = Some(row).filter(|row| version == 0 || row.version == version)?;
+            Some([row.settings.clone(), catalog.settings_after_update(row, &wanted)?])
+        })
     };
     let mut detail = String::new();
     match_request!(asked {
@@ -93,19 +107,24 @@ fn describe_settings(state: &NodeState, asked: &dyn Any, entry: &mut AuditEntry)
         CreateTopicRequest => detail = settings_diff::describe(None, asked.settings.as_ref()),
         CreateSubscriptionRequest => detail = settings_diff::describe(None, asked.settings.as_ref()),
         UpdateQueueRequest => {
-            let old = replaced(asked.if_version).map(|row| convert::settings_to_proto(&row.settings));
-            detail = settings_diff::describe(old, asked.settings.as_ref());
+            let both = replaced(asked.if_version, settings_from_proto(asked.settings.clone()));
+            let both = both.map(|both| both.each_ref().map(settings_to_proto));
+            detail = settings_diff::describe(both, asked.settings.as_ref());
         },
         UpdateTopicRequest => {
-            let old = replaced(asked.if_version).and_then(|row| convert::topics::topic_to_proto(&row).settings);
-            detail = settings_diff::describe(old, asked.settings.as_ref());
+            let wanted = topic_settings_from_proto(asked.settings.unwrap_or_default());
+            let both = replaced(asked.if_version, wanted);
+            let both = both.map(|both| both.each_ref().map(topic_settings_to_proto));
+            detail = settings_diff::describe(both, asked.settings.as_ref());
         },
         UpdateSubscriptionRequest => {
-            let old = replaced(asked.if_version).map(|row| convert::topics::subscription_to_proto(&row));
-            let is_other_choice =
-                old.as_ref().is_some_and(|old| (&old.pattern, &old.filter) != (&asked.pattern, &asked.filter));
-            detail = settings_diff::describe(old.and_then(|old| old.settings), asked.settings.as_ref());
-            if is_other_choice {
+            let wanted = subscription_settings_from_proto(asked.settings.clone().unwrap_or_default());
+            let both = replaced(asked.if_version, wanted);
+            let both = both.map(|both| both.each_ref().map(subscription_settings_to_proto));
+            detail = settings_diff::describe(both, asked.settings.as_ref());
+            let row = router::find_queue_local(state, &entry.namespace, &entry.name);
+            let old = row.and_then(|row| row.source);
+            if old.is_some_and(|old| (&old.pattern, &old.filter) != (&asked.pattern, &asked.filter)) {
                 detail = join(["another pattern or filter".to_owned(), detail]);
             }
         },

@@ -8,17 +8,22 @@ pub(super) trait SettingsDiff: Default {
     fn differences(&self, new: &Self) -> Vec<(&'static str, String, String)>;
 }
 
-/// `lease_ms: default -> 45000`, or without `old` settings `lease_ms: 45000`.
-pub(super) fn describe<S: SettingsDiff>(old: Option<S>, new: Option<&S>) -> String {
-    let (is_known, unset) = (old.is_some(), S::default());
-    let differences = old.unwrap_or_default().differences(new.unwrap_or(&unset)).into_iter();
-    let texts =
-        differences.map(
-            |(name, old, new)| {
-                if is_known { format!("{name}: {old} -> {new}") } else { format!("{name}: {new}") }
-            },
-        );
-    texts.collect::<Vec<_>>().join(", ")
+/// `lease_ms: 30000 -> 45000` if the settings before and after are known, else those that were `asked` for:
+/// `lease_ms: 45000`.
+pub(super) fn describe<S: SettingsDiff>(before_and_after: Option<[S; 2]>, asked: Option<&S>) -> String {
+    let texts: Vec<String> = match (before_and_after, asked) {
+        (Some([before, after]), _) => {
+            let differences = before.differences(&after).into_iter();
+            differences.map(|(name, old, new)| format!("{name}: {old} -> {new}")).collect()
+        }
+        (None, Some(asked)) => S::default()
+            .differences(asked)
+            .into_iter()
+            .map(|(name, _, new)| format!("{name}: {new}"))
+            .collect(),
+        (None, None) => Vec::new(),
+    };
+    texts.join(", ")
 }
 
 /// The value of a setting, for people. A zero value stands for the default.
@@ -40,7 +45,7 @@ macro_rules! settings_diff {
                     }),)*
                     $((*$opaque != new.$opaque).then(|| {
                         let old = show($opaque, || "set".to_owned());
-                        (stringify!($opaque), old, show(&new.$opaque, || "set".to_owned()))
+                        (stringify!($opaque), old, show(&new.$opaque, || "a new value".to_owned()))
                     }),)*
                 ];
                 all.into_iter().flatten().collect()

@@ -29,7 +29,7 @@ pub enum EntryKind {
     /// An allowed call that changes something.
     #[default]
     Change,
-    /// An allowed call that reads messages, or one that a gateway makes for its own work.
+    /// An allowed call that reads messages, or that programs and gateways make as part of their work.
     Routine,
     /// A call that the access rules refused, or a failed login.
     Refusal,
