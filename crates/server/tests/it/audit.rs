@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use phalanx_client::{
-    Access, AccessAction, Admin, AuditEntry, AuditQuery, Client, Peek, QueueSettings, Selection,
+    Access, AccessAction, Admin, AuditEntry, AuditQuery, Client, Overflow, Peek, QueueSettings, Selection,
     SelectionAction, SubscriptionSettings, TopicSettings,
 };
 use phalanx_proto::v1;
@@ -92,7 +92,14 @@ async fn an_entry_says_what_was_asked_for_and_how_it_ended() {
     let lease =
         |seconds| QueueSettings { lease: Some(Duration::from_secs(seconds)), ..QueueSettings::default() };
     admin.create_queue("orders", lease(45)).await.unwrap();
-    admin.update_queue("orders", QueueSettings { length_max: Some(9), ..lease(60) }, None).await.unwrap();
+    admin
+        .update_queue(
+            "orders",
+            QueueSettings { length_max: Some(9), overflow: Overflow::DropOldest, ..lease(60) },
+            None,
+        )
+        .await
+        .unwrap();
     admin.create_queue("orders", QueueSettings::default()).await.unwrap_err();
     admin.create_topic("news", TopicSettings::default()).await.unwrap();
     admin.create_subscription("news", "eu", SubscriptionSettings::default()).await.unwrap();
@@ -106,7 +113,7 @@ async fn an_entry_says_what_was_asked_for_and_how_it_ended() {
 
     let entries = admin.read_audit(&about("orders")).await.unwrap().entries;
     let told: Vec<_> = entries.iter().map(|entry| (entry.detail.as_str(), entry.outcome.as_str())).collect();
-    let update = "lease_ms: 45000 -> 60000, length_max: 10000000 -> 9";
+    let update = "lease_ms: 45000 -> 60000, length_max: 10000000 -> 9, overflow: default -> drop_oldest";
     assert_eq!(told, [("", "ALREADY_EXISTS"), (update, "ok"), ("lease_ms: 45000", "ok")]);
     let of_topic = ["CreateTopic news ok", "CreateSubscription news/eu ok", "PurgeQueue news/eu ok"];
     assert_eq!(lines(&admin, &about("news")).await, of_topic);

@@ -170,7 +170,9 @@ fn describe_job(asked: &v1::SiftRequest) -> String {
 fn describe_others(asked: &dyn Any, entry: &mut AuditEntry) {
     let mut say = |detail: String| entry.detail = detail;
     match_request!(asked {
-        PutScheduleRequest => say(format!("schedule {}", asked.schedule.as_ref().map_or("", |one| &one.name))),
+        PutScheduleRequest => {
+            say(format!("schedule {}", asked.schedule.as_ref().map_or("", |one| &one.name)));
+        },
         PauseScheduleRequest => {
             say(format!("{} schedule {}", if asked.paused { "pause" } else { "resume" }, asked.name));
         },

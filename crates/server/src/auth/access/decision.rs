@@ -113,7 +113,8 @@ mod tests {
         #[test]
         fn the_rule_that_is_named_explains_the_decision(rules in prop::collection::vec(any_rule(), 0..6)) {
             let (denying, allowing): (Vec<_>, Vec<_>) = rules.iter().cloned().partition(|rule| rule.deny);
-            let targets = [Target::Cluster, Target::Namespace("a"), Target::Queue { namespace: "a", name: "q" }];
+            let queue = Target::Queue { namespace: "a", name: "q" };
+            let targets = [Target::Cluster, Target::Namespace("a"), queue];
             for target in &targets {
                 for action in [Action::Send, Action::Manage, Action::Observe] {
                     let allows = |rules: Vec<AccessRule>| table(rules).allows("user:ann", action, target);
