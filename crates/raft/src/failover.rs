@@ -37,8 +37,13 @@ const PROBES_MAX: u32 = 5;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 /// Pause between attempts.
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
-/// Time between the first attempts of two followers to be elected, so that they do not split the vote.
-const STAGGER: Duration = Duration::from_millis(40);
+/// Time between the first attempts of two followers to be elected, so that they do not split the vote. A
+/// first attempt often fails: the other follower has not withdrawn yet, or has the longer log. A pre-vote
+/// changes nothing, so the next attempt can follow soon.
+const STAGGER_MIN: Duration = Duration::from_millis(5);
+/// The time doubles up to this for slow networks. It also applies once a follower asks for real votes, which
+/// have to be synced.
+const STAGGER_MAX: Duration = Duration::from_millis(40);
 
 /// Watches every peer that a group of this node has a replica on, until `stop`.
 pub(crate) async fn watch_peers(groups: Arc<Groups>, stop: CancellationToken) {
@@ -140,23 +145,25 @@ pub(crate) async fn replace_leader(group: Arc<Group>, address: String) {
     // takes over anyway. Followers pause for different times, so that two which have split the vote do not
     // collide again.
     let until = Instant::now() + group.options().election_max * 2;
-    let round = STAGGER * (followers + rank);
-    tokio::time::sleep(STAGGER * rank).await;
+    let mut stagger = STAGGER_MIN;
+    tokio::time::sleep(stagger * rank).await;
     let mut last_seen = vote;
     while Instant::now() < until {
         let Some(now) = current_vote(&group).await else { return };
         if now.committed && now != vote {
             return;
         }
-        // If another follower has asked for votes since the last attempt, it gets this round.
-        if now == last_seen || now.leader_id.voted_for == group.replica() {
+        // A follower that has asked for votes since the last attempt gets this round.
+        if now == last_seen {
             // With a pre-vote: without a majority that withdrew too, not even the term changes.
             if group.raft().trigger().elect(true).await.is_err() {
                 return;
             }
+        } else {
+            (last_seen, stagger) = (now, STAGGER_MAX);
         }
-        last_seen = now;
-        tokio::time::sleep(round).await;
+        tokio::time::sleep(stagger * (followers + rank)).await;
+        stagger = (stagger * 2).min(STAGGER_MAX);
     }
 }
 
