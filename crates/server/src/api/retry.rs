@@ -10,8 +10,9 @@ use tonic::Status;
 use crate::auth::caller::Caller;
 use crate::status::{self, Reason};
 
-/// First pause between two attempts; doubles up to [`PAUSE_MAX`].
-const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// First pause between two attempts; doubles up to [`PAUSE_MAX`]. A leader that was just elected needs about
+/// this long before it takes commands.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
 /// Longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_millis(320);
 

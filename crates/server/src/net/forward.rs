@@ -13,8 +13,10 @@ use http::uri::PathAndQuery;
 use phalanx_proto::call;
 use phalanx_proto::channel::{CallError, Channel};
 use phalanx_proto::raft::v1::node_client::NodeClient;
+use phalanx_raft::Leadership;
 use phalanx_state_machine::ids::NodeId;
 use prost::Message;
+use tokio::sync::watch;
 use tonic::client::Grpc;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, ConnectError, Request, Response, Status, Streaming};
@@ -36,6 +38,8 @@ pub struct RemoteLeader {
     pub node: NodeId,
     /// Connection to its peer listener.
     pub channel: Channel,
+    /// Who leads the group, as this node's replica knows it. `None`: there is no such replica.
+    pub leadership: Option<watch::Receiver<Leadership>>,
 }
 
 impl RemoteLeader {
@@ -46,6 +50,15 @@ impl RemoteLeader {
             .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX)
     }
+
+    /// After a call has failed, waits until another node leads, at most `limit`. This node hears of an
+    /// election at once, while a caller could only guess how long to pause.
+    pub async fn wait_for_successor(&self, limit: Duration) {
+        let Some(mut leadership) = self.leadership.clone() else { return };
+        let elected = leadership.wait_for(|now| now.leader.is_some_and(|(_, node)| node != self.node));
+        // If there is none, the next attempt finds out why.
+        let _ = tokio::time::timeout(limit, elected).await;
+    }
 }
 
 /// Whether a call writes: this decides what a lost answer means.
@@ -53,6 +66,8 @@ impl RemoteLeader {
 pub enum CallKind {
     /// It may have written: the outcome is unknown.
     Write,
+    /// It may have written, and the leader recognises a repetition by the id of the request.
+    IdempotentWrite,
     /// It only reads, so it can always be repeated.
     Read,
 }
@@ -160,6 +175,16 @@ pub fn stream_error(remote: &RemoteLeader, error: Status) -> Status {
     )
 }
 
+/// Holds back the error of a stream whose leader cannot be reached, for the pause that the error asks for or
+/// until another node leads. The client may then open its stream again at once.
+pub async fn hold_for_successor(remote: &RemoteLeader, error: Status) -> Status {
+    if remote.leadership.is_none() || !status::has_reason(&error, Reason::PeerUnreachable) {
+        return error;
+    }
+    remote.wait_for_successor(status::RETRY_LEADER).await;
+    status::retry(Reason::PeerUnreachable, error.message(), Duration::ZERO)
+}
+
 fn client(remote: &RemoteLeader) -> Grpc<Channel> {
     Grpc::new(remote.channel.clone())
         .max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX)
@@ -196,7 +221,9 @@ pub(crate) fn transport_error(remote: &RemoteLeader, kind: CallKind, error: Stat
 
 pub(crate) fn timeout_error(kind: CallKind) -> Status {
     match kind {
-        CallKind::Write => status::outcome_unknown("the leader did not answer in time"),
+        CallKind::Write | CallKind::IdempotentWrite => {
+            status::outcome_unknown("the leader did not answer in time")
+        }
         CallKind::Read => status::new(Reason::DeadlineExceeded, "the leader did not answer in time"),
     }
 }

@@ -155,8 +155,8 @@ pub async fn find_leader(state: &NodeState, caller: &Caller, group: RaftGroupId)
         Ok(Err(_)) => return Err(status::unavailable("the node is stopping")),
         Err(_) => None,
     };
-    let leader = leader.ok_or_else(|| status::no_leader(group))?;
-    connect_to(state, leader).map(Leader::Remote)
+    let remote = connect_to(state, leader.ok_or_else(|| status::no_leader(group))?)?;
+    Ok(Leader::Remote(RemoteLeader { leadership: Some(leadership), ..remote }))
 }
 
 /// Like [`find_leader`], for a call that this node makes by itself. It may go to a peer even while a
@@ -194,5 +194,5 @@ pub fn connect_to(state: &NodeState, node: NodeId) -> Result<RemoteLeader, Statu
             status::RETRY_LEADER,
         )
     })?;
-    Ok(RemoteLeader { node, channel })
+    Ok(RemoteLeader { node, channel, leadership: None })
 }

@@ -280,3 +280,37 @@ async fn queue_deleted_and_made_again_is_reached_through_every_node() {
     assert_eq!(texts(&deliveries), ["new", "new", "new"]);
     assert_eq!(message("new").body, message_of(&deliveries[0]).body);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn forwarded_sends_over_a_crash_of_the_leader_are_stored_once_or_not_at_all_as_answered() {
+    const SENDS: u8 = 100;
+    let mut cluster = orders(v1::QueueSettings::default()).await;
+    let leader = leader_of(&cluster, 1, "orders").await;
+    let through = leader % 3 + 1;
+    let mut client = messages(&cluster, through);
+    let (stored, mut progress) = tokio::sync::watch::channel(Vec::new());
+    let sending = async {
+        for number in 1..=SENDS {
+            let text = number.to_string();
+            let request = v1::SendRequest { request_id: id(number), ..send_request("orders", &[&text]) };
+            let mut is_unknown = false;
+            loop {
+                match client.send(request.clone()).await {
+                    Ok(_) => break stored.send_modify(|stored| stored.push(text)),
+                    Err(error) => is_unknown |= status::has_reason(&error, Reason::OutcomeUnknown),
+                }
+                // Any other error says that nothing was written.
+                if !is_unknown {
+                    break;
+                }
+            }
+        }
+    };
+    let crashing = async {
+        progress.wait_for(|stored| !stored.is_empty()).await.unwrap();
+        cluster.crash(leader).await;
+    };
+    tokio::time::timeout(SOON, async { tokio::join!(sending, crashing) }).await.expect("all are answered");
+    let received = receive(&cluster, through, 1, SENDS.into()).await;
+    assert_eq!(texts(&received), *stored.borrow());
+}

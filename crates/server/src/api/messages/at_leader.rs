@@ -36,7 +36,7 @@ pub struct QueueCall<'a> {
 /// Calls `serve` if this node leads the queue's shard, or forwards `request`.
 ///
 /// # Errors
-/// The error of the last attempt.
+/// The error of the last attempt; `OUTCOME_UNKNOWN` if an earlier one may have written.
 pub async fn serve_at_leader<Q, A, F, S>(
     call: &QueueCall<'_>,
     request: &Q,
@@ -48,7 +48,14 @@ where
     F: Future<Output = Result<A, Status>>,
     S: Fn(LocalQueue) -> F,
 {
-    retry(call.caller, call.deadline, || attempt(call, request, &serve)).await
+    let mut unknown = None;
+    loop {
+        match retry(call.caller, call.deadline, || attempt(call, request, &serve)).await {
+            Err(error) if unknown.is_none() && call.may_repeat_after(&error) => unknown = Some(error),
+            // A refusal of the repetition does not prove that the first attempt wrote nothing.
+            answer => return answer.map_err(|error| unknown.unwrap_or(error)),
+        }
+    }
 }
 
 async fn attempt<Q, A, F>(
@@ -64,8 +71,15 @@ where
     let answer = match router::resolve(call.state, call.caller, call.namespace, call.queue).await? {
         Route::Local(local) => serve(local).await.map(Response::new),
         Route::Remote(remote) => {
-            let time_left = time_left(call.deadline);
-            forward::unary(call.caller, &remote, call.rule, request.clone(), call.kind, time_left).await
+            let limit = time_left(call.deadline);
+            let answer =
+                forward::unary(call.caller, &remote, call.rule, request.clone(), call.kind, limit).await;
+            if let Err(error) = &answer
+                && (status::has_reason(error, Reason::PeerUnreachable) || call.may_repeat_after(error))
+            {
+                remote.wait_for_successor(time_left(call.deadline).min(status::RETRY_LEADER)).await;
+            }
+            answer
         }
     };
     match answer {
@@ -77,6 +91,15 @@ where
 }
 
 impl QueueCall<'_> {
+    /// Whether this node repeats a write whose answer was lost. The caller would do the same, but only after
+    /// a pause that is longer than most elections.
+    fn may_repeat_after(&self, error: &Status) -> bool {
+        self.kind == CallKind::IdempotentWrite
+            && !self.caller.is_forwarded
+            && status::has_reason(error, Reason::OutcomeUnknown)
+            && !time_left(self.deadline).is_zero()
+    }
+
     /// Whether the name of a queue that is gone belongs to another one now. This node's copy of the catalog
     /// may be behind, so that the next attempt finds the other one.
     async fn has_successor(&self) -> Result<bool, Status> {

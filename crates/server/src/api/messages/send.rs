@@ -38,7 +38,7 @@ pub(in crate::api) async fn send(
         namespace,
         queue,
         deadline,
-        kind: CallKind::Write,
+        kind: if id.is_some() { CallKind::IdempotentWrite } else { CallKind::Write },
     };
     serve_at_leader(&call, &request, |local| serve(local, &request, id, deadline)).await
 }

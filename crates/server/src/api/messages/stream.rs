@@ -1,7 +1,7 @@
 //! What both streaming RPCs share: the first frame, forwarding, and the channel for the answer.
 
 use futures::future::FutureExt as _;
-use futures::stream::{self, StreamExt as _};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -48,8 +48,14 @@ where
         std::future::ready(frame.map_err(report).ok())
     });
     let frames = stream::once(std::future::ready(first)).chain(rest);
-    let answers = forward::streaming::<Q, A, _>(caller, &remote, rule, frames).await?.into_inner();
-    let answers = answers.map(move |frame| frame.map_err(|error| forward::stream_error(&remote, error)));
+    let answers = match forward::streaming::<Q, A, _>(caller, &remote, rule, frames).await {
+        Ok(answers) => answers.into_inner(),
+        Err(error) => return Err(forward::hold_for_successor(&remote, error).await),
+    };
+    let answers = answers.or_else(move |error| {
+        let remote = remote.clone();
+        async move { Err(forward::hold_for_successor(&remote, forward::stream_error(&remote, error)).await) }
+    });
     // A sender that was dropped means that nothing was wrong.
     let client_error = async { error_receiver.await.ok() };
     if rule.path == authorize::CONSUME.path {
