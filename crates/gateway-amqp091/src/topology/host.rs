@@ -4,14 +4,14 @@
 use std::sync::{Arc, Once};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use phalanx_client::{Client, Error};
+use phalanx_client::{Client, Error, QueueInfo};
 use phalanx_gateway::Callers;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::errors::{ObjectName, Result};
 use super::mirror::Mirror;
-use super::queue::{DeclaredQueue, ExclusiveOwners, QueueCache};
+use super::queue::{DeclaredQueue, ExclusiveOwners, QueueCache, SharedReads};
 use super::records::{Entry, KIND};
 use super::{PARALLEL_CALLS, dead_letters, namespace_of, sweep};
 
@@ -21,6 +21,7 @@ pub(super) struct VirtualHost {
     pub(super) client: Client,
     pub(super) mirror: Mirror,
     pub(super) queue_cache: QueueCache,
+    pub(super) queue_reads: SharedReads<Result<Option<Arc<QueueInfo>>>>,
     pub(super) owners: ExclusiveOwners,
     pub(super) tasks: TaskTracker,
     /// The virtual host was deleted, or the gateway has stopped.
@@ -41,6 +42,7 @@ impl VirtualHost {
             callers,
             mirror: Mirror::new(),
             queue_cache: QueueCache::default(),
+            queue_reads: SharedReads::default(),
             owners: ExclusiveOwners::default(),
             tasks,
             closed,

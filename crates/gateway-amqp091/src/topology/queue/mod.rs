@@ -4,6 +4,7 @@ mod cache;
 mod declare;
 mod declared;
 mod exclusive;
+mod shared_reads;
 
 use std::sync::Arc;
 
@@ -21,6 +22,7 @@ pub(crate) use declare::QueueDeclaration;
 pub(super) use declared::check_argument;
 pub(crate) use declared::{DeclaredQueue, LEASE_MAX};
 pub(super) use exclusive::{ExclusiveOwner, ExclusiveOwners};
+pub(super) use shared_reads::SharedReads;
 
 const LOOK_UP: &str = "amqp/queue.get";
 
@@ -37,7 +39,7 @@ pub(crate) struct QueueStatus {
 
 /// What has a queue's name.
 enum Lookup {
-    Found(Box<QueueInfo>),
+    Found(Arc<QueueInfo>),
     /// A queue that has expired, and whose name will soon be free.
     Expired,
     Missing,
@@ -73,7 +75,7 @@ pub(super) fn is_client_queue(name: &str) -> bool {
 impl Session {
     /// Checks that a queue exists and is not exclusive to another connection.
     pub(crate) async fn check_queue(&self, name: &str) -> Result<QueueStatus> {
-        Ok(QueueStatus::of(&self.usable_queue(name).await?))
+        Ok(QueueStatus::of(&*self.usable_queue(name).await?))
     }
 
     /// The queues that the caller may see, by name.
@@ -121,15 +123,15 @@ impl Session {
         self.host.queue(name).not_found()
     }
 
-    pub(super) async fn usable_queue(&self, name: &str) -> Result<QueueInfo> {
+    pub(super) async fn usable_queue(&self, name: &str) -> Result<Arc<QueueInfo>> {
         self.find_usable_queue(name).await?.ok_or_else(|| self.queue_not_found(name))
     }
 
-    pub(super) async fn find_usable_queue(&self, name: &str) -> Result<Option<QueueInfo>> {
+    pub(super) async fn find_usable_queue(&self, name: &str) -> Result<Option<Arc<QueueInfo>>> {
         self.authorize(AccessAction::Observe, self.host.queue(name), LOOK_UP)?;
         let Lookup::Found(info) = self.host.look_up(name).await? else { return Ok(None) };
         self.owner.check_may_use(name, DeclaredQueue::of(&info.queue).as_ref())?;
-        Ok(Some(*info))
+        Ok(Some(info))
     }
 }
 
@@ -156,12 +158,15 @@ impl VirtualHost {
     }
 
     /// Does not count as a use of the queue.
-    pub(super) async fn queue_info(&self, name: &str) -> Result<Option<QueueInfo>> {
-        match self.client.admin().queue_info(name).await {
-            Ok(info) => Ok(Some(info)),
-            Err(error) if is_queue_missing(&error) => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+    pub(super) async fn queue_info(&self, name: &str) -> Result<Option<Arc<QueueInfo>>> {
+        let read = async {
+            match self.client.admin().queue_info(name).await {
+                Ok(info) => Ok(Some(Arc::new(info))),
+                Err(error) if is_queue_missing(&error) => Ok(None),
+                Err(error) => Err(error.into()),
+            }
+        };
+        self.queue_reads.get(name, Box::pin(read)).await
     }
 
     /// Counts as a use of a queue with `x-expires`, as a declaration does in RabbitMQ.
@@ -177,7 +182,7 @@ impl VirtualHost {
                 return Ok(Lookup::Expired);
             }
         }
-        Ok(Lookup::Found(Box::new(info)))
+        Ok(Lookup::Found(info))
     }
 
     /// If the queue is gone, also removes its bindings, so that the next queue of its name has none.
