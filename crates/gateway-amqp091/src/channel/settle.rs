@@ -54,22 +54,20 @@ impl Channel {
         multiple: bool,
         disposition: Disposition,
     ) -> Result<(), ReplyError> {
-        let tags = match (tag, multiple) {
-            (0, true) => 0..=u64::MAX,
-            _ if !self.unacked.contains_key(&tag) => {
-                return Err(precondition_failed(format!("unknown delivery tag {tag}")));
-            }
-            (_, true) => 0..=tag,
-            (_, false) => tag..=tag,
-        };
-        let mut unacked = std::mem::take(&mut self.unacked);
-        for (tag, one) in unacked.extract_if(tags, |_, _| true) {
-            match &mut self.transaction {
-                Some(transaction) => transaction.settles.push((tag, one, disposition)),
-                None => self.settle_now(one, disposition),
-            }
+        let unknown = || precondition_failed(format!("unknown delivery tag {tag}"));
+        if !multiple {
+            let unacked = self.unacked.remove(&tag).ok_or_else(unknown)?;
+            self.settle_one(tag, unacked, disposition);
+            return Ok(());
         }
-        self.unacked = unacked;
+        if tag != 0 && !self.unacked.contains_key(&tag) {
+            return Err(unknown());
+        }
+        while let Some(oldest) = self.unacked.first_entry().filter(|oldest| tag == 0 || *oldest.key() <= tag)
+        {
+            let (tag, unacked) = oldest.remove_entry();
+            self.settle_one(tag, unacked, disposition);
+        }
         Ok(())
     }
 
@@ -101,6 +99,13 @@ impl Channel {
         match origin {
             Origin::Consumer(credit) => self.consumers.settle(credit, settle),
             Origin::Get(tag) => self.receivers.settled(tag, settle()),
+        }
+    }
+
+    fn settle_one(&mut self, tag: u64, unacked: Unacked, disposition: Disposition) {
+        match &mut self.transaction {
+            Some(transaction) => transaction.settles.push((tag, unacked, disposition)),
+            None => self.settle_now(unacked, disposition),
         }
     }
 

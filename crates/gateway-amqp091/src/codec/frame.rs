@@ -3,7 +3,7 @@
 use bytes::{Buf as _, Bytes, BytesMut};
 
 use super::field::{DecodeError, Reader, Writer};
-use super::method::Method;
+use super::method::{BasicAck, BasicPublish, Method, MethodId};
 use super::properties::Properties;
 
 /// The first bytes of a connection.
@@ -70,9 +70,15 @@ impl Frame {
             Some(&END) => buffer.advance(HEAD_BYTES),
             Some(_) => return Err(DecodeError::FrameEnd),
         }
-        // A copy, because a small value that is kept for long would otherwise keep the whole buffer.
-        let bytes = Bytes::copy_from_slice(&buffer[..length]);
-        buffer.advance(length + 1);
+        let bytes = if kind == METHOD && is_publish_or_ack(&buffer[..length]) {
+            buffer.split_to(length).freeze()
+        } else {
+            // A copy, because a small value that is kept for long would otherwise keep the whole buffer.
+            let bytes = Bytes::copy_from_slice(&buffer[..length]);
+            buffer.advance(length);
+            bytes
+        };
+        buffer.advance(1);
         let payload = match kind {
             METHOD => Payload::Method(Reader::new(bytes).read_all()?),
             HEADER => read_header(bytes)?,
@@ -116,6 +122,12 @@ pub fn write_content(
     for part in parts {
         write_frame(buffer, BODY, channel, |writer| writer.raw(part));
     }
+}
+
+/// These two come with each message, and no field of theirs refers to the bytes of the frame.
+fn is_publish_or_ack(mut method: &[u8]) -> bool {
+    let (Ok(class), Ok(method)) = (method.try_get_u16(), method.try_get_u16()) else { return false };
+    [BasicPublish::ID, BasicAck::ID].contains(&MethodId { class, method })
 }
 
 fn read_header(mut bytes: Bytes) -> Result<Payload, DecodeError> {

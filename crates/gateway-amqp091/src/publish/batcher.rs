@@ -5,8 +5,7 @@
 //! producer's stream would have to be opened for each reply queue, and would stay with a queue that was
 //! deleted and declared again.
 
-use std::collections::hash_map::Entry;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +45,6 @@ impl Publisher {
     }
 }
 
-#[derive(Clone, PartialEq, Eq, Hash)]
 struct BatchKey {
     publisher: Arc<str>,
     queue: Arc<str>,
@@ -55,16 +53,19 @@ struct BatchKey {
 struct Unsent {
     publication: Arc<Publication>,
     target: Target,
+    /// Noted while the message is in the processor's cache.
+    bytes: usize,
 }
 
 impl Unsent {
-    fn bytes(&self) -> usize {
-        self.publication.message.size()
+    fn new(publication: &Arc<Publication>, target: Target) -> Self {
+        Self { publication: Arc::clone(publication), target, bytes: publication.message.size() }
     }
 }
 
-/// Each entry has a task that sends its messages, and removes it when there are no more.
-type Stripe = HashMap<BatchKey, VecDeque<Unsent>>;
+/// By queue and publisher. Each entry has a task that sends its messages, and removes it when there are no
+/// more.
+type Stripe = HashMap<Arc<str>, BTreeMap<Arc<str>, VecDeque<Unsent>>>;
 
 pub(crate) struct Batcher {
     stripes: [Mutex<Stripe>; STRIPES],
@@ -86,12 +87,16 @@ impl Batcher {
         target: Target,
         publication: &Arc<Publication>,
     ) {
+        let mut stripe = self.stripe(&target.queue);
+        // Keys are only cloned for a new entry: this runs for each message.
+        let publishers = stripe.get_mut(&*target.queue);
+        if let Some(waiting) = publishers.and_then(|all| all.get_mut(&*publisher.key)) {
+            return waiting.push_back(Unsent::new(publication, target));
+        }
         let key = BatchKey { publisher: Arc::clone(&publisher.key), queue: Arc::clone(&target.queue) };
-        let unsent = Unsent { publication: Arc::clone(publication), target };
-        let key = match self.stripe(&key).entry(key) {
-            Entry::Occupied(mut entry) => return entry.get_mut().push_back(unsent),
-            Entry::Vacant(entry) => entry.insert_entry(VecDeque::from([unsent])).key().clone(),
-        };
+        let waiting = VecDeque::from([Unsent::new(publication, target)]);
+        stripe.entry(Arc::clone(&key.queue)).or_default().insert(Arc::clone(&key.publisher), waiting);
+        drop(stripe);
         let (batcher, client) = (Arc::clone(self), publisher.client.clone());
         tokio::spawn(async move {
             while let Some(batch) = batcher.next_batch(&key) {
@@ -100,20 +105,24 @@ impl Batcher {
         });
     }
 
-    fn stripe(&self, key: &BatchKey) -> MutexGuard<'_, Stripe> {
-        self.stripes[self.hasher.hash_one(&key.queue) as usize % STRIPES].lock()
+    fn stripe(&self, queue: &str) -> MutexGuard<'_, Stripe> {
+        self.stripes[self.hasher.hash_one(queue) as usize % STRIPES].lock()
     }
 
     fn next_batch(&self, key: &BatchKey) -> Option<Vec<Unsent>> {
-        let mut stripe = self.stripe(key);
-        let waiting = stripe.get_mut(key)?;
+        let mut stripe = self.stripe(&key.queue);
+        let publishers = stripe.get_mut(&key.queue)?;
+        let waiting = publishers.get_mut(&key.publisher)?;
         if waiting.is_empty() {
-            stripe.remove(key);
+            publishers.remove(&key.publisher);
+            if publishers.is_empty() {
+                stripe.remove(&key.queue);
+            }
             return None;
         }
         let mut bytes = 0;
         let fitting = waiting.iter().take(BATCH_MESSAGES_MAX).take_while(|unsent| {
-            bytes += unsent.bytes();
+            bytes += unsent.bytes;
             bytes <= BATCH_BYTES
         });
         let count = fitting.count().max(1);
@@ -138,12 +147,9 @@ impl Batcher {
                 }
                 Err(Error::QueueFull { .. }) => {
                     // A smaller message may still fit.
-                    (
-                        Outcome::Full,
-                        batch.iter().take_while(|later| later.bytes() >= batch[0].bytes()).count(),
-                    )
+                    (Outcome::Full, batch.iter().take_while(|later| later.bytes >= batch[0].bytes).count())
                 }
-                Err(Error::Invalid { .. }) if exceeds_queue(client, queue, batch[0].bytes()).await => {
+                Err(Error::Invalid { .. }) if exceeds_queue(client, queue, batch[0].bytes).await => {
                     (Outcome::Full, 1)
                 }
                 Err(error) => (Outcome::Failed(error.into()), count),
@@ -158,7 +164,7 @@ impl Batcher {
     /// Waits for as long as the cluster is unavailable or overloaded: publishers are blocked meanwhile.
     async fn send(&self, client: &Client, queue: &str, batch: &[Unsent]) -> Result<(), Error> {
         let request_id = client.random_id();
-        let bytes: usize = batch.iter().map(Unsent::bytes).sum();
+        let bytes: usize = batch.iter().map(|unsent| unsent.bytes).sum();
         let (mut unknown_since, mut gone_count) = (None::<(Instant, Error)>, 0);
         loop {
             let permit = self.sending_bytes.acquire_many(bytes.max(SENDING_BYTES_MIN) as u32).await;
