@@ -25,7 +25,8 @@ pub struct Settings {
     /// Open connections. Further ones are closed at once.
     pub connections_max: usize,
     /// Published messages that are not stored yet, bytes. Beyond it, publishers are slowed down. Messages
-    /// that are still arriving, open transactions and direct replies may take as much again.
+    /// that are still arriving, open transactions and direct replies may take as much again. Deliveries
+    /// that wait for their clients have a limit of the same size.
     pub memory_bytes: usize,
 }
 

@@ -33,6 +33,9 @@ pub(crate) struct GatewayState {
     pub(crate) publish_memory: MemoryPool,
     /// For what stays until a client acts. Waiting for it could be a deadlock, so it is refused when full.
     pub(crate) retained_memory: MemoryPool,
+    /// For deliveries that wait for their clients. When it is half full, all consumers fetch less. When it is
+    /// full, they give back what their clients do not read.
+    pub(crate) delivery_memory: MemoryPool,
     pub(crate) shutdown: CancellationToken,
 }
 
@@ -49,6 +52,7 @@ impl AmqpGateway {
             arriving_memory: MemoryPool::new(&metrics.arriving_bytes, settings.memory_bytes / 2),
             publish_memory: MemoryPool::new(&metrics.publish_bytes, settings.memory_bytes),
             retained_memory: MemoryPool::new(&metrics.retained_bytes, settings.memory_bytes / 2),
+            delivery_memory: MemoryPool::new(&metrics.delivery_bytes, settings.memory_bytes),
             settings,
             callers,
             metrics,

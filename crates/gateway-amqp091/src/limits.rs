@@ -54,6 +54,8 @@ pub(crate) const RETAINED_BYTES_MAX: usize = 64 * MIB;
 
 /// Deliveries pause while this much waits for the socket, bytes.
 pub(crate) const OUTPUT_BYTES_MAX: usize = 256 * KIB;
+/// The same while half of the node's memory for deliveries is used, bytes.
+pub(crate) const OUTPUT_BYTES_MIN: usize = 16 * KIB;
 /// Methods pause while this much of their answers waits for the socket, bytes. Deliveries do not count, so a
 /// client may publish and ack without reading them.
 pub(crate) const ANSWER_BYTES_MAX: usize = MIB;

@@ -12,6 +12,7 @@ pub(crate) struct AmqpMetrics {
     pub(crate) arriving_bytes: IntGauge,
     pub(crate) publish_bytes: IntGauge,
     pub(crate) retained_bytes: IntGauge,
+    pub(crate) delivery_bytes: IntGauge,
     pub(crate) stored: IntCounter,
     pub(crate) unroutable: IntCounter,
     pub(crate) refused: IntCounter,
@@ -23,7 +24,7 @@ impl AmqpMetrics {
     pub(crate) fn register(metrics: &Metrics) -> Self {
         let published = metrics.counters("phalanx_amqp_published_total", "Published messages.", &["outcome"]);
         let memory =
-            metrics.gauges("phalanx_amqp_memory_bytes", "Memory for what clients have sent.", &["pool"]);
+            metrics.gauges("phalanx_amqp_memory_bytes", "Memory for messages in the gateway.", &["pool"]);
         Self {
             connections: metrics.gauge("phalanx_amqp_connections", "Open connections."),
             blocked_connections: metrics
@@ -33,6 +34,7 @@ impl AmqpMetrics {
             arriving_bytes: memory.with_label_values(&["arriving"]),
             publish_bytes: memory.with_label_values(&["publish"]),
             retained_bytes: memory.with_label_values(&["retained"]),
+            delivery_bytes: memory.with_label_values(&["delivery"]),
             stored: published.with_label_values(&["stored"]),
             unroutable: published.with_label_values(&["unroutable"]),
             refused: published.with_label_values(&["refused"]),

@@ -102,6 +102,9 @@ impl Channel {
             }
             has_changed = true;
         }
+        if self.connection.gateway.delivery_memory.is_full() {
+            self.consumers.release_blocked();
+        }
         Ok(has_changed)
     }
 

@@ -3,16 +3,16 @@
 //! A prefetch count knows no bytes, and may be unlimited. The gateway keeps no body that it has written, so
 //! the window is what the client holds plus a bounded read-ahead. A client that does not read costs no more.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _};
 use phalanx_client::limits::MESSAGE_BYTES_MAX;
-use phalanx_client::{Consumer, Delivery, Error, Settlement};
+use phalanx_client::{Consumer, Error, Settlement};
 use phalanx_gateway::metrics::GaugeGuard;
 
+use super::read_ahead::ReadAhead;
 use crate::codec::method::BasicConsume;
 use crate::connection::Connection;
 use crate::limits::UNACKED_MAX;
@@ -21,6 +21,11 @@ use crate::topology::QueueStatus;
 /// The read-ahead is between one and four times this, so that the window seldom changes.
 const AHEAD_MESSAGES: u64 = 1024;
 const AHEAD_BYTES: u64 = 2 * 1024 * 1024;
+/// In place of [`AHEAD_BYTES`] while half of the node's memory for deliveries is used.
+const AHEAD_BYTES_MIN: u64 = 16 * 1024;
+/// Where that memory is small, the read-ahead is at most this fraction of it. Else a few consumers would fill
+/// it at once, and clients that do read would get messages that were released before.
+const AHEAD_DIVISOR: u64 = 128;
 /// The longest that a queue allows. Deliveries of a gateway that dies return after the queue's `resume`.
 const LEASE: Duration = Duration::from_secs(12 * 3600);
 /// How long leases are extended: a client may keep a delivery for as long as its channel is open.
@@ -29,7 +34,8 @@ const PROCESSING_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ConsumerState {
     Active,
-    /// The channel's shared prefetch count is used up, so other clients shall get the messages.
+    /// Other clients shall get the messages: the channel's shared prefetch count is used up, or the node has
+    /// no memory for messages that this client does not read.
     Paused {
         has_missed_turn: bool,
     },
@@ -43,8 +49,7 @@ pub(super) struct QueueConsumer {
     pub(super) no_ack: bool,
     pub(super) is_quorum: bool,
     pub(super) state: ConsumerState,
-    /// Deliveries that the client has not got yet.
-    pub(super) waiting: VecDeque<Delivery>,
+    pub(super) waiting: ReadAhead,
     /// Deliveries that the client holds.
     pub(super) unacked_count: u32,
     pub(super) unacked_bytes: u64,
@@ -75,7 +80,7 @@ impl QueueConsumer {
     ) -> Result<Self, Error> {
         let (prefetch, shared_prefetch) = if method.no_ack { (0, 0) } else { (prefetch, shared_prefetch) };
         let messages = limit(prefetch).min(limit(shared_prefetch)).min(2 * AHEAD_MESSAGES as u32);
-        let window = (messages, 2 * AHEAD_BYTES);
+        let window = (messages, 2 * ahead_bytes(connection));
         let builder = connection
             .session
             .client()
@@ -94,7 +99,7 @@ impl QueueConsumer {
             no_ack: method.no_ack,
             is_quorum: queue.is_quorum,
             state: ConsumerState::Active,
-            waiting: VecDeque::new(),
+            waiting: ReadAhead::new(connection.gateway.delivery_memory.usage()),
             unacked_count: 0,
             unacked_bytes: 0,
             last_settlement: None,
@@ -117,13 +122,13 @@ impl QueueConsumer {
         // Looked at first: what arrived before the answer to a release must be released too, or it would
         // overtake the released messages.
         self.last_release.take_if(|release| release.poll_unpin(&mut cx).is_ready());
-        while self.waiting.pop_front_if(|delivery| delivery.is_lost()).is_some() {}
+        self.waiting.drop_lost();
         while let Poll::Ready(next) = self.stream.poll_next_unpin(&mut cx) {
-            self.waiting.push_back(next.unwrap_or(Err(Error::Closed))?);
+            self.waiting.push(next.unwrap_or(Err(Error::Closed))?);
         }
         if self.state != ConsumerState::Active && !self.waiting.is_empty() {
             // The later messages of an ordering group must go first.
-            for delivery in self.waiting.drain(..).rev() {
+            for delivery in self.waiting.take_all().into_iter().rev() {
                 self.last_release = Some(delivery.release());
             }
             waker.wake_by_ref();
@@ -144,7 +149,8 @@ impl QueueConsumer {
         };
         let messages = keep_ahead(self.window.0.into(), self.unacked_count.into(), AHEAD_MESSAGES) as u32;
         let held_bytes = self.unacked_bytes + if self.is_widened { MESSAGE_BYTES_MAX as u64 } else { 0 };
-        let window = (messages.min(messages_max), keep_ahead(self.window.1, held_bytes, AHEAD_BYTES));
+        let bytes = keep_ahead(self.window.1, held_bytes, ahead_bytes(&self.connection));
+        let window = (messages.min(messages_max), bytes);
         if std::mem::replace(&mut self.window, window) != window {
             self.stream.set_window(window.0, window.1);
         }
@@ -182,6 +188,14 @@ impl QueueConsumer {
 
 fn limit(prefetch: u16) -> u32 {
     if prefetch == 0 { UNACKED_MAX } else { prefetch.into() }
+}
+
+fn ahead_bytes(connection: &Connection) -> u64 {
+    let gateway = &connection.gateway;
+    if gateway.delivery_memory.is_half_full() {
+        return AHEAD_BYTES_MIN;
+    }
+    (gateway.settings.memory_bytes as u64 / AHEAD_DIVISOR).clamp(AHEAD_BYTES_MIN, AHEAD_BYTES)
 }
 
 fn keep_ahead(window: u64, held: u64, ahead: u64) -> u64 {

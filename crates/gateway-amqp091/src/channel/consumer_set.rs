@@ -3,6 +3,7 @@
 //! Each consumer has its own waker, so a delivery costs the same however many consumers are idle. Each may
 //! fetch as much as the shared count allows, since the others may get nothing. If a message then waits for a
 //! whole tick, the consumers pause and release what waits, so that a busy worker keeps no work from others.
+//! They do the same at once if the node's memory for deliveries is full.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -175,8 +176,7 @@ impl ConsumerSet {
             if !consumer.has_credit() {
                 continue;
             }
-            let mut waiting = std::iter::from_fn(|| consumer.waiting.pop_front());
-            let Some(mut delivery) = waiting.find(|delivery| !delivery.is_lost()) else { continue };
+            let Some(mut delivery) = consumer.waiting.pop() else { continue };
             let message = delivery.take_message();
             let bytes = message.size()
                 + MESSAGE_ENCODING_BYTES
@@ -190,6 +190,20 @@ impl ConsumerSet {
             self.unacked_count += usize::from(credit.is_shared);
             self.schedule(id);
             return Some(NextDelivery { consumer: &self.consumers.get(&id)?.0, credit, delivery, message });
+        }
+    }
+
+    /// Pauses the consumers whose deliveries the client cannot take now, so that they release them.
+    pub(super) fn release_blocked(&mut self) {
+        let stalled = if self.is_stalled { std::mem::take(&mut self.scheduled) } else { VecDeque::new() };
+        for id in std::mem::take(&mut self.throttled).into_iter().chain(stalled) {
+            let Some((consumer, waker)) = self.consumers.get_mut(&id) else { continue };
+            consumer.is_scheduled = false;
+            if consumer.state == ConsumerState::Active {
+                (consumer.state, self.has_paused) = (ConsumerState::Paused { has_missed_turn: true }, true);
+                consumer.update_window(self.shared_prefetch);
+                waker.wake_by_ref();
+            }
         }
     }
 
@@ -243,8 +257,12 @@ impl ConsumerSet {
             consumer.update_window(self.shared_prefetch);
         }
         self.has_paused |= must_pause;
-        self.resume();
-        has_delivered || keeps_work || (self.has_paused && !is_full)
+        // For a client that does not read, the same messages would be fetched and released again and again.
+        let is_read = has_delivered || !self.is_stalled;
+        if is_read {
+            self.resume();
+        }
+        has_delivered || keeps_work || (self.has_paused && !is_full && is_read)
     }
 
     fn is_full(&self) -> bool {

@@ -10,6 +10,7 @@ mod consumer_set;
 mod declare;
 mod get;
 mod publish;
+mod read_ahead;
 mod settle;
 mod transaction;
 

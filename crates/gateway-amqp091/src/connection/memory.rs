@@ -1,4 +1,5 @@
-//! Counts the memory for what clients have sent. A connection that has too much is not read.
+//! Counts the memory for what clients have sent, and for deliveries that wait for them. A connection that has
+//! sent too much is not read.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,6 +35,12 @@ pub(crate) struct Charge {
     bytes: usize,
 }
 
+/// Bytes that one owner has in a pool, for memory that nobody waits for. They count until this is dropped.
+pub(crate) struct PoolUsage {
+    pool: MemoryPool,
+    bytes: usize,
+}
+
 impl MemoryPool {
     pub(crate) fn new(used_bytes: &IntGauge, bytes_max: usize) -> Self {
         Self { used_bytes: used_bytes.clone(), bytes_max }
@@ -41,6 +48,18 @@ impl MemoryPool {
 
     pub(crate) fn account(&self) -> Arc<Account> {
         Arc::new(Account { pool: self.clone(), used_bytes: AtomicUsize::new(0), freed: Notify::new() })
+    }
+
+    pub(crate) fn usage(&self) -> PoolUsage {
+        PoolUsage { pool: self.clone(), bytes: 0 }
+    }
+
+    pub(crate) fn is_half_full(&self) -> bool {
+        self.used_bytes.get() as usize >= self.bytes_max / 2
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.used_bytes.get() as usize >= self.bytes_max
     }
 }
 
@@ -68,7 +87,7 @@ impl Account {
     }
 
     pub(super) fn is_pool_full(&self) -> bool {
-        self.pool.used_bytes.get() as usize >= self.pool.bytes_max
+        self.pool.is_full()
     }
 
     /// The last message may exceed the limits, so that one of any size gets through.
@@ -98,5 +117,26 @@ impl Drop for Charge {
         self.account.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
         self.account.pool.used_bytes.sub(self.bytes as i64);
         self.account.freed.notify_one();
+    }
+}
+
+impl PoolUsage {
+    pub(crate) fn pool(&self) -> &MemoryPool {
+        &self.pool
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn set(&mut self, bytes: usize) {
+        self.pool.used_bytes.add(bytes as i64 - self.bytes as i64);
+        self.bytes = bytes;
+    }
+}
+
+impl Drop for PoolUsage {
+    fn drop(&mut self) {
+        self.set(0);
     }
 }

@@ -9,9 +9,10 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use super::memory::{MemoryPool, PoolUsage};
 use crate::codec::{self, Frame, Method, Payload, Properties};
 use crate::error::{ReplyCode, ReplyError};
-use crate::limits::{ANSWER_BYTES_MAX, ANSWER_STALL_MAX, OUTPUT_BYTES_MAX};
+use crate::limits::{ANSWER_BYTES_MAX, ANSWER_STALL_MAX, OUTPUT_BYTES_MAX, OUTPUT_BYTES_MIN};
 
 pub(crate) struct Output {
     state: Mutex<State>,
@@ -22,9 +23,10 @@ pub(crate) struct Output {
     closed: CancellationToken,
 }
 
-#[derive(Default)]
 struct State {
     buffer: BytesMut,
+    /// The buffer, and the bytes that are being written.
+    memory: PoolUsage,
     /// The part of the buffer that is no deliveries.
     answer_bytes: usize,
     /// Size of the last write, as a guess for the next. An idle connection keeps no buffer.
@@ -34,9 +36,17 @@ struct State {
 }
 
 impl Output {
-    pub(super) fn new(frame_max: usize) -> Self {
+    pub(super) fn new(frame_max: usize, pool: &MemoryPool) -> Self {
+        let state = State {
+            buffer: BytesMut::new(),
+            memory: pool.usage(),
+            answer_bytes: 0,
+            last_bytes: 0,
+            has_stopped_deliveries: false,
+            is_closed: false,
+        };
         Self {
-            state: Mutex::default(),
+            state: Mutex::new(state),
             frame_max,
             filled: Notify::new(),
             emptied: Notify::new(),
@@ -64,7 +74,9 @@ impl Output {
 
     pub(crate) fn takes_deliveries(&self) -> bool {
         let state = self.state.lock();
-        state.buffer.len() < OUTPUT_BYTES_MAX && !state.has_stopped_deliveries
+        let has_room = state.memory.bytes() < OUTPUT_BYTES_MIN
+            || (state.buffer.len() < OUTPUT_BYTES_MAX && !state.memory.pool().is_half_full());
+        has_room && !state.has_stopped_deliveries
     }
 
     pub(crate) async fn wait_for_delivery_room(&self) {
@@ -130,6 +142,8 @@ impl Output {
             if is_last {
                 return Ok(());
             }
+            self.state.lock().count_buffer_only();
+            self.emptied.notify_waiters();
         }
     }
 
@@ -143,8 +157,11 @@ impl Output {
             state.buffer = BytesMut::with_capacity(state.last_bytes.min(OUTPUT_BYTES_MAX));
         }
         write(&mut state.buffer);
+        let State { buffer, memory, answer_bytes, .. } = &mut *state;
+        let added = buffer.len() - before;
+        memory.set(memory.bytes() + added);
         if is_answer {
-            state.answer_bytes += state.buffer.len() - before;
+            *answer_bytes += added;
         }
         drop(state);
         if before == 0 {
@@ -160,5 +177,12 @@ impl Output {
             }
             emptied.await;
         }
+    }
+}
+
+impl State {
+    /// A write has ended.
+    fn count_buffer_only(&mut self) {
+        self.memory.set(self.buffer.len());
     }
 }

@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 use crate::support::{Fixture, TestGateway, expect_method, to};
 
 const PUBLISH_BYTES: &str = r#"phalanx_amqp_memory_bytes{pool="publish"}"#;
+const DELIVERY_BYTES: &str = r#"phalanx_amqp_memory_bytes{pool="delivery"}"#;
 const MIB: usize = 1024 * 1024;
 
 #[tokio::test(start_paused = true)]
@@ -65,6 +66,41 @@ async fn a_consumer_that_does_not_read_takes_little_and_may_still_publish() {
     assert!(observer.ready_count("q").await >= 40);
     assert_eq!(observer.drain("other").await, ["a"]);
     assert!(client.deliveries(60).await == [body.as_str(); 60], "without an ack, it gets all when it reads");
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_consumers_that_do_not_read_share_the_memory_of_the_node_and_keep_their_order() {
+    const BODY_BYTES: usize = 100_000;
+    const QUEUES: usize = 20;
+    let fixture = Fixture::start().await;
+    let mut settings = Settings::default();
+    settings.memory_bytes = MIB;
+    let gateway = TestGateway::start(&fixture.native, settings, OpenDirectory);
+    let (mut reader, mut stalled) = (gateway.connect().await, gateway.connect().await);
+    let queues: Vec<String> = (0..QUEUES).map(|number| format!("q{number}")).collect();
+    let bodies_of = |queue: &str| ["a", "b"].map(|name| format!("{queue}:{}", name.repeat(BODY_BYTES)));
+    for queue in &queues {
+        stalled.fill(queue, &[]).await;
+        stalled.consume(queue).await;
+    }
+    // Even the smallest window takes one message, and these alone are twice the memory.
+    for queue in &queues {
+        fixture.native.send(queue, bodies_of(queue)).await.unwrap();
+    }
+    sleep(Duration::from_secs(5)).await;
+    let used = gateway.metric(DELIVERY_BYTES);
+    assert!(used < MIB + 2 * BODY_BYTES, "{used} bytes wait");
+
+    reader.fill("other", &["x", "y"]).await;
+    reader.consume("other").await;
+    assert_eq!(reader.deliveries(2).await, ["x", "y"]);
+    let got = stalled.deliveries(2 * QUEUES).await;
+    for queue in &queues {
+        let own = got.iter().filter(|body| body.starts_with(&format!("{queue}:")));
+        assert!(own.map(|body| body.trim_end_matches('*')).eq(bodies_of(queue)), "order of {queue}");
+    }
+    stalled.expect_silence().await;
+    assert_eq!(gateway.metric(DELIVERY_BYTES), 0);
 }
 
 #[tokio::test(start_paused = true)]
