@@ -2,7 +2,7 @@
 """Real clients of RabbitMQ use three real nodes while the leader of all queues is killed: `failover.py BINARY`.
 
 Each client program gets the URLs of nodes and the path of a stop file. It publishes 0, 1, 2, ... until that file
-exists, consumes them, and prints `confirmed N` and `received N`.
+exists, consumes them, and prints `confirmed N` and `received N`. `AMQP_JARS` is the class path of the Java client.
 """
 
 import json
@@ -73,6 +73,7 @@ def run(binary, directory, stack):
         "pika": [*python, "with_pika.py", stop, "pika", one],
         "aio-pika": [*python, "with_aio_pika.py", stop, one, other],
         "amqplib": ["node", "with_amqplib.js", stop, other, one],
+        "java": ["java", "-cp", os.environ["AMQP_JARS"], "WithJava.java", stop, one, other],
         "celery": [*python, "with_celery.py", stop],
         "pika-on-the-killed-node": [*python, "with_pika.py", stop, "pika-on-the-killed-node", killed, other],
     }
@@ -83,7 +84,7 @@ def run(binary, directory, stack):
     for client in clients.values():
         client.wait_for(len(client.numbers("received")) + PROGRESS)
     stop.touch()
-    for name in ("pika", "aio-pika", "amqplib"):
+    for name in ("pika", "aio-pika", "amqplib", "java"):
         clients[name].check()
         info = phalanx("queue", "info", name)
         assert (info["ready"], info["leased"]) == (0, 0), f"acknowledged messages of {name} are still there"
