@@ -200,6 +200,43 @@ async def connections(nodes, count=10_000, queues=100):
     print(f"all nodes together: {each_kib} KiB each, {idle:.2f} cores when idle")
 
 
+async def one_queue(nodes, count=8_000, connections=40, steps=4):
+    """Thousands of consumers declare one queue and attach to it, each on a channel of its own."""
+    clients = [await Client.connect(nodes, 1) for _ in range(connections)]
+    await clients[0].declare("q")
+    channels = range(2, 2 + count // connections)
+    per_step = len(channels) // steps
+
+    async def attach(client, channels):
+        for channel in channels:
+            await client.call(Channel.Open(), channel)
+            await client.call(Queue.Declare(queue="q", durable=True), channel)
+            await client.call(Basic.Consume(queue="q"), channel)
+
+    for step in range(steps):
+        start, cpu_s = time.monotonic(), nodes.cpu_s()
+        await asyncio.gather(*(attach(client, channels[step * per_step :][:per_step]) for client in clients))
+        took_s, cpu_s = time.monotonic() - start, nodes.cpu_s() - cpu_s
+        print(f"consumers up to {(step + 1) * count // steps}: {took_s:.1f} s, {cpu_s:.1f} CPU seconds", flush=True)
+    assert (await clients[0].declare("q")).consumer_count == count
+
+
+async def many_never_read(nodes, consumers=300, count=20_000, size=100_000):
+    """Consumers without a prefetch count read nothing until their queue has two gigabytes."""
+    publisher = await Client.connect(nodes, 1)
+    await publisher.declare("q")
+    clients = [await Client.connect(nodes, 2) for _ in range(consumers)]
+    for client in clients:
+        await client.consume("q")
+    publishing, peak = asyncio.create_task(publisher.publish_confirmed("q", count, size)), 0
+    while not publishing.done():
+        peak = max(peak, await nodes.gauge(2, 'memory_bytes{pool="delivery"}'))
+        await asyncio.sleep(0.2)
+    await publishing
+    print(f"at most {peak // MIB} MiB waited for them in the gateway")
+    assert peak < 256 * MIB + consumers * 2 * size
+
+
 async def reply_queues(nodes, count=5_000, minutes=2):
     """Each call has a connection and an exclusive queue of its own."""
     server = await Client.connect(nodes, 1)
@@ -296,6 +333,7 @@ async def run(binary, scenario):
 
 
 if __name__ == "__main__":
-    scenarios = {one.__name__: one for one in (connections, reply_queues, never_reads, too_fast, cut_cable)}
+    every = connections, one_queue, reply_queues, never_reads, many_never_read, too_fast, cut_cable
+    scenarios = {one.__name__: one for one in every}
     for name in sys.argv[2:] or scenarios:
         asyncio.run(run(Path(sys.argv[1]), scenarios[name]))
