@@ -1,5 +1,5 @@
-// RabbitMQ's Java client: `STOP CONSUMER_URL PUBLISHER_URL`. It first tries what frameworks for Java build on, and
-// then publishes through a topic exchange, with many confirms in flight.
+// RabbitMQ's Java client: `STOP CONSUMER_URL PUBLISHER_URL`. It first tries what frameworks for Java build on,
+// and then publishes through a topic exchange, with many confirms in flight.
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
@@ -53,7 +53,8 @@ public class WithJava {
             "int", 1, "long", 2L, "short", (short) 3, "byte", (byte) -4, "double", 0.5, "boolean", true,
             "decimal", new BigDecimal("12.34"), "date", new Date(1_000_000), "list", List.of(1, 2L),
             "table", Map.of("inner", 5));
-        channel.basicPublish("", queue, new AMQP.BasicProperties.Builder().headers(headers).build(), new byte[0]);
+        var properties = new AMQP.BasicProperties.Builder().headers(headers).build();
+        channel.basicPublish("", queue, properties, new byte[0]);
         expect(headers, channel.basicGet(queue, true).getProps().getHeaders());
     }
 
@@ -92,7 +93,8 @@ public class WithJava {
         }, tag -> {});
         CompletableFuture<Delivery> reply = new CompletableFuture<>();
         client.basicConsume(REPLY_TO, true, (tag, delivery) -> reply.complete(delivery), tag -> {});
-        client.basicPublish("", requests, new AMQP.BasicProperties.Builder().replyTo(REPLY_TO).build(), bytes("ping"));
+        var properties = new AMQP.BasicProperties.Builder().replyTo(REPLY_TO).build();
+        client.basicPublish("", requests, properties, bytes("ping"));
         expect("ping", text(reply.get().getBody()));
     }
 
@@ -132,7 +134,8 @@ public class WithJava {
     }
 
     static void send(Channel channel, String body) throws IOException {
-        channel.basicPublish("java-events", "numbers.next", MessageProperties.PERSISTENT_TEXT_PLAIN, bytes(body));
+        var properties = MessageProperties.PERSISTENT_TEXT_PLAIN;
+        channel.basicPublish("java-events", "numbers.next", properties, bytes(body));
     }
 
     static void expect(Object wanted, Object got) {

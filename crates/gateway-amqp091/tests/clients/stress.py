@@ -217,7 +217,7 @@ async def one_queue(nodes, count=8_000, connections=40, steps=4):
         start, cpu_s = time.monotonic(), nodes.cpu_s()
         await asyncio.gather(*(attach(client, channels[step * per_step :][:per_step]) for client in clients))
         took_s, cpu_s = time.monotonic() - start, nodes.cpu_s() - cpu_s
-        print(f"consumers up to {(step + 1) * count // steps}: {took_s:.1f} s, {cpu_s:.1f} CPU seconds", flush=True)
+        print(f"consumers up to {(step + 1) * count // steps}: {took_s:.1f} s, {cpu_s:.1f} CPU seconds")
     assert (await clients[0].declare("q")).consumer_count == count
 
 
