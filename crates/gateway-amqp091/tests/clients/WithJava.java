@@ -1,5 +1,5 @@
-// RabbitMQ's Java client: `STOP CONSUMER_URL PUBLISHER_URL`. It first tries what frameworks for Java build on,
-// and then publishes through a topic exchange, with many confirms in flight.
+// RabbitMQ's Java client: `STOP CONSUMER_URL PUBLISHER_URL`. It first tries what frameworks for Java build
+// on, and then publishes through a topic exchange, with many confirms in flight.
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 

@@ -2,7 +2,8 @@
 """Real clients of RabbitMQ use three real nodes while the leader of all queues is killed: `failover.py BINARY`.
 
 Each client program gets the URLs of nodes and the path of a stop file. It publishes 0, 1, 2, ... until that file
-exists, consumes them, and prints `confirmed N` and `received N`. `AMQP_JARS` is the class path of the Java client.
+exists, consumes them, and prints `confirmed N` and `received N`.
+`AMQP_JARS` is the class path of the Java client.
 """
 
 import json
