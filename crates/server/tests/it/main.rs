@@ -42,6 +42,7 @@ mod requests;
 mod schedules;
 mod search;
 mod selection_jobs;
+mod stats;
 mod streams;
 mod support;
 mod tls;

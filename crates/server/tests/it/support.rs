@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use phalanx_proto::channel::Channel;
 use phalanx_proto::v1::cluster_client::ClusterClient;
 use phalanx_proto::v1::queues_client::QueuesClient;
-use phalanx_raft::{Executor, RaftOptions};
+use phalanx_raft::{Dialer, Executor, RaftOptions};
 use phalanx_server::auth::access::AccessControl;
 use phalanx_server::auth::authorize::{AllowAll, Authorizer};
 use phalanx_server::config::{NodeConfig, PeerConfig};
@@ -98,11 +98,14 @@ struct TestNode {
     running: Option<RunningNode>,
 }
 
+type DialerWrapper = Box<dyn Fn(Arc<dyn Dialer>) -> Arc<dyn Dialer> + Send + Sync>;
+
 /// A cluster of nodes in this process.
 pub struct TestCluster {
     reserved_ports: Arc<ReservedPorts>,
     nodes: BTreeMap<u64, TestNode>,
     authorizer: Arc<dyn Authorizer>,
+    wrap_dialer: DialerWrapper,
     fatal_errors: Arc<Mutex<Vec<String>>>,
     dir: TempDir,
 }
@@ -154,6 +157,7 @@ impl TestCluster {
             reserved_ports: listen,
             nodes: slots,
             authorizer: Arc::new(AllowAll),
+            wrap_dialer: Box::new(|dialer| dialer),
             fatal_errors: fatal,
             dir,
         }
@@ -163,6 +167,14 @@ impl TestCluster {
     pub fn authorized_by(mut self, authorizer: impl Authorizer) -> Self {
         self.authorizer = Arc::new(authorizer);
         self
+    }
+
+    /// Puts something between the nodes that start from now on and their connections to peers.
+    pub fn wrap_dialers(
+        &mut self,
+        wrap: impl Fn(Arc<dyn Dialer>) -> Arc<dyn Dialer> + Send + Sync + 'static,
+    ) {
+        self.wrap_dialer = Box::new(wrap);
     }
 
     /// The clocks of a node.
@@ -192,7 +204,7 @@ impl TestCluster {
             entropy: Arc::new(SystemEntropy),
             disk: Arc::new(RealDisk),
             engine: Arc::clone(&self.nodes[&id].engine),
-            dialer: dialer(tls.as_ref()),
+            dialer: (self.wrap_dialer)(dialer(tls.as_ref())),
             tls,
             listen: Arc::clone(&self.reserved_ports) as Arc<dyn Listen>,
             access: AccessControl::load(&config.access, Arc::clone(&executor))
