@@ -15,6 +15,7 @@ mod record;
 mod run;
 mod schedule;
 mod settings;
+mod stats;
 mod topic;
 
 use std::path::PathBuf;
@@ -39,6 +40,7 @@ pub use record::{RecordCommand, RecordPutArgs, RecordSelectionArgs, RecordWatchA
 pub use run::{BenchArgs, DemoArgs, DevArgs, ServerArgs, Workload};
 pub use schedule::{ScheduleArgs, ScheduleCommand};
 pub use settings::SharedSettingsArgs;
+pub use stats::{NamespaceCommand, QueueNameArgs, QueueStatsArgs};
 pub use topic::{ReadArgs, SubscriptionCommand, SubscriptionSettingsArgs, TopicCommand, TopicSettingsArgs};
 
 const EXIT_STATUS_HELP: &str = "Exit status: 0 done, 1 failed, 2 wrong command line, 3 outcome unknown; `check` has those of monitoring plugins.";
@@ -141,6 +143,9 @@ pub enum Command {
     /// Read, change and watch records: small values that programs share through the cluster.
     #[command(subcommand)]
     Record(RecordCommand),
+    /// List namespaces.
+    #[command(subcommand)]
+    Namespace(NamespaceCommand),
     /// Send messages to a queue, or publish them to a topic.
     Send(SendArgs),
     /// Receive messages once, print them, and acknowledge them.

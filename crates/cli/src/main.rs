@@ -83,6 +83,7 @@ async fn run(cli: Cli) -> Outcome {
         Command::Policy(policy) => command::queue::policy::run(policy, &common).await,
         Command::Schedule(schedule) => command::queue::schedule::run(schedule, &common).await,
         Command::Record(record) => command::record::run(record, &common).await,
+        Command::Namespace(namespace) => command::namespace::run(namespace, &common).await,
         Command::Send(args) => command::send::run(args, &common).await,
         Command::Receive(args) => command::receive::run(args, &common).await,
         Command::Consume(args) => command::consume::run(args, &common).await,

@@ -116,6 +116,9 @@ pub enum CheckCommand {
     },
     /// Check depth, message age and consumers of a queue.
     Queue(CheckQueueArgs),
+    /// Warn of queues in trouble: nearly full, without a consumer, stalled, falling behind, or with parked
+    /// messages or dead letters.
+    Queues(super::QueueNameArgs),
 }
 
 /// Arguments of `check queue`.

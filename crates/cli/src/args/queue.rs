@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::settings::SharedSettingsArgs;
+use super::stats::QueueStatsArgs;
 use crate::annotations::AnnotationArgs;
 use crate::values::overflow::WhenFull;
 use crate::values::parse::{bytes, duration_ms};
@@ -56,6 +57,13 @@ pub enum QueueCommand {
     },
     /// List the queues of the namespace.
     List,
+    /// List queues and subscriptions with their condition, depth and rates; find those in trouble.
+    Stats(QueueStatsArgs),
+    /// Show depth, rates and consumers over the last hour.
+    History {
+        /// Name of the queue. Default: all queues of the namespace together.
+        name: Option<String>,
+    },
     /// Show settings, depth and consumers. The figures are exact.
     Info {
         /// Name of the queue.

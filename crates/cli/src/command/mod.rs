@@ -9,6 +9,7 @@ pub mod demo;
 pub mod dev;
 pub mod import;
 pub mod man;
+pub mod namespace;
 pub mod queue;
 pub mod receive;
 pub mod record;

@@ -32,6 +32,10 @@ impl CommandResult {
         &self.err
     }
 
+    pub fn status_and_output(self) -> (i32, String) {
+        (self.status, self.out)
+    }
+
     #[track_caller]
     pub fn ok(self) -> String {
         assert_eq!(self.status, 0, "phalanx {}: {}{}", self.line, self.out, self.err);

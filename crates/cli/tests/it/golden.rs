@@ -82,6 +82,9 @@ async fn golden_json_keeps_every_field() {
     note("binding delete", "binding delete news copy --yes");
     note("subscription delete", "subscription delete news eu --yes");
     note("topic delete", "topic delete news --yes");
+    for command in ["queue stats", "queue history", "namespace list", "check queues"] {
+        note(command, command);
+    }
     compare(&fields);
     cluster.stop().await.expect("a clean end");
 }

@@ -23,5 +23,6 @@ mod rabbitmq;
 mod recover;
 mod recovery;
 mod search;
+mod stats;
 mod streams;
 mod traces;

@@ -24,7 +24,7 @@ const DISK_FREE_BYTES_AMPLE: u64 = 4 << 30;
 /// Severity. Its number is the exit status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Severity {
+pub(super) enum Severity {
     Ok = 0,
     Warning = 1,
     Critical = 2,
@@ -36,7 +36,7 @@ pub const EXIT_CHECK_UNKNOWN: u8 = Severity::Unknown as u8;
 
 /// Result of a check.
 #[derive(Debug, Serialize)]
-struct Finding {
+pub(super) struct Finding {
     status: Severity,
     problems: Vec<Problem>,
     /// Worth knowing, but not a problem.
@@ -55,11 +55,11 @@ struct Problem {
 }
 
 impl Finding {
-    fn new(summary: String, metrics: Vec<(&'static str, u64)>) -> Self {
+    pub(super) fn new(summary: String, metrics: Vec<(&'static str, u64)>) -> Self {
         Self { status: Severity::Ok, problems: Vec::new(), notes: Vec::new(), summary, metrics }
     }
 
-    fn add(&mut self, level: Severity, what: String) {
+    pub(super) fn add(&mut self, level: Severity, what: String) {
         self.status = self.status.max(level);
         self.problems.push(Problem { level, what });
     }
@@ -119,6 +119,7 @@ async fn run_check(args: CheckArgs, common: &CommonArgs) -> Result<Finding, Fail
             Err(error @ Error::QueueNotFound { .. }) => Err(Failure::new(error.to_string())),
             Err(error) => Err(error.into()),
         },
+        Some(CheckCommand::Queues(names)) => Ok(super::check_queues::check_queues(&admin, &names).await?),
         Some(CheckCommand::Cluster { lag_warning }) => {
             Ok(check_cluster(&ClusterView::take(&admin).await?, lag_warning))
         }

@@ -5,6 +5,7 @@ mod access_check;
 pub mod audit;
 pub mod backup;
 pub mod check;
+mod check_queues;
 mod resources;
 
 use std::time::Duration;

@@ -8,6 +8,7 @@ pub mod policy;
 mod replace;
 pub mod schedule;
 pub mod selection_job;
+pub mod stats;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, IsTerminal as _};
@@ -95,6 +96,8 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
             })
         }
         QueueCommand::List => list(&admin.list_queues().await?, common.output),
+        QueueCommand::Stats(args) => stats::stats(&admin, &args, common.output).await,
+        QueueCommand::History { name } => stats::history(&admin, name.as_deref(), common.output).await,
         QueueCommand::Info { name } => info(&admin.queue_info(&name).await?, common.output),
         QueueCommand::Update { name, settings, annotations } => {
             let before = admin.queue_info(&name).await?.queue;

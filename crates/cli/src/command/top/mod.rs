@@ -7,6 +7,8 @@ mod terminal;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
+use phalanx_client::QueueStatsReader;
+
 use crate::args::{CommonArgs, OutputFormat, TopArgs};
 use crate::command::connect;
 use crate::output::{self, Failure, Outcome};
@@ -24,9 +26,10 @@ pub async fn run(args: TopArgs, common: &CommonArgs) -> Outcome {
     let admin = connect(common).await?.admin();
     let interval = Duration::from_millis(args.interval).max(INTERVAL_MIN);
     if args.once {
-        let before = Sample::take(&admin).await?;
+        let reader = QueueStatsReader::default();
+        let before = Sample::take(&admin, &reader, args.sort).await?;
         tokio::time::sleep(interval).await;
-        let screen = Screen::of(Some(&before), &Sample::take(&admin).await?, args.sort);
+        let screen = Screen::of(Some(&before), &Sample::take(&admin, &reader, args.sort).await?, args.sort);
         if common.output == OutputFormat::Json {
             let text = serde_json::to_string(&screen).map_err(|error| Failure::new(error.to_string()))?;
             output::print_line(&text);

@@ -2,28 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use phalanx_client::{Admin, Error, QueueInfo};
-use tokio::time::Instant;
+use phalanx_client::{Admin, Error, QueueOrder, QueueStats, QueueStatsQuery, QueueStatsReader, QueueTotals};
 
+use crate::args::TopOrder;
 use crate::cluster_view::ClusterView;
 
-/// Queues whose figures are read. Further ones are only counted.
-const QUEUES_MAX: usize = 500;
-/// Concurrent requests.
-const PARALLEL: usize = 16;
+/// Rows that are asked for: as many as a page may have.
+const ROWS_MAX: u32 = 1_000;
 
 /// Figures of the cluster and its queues at one moment.
 pub struct Sample {
-    /// When the figures were complete.
-    pub at: Instant,
     /// State of nodes and Raft groups.
     pub cluster: ClusterView,
-    /// Queues and subscriptions of the namespace, by uid. Only the first `QUEUES_MAX`: queues by name, then
-    /// subscriptions.
-    pub queues: BTreeMap<u64, QueueInfo>,
-    /// Number of all queues and subscriptions.
-    pub queue_count: usize,
+    /// The queues and subscriptions that come first in the order of the screen, by uid.
+    pub queues: BTreeMap<u64, QueueStats>,
+    /// Of all queues and subscriptions of the namespace.
+    pub totals: QueueTotals,
+    /// Shards whose queues are missing.
+    pub missing_shards: Vec<u64>,
 }
 
 impl Sample {
@@ -31,34 +27,24 @@ impl Sample {
     ///
     /// # Errors
     /// When the cluster does not answer.
-    pub async fn take(admin: &Admin) -> Result<Self, Error> {
+    pub async fn take(admin: &Admin, reader: &QueueStatsReader, order: TopOrder) -> Result<Self, Error> {
         let cluster = ClusterView::take(admin).await?;
-        let all = names(admin).await?;
-        let queue_count = all.len();
-        let asked = all.into_iter().take(QUEUES_MAX).map(|queue| async move {
-            match admin.queue_info(&queue).await {
-                Ok(info) => Ok(Some(info)),
-                // Deleted since it was listed.
-                Err(Error::QueueNotFound { .. } | Error::QueueGone { .. }) => Ok(None),
-                Err(error) => Err(error),
-            }
-        });
-        let infos: Vec<Option<QueueInfo>> = stream::iter(asked).buffered(PARALLEL).try_collect().await?;
-        let queues = infos.into_iter().flatten().map(|info| (info.queue.uid, info)).collect();
-        Ok(Self { at: Instant::now(), cluster, queues, queue_count })
-    }
-}
-
-/// Names of all queues, then of the subscriptions of all topics.
-async fn names(admin: &Admin) -> Result<Vec<String>, Error> {
-    let mut names: Vec<String> = admin.list_queues().await?.into_iter().map(|queue| queue.name).collect();
-    for topic in admin.list_topics().await? {
-        match admin.list_subscriptions(&topic.name).await {
-            Ok(all) => names.extend(all.into_iter().map(|subscription| subscription.queue)),
-            // Deleted since it was listed.
-            Err(Error::QueueNotFound { .. }) => {}
-            Err(error) => return Err(error),
+        let mut query = QueueStatsQuery::default();
+        query.limit = ROWS_MAX;
+        query.order = match order {
+            TopOrder::Rate => QueueOrder::SentRate,
+            TopOrder::Ready => QueueOrder::Waiting,
+            TopOrder::Age => QueueOrder::OldestAge,
+            TopOrder::Name => QueueOrder::Name,
+        };
+        let mut page = reader.read(admin, &query).await?;
+        if order == TopOrder::Rate && page.matching > u64::from(ROWS_MAX) {
+            // A backlog that is being worked off is busy, too.
+            query.order = QueueOrder::AckedRate;
+            let acking = reader.read(admin, &query).await?.queues;
+            page.queues.extend(acking.into_iter().filter(|queue| queue.acked_per_second > 0.0));
         }
+        let queues = page.queues.into_iter().map(|queue| (queue.uid, queue)).collect();
+        Ok(Self { cluster, queues, totals: page.totals, missing_shards: page.missing_shards })
     }
-    Ok(names)
 }

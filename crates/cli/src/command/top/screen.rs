@@ -1,8 +1,8 @@
 //! The contents of the screen, and how it is drawn.
 
 use std::cmp::Reverse;
-use std::time::Duration;
 
+use phalanx_client::QueueStats;
 use ratatui::Frame;
 use ratatui::backend::TestBackend;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -24,10 +24,12 @@ pub struct Screen {
     nodes: Vec<NodeRow>,
     groups: Vec<GroupRow>,
     queues: Vec<QueueRow>,
-    queues_total: usize,
-    /// Messages per second, over the queues shown; `None`: there is no earlier sample yet.
-    sent_per_s: Option<u64>,
-    acked_per_s: Option<u64>,
+    queues_total: u64,
+    /// Shards whose leader did not answer: their queues are missing.
+    missing_shards: Vec<u64>,
+    /// Messages per second, over all queues.
+    sent_per_s: u64,
+    acked_per_s: u64,
 }
 
 #[derive(Debug, Serialize)]
@@ -58,14 +60,15 @@ struct QueueRow {
     leased: u64,
     groups: u64,
     oldest_age_ms: Option<u64>,
-    sent_per_s: Option<u64>,
-    delivered_per_s: Option<u64>,
-    acked_per_s: Option<u64>,
-    consumers: usize,
+    sent_per_s: u64,
+    delivered_per_s: u64,
+    acked_per_s: u64,
+    consumers: u32,
 }
 
 impl Screen {
-    /// Builds the screen from a sample. Rates are relative to the one before.
+    /// Builds the screen from a sample. Rates are relative to the one before; for a queue that is not in that
+    /// one, they are those of the last minute.
     pub fn of(before: Option<&Sample>, now: &Sample, order: TopOrder) -> Self {
         let groups: Vec<GroupRow> = now.cluster.groups().into_iter().map(GroupRow::of).collect();
         let lost = now.cluster.lost_nodes();
@@ -77,23 +80,35 @@ impl Screen {
             leads: groups.iter().filter(|group| group.leader_node == Some(node.node)).count(),
         });
         let mut queues: Vec<QueueRow> =
-            now.queues.keys().map(|uid| QueueRow::of(before, now, *uid)).collect();
+            now.queues.values().map(|queue| QueueRow::of(before, queue, &groups)).collect();
         match order {
             TopOrder::Rate => queues.sort_by_key(|row| Reverse(row.sent_per_s.max(row.acked_per_s))),
             TopOrder::Ready => queues.sort_by_key(|row| Reverse(row.ready)),
             TopOrder::Age => queues.sort_by_key(|row| Reverse(row.oldest_age_ms)),
             TopOrder::Name => queues.sort_by(|one, other| one.name.cmp(&other.name)),
         }
-        let total = |rate: fn(&QueueRow) -> Option<u64>| queues.iter().map(rate).sum::<Option<u64>>();
+        let total = |of_all: f64, of_minute: fn(&QueueStats) -> f64, of_row: fn(&QueueRow) -> u64| {
+            let not_shown = of_all - now.queues.values().map(of_minute).sum::<f64>();
+            queues.iter().map(of_row).sum::<u64>() + not_shown.round() as u64
+        };
         Self {
             cluster_id: now.cluster.status.cluster_id.map(|id| id.to_string()),
             version: now.cluster.status.version.clone(),
             nodes: nodes.collect(),
             groups,
-            sent_per_s: total(|row| row.sent_per_s),
-            acked_per_s: total(|row| row.acked_per_s),
+            sent_per_s: total(
+                now.totals.sent_per_second,
+                |queue| queue.sent_per_second,
+                |row| row.sent_per_s,
+            ),
+            acked_per_s: total(
+                now.totals.acked_per_second,
+                |queue| queue.acked_per_second,
+                |row| row.acked_per_s,
+            ),
             queues,
-            queues_total: now.queue_count,
+            queues_total: now.totals.queues,
+            missing_shards: now.missing_shards.clone(),
         }
     }
 
@@ -133,13 +148,19 @@ impl Screen {
     fn head(&self) -> String {
         let reached = self.nodes.iter().filter(|node| node.reachable).count();
         let led = self.groups.iter().filter(|group| group.leader_node.is_some()).count();
-        let (sent, acked) = (rate(self.sent_per_s), rate(self.acked_per_s));
+        let (sent, acked) = (thousands(self.sent_per_s), thousands(self.acked_per_s));
+        let missing: Vec<String> = self.missing_shards.iter().map(u64::to_string).collect();
+        let missing = if missing.is_empty() {
+            String::new()
+        } else {
+            format!("  WITHOUT SHARD {}", missing.join(", "))
+        };
         format!(
-            "phalanx {}  {reached} of {} nodes  {led} of {} groups led  {} queues  {sent}/s sent  {acked}/s acked",
+            "phalanx {}  {reached} of {} nodes  {led} of {} groups led  {} queues  {sent}/s sent  {acked}/s acked{missing}",
             self.version,
             self.nodes.len(),
             self.groups.len(),
-            thousands(self.queues_total as u64),
+            thousands(self.queues_total),
         )
     }
 
@@ -184,9 +205,9 @@ impl Screen {
                 thousands(queue.leased),
                 thousands(queue.groups),
                 queue.oldest_age_ms.map_or(String::new(), duration),
-                rate(queue.sent_per_s),
-                rate(queue.delivered_per_s),
-                rate(queue.acked_per_s),
+                thousands(queue.sent_per_s),
+                thousands(queue.delivered_per_s),
+                thousands(queue.acked_per_s),
                 queue.consumers.to_string(),
             ]
         };
@@ -225,34 +246,33 @@ impl GroupRow {
 }
 
 impl QueueRow {
-    fn of(before: Option<&Sample>, now: &Sample, uid: u64) -> Self {
-        let info = &now.queues[&uid];
-        let earlier = before.and_then(|before| Some((before.queues.get(&uid)?, now.at - before.at)));
-        let rate = |total: fn(&phalanx_client::QueueInfo) -> u64| {
-            earlier.map(|(then, passed)| per_second(total(info).saturating_sub(total(then)), passed))
+    fn of(before: Option<&Sample>, queue: &QueueStats, groups: &[GroupRow]) -> Self {
+        let earlier = before.and_then(|before| before.queues.get(&queue.uid)).and_then(|then| {
+            // Two samples may have the same read of a large shard.
+            let passed_ms = millis(queue.read_at?.duration_since(then.read_at?).ok()?);
+            (passed_ms > 0).then_some((then, passed_ms))
+        });
+        let rate = |total: fn(&QueueStats) -> u64, of_minute: f64| match earlier {
+            Some((then, passed_ms)) => {
+                total(queue).saturating_sub(total(then)).saturating_mul(1_000) / passed_ms
+            }
+            None => of_minute.round() as u64,
         };
+        let shard = groups.iter().find(|group| group.group == queue.shard);
         Self {
-            name: info.queue.name.clone(),
-            shard: info.queue.shard,
-            leader_node: info.leader_node,
-            ready: info.ready,
-            leased: info.leased,
-            groups: info.groups,
-            oldest_age_ms: info.oldest_age.map(millis),
-            sent_per_s: rate(|info| info.sent_total),
-            delivered_per_s: rate(|info| info.delivered_total),
-            acked_per_s: rate(|info| info.acked_total),
-            consumers: info.consumers.iter().filter(|consumer| consumer.attached).count(),
+            name: queue.name.clone(),
+            shard: queue.shard,
+            leader_node: shard.and_then(|shard| shard.leader_node).unwrap_or(0),
+            ready: queue.waiting + queue.delayed,
+            leased: queue.in_flight,
+            groups: queue.groups,
+            oldest_age_ms: queue.oldest_age.map(millis),
+            sent_per_s: rate(|queue| queue.sent_total, queue.sent_per_second),
+            delivered_per_s: rate(|queue| queue.delivered_total, queue.delivered_per_second),
+            acked_per_s: rate(|queue| queue.acked_total, queue.acked_per_second),
+            consumers: queue.consumers,
         }
     }
-}
-
-fn per_second(count: u64, passed: Duration) -> u64 {
-    count.saturating_mul(1_000) / millis(passed).max(1)
-}
-
-fn rate(per_second: Option<u64>) -> String {
-    per_second.map_or_else(|| "-".to_owned(), thousands)
 }
 
 /// Draws a table from column names with widths, and rows. `true` highlights a row.
@@ -272,76 +292,49 @@ fn table(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-    use std::time::SystemTime;
+    use std::time::{Duration, SystemTime};
 
-    use phalanx_client::{Annotations, Queue, QueueInfo, QueueSettings};
-    use tokio::time::Instant;
+    use phalanx_client::QueueTotals;
 
     use super::*;
     use crate::cluster_view::tests::{cluster_view, group, view};
 
-    fn info(name: &str, uid: u64, ready: u64, sent_total: u64) -> QueueInfo {
-        QueueInfo {
-            queue: Queue {
-                owner: String::new(),
-                namespace: "default".into(),
-                name: name.into(),
-                uid,
-                shard: 1,
-                version: 1,
-                settings: QueueSettings::default(),
-                created: SystemTime::UNIX_EPOCH,
-                state: "live".into(),
-                policies: Vec::new(),
-                annotations: Annotations::new(),
-                updated: SystemTime::UNIX_EPOCH,
-            },
-            ready,
-            leased: 2,
-            delayed: 0,
-            bytes: 10,
-            groups: 1,
-            oldest_age: Some(Duration::from_secs(90)),
-            next_sequence: 1,
-            producers: 0,
-            sent_total,
-            acked_total: sent_total / 2,
-            delivered_total: sent_total / 2,
-            redelivered_total: 0,
-            expired_total: 0,
-            parked: 0,
-            leaving: 0,
-            dead_lettered_total: 0,
-            priorities: Vec::new(),
-            dropped_total: 0,
-            last_consumer: None,
-            last_consumer_left: None,
-            consumers: Vec::new(),
-            leader_node: 2,
-            unseen: 0,
-            marks: Vec::new(),
-        }
+    /// A queue that had 7 messages a second in the last minute.
+    fn info(name: &str, uid: u64, waiting: u64, sent_total: u64) -> QueueStats {
+        let mut queue = QueueStats::default();
+        (queue.name, queue.uid, queue.shard) = (name.into(), uid, 1);
+        (queue.waiting, queue.in_flight, queue.groups) = (waiting, 2, 1);
+        (queue.sent_total, queue.delivered_total, queue.acked_total) =
+            (sent_total, sent_total / 2, sent_total / 2);
+        (queue.oldest_age, queue.sent_per_second) = (Some(Duration::from_secs(90)), 7.0);
+        queue
     }
 
-    fn sample(at: Instant, queues: Vec<QueueInfo>) -> Sample {
+    fn sample(second: u64, mut queues: Vec<QueueStats>) -> Sample {
         let reach = [true, true, false];
         let groups = || vec![group(0, Some(1), 3, 10), group(1, Some(2), 2, 50)];
         let views = vec![view(1, reach, groups()), view(2, reach, groups())];
-        let queue_count = queues.len();
-        let queues: BTreeMap<u64, QueueInfo> =
-            queues.into_iter().map(|info| (info.queue.uid, info)).collect();
-        Sample { at, cluster: cluster_view(views), queues, queue_count }
+        let mut totals = QueueTotals::default();
+        (totals.queues, totals.sent_per_second) = (queues.len() as u64, 7.0 * queues.len() as f64);
+        let read_at = Some(SystemTime::UNIX_EPOCH + Duration::from_secs(second));
+        queues.iter_mut().for_each(|queue| queue.read_at = read_at);
+        let queues = queues.into_iter().map(|queue| (queue.uid, queue)).collect();
+        Sample { cluster: cluster_view(views), queues, totals, missing_shards: Vec::new() }
+    }
+
+    #[test]
+    fn the_head_counts_queues_that_are_not_shown_and_names_shards_that_are_missing() {
+        let before = sample(0, vec![info("shown", 1, 0, 0)]);
+        let mut now = sample(2, vec![info("shown", 1, 0, 200)]);
+        (now.totals.queues, now.totals.sent_per_second, now.missing_shards) = (5_000, 57.0, vec![4]);
+        let head = Screen::of(Some(&before), &now, TopOrder::Rate).head();
+        assert!(head.ends_with("5,000 queues  150/s sent  50/s acked  WITHOUT SHARD 4"), "{head}");
     }
 
     #[test]
     fn a_screen_shows_rates_leaders_depth_and_trouble() {
-        let start = Instant::now();
-        let before = sample(start, vec![info("slow", 1, 9, 100), info("busy", 2, 5, 1_000)]);
-        let now = sample(
-            start + Duration::from_secs(2),
-            vec![info("slow", 1, 9, 104), info("busy", 2, 5, 25_000), info("new", 3, 0, 7)],
-        );
+        let before = sample(0, vec![info("slow", 1, 9, 100), info("busy", 2, 5, 1_000)]);
+        let now = sample(2, vec![info("slow", 1, 9, 120), info("busy", 2, 5, 25_000), info("new", 3, 0, 7)]);
         let screen = Screen::of(Some(&before), &now, TopOrder::Rate);
         let text = screen.text(110);
         let lines: Vec<&str> = text.lines().collect();
@@ -355,12 +348,16 @@ mod tests {
             ["busy", "1", "2", "5", "2", "1", "1", "min", "30", "s", "12,000", "6,000", "6,000", "0"]
         );
         assert_eq!(queues[1][0], "slow");
-        assert_eq!(queues[2][10..], ["-", "-", "-", "0"], "nothing to compare with yet: {text}");
+        assert_eq!(
+            queues[2][10..],
+            ["7", "0", "0", "0"],
+            "the last minute, for lack of an earlier sample: {text}"
+        );
     }
 
     #[test]
     fn queues_are_ordered_as_asked() {
-        let now = sample(Instant::now(), vec![info("b", 1, 1, 0), info("a", 2, 7, 0), info("c", 3, 3, 0)]);
+        let now = sample(0, vec![info("b", 1, 1, 0), info("a", 2, 7, 0), info("c", 3, 3, 0)]);
         let names = |order| {
             let screen = Screen::of(None, &now, order);
             screen.queues.into_iter().map(|row| row.name).collect::<Vec<_>>().concat()

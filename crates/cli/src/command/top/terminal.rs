@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_client::Admin;
+use phalanx_client::{Admin, QueueStatsReader};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
 use tokio::sync::mpsc;
@@ -37,10 +37,18 @@ pub async fn run(admin: &Admin, interval: Duration, order: TopOrder) -> Outcome 
     let mut terminal = ratatui::try_init().map_err(Failure::from)?;
     let (pressed, keys) = mpsc::channel(KEYS_MAX);
     let reader = std::thread::spawn(move || read_keys(&pressed));
-    let outcome =
-        LiveView { admin, interval, order, before: None, now: None, last_error: None, paused: false }
-            .show(&mut terminal, keys)
-            .await;
+    let outcome = LiveView {
+        admin,
+        stats_reader: QueueStatsReader::default(),
+        interval,
+        order,
+        before: None,
+        now: None,
+        last_error: None,
+        paused: false,
+    }
+    .show(&mut terminal, keys)
+    .await;
     ratatui::restore();
     // The thread ends by itself, because the channel is closed.
     drop(reader);
@@ -82,6 +90,7 @@ fn key(event: &Event) -> Key {
 
 struct LiveView<'a> {
     admin: &'a Admin,
+    stats_reader: QueueStatsReader,
     interval: Duration,
     order: TopOrder,
     before: Option<Sample>,
@@ -113,7 +122,7 @@ impl LiveView<'_> {
 
     async fn next_sample(&self, at: Instant) -> Result<Sample, phalanx_client::Error> {
         tokio::time::sleep_until(at).await;
-        Sample::take(self.admin).await
+        Sample::take(self.admin, &self.stats_reader, self.order).await
     }
 
     fn store_sample(&mut self, sample: Result<Sample, phalanx_client::Error>) {

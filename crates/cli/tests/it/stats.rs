@@ -1,0 +1,53 @@
+//! `queue stats`, `queue history`, `namespace list` and `check queues` against a real node.
+
+use serde_json::{Value, json};
+
+use crate::commands::start;
+
+fn names(list: &Value) -> Vec<&str> {
+    list.as_array().expect("a list").iter().map(|row| row["name"].as_str().expect("a name")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn queues_are_listed_with_their_numbers_and_those_in_trouble_are_a_warning() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    for line in ["queue create idle", "queue create orders --length-max 5", "queue create bills -N shop"] {
+        shell.run(line).ok();
+    }
+    let well =
+        "PHALANX OK: no queue is in trouble | in_trouble=0 queues=2 waiting=0 parked=0 dead_letters=0\n";
+    assert_eq!(shell.run("check queues").ok(), well);
+    shell.run_with_input("send orders --lines", "1\n2\n3\n4\n").ok();
+
+    let listed = |options: &str| names(&shell.json(&format!("queue stats {options}"))["queues"]).join(" ");
+    assert_eq!(listed(""), "idle orders");
+    assert_eq!(listed("--sort waiting"), "orders idle");
+    assert_eq!(listed("--order waiting --reverse --skip 1 --count 1"), "orders");
+    assert_eq!(
+        [listed("DLE"), listed("--pattern idle.#"), listed("--only nearly-full")],
+        ["idle", "idle", "orders"]
+    );
+    assert_eq!(shell.json("queue stats orders")["queues"][0]["condition"], "nearly-full");
+    let table = shell.run("queue stats ord").ok();
+    assert!(table.contains("nearly full") && table.contains("80 %"), "{table}");
+    assert!(table.contains("1 to 1 of 1. In the namespace: 1 of 2 in trouble, 4 waiting"), "{table}");
+    shell.run("queue stats --count 1001").fails(2, &["--count"]);
+
+    for line in ["queue history orders", "queue history"] {
+        let history = shell.json(line);
+        assert_eq!(history["samples"].as_array().and_then(|all| all.last()).expect("now")["waiting"], 4);
+        assert!(shell.run(line).ok().contains(" now "));
+    }
+    shell.run("queue history nothing").fails(1, &["nothing"]);
+    assert_eq!(shell.json("namespace list"), json!([{ "name": "default" }, { "name": "shop" }]));
+
+    let (status, line) = shell.run("check queues").status_and_output();
+    assert!(
+        status == 1 && line.starts_with("PHALANX WARNING: queue orders: nearly full | in_trouble=1"),
+        "{line}"
+    );
+    shell.run("check queues idle").ok();
+    shell.run("check").ok();
+    cluster.stop().await.expect("a clean end");
+}
