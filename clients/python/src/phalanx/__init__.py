@@ -74,6 +74,16 @@ from phalanx.errors import (
 from phalanx.message import Message, MessageLike, Sent
 from phalanx.peek_types import Holder, OrderingGroup, Peeked, PeekPage
 from phalanx.record_types import Record, RecordChange, RecordPage
+from phalanx.stats_types import (
+    History,
+    HistorySample,
+    QueueCondition,
+    QueueFilter,
+    QueueOrder,
+    QueueStats,
+    QueueStatsPage,
+    QueueTotals,
+)
 from phalanx.topic_types import (
     LogMessage,
     LogPage,
@@ -99,4 +109,5 @@ __all__ = [
     "Schedule", "ScheduleInfo", "Selection", "SelectionProgress", "Sent", "SequenceGap", "SettleItem", "SettleOutcome", "Sifted", "Subscription", "SubscriptionSettings", "TooManyConsumers",
     "Topic", "TopicInfo",
     "TopicSettings", "Topology", "Transaction", "Unavailable", "Unroutable", "VersionMismatch", "aio", "random_id",
+    "History", "HistorySample", "QueueCondition", "QueueFilter", "QueueOrder", "QueueStats", "QueueStatsPage", "QueueTotals",
 ]

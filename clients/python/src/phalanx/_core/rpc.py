@@ -18,6 +18,7 @@ from phalanx.v1 import access_pb2 as access
 from phalanx.v1 import admin_pb2 as admin
 from phalanx.v1 import messages_pb2 as pb
 from phalanx.v1 import records_pb2 as records
+from phalanx.v1 import stats_pb2 as stats
 
 Request = TypeVar("Request", bound=ProtoMessage)
 Response = TypeVar("Response", bound=ProtoMessage)
@@ -40,6 +41,11 @@ RECEIVE = Method("/phalanx.v1.Messages/Receive", pb.ReceiveRequest, pb.ReceiveRe
 CONSUME = Method("/phalanx.v1.Messages/Consume", pb.ConsumeRequest, pb.ConsumeResponse)
 TRANSACT = Method("/phalanx.v1.Messages/Transact", pb.TransactRequest, pb.TransactResponse)
 SETTLE = Method("/phalanx.v1.Messages/Settle", pb.SettleRequest, pb.SettleResponse)
+LIST_QUEUE_STATS = Method("/phalanx.v1.Stats/ListQueueStats", stats.ListQueueStatsRequest, stats.ListQueueStatsResponse)
+GET_QUEUE_STATS = Method("/phalanx.v1.Stats/GetQueueStats", stats.GetQueueStatsRequest, stats.QueueStats)
+QUEUE_HISTORY = Method("/phalanx.v1.Stats/QueueHistory", stats.QueueHistoryRequest, stats.History)
+CLUSTER_HISTORY = Method("/phalanx.v1.Stats/ClusterHistory", stats.ClusterHistoryRequest, stats.History)
+LIST_NAMESPACES = Method("/phalanx.v1.Stats/ListNamespaces", stats.ListNamespacesRequest, stats.ListNamespacesResponse)
 CREATE_QUEUE = Method("/phalanx.v1.Queues/CreateQueue", admin.CreateQueueRequest, admin.Queue)
 UPDATE_QUEUE = Method("/phalanx.v1.Queues/UpdateQueue", admin.UpdateQueueRequest, admin.Queue)
 DELETE_QUEUE = Method("/phalanx.v1.Queues/DeleteQueue", admin.DeleteQueueRequest, admin.DeleteQueueResponse)

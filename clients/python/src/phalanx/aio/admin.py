@@ -26,12 +26,13 @@ from phalanx.annotation_types import AnnotationsLike, annotations_to_wire
 from phalanx.aio.access import AccessAdmin
 from phalanx.aio.bindings import BindingAdmin
 from phalanx.aio.peek import PeekAdmin
+from phalanx.aio.stats import StatsAdmin
 from phalanx.aio.topics import TopicAdmin
 from phalanx.v1 import access_pb2
 from phalanx.v1 import admin_pb2 as pb
 
 
-class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin):
+class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
     """Administration of one namespace and of the cluster. Created by ``client.admin``."""
 
     def __init__(self, core: Core, namespace: str) -> None:

@@ -32,6 +32,7 @@ from phalanx.blocking.consumer import Consumer, Delivery, Receiver
 from phalanx.blocking.peek import PeekAdmin
 from phalanx.blocking.producer import Producer
 from phalanx.blocking.records import Records
+from phalanx.blocking.stats import StatsAdmin
 from phalanx.blocking.topics import TopicAdmin
 from phalanx.blocking.transaction import Transaction
 from phalanx.call_types import ReceivedMessage, SettleItem, SettleOutcome
@@ -299,7 +300,7 @@ class Client:
         return Transaction(self._aio.transaction())
 
 
-class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin):
+class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
     """Administration of one namespace and of the cluster.
 
     Created by ``client.admin``. See :class:`phalanx.aio.Admin`.

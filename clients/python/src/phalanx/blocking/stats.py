@@ -1,0 +1,47 @@
+"""Numbers of many queues at once, their last hour, and the namespaces."""
+
+from __future__ import annotations
+
+from typing import List
+
+from phalanx import aio
+from phalanx.blocking import loop
+from phalanx.stats_types import History, QueueFilter, QueueOrder, QueueStats, QueueStatsPage
+
+
+class StatsAdmin:
+    """The part of ``client.admin`` for numbers. See :class:`phalanx.aio.Admin`."""
+
+    _aio: aio.Admin
+
+    def queue_stats(
+        self,
+        name: str = "",
+        *,
+        pattern: str = "",
+        only: QueueFilter = "all",
+        order: QueueOrder = "name",
+        reverse: bool = False,
+        offset: int = 0,
+        limit: int = 100,
+    ) -> QueueStatsPage:
+        """One page of the queues and subscriptions with their numbers, which may be 2 s old."""
+        return loop.run(
+            self._aio.queue_stats(name, pattern=pattern, only=only, order=order, reverse=reverse, offset=offset, limit=limit)
+        )
+
+    def queue_stats_of(self, name: str) -> QueueStats:
+        """The numbers of one queue or subscription. Linearizable."""
+        return loop.run(self._aio.queue_stats_of(name))
+
+    def queue_history(self, name: str) -> History:
+        """The last hour of one queue or subscription."""
+        return loop.run(self._aio.queue_history(name))
+
+    def cluster_history(self) -> History:
+        """The last hour of the namespace: the sum of the queues and subscriptions that it has now."""
+        return loop.run(self._aio.cluster_history())
+
+    def list_namespaces(self) -> List[str]:
+        """The namespaces with a queue or topic that the caller may observe, by name."""
+        return loop.run(self._aio.list_namespaces())

@@ -1,0 +1,242 @@
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class QueueCondition(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    QUEUE_CONDITION_WELL: _ClassVar[QueueCondition]
+    QUEUE_CONDITION_DEAD_LETTERS: _ClassVar[QueueCondition]
+    QUEUE_CONDITION_PARKED: _ClassVar[QueueCondition]
+    QUEUE_CONDITION_FALLING_BEHIND: _ClassVar[QueueCondition]
+    QUEUE_CONDITION_STALLED: _ClassVar[QueueCondition]
+    QUEUE_CONDITION_NO_CONSUMER: _ClassVar[QueueCondition]
+    QUEUE_CONDITION_NEARLY_FULL: _ClassVar[QueueCondition]
+
+class QueueFilter(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    QUEUE_FILTER_ALL: _ClassVar[QueueFilter]
+    QUEUE_FILTER_IN_TROUBLE: _ClassVar[QueueFilter]
+    QUEUE_FILTER_NO_CONSUMER: _ClassVar[QueueFilter]
+    QUEUE_FILTER_PARKED: _ClassVar[QueueFilter]
+    QUEUE_FILTER_NEARLY_FULL: _ClassVar[QueueFilter]
+    QUEUE_FILTER_DEAD_LETTERS: _ClassVar[QueueFilter]
+    QUEUE_FILTER_SCHEDULED: _ClassVar[QueueFilter]
+
+class QueueOrder(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    QUEUE_ORDER_NAME: _ClassVar[QueueOrder]
+    QUEUE_ORDER_CONDITION: _ClassVar[QueueOrder]
+    QUEUE_ORDER_WAITING: _ClassVar[QueueOrder]
+    QUEUE_ORDER_OLDEST_AGE: _ClassVar[QueueOrder]
+    QUEUE_ORDER_IN_FLIGHT: _ClassVar[QueueOrder]
+    QUEUE_ORDER_PARKED: _ClassVar[QueueOrder]
+    QUEUE_ORDER_SENT_RATE: _ClassVar[QueueOrder]
+    QUEUE_ORDER_ACKED_RATE: _ClassVar[QueueOrder]
+    QUEUE_ORDER_CONSUMERS: _ClassVar[QueueOrder]
+    QUEUE_ORDER_FULLNESS: _ClassVar[QueueOrder]
+QUEUE_CONDITION_WELL: QueueCondition
+QUEUE_CONDITION_DEAD_LETTERS: QueueCondition
+QUEUE_CONDITION_PARKED: QueueCondition
+QUEUE_CONDITION_FALLING_BEHIND: QueueCondition
+QUEUE_CONDITION_STALLED: QueueCondition
+QUEUE_CONDITION_NO_CONSUMER: QueueCondition
+QUEUE_CONDITION_NEARLY_FULL: QueueCondition
+QUEUE_FILTER_ALL: QueueFilter
+QUEUE_FILTER_IN_TROUBLE: QueueFilter
+QUEUE_FILTER_NO_CONSUMER: QueueFilter
+QUEUE_FILTER_PARKED: QueueFilter
+QUEUE_FILTER_NEARLY_FULL: QueueFilter
+QUEUE_FILTER_DEAD_LETTERS: QueueFilter
+QUEUE_FILTER_SCHEDULED: QueueFilter
+QUEUE_ORDER_NAME: QueueOrder
+QUEUE_ORDER_CONDITION: QueueOrder
+QUEUE_ORDER_WAITING: QueueOrder
+QUEUE_ORDER_OLDEST_AGE: QueueOrder
+QUEUE_ORDER_IN_FLIGHT: QueueOrder
+QUEUE_ORDER_PARKED: QueueOrder
+QUEUE_ORDER_SENT_RATE: QueueOrder
+QUEUE_ORDER_ACKED_RATE: QueueOrder
+QUEUE_ORDER_CONSUMERS: QueueOrder
+QUEUE_ORDER_FULLNESS: QueueOrder
+
+class ListQueueStatsRequest(_message.Message):
+    __slots__ = ("namespace", "name", "pattern", "filter", "order", "reverse", "offset", "limit")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PATTERN_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    ORDER_FIELD_NUMBER: _ClassVar[int]
+    REVERSE_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    pattern: str
+    filter: QueueFilter
+    order: QueueOrder
+    reverse: bool
+    offset: int
+    limit: int
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., pattern: _Optional[str] = ..., filter: _Optional[_Union[QueueFilter, str]] = ..., order: _Optional[_Union[QueueOrder, str]] = ..., reverse: bool = ..., offset: _Optional[int] = ..., limit: _Optional[int] = ...) -> None: ...
+
+class ListQueueStatsResponse(_message.Message):
+    __slots__ = ("queues", "matching", "totals", "missing_shards")
+    QUEUES_FIELD_NUMBER: _ClassVar[int]
+    MATCHING_FIELD_NUMBER: _ClassVar[int]
+    TOTALS_FIELD_NUMBER: _ClassVar[int]
+    MISSING_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    queues: _containers.RepeatedCompositeFieldContainer[QueueStats]
+    matching: int
+    totals: QueueTotals
+    missing_shards: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, queues: _Optional[_Iterable[_Union[QueueStats, _Mapping]]] = ..., matching: _Optional[int] = ..., totals: _Optional[_Union[QueueTotals, _Mapping]] = ..., missing_shards: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class QueueTotals(_message.Message):
+    __slots__ = ("queues", "in_trouble", "waiting", "in_flight", "parked", "dead_letters", "sent_per_second", "acked_per_second")
+    QUEUES_FIELD_NUMBER: _ClassVar[int]
+    IN_TROUBLE_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
+    IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
+    PARKED_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTERS_FIELD_NUMBER: _ClassVar[int]
+    SENT_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    ACKED_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    queues: int
+    in_trouble: int
+    waiting: int
+    in_flight: int
+    parked: int
+    dead_letters: int
+    sent_per_second: float
+    acked_per_second: float
+    def __init__(self, queues: _Optional[int] = ..., in_trouble: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., parked: _Optional[int] = ..., dead_letters: _Optional[int] = ..., sent_per_second: _Optional[float] = ..., acked_per_second: _Optional[float] = ...) -> None: ...
+
+class QueueStats(_message.Message):
+    __slots__ = ("name", "uid", "shard", "is_subscription", "waiting", "delayed", "in_flight", "parked", "bytes", "oldest_age_ms", "consumers", "sent_per_second", "delivered_per_second", "acked_per_second", "fullness", "schedules", "dead_letter", "is_dead_letter_target", "condition", "trend", "no_consumer_since_ms", "growing_since_ms", "lacks_consumer", "groups", "sent_total", "delivered_total", "acked_total", "read_at_ms")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    UID_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    IS_SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
+    DELAYED_FIELD_NUMBER: _ClassVar[int]
+    IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
+    PARKED_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    OLDEST_AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    CONSUMERS_FIELD_NUMBER: _ClassVar[int]
+    SENT_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    DELIVERED_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    ACKED_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    FULLNESS_FIELD_NUMBER: _ClassVar[int]
+    SCHEDULES_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTER_FIELD_NUMBER: _ClassVar[int]
+    IS_DEAD_LETTER_TARGET_FIELD_NUMBER: _ClassVar[int]
+    CONDITION_FIELD_NUMBER: _ClassVar[int]
+    TREND_FIELD_NUMBER: _ClassVar[int]
+    NO_CONSUMER_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    GROWING_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    LACKS_CONSUMER_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    SENT_TOTAL_FIELD_NUMBER: _ClassVar[int]
+    DELIVERED_TOTAL_FIELD_NUMBER: _ClassVar[int]
+    ACKED_TOTAL_FIELD_NUMBER: _ClassVar[int]
+    READ_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    uid: int
+    shard: int
+    is_subscription: bool
+    waiting: int
+    delayed: int
+    in_flight: int
+    parked: int
+    bytes: int
+    oldest_age_ms: int
+    consumers: int
+    sent_per_second: float
+    delivered_per_second: float
+    acked_per_second: float
+    fullness: float
+    schedules: int
+    dead_letter: str
+    is_dead_letter_target: bool
+    condition: QueueCondition
+    trend: _containers.RepeatedScalarFieldContainer[int]
+    no_consumer_since_ms: int
+    growing_since_ms: int
+    lacks_consumer: bool
+    groups: int
+    sent_total: int
+    delivered_total: int
+    acked_total: int
+    read_at_ms: int
+    def __init__(self, name: _Optional[str] = ..., uid: _Optional[int] = ..., shard: _Optional[int] = ..., is_subscription: bool = ..., waiting: _Optional[int] = ..., delayed: _Optional[int] = ..., in_flight: _Optional[int] = ..., parked: _Optional[int] = ..., bytes: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., consumers: _Optional[int] = ..., sent_per_second: _Optional[float] = ..., delivered_per_second: _Optional[float] = ..., acked_per_second: _Optional[float] = ..., fullness: _Optional[float] = ..., schedules: _Optional[int] = ..., dead_letter: _Optional[str] = ..., is_dead_letter_target: bool = ..., condition: _Optional[_Union[QueueCondition, str]] = ..., trend: _Optional[_Iterable[int]] = ..., no_consumer_since_ms: _Optional[int] = ..., growing_since_ms: _Optional[int] = ..., lacks_consumer: bool = ..., groups: _Optional[int] = ..., sent_total: _Optional[int] = ..., delivered_total: _Optional[int] = ..., acked_total: _Optional[int] = ..., read_at_ms: _Optional[int] = ...) -> None: ...
+
+class GetQueueStatsRequest(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class QueueHistoryRequest(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class ClusterHistoryRequest(_message.Message):
+    __slots__ = ("namespace",)
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    def __init__(self, namespace: _Optional[str] = ...) -> None: ...
+
+class History(_message.Message):
+    __slots__ = ("samples", "missing_shards")
+    SAMPLES_FIELD_NUMBER: _ClassVar[int]
+    MISSING_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    samples: _containers.RepeatedCompositeFieldContainer[HistorySample]
+    missing_shards: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, samples: _Optional[_Iterable[_Union[HistorySample, _Mapping]]] = ..., missing_shards: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class HistorySample(_message.Message):
+    __slots__ = ("at_ms", "sent_per_second", "delivered_per_second", "acked_per_second", "waiting", "in_flight", "consumers")
+    AT_MS_FIELD_NUMBER: _ClassVar[int]
+    SENT_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    DELIVERED_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    ACKED_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
+    IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
+    CONSUMERS_FIELD_NUMBER: _ClassVar[int]
+    at_ms: int
+    sent_per_second: float
+    delivered_per_second: float
+    acked_per_second: float
+    waiting: int
+    in_flight: int
+    consumers: int
+    def __init__(self, at_ms: _Optional[int] = ..., sent_per_second: _Optional[float] = ..., delivered_per_second: _Optional[float] = ..., acked_per_second: _Optional[float] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., consumers: _Optional[int] = ...) -> None: ...
+
+class ListNamespacesRequest(_message.Message):
+    __slots__ = ("namespace", "page_size", "page_token")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    page_size: int
+    page_token: str
+    def __init__(self, namespace: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+
+class ListNamespacesResponse(_message.Message):
+    __slots__ = ("namespaces", "next_page_token")
+    NAMESPACES_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    namespaces: _containers.RepeatedScalarFieldContainer[str]
+    next_page_token: str
+    def __init__(self, namespaces: _Optional[_Iterable[str]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
