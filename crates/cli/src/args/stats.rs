@@ -28,7 +28,8 @@ pub struct QueueStatsArgs {
     #[arg(long)]
     pub reverse: bool,
     /// Most queues to show, at most 1000.
-    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    #[arg(long, value_name = "N", default_value_t = 100)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub count: u32,
     /// Leave out this many queues at the beginning.
     #[arg(long, value_name = "N", default_value_t = 0)]

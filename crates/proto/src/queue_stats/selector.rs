@@ -19,7 +19,8 @@ impl<'a> QueueSelector<'a> {
     /// Prepares a query.
     ///
     /// # Errors
-    /// The field that is not valid, and why. An unknown filter or order is refused, not taken for the default.
+    /// The field that is not valid, and why. An unknown filter or order is refused, not taken for the
+    /// default.
     pub fn new(query: &'a ListQueueStatsRequest) -> Result<Self, (&'static str, String)> {
         for (field, text) in [("name", &query.name), ("pattern", &query.pattern)] {
             if text.len() > TEXT_BYTES_MAX {

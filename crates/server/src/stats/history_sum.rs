@@ -84,8 +84,8 @@ impl NodeStats {
     }
 }
 
-/// Adds the histories of several nodes, as far back as all are known. Nodes do not sample at the same moments,
-/// so each sample of the shortest history gets the nearest one of each other.
+/// Adds the histories of several nodes, as far back as all are known. Nodes do not sample at the same
+/// moments, so each sample of the shortest history gets the nearest one of each other.
 #[must_use]
 pub fn merge(mut parts: Vec<Vec<HistorySample>>) -> Vec<HistorySample> {
     parts.retain(|part| !part.is_empty());

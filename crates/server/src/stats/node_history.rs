@@ -42,7 +42,8 @@ impl NodeHistory {
         self.queues.get(&uid)
     }
 
-    /// Takes a reading for the round that is not complete yet. `age_ms` is asked for a queue that is new here.
+    /// Takes a reading for the round that is not complete yet. `age_ms` is asked for a queue that is new
+    /// here.
     pub(super) fn record(&mut self, uid: QueueUid, now: &Reading, age_ms: impl FnOnce() -> Option<u64>) {
         let (round, may_allocate) = (self.last_round + 1, self.ring_count < RINGS_MAX);
         let queue = self.queue_or_new(uid, now, age_ms);

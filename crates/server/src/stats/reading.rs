@@ -5,7 +5,8 @@ use phalanx_state_machine::machine::QueueActivity;
 use super::MonotonicMs;
 use super::sample_ring::Sample;
 
-/// Shortest time over which a rate is averaged, ms. One message in the first millisecond is not 1,000 a second.
+/// Shortest time over which a rate is averaged, ms. One message in the first millisecond is not 1,000 a
+/// second.
 pub(super) const RATE_SPAN_MIN_MS: i64 = 1_000;
 
 /// The counters of a queue at one moment.

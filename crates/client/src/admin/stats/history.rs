@@ -16,7 +16,8 @@ pub struct History {
     pub missing_shards: Vec<u64>,
 }
 
-/// Counts at one time, and rates since the sample before. The sample for now has the rates of the last minute.
+/// Counts at one time, and rates since the sample before. The sample for now has the rates of the last
+/// minute.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct HistorySample {

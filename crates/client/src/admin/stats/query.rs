@@ -2,11 +2,13 @@
 
 use phalanx_proto::v1;
 
-/// What [`Admin::queue_stats`](crate::Admin::queue_stats) asks for. The default: the first 100 queues by name.
+/// What [`Admin::queue_stats`](crate::Admin::queue_stats) asks for. The default: the first 100 queues by
+/// name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueStatsQuery {
-    /// A part of the name, in any case. With `*`, which stands for any characters: the whole name. Empty: all.
+    /// A part of the name, in any case. With `*`, which stands for any characters: the whole name. Empty:
+    /// all.
     pub name: String,
     /// The pattern of a policy: words between dots, `*` for one word, `#` for any number. Empty: all.
     pub pattern: String,
@@ -31,7 +33,8 @@ pub enum QueueFilter {
     All,
     /// Those in any condition but [`Well`](crate::QueueCondition::Well).
     InTrouble,
-    /// Those to which [`NoConsumer`](crate::QueueCondition::NoConsumer) applies, also if they are nearly full.
+    /// Those to which [`NoConsumer`](crate::QueueCondition::NoConsumer) applies, also if they are nearly
+    /// full.
     NoConsumer,
     /// Those with parked messages.
     Parked,
@@ -43,7 +46,8 @@ pub enum QueueFilter {
     Scheduled,
 }
 
-/// The order of a page. Names rise; all other orders begin with the largest or worst. Equal queues come by name.
+/// The order of a page. Names rise; all other orders begin with the largest or worst. Equal queues come by
+/// name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum QueueOrder {

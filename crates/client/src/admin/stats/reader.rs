@@ -18,13 +18,15 @@ use crate::error::Error;
 const QUEUES_MAX: usize = 500;
 /// Concurrent calls of an estimate.
 const CALLS_MAX: usize = 16;
+/// Begins the names of the queues that transactions make for themselves.
+const OUTBOX_PREFIX: &str = "~outbox.";
 
-/// Reads [`Admin::queue_stats`], and estimates the same while nodes of an older version cannot answer that, as
-/// during a rolling upgrade.
+/// Reads [`Admin::queue_stats`], and estimates the same while nodes of an older version cannot answer that,
+/// as during a rolling upgrade.
 ///
 /// An estimate asks for each queue on its own. It has at most 500 queues, first those whose names fit the
-/// query; of the totals, only `queues` counts the others. Its rates are averages since an earlier read, so keep
-/// the reader. It has no trends, never finds a queue falling behind, and counts schedules only for
+/// query; of the totals, only `queues` counts the others. Its rates are averages since an earlier read, so
+/// keep the reader. It has no trends, never finds a queue falling behind, and counts schedules only for
 /// [`QueueFilter::Scheduled`] and [`Self::read_one`].
 ///
 /// Clones share what they remember. One reader may serve several callers and namespaces of one cluster: each
@@ -133,7 +135,7 @@ async fn list_all(admin: &Admin) -> Result<Vec<ListedQueue>, Error> {
             targets.extend(subscription.settings.dead_letter);
         }
     }
-    listed.retain(|queue| !queue.name.starts_with("~outbox."));
+    listed.retain(|queue| !queue.name.starts_with(OUTBOX_PREFIX));
     listed.iter_mut().for_each(|queue| queue.is_dead_letter_target = targets.contains(&queue.name));
     Ok(listed)
 }

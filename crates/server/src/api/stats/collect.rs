@@ -154,8 +154,8 @@ impl CollectedStats {
     }
 }
 
-/// The shards that each node may lead. If no leader is known here, all nodes with a replica are asked: that is
-/// faster than to find the leader first, and a silent node holds nothing up.
+/// The shards that each node may lead. If no leader is known here, all nodes with a replica are asked: that
+/// is faster than to find the leader first, and a silent node holds nothing up.
 fn possible_leaders(state: &NodeState, shards: &BTreeSet<RaftGroupId>) -> BTreeMap<NodeId, Vec<RaftGroupId>> {
     let mut by_node = BTreeMap::<_, Vec<_>>::new();
     for shard in shards {

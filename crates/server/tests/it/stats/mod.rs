@@ -68,7 +68,8 @@ async fn next_round(cluster: &TestCluster, nodes: u64) {
     }
 }
 
-/// Started nodes that have sampled all their replicas, so that only [`next_round`] brings further rounds soon.
+/// Started nodes that have sampled all their replicas, so that only [`next_round`] brings further rounds
+/// soon.
 async fn sampling(mut cluster: TestCluster, nodes: u64) -> TestCluster {
     cluster.start_all().await;
     (1..=nodes).for_each(|node| cluster.clock(node).sleep_ms(FIRST_ROUND_MS));
