@@ -164,6 +164,8 @@ pub const GATEWAY_OPTIONS_LEVEL: u32 = 5;
 /// Feature level from which on a transaction can take messages by their sequences, and all nodes can select
 /// messages by state and by a part of the body.
 pub const TAKE_LEVEL: u32 = 6;
+/// Feature level from which on a dead letter names the consumer that had it last.
+pub const LAST_HOLDER_LEVEL: u32 = 6;
 /// Queues and kinds of records that begin with this belong to gateways. No policy applies to these queues.
 pub const GATEWAY_PREFIX: &str = "~gateway.";
 /// Longest key of a record, bytes.

@@ -13,7 +13,7 @@ use prost::Message;
 use crate::catalog::{LEVEL, QueueEntry, QueueState};
 use crate::command::{QueueKind, QueueSettings, RestoredRow, Source};
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
-use crate::limits::{GATEWAY_OPTIONS_LEVEL, TOKENS_PER_QUEUE, first_token};
+use crate::limits::{GATEWAY_OPTIONS_LEVEL, LAST_HOLDER_LEVEL, TOKENS_PER_QUEUE, first_token};
 use crate::machine::LoadError;
 use crate::rows::{self, ConsumerRow, IdWindowRow, MachineRow, PageStateRow, ProducerRow, QueueRow, Table};
 
@@ -144,6 +144,9 @@ impl Translator {
                     leaving.target = self.new_uid(leaving.target)?;
                     if self.level < GATEWAY_OPTIONS_LEVEL {
                         leaving.reject_details.clear();
+                    }
+                    if self.level < LAST_HOLDER_LEVEL {
+                        leaving.last_holder.clear();
                     }
                 }
                 row.encode_to_vec().into()

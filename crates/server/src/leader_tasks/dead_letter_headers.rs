@@ -36,8 +36,10 @@ pub const HISTORY: &str = "phalanx-dead-letter-history";
 pub const ORIGIN: &str = "phalanx-dead-letter-origin";
 /// What the consumer said that rejected the message.
 pub const CAUSE: &str = "phalanx-dead-letter-cause";
+/// Name of the consumer that rejected the message, or had its last delivery.
+pub const CONSUMER: &str = "phalanx-dead-letter-consumer";
 /// All headers that are written here.
-const HEADERS: [&str; 7] = [QUEUE, REASON, TIME_MS, ATTEMPTS, HISTORY, ORIGIN, CAUSE];
+const HEADERS: [&str; 8] = [QUEUE, REASON, TIME_MS, ATTEMPTS, HISTORY, ORIGIN, CAUSE, CONSUMER];
 
 /// Tag of the headers in `phalanx.v1.Message`.
 const HEADERS_TAG: u32 = 2;
@@ -102,7 +104,7 @@ pub fn add_history(payload: Bytes, source: SourcePosition<'_>, info: &TransferIn
     let origin = headers.get(ORIGIN).filter(|_| counted.is_some()).cloned();
     if moved {
         // A moved message keeps the reason of its last dead-lettering.
-        let kept = [QUEUE, REASON, TIME_MS, ATTEMPTS, CAUSE];
+        let kept = [QUEUE, REASON, TIME_MS, ATTEMPTS, CAUSE, CONSUMER];
         own.extend(kept.into_iter().filter_map(|name| Some((name, headers.get(name)?.clone()))));
         own.extend(origin.map(|origin| (ORIGIN, origin)));
     } else {
@@ -115,6 +117,7 @@ pub fn add_history(payload: Bytes, source: SourcePosition<'_>, info: &TransferIn
             (ORIGIN, origin.unwrap_or_else(here)),
         ]);
         own.extend((!details.cause.is_empty()).then(|| (CAUSE, Bytes::from(details.cause))));
+        own.extend((!info.last_holder.is_empty()).then(|| (CONSUMER, Bytes::from(info.last_holder.clone()))));
     }
     // A retry loop that adds other headers each time must not grow the message beyond what a queue takes.
     let has_room = (payload.len() - body.len()) as u64 <= PAYLOAD_OVERHEAD_BYTES_MAX;
@@ -236,6 +239,7 @@ mod tests {
             redriven: false,
             enqueued_ms: 2,
             reject_details: Bytes::new(),
+            last_holder: String::new(),
         }
     }
 

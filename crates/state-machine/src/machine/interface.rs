@@ -242,6 +242,8 @@ pub struct TransferInfo {
     pub enqueued_ms: TimestampMs,
     /// See [`SettleItem::reject_details`](crate::command::SettleItem::reject_details); empty = none.
     pub reject_details: Bytes,
+    /// Name of the consumer whose lease ended in this dead letter; empty = none.
+    pub last_holder: String,
 }
 
 /// The conditions of a subscription: which messages it takes.

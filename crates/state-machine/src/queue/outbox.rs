@@ -71,7 +71,8 @@ impl Queue {
         let to_message = |(number, entry): (u64, &OutboxEntry)| {
             let slot = self.messages.get(entry.sequence)?;
             let reject_details = self.messages.outbox().reject_details(number);
-            bytes += u64::from(slot.payload_bytes) + reject_details.len() as u64;
+            let last_holder = self.messages.outbox().last_holder(number);
+            bytes += u64::from(slot.payload_bytes) + (reject_details.len() + last_holder.len()) as u64;
             let PendingTransfer { reason, left_ms, .. } = entry.transfer;
             let redriven = slot.losses.is_redriven();
             let mark = TransferInfo {
@@ -81,6 +82,7 @@ impl Queue {
                 redriven,
                 enqueued_ms: slot.enqueued_ms,
                 reject_details,
+                last_holder,
             };
             let message = OutboxMessage {
                 number,

@@ -142,6 +142,9 @@ pub struct OutboxRow {
     /// See [`SettleItem::reject_details`](crate::command::SettleItem::reject_details); empty = none.
     #[prost(bytes = "bytes", tag = "5")]
     pub reject_details: Bytes,
+    /// Name of the consumer whose lease ended in this dead letter; empty = none.
+    #[prost(string, tag = "6")]
+    pub last_holder: String,
 }
 
 /// The live leases of 64 consecutive tokens. Stored.

@@ -173,7 +173,7 @@ impl Queue {
                 SettleResult::Acked
             }
             SettleAction::Reject => {
-                self.end_and_reject(token, context.now_ms);
+                self.end_and_reject(token, context.now_ms, context.level);
                 if let Some(details) = &item.reject_details
                     && context.level >= GATEWAY_OPTIONS_LEVEL
                     && details.len() <= REJECT_DETAILS_STORED_BYTES_MAX

@@ -1,7 +1,7 @@
 //! Leases that end: whether their messages go, wait, or come again.
 
 use crate::ids::{TimestampMs, Token};
-use crate::limits::SUSPECTS_LEVEL;
+use crate::limits::{LAST_HOLDER_LEVEL, SUSPECTS_LEVEL};
 use crate::queue::store::messages::{Lease, LeaseEnd, PendingTransfer};
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Effect, LeaveReason, ParkReason, ReturnReason, SettleResult};
@@ -25,14 +25,14 @@ impl Queue {
     }
 
     /// Ends a lease whose message its consumer rejected.
-    pub(in crate::queue) fn end_and_reject(&mut self, token: Token, now_ms: TimestampMs) {
+    pub(in crate::queue) fn end_and_reject(&mut self, token: Token, now_ms: TimestampMs, level: u32) {
         self.totals.rejected += 1;
         match self.dead_letter_target(LeaveReason::Rejected) {
             None => self.end_and_remove(token, SettleResult::Rejected),
             Some(target) => {
                 let end = LeaseEnd { reason: ReturnReason::Nacked, now_ms };
                 let transfer = PendingTransfer { target, reason: LeaveReason::Rejected, left_ms: now_ms };
-                if let Some(lease) = self.move_leased_to_outbox(token, end, transfer) {
+                if let Some(lease) = self.move_leased_to_outbox(token, end, transfer, level) {
                     self.consumers.record_result(lease.consumer, token, SettleResult::Rejected);
                 }
             }
@@ -53,9 +53,13 @@ impl Queue {
         token: Token,
         end: LeaseEnd,
         transfer: PendingTransfer,
+        level: u32,
     ) -> Option<Lease> {
         let lease = self.messages.move_leased_to_outbox(&mut self.consumers, token, end, transfer)?;
         self.totals.dead += u64::from(transfer.reason.is_dead_letter());
+        if let Some(holder) = self.consumers.get(lease.consumer).filter(|_| level >= LAST_HOLDER_LEVEL) {
+            self.messages.set_last_holder(&holder.name);
+        }
         Some(lease)
     }
 
@@ -91,7 +95,7 @@ impl Queue {
         let end = LeaseEnd { reason, now_ms: context.now_ms };
         let is_exhausted = self.is_exhausted(sequence, reason);
         if is_exhausted && !self.blocks_group(sequence) {
-            self.dead_letter_or_park(token, end);
+            self.dead_letter_or_park(token, end, context.level);
             return 1;
         }
         let due_ms = nacked_until.filter(|due_ms| *due_ms > context.now_ms && !is_exhausted);
@@ -115,11 +119,11 @@ impl Queue {
 
     /// Ends the lease of a message that has had all its attempts: it goes to the dead-letter target, or is
     /// parked.
-    fn dead_letter_or_park(&mut self, token: Token, end: LeaseEnd) {
+    fn dead_letter_or_park(&mut self, token: Token, end: LeaseEnd, level: u32) {
         match self.dead_letter_target(LeaveReason::MaxDeliveries) {
             Some(target) => {
                 let (reason, left_ms) = (LeaveReason::MaxDeliveries, end.now_ms);
-                self.move_leased_to_outbox(token, end, PendingTransfer { target, reason, left_ms });
+                self.move_leased_to_outbox(token, end, PendingTransfer { target, reason, left_ms }, level);
             }
             None => {
                 self.messages.park_leased(&mut self.consumers, token, end, ParkReason::MaxDeliveries);

@@ -18,6 +18,7 @@ pub const NAMES: [&str; 12] = [
     "option-create-owner",
     "option-entry-owner",
     "option-outbox-details",
+    "option-outbox-holder",
     "option-purge-forget",
     "option-purge-keep",
     "option-settle",
@@ -34,6 +35,7 @@ fn golden_options_decode_to_the_same_and_encode_to_the_same() {
     check("option-create-owner", &CreateQueue { owner: "session".into(), ..CreateQueue::default() });
     check("option-entry-owner", &QueueEntry { owner: "session".into(), ..QueueEntry::default() });
     check("option-outbox-details", &OutboxRow { reject_details: bytes("why"), ..OutboxRow::default() });
+    check("option-outbox-holder", &OutboxRow { last_holder: "ann".into(), ..OutboxRow::default() });
     check("option-purge-forget", &Purge { forget_dedup_ids: true, ..Purge::all(3) });
     check("option-purge-keep", &Purge { keep_in_flight: true, before: 70, ..Purge::all(3) });
     let (late, reject_details) = (Some(LateAck { sequence: 70, attempt: 2 }), Some(bytes("why")));

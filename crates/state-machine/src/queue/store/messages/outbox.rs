@@ -40,6 +40,10 @@ fn details_hash(number: u64, details: &[u8]) -> u64 {
     digest::words(92, &[number, digest::bytes(details)])
 }
 
+fn holder_hash(number: u64, name: &str) -> u64 {
+    digest::words(192, &[number, digest::bytes(name.as_bytes())])
+}
+
 /// Messages that have left and have not arrived.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::queue) struct Outbox {
@@ -48,6 +52,8 @@ pub(in crate::queue) struct Outbox {
     by_target: BTreeSet<(QueueUid, u64)>,
     /// What consumers said when they rejected messages, by number. Most entries have none.
     reject_details: BTreeMap<u64, Bytes>,
+    /// Names of the consumers whose leases ended in a dead letter, by number.
+    last_holders: BTreeMap<u64, String>,
     /// Number of the last message that was put into it.
     last_number: u64,
     /// Payload bytes of all.
@@ -103,6 +109,7 @@ impl Outbox {
             reason: reason.into(),
             left_ms,
             reject_details: self.reject_details(number),
+            last_holder: self.last_holder(number),
         })
     }
 
@@ -119,6 +126,18 @@ impl Outbox {
         }
     }
 
+    /// Empty if the entry has none.
+    pub(in crate::queue) fn last_holder(&self, number: u64) -> String {
+        self.last_holders.get(&number).cloned().unwrap_or_default()
+    }
+
+    fn insert_last_holder(&mut self, number: u64, name: &str) {
+        if !name.is_empty() {
+            self.hash_sum = self.hash_sum.wrapping_add(holder_hash(number, name));
+            self.last_holders.insert(number, name.to_owned());
+        }
+    }
+
     /// `false` if the number is taken.
     fn insert(&mut self, number: u64, entry: OutboxEntry) -> bool {
         self.by_target.insert((entry.transfer.target, number));
@@ -131,6 +150,9 @@ impl Outbox {
         if let Some(details) = self.reject_details.remove(&number) {
             self.hash_sum = self.hash_sum.wrapping_sub(details_hash(number, &details));
         }
+        if let Some(name) = self.last_holders.remove(&number) {
+            self.hash_sum = self.hash_sum.wrapping_sub(holder_hash(number, &name));
+        }
         if let Some(entry) = self.by_number.remove(&number) {
             self.by_target.remove(&(entry.transfer.target, number));
             self.hash_sum = self.hash_sum.wrapping_sub(entry.hash(number));
@@ -141,6 +163,7 @@ impl Outbox {
     /// Frees one; `false` if there was none.
     pub(super) fn pop(&mut self) -> bool {
         self.reject_details.pop_first();
+        self.last_holders.pop_first();
         self.by_number.pop_first().is_some() | self.by_target.pop_first().is_some()
     }
 }
@@ -216,6 +239,11 @@ impl Messages {
         }
     }
 
+    /// Names the consumer of the lease with which the newest entry of the outbox has just ended.
+    pub(in crate::queue) fn set_last_holder(&mut self, name: &str) {
+        self.outbox.insert_last_holder(self.outbox.last_number, name);
+    }
+
     /// Parks a message of the outbox, since its target cannot take it.
     pub(in crate::queue) fn park_undeliverable(&mut self, number: u64, why: ParkReason) {
         let Some(sequence) = self.outbox.by_number.get(&number).map(|entry| entry.sequence) else { return };
@@ -235,6 +263,7 @@ impl Messages {
         let entry = OutboxEntry { sequence, transfer, payload_bytes: self.bytes_of(sequence) };
         let is_new = row.number <= self.outbox.last_number && self.outbox.insert(row.number, entry);
         self.outbox.insert_details(row.number, &row.reject_details);
+        self.outbox.insert_last_holder(row.number, &row.last_holder);
         if is_new { Ok(()) } else { Err("a message leaves under a number that is not its own".into()) }
     }
 
@@ -249,6 +278,7 @@ impl Messages {
             };
             expected.insert(number, *entry);
             expected.insert_details(number, &self.outbox.reject_details(number));
+            expected.insert_last_holder(number, &self.outbox.last_holder(number));
             if self.chain_of(slot.group).is_some() && !slot.is_overtaken() {
                 return Err(format!("message {sequence} leaves and is still in its chain"));
             }
