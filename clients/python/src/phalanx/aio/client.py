@@ -136,7 +136,9 @@ class Client:
         :raises Unavailable: none did within 10 s.
         """
         deadline = min(self._core.settings.request_deadline, limits.CONNECT_DEADLINE_S)
-        await self._core.call(rpc.TOPOLOGY, admin_pb2.TopologyRequest(), Idempotency.READ_ONLY, deadline=deadline)
+        # A user may have rights in this namespace alone.
+        request = admin_pb2.TopologyRequest(namespace=self.namespace)
+        await self._core.call(rpc.TOPOLOGY, request, Idempotency.READ_ONLY, deadline=deadline)
         return self
 
     async def close(self) -> None:
