@@ -80,6 +80,7 @@ mod trace;
 mod transaction;
 
 pub use admin::MessageState;
+pub use admin::ResourceKind;
 /// The old name of [`SelectionAction`].
 pub use admin::SelectionAction as SiftAction;
 /// The old name of [`SelectionJob`].

@@ -17,6 +17,7 @@ mod peek;
 mod policies;
 mod purge;
 mod replace;
+mod resource_kind;
 mod schedules;
 mod selection_job;
 mod settings;
@@ -41,6 +42,7 @@ pub use node_status::NodeResources;
 pub use peek::{Holder, MessageState, ParkedReason, PastDelivery, Peek, PeekPage, PeekState, Peeked};
 pub use policies::{AppliedPolicy, Policy};
 pub use purge::PurgeOptions;
+pub use resource_kind::ResourceKind;
 pub use schedules::{Schedule, ScheduleInfo};
 pub use selection_job::{Selection, SelectionAction, SelectionJob, SelectionProgress};
 pub use settings::{Overflow, QueueSettings, SubscriptionSettings, TopicSettings};
@@ -90,11 +92,35 @@ const UPDATE_ATTEMPTS_MAX: u32 = 8;
 #[derive(Clone, Debug)]
 pub struct Admin {
     client: Client,
+    /// See [`Self::only_uid`].
+    only_uid: Option<u64>,
 }
 
 impl Admin {
     pub(crate) fn new(client: Client) -> Self {
-        Self { client }
+        Self { client, only_uid: None }
+    }
+
+    /// The same, for a program that has shown a queue to a person and now acts on their answer. If the name
+    /// has another uid by then, updates, purges, deletions and jobs on a selection fail with
+    /// [`Error::QueueGone`], and change nothing.
+    ///
+    /// ```
+    /// # phalanx_memory::example(async |client| {
+    /// use phalanx_client::{Error, QueueSettings};
+    ///
+    /// let admin = client.admin();
+    /// let shown = admin.create_queue("drafts", QueueSettings::default()).await?;
+    /// admin.delete_queue("drafts").await?;
+    /// admin.create_queue("drafts", QueueSettings::default()).await?;
+    /// let purged = admin.only_uid(shown.uid).purge_queue("drafts").await;
+    /// assert!(matches!(purged, Err(Error::QueueGone { .. })));
+    /// # Ok(())
+    /// # });
+    /// ```
+    #[must_use]
+    pub fn only_uid(&self, uid: u64) -> Self {
+        Self { client: self.client.clone(), only_uid: Some(uid) }
     }
 
     /// Creates a queue. If a queue with the same name and settings exists already, returns that one.
@@ -388,7 +414,16 @@ impl Admin {
             let request = request.clone();
             async move { queues_client(&target).lookup(request).await }
         });
-        call.await
+        let found = call.await?;
+        self.check_uid(name, found.uid)?;
+        Ok(found)
+    }
+
+    fn check_uid(&self, name: &str, uid: u64) -> Result<(), Error> {
+        if self.only_uid.is_some_and(|expected| expected != uid) {
+            return Err(Error::QueueGone { message: format!("{name:?} was deleted and created again") });
+        }
+        Ok(())
     }
 
     /// Replaces settings. A delayed copy of the call must not undo a later change, so each attempt names the

@@ -136,6 +136,8 @@ pub struct Peeked {
     pub message: Message,
     /// Length of the whole body, bytes.
     pub body_len: u64,
+    /// For a message in flight: when its delivery began, by the cluster's clock. Older nodes do not say.
+    pub delivered: Option<SystemTime>,
 }
 
 /// A delivery after which the message was returned.
@@ -326,6 +328,7 @@ impl Peeked {
             ttl_left: (peeked.ttl_left_ms != 0).then(|| Duration::from_millis(peeked.ttl_left_ms)),
             past: peeked.past.into_iter().map(PastDelivery::from_wire).collect(),
             // Older nodes send whole bodies, and no length.
+            delivered: (peeked.delivered_ms != 0).then(|| system_time(peeked.delivered_ms)),
             body_len: peeked.body_bytes.max(message.body.len() as u64),
             message,
         }

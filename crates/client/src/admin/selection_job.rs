@@ -111,7 +111,8 @@ pub struct SelectionJob {
     request: v1::SiftRequest,
     so_far: SelectionProgress,
     rate: Option<u32>,
-    started_at: Option<Instant>,
+    /// With a rate: when the next page may begin.
+    next_due: Option<Instant>,
     is_finished: bool,
 }
 
@@ -150,6 +151,7 @@ impl Admin {
             self.lookup_at_take_level(queue, "a selection by state or by a part of the body").await?;
         }
         let info = self.queue_info(queue).await?;
+        self.check_uid(queue, info.queue.uid)?;
         let (action, target) = match action {
             SelectionAction::Count => (v1::SiftAction::Count, String::new()),
             SelectionAction::Delete => (v1::SiftAction::Delete, String::new()),
@@ -178,7 +180,7 @@ impl Admin {
             request,
             so_far: SelectionProgress::default(),
             rate: None,
-            started_at: None,
+            next_due: None,
             is_finished: false,
         })
     }
@@ -223,11 +225,10 @@ impl SelectionJob {
         if self.is_finished {
             return Ok(None);
         }
-        let started_at = *self.started_at.get_or_insert_with(Instant::now);
-        if let Some(rate) = self.rate {
-            let due = started_at + Duration::from_secs_f64(self.so_far.done as f64 / f64::from(rate));
+        if let Some(due) = self.next_due {
             tokio::time::sleep_until(due).await;
         }
+        let began_at = self.next_due.unwrap_or_else(Instant::now);
         let shared = &self.admin.client.shared;
         let request = &self.request;
         let response = shared
@@ -236,6 +237,9 @@ impl SelectionJob {
                 async move { queues_client(&target).sift(request).await }
             })
             .await?;
+        // Time that was lost in an outage is not made up for: consumers would get a burst.
+        let page_time = |rate| Duration::from_secs_f64(response.done as f64 / f64::from(rate));
+        self.next_due = self.rate.map(|rate| (began_at + page_time(rate)).max(Instant::now()));
         self.so_far.looked_at += response.looked_at;
         self.so_far.chosen += response.chosen;
         self.so_far.done += response.done;

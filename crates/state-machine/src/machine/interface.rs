@@ -409,6 +409,8 @@ pub enum MessageState {
         token: Token,
         /// The consumer that has it.
         holder: Option<Holder>,
+        /// Beginning of the lease, machine time, ms.
+        delivered_ms: TimestampMs,
         /// End of the lease, machine time, ms.
         deadline_ms: TimestampMs,
     },

@@ -176,6 +176,10 @@ fn peeked_to_proto(
     (now_ms, wall): (TimestampMs, WallClock),
 ) -> v1::PeekedMessage {
     let by_wall_clock = matches!(seen.state, MessageState::DelayedByWallClock { .. });
+    let delivered_ms = match seen.state {
+        MessageState::Leased { delivered_ms, .. } => wall.wall_ms(delivered_ms),
+        _ => 0,
+    };
     let (state, until_ms, token, holder) = match seen.state {
         MessageState::Ready => (v1::PeekedState::Ready, 0, 0, None),
         MessageState::Parked => (v1::PeekedState::Parked, 0, 0, None),
@@ -184,7 +188,7 @@ fn peeked_to_proto(
         MessageState::DelayedByWallClock { until_ms } => {
             (v1::PeekedState::Delayed, wall.machine_ms(until_ms), 0, None)
         }
-        MessageState::Leased { token, holder, deadline_ms } => {
+        MessageState::Leased { token, holder, deadline_ms, .. } => {
             (v1::PeekedState::Leased, deadline_ms, token, holder.map(holder_to_proto))
         }
     };
@@ -194,6 +198,7 @@ fn peeked_to_proto(
         sequence: seen.sequence,
         enqueued_ms: wall.wall_ms(seen.enqueued_ms),
         state: state.into(),
+        delivered_ms,
         attempts: seen.attempts,
         unproven_attempts: seen.unproven_attempts,
         parked_reason: seen.park_reason as i32,

@@ -68,6 +68,7 @@ impl Queue {
                 MessageState::Leased {
                     token: slot.state_value,
                     holder: lease.and_then(|lease| self.holder(lease.consumer)),
+                    delivered_ms: lease.map_or(0, |lease| lease.delivered_ms),
                     deadline_ms: lease.map_or(0, |lease| lease.deadline_ms),
                 }
             }

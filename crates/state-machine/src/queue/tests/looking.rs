@@ -32,7 +32,8 @@ fn every_message_is_seen_where_it_is_and_nothing_changes() {
     let page = look(&queue, ALL);
     assert_eq!((bodies(&page), page.next), (["a1", "a2", "loose", "late"].map(String::from).to_vec(), None));
     let holder = Some(Holder { consumer: id("ann"), name: String::new() });
-    let leased = |token| MessageState::Leased { token, holder: holder.clone(), deadline_ms: 30_010 };
+    let leased =
+        |token| MessageState::Leased { token, holder: holder.clone(), delivered_ms: 10, deadline_ms: 30_010 };
     let standings: Vec<MessageState> = page.messages.iter().map(|seen| seen.state.clone()).collect();
     let until_ms = 61;
     let expected =
