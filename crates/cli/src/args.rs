@@ -37,7 +37,7 @@ pub use queue::{
     SelectionArgs, SelectionJobArgs, StateArg,
 };
 pub use record::{RecordCommand, RecordPutArgs, RecordSelectionArgs, RecordWatchArgs};
-pub use run::{BenchArgs, DemoArgs, DevArgs, ServerArgs, Workload};
+pub use run::{BenchArgs, ConsoleArgs, DemoArgs, DevArgs, ServerArgs, Workload};
 pub use schedule::{ScheduleArgs, ScheduleCommand};
 pub use settings::SharedSettingsArgs;
 pub use stats::{NamespaceCommand, QueueNameArgs, QueueStatsArgs};
@@ -181,6 +181,9 @@ pub enum Command {
     Check(CheckArgs),
     /// Watch message rates, leaders, queue depths and replication lag.
     Top(TopArgs),
+    /// Open the web console: what is wrong, messages, dead letters, nodes. It runs on this machine, with your
+    /// identity.
+    Console(ConsoleArgs),
     /// Measure the throughput and latency of a cluster.
     Bench(BenchArgs),
     /// Create a CA and certificates for TLS.

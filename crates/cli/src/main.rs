@@ -5,7 +5,6 @@
 
 mod annotations;
 mod args;
-mod cluster_view;
 mod command;
 mod context;
 mod files;
@@ -16,11 +15,11 @@ mod output;
 mod resources;
 mod settings;
 mod usage;
-pub mod values;
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser as _};
+use phalanx_values as values;
 
 use crate::args::{Cli, Command};
 use crate::output::{EXIT_FAILED, Failure, Outcome};
@@ -100,6 +99,7 @@ async fn run(cli: Cli) -> Outcome {
         Command::Cert(args) => command::server::cert::run(args, &common),
         Command::Check(args) => command::cluster::check::run(args, &common).await,
         Command::Top(args) => command::top::run(args, &common).await,
+        Command::Console(args) => command::console::run(args, &common).await,
         Command::Bench(args) => command::bench::run(args, &common).await,
         Command::Context(context) => command::context::run(context, &common),
         Command::Completions { shell } => {

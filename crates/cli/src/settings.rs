@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use phalanx_client::{Overflow, QueueSettings, SubscriptionSettings};
+pub use phalanx_values::shared_settings::{shared_with_queues, subscription_settings};
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 
 use crate::args::{QueueSettingsArgs, SharedSettingsArgs, SubscriptionSettingsArgs};
@@ -12,48 +13,6 @@ use crate::output::{duration, millis, thousands};
 use crate::values::backoff::BackoffArg;
 use crate::values::dead_letter_reasons::ReasonsArg;
 use crate::values::overflow::WhenFull;
-
-/// Copies the settings that queues and subscriptions share from one type to the other. `$own` are the rest.
-///
-/// Both directions need the same list: `subscription update` would reset a setting that one of them lacks.
-macro_rules! copy_settings {
-    ($from:ident => $to:ident { $($own:tt)* }) => {
-        $to {
-            lease: $from.lease,
-            strict: $from.strict,
-            resume: $from.resume,
-            expires: $from.expires,
-            exclusive: $from.exclusive,
-            auto_delete: $from.auto_delete,
-            delay: $from.delay,
-            group_delay_skip: $from.group_delay_skip,
-            ttl: $from.ttl,
-            backoff: $from.backoff,
-            max_deliveries: $from.max_deliveries,
-            exhausted_block: $from.exhausted_block,
-            count_all_deliveries: $from.count_all_deliveries,
-            dead_letter: $from.dead_letter.clone(),
-            dead_letter_on: $from.dead_letter_on.clone(),
-            single_active: $from.single_active,
-            $($own)*
-        }
-    };
-}
-
-/// The settings of a subscription that queues have, too.
-pub fn shared_with_queues(settings: &SubscriptionSettings) -> QueueSettings {
-    copy_settings!(settings => QueueSettings { ..QueueSettings::default() })
-}
-
-/// The settings of a subscription that shares these with queues.
-pub fn subscription_settings(
-    shared: &QueueSettings,
-    pattern: String,
-    filter: String,
-    latest_only: bool,
-) -> SubscriptionSettings {
-    copy_settings!(shared => SubscriptionSettings { pattern, filter, latest_only })
-}
 
 /// Applies flags to the settings of a queue or a policy. Settings without a flag stay as they are.
 pub fn apply_to_queue(settings: QueueSettings, flags: &QueueSettingsArgs) -> QueueSettings {

@@ -1,4 +1,4 @@
-//! Arguments of `phalanx server`, `dev`, `demo` and `bench`.
+//! Arguments of `phalanx server`, `dev`, `console`, `demo` and `bench`.
 
 use std::path::PathBuf;
 
@@ -25,6 +25,17 @@ pub struct DevArgs {
     /// Client port of the first node. The other nodes use the ports after it.
     #[arg(long, default_value_t = 7420, value_parser = clap::value_parser!(u16).range(1..=65_000))]
     pub port: u16,
+}
+
+/// Arguments of `console`.
+#[derive(Debug, Args)]
+pub struct ConsoleArgs {
+    /// Port, or address on loopback, to serve it on [default: 7720, or a free port if that is taken].
+    #[arg(long, value_name = "ADDRESS")]
+    pub listen: Option<String>,
+    /// Name of the cluster at the top of each page [default: that of the context, or the first server].
+    #[arg(long)]
+    pub name: Option<String>,
 }
 
 /// Arguments of `server`.

@@ -3,6 +3,7 @@
 pub mod apply;
 pub mod bench;
 pub mod cluster;
+pub mod console;
 pub mod consume;
 pub mod context;
 pub mod demo;

@@ -1,13 +1,15 @@
-//! Gateways of `phalanx dev`. They run in its own process and connect to the three nodes, so they go on while
+//! Gateways and console of `phalanx dev`. They run in its own process and connect to the three nodes, so they go on while
 //! a node is killed.
 
 use phalanx_client::{ChannelSettings, Client};
+use phalanx_console::{ConsoleOptions, SignIn};
 use phalanx_gateway::{Callers, OpenDirectory};
 use phalanx_gateway_amqp091::node_name;
 use phalanx_gateway_sqs::{Settings, SqsGateway};
 use phalanx_server::net::tcp::bound_listener;
 use tokio::net::TcpListener;
 
+use super::console::bind_default;
 use super::{AmqpSettings, CALLS_MAX, Listener, RunningGateways};
 use crate::output::{Failure, note};
 
@@ -28,6 +30,7 @@ pub async fn start(addresses: &[String]) -> Result<(RunningGateways, String), Fa
     let client = client.map_err(|error| Failure::new(format!("gateways: {error}")))?;
     let status = client.admin().status().await.map_err(|error| Failure::new(format!("gateways: {error}")))?;
     let id_salt = status.cluster_id.map_or(0, |cluster| cluster.to_u128() as u64);
+    let console = serve_console(&gateways, client.clone(), addresses).await?;
     let callers = Callers::new(client, OpenDirectory);
     let mut hints = String::new();
     if let Some(listener) = bind("Amazon SQS", SQS_ADDRESS).await {
@@ -50,7 +53,21 @@ pub async fn start(addresses: &[String]) -> Result<(RunningGateways, String), Fa
     if !hints.is_empty() {
         hints = format!("Programs for other systems work, too:\n\n{hints}\n");
     }
-    Ok((gateways, hints))
+    Ok((gateways, format!("The console is at http://{console}/\n\n{hints}")))
+}
+
+/// Returns the address of the console. The nodes take everybody, so it does, too.
+async fn serve_console(
+    gateways: &RunningGateways,
+    client: Client,
+    nodes: &[String],
+) -> Result<String, Failure> {
+    let (bound, mut options) = (bind_default().await?, ConsoleOptions::default());
+    options.cluster_name = "dev".to_owned();
+    options.server = nodes.first().cloned().unwrap_or_default();
+    let address = bound.address.clone();
+    gateways.serve_console(options, SignIn::Open(client), bound);
+    Ok(address)
 }
 
 /// Says so if the address is taken.

@@ -1,6 +1,7 @@
 //! Gateways let clients of other systems work with Phalanx. This module connects them with a node
-//! (`phalanx server`) or with the cluster of `phalanx dev`.
+//! (`phalanx server`) or with the cluster of `phalanx dev`. It starts the web console, too.
 
+pub mod console;
 pub mod dev;
 mod directory;
 pub mod node;

@@ -71,7 +71,7 @@ async fn start_amqp(
 }
 
 /// A client that calls the node in this process. The node forwards to the leader.
-fn client(node: &RunningNode) -> Result<Client, Failure> {
+pub(super) fn client(node: &RunningNode) -> Result<Client, Failure> {
     let api = node.local_api();
     let mut channel = ChannelSettings::default();
     channel.calls_per_connection = CALLS_MAX;

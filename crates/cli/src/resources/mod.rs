@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use phalanx_client::{Admin, Annotations, Error};
 use serde::{Deserialize, Serialize};
 
-pub use super::values::units::DurationArg;
 use crate::annotations::DeclaredAnnotations;
 pub use queue::DeclaredQueue;
 pub use topic::{DeclaredBinding, DeclaredTopic};

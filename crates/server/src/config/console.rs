@@ -64,6 +64,12 @@ impl ConsoleSection {
         self.listen.as_deref().and_then(split_address).is_some_and(|(host, _)| is_loopback(host))
     }
 
+    /// Whether browsers connect with TLS. On loopback, the node's own certificate would only cause a warning.
+    #[must_use]
+    pub fn has_tls(&self) -> bool {
+        self.has_certificate() || !self.is_on_loopback()
+    }
+
     /// Whether the console has a certificate of its own.
     #[must_use]
     pub fn has_certificate(&self) -> bool {

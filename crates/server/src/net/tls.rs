@@ -42,9 +42,9 @@ use crate::platform::reread_timer::RereadTimer;
 /// host, so that they may move.
 pub const NODE_NAME: &str = "node.phalanx.internal";
 /// Time for a handshake, once a connection is accepted.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+pub(super) const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 /// Handshakes of one listener at once, some 30 KB each; further connections wait to be accepted.
-const HANDSHAKES_MAX: usize = 2048;
+pub(super) const HANDSHAKES_MAX: usize = 2048;
 
 /// Certificates that cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -56,7 +56,7 @@ pub struct TlsError {
 }
 
 impl TlsError {
-    fn new(key: &'static str, path: &Path, why: &dyn Display) -> Self {
+    pub(super) fn new(key: &'static str, path: &Path, why: &dyn Display) -> Self {
         Self { key, path: path.display().to_string(), why: why.to_string() }
     }
 }
@@ -268,10 +268,10 @@ impl Files {
 
 /// Versions of TLS, and the protocols above it in the order of preference. A client that names none may speak
 /// any.
-type Protocols<'a> = (&'a [&'static SupportedProtocolVersion], &'a [&'a [u8]]);
+pub(super) type Protocols<'a> = (&'a [&'static SupportedProtocolVersion], &'a [&'a [u8]]);
 
 /// The settings of a listener.
-fn listener_config(
+pub(super) fn listener_config(
     provider: &Arc<CryptoProvider>,
     verifier: Option<Arc<dyn ClientCertVerifier>>,
     (versions, protocols): Protocols<'_>,
@@ -291,7 +291,7 @@ fn listener_config(
     Ok(Arc::new(config))
 }
 
-fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+pub(super) fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let all = all.map_err(|error| error.to_string())?;
     if all.is_empty() { Err("no certificate in it".to_owned()) } else { Ok(all) }

@@ -1,9 +1,12 @@
 //! What a running node gives to gateways, which speak other protocols with their clients. They run in the
 //! same process, and use the node through its public API.
 
+use std::io;
 use std::sync::Arc;
 
 use crate::auth::access::{AccessKeys, GatewayAccess};
+use crate::config::ConsoleSection;
+use crate::net::browser_tls::BrowserTls;
 use crate::net::listener::LocalApi;
 use crate::net::tls::ListenerKind;
 use crate::net::transport::BoundListener;
@@ -48,6 +51,26 @@ impl RunningNode {
     /// [`StartError::Listen`] when the address cannot be bound.
     pub async fn bind_gateway(&self, key: &'static str, address: &str) -> Result<BoundListener, StartError> {
         self.binder.bind(key, address, Some(ListenerKind::Gateway)).await
+    }
+
+    /// Binds the listener of the console: with its own certificate if it has one, else with the node's beyond
+    /// loopback.
+    ///
+    /// # Errors
+    /// [`StartError::Listen`] when the address cannot be bound, or the certificate cannot be used.
+    pub async fn bind_console(
+        &self,
+        address: &str,
+        console: &ConsoleSection,
+    ) -> Result<BoundListener, StartError> {
+        let key = "console.listen";
+        if !console.has_certificate() {
+            return self.binder.bind(key, address, console.has_tls().then_some(ListenerKind::Gateway)).await;
+        }
+        let failed =
+            |error| StartError::Listen { key, address: address.to_owned(), source: io::Error::other(error) };
+        let tls = BrowserTls::load(console).await.map_err(failed)?;
+        Ok(tls.guard(self.binder.bind(key, address, None).await?))
     }
 
     /// Like [`Self::bind_gateway`], for a protocol other than HTTP whose clients may log in by a certificate.

@@ -8,18 +8,12 @@ use phalanx_client::{Error, QueueInfo};
 use serde::Serialize;
 
 use crate::args::{CheckArgs, CheckCommand, CheckQueueArgs, CommonArgs, OutputFormat};
-use crate::cluster_view::ClusterView;
 use crate::command::connect;
 use crate::output::{self, Failure, Outcome, duration, millis};
+use phalanx_console::cluster::ClusterView;
 
-/// Largest difference between a node's clock and the others', ms. A node beyond it leads no shard.
-const CLOCK_AHEAD_MS_MAX: u64 = 2_000;
 /// A change of the clocks is reported for this long.
 const CLOCK_STEP_REPORTED: Duration = Duration::from_secs(24 * 60 * 60);
-/// A disk is reported when less than its size divided by this is free, and less than [`DISK_FREE_BYTES_AMPLE`].
-const DISK_FREE_DIVISOR: u64 = 10;
-/// Free space that is never reported, bytes: a tenth of a large disk lasts long.
-const DISK_FREE_BYTES_AMPLE: u64 = 4 << 30;
 
 /// Severity. Its number is the exit status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -142,56 +136,18 @@ fn check_cluster(cluster: &ClusterView, lag_warning: u64) -> Finding {
         ("lag_entries", lag),
     ];
     let mut finding = Finding::new(summary, metrics);
-    for node in &lost {
-        finding.add(Severity::Warning, format!("node {node} does not answer"));
+    for trouble in cluster.troubles(lag_warning) {
+        finding.add(
+            if trouble.is_critical() { Severity::Critical } else { Severity::Warning },
+            trouble.to_string(),
+        );
     }
-    check_clocks(cluster, SystemTime::now(), &mut finding);
-    check_disks(cluster, &mut finding);
-    for group in &groups {
-        let name = if group.group == 0 { "the catalog".to_owned() } else { format!("shard {}", group.group) };
-        if group.leader_node.is_none() {
-            finding.add(Severity::Critical, format!("{name} has no leader: its queues are not served"));
-        }
-        for (node, state) in &group.unhealthy {
-            let level =
-                if state == "differs from its leader" { Severity::Critical } else { Severity::Warning };
-            finding.add(level, format!("{name} on node {node}: {state}"));
-        }
-        if group.lag > lag_warning {
-            finding.add(Severity::Warning, format!("{name}: a replica is {} entries behind", group.lag));
-        }
-    }
+    note_clock_step(cluster, SystemTime::now(), &mut finding);
     finding
 }
 
-/// Reports disks that will soon be full. A node that refuses messages already says so in the state of its
-/// replica of the catalog.
-fn check_disks(cluster: &ClusterView, finding: &mut Finding) {
-    for (node, view) in &cluster.status_by_node {
-        let Some(resources) = view.resources.filter(|resources| !resources.is_disk_nearly_full) else {
-            continue;
-        };
-        let Some((free_bytes, bytes)) = resources.disk_free_bytes.zip(resources.disk_bytes) else { continue };
-        if free_bytes < DISK_FREE_BYTES_AMPLE.min(bytes / DISK_FREE_DIVISOR) {
-            let (free_mib, percent) = (free_bytes >> 20, free_bytes * 100 / bytes);
-            let what =
-                format!("the disk of node {node} is nearly full: {free_mib} MiB are free ({percent} %)");
-            finding.add(Severity::Warning, what);
-        }
-    }
-}
-
-/// Reports clocks that are wrong, and the last time that the cluster's time of day was changed.
-fn check_clocks(cluster: &ClusterView, now: SystemTime, finding: &mut Finding) {
-    for (node, view) in &cluster.status_by_node {
-        let ahead_ms = view.clock.ahead_ms;
-        if ahead_ms.unsigned_abs() > CLOCK_AHEAD_MS_MAX {
-            let by = duration(ahead_ms.unsigned_abs());
-            let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
-            finding
-                .add(Severity::Warning, format!("the clock of node {node} is {by} {direction} the others'"));
-        }
-    }
+/// Reports the last time that the cluster's time of day was changed.
+fn note_clock_step(cluster: &ClusterView, now: SystemTime, finding: &mut Finding) {
     let last = cluster.status_by_node.values().filter_map(|view| view.clock.step).max();
     let Some((at, by_ms)) = last else { return };
     let since = now.duration_since(at).unwrap_or_default();
@@ -240,7 +196,7 @@ mod tests {
     use phalanx_client::{ClockStatus, NodeResources};
 
     use super::*;
-    use crate::cluster_view::tests::{cluster_view, group, view};
+    use phalanx_console::cluster::samples::{cluster_view, group, view};
 
     #[test]
     fn a_sound_cluster_is_ok_in_one_line() {
@@ -277,8 +233,10 @@ mod tests {
         let told = |ahead_ms, ago: Duration| {
             let mut views: Vec<_> = (1..=2).map(|node| view(node, [true; 3], vec![])).collect();
             views[1].clock = ClockStatus { ahead_ms, step: Some((now - ago, -3_600_000)) };
-            let mut finding = Finding::new("fine".into(), Vec::new());
-            check_clocks(&cluster_view(views), now, &mut finding);
+            let cluster = cluster_view(views);
+            let mut finding =
+                Finding { summary: "fine".into(), metrics: Vec::new(), ..check_cluster(&cluster, u64::MAX) };
+            note_clock_step(&cluster, now, &mut finding);
             finding.line()
         };
         assert_eq!(

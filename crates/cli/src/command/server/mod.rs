@@ -43,14 +43,14 @@ pub async fn run(args: ServerArgs) -> Outcome {
         Platform::production(&config, Arc::new(fatal)).map_err(|error| Failure::new(error_chain(&error)))?;
     let platform =
         Platform { span_sink: traces.clone().map(|traces| traces as Arc<dyn SpanSink>), ..platform };
-    let (gateway_config, has_tls) = (config.gateway.clone(), config.tls.is_enabled());
     let node = tokio::select! {
-        started = Node::start(config, platform) => started.map_err(|error| Failure::new(error_chain(&error)))?,
+        started = Node::start(config.clone(), platform) => started.map_err(|error| Failure::new(error_chain(&error)))?,
         _ = interrupt.recv() => return Ok(()),
         _ = terminate.recv() => return Ok(()),
         () = stdin_closed(args.until_stdin_closes) => return Ok(()),
     };
-    let gateways = gateway::node::start(&node, &gateway_config, has_tls).await?;
+    let gateways = gateway::node::start(&node, &config.gateway, config.tls.is_enabled()).await?;
+    gateways.serve_console_of(&node, &config, args.until_stdin_closes).await?;
     let why = tokio::select! {
         _ = interrupt.recv() => "interrupted",
         _ = terminate.recv() => "terminated",

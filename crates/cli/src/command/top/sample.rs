@@ -6,6 +6,7 @@ use phalanx_client::{Admin, Error, QueueOrder, QueueStats, QueueStatsQuery, Queu
 
 use crate::args::TopOrder;
 use crate::cluster_view::ClusterView;
+use phalanx_console::cluster::ClusterView;
 
 /// Rows that are asked for: as many as a page may have.
 const ROWS_MAX: u32 = 1_000;

@@ -229,7 +229,7 @@ impl Screen {
 }
 
 impl GroupRow {
-    fn of(view: crate::cluster_view::GroupView) -> Self {
+    fn of(view: phalanx_console::cluster::GroupView) -> Self {
         let silent = view.silent.iter().map(|node| format!("node {node} is silent"));
         let unsound = view.unhealthy.iter().map(|(node, state)| format!("node {node} {state}"));
         let troubles: Vec<String> = unsound.chain(silent).collect();
@@ -297,7 +297,7 @@ mod tests {
     use phalanx_client::QueueTotals;
 
     use super::*;
-    use crate::cluster_view::tests::{cluster_view, group, view};
+    use phalanx_console::cluster::samples::{cluster_view, group, view};
 
     /// A queue that had 7 messages a second in the last minute.
     fn info(name: &str, uid: u64, waiting: u64, sent_total: u64) -> QueueStats {

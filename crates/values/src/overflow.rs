@@ -44,6 +44,15 @@ impl From<WhenFull> for Overflow {
     }
 }
 
+impl std::str::FromStr for WhenFull {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        ValueEnum::from_str(text, true)
+            .map_err(|_| "expected reject, drop-oldest or dead-letter-oldest".to_owned())
+    }
+}
+
 impl std::fmt::Display for WhenFull {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::output::millis;
-use crate::values::parse;
+use crate::format::millis;
+use crate::parse;
 
 /// A duration in ms. In a file: `"30s"`, or a number of seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ impl From<DurationArg> for Duration {
 }
 
 /// A duration that 0 switches off.
-pub(crate) fn unless_zero(span: Option<DurationArg>) -> Option<Duration> {
+pub fn unless_zero(span: Option<DurationArg>) -> Option<Duration> {
     span.filter(|span| span.0 != 0).map(Duration::from)
 }
 
@@ -93,21 +93,21 @@ impl std::fmt::Display for SizeArg {
 }
 
 /// A setting as text; `None` is its default.
-pub(crate) fn or_default<T: std::fmt::Display>(value: Option<T>, default: T) -> String {
+pub fn or_default<T: std::fmt::Display>(value: Option<T>, default: T) -> String {
     value.map_or_else(|| format!("{default} (default)"), |value| value.to_string())
 }
 
 /// A duration after which something is deleted, as text; `None` is never, the default.
-pub(crate) fn or_never(span: Option<DurationArg>) -> String {
+pub fn or_never(span: Option<DurationArg>) -> String {
     span.map_or_else(|| "never (default)".to_owned(), |span| span.to_string())
 }
 
 /// A setting as text that is not set by default.
-pub(crate) fn or_none<T: std::fmt::Display>(value: Option<T>) -> String {
+pub fn or_none<T: std::fmt::Display>(value: Option<T>) -> String {
     value.map_or_else(|| "none (default)".to_owned(), |value| value.to_string())
 }
 
 /// A condition as text; an empty one is met by all messages, the default.
-pub(crate) fn or_any(condition: &str) -> String {
+pub fn or_any(condition: &str) -> String {
     if condition.is_empty() { "any (default)".to_owned() } else { condition.to_owned() }
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use phalanx_client::{Backoff, Growth};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::output::millis;
-use crate::resources::DurationArg;
-use crate::values::parse::duration_ms;
+use crate::format::millis;
+use crate::parse::duration_ms;
+use crate::units::DurationArg;
 
 /// Longest delay of a back-off that sets no `max`, ms. The text form leaves it out.
 const MAX_DEFAULT_MS: u64 = 12 * 3_600_000;

@@ -1,0 +1,280 @@
+//! Sends selected messages back, moves, redrives or deletes them: first the count, then a job.
+
+use std::time::{Duration, SystemTime};
+
+use maud::{Markup, html};
+use phalanx_client::{AccessAction, MessageState, QueueInfo, Selection, SelectionAction};
+use phalanx_values::parse;
+use tokio::time::Instant;
+
+use super::{Confirmation, Done, check_name_field, name_field, seen_field, text_field};
+use crate::html::command::ShellCommand;
+use crate::html::text::{listed, messages, span, thousands, unix_ms};
+use crate::html::widgets::name;
+use crate::queue_facts::{count_in, subscription_names};
+use crate::selection::MessageSearch;
+use crate::web::error::{PageError, PageResult};
+use crate::web::link::Link;
+use crate::web::params::Choice;
+use crate::web::permissions::Permissions;
+use crate::web::reply::Reply;
+use crate::web::request::PageRequest;
+
+/// The count stops after this time, and the page says "at least".
+const COUNT_TIME_MAX: Duration = Duration::from_secs(3);
+/// Messages a second that go back to consumers unless the person says otherwise. They have failed before.
+const RATE_DEFAULT: &str = "100";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum JobKind {
+    SendBack,
+    Move,
+    Redrive,
+    Delete,
+}
+
+const KINDS: [Choice<JobKind>; 4] = [
+    ("back", "Send back", JobKind::SendBack),
+    ("move", "Move", JobKind::Move),
+    ("redrive", "Redrive", JobKind::Redrive),
+    ("delete", "Delete", JobKind::Delete),
+];
+
+/// A job, as the address and the form describe it.
+struct JobPlan<'a> {
+    request: &'a PageRequest,
+    kind: JobKind,
+    verb: &'static str,
+    search: MessageSearch,
+    sequences: Vec<u64>,
+    is_subscription: bool,
+    /// When it was counted. "In the last hour" means the same for the count and for the job.
+    counted_at: SystemTime,
+}
+
+/// Selected messages.
+#[derive(Default)]
+struct SelectionCount {
+    count: u64,
+    /// More may match.
+    is_partial: bool,
+}
+
+pub async fn ask(request: &PageRequest) -> PageResult<Confirmation> {
+    let (plan, queue) = (JobPlan::of(request).await?, request.name());
+    let (info, permissions) =
+        tokio::join!(request.admin.queue_info(queue), Permissions::read(request, queue));
+    let (info, missing) = (info?, permissions.lacks(AccessAction::Manage));
+    let counted = match request.params.seen("count") {
+        Some(count) => SelectionCount { count, is_partial: request.params.seen("partial") == Some(1) },
+        None if missing.is_some() => SelectionCount { count: 0, is_partial: true },
+        None => plan.count(&info).await?,
+    };
+    let amount = format!("{}{}", if counted.is_partial { "at least " } else { "" }, messages(counted.count));
+    let content = html! {
+        (plan.explanation(&amount, &info))
+        (seen_field(request, "uid", info.queue.uid))
+        (seen_field(request, "end", info.next_sequence))
+        (seen_field(request, "counted-at", unix_ms(plan.counted_at)))
+        (seen_field(request, "count", counted.count))
+        (seen_field(request, "partial", counted.is_partial.into()))
+        div.fields {
+            @if plan.kind == JobKind::Move { (text_field(request, "to", "To the queue or topic", "", "")) }
+            (text_field(
+                request,
+                "rate",
+                "Messages a second",
+                plan.rate_text(),
+                "Empty: as fast as the cluster can.",
+            ))
+        }
+        p #estimate.quiet {
+            @if let Ok(Some(rate)) = plan.rate() {
+                "That takes about " (span(Duration::from_secs(counted.count.div_ceil(rate.into())))) ". "
+            }
+            "You can stop it at any time. The job goes on if you close this page."
+        }
+        @if plan.needs_name() { (name_field(queue)) }
+    };
+    Ok(Confirmation {
+        section: "queues",
+        title: format!("{} messages of {queue}", plan.verb),
+        content,
+        command: plan.command(),
+        button: format!("{} {amount}", plan.verb),
+        is_destructive: plan.kind == JobKind::Delete,
+        missing,
+        back: plan.list(),
+    })
+}
+
+pub async fn start_job(request: &PageRequest) -> PageResult<Done> {
+    let (plan, params) = (JobPlan::of(request).await?, &request.params);
+    if plan.needs_name() {
+        check_name_field(request, request.name())?;
+    }
+    let (doing, action) = match (plan.kind, params.typed("to")) {
+        (JobKind::SendBack, _) => ("Sending back from", SelectionAction::MoveBack),
+        (JobKind::Move, "") => {
+            return Err(PageError::Input("Name the queue or topic to move them to.".into()));
+        }
+        (JobKind::Move, target) => {
+            // A mistyped name is better refused here, in the form, than by a job that fails.
+            request.admin.topology(target).await?;
+            ("Moving from", SelectionAction::Move(target.to_owned()))
+        }
+        (JobKind::Redrive, _) => ("Redriving in", SelectionAction::Redrive),
+        (JobKind::Delete, _) => ("Deleting from", SelectionAction::Delete),
+    };
+    let admin = request.admin.only_uid(params.required_number("uid")?);
+    let end = params.required_number("end")?;
+    let expected = params.seen("count").filter(|_| params.seen("partial") == Some(0));
+    // Old messages change their state, too: more of them may be parked by now.
+    if let Some(expected) = expected.filter(|_| plan.selection().parked || plan.selection().state.is_some()) {
+        let now = plan.count_before(end).await?.count;
+        if now > expected {
+            return Err(PageError::Stale(format!("Nothing was changed: by now, {} fit.", messages(now))));
+        }
+    }
+    let job = admin.run_on_selection(request.name(), plan.selection(), action).await?;
+    // Messages that came after the count are none of those that the person agreed to.
+    let job = job.before_sequence(end);
+    let job = if let Some(rate) = plan.rate()? { job.rate(rate) } else { job };
+    request.console.jobs.start_on_selection(request, doing, expected, job)?;
+    Ok(Done { notice: None, next: request.link_to("queue", request.name()) })
+}
+
+pub async fn stop_job(request: &PageRequest) -> PageResult {
+    let job = request.console.jobs.stop(request, request.params.required_number("id")?);
+    let job = job.ok_or_else(|| PageError::Input("This console does not know that job any more.".into()))?;
+    Ok(Reply::Redirect(Link::to("activity").with("ns", job.namespace)))
+}
+
+impl<'a> JobPlan<'a> {
+    async fn of(request: &'a PageRequest) -> PageResult<Self> {
+        let params = &request.params;
+        let (_, verb, kind) = *params.choice("do", &KINDS)?;
+        let counted_at = params.seen("counted-at").map(Duration::from_millis);
+        let counted_at =
+            counted_at.and_then(|ms| SystemTime::UNIX_EPOCH.checked_add(ms)).unwrap_or(request.now);
+        let sequences = params.all("seq").map(parse::count).collect::<Result<_, _>>();
+        let sequences = sequences.map_err(|why| PageError::Input(format!("seq: {why}.")))?;
+        let (search, is_subscription) =
+            (MessageSearch::of(params, counted_at)?, subscription_names(request).await?.is_some());
+        Ok(Self { request, kind, verb, search, sequences, is_subscription, counted_at })
+    }
+
+    fn selection(&self) -> Selection {
+        let selection = Selection { sequences: self.sequences.clone(), ..self.search.selection() };
+        // A subscription shares all other messages with its topic.
+        let only_parked = self.kind == JobKind::Redrive || self.is_subscription;
+        Selection { parked: selection.parked || only_parked, ..selection }
+    }
+
+    /// Deleting all that a search has found asks for the name, as a purge does.
+    fn needs_name(&self) -> bool {
+        self.kind == JobKind::Delete && self.sequences.is_empty()
+    }
+
+    fn rate_text(&self) -> &'a str {
+        let default = if self.kind == JobKind::Delete { "" } else { RATE_DEFAULT };
+        self.request.params.get("rate").unwrap_or(default).trim()
+    }
+
+    fn rate(&self) -> PageResult<Option<u32>> {
+        let read = |text| u32::try_from(parse::count(text).ok()?).ok().filter(|rate| *rate > 0);
+        let wrong = || PageError::Input("Messages a second: expected a whole number, at least 1.".into());
+        Some(self.rate_text())
+            .filter(|text| !text.is_empty())
+            .map(|text| read(text).ok_or_else(wrong))
+            .transpose()
+    }
+
+    async fn count(&self, info: &QueueInfo) -> PageResult<SelectionCount> {
+        let selection = self.selection();
+        let state = if selection.parked { Some(MessageState::Parked) } else { selection.state };
+        let is_contradiction = selection.parked && selection.state.is_some();
+        if state == Some(MessageState::Leased) || is_contradiction {
+            return Ok(SelectionCount::default());
+        }
+        if self.sequences.is_empty() && !self.search.has_conditions() {
+            let count = if state.is_some() { count_in(info, state) } else { info.ready + info.parked };
+            return Ok(SelectionCount { count, is_partial: false });
+        }
+        self.count_before(info.next_sequence).await
+    }
+
+    async fn count_before(&self, end_sequence: u64) -> PageResult<SelectionCount> {
+        let job = self.request.admin.run_on_selection(
+            self.request.name(),
+            self.selection(),
+            SelectionAction::Count,
+        );
+        let (mut job, started) = (job.await?.before_sequence(end_sequence), Instant::now());
+        let mut count = 0;
+        while let Some(progress) = job.next().await? {
+            count = progress.chosen;
+            if started.elapsed() > COUNT_TIME_MAX {
+                return Ok(SelectionCount { count, is_partial: true });
+            }
+        }
+        Ok(SelectionCount { count, is_partial: false })
+    }
+
+    fn explanation(&self, amount: &str, info: &QueueInfo) -> Markup {
+        let conditions = self.search.describe();
+        html! {
+            p {
+                (self.verb) " " b { (amount) } " of " (name(self.request.name()))
+                @match self.kind {
+                    JobKind::SendBack => ", each to the queue that it came from.",
+                    JobKind::Move => ", in their order.",
+                    JobKind::Redrive => ": parked ones are delivered again, as if for the first time.",
+                    JobKind::Delete => " for good.",
+                }
+                @if info.leased > 0 {
+                    " The queue has " (thousands(info.leased))
+                    " in flight. They stay, unless they are returned "
+                    "before the job reaches them."
+                }
+            }
+            @if !conditions.0.is_empty() || !self.sequences.is_empty() {
+                ul {
+                    (conditions)
+                    @if !self.sequences.is_empty() { li { "Sequences: " (listed(&self.sequences)) } }
+                }
+            }
+        }
+    }
+
+    fn command(&self) -> ShellCommand {
+        let words = match self.kind {
+            JobKind::SendBack | JobKind::Move => "queue move",
+            JobKind::Redrive => "queue redrive",
+            JobKind::Delete => "queue delete-messages",
+        };
+        let command = self.request.command(words).argument(self.request.name());
+        let command = self.sequences.iter().fold(command, ShellCommand::argument);
+        let command = match self.kind {
+            JobKind::SendBack => command.flag("back", true),
+            JobKind::Move => command.option(
+                "to",
+                Some(self.request.params.typed("to")).filter(|to| !to.is_empty()).unwrap_or("NAME"),
+            ),
+            JobKind::Redrive => command,
+            JobKind::Delete => command.flag("all", self.selection() == Selection::default()),
+        };
+        let needs_parked =
+            self.kind != JobKind::Redrive && self.selection().parked && self.search.state.2.is_none();
+        let rate = self.rate().ok().flatten().map(|rate| rate.to_string());
+        self.search
+            .add_to_command(command)
+            .flag("parked", needs_parked)
+            .option("rate", rate.unwrap_or_default())
+    }
+
+    /// The list of the messages that it is about.
+    fn list(&self) -> Link {
+        self.search.add_to_link(self.request.link_to("messages", self.request.name()))
+    }
+}

@@ -1,0 +1,173 @@
+//! What changes something. Each change has two functions: one says what will happen, with the command that
+//! does the same, and one does it. Both have the same address; `GET` asks, and `POST` does.
+//!
+//! What the change is about stands in the query. The form has what people type, and the uid or version that
+//! they saw.
+
+pub mod access;
+pub mod cluster;
+pub mod messages;
+pub mod policy;
+pub mod queue;
+pub mod queue_settings;
+pub mod schedule;
+pub mod send;
+mod settings_form;
+pub mod subscription;
+
+use futures::future::BoxFuture;
+use http::StatusCode;
+use maud::{Markup, html};
+
+use crate::html::command::ShellCommand;
+use crate::html::text::Visible;
+use crate::html::widgets::{Tone, banner, name, refused_button};
+use crate::web::error::{PageError, PageResult, sentence};
+use crate::web::link::Link;
+use crate::web::permissions::MissingRight;
+use crate::web::reply::{Page, Reply};
+use crate::web::request::{PageRequest, part};
+
+/// A page on which nothing has happened yet.
+pub struct Confirmation {
+    pub section: &'static str,
+    pub title: String,
+    /// What will happen, and the fields of the form.
+    pub content: Markup,
+    pub command: ShellCommand,
+    pub button: String,
+    /// It cannot be undone.
+    pub is_destructive: bool,
+    pub missing: MissingRight,
+    /// Where one comes from, and where one can see whether it has happened.
+    pub back: Link,
+}
+
+/// What a change has done, and the page to go on with.
+pub struct Done {
+    /// `None`: the line of a job says it.
+    pub notice: Option<Markup>,
+    pub next: Link,
+}
+
+impl Done {
+    pub fn new(notice: Markup, next: Link) -> Self {
+        Self { notice: Some(notice), next }
+    }
+}
+
+pub async fn ask(request: &PageRequest, confirmation: BoxFuture<'_, PageResult<Confirmation>>) -> PageResult {
+    Ok(render(request, confirmation.await?, None).into())
+}
+
+pub async fn run(
+    request: &PageRequest,
+    confirmation: BoxFuture<'_, PageResult<Confirmation>>,
+    change: BoxFuture<'_, PageResult<Done>>,
+) -> PageResult {
+    // The script of the page asks which command the fields stand for.
+    if request.params.get("preview").is_some() {
+        return ask(request, confirmation).await;
+    }
+    let outcome = change.await;
+    request.viewer.forget_reads().await;
+    let error = match outcome {
+        Ok(Done { notice, next }) => {
+            let notice =
+                notice.map(|text| html! { div role="status" { (banner(Tone::Well, text, html! {})) } });
+            let id = notice.map(|notice| request.console.notices.add(notice));
+            return Ok(Reply::Redirect(next.with("notice", id.unwrap_or_default())));
+        }
+        Err(error) => error,
+    };
+    let confirmation = part(async { Ok(confirmation.await) }).await.and_then(|made| made);
+    match (&error, confirmation) {
+        (PageError::Cluster(cause), confirmation) if cause.is_outcome_unknown() => {
+            let back =
+                confirmation.map_or_else(|_| request.link("activity"), |confirmation| confirmation.back);
+            Ok(unknown_outcome(&cause.to_string(), &back).into())
+        }
+        // The form comes back with what was typed.
+        (_, Ok(confirmation)) => Ok(render(request, confirmation, Some(&error)).into()),
+        (_, Err(_)) => Err(error),
+    }
+}
+
+/// Neither an error nor a success, and without a button that repeats it.
+fn unknown_outcome(cause: &str, back: &Link) -> Page {
+    let look = html! { a.button.primary href=(back) { "Look" } };
+    let content = html! {
+        h1 { "It may have happened" }
+        (banner(
+            Tone::Warning,
+            html! { "The answer of the cluster was lost. Look before you repeat it." },
+            look,
+        ))
+        p.quiet { (Visible(&sentence(cause))) }
+    };
+    Page { status: StatusCode::GATEWAY_TIMEOUT, ..Page::new("", "It may have happened", content) }
+}
+
+fn render(request: &PageRequest, confirmation: Confirmation, error: Option<&PageError>) -> Page {
+    let Confirmation { section, title, content, command, button, is_destructive, missing, back } =
+        confirmation;
+    let content = html! {
+        h1 { (Visible(&title)) }
+        @if let Some(error) = error { div role="alert" { (error.banner()) } }
+        form #change.card.form method="post" action=(request.here()) autocomplete="off" {
+            (content)
+            (command)
+            div.row {
+                @if error.is_some_and(PageError::is_stale) {
+                    a.button.primary href=(request.here()) { "Start again with how it is now" }
+                } @else if let Some(right) = missing { (refused_button(&button, right)) } @else {
+                    button class=(if is_destructive { "danger" } else { "primary" }) { (button) }
+                }
+                a.button href=(back) { "Cancel" }
+            }
+        }
+    };
+    Page { status: error.map_or(StatusCode::OK, PageError::status), ..Page::new(section, title, content) }
+}
+
+/// A field with what was typed into it, or else with `initial`.
+fn text_field(request: &PageRequest, field: &str, label: &str, initial: &str, hint: &str) -> Markup {
+    html! {
+        label {
+            (label)
+            input name=(field) value=(request.params.get(field).unwrap_or(initial)) autocapitalize="none"
+                spellcheck="false";
+            @if !hint.is_empty() { small { (hint) } }
+        }
+    }
+}
+
+/// A field for several lines. HTML drops the first line break of it.
+fn text_area(request: &PageRequest, field: &str, label: &str, initial: &str, rows: usize) -> Markup {
+    let text = request.params.get(field).unwrap_or(initial);
+    html! { label { (label) textarea name=(field) rows=(rows) spellcheck="false" { "\n" (text) } } }
+}
+
+/// Carries what the person saw, such as a uid, through the form and through its repetitions.
+fn seen_field(request: &PageRequest, field: &str, current: u64) -> Markup {
+    html! { input type="hidden" name=(field) value=(request.params.seen(field).unwrap_or(current)); }
+}
+
+/// Asks for the name of what will be lost.
+fn name_field(expected: &str) -> Markup {
+    html! {
+        label {
+            span { "Type " (name(expected)) " to confirm" }
+            input name="confirm" required autocapitalize="none" spellcheck="false";
+        }
+    }
+}
+
+/// A name with hidden characters can be typed as the page shows it.
+fn check_name_field(request: &PageRequest, expected: &str) -> PageResult<()> {
+    let shown = crate::html::text::escape(expected.as_bytes(), false);
+    if [expected.trim(), shown.trim()].contains(&request.params.typed("confirm")) {
+        return Ok(());
+    }
+    Err(PageError::Input(format!("Nothing was changed. Type {expected} to confirm.")))
+}

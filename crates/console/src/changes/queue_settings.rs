@@ -1,0 +1,92 @@
+//! Creates a queue, and changes the settings of a queue or a subscription.
+
+use maud::html;
+use phalanx_client::{AccessAction, Error, Queue, QueueSettings, Subscription};
+use phalanx_values::shared_settings::subscription_settings;
+
+use super::settings_form::SettingsForm;
+use super::{Confirmation, Done, seen_field, text_field};
+use crate::html::widgets::name;
+use crate::queue_facts::subscription_names;
+use crate::settings::{SETTINGS, settings_of};
+use crate::web::error::PageResult;
+use crate::web::permissions::Permissions;
+use crate::web::request::PageRequest;
+
+pub async fn ask_create(request: &PageRequest) -> PageResult<Confirmation> {
+    let none = QueueSettings::default();
+    let form = SettingsForm { request, settings: SETTINGS.iter().collect(), current: &none, policies: None };
+    let queue = Some(request.params.typed("new-name")).filter(|name| !name.is_empty());
+    Ok(Confirmation {
+        section: "queues",
+        title: "Create a queue".to_owned(),
+        content: html! { (text_field(request, "new-name", "Name", "", "")) (form.fields(None)) },
+        command: form.add_all(request.command("queue create").argument(queue.unwrap_or("NAME"))),
+        button: "Create".to_owned(),
+        is_destructive: false,
+        // The right depends on the name, which is not known yet.
+        missing: None,
+        back: request.link("queues"),
+    })
+}
+
+pub async fn create(request: &PageRequest) -> PageResult<Done> {
+    let (queue, none) = (request.params.typed("new-name"), QueueSettings::default());
+    let form = SettingsForm { request, settings: SETTINGS.iter().collect(), current: &none, policies: None };
+    request.admin.create_queue(queue, form.read()?).await?;
+    Ok(Done::new(html! { (name(queue)) " is ready." }, request.link_to("queue", queue)))
+}
+
+pub async fn ask_update(request: &PageRequest) -> PageResult<Confirmation> {
+    let queue = request.name();
+    let subscription = subscription_names(request).await?;
+    let owner = subscription.map_or(queue, |(topic, _)| topic);
+    let (info, permissions) =
+        tokio::join!(request.admin.queue_info(queue), Permissions::read(request, owner));
+    let info = info?;
+    let form = form_of(request, &info.queue, subscription.is_some());
+    let command = match subscription {
+        Some((topic, name)) => request.command("subscription update").argument(topic).argument(name),
+        None => request.command("queue update").argument(queue),
+    };
+    Ok(Confirmation {
+        section: "queues",
+        title: format!("Change {queue}"),
+        content: html! {
+            (seen_field(request, "uid", info.queue.uid))
+            (seen_field(request, "version", info.queue.version))
+            (form.fields(request.params.get("first")))
+        },
+        command: form.add_changes(command),
+        button: "Save".to_owned(),
+        is_destructive: false,
+        missing: permissions.lacks(AccessAction::Manage),
+        back: request.link_to("queue", queue),
+    })
+}
+
+pub async fn update(request: &PageRequest) -> PageResult<Done> {
+    let (queue, version) = (request.name(), Some(request.params.required_number("version")?));
+    let admin = request.admin.only_uid(request.params.required_number("uid")?);
+    let (current, subscription) = (admin.queue_info(queue).await?.queue, subscription_names(request).await?);
+    let wanted = form_of(request, &current, subscription.is_some()).read()?;
+    if let Some((topic, name)) = subscription {
+        let own = find_subscription(request, topic, name).await?.settings;
+        let settings = subscription_settings(&wanted, own.pattern, own.filter, own.latest_only);
+        admin.update_subscription(topic, name, settings, version).await?;
+    } else {
+        admin.update_queue(queue, wanted, version).await?;
+    }
+    Ok(Done::new(html! { "The settings of " (name(queue)) " are saved." }, request.link_to("queue", queue)))
+}
+
+fn form_of<'a>(request: &'a PageRequest, queue: &'a Queue, is_subscription: bool) -> SettingsForm<'a> {
+    let settings = settings_of(is_subscription).collect();
+    SettingsForm { request, settings, current: &queue.settings, policies: Some(&queue.policies) }
+}
+
+async fn find_subscription(request: &PageRequest, topic: &str, name: &str) -> Result<Subscription, Error> {
+    let all = request.admin.list_subscriptions(topic).await?;
+    let found = all.into_iter().find(|subscription| subscription.name == name);
+    found.ok_or_else(|| Error::QueueNotFound { message: format!("no subscription {name:?}") })
+}

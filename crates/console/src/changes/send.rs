@@ -1,0 +1,159 @@
+//! Sends one message: a new one, or a corrected one in place of one that has failed.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use maud::html;
+use phalanx_client::{AccessAction, Id, Message};
+
+use super::{Confirmation, Done, seen_field, text_area, text_field};
+use crate::html::text::{excerpt, thousands};
+use crate::html::widgets::name;
+use crate::pages::message::read_message;
+use crate::queue_facts::{DEAD_LETTER_HEADER, DeadLetterOrigin};
+use crate::web::error::{PageError, PageResult};
+use crate::web::permissions::Permissions;
+use crate::web::request::PageRequest;
+
+/// Largest body that a form takes, bytes.
+pub const EDITABLE_BYTES_MAX: usize = 256 * 1024;
+const TOPIC_HINT: &str = "A topic without retention drops a message that no subscription takes.";
+
+pub async fn ask_send(request: &PageRequest) -> PageResult<Confirmation> {
+    let (target, params) = (request.name(), &request.params);
+    let is_topic = params.text("kind") == "topic";
+    let content = html! {
+        // The same form, sent twice, stores one message.
+        input type="hidden" name="request-id" value=(request.client.random_id());
+        (text_area(request, "body", "Body", "", 8))
+        div.fields {
+            @if is_topic { (text_field(request, "routing-key", "Routing key", "", "")) }
+            (text_field(request, "key", "Ordering key", "", ""))
+            (text_field(request, "content-type", "Content type", "", ""))
+        }
+        (text_area(request, "headers", "Headers, one a line: name=value", "", 3))
+    };
+    let command = request.command("send").argument(target).argument(typed_body(request, false));
+    let fields = [("routing-key", "routing-key"), ("group", "key"), ("content-type", "content-type")];
+    let command =
+        fields.iter().fold(command, |command, (flag, field)| command.option(flag, params.typed(field)));
+    let headers = headers(params.text("headers")).unwrap_or_default();
+    Ok(Confirmation {
+        section: if is_topic { "topics" } else { "queues" },
+        title: format!("Send a message to {target}"),
+        content,
+        command: headers
+            .iter()
+            .fold(command, |command, (name, value)| command.option("header", format!("{name}={value}"))),
+        button: "Send".to_owned(),
+        is_destructive: false,
+        missing: Permissions::read(request, target).await.lacks(AccessAction::Send),
+        back: request.link_to(if is_topic { "topic" } else { "messages" }, target),
+    })
+}
+
+pub async fn send(request: &PageRequest) -> PageResult<Done> {
+    let (target, params) = (request.name(), &request.params);
+    let id: Id =
+        params.text("request-id").parse().map_err(|_| PageError::Input("The form is not whole.".into()))?;
+    let mut message = Message::new(typed_body(request, false))
+        .group(params.typed("key").to_owned())
+        .routing_key(params.typed("routing-key"))
+        .content_type(params.typed("content-type"));
+    message.headers =
+        headers(params.text("headers"))?.into_iter().map(|(name, value)| (name, value.into())).collect();
+    let sent = request.client.send_with_id(target, [message], id).await?;
+    let (sequence, matched) = sent.first().map_or((0, 0), |sent| (sent.sequence, sent.matched));
+    if params.text("kind") == "topic" {
+        let notice =
+            html! { "The message is published. Subscriptions and bindings that take it: " (matched) "." };
+        return Ok(Done::new(notice, request.link_to("topic", target)));
+    }
+    let notice = html! { "The message is stored in " (name(target)) " as number " (thousands(sequence)) "." };
+    Ok(Done::new(notice, request.link_to("messages", target)))
+}
+
+pub async fn ask_edit(request: &PageRequest) -> PageResult<Confirmation> {
+    let (queue, sequence) = (request.name(), request.params.required_number("open")?);
+    let (info, permissions) =
+        tokio::join!(request.admin.queue_info(queue), Permissions::read(request, queue));
+    let (old, body) = editable(request, sequence).await?;
+    let origin = DeadLetterOrigin::of(&old).map_or_else(|| queue.to_owned(), |origin| origin.queue);
+    let new_body =
+        request.params.get("body").map_or_else(|| body.clone(), |_| typed_body(request, body.contains('\r')));
+    let content = html! {
+        p {
+            "The new message is sent and the old one is removed in one step. It keeps the headers and keys "
+            "of the "
+            "old one, and goes to the end of the queue."
+        }
+        (seen_field(request, "uid", info?.queue.uid))
+        (text_area(request, "body", "Body", &body, 14))
+        (text_field(request, "to", "To the queue or topic", &origin, TOPIC_HINT))
+    };
+    let command = request.command("queue replace").argument(queue).argument(sequence).argument(new_body);
+    Ok(Confirmation {
+        section: "queues",
+        title: format!("Edit message {} of {queue}", thousands(sequence)),
+        content,
+        command: command.option("to", request.params.get("to").unwrap_or(&origin).trim()),
+        button: "Send and remove the old one".to_owned(),
+        is_destructive: false,
+        missing: permissions.lacks(AccessAction::Receive),
+        back: request.link_to("messages", queue).with("open", sequence),
+    })
+}
+
+pub async fn edit(request: &PageRequest) -> PageResult<Done> {
+    let (queue, target) = (request.name(), request.params.typed("to"));
+    let sequence = request.params.required_number("open")?;
+    let (mut message, old_body) = editable(request, sequence).await?;
+    message.body = Bytes::from(typed_body(request, old_body.contains('\r')));
+    message.headers.retain(|name, _| !name.starts_with(DEAD_LETTER_HEADER));
+    // With its old id the target could take it for a duplicate, and with its old delay it would wait again.
+    let message = Message { deduplication_id: String::new(), delay: None, deliver_at: None, ..message };
+    let admin = request.admin.only_uid(request.params.required_number("uid")?);
+    admin.replace_message(queue, sequence, target, message).await?;
+    let notice = html! { "The new message was sent to " (name(target)) ", and the old one is removed." };
+    Ok(Done::new(notice, request.link_to("messages", queue)))
+}
+
+/// Whether a form gives this body back as it is. Browsers make all line breaks the same.
+pub fn is_editable(body: &[u8]) -> bool {
+    let keeps_breaks = |text: &str| !text.contains('\r') || !text.replace("\r\n", "").contains(['\r', '\n']);
+    body.len() <= EDITABLE_BYTES_MAX && !body.contains(&0) && str::from_utf8(body).is_ok_and(keeps_breaks)
+}
+
+async fn editable(request: &PageRequest, sequence: u64) -> PageResult<(Message, String)> {
+    let message =
+        read_message(request, request.name(), sequence, Some(EDITABLE_BYTES_MAX + 1)).await?.message;
+    if !is_editable(&message.body) {
+        return Err(PageError::Input("Only text of up to 256 KiB can be edited here.".into()));
+    }
+    let body = String::from_utf8_lossy(&message.body).into_owned();
+    Ok((message, body))
+}
+
+/// Browsers send each line break as CR LF, and scripts as LF.
+fn typed_body(request: &PageRequest, keeps_cr: bool) -> String {
+    let body = request.params.text("body").replace("\r\n", "\n");
+    if keeps_cr { body.replace('\n', "\r\n") } else { body }
+}
+
+/// Reads lines of `name=value` or `name: value`.
+fn headers(text: &str) -> PageResult<BTreeMap<String, String>> {
+    let header = |line: &str| match line
+        .split_once('=')
+        .filter(|(name, _)| !name.contains(": "))
+        .or(line.split_once(':'))
+    {
+        Some((name, value)) if !name.trim().is_empty() => {
+            Ok((name.trim().to_owned(), value.trim().to_owned()))
+        }
+        _ => Err(PageError::Input(format!(
+            "Headers: expected name=value, not {}.",
+            excerpt(line.as_bytes(), 40)
+        ))),
+    };
+    text.lines().filter(|line| !line.trim().is_empty()).map(header).collect()
+}

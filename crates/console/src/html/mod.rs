@@ -1,0 +1,11 @@
+//! What pages are made of. Nothing here calls the cluster, but for the few numbers of the frame.
+
+pub mod body;
+pub mod chart;
+pub mod command;
+pub mod frame;
+pub mod job_line;
+pub mod queue_table;
+pub mod text;
+pub mod topic_graph;
+pub mod widgets;

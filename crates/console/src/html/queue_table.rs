@@ -1,0 +1,103 @@
+//! Queues with their numbers, a row each.
+
+use maud::{Markup, html};
+use phalanx_client::{QueueCondition, QueueOrder, QueueStats, QueueStatsPage};
+
+use super::chart::sparkline;
+use super::text::{Visible, listed, percent, rate, span_or_none, thousands};
+use super::widgets::{Tone, banner, state, table};
+use crate::web::params::Choice;
+use crate::web::request::PageRequest;
+
+/// The columns that the rows can be ordered by. The trend stands after the third.
+pub const ORDERS: [Choice<QueueOrder>; 10] = [
+    ("name", "Name", QueueOrder::Name),
+    ("state", "State", QueueOrder::Condition),
+    ("waiting", "Waiting", QueueOrder::Waiting),
+    ("oldest", "Oldest", QueueOrder::OldestAge),
+    ("in-flight", "In flight", QueueOrder::InFlight),
+    ("parked", "Parked", QueueOrder::Parked),
+    ("sent", "Sent/s", QueueOrder::SentRate),
+    ("acked", "Acked/s", QueueOrder::AckedRate),
+    ("consumers", "Consumers", QueueOrder::Consumers),
+    ("full", "Full", QueueOrder::Fullness),
+];
+
+/// `heading` renders the head of a column. With `keeps_order`, a refresh changes the numbers of each row
+/// where it stands.
+pub fn render(
+    request: &PageRequest,
+    queues: &[QueueStats],
+    keeps_order: bool,
+    heading: impl Fn(&Choice<QueueOrder>) -> Markup,
+) -> Markup {
+    let head = html! {
+        @for (index, column) in ORDERS.iter().enumerate() {
+            (heading(column)) @if index == 2 { th { "Last hour" } }
+        }
+    };
+    let rows = html! {
+        @for queue in queues {
+            tr id=[keeps_order.then(|| format!("q{}", queue.uid))] data-live[keeps_order] {
+                td { a href=(request.link_to("queue", &queue.name)) { (Visible(&queue.name)) } }
+                td { (condition(queue)) }
+                td { (thousands(queue.waiting)) }
+                td { (sparkline(&queue.trend)) }
+                td { (span_or_none(queue.oldest_age)) }
+                td { (thousands(queue.in_flight)) }
+                td { (thousands(queue.parked)) }
+                td { (rate(queue.sent_per_second)) }
+                td { (rate(queue.acked_per_second)) }
+                td { (queue.consumers) }
+                td { (percent(queue.fullness)) }
+            }
+        }
+    };
+    table("Queues", "queues n3", head, rows)
+}
+
+pub fn condition(queue: &QueueStats) -> Markup {
+    let word = match queue.condition {
+        QueueCondition::Well => "well",
+        QueueCondition::DeadLetters => "dead letters",
+        QueueCondition::Parked => "parked",
+        QueueCondition::FallingBehind => "falling behind",
+        QueueCondition::Stalled => "stalled",
+        QueueCondition::NoConsumer => "no consumer",
+        QueueCondition::NearlyFull if queue.fullness >= 1.0 => "full",
+        QueueCondition::NearlyFull => "nearly full",
+        _ => "in trouble",
+    };
+    state(tone(queue.condition), word)
+}
+
+pub fn tone(condition: QueueCondition) -> Tone {
+    match condition {
+        QueueCondition::Well => Tone::Well,
+        QueueCondition::Stalled | QueueCondition::NoConsumer | QueueCondition::NearlyFull => Tone::Bad,
+        _ => Tone::Warning,
+    }
+}
+
+/// Says so if the numbers are not those of all queues.
+pub fn gaps(page: &QueueStatsPage) -> Markup {
+    html! {
+        div #gaps data-live {
+            @if !page.missing_shards.is_empty() {
+                @let shards = if page.missing_shards.len() == 1 { "shard" } else { "shards" };
+                @let text = html! {
+                    "The queues of " (shards) " " (listed(&page.missing_shards))
+                    " are missing here: no leader answered for them."
+                };
+                (banner(Tone::Warning, text, html! {}))
+            }
+            @if page.is_estimate {
+                p.quiet {
+                    "A node runs an older version. Until it is upgraded, only 500 queues have numbers, and "
+                    "rates "
+                    "begin when a page is opened."
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The web console: pages for operators, rendered as HTML from calls of `phalanx-client`.
+//!
+//! | Folder | What belongs there |
+//! |---|---|
+//! | `web/` | from an HTTP request to a page: routes, guards against other sites, sessions, links |
+//! | `pages/` | what only reads: a file for each page |
+//! | `changes/` | what changes something: a form that says what will happen, and the function that does it |
+//! | `html/` | what pages are made of: frame, charts, message bodies, numbers and times |
+//! | [`cluster`] | the state of nodes and shards, and what is wrong with it. `phalanx check` uses it, too |
+//!
+//! Invariants: a `GET` changes nothing. Every call is made in the name of the person who asks. What users
+//! wrote reaches a page only as escaped text. Every address in a page is relative.
+//!
+//! This crate knows the public API, and nothing of the server behind it.
+#![deny(missing_docs)]
+
+mod changes;
+pub mod cluster;
+mod html;
+mod jobs;
+mod pages;
+mod queue_facts;
+mod selection;
+mod settings;
+mod web;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use phalanx_gateway::http::{HttpLimits, IncomingConnections, ResponseBody};
+use tokio_util::sync::CancellationToken;
+
+use crate::jobs::Jobs;
+use crate::web::notices::Notices;
+use crate::web::session::Sessions;
+pub use crate::web::session::{KeyAnnouncer, SignIn};
+
+/// A browser opens six connections. A form has at most one message body, which takes three times its size.
+const LIMITS: HttpLimits = HttpLimits { connections: 512, body_bytes: 4 << 20, memory_bytes: 64 << 20 };
+
+/// How a console presents itself.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ConsoleOptions {
+    /// Name of the cluster for people, shown on every page.
+    pub cluster_name: String,
+    /// Tells the session cookie from those of other consoles: browsers share cookies between the ports of a
+    /// host. Letters, digits and `-`.
+    pub instance: String,
+    /// Whether browsers connect with TLS.
+    pub is_tls: bool,
+    /// The `phalanx` context that the commands on the pages name; empty: none.
+    pub context: String,
+    /// The address that those commands name if there is no context.
+    pub server: String,
+}
+
+/// The console of one cluster. Clones share sessions and jobs.
+#[derive(Clone)]
+pub struct Console(Arc<ConsoleState>);
+
+struct ConsoleState {
+    options: ConsoleOptions,
+    sessions: Sessions,
+    jobs: Jobs,
+    notices: Notices,
+    shutdown: CancellationToken,
+}
+
+impl Console {
+    /// A console whose listener and jobs end at `shutdown`.
+    #[must_use]
+    pub fn new(options: ConsoleOptions, sign_in: SignIn, shutdown: CancellationToken) -> Self {
+        let (sessions, jobs) = (Sessions::new(sign_in, &options), Jobs::new(shutdown.clone()));
+        Self(Arc::new(ConsoleState { options, sessions, jobs, notices: Notices::default(), shutdown }))
+    }
+
+    /// Serves browsers until the shutdown.
+    pub async fn serve(self, incoming: IncomingConnections) {
+        let shutdown = self.0.shutdown.clone();
+        let service = move |request| {
+            let console = self.clone();
+            async move { console.respond(request).await.map(ResponseBody::from) }
+        };
+        phalanx_gateway::http::serve(incoming, service, LIMITS, shutdown).await;
+    }
+
+    /// Answers one request.
+    pub fn respond(&self, request: Request<Bytes>) -> futures::future::BoxFuture<'_, Response<Bytes>> {
+        Box::pin(web::respond(&self.0, request))
+    }
+}

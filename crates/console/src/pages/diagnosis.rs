@@ -1,0 +1,238 @@
+//! What is wrong, in sentences, each with the button that helps. Pure.
+
+use std::time::Duration;
+
+use maud::{Markup, html};
+use phalanx_client::{QueueCondition, QueueStats};
+
+use crate::cluster::{ClusterTrouble, ClusterView, group_name};
+use crate::html::queue_table::tone;
+use crate::html::text::{Visible, counted, listed, messages, messages_wait, minute, percent, rate, span};
+use crate::html::widgets::{Tone, banner, button, queue_link};
+use crate::web::error::sentence;
+use crate::web::link::Link;
+use crate::web::request::PageRequest;
+
+/// Log entries that a replica may be behind. Under load it is always some.
+const LAG_ENTRIES_MAX: u64 = 10_000;
+/// A queue that will be full later than this is not said to fill up.
+const FORECAST_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+
+/// Something that needs a person.
+pub struct Finding {
+    pub tone: Tone,
+    /// One sentence, without numbers that change each second: screen readers announce each change of it.
+    pub headline: Markup,
+    /// Further sentences.
+    pub details: Markup,
+    pub help: (&'static str, Link),
+}
+
+impl Finding {
+    pub fn banner(&self, is_first: bool) -> Markup {
+        let help = button(self.help.0, &self.help.1, if is_first { "primary" } else { "" }, None);
+        banner(self.tone, html! { (self.headline) " " (self.details) }, help)
+    }
+}
+
+/// The worst first.
+pub fn of_cluster(request: &PageRequest, cluster: &ClusterView) -> Vec<Finding> {
+    let stopped = cluster.stopped_groups();
+    let mut findings: Vec<Finding> = Vec::new();
+    if !stopped.is_empty() {
+        let groups = if stopped.len() == cluster.status.placements.len() {
+            "no shard has a leader".to_owned()
+        } else {
+            let verb = if stopped.len() == 1 { "has" } else { "have" };
+            format!("{} {verb} no leader", listed(stopped.iter().map(|group| group_name(*group))))
+        };
+        findings.push(Finding {
+            tone: Tone::Bad,
+            headline: html! { "Queues are not served: " (groups) "." },
+            details: html! { "A shard goes on as soon as a majority of its nodes is back." },
+            help: ("Look at the cluster", request.link("cluster")),
+        });
+    }
+    let troubles = cluster.troubles(LAG_ENTRIES_MAX);
+    for trouble in &troubles {
+        let node_page = |node: u64| ("What to do", request.link("node").with("node", node));
+        let (mut headline, mut details) = (html! { (Visible(&sentence(&trouble.to_string()))) }, html! {});
+        let help = match *trouble {
+            ClusterTrouble::NoLeader { .. } => continue,
+            ClusterTrouble::NodeSilent { node } => {
+                (headline, details) = (silence(cluster, node), margin(cluster));
+                node_page(node)
+            }
+            ClusterTrouble::ReplicaUnhealthy { group, node, ref state } => {
+                // What is wrong with a node is mostly wrong with all its replicas: one finding says it.
+                let groups = groups_in_state(&troubles, node, state);
+                if groups.first() != Some(&group) {
+                    continue;
+                }
+                headline = html! { "Node " (node) " reports: " (Visible(state)) "." };
+                details = html! { "That is about " (listed(groups.into_iter().map(group_name))) "." };
+                node_page(node)
+            }
+            ClusterTrouble::ClockWrong { node, .. } | ClusterTrouble::DiskNearlyFull { node, .. } => {
+                node_page(node)
+            }
+            ClusterTrouble::ReplicaBehind { .. } => ("Look at the cluster", request.link("cluster")),
+        };
+        let is_bad = trouble.is_critical() || matches!(trouble, ClusterTrouble::DiskNearlyFull { .. });
+        findings.push(Finding {
+            tone: if is_bad { Tone::Bad } else { Tone::Warning },
+            headline,
+            details,
+            help,
+        });
+    }
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.tone));
+    findings
+}
+
+fn groups_in_state(troubles: &[ClusterTrouble], of_node: u64, in_state: &str) -> Vec<u64> {
+    let group = |trouble: &ClusterTrouble| match trouble {
+        ClusterTrouble::ReplicaUnhealthy { group, node, state } if *node == of_node && state == in_state => {
+            Some(*group)
+        }
+        _ => None,
+    };
+    troubles.iter().filter_map(group).collect()
+}
+
+pub fn silence(cluster: &ClusterView, node: u64) -> Markup {
+    html! {
+        "Node " (node)
+        @if let Some(since) = cluster.silent_since(node) { " has not answered since " (minute(since)) "." }
+        @else { " does not answer." }
+    }
+}
+
+/// How many more nodes may fail.
+pub fn margin(cluster: &ClusterView) -> Markup {
+    let margins = cluster.margins();
+    let least = margins.iter().map(|(_, margin)| *margin).min().unwrap_or(0);
+    let at_risk = margins.iter().filter(|(_, margin)| *margin == 0).count();
+    html! {
+        @match least {
+            ..0 => "Shards without a majority have stopped.",
+            0 if at_risk == margins.len() => "Others lead its shards; one more loss would stop them all.",
+            0 => {
+                "Others lead its shards; one more loss could stop " (counted(at_risk as u64, "shard")) "."
+            }
+            _ => { "Others lead its shards; " (counted(least.unsigned_abs(), "more node")) " may fail." }
+        }
+    }
+}
+
+/// Answers "is anything lost?", and says no more than the reports of the nodes show.
+pub fn reassurance(cluster: &ClusterView) -> &'static str {
+    let mut of_replicas = cluster.troubles(u64::MAX);
+    of_replicas.retain(|trouble| matches!(trouble, ClusterTrouble::ReplicaUnhealthy { .. }));
+    if of_replicas.iter().any(ClusterTrouble::is_critical) {
+        "A replica has other data than its leader."
+    } else if !cluster.stopped_groups().is_empty() {
+        "What was confirmed is safe as long as the nodes keep their disks."
+    } else if of_replicas.is_empty() {
+        "Nothing is lost, and all shards are served."
+    } else {
+        "Nothing is lost."
+    }
+}
+
+/// `None`: the queue is well.
+pub fn of_queue(request: &PageRequest, queue: &QueueStats) -> Option<Finding> {
+    let (name, waiting) = (queue_link(request, &queue.name), backlog(queue));
+    let mut help = ("Open the queue", request.link_to("queue", &queue.name));
+    let (headline, details) = match queue.condition {
+        QueueCondition::Well => return None,
+        QueueCondition::NoConsumer => {
+            let since = html! {
+                @if let Some(since) = queue.no_consumer_since {
+                    " has had no consumer since " (minute(since))
+                } @else {
+                    " has no consumer"
+                }
+            };
+            (html! { (name) (since) "." }, waiting)
+        }
+        QueueCondition::Stalled => {
+            (html! { (name) " stands still: its consumers acknowledge nothing." }, waiting)
+        }
+        QueueCondition::FallingBehind => {
+            let since = html! {
+                @if let Some(since) = queue.growing_since {
+                    " has been falling behind since " (minute(since))
+                } @else {
+                    " is falling behind"
+                }
+            };
+            let rates = html! {
+                (rate(queue.sent_per_second)) " come and " (rate(queue.acked_per_second)) " go a second. "
+            };
+            (html! { (name) (since) "." }, html! { (rates) (waiting) })
+        }
+        QueueCondition::NearlyFull if queue.fullness >= 1.0 => {
+            (html! { (name) " is full, and refuses messages." }, waiting)
+        }
+        QueueCondition::NearlyFull => (
+            html! { (name) " is nearly full." },
+            html! { "It holds " (percent(queue.fullness)) " of its limit. " (waiting) },
+        ),
+        QueueCondition::Parked => {
+            help = ("Look at them", request.link_to("messages", &queue.name).with("state", "parked"));
+            (
+                html! { (name) " has parked messages." },
+                html! { (messages(queue.parked)) " will not be delivered without a redrive." },
+            )
+        }
+        QueueCondition::DeadLetters => {
+            help = ("Look at them", request.link("dead-letters"));
+            (html! { (name) " has dead letters." }, waiting)
+        }
+        _ => (html! { (name) " is in trouble." }, waiting),
+    };
+    Some(Finding { tone: tone(queue.condition), headline, details, help })
+}
+
+fn backlog(queue: &QueueStats) -> Markup {
+    html! {
+        (messages_wait(queue.waiting))
+        @if let Some(age) = queue.oldest_age { ", the oldest for " (span(age)) }
+        "."
+        @if let Some(left) = time_until_full(queue) { " Full in about " (span(left)) "." }
+    }
+}
+
+/// If the backlog goes on growing as in the last minute.
+fn time_until_full(queue: &QueueStats) -> Option<Duration> {
+    let held = (queue.waiting + queue.delayed + queue.in_flight + queue.parked) as f64;
+    let room = held / queue.fullness - held;
+    let growth = queue.sent_per_second - queue.acked_per_second;
+    let left = Duration::try_from_secs_f64(room / growth).ok()?;
+    (room > 0.0 && left < FORECAST_MAX).then_some(left)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_queue_that_grows_is_said_to_fill_up() {
+        let forecast = |fullness, sent, acked| {
+            let mut queue = QueueStats::default();
+            (queue.waiting, queue.fullness) = (1_000, fullness);
+            (queue.sent_per_second, queue.acked_per_second) = (sent, acked);
+            time_until_full(&queue)
+        };
+        assert_eq!(forecast(0.25, 30.0, 20.0), Some(Duration::from_secs(300)));
+        for never in [
+            forecast(0.25, 20.0, 20.0),
+            forecast(0.25, 10.0, 20.0),
+            forecast(0.0, 1.0, 0.0),
+            forecast(1.0, 1.0, 0.0),
+        ] {
+            assert_eq!(never, None);
+        }
+    }
+}

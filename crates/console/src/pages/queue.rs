@@ -1,0 +1,259 @@
+//! One queue or subscription: why it stands still, its last hour, groups, consumers and settings.
+
+use maud::{Markup, html};
+use phalanx_client::{
+    AccessAction, AuditEntry, AuditQuery, ConsumerInfo, QueueCondition, QueueInfo, QueueStats,
+};
+
+use super::diagnosis;
+use super::groups::{self, GroupRow, who};
+use crate::html::chart;
+use crate::html::text::{NO_VALUE, Visible, counted, minute, percent, rate, span_or_none, thousands};
+use crate::html::widgets::{Tone, banner, button, card, columns, empty, figures, name, table};
+use crate::queue_facts::{count_in, message_count};
+use crate::settings::{COMMON_COUNT, Setting, inherited, own_text, settings_of};
+use crate::web::error::PageResult;
+use crate::web::permissions::{MissingRight, Permissions};
+use crate::web::reply::Page;
+use crate::web::request::{PageRequest, part};
+
+const GROUPS_SHOWN: u32 = 5;
+const CONSUMERS_SHOWN: usize = 50;
+/// Calls that change the settings of a queue or a subscription.
+const UPDATE_CALLS: [&str; 2] = ["UpdateQueue", "UpdateSubscription"];
+
+struct QueueView {
+    info: QueueInfo,
+    stats: QueueStats,
+    permissions: Permissions,
+    /// For changing and deleting it. That of a subscription is a right on its topic.
+    missing_for_settings: MissingRight,
+    groups: PageResult<Vec<GroupRow>>,
+    last_update: Option<AuditEntry>,
+}
+
+pub async fn show(request: &PageRequest) -> PageResult {
+    let (admin, queue) = (&request.admin, request.name());
+    let (info, stats, history, permissions) = tokio::join!(
+        admin.queue_info(queue),
+        request.viewer.stats.read_one(admin, queue),
+        part(admin.queue_history(queue)),
+        Permissions::read(request, queue),
+    );
+    let (info, stats) = (info?, stats?);
+    // What is not allowed is not tried: each refusal is an entry of the audit log.
+    let shows_groups = info.groups > 0 && permissions.lacks(AccessAction::Browse).is_none();
+    let (groups, last_update) = tokio::join!(
+        async { if shows_groups { part(groups::read(request, GROUPS_SHOWN)).await } else { Ok(Vec::new()) } },
+        last_update(request, &info, &permissions),
+    );
+    let missing_for_settings = match queue.rsplit_once('/').filter(|_| stats.is_subscription) {
+        Some((topic, _)) => Permissions::read(request, topic).await.lacks(AccessAction::Manage),
+        None => permissions.lacks(AccessAction::Manage),
+    };
+    let view = QueueView { info, stats, permissions, missing_for_settings, groups, last_update };
+    let content = html! {
+        (head(request, &view))
+        div #health data-live { (sentence(request, &view)) }
+        (numbers(&view))
+        (chart::history(&history))
+        div #groups data-live { @if view.info.groups > 0 { (group_card(request, &view)) } }
+        div #consumers data-live { (consumers(request, &view.info)) }
+        div #settings data-live { (settings(request, &view)) }
+    };
+    Ok(Page::new("queues", queue, content).live().into())
+}
+
+async fn last_update(
+    request: &PageRequest,
+    info: &QueueInfo,
+    permissions: &Permissions,
+) -> Option<AuditEntry> {
+    if info.queue.updated == info.queue.created || permissions.lacks(AccessAction::Manage).is_some() {
+        return None;
+    }
+    let mut query = AuditQuery::default();
+    query.name.clone_from(&info.queue.name);
+    let entries = part(request.admin.read_audit(&query)).await.ok()?.entries;
+    entries.into_iter().find(|entry| UPDATE_CALLS.contains(&&*entry.call) && entry.outcome == "ok")
+}
+
+fn head(request: &PageRequest, view: &QueueView) -> Markup {
+    let (queue, lacks) = (&view.info.queue, |action| view.permissions.lacks(action));
+    let link = |page| request.link_to(page, &queue.name);
+    let topic = queue.name.rsplit_once('/').filter(|_| view.stats.is_subscription).map(|(topic, _)| topic);
+    // The limit is the first field of the form when it is the problem.
+    let length_max = queue.settings.length_max.unwrap_or(u64::MAX);
+    let by_length = message_count(&view.info) as f64 >= length_max as f64 * view.stats.fullness * 0.9;
+    let limit = if by_length { "length-max" } else { "bytes-max" };
+    let change = link("change-queue")
+        .with("first", if view.stats.condition == QueueCondition::NearlyFull { limit } else { "" });
+    html! {
+        div #head.head data-live {
+            div {
+                h1 { (name(&queue.name)) }
+                p.quiet {
+                    @if let Some(topic) = topic {
+                        "Subscription of " a.name href=(request.link_to("topic", topic)) { (Visible(topic)) }
+                        ", "
+                    }
+                    @else { "In " (Visible(&queue.namespace)) ", " }
+                    "shard " (queue.shard) ", led by node " (view.info.leader_node) ", "
+                    a href=(link("activity")) {
+                        @if queue.updated == queue.created { "created " } @else { "changed " }
+                        (minute(queue.updated))
+                        @if let Some(entry) =
+                            view.last_update.as_ref().filter(|entry| !entry.subject.is_empty()) {
+                            " by " (Visible(&entry.subject))
+                        }
+                    }
+                }
+            }
+            (button("Messages", &link("messages"), "primary", lacks(AccessAction::Browse)))
+            @if topic.is_none() { (button("Send one", &link("send"), "", lacks(AccessAction::Send))) }
+            (button("Change", &change, "", view.missing_for_settings))
+            (button("Purge …", &link("purge-queue"), "danger", lacks(AccessAction::Manage)))
+            (button("Delete …", &link("delete-queue"), "danger", view.missing_for_settings))
+        }
+    }
+}
+
+fn sentence(request: &PageRequest, view: &QueueView) -> Markup {
+    let Some(finding) = diagnosis::of_queue(request, &view.stats) else {
+        let (stats, consumers) = (&view.stats, counted(view.stats.consumers.into(), "consumer"));
+        let text = html! {
+            @if stats.waiting + stats.in_flight == 0 && stats.acked_per_second == 0.0 {
+                "Nothing waits. It has " (consumers) "."
+            }
+            @else {
+                "It is well: with " (consumers) ", " (rate(stats.acked_per_second))
+                " messages a second are acknowledged."
+            }
+        };
+        return banner(Tone::Well, text, html! {});
+    };
+    let (info, oldest_group) = (&view.info, view.groups.iter().flatten().next());
+    let text = html! {
+        (finding.headline) " " (finding.details)
+        @if let Some(last) = info.last_consumer.as_ref().filter(|_| view.stats.consumers == 0) {
+            " The last consumer was " (who(last))
+            @if let Some(left) = info.last_consumer_left { "; it left at " (minute(left)) }
+            "."
+        }
+        @if let Some(reason) = oldest_group.and_then(|group| groups::blockage(group, info)) { " " (reason) }
+    };
+    let (label, link) = &finding.help;
+    banner(finding.tone, text, html! { @if link.page() != "queue" { (button(label, link, "", None)) } })
+}
+
+fn numbers(view: &QueueView) -> Markup {
+    let (info, value) = (&view.info, |text: String| html! { (text) });
+    figures(&[
+        ("Waiting", value(thousands(count_in(info, Some(phalanx_client::MessageState::Ready)))), ""),
+        ("In flight", value(thousands(info.leased)), ""),
+        ("Delayed", value(thousands(info.delayed)), ""),
+        ("Parked", value(thousands(info.parked)), ""),
+        ("Oldest", value(span_or_none(info.oldest_age)), ""),
+        ("Full", value(percent(view.stats.fullness)), ""),
+    ])
+}
+
+fn group_card(request: &PageRequest, view: &QueueView) -> Markup {
+    let missing = view.permissions.lacks(AccessAction::Browse);
+    let all = button(
+        &format!("Groups ({})", thousands(view.info.groups)),
+        &request.link_to("groups", request.name()),
+        "",
+        missing,
+    );
+    let content = match &view.groups {
+        Ok(rows) if rows.is_empty() => html! {},
+        Ok(rows) => groups::render(request, rows, &view.info),
+        Err(error) => error.banner(),
+    };
+    card("Oldest ordering groups", all, content)
+}
+
+fn consumers(request: &PageRequest, info: &QueueInfo) -> Markup {
+    let mut consumers: Vec<&ConsumerInfo> = info.consumers.iter().collect();
+    consumers.sort_by_key(|consumer| (&consumer.name, consumer.consumer_id.map(|id| id.to_u128())));
+    let rows = html! {
+        @for consumer in consumers.iter().take(CONSUMERS_SHOWN) {
+            tr {
+                td { (who(consumer)) }
+                td {
+                    @if !consumer.attached {
+                        "not attached"
+                    } @else if consumer.stands_by {
+                        "stands by"
+                    } @else {
+                        "attached"
+                    }
+                }
+                td { @if let Some(since) = consumer.since { (minute(since)) } @else { (NO_VALUE) } }
+                td {
+                    (thousands(consumer.in_hand.into())) " of " (thousands(consumer.window_messages.into()))
+                }
+                td { (thousands(consumer.acked_total)) }
+            }
+        }
+    };
+    let content = if consumers.is_empty() {
+        empty(
+            "None is attached. This command is one:",
+            Some(request.command("consume").argument(request.name())),
+        )
+    } else {
+        table("Consumers", "n4", columns(&["Consumer", "State", "Since", "In flight", "Acknowledged"]), rows)
+    };
+    let shown = html! {
+        @if consumers.len() > CONSUMERS_SHOWN {
+            span.quiet { (CONSUMERS_SHOWN) " of " (thousands(consumers.len() as u64)) }
+        }
+    };
+    card("Consumers", shown, content)
+}
+
+fn settings(request: &PageRequest, view: &QueueView) -> Markup {
+    let rows = html! {
+        @for (index, setting) in settings_of(view.stats.is_subscription).enumerate() {
+            @let (value, origin) = value_and_origin(&view.info, setting);
+            @if index < COMMON_COUNT || origin != "default" {
+                tr {
+                    td { (setting.label) }
+                    td {
+                        @if setting.flag == "dead-letter" && origin != "default" {
+                            (target_link(request, &value))
+                        } @else {
+                            (Visible(&value))
+                        }
+                    }
+                    td.quiet { (Visible(&origin)) }
+                }
+            }
+        }
+    };
+    let missing = view.permissions.lacks(AccessAction::Cluster);
+    let other_shard = html! {
+        @if !view.stats.is_subscription {
+            (button("Move to another shard …", &request.link_to("move-queue", request.name()), "", missing))
+        }
+    };
+    card("Settings", other_shard, table("Settings", "", columns(&["Setting", "Value", "From"]), rows))
+}
+
+/// A dead-letter target may be a queue or a topic: the search knows which.
+fn target_link(request: &PageRequest, target: &str) -> Markup {
+    html! { a.name href=(request.link("find").with("q", target)) { (Visible(target)) } }
+}
+
+fn value_and_origin(info: &QueueInfo, setting: &Setting) -> (String, String) {
+    let (in_force, policies) = (&info.queue.settings, &info.queue.policies);
+    let origin = match inherited(setting, policies).1 {
+        Some(policy) => format!("policy {} (precedence {})", policy.name, policy.precedence),
+        None if own_text(setting, in_force, policies).is_empty() => "default".to_owned(),
+        None => "this queue".to_owned(),
+    };
+    let value = Some((setting.read)(in_force)).filter(|value| !value.is_empty());
+    (value.unwrap_or_else(|| setting.default.to_owned()), origin)
+}

@@ -1,0 +1,93 @@
+//! The list of queues: found by name, filtered by trouble, ordered by any column.
+
+use maud::{Markup, html};
+use phalanx_client::{QueueFilter, QueueOrder, QueueStatsPage, QueueStatsQuery};
+
+use crate::html::queue_table::{self, ORDERS};
+use crate::html::text::{thousands, time};
+use crate::html::widgets::{button, empty, hidden_fields, name, offset_links, pager, tabs};
+use crate::web::error::PageResult;
+use crate::web::params::Choice;
+use crate::web::reply::Page;
+use crate::web::request::PageRequest;
+
+const ROWS_PER_PAGE: u32 = 100;
+
+const FILTERS: [Choice<QueueFilter>; 5] = [
+    ("all", "All", QueueFilter::All),
+    ("trouble", "In trouble", QueueFilter::InTrouble),
+    ("no-consumer", "No consumer", QueueFilter::NoConsumer),
+    ("parked", "Parked", QueueFilter::Parked),
+    ("nearly-full", "Nearly full", QueueFilter::NearlyFull),
+];
+
+pub async fn show(request: &PageRequest) -> PageResult {
+    let params = &request.params;
+    let mut query = QueueStatsQuery::default();
+    (query.name, query.pattern) = (params.typed("q").to_owned(), params.typed("pattern").to_owned());
+    (query.filter, query.order) = (params.choice("only", &FILTERS)?.2, params.choice("order", &ORDERS)?.2);
+    query.reverse = !params.text("reverse").is_empty();
+    query.offset = params.number("offset")?.map_or(0, |offset| u32::try_from(offset).unwrap_or(u32::MAX));
+    query.limit = ROWS_PER_PAGE;
+    let page = request.queue_stats(&query).await?;
+    let first_page = request.here().without(&["offset"]);
+    let filters = FILTERS.map(|(word, label, filter)| {
+        (label.to_owned(), first_page.clone().with("only", word), filter == query.filter)
+    });
+    let content = html! {
+        div.head {
+            h1 { "Queues" } (button("Create a queue", &request.link("create-queue"), "primary", None))
+        }
+        (tabs("Filter", filters))
+        (queue_table::gaps(&page))
+        section.card {
+            form.row.search action="queues" {
+                (hidden_fields(&first_page.clone().without(&["q"])))
+                input.grow type="search" name="q" value=(query.name) aria-label="Name or pattern"
+                    placeholder="A part of the name, or a pattern like orders.*" autocapitalize="none";
+                button { "Find" }
+                @if !query.pattern.is_empty() { span.quiet { "Only those that fit " (name(&query.pattern)) } }
+            }
+            // An empty list has no order to keep, so it shows the first queues that come to fit.
+            div #rows data-live[page.queues.is_empty()] {
+                @if page.queues.is_empty() {
+                    (nothing(request, &page))
+                } @else {
+                    (rows(request, &query, &page))
+                }
+            }
+        }
+    };
+    Ok(Page::new("queues", "Queues", content).live().into())
+}
+
+fn rows(request: &PageRequest, query: &QueueStatsQuery, page: &QueueStatsPage) -> Markup {
+    let heading = |&(word, label, order): &Choice<QueueOrder>| {
+        let is_current = order == query.order;
+        let is_ascending = (order == QueueOrder::Name) != query.reverse;
+        let reverse = if is_current && !query.reverse { "1" } else { "" };
+        let link = request.here().without(&["offset"]).with("order", word).with("reverse", reverse);
+        let direction = is_current.then_some(if is_ascending { "ascending" } else { "descending" });
+        html! { th aria-sort=[direction] { a href=(link) { (label) } } }
+    };
+    let offset = u64::from(query.offset);
+    let (previous, next) =
+        offset_links(&request.here(), "offset", offset, ROWS_PER_PAGE.into(), page.matching);
+    let position = html! {
+        (thousands(offset + 1)) " to " (thousands(offset + page.queues.len() as u64)) " of "
+        span #matching data-live { (thousands(page.matching)) }
+        ", in the order of " (time(request.now)) ". " a href=(request.here()) { "Order again" }
+    };
+    html! { (queue_table::render(request, &page.queues, true, heading)) (pager(position, previous, next)) }
+}
+
+fn nothing(request: &PageRequest, page: &QueueStatsPage) -> Markup {
+    if page.totals.queues == 0 {
+        empty(
+            "This namespace has no queues that you may see.",
+            Some(request.command("queue create").argument("orders")),
+        )
+    } else {
+        empty(&format!("None of the {} queues fits.", thousands(page.totals.queues)), None)
+    }
+}

@@ -1,0 +1,63 @@
+//! From an HTTP request to a page.
+
+pub mod assets;
+pub mod error;
+mod guard;
+pub mod link;
+pub mod notices;
+pub mod params;
+pub mod permissions;
+pub mod reply;
+pub mod request;
+mod routes;
+pub mod session;
+mod sign_in;
+pub mod viewer;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{Method, Request, Response};
+
+use crate::ConsoleState;
+use crate::html::frame::{self, FrameData};
+use params::Params;
+use reply::Reply;
+use request::PageRequest;
+
+pub async fn respond(console: &Arc<ConsoleState>, request: Request<Bytes>) -> Response<Bytes> {
+    let mut response = route(console, &request).await;
+    reply::add_security_headers(response.headers_mut());
+    response
+}
+
+async fn route(console: &Arc<ConsoleState>, request: &Request<Bytes>) -> Response<Bytes> {
+    if let Err((status, why)) = guard::check(request, console.sessions.is_open()) {
+        return reply::plain_text(status, why);
+    }
+    // Only the last part of the path counts, so a proxy may put any prefix in front of it.
+    let page = request.uri().path().rsplit('/').next().unwrap_or_default();
+    if let Some(asset) = assets::find(page) {
+        return asset;
+    }
+    let is_post = request.method() == Method::POST;
+    let query = request.uri().query().unwrap_or_default();
+    let params = Params::parse(query, if is_post { request.body() } else { b"" });
+    match page {
+        "sign-in" => return sign_in::sign_in(console, request, &params).await,
+        "sign-out" if is_post => return sign_in::sign_out(console, request),
+        _ => {}
+    }
+    let Some(viewer) = console.sessions.viewer(request.headers()).await else {
+        return sign_in::ask(console, page, query, is_post);
+    };
+    let request = PageRequest::new(console, viewer, page, params, is_post);
+    let (reply, frame_data) = tokio::join!(routes::dispatch(&request), FrameData::read(&request));
+    let page = match reply {
+        Ok(Reply::Page(page)) => page,
+        Ok(Reply::Redirect(link)) => return reply::redirect(&link.to_string()),
+        Ok(Reply::Download { file_name, bytes }) => return reply::download(&file_name, bytes),
+        Err(error) => error.page(&request),
+    };
+    reply::html(page.status, frame::render(&request, &frame_data, page))
+}

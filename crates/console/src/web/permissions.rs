@@ -1,0 +1,45 @@
+//! What the viewer may do, so that a button that would be refused is greyed out. The nodes decide anyway.
+
+use phalanx_client::{AccessAction, AccessQuestion};
+
+use super::params::Choice;
+use super::request::{PageRequest, part};
+
+/// All actions of access rules, by the names that the command line has for them.
+pub const ACTIONS: [Choice<AccessAction>; 6] = [
+    ("observe", "observe: see settings and counts", AccessAction::Observe),
+    ("browse", "browse: read messages without taking them", AccessAction::Browse),
+    ("send", "send and publish", AccessAction::Send),
+    ("receive", "receive and settle", AccessAction::Receive),
+    ("manage", "manage: create, change, purge, delete", AccessAction::Manage),
+    ("cluster", "cluster: nodes, backups, access", AccessAction::Cluster),
+];
+
+pub fn action_name(action: AccessAction) -> &'static str {
+    ACTIONS.iter().find(|choice| choice.2 == action).map_or("something newer", |choice| choice.0)
+}
+
+/// The right that the viewer lacks for something; `None`: it is allowed.
+pub type MissingRight = Option<&'static str>;
+
+/// What the viewer may do with one queue or topic.
+#[derive(Clone, Debug, Default)]
+pub struct Permissions {
+    denied: Vec<AccessAction>,
+}
+
+impl Permissions {
+    /// An empty `name` asks about the whole namespace. If the cluster cannot tell, everything is offered.
+    pub async fn read(request: &PageRequest, name: &str) -> Self {
+        let questions = ACTIONS.map(|choice| AccessQuestion::new(choice.2, request.namespace(), name));
+        let Ok(check) = part(request.admin.check_access(None, &questions)).await else {
+            return Self::default();
+        };
+        let denied = ACTIONS.iter().zip(check.decisions).filter(|(_, decision)| !decision.is_allowed);
+        Self { denied: denied.map(|(choice, _)| choice.2).collect() }
+    }
+
+    pub fn lacks(&self, action: AccessAction) -> MissingRight {
+        self.denied.contains(&action).then(|| action_name(action))
+    }
+}

@@ -1,0 +1,92 @@
+//! Everything that a page function gets.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use phalanx_client::{Admin, Client, Error, QueueStatsPage, QueueStatsQuery};
+
+use super::error::{PageError, PageResult};
+use super::link::Link;
+use super::params::Params;
+use super::viewer::Viewer;
+use crate::ConsoleState;
+use crate::html::command::ShellCommand;
+
+/// Longest wait for a part that a page can do without. During an outage, pages must still say what is wrong.
+const PART_DEADLINE: Duration = Duration::from_secs(3);
+
+/// One request of a person who may use the console.
+pub struct PageRequest {
+    pub console: Arc<ConsoleState>,
+    pub viewer: Arc<Viewer>,
+    /// Calls in the name of the viewer, in the namespace of the page.
+    pub client: Client,
+    pub admin: Admin,
+    pub page: String,
+    pub params: Params,
+    pub is_post: bool,
+    pub now: SystemTime,
+}
+
+impl PageRequest {
+    pub fn new(
+        console: &Arc<ConsoleState>,
+        viewer: Arc<Viewer>,
+        page: &str,
+        params: Params,
+        is_post: bool,
+    ) -> Self {
+        let client = match params.text("ns") {
+            "" => viewer.client.clone(),
+            namespace => viewer.client.in_namespace(namespace),
+        };
+        let (console, admin, page) = (Arc::clone(console), client.admin(), page.to_owned());
+        Self { console, viewer, client, admin, page, params, is_post, now: SystemTime::now() }
+    }
+
+    pub fn namespace(&self) -> &str {
+        self.client.namespace()
+    }
+
+    /// The queue, topic or policy that the page is about.
+    pub fn name(&self) -> &str {
+        self.params.text("name")
+    }
+
+    /// A page of the same namespace.
+    pub fn link(&self, page: &str) -> Link {
+        Link::to(page).with("ns", self.namespace())
+    }
+
+    /// A page about the queue, topic or policy `name`.
+    pub fn link_to(&self, page: &str, name: &str) -> Link {
+        self.link(page).with("name", name)
+    }
+
+    /// This page with its whole state. Only for pages that exist: the name is part of the address.
+    pub fn here(&self) -> Link {
+        let kept = self.params.query().iter().filter(|(name, _)| name != "ns" && name != "notice");
+        kept.fold(self.link(&self.page), |link, (name, value)| link.and(name, value))
+    }
+
+    /// The command `phalanx WORDS` for the namespace of the page.
+    pub fn command(&self, words: &str) -> ShellCommand {
+        self.cluster_command(words).option("namespace", self.namespace())
+    }
+
+    /// The command `phalanx WORDS` for the cluster of this console.
+    pub fn cluster_command(&self, words: &str) -> ShellCommand {
+        // Without these, a copied command would go to whichever cluster the reader's shell is set up for.
+        let options = &self.console.options;
+        ShellCommand::new(words).option("context", &options.context).option("servers", &options.server)
+    }
+
+    pub async fn queue_stats(&self, query: &QueueStatsQuery) -> Result<QueueStatsPage, Error> {
+        self.viewer.stats.read(&self.admin, query).await
+    }
+}
+
+/// Reads a part that a page can do without.
+pub async fn part<T>(read: impl Future<Output = Result<T, Error>>) -> PageResult<T> {
+    Ok(tokio::time::timeout(PART_DEADLINE, read).await.map_err(|_| PageError::NoAnswer)??)
+}

@@ -1,0 +1,171 @@
+//! Who has signed in. Sessions live in the memory of this process alone.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderMap, header};
+use parking_lot::Mutex;
+use phalanx_client::Client;
+use phalanx_gateway::{Callers, Credentials, LoginError};
+use sha2::{Digest as _, Sha256};
+use tokio::time::Instant;
+
+use super::viewer::Viewer;
+use crate::ConsoleOptions;
+
+/// Longest life of a session.
+const SESSION_LIFE: Duration = Duration::from_secs(12 * 60 * 60);
+/// Credentials are checked again after this time, so a changed password or a revoked key ends a session.
+const RECHECK_AFTER: Duration = Duration::from_secs(60);
+/// Sessions of all people together, and of one. The oldest makes room.
+const SESSIONS_MAX: usize = 1_024;
+const SESSIONS_PER_NAME_MAX: usize = 16;
+
+/// Gets each new key that opens the console, to show it to the person who started it.
+pub type KeyAnnouncer = Box<dyn Fn(&str) + Send + Sync>;
+
+/// How people get in, and in whose name the console calls.
+#[non_exhaustive]
+pub enum SignIn {
+    /// Whoever reaches the console uses this client. For clusters without access rules, on loopback.
+    Open(Client),
+    /// Whoever opens `sign-in?key=KEY` uses this client. A key works once, and is then replaced.
+    OneTimeKey(Client, KeyAnnouncer),
+    /// People sign in with a password or a token of the cluster, and calls are made in their names.
+    Accounts(Callers),
+}
+
+/// Secrets are looked up by their hashes, so the time of a comparison tells nothing about them.
+type SecretHash = [u8; 32];
+
+struct Session {
+    viewer: Arc<Viewer>,
+    started_at: Instant,
+    expires_at: Instant,
+    /// User and password, and when they were last found right.
+    login: Option<(String, String, Instant)>,
+}
+
+pub struct Sessions {
+    pub sign_in: SignIn,
+    /// The viewer of all requests, where nobody signs in.
+    everybody: Option<Arc<Viewer>>,
+    cookie_name: String,
+    key: Mutex<Option<SecretHash>>,
+    by_cookie: Mutex<HashMap<SecretHash, Session>>,
+}
+
+impl Sessions {
+    pub fn new(sign_in: SignIn, options: &ConsoleOptions) -> Self {
+        let (mut everybody, mut key) = (None, None);
+        match &sign_in {
+            SignIn::Open(client) => everybody = Some(Viewer::new(None, client.clone())),
+            SignIn::OneTimeKey(_, announce) => key = Some(new_key(announce)),
+            SignIn::Accounts(_) => {}
+        }
+        let cookie_name = format!("phalanx-{}", options.instance);
+        Self { sign_in, everybody, cookie_name, key: Mutex::new(key), by_cookie: Mutex::default() }
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.everybody.is_some()
+    }
+
+    /// `None`: the browser must sign in.
+    pub async fn viewer(&self, headers: &HeaderMap) -> Option<Arc<Viewer>> {
+        if self.is_open() {
+            return self.everybody.clone();
+        }
+        let (hash, viewer, login) = {
+            let sessions = self.by_cookie.lock();
+            let (hash, session) = self.cookies(headers).find_map(|hash| sessions.get_key_value(&hash))?;
+            let is_over = session.expires_at <= Instant::now();
+            let login = session.login.clone().filter(|login| login.2.elapsed() >= RECHECK_AFTER);
+            (*hash, Some(Arc::clone(&session.viewer)).filter(|_| !is_over), login)
+        };
+        let viewer = viewer?;
+        if let (Some((user, password, _)), SignIn::Accounts(callers)) = (login, &self.sign_in) {
+            let checked = callers.log_in(Credentials::Password { user: &user, password: &password }).await;
+            let mut sessions = self.by_cookie.lock();
+            // While credentials cannot be checked the session stays: that is when operators need it most.
+            if matches!(checked, Err(LoginError::Refused(_))) {
+                sessions.remove(&hash);
+                return None;
+            }
+            sessions.get_mut(&hash)?.login = Some((user, password, Instant::now()));
+        }
+        Some(viewer)
+    }
+
+    /// Returns the cookie of a new session; `None` if this is not the key.
+    pub fn open_with_key(&self, key: &str) -> Option<String> {
+        let SignIn::OneTimeKey(client, announce) = &self.sign_in else { return None };
+        let mut expected = self.key.lock();
+        expected.take_if(|expected| *expected == hash(key))?;
+        *expected = Some(new_key(announce));
+        Some(self.open(Viewer::new(None, client.clone()), None, None))
+    }
+
+    /// Returns the cookie of a new session. `password` may be a token.
+    pub async fn open_with_password(&self, user: &str, password: &str) -> Result<String, LoginError> {
+        let SignIn::Accounts(callers) = &self.sign_in else {
+            return Err(LoginError::Refused("this console takes no passwords".to_owned()));
+        };
+        let caller = callers.log_in(Credentials::Password { user, password }).await?;
+        let viewer = Viewer::new(caller.name.clone(), callers.client_of(&caller));
+        Ok(self.open(viewer, caller.expires_at, Some((user.to_owned(), password.to_owned(), Instant::now()))))
+    }
+
+    /// Returns the cookie that makes the browser forget its own.
+    pub fn close(&self, headers: &HeaderMap) -> String {
+        let mut sessions = self.by_cookie.lock();
+        self.cookies(headers).for_each(|hash| drop(sessions.remove(&hash)));
+        format!("{}=; Max-Age=0", self.cookie_name)
+    }
+
+    fn open(
+        &self,
+        viewer: Arc<Viewer>,
+        expires_at: Option<Instant>,
+        login: Option<(String, String, Instant)>,
+    ) -> String {
+        let (secret, now) = (new_secret(), Instant::now());
+        let expires_at = expires_at.unwrap_or(now + SESSION_LIFE).min(now + SESSION_LIFE);
+        let mut sessions = self.by_cookie.lock();
+        sessions.retain(|_, session| session.expires_at > now);
+        let is_own = |session: &Session| session.viewer.name == viewer.name;
+        let has_many = sessions.values().filter(|session| is_own(session)).count() >= SESSIONS_PER_NAME_MAX;
+        if has_many || sessions.len() >= SESSIONS_MAX {
+            let candidates = sessions.iter().filter(|(_, session)| !has_many || is_own(session));
+            let oldest = candidates.min_by_key(|(_, session)| session.started_at).map(|(hash, _)| *hash);
+            sessions.retain(|hash, _| Some(*hash) != oldest);
+        }
+        sessions.insert(hash(&secret), Session { viewer, started_at: now, expires_at, login });
+        // Without a `Path`, the cookie belongs to whatever prefix a proxy has put in front.
+        format!("{}={secret}; HttpOnly; SameSite=Lax", self.cookie_name)
+    }
+
+    /// Behind nested prefixes, a browser sends several cookies of our name.
+    fn cookies(&self, headers: &HeaderMap) -> impl Iterator<Item = SecretHash> {
+        let lines =
+            headers.get_all(header::COOKIE).iter().flat_map(|line| line.as_bytes().split(|b| *b == b';'));
+        let pairs = lines.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='));
+        pairs.filter(|(name, _)| *name == self.cookie_name).map(|(_, secret)| hash(secret))
+    }
+}
+
+fn new_key(announce: &KeyAnnouncer) -> SecretHash {
+    let key = new_secret();
+    announce(&key);
+    hash(&key)
+}
+
+/// 256 bits of a cryptographic generator.
+fn new_secret() -> String {
+    format!("{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>())
+}
+
+fn hash(secret: &str) -> SecretHash {
+    Sha256::digest(secret).into()
+}

@@ -1,0 +1,68 @@
+//! A person who uses the console, with what all their tabs share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_client::{Client, QueueStatsReader};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use super::error::{PageError, PageResult};
+use crate::cluster::ClusterView;
+use crate::html::frame::FrameData;
+
+/// What was read is used again for this long. Shorter than the time between two refreshes of a page, so that
+/// each refresh shows something new.
+const REUSE: Duration = Duration::from_millis(2_500);
+/// Longer than the wait for a silent node, so that the view is there when it is needed most.
+const CLUSTER_DEADLINE: Duration = Duration::from_secs(6);
+
+/// Who looks at the pages. What is kept here was read with their rights.
+pub struct Viewer {
+    /// As access rules name them; `None` where nobody signs in.
+    pub name: Option<String>,
+    pub client: Client,
+    pub stats: QueueStatsReader,
+    pub frame: RecentRead<FrameData>,
+    cluster: RecentRead<PageResult<Arc<ClusterView>>>,
+}
+
+impl Viewer {
+    pub fn new(name: Option<String>, client: Client) -> Arc<Self> {
+        let (frame, cluster) = (RecentRead(Mutex::default()), RecentRead(Mutex::default()));
+        Arc::new(Self { name, client, stats: QueueStatsReader::default(), frame, cluster })
+    }
+
+    pub async fn cluster(&self) -> PageResult<Arc<ClusterView>> {
+        let admin = self.client.admin();
+        let read = async {
+            let taken = tokio::time::timeout(CLUSTER_DEADLINE, ClusterView::take(&admin)).await;
+            Ok(Arc::new(taken.map_err(|_| PageError::NoAnswer)??))
+        };
+        self.cluster.get("", read).await
+    }
+
+    /// After a change, the next page must show its effect.
+    pub async fn forget_reads(&self) {
+        *self.frame.0.lock().await = None;
+        *self.cluster.0.lock().await = None;
+    }
+}
+
+/// The last result of a read. Tabs that ask at the same time wait for one read.
+pub struct RecentRead<T>(Mutex<Option<(String, Instant, T)>>);
+
+impl<T: Clone> RecentRead<T> {
+    /// The last result if it is recent and has this `key`; otherwise that of `read`.
+    pub async fn get(&self, key: &str, read: impl Future<Output = T>) -> T {
+        let mut last = self.0.lock().await;
+        match &*last {
+            Some((last_key, at, value)) if last_key == key && at.elapsed() < REUSE => value.clone(),
+            _ => {
+                let value = read.await;
+                *last = Some((key.to_owned(), Instant::now(), value.clone()));
+                value
+            }
+        }
+    }
+}
