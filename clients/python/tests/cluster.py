@@ -42,18 +42,20 @@ class Cluster:
     """Use it with `with`, which starts the nodes."""
 
     def __init__(
-        self, binary: Path, directory: Path, *, shards: int = SHARDS, gateway: str = "", config: str = ""
+        self, binary: Path, directory: Path, *,
+        shards: int = SHARDS, gateway: str = "", config: str = "", console: str = "",
     ) -> None:
         """`gateway` names a section of `[gateway]`. Each node then serves it on its `gateway_ports`.
 
-        `config` has further sections for every node.
+        `config` has further sections for every node. With a `console` name, each serves it on its `console_ports`.
         """
-        self._shards, self._gateway, self._sections = shards, gateway, config
+        self._shards, self._gateway, self._sections, self._console = shards, gateway, config, console
         self._binary = binary.resolve()
         self._directory = directory
-        free = iter(_free_ports(4 * len(NODES)))
+        free = iter(_free_ports(5 * len(NODES)))
         self._ports = {node: [next(free) for _ in range(3)] for node in NODES}
         self.gateway_ports = dict(zip(NODES, free))
+        self.console_ports = dict(zip(NODES, free))
         self._processes: Dict[int, subprocess.Popen[bytes]] = {}
         self.addresses = [f"127.0.0.1:{self._ports[node][0]}" for node in NODES]
 
@@ -66,6 +68,8 @@ class Cluster:
         text += f"[cluster]\nshards = {self._shards}\n"
         if self._gateway:
             text += f'[gateway.{self._gateway}]\nlisten = "127.0.0.1:{self.gateway_ports[node]}"\n'
+        if self._console:
+            text += f'[console]\nlisten = "127.0.0.1:{self.console_ports[node]}"\nname = "{self._console}"\n'
         for other, ports in self._ports.items():
             text += f'[[peers]]\nid = {other}\npeer = "127.0.0.1:{ports[1]}"\nclient = "127.0.0.1:{ports[0]}"\n'
         path = home / "config.toml"
@@ -100,6 +104,10 @@ class Cluster:
                     if ended is not None or time.monotonic() > end:
                         raise RuntimeError(f"node {node} is not ready (ended: {ended}): {error}") from error
                     time.sleep(POLL_S)
+
+    def pid(self, node: int) -> int:
+        """The process id of a node."""
+        return self._processes[node].pid
 
     def kill(self, node: int) -> None:
         """Kills a node with SIGKILL and waits until its process has ended."""

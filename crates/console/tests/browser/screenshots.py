@@ -1,0 +1,49 @@
+#!/usr/bin/env python3
+"""Makes the pictures of docs/operating/console.md from a live cluster: `screenshots.py BINARY DIRECTORY [MINUTES]`.
+
+The shop runs for MINUTES, so that its charts have something to show, and gets into trouble after two thirds.
+"""
+
+import io
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from PIL import Image
+from shop import DEAD_LETTERS, Shop, chromium, sign_in
+
+PAGES = {
+    "overview": "overview?",
+    "queues": "queues?order=waiting&",
+    "queue": "queue?name=orders&",
+    "messages": f"messages?name=failed&filter=country = 'de'&body=de&open={DEAD_LETTERS + 1}&",
+    "cluster": "cluster?",
+}
+#: Width and height of the window, pixels.
+WINDOWS = [(1360, 940), (390, 940)]
+
+
+def main(binary, pictures, minutes):
+    pictures.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory() as directory, Shop(binary, Path(directory)) as shop:
+        shop.open_for_business(scale=4)
+        time.sleep(minutes * 40)
+        shop.get_into_trouble()
+        time.sleep(minutes * 20)
+        with chromium() as browser:
+            page = sign_in(browser.new_context(), shop.url(), "ann")
+            for name, address in PAGES.items():
+                page.goto(f"{shop.url()}{address}ns=shop")
+                for scheme in ["light", "dark"]:
+                    page.emulate_media(color_scheme=scheme)
+                    for width, height in WINDOWS:
+                        page.set_viewport_size({"width": width, "height": height})
+                        # A palette makes the files a third of their size, which the repository keeps for ever.
+                        picture = Image.open(io.BytesIO(page.screenshot())).convert("RGB")
+                        picture = picture.quantize(256, Image.Quantize.MAXCOVERAGE, dither=Image.Dither.NONE)
+                        picture.save(pictures / f"{name}-{scheme}-{width}.png", optimize=True)
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]).resolve(), Path(sys.argv[2]), float(sys.argv[3]) if len(sys.argv) > 3 else 15)
