@@ -14,7 +14,8 @@ const TAKE_LEVEL: u32 = 6;
 impl Admin {
     /// Removes the message `sequence` from `queue` and sends `message` to `target`, both or neither: for
     /// example to correct a dead letter and send it back. The target is a queue or topic on any shard, or
-    /// `queue` itself. The caller needs the rights to receive from `queue` and to send to `target`.
+    /// `queue` itself. The caller needs the rights `receive` and `manage` for `queue`, and `send` for
+    /// `target`.
     ///
     /// The old message may be ready, delayed or parked; in a subscription only parked. It is not delivered
     /// for this, so it may be anywhere in its ordering group, also while a consumer holds that group. The new

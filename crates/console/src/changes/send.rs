@@ -99,7 +99,7 @@ pub async fn ask_edit(request: &PageRequest) -> PageResult<Confirmation> {
         command: command.option("to", request.params.get("to").unwrap_or(&origin).trim()),
         button: "Send and remove the old one".to_owned(),
         is_destructive: false,
-        missing: permissions.lacks(AccessAction::Receive),
+        missing: permissions.lacks(AccessAction::Manage).or(permissions.lacks(AccessAction::Receive)),
         back: request.link_to("messages", queue).with("open", sequence),
     })
 }

@@ -99,7 +99,7 @@ pub async fn panel(
         let edit = request.link_to("edit-message", request.name()).with("open", sequence);
         let buttons = html! {
             @if is_at_rest && is_editable(&peeked.message.body) {
-                (button(label, &edit, "", permissions.lacks(AccessAction::Receive)))
+                (button(label, &edit, "", permissions.lacks(AccessAction::Manage)))
             }
         };
         let Peeked { message, body_len, past, .. } = &peeked;

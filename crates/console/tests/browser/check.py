@@ -97,6 +97,9 @@ def rights_grey_out_buttons_and_name_their_rule(page, shop):
         form = {"uid": str(shop.info("uploads")["uid"]), "confirm": "uploads"}
         purge = f"{shop.url()}purge-queue?ns=shop&name=uploads"
         assert context.request.post(purge, form=form, headers={"sec-fetch-site": "same-origin"}).status == 403
+    shop.run("access", "allow", "user:billing", "browse", "uploads")
+    replace = shop.command("queue", "replace", "uploads", "1", "--to", "uploads", "x", user="billing")
+    assert "may not administrate" in subprocess.run(**replace, stderr=subprocess.PIPE).stderr
     assert shop.info("uploads")["ready"] == 900
 
 

@@ -105,6 +105,9 @@ pub const TRANSACT: Rule = Rule::new("/phalanx.v1.Messages/Transact", Action::Se
 /// `Messages.Transact`: checked for each queue whose deliveries are settled.
 pub const TRANSACT_SETTLE: Rule =
     Rule::new("/phalanx.v1.Messages/Transact", Action::Receive, TargetKind::Queue);
+/// `Messages.Transact`: checked for each queue from which messages are taken by their sequences. That removes
+/// messages which no consumer could receive, as `DeleteMessages` does.
+pub const TRANSACT_TAKE: Rule = Rule::new("/phalanx.v1.Messages/Transact", Action::Manage, TargetKind::Queue);
 /// `Queues.CreateQueue`.
 pub const CREATE_QUEUE: Rule = Rule::new("/phalanx.v1.Queues/CreateQueue", Action::Manage, TargetKind::Queue);
 /// `Queues.UpdateQueue`.

@@ -67,6 +67,11 @@ pub(in crate::api) async fn transact(
             api.state.admit(&caller, rule, &queue_target(namespace, queue))?;
         }
     }
+    for take in request.settles.iter().filter(|settle| is_take(settle)) {
+        let target = queue_target(&request.namespace, &take.queue);
+        api.state.admit(&caller, &authorize::TRANSACT_TAKE, &target)?;
+        api.state.access.audit.remember_admitted(&caller, &authorize::TRANSACT_TAKE, &target);
+    }
     let transaction_key = check_request(&request)?;
     if request.settles.iter().any(is_take) {
         check_take_level(&api.state, "settles.taken")?;

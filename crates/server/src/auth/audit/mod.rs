@@ -112,6 +112,13 @@ impl Audit {
         }
     }
 
+    /// Keeps an admitted call for messages in memory. Such calls have no entry that learns their outcome.
+    pub(crate) fn remember_admitted(&self, caller: &Caller, rule: &Rule, target: &Target<'_>) {
+        if !caller.is_forwarded {
+            self.remember(AuditEntry { outcome: "allowed", ..self.new_entry(caller, rule, target) });
+        }
+    }
+
     /// Records a caller that did not prove the name it gave.
     pub(crate) fn record_failed_login(&self, name: &str, address: Option<SocketAddr>) {
         if let Some(silent) = self.count_refusal() {
