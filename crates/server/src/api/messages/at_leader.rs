@@ -77,7 +77,8 @@ where
             if let Err(error) = &answer
                 && (status::has_reason(error, Reason::PeerUnreachable) || call.may_repeat_after(error))
             {
-                remote.wait_for_successor(time_left(call.deadline).min(status::RETRY_LEADER)).await;
+                // Half of the time is left for telling the caller what has happened.
+                remote.wait_for_successor((time_left(call.deadline) / 2).min(status::RETRY_LEADER)).await;
             }
             answer
         }
