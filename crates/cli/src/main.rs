@@ -19,7 +19,6 @@ mod usage;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser as _};
-use phalanx_values as values;
 
 use crate::args::{Cli, Command};
 use crate::output::{EXIT_FAILED, Failure, Outcome};

@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 use phalanx_client::{Overflow, QueueSettings, SubscriptionSettings};
+use phalanx_values::backoff::BackoffArg;
+use phalanx_values::dead_letter_reasons::ReasonsArg;
+use phalanx_values::overflow::WhenFull;
 pub use phalanx_values::shared_settings::{shared_with_queues, subscription_settings};
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 
 use crate::args::{QueueSettingsArgs, SharedSettingsArgs, SubscriptionSettingsArgs};
 use crate::output::{duration, millis, thousands};
-use crate::values::backoff::BackoffArg;
-use crate::values::dead_letter_reasons::ReasonsArg;
-use crate::values::overflow::WhenFull;
 
 /// Applies flags to the settings of a queue or a policy. Settings without a flag stay as they are.
 pub fn apply_to_queue(settings: QueueSettings, flags: &QueueSettingsArgs) -> QueueSettings {

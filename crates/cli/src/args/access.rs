@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-
-use crate::values::parse::bytes;
+use phalanx_values::parse::bytes;
 
 /// Actions that a rule allows or denies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

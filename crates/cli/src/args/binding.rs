@@ -1,12 +1,12 @@
 //! Arguments of `phalanx binding ...`.
 
 use clap::{Args, Subcommand};
+use phalanx_values::parse::place;
 
 use phalanx_client::Place;
 
 use super::topic::PLACE_HELP;
 use crate::annotations::AnnotationArgs;
-use crate::values::parse::place;
 
 /// Conditions that `binding create` and `binding update` take.
 #[derive(Clone, Debug, Default, Args)]

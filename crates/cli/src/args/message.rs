@@ -4,10 +4,9 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use clap::Args;
+use phalanx_values::parse::{duration_ms, header, place, unix_time};
 
 use phalanx_client::Place;
-
-use crate::values::parse::{duration_ms, header, place, unix_time};
 
 /// Arguments of `send`.
 #[derive(Debug, Args)]

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use phalanx_values::overflow::WhenFull;
+use phalanx_values::parse::{bytes, duration_ms};
 
 use super::settings::SharedSettingsArgs;
 use super::stats::QueueStatsArgs;
 use crate::annotations::AnnotationArgs;
-use crate::values::overflow::WhenFull;
-use crate::values::parse::{bytes, duration_ms};
 
 /// Settings that `queue create`, `queue update` and `policy put` take.
 #[derive(Clone, Debug, Default, Args)]

@@ -1,8 +1,7 @@
 //! Arguments of `phalanx schedule ...`.
 
 use clap::{Args, Subcommand};
-
-use crate::values::parse::header;
+use phalanx_values::parse::header;
 
 /// Arguments of `schedule create`.
 #[derive(Debug, Args)]

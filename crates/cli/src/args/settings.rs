@@ -1,9 +1,8 @@
 //! Flags for the settings that queues and subscriptions share.
 
 use clap::Args;
-
-use crate::values::dead_letter_reasons::ReasonsArg;
-use crate::values::parse::{BackoffOrNone, backoff, duration_ms};
+use phalanx_values::dead_letter_reasons::ReasonsArg;
+use phalanx_values::parse::{BackoffOrNone, backoff, duration_ms};
 
 /// Settings that `queue create` and `update`, `policy put`, and `subscription create` and `update` take.
 #[derive(Clone, Debug, Default, Args)]

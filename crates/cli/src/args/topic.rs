@@ -1,12 +1,12 @@
 //! Arguments of `phalanx topic ...` and `phalanx subscription ...`.
 
 use clap::{Args, Subcommand};
+use phalanx_values::parse::{bytes, duration_ms, place};
 
 use phalanx_client::Place;
 
 use super::settings::SharedSettingsArgs;
 use crate::annotations::AnnotationArgs;
-use crate::values::parse::{bytes, duration_ms, place};
 
 /// Settings that `topic create` and `topic update` take.
 #[derive(Clone, Debug, Default, Args)]

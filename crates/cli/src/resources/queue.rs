@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use phalanx_client::{Queue, QueueSettings, Subscription, SubscriptionSettings};
+use phalanx_values::backoff::BackoffArg;
+use phalanx_values::dead_letter_reasons::ReasonsArg;
+use phalanx_values::overflow::WhenFull;
+use phalanx_values::units::{DurationArg, SizeArg, or_any, or_default, or_never, or_none, unless_zero};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::annotations::DeclaredAnnotations;
 use crate::settings::{shared_with_queues, subscription_settings};
-use crate::values::backoff::BackoffArg;
-use crate::values::dead_letter_reasons::ReasonsArg;
-use crate::values::overflow::WhenFull;
-use crate::values::units::{DurationArg, SizeArg, or_any, or_default, or_never, or_none, unless_zero};
 
 // The cluster reports effective values, and files leave out defaults. These are the defaults of admin.proto.
 // A test against a real cluster checks that they still hold

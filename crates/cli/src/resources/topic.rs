@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use phalanx_client::{Binding, Conditions, Topic, TopicSettings};
+use phalanx_values::units::{DurationArg, SizeArg, or_any, or_default, or_none, unless_zero};
 use serde::{Deserialize, Serialize};
 
 use super::queue::{BODY_BYTES_DEFAULT, BYTES_DEFAULT, DEDUP_WINDOW_DEFAULT, DeclaredQueue, LENGTH_DEFAULT};
 use crate::annotations::DeclaredAnnotations;
-use crate::values::units::{DurationArg, SizeArg, or_any, or_default, or_none, unless_zero};
 
 /// Default of `retain_bytes` for a topic with `retain`.
 const RETAIN_BYTES_DEFAULT: SizeArg = SizeArg(8 << 30);

@@ -7,7 +7,7 @@ use phalanx_client::{AuditEntry, AuditPage, AuditQuery};
 
 use super::access::subject_name;
 use crate::html::job_line;
-use crate::html::text::{Visible, excerpt, listed, time, unix_ms};
+use crate::html::text::{Visible, excerpt, listed, since, time};
 use crate::html::widgets::{Tone, card, columns, empty, hidden_fields, name, pager, state, table};
 use crate::web::error::PageResult;
 use crate::web::reply::Page;
@@ -21,8 +21,9 @@ pub async fn show(request: &PageRequest) -> PageResult {
     let (params, mut query) = (&request.params, AuditQuery::default());
     (query.name, query.subject, query.limit) =
         (request.name().to_owned(), subject_name(params.text("who")), ENTRIES_PER_PAGE);
-    query.before =
-        params.number("before")?.and_then(|ms| SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(ms)));
+    query.before = params
+        .number("before")?
+        .and_then(|micros| SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(micros)));
     let audit = part(request.admin.read_audit(&query)).await;
     let content = html! {
         h1 { "Activity" @if !query.name.is_empty() { " of " (name(&query.name)) } }
@@ -74,7 +75,7 @@ fn entries(request: &PageRequest, page: &AuditPage) -> Markup {
         .entries
         .last()
         .filter(|_| page.has_more)
-        .map(|last| request.here().with("before", unix_ms(last.at)));
+        .map(|last| request.here().with("before", since(SystemTime::UNIX_EPOCH, last.at).as_micros()));
     let note = html! {
         "Each node remembers its newest 10,000 entries until it restarts; its audit log has all."
         @if !page.silent_nodes.is_empty() {
@@ -92,9 +93,10 @@ fn entries(request: &PageRequest, page: &AuditPage) -> Markup {
 
 fn row(request: &PageRequest, entry: &AuditEntry) -> Markup {
     let is_here = entry.namespace == request.namespace();
+    let is_allowed = ["ok", "allowed"].contains(&&*entry.outcome);
     html! {
         tr {
-            td { (time(entry.at)) }
+            td { (time(entry.at)) @if entry.count > 1 { " " small { (entry.count) " times" } } }
             td {
                 @if entry.subject.is_empty() { span.quiet { "no name" } } @else { (name(&entry.subject)) }
                 " " small { (Visible(&entry.address)) }
@@ -106,7 +108,7 @@ fn row(request: &PageRequest, entry: &AuditEntry) -> Markup {
                     " " small { "in " (Visible(&entry.namespace)) }
                 }
             }
-            td { (state(if entry.outcome == "ok" { Tone::Well } else { Tone::Warning }, &entry.outcome)) }
+            td { (state(if is_allowed { Tone::Well } else { Tone::Warning }, &entry.outcome)) }
         }
     }
 }

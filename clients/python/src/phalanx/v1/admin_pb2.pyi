@@ -675,7 +675,7 @@ class PeekResponse(_message.Message):
     def __init__(self, messages: _Optional[_Iterable[_Union[PeekedMessage, _Mapping]]] = ..., next_sequence: _Optional[int] = ..., next_page_token: _Optional[str] = ..., looked_at: _Optional[int] = ...) -> None: ...
 
 class PeekedMessage(_message.Message):
-    __slots__ = ("sequence", "enqueued_ms", "state", "attempts", "returned", "until_ms", "left_ms", "token", "holder", "message", "ttl_left_ms", "past", "parked_reason", "unproven_attempts", "body_bytes")
+    __slots__ = ("sequence", "enqueued_ms", "state", "attempts", "returned", "until_ms", "left_ms", "token", "holder", "message", "ttl_left_ms", "past", "parked_reason", "unproven_attempts", "body_bytes", "delivered_ms")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     ENQUEUED_MS_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -691,6 +691,7 @@ class PeekedMessage(_message.Message):
     PARKED_REASON_FIELD_NUMBER: _ClassVar[int]
     UNPROVEN_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     BODY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DELIVERED_MS_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     enqueued_ms: int
     state: PeekedState
@@ -706,7 +707,8 @@ class PeekedMessage(_message.Message):
     parked_reason: ParkedReason
     unproven_attempts: int
     body_bytes: int
-    def __init__(self, sequence: _Optional[int] = ..., enqueued_ms: _Optional[int] = ..., state: _Optional[_Union[PeekedState, str]] = ..., attempts: _Optional[int] = ..., returned: _Optional[_Union[_messages_pb2.ReturnReason, str]] = ..., until_ms: _Optional[int] = ..., left_ms: _Optional[int] = ..., token: _Optional[int] = ..., holder: _Optional[_Union[Holder, _Mapping]] = ..., message: _Optional[_Union[_messages_pb2.Message, _Mapping]] = ..., ttl_left_ms: _Optional[int] = ..., past: _Optional[_Iterable[_Union[PastDelivery, _Mapping]]] = ..., parked_reason: _Optional[_Union[ParkedReason, str]] = ..., unproven_attempts: _Optional[int] = ..., body_bytes: _Optional[int] = ...) -> None: ...
+    delivered_ms: int
+    def __init__(self, sequence: _Optional[int] = ..., enqueued_ms: _Optional[int] = ..., state: _Optional[_Union[PeekedState, str]] = ..., attempts: _Optional[int] = ..., returned: _Optional[_Union[_messages_pb2.ReturnReason, str]] = ..., until_ms: _Optional[int] = ..., left_ms: _Optional[int] = ..., token: _Optional[int] = ..., holder: _Optional[_Union[Holder, _Mapping]] = ..., message: _Optional[_Union[_messages_pb2.Message, _Mapping]] = ..., ttl_left_ms: _Optional[int] = ..., past: _Optional[_Iterable[_Union[PastDelivery, _Mapping]]] = ..., parked_reason: _Optional[_Union[ParkedReason, str]] = ..., unproven_attempts: _Optional[int] = ..., body_bytes: _Optional[int] = ..., delivered_ms: _Optional[int] = ...) -> None: ...
 
 class PastDelivery(_message.Message):
     __slots__ = ("holder", "delivered_ms", "ended_ms", "returned")

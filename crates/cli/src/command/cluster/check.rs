@@ -5,12 +5,12 @@ use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Error, QueueInfo};
+use phalanx_console::cluster::ClusterView;
 use serde::Serialize;
 
 use crate::args::{CheckArgs, CheckCommand, CheckQueueArgs, CommonArgs, OutputFormat};
 use crate::command::connect;
 use crate::output::{self, Failure, Outcome, duration, millis};
-use phalanx_console::cluster::ClusterView;
 
 /// A change of the clocks is reported for this long.
 const CLOCK_STEP_REPORTED: Duration = Duration::from_secs(24 * 60 * 60);

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use phalanx_client::{Admin, Error, QueueOrder, QueueStats, QueueStatsQuery, QueueStatsReader, QueueTotals};
+use phalanx_console::cluster::ClusterView;
 
 use crate::args::TopOrder;
-use crate::cluster_view::ClusterView;
-use phalanx_console::cluster::ClusterView;
 
 /// Rows that are asked for: as many as a page may have.
 const ROWS_MAX: u32 = 1_000;

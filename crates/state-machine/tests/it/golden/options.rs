@@ -9,7 +9,7 @@ use phalanx_state_machine::rows::{ConsumerRow, OutboxRow};
 use super::{bytes, check};
 
 /// Each switch has a file of its own, since two that are both set could change places unnoticed.
-pub const NAMES: [&str; 12] = [
+pub const NAMES: [&str; 13] = [
     "option-attach-exclusive",
     "option-attach-keep-leases",
     "option-consumer-exclusive",
