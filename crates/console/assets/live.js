@@ -60,11 +60,15 @@ async function refresh() {
     if ("failed" in document.body.dataset) return location.reload();
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     localize(page);
+    const focused = document.activeElement;
+    const region = focused.closest("[data-live]");
     for (const old of document.querySelectorAll("[data-live]")) {
       const fresh = page.getElementById(old.id);
       if (fresh) morph(old, fresh);
       else if (isPageLive) old.classList.add("stale");
     }
+    // The focus follows a link that has moved to another row.
+    if (!focused.isConnected) [...region.querySelectorAll("a")].find((a) => a.href === focused.href)?.focus();
     answeredAt = Date.now();
   } catch {
     // The top of the page says so once it has lasted.

@@ -69,7 +69,7 @@ fn chart(title: &str, samples: &[HistorySample], lines: &[Series]) -> Markup {
                     (at[11..if has_seconds { 19 } else { 16 }])
                 }
             }
-            svg viewBox="0 0 1000 1000" preserveAspectRatio="none" {
+            svg viewBox="0 0 1000 1000" preserveAspectRatio="none" aria-hidden="true" {
                 @for (index, line) in lines.iter().enumerate() {
                     @let path = path(samples.iter().map(|s| (x(s.at), EXTENT - line.1(s) / top * EXTENT)));
                     @if lines.len() == 1 { path.area d={ (path) "V1000H0Z" } {} }
@@ -109,7 +109,7 @@ pub fn sparkline(values: &[u64]) -> Markup {
         [] | [_] => String::new(),
         _ => path(values.iter().enumerate().map(point)),
     };
-    html! { svg viewBox="0 0 23 9" preserveAspectRatio="none" { path d=(path) {} } }
+    html! { svg viewBox="0 0 23 9" preserveAspectRatio="none" aria-hidden="true" { path d=(path) {} } }
 }
 
 /// A path through the points. Of a level stretch only the ends are written.

@@ -171,7 +171,7 @@ def commands_to_copy_do_what_the_pages_say(page, shop):
         page.goto(f"{shop.url()}{address}{'&' if '?' in address else '?'}ns=shop")
         for label, text in typed.items():
             before = page.locator("main .command code").inner_text()
-            page.get_by_label(re.compile(f"^{label}")).fill(text)
+            page.locator("#change").get_by_label(re.compile(f"^{label}")).fill(text)
             expect(page.locator("main .command code")).not_to_have_text(before)
         run_shown_command()
     page.goto(f"{shop.url()}messages?ns=shop&name=uploads&filter=country='de'&body=second&state=ready")

@@ -16,7 +16,7 @@ from playwright.sync_api import sync_playwright
 
 PASSWORD = "not a secret"
 #: Time limit for each wait, seconds. It only keeps a broken run from going on for ever.
-TIMEOUT_S = 180
+TIMEOUT_S = 120
 DEAD_LETTERS = 3000
 COUNTRIES = ["de", "de", "fr", "us"]
 
@@ -148,8 +148,7 @@ class Shop(ExitStack):
         self.orders_consumer.set()
         self.send("uploads", ["a picture"] * 900)
         self.send("payments", (order(7) for _ in range(12)))
-        consumer = self.enter_context(self.client.consumer("payments", name="payments-2", window=1))
-        self.held = consumer.next()
+        self._background(self._hang, "payments", "payments-2")
 
     def consume(self, queue, name):
         """Starts a consumer, and returns the event that ends it."""
@@ -164,6 +163,12 @@ class Shop(ExitStack):
             pass
         process.terminate()
         process.wait()
+
+    def _hang(self, queue, name):
+        with self.client.consumer(queue, name=name, window=1) as consumer:
+            delivery = consumer.next()
+            self._end.wait()
+            delivery.ack()
 
     def _produce(self, queue, rate):
         number, phase = 0, random.uniform(0, 6)
