@@ -154,7 +154,7 @@ def commands_to_copy_do_what_the_pages_say(page, shop):
         shell = {**shop.command(), "args": ["bash", "-c", script, shop.binary]}
         return subprocess.run(**shell, check=True, stdout=subprocess.PIPE).stdout
 
-    name, body = "-it's $(odd) \u202e", "first\nsecond 'line'"
+    name, body = "-it's $(odd)", "first\u202e\nsecond 'line'"
     forms = [
         ("create-queue", {"Name": name, "Time to live": "2 hours", "Most messages": "1,000"}),
         (f"send?name={name}", {"Body": body, "Ordering key": "-k", "Headers": "country: de"}),

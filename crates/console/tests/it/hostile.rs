@@ -11,11 +11,11 @@ use phalanx_client::{
 
 use crate::visitor::{Answer, Visitor, encoded, until};
 
-/// Names may have no control characters. Messages and addresses get those, too.
+/// Names may have no control or direction characters. Messages and addresses get those, too.
 const NAMES: [&str; 4] = [
     "<script>alert(1)</script>",
     "\"><img src=x onerror=alert(1)>'`$(id)",
-    "--yes \u{202e}txt.exe/../%2F?a=b&c#d",
+    "--yes txt.exe/../%2F?a=b&c#d",
     "</textarea></title></svg><x-tag>",
 ];
 /// Addresses of each page that are followed. More would only repeat the same code.
@@ -58,8 +58,9 @@ const PAGES: [&str; 34] = [
 ];
 
 fn hostile_message(name: &str) -> Message {
-    let text = format!("{name}\0\r\x1b[2J{}", "x".repeat(1_024));
-    let message = Message::new(text.clone()).header(name, text).group(format!("{name}\0")).content_type(name);
+    let text = format!("{name}\0\u{202e}\r\x1b[2J{}", "x".repeat(1_024));
+    let message =
+        Message::new(text.clone()).header(name, text).group(format!("{name}\0\u{202e}")).content_type(name);
     message.correlation_id(name).reply_to(name).routing_key(name)
 }
 
@@ -107,7 +108,7 @@ async fn build(visitor: &Visitor, name: &str) {
     admin
         .put_access(
             Access {
-                name: format!("token:{}", name.replace([' ', '\u{202e}'], "")),
+                name: format!("token:{}", name.replace(' ', "")),
                 rules: vec![rule],
                 ..Access::default()
             },
