@@ -82,7 +82,14 @@ async fn calls_have_the_quota_of_their_caller_and_are_drained_when_the_node_stop
     let dir = tempfile::tempdir().unwrap();
     let quota = Quota { calls: 1, ..Quota::default() };
     let (mut cluster, root) = start(dir.path(), quota).await;
-    drop(root);
+    // The shard has applied all earlier entries once this write is answered.
+    root.admin().purge_queue("orders").await.unwrap();
+    let shard = root.admin().queue_info("orders").await.unwrap().queue.shard;
+    let applied = async || {
+        let groups = root.admin().status().await.unwrap().groups;
+        groups.into_iter().find(|group| group.group == shard).unwrap().applied_index
+    };
+    let before = applied().await;
     let api = cluster.node(1).local_api();
     let receive = |principal, wait_ms| {
         let mut client = MessagesClient::new(channel(&api, principal));
@@ -99,6 +106,10 @@ async fn calls_have_the_quota_of_their_caller_and_are_drained_when_the_node_stop
     let waiting = tokio::spawn(waiting);
     let over = receive("name:user:ann", 0).await.expect_err("a second call");
     assert!(over.message().contains("user:ann may have 1 calls"), "{over}");
+    // A receive first looks for messages through the log. A stop during that write leaves its outcome
+    // unknown.
+    eventually("the receive waits", async || (applied().await > before).then_some(())).await;
+    drop(root);
     let state = Arc::downgrade(cluster.node(1).state());
     cluster.stop(1).await;
     let ended = tokio::time::timeout(SOON, waiting).await.expect("it ends").unwrap();
