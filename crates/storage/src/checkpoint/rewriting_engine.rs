@@ -339,8 +339,14 @@ mod tests {
     fn is_cached(path: &Path) -> Option<bool> {
         let file = File::open(path).unwrap();
         let mut bytes = [0; 16];
+        let disk_reads = || {
+            let counts = fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
+            counts.lines().find(|line| line.starts_with("read_bytes")).map(str::to_owned)
+        };
+        let before = disk_reads();
         match preadv2(&file, &mut [IoSliceMut::new(&mut bytes)], 0, ReadWriteFlags::NOWAIT) {
-            Ok(_) => Some(true),
+            // A miss starts a read from the disk, which may be over before the call looks again.
+            Ok(_) => Some(disk_reads() == before),
             Err(Errno::AGAIN) => Some(false),
             Err(_) => None,
         }
