@@ -138,7 +138,7 @@ fn without_payloads(mut reply: Reply) -> Reply {
 fn contents(machine: &Machine, uid_offset: u64) -> Vec<(u64, u64, u64, u64, u64)> {
     let of = |uid| {
         let info = machine.queue_info(uid).unwrap();
-        let messages = info.ready_count + info.leased_count + info.parked_count;
+        let messages = info.ready_count + info.leased_count + info.parked_count + info.leaving_count;
         (uid - uid_offset, messages, info.bytes, info.next_sequence, info.producer_count)
     };
     machine.queue_uids().map(of).collect()
