@@ -47,7 +47,8 @@ class Cluster:
     ) -> None:
         """`gateway` names a section of `[gateway]`. Each node then serves it on its `gateway_ports`.
 
-        `config` has further sections for every node. With a `console` name, each serves it on its `console_ports`.
+        `config` has further sections for every node. With a `console` name, each serves it on its `console_ports`,
+        and `config` may begin with further keys of `[console]`.
         """
         self._shards, self._gateway, self._sections, self._console = shards, gateway, config, console
         self._binary = binary.resolve()
@@ -68,12 +69,13 @@ class Cluster:
         text += f"[cluster]\nshards = {self._shards}\n"
         if self._gateway:
             text += f'[gateway.{self._gateway}]\nlisten = "127.0.0.1:{self.gateway_ports[node]}"\n'
-        if self._console:
-            text += f'[console]\nlisten = "127.0.0.1:{self.console_ports[node]}"\nname = "{self._console}"\n'
         for other, ports in self._ports.items():
             text += f'[[peers]]\nid = {other}\npeer = "127.0.0.1:{ports[1]}"\nclient = "127.0.0.1:{ports[0]}"\n'
+        text += LOG
+        if self._console:
+            text += f'[console]\nlisten = "127.0.0.1:{self.console_ports[node]}"\nname = "{self._console}"\n'
         path = home / "config.toml"
-        path.write_text(text + LOG + self._sections)
+        path.write_text(text + self._sections)
         return path
 
     def start(self, node: int) -> None:

@@ -4,16 +4,18 @@
 import http.client
 import json
 import re
+import ssl
 import subprocess
 import sys
 import tempfile
 import threading
+import urllib.request
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import tasks
-from cluster import NODES
+from cluster import NODES, Cluster
 from playwright.sync_api import expect
 from shop import TIMEOUT_S, Shop, chromium, sign_in, until
 
@@ -196,6 +198,17 @@ def the_command_serves_it_with_a_key_that_works_once(page, shop):
         process.wait()
 
 
+def a_node_serves_it_with_a_certificate_of_its_own(page, shop):
+    with tempfile.TemporaryDirectory() as directory:
+        for words in [["ca"], ["node", "console", "--hosts", "127.0.0.1"]]:
+            subprocess.run([shop.binary, "cert", *words, "--dir", directory], check=True, capture_output=True)
+        files = f"certificate = '{directory}/console.pem'\nkey = '{directory}/console.key'\n"
+        with Cluster(shop.binary, Path(directory), shards=1, console="secure", config=files) as cluster:
+            trust = ssl.create_default_context(cafile=f"{directory}/ca.pem")
+            with urllib.request.urlopen(f"https://127.0.0.1:{cluster.console_ports[NODES[0]]}/", context=trust) as answer:
+                assert "Overview · secure" in answer.read().decode()
+
+
 def each_message_is_in_one_place_when_the_leader_dies_during_a_job(page, shop):
     shop.run("queue", "create", "lost")
     shard = shop.info("lost")["shard"]
@@ -246,6 +259,7 @@ def main(binary):
             assert not complaints, complaints
             print("ok:", function.__name__.replace("_", " "), flush=True)
 
+        check(a_node_serves_it_with_a_certificate_of_its_own)
         check(each_message_is_in_one_place_when_the_leader_dies_during_a_job)
         shop.open_for_business(scale=0.5)
         shop.get_into_trouble()
