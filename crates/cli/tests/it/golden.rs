@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use crate::commands::start;
+use crate::commands::{Shell, start};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn golden_json_keeps_every_field() {
@@ -66,6 +66,16 @@ async fn golden_json_keeps_every_field() {
     fs::write(dir.path().join("f.toml"), "[[queue]]\nname = 'orders'\nlease = '1m'\n").expect("a file");
     note("apply", &format!("apply --dry-run -f {}", dir.path().join("f.toml").display()));
     note("queue delete", "queue delete orders --yes");
+    note_topics(&shell, &mut note);
+    for command in ["queue stats", "queue history", "namespace list", "check queues"] {
+        note(command, command);
+    }
+    compare(&fields);
+    cluster.stop().await.expect("a clean end");
+}
+
+/// Runs the commands of topics, subscriptions and bindings.
+fn note_topics(shell: &Shell, note: &mut impl FnMut(&str, &str)) {
     note("topic create", "topic create news --length-max 9 --dedup-window 1m");
     note("subscription create", "subscription create news eu --pattern *.eu --filter exists(n) --lease 5s");
     note("subscription list", "subscription list news");
@@ -82,11 +92,6 @@ async fn golden_json_keeps_every_field() {
     note("binding delete", "binding delete news copy --yes");
     note("subscription delete", "subscription delete news eu --yes");
     note("topic delete", "topic delete news --yes");
-    for command in ["queue stats", "queue history", "namespace list", "check queues"] {
-        note(command, command);
-    }
-    compare(&fields);
-    cluster.stop().await.expect("a clean end");
 }
 
 /// Compares the fields with the golden file, which only grows.
