@@ -4,13 +4,11 @@
 The shop runs for MINUTES, so that its charts have something to show, and gets into trouble after two thirds.
 """
 
-import io
 import sys
 import tempfile
 import time
 from pathlib import Path
 
-from PIL import Image
 from shop import DEAD_LETTERS, Shop, chromium, sign_in
 
 PAGES = {
@@ -39,11 +37,8 @@ def main(binary, pictures, minutes):
                     page.emulate_media(color_scheme=scheme)
                     for width, height in WINDOWS:
                         page.set_viewport_size({"width": width, "height": height})
-                        # A palette makes the files a third of their size, which the repository keeps for ever.
-                        picture = Image.open(io.BytesIO(page.screenshot())).convert("RGB")
-                        picture = picture.quantize(256, Image.Quantize.MAXCOVERAGE, dither=Image.Dither.NONE)
-                        picture.save(pictures / f"{name}-{scheme}-{width}.png", optimize=True)
+                        page.screenshot(path=pictures / f"{name}-{scheme}-{width}.png")
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]).resolve(), Path(sys.argv[2]), float(sys.argv[3]) if len(sys.argv) > 3 else 15)
+    main(Path(sys.argv[1]).resolve(), Path(sys.argv[2]), float(sys.argv[3]) if len(sys.argv) > 3 else 10)
