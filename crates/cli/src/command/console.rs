@@ -39,7 +39,8 @@ pub async fn run(args: ConsoleArgs, common: &CommonArgs) -> Outcome {
         output::print_line(&if is_json { json!({ "url": url }).to_string() } else { url });
     };
     note(
-        "Open this address. It works once, and then the next one is printed. Ctrl-C stops the console and its jobs.",
+        "Open this address. It works once, and then the next one is printed. Ctrl-C stops the console \
+         and its jobs.",
     );
     let running = RunningGateways::default();
     running.serve_console(options, SignIn::OneTimeKey(client, Box::new(announce)), bound);
@@ -58,8 +59,8 @@ fn loopback(text: &str) -> Result<SocketAddr, Failure> {
     let address = port.map(|port| SocketAddr::from(([127, 0, 0, 1], port))).or_else(|_| text.parse());
     address.ok().filter(|address| address.ip().is_loopback()).ok_or_else(|| {
         Failure::usage(format!(
-            "--listen {text}: expected a port, or an address on loopback such as 127.0.0.1:7720. For people on \
-             other machines, let the nodes serve the console: `console.listen`"
+            "--listen {text}: expected a port, or an address on loopback such as 127.0.0.1:7720. For people \
+             on other machines, let the nodes serve the console: `console.listen`"
         ))
     })
 }

@@ -1,5 +1,5 @@
-//! Gateways and console of `phalanx dev`. They run in its own process and connect to the three nodes, so they go on while
-//! a node is killed.
+//! Gateways and console of `phalanx dev`. They run in its own process and connect to the three nodes, so they
+//! go on while a node is killed.
 
 use phalanx_client::{ChannelSettings, Client};
 use phalanx_console::{ConsoleOptions, SignIn};

@@ -262,8 +262,8 @@ impl ConsumerSet {
         if is_read {
             self.resume();
         }
-        // Nothing wakes a channel when the node's memory for deliveries fills up or has room again. So one that
-        // must release messages or resume then looks at each tick.
+        // Nothing wakes a channel when the node's memory for deliveries fills up or has room again. So one
+        // that must release messages or resume then looks at each tick.
         let keeps_unread =
             self.is_stalled && self.consumers.values().any(|(consumer, _)| !consumer.waiting.is_empty());
         has_delivered || keeps_work || keeps_unread || (self.has_paused && !is_full)

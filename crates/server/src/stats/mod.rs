@@ -2,7 +2,7 @@
 //!
 //! Every replica samples its own machine, whether it leads or not. Counts and totals are replicated, so a new
 //! leader has the same history as the old one. Nothing here is stored, and nothing is done on the path of a
-//! message. Invariant: a machine is locked for at most [`QUEUES_PER_LOCK`] queues at a time.
+//! message. Invariant: a machine is locked for at most `QUEUES_PER_LOCK` queues at a time.
 
 mod dead_letter_targets;
 pub mod history_sum;
