@@ -13,7 +13,7 @@ from pathlib import Path
 
 import phalanx
 from cluster import NODES, Cluster
-from shop import chromium
+from shop import chromium, until
 
 ORDERS = ["name", "state", "waiting", "oldest", "in-flight", "parked", "sent", "acked", "consumers", "full"]
 #: The ten pages that are open.
@@ -23,6 +23,7 @@ OPEN_PAGES += ["queue?name=billing.region-00000", "queue?name=billing.region-000
 COLD_S, REFRESH_S = 2.6, 3.0
 #: Whole rounds of the nodes' sampling, which has a period of 30 s.
 CPU_S = 60
+FIRST_PAINT = "performance.getEntriesByName('first-contentful-paint')[0]?.startTime"
 
 
 def fetch(url):
@@ -80,8 +81,7 @@ def main(binary, queue_count):
             for _ in range(5):
                 time.sleep(COLD_S)
                 page.goto(f"{base}queues?order=waiting")
-                paint = page.wait_for_function("performance.getEntriesByName('first-contentful-paint')[0]?.startTime")
-                paints.append(paint.json_value())
+                paints.append(until("the page is painted", lambda: page.evaluate(FIRST_PAINT)))
             print(f"first paint of 100 queues: median {statistics.median(paints):.0f} ms")
 
 
