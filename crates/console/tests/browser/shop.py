@@ -92,6 +92,11 @@ class Shop(ExitStack):
     def consumers(self, queue):
         return self.info(queue)["consumers"]
 
+    def history(self, queue):
+        # While a shard has no leader, the command prints what it has, and fails.
+        printed = subprocess.run(**self.command("--output", "json", "queue", "history", queue), stdout=subprocess.PIPE)
+        return json.loads(printed.stdout or "{}").get("samples", [])
+
     def url(self, node=NODES[0]):
         return f"http://127.0.0.1:{self.cluster.console_ports[node]}/"
 
@@ -145,6 +150,8 @@ class Shop(ExitStack):
         self.cluster.kill(NODES[2])
         # Only the leader knows who the last consumer was, so it must not change after that one has left.
         until("another node leads", lambda: any(one["address"] for one in self.consumers("orders") if one["attached"]))
+        # Nodes know since when a consumer is missing from their samples. The last one of a history is not kept.
+        until("a sample has the consumer", lambda: any(sample["consumers"] for sample in self.history("orders")[:-1]))
         self.orders_consumer.set()
         self.send("uploads", ["a picture"] * 900)
         self.send("payments", (order(7) for _ in range(12)))
