@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::blocking;
-use crate::checkpoint::writer::{CheckpointStore, StoreContext};
+use crate::checkpoint::writer::{CheckpointStore, StoreContext, machine_of};
 use crate::codec::replica_of_vote;
 use crate::context::{GroupSpec, NodeContext};
 use crate::error::OpenError;
@@ -98,9 +98,13 @@ async fn load_from_disk(
 ) -> Result<Result<MachineStore, String>, OpenError> {
     let storage = |source| OpenError::Storage { group: spec.group, source };
     let (engine, replica, batch) = (Arc::clone(&context.engine), spec.replica, log.checkpoint_batch);
-    let opened = blocking::run(&context.executor, move || ReplicaCheckpoint::open(engine, replica, batch));
-    let rows = match opened.await {
-        Ok(Ok(rows)) => rows,
+    let kind = spec.kind;
+    let opened = blocking::run(&context.executor, move || {
+        // A replica starts as a follower, and followers keep no payloads that a checkpoint has.
+        ReplicaCheckpoint::open_reading(engine, replica, batch, |rows| machine_of(kind, rows, 0))
+    });
+    let (rows, loaded) = match opened.await {
+        Ok(Ok(opened)) => opened,
         Ok(Err(error @ phalanx_storage::Error::Corrupt { .. })) => return Ok(Err(error.to_string())),
         Ok(Err(error)) => return Err(storage(error)),
         // sled panics on damage.
@@ -119,13 +123,9 @@ async fn load_from_disk(
         };
         return Ok(Ok(machine_store(context, spec, state, checkpoint)));
     };
-    let machine = match checkpoint.load().await {
-        Ok(Ok(machine)) => machine,
-        Ok(Err(error)) => return Ok(Err(error.to_string())),
-        Err(error @ (phalanx_storage::Error::Corrupt { .. } | phalanx_storage::Error::Engine { .. })) => {
-            return Ok(Err(error.to_string()));
-        }
-        Err(error) => return Err(storage(error)),
+    let machine = match loaded {
+        Ok(machine) => machine,
+        Err(error) => return Ok(Err(error.to_string())),
     };
     if machine.digest() != fields.digest {
         let (got, expected) = (machine.digest(), fields.digest);

@@ -125,13 +125,6 @@ impl CheckpointStore {
         })
     }
 
-    /// Builds a state machine from the durable checkpoint.
-    pub(crate) async fn load(&self) -> Result<Result<Machine, LoadError>, phalanx_storage::Error> {
-        let (kind, chunk_bytes, loadable_bytes) =
-            (self.kind, self.chunk_bytes, self.payload_budget.loadable_bytes(self.group));
-        self.run_job(move |rows| load_rows(kind, loadable_bytes, |after| rows.rows(after, chunk_bytes))).await
-    }
-
     /// Writes the changes that `take` returns as a checkpoint, and calls `done` before the next ones are
     /// taken. If they would be lost by a failure, the process stops. The caller must not drop this future.
     pub(crate) async fn write_checkpoint(
@@ -277,44 +270,34 @@ impl CheckpointStore {
     }
 }
 
-/// Builds a state machine from rows read in chunks, with at most `resident_bytes_max` of payloads in memory.
+/// Builds a state machine from rows, with at most `resident_bytes_max` of payloads in memory.
+pub(crate) fn machine_of(
+    kind: MachineKind,
+    rows: impl Iterator<Item = (Bytes, Bytes)>,
+    resident_bytes_max: u64,
+) -> Result<Machine, LoadError> {
+    let mut rows = rows.peekable();
+    if rows.peek().is_none() {
+        // A checkpoint from before the first batch. Its row count and digest prove that no row was lost.
+        return Ok(Machine::new(kind));
+    }
+    Machine::load_within(kind, rows, resident_bytes_max)
+}
+
+/// As [`machine_of`], from rows that are read in chunks.
 fn load_rows(
     kind: MachineKind,
     resident_bytes_max: u64,
     mut read: impl FnMut(Option<&[u8]>) -> Result<Vec<(Bytes, Bytes)>, phalanx_storage::Error>,
 ) -> Result<Result<Machine, LoadError>, phalanx_storage::Error> {
-    let first = read(None)?;
-    let Some((last, _)) = first.last() else {
-        // A checkpoint from before the first batch. Its row count and digest prove that no row was lost.
-        return Ok(Ok(Machine::new(kind)));
-    };
-    let mut failure = None;
-    let mut after = Some(last.clone());
-    let mut chunk = first.into_iter();
-    let machine = Machine::load_within(
-        kind,
-        std::iter::from_fn(|| {
-            if let Some(row) = chunk.next() {
-                return Some(row);
-            }
-            match read(after.as_deref()) {
-                Ok(rows) => {
-                    after = rows.last().map(|(key, _): &(Bytes, Bytes)| key.clone());
-                    chunk = rows.into_iter();
-                    chunk.next()
-                }
-                Err(error) => {
-                    failure = Some(error);
-                    None
-                }
-            }
-        }),
-        resident_bytes_max,
-    );
-    match failure {
-        Some(error) => Err(error),
-        None => Ok(machine),
-    }
+    let (mut failure, mut after) = (None, None::<Bytes>);
+    let chunks = std::iter::from_fn(|| {
+        let rows = read(after.as_deref()).map_err(|error| failure = Some(error)).ok()?;
+        after = Some(rows.last()?.0.clone());
+        Some(rows)
+    });
+    let machine = machine_of(kind, chunks.flatten(), resident_bytes_max);
+    failure.map_or(Ok(machine), Err)
 }
 
 /// A durable checkpoint that is being read.

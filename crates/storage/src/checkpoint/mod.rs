@@ -24,6 +24,7 @@ mod space_reserve;
 mod store_maintenance;
 mod stream;
 mod value_log;
+mod verified_rows;
 
 pub use engine::{Engine, ValueHead};
 pub use garbage::collect_destroyed;

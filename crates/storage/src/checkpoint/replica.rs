@@ -18,8 +18,9 @@ use super::engine::Engine;
 use super::garbage::{Garbage, KeyRange, destroyed_mark};
 use super::install::CheckpointInstall;
 use super::manifest::{Manifest, ManifestFields};
-use super::rows::{ReplicaRows, SCAN_BYTES};
+use super::rows::ReplicaRows;
 use super::stream::RowStream;
+use super::verified_rows::VerifiedRows;
 
 /// One replica's rows in an engine that it shares with others.
 #[derive(Clone)]
@@ -35,6 +36,20 @@ impl ReplicaCheckpoint {
     /// # Errors
     /// [`Error::Corrupt`] when a check fails; what the engine says.
     pub fn open(engine: Arc<dyn Engine>, replica: u64, batch_min: u64) -> Result<Self, Error> {
+        Self::open_reading(engine, replica, batch_min, |_| ()).map(|(checkpoint, ())| checkpoint)
+    }
+
+    /// As [`Self::open`], and passes the rows to `read` while they are verified, so that a start reads a
+    /// backlog only once. They end early at a damaged one; what `read` has made is then dropped.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn open_reading<T>(
+        engine: Arc<dyn Engine>,
+        replica: u64,
+        batch_min: u64,
+        read: impl FnOnce(&mut dyn Iterator<Item = (Bytes, Bytes)>) -> T,
+    ) -> Result<(Self, T), Error> {
         let stored = engine.get(&keyspace::manifest(replica))?;
         let manifest = stored.map(|stored| Manifest::decode(replica, &stored)).transpose()?;
         let batch = manifest.as_ref().map_or(0, |manifest| manifest.batch);
@@ -45,8 +60,10 @@ impl ReplicaCheckpoint {
             });
         }
         let checkpoint = Self::unverified(engine, replica, manifest, 0)?;
-        checkpoint.verify()?;
-        Ok(checkpoint)
+        let mut rows = VerifiedRows::new(&checkpoint.inner);
+        let made = read(&mut rows);
+        rows.finish()?;
+        Ok((checkpoint, made))
     }
 
     /// Opens a replica whose checkpoint was rejected, to receive a new one by
@@ -81,31 +98,6 @@ impl ReplicaCheckpoint {
                 garbage: Mutex::new(garbage),
             }),
         })
-    }
-
-    fn verify(&self) -> Result<(), Error> {
-        let Some(manifest) = self.manifest() else { return Ok(()) };
-        let (mut found, mut after) = (Manifest::default(), None::<Bytes>);
-        loop {
-            let step = self.inner.rows(manifest.generation, after.as_deref(), SCAN_BYTES)?;
-            let Some((last, _)) = step.rows.last() else { break };
-            after = Some(last.clone());
-            found.row_count += step.totals.row_count;
-            found.row_bytes = found.row_bytes.wrapping_add(step.totals.row_bytes);
-            found.row_digest = found.row_digest.wrapping_add(step.totals.row_digest);
-        }
-        let corrupt =
-            |why| Err(Error::Corrupt { what: format!("checkpoint of replica {}", self.inner.replica), why });
-        if found.row_count != manifest.row_count {
-            return corrupt(format!(
-                "it holds {} rows, its manifest counts {}",
-                found.row_count, manifest.row_count
-            ));
-        }
-        if (found.row_bytes, found.row_digest) != (manifest.row_bytes, manifest.row_digest) {
-            return corrupt("its rows are not those of its manifest: their digest differs".to_owned());
-        }
-        Ok(())
     }
 
     /// The newest durable checkpoint; `None` before the first.

@@ -236,6 +236,27 @@ fn a_row_that_fell_back_to_an_older_state_of_its_own_is_noticed() {
 }
 
 #[test]
+fn rows_are_read_while_they_are_verified_and_damage_counts_wherever_the_reader_stops() {
+    let engine = Arc::new(MemoryEngine::new());
+    let rows = vec![put("a", [1; 1_500_000]), put("b", [2; 1_500_000]), put("c", "3")];
+    open_at(&engine).commit(fields(1), rows, vec![]).unwrap();
+    let keys = |count| {
+        let engine = Arc::clone(&engine) as Arc<dyn Engine>;
+        let read = ReplicaCheckpoint::open_reading(engine, 1, 1, |rows| {
+            rows.take(count).map(|(key, _)| key).collect::<Vec<_>>()
+        });
+        read.map(|(_, keys)| keys)
+    };
+    assert_eq!(keys(9).unwrap(), ["a", "b", "c"]);
+    assert_eq!(keys(1).unwrap(), ["a"]);
+    let (last, _) = engine.scan(b"R", b"S", usize::MAX, usize::MAX).unwrap().pop().unwrap();
+    for damage in [Some("x".into()), None] {
+        engine.write(vec![(last.clone(), damage)]).unwrap();
+        assert!([0, 1, 9].into_iter().all(|count| matches!(keys(count), Err(Error::Corrupt { .. }))));
+    }
+}
+
+#[test]
 fn of_two_changes_of_one_row_the_later_counts() {
     on_each_engine(|open| {
         let engine = open();
