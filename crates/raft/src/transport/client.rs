@@ -1,6 +1,6 @@
 //! The client of one replica for another one of its group, as openraft needs it.
 //!
-//! Appends are pipelined on a stream, and their answers come in order. Snapshots are sent in acknowledged
+//! Appends are pipelined on a stream (see `multiplex`), and their answers come in order. Snapshots are sent in acknowledged
 //! parts. Every wait has a deadline: openraft's own for votes and heartbeats, ours for longer operations.
 //! Invariant: if a peer cannot be reached, the error is `Unreachable` (openraft backs off), otherwise it is
 //! `Network` (openraft tries again soon).
@@ -24,6 +24,7 @@ use phalanx_state_machine::ids::Id128;
 use tonic::{Code, Status};
 
 use super::connections::{Connections, PeerConnection};
+use super::multiplex::receiver::Answers;
 use super::wire::{self, RpcRoute};
 use crate::snapshot::{self, SnapshotHandle};
 use crate::types::{PeerNode, Snapshot, Types, Vote};
@@ -173,42 +174,53 @@ impl Client {
         let input = futures::stream::iter([first]).chain(super::commit_coalescing::coalesce(input));
         let unanswered = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&unanswered);
-        let first_message = v1::AppendRequest { peer: Some(self.route.encode()), append: None };
-        let requests = input.map(move |request| {
+        let appends = input.map(move |request| {
             counter.fetch_add(1, Ordering::AcqRel);
-            v1::AppendRequest { peer: None, append: Some(wire::encode_append(&request)) }
+            wire::encode_append(&request)
         });
-        let outgoing = futures::stream::once(async move { first_message }).chain(requests);
-        let mut bulk = self.peer().bulk.clone();
-        let answers = self.within(RPCTypes::AppendEntries, STREAM_SETUP, bulk.append(outgoing)).await?;
-        let state = Some((answers.into_inner(), unanswered));
+        let answers = self.within(RPCTypes::AppendEntries, STREAM_SETUP, self.send_appends(appends)).await?;
         let expired = self.timeout(RPCTypes::AppendEntries, APPEND_ANSWER);
-        Ok(Box::pin(futures::stream::unfold(state, move |state| {
-            let expired = expired.clone();
-            async move {
-                let (mut answers, unanswered) = state?;
-                match next_answer(&mut answers, &unanswered).await {
-                    None => Some((Err(expired), None)),
-                    Some(Ok(Some(answer))) => {
-                        unanswered.fetch_sub(1, Ordering::AcqRel);
-                        let answer = wire::decode_append_result(answer).map_err(network_error);
-                        Some((answer, Some((answers, unanswered))))
-                    }
-                    Some(Ok(None)) => None,
-                    Some(Err(status)) => Some((Err(rpc_error(&status)), None)),
+        let answers = futures::stream::unfold(Some((answers, unanswered, expired)), async |state| {
+            let (mut answers, unanswered, expired) = state?;
+            match next_answer(&mut answers, &unanswered).await {
+                None => Some((Err(expired), None)),
+                Some(Some(Ok(answer))) => {
+                    unanswered.fetch_sub(1, Ordering::AcqRel);
+                    let answer = wire::decode_append_result(answer).map_err(network_error);
+                    Some((answer, Some((answers, unanswered, expired))))
                 }
+                Some(None) => None,
+                Some(Some(Err(status))) => Some((Err(rpc_error(&status)), None)),
             }
-        })))
+        });
+        Ok(Box::pin(answers))
+    }
+
+    /// Sends appends within the call that all groups share, or in a call of their own to an older node.
+    async fn send_appends(
+        &self,
+        appends: impl Stream<Item = v1::Append> + Send + 'static,
+    ) -> Result<Answers, Status> {
+        let peer = self.peer();
+        match peer.appends.call(STREAM_SETUP).await {
+            Ok(call) => return Ok(call.open(self.route.encode(), appends)),
+            Err(status) if status.code() == Code::Unimplemented => {}
+            Err(status) => return Err(status),
+        }
+        let first = v1::AppendRequest { peer: Some(self.route.encode()), append: None };
+        let requests = appends.map(|append| v1::AppendRequest { peer: None, append: Some(append) });
+        let answers = peer.bulk.clone().append(futures::stream::iter([first]).chain(requests)).await?;
+        Ok(answers.into_inner().boxed())
     }
 }
 
 /// The next answer; `None` when an append has been unanswered for too long. An idle stream may stay silent
 /// for ever.
 async fn next_answer(
-    answers: &mut tonic::Streaming<v1::AppendResponse>,
+    answers: &mut Answers,
     unanswered: &AtomicUsize,
-) -> Option<Result<Option<v1::AppendResponse>, Status>> {
-    let next = answers.message();
+) -> Option<Option<Result<v1::AppendResponse, Status>>> {
+    let next = answers.next();
     tokio::pin!(next);
     let mut waited = false;
     loop {

@@ -12,6 +12,7 @@ use phalanx_proto::raft::v1::raft_client::RaftClient;
 
 use super::MESSAGE_BYTES_MAX;
 use super::heartbeat::HeartbeatCoalescer;
+use super::multiplex::Multiplexer;
 use crate::context::{ConnectionPurpose, Dialer};
 use crate::snapshot::snapshot_throttle::SnapshotThrottle;
 
@@ -35,6 +36,7 @@ pub(crate) struct PeerConnection {
     pub control: RaftClient,
     pub bulk: RaftClient,
     pub heartbeats: HeartbeatCoalescer,
+    pub appends: Multiplexer,
 }
 
 impl Connections {
@@ -53,8 +55,10 @@ impl Connections {
             return Arc::clone(peer);
         }
         let control = client(self.dialer.channel(address, ConnectionPurpose::Control));
+        let bulk = client(self.dialer.channel(address, ConnectionPurpose::Bulk));
         let peer = Arc::new(PeerConnection {
-            bulk: client(self.dialer.channel(address, ConnectionPurpose::Bulk)),
+            appends: Multiplexer::new(bulk.clone()),
+            bulk,
             heartbeats: HeartbeatCoalescer::new(control.clone()),
             control,
         });

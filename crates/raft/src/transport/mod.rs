@@ -5,6 +5,7 @@ pub(crate) mod client;
 pub mod commit_coalescing;
 pub(crate) mod connections;
 pub(crate) mod heartbeat;
+pub(crate) mod multiplex;
 pub(crate) mod server;
 pub(crate) mod wire;
 

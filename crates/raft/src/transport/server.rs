@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::multiplex::receiver::{self, Answers};
 use super::wire::{self, RpcRoute, WireError};
 use crate::group::Group;
 use crate::groups::Groups;
@@ -78,6 +79,18 @@ impl PeerService {
         Err(Status::failed_precondition(format!("this node belongs to cluster {}", self.groups.cluster())))
     }
 
+    /// Passes a stream of appends to the replica that it is addressed to.
+    fn answer_appends(
+        &self,
+        peer: Option<&v1::Peer>,
+        appends: impl Stream<Item = v1::Append> + Send + 'static,
+    ) -> Result<Answers, Status> {
+        let group = self.replica(RpcRoute::decode(peer)?)?;
+        let results = group.raft().stream_append(decoded(appends, Arc::clone(&group.context.wal)));
+        let answers = results.map(|result| Ok(wire::encode_append_result(&result.map_err(stopped)?)));
+        Ok(answers.boxed())
+    }
+
     /// Handles one heartbeat.
     async fn answer_heartbeat(&self, item: v1::HeartbeatItem) -> v1::HeartbeatResponse {
         let tag = item.tag;
@@ -125,20 +138,15 @@ async fn wait_for_log_space(wal: &Wal) -> bool {
     false
 }
 
-/// The appends of a stream, until it ends, one is malformed, or the log has no space.
-fn appends(
-    requests: Streaming<v1::AppendRequest>,
+/// Decodes appends, until they end, one is malformed, or the log has no space.
+fn decoded(
+    appends: impl Stream<Item = v1::Append> + Send + 'static,
     wal: Arc<Wal>,
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send {
-    futures::stream::unfold((requests, wal), |(mut requests, wal)| async move {
-        let append = match requests.message().await {
-            Ok(Some(request)) => request.append,
-            // An end and a failure mean the same here: the stream brings no more appends.
-            Ok(None) | Err(_) => return None,
-        };
-        match wire::decode_append(append?) {
+    futures::stream::unfold((Box::pin(appends), wal), |(mut appends, wal)| async move {
+        match wire::decode_append(appends.next().await?) {
             Ok(append) if append.entries.is_empty() || wait_for_log_space(&wal).await => {
-                Some((append, (requests, wal)))
+                Some((append, (appends, wal)))
             }
             Ok(_) => None,
             Err(error) => {
@@ -152,6 +160,7 @@ fn appends(
 #[tonic::async_trait]
 impl Raft for PeerService {
     type AppendStream = ResponseStream<v1::AppendResponse>;
+    type ReplicateStream = ResponseStream<v1::ReplicateResponse>;
     type HeartbeatStream = ResponseStream<v1::HeartbeatResponse>;
     type InstallSnapshotStream = ResponseStream<v1::InstallSnapshotResponse>;
     type FetchSnapshotStream = ResponseStream<v1::SnapshotPart>;
@@ -164,14 +173,22 @@ impl Raft for PeerService {
         let mut requests = request.into_inner();
         let hello = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, requests.message()).await;
         let hello = hello.map_err(|_| Status::deadline_exceeded("no first message"))??;
-        let route = RpcRoute::decode(hello.and_then(|hello| hello.peer).as_ref())?;
-        let group = self.replica(route)?;
-        let answers = group.raft().stream_append(appends(requests, Arc::clone(&group.context.wal)));
-        let answers = answers.map(|answer| match answer {
-            Ok(result) => Ok(wire::encode_append_result(&result)),
-            Err(fatal) => Err(stopped(fatal)),
+        let appends = futures::stream::unfold(requests, async |mut requests| {
+            // An end and a failure mean the same here: the stream brings no more appends.
+            let append = requests.message().await.ok()??.append?;
+            Some((append, requests))
         });
-        Ok(Response::new(answers.boxed()))
+        self.answer_appends(hello.and_then(|hello| hello.peer).as_ref(), appends).map(Response::new)
+    }
+
+    async fn replicate(
+        &self,
+        request: Request<Streaming<v1::ReplicateRequest>>,
+    ) -> Result<Response<Self::ReplicateStream>, Status> {
+        let service = Self::new(Arc::clone(&self.groups));
+        let open = move |peer: &v1::Peer, appends| service.answer_appends(Some(peer), appends);
+        let responses = receiver::answer(request.into_inner(), open).take_until(self.groups.stopping());
+        Ok(Response::new(responses.map(Ok).boxed()))
     }
 
     async fn heartbeat(

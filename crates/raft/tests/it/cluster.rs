@@ -1,7 +1,7 @@
 //! A cluster in one process. Each node has a runtime of its own, so that ending the runtime is like killing a
 //! process: all its sockets close, and nothing more is written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,6 +25,7 @@ use phalanx_storage::disk::RealDisk;
 use phalanx_storage::wal::{Wal, WalOptions};
 use tokio::runtime::Runtime;
 use tonic::transport::{Endpoint, Server};
+use tower::util::MapRequestLayer;
 
 use crate::committer::Committer;
 
@@ -88,6 +89,10 @@ pub struct Node {
     pub address: String,
     pub engine: Arc<dyn Engine>,
     pub fatal: Arc<Mutex<Vec<FatalError>>>,
+    /// From its next start on, it does not know the call `Replicate`, like nodes of older versions.
+    pub is_old: bool,
+    /// The paths of the calls that it has got since its start.
+    pub calls: Arc<Mutex<BTreeSet<String>>>,
     running: Option<Running>,
 }
 
@@ -145,6 +150,8 @@ impl Cluster {
                 address: listener.local_addr().expect("an address").to_string(),
                 engine: Arc::new(MemoryEngine::default()),
                 fatal: Arc::default(),
+                is_old: false,
+                calls: Arc::default(),
                 running: None,
             }
         };
@@ -215,8 +222,22 @@ impl Cluster {
         let listener =
             runtime.block_on(async { tokio::net::TcpListener::bind(&address).await }).expect("bind again");
         let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
+        node.calls = Arc::default();
+        let (is_old, calls) = (node.is_old, Arc::clone(&node.calls));
+        let note_call = MapRequestLayer::new(move |mut call: http::Request<tonic::body::Body>| {
+            calls.lock().insert(call.uri().path().to_owned());
+            if is_old && call.uri().path().ends_with("/Replicate") {
+                *call.uri_mut() = http::Uri::from_static("/phalanx.raft.v1.Raft/Unknown");
+            }
+            call
+        });
         runtime.spawn(async move {
-            Server::builder().tcp_nodelay(true).add_service(service).serve_with_incoming(incoming).await
+            Server::builder()
+                .tcp_nodelay(true)
+                .layer(note_call)
+                .add_service(service)
+                .serve_with_incoming(incoming)
+                .await
         });
         node.running = Some(Running { runtime, groups, wal, sink, committer });
     }

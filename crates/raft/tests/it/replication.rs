@@ -44,6 +44,23 @@ fn a_node_that_is_stopped_in_good_order_leaves_the_others_serving() {
 }
 
 #[test]
+fn an_older_node_gets_a_call_for_each_group_until_it_is_upgraded() {
+    let mut cluster = Cluster::start(2, quiet());
+    let follower =
+        (1..=3).find(|id| [cluster.leader(1), cluster.leader(2)].iter().all(|leader| leader != id));
+    let follower = follower.expect("two groups have at most two leaders");
+    for is_old in [true, false] {
+        cluster.stop(follower);
+        cluster.node_mut(follower).is_old = is_old;
+        cluster.groups.iter().for_each(|group| cluster.send(*group, 3, b"meanwhile"));
+        cluster.boot(follower);
+        cluster.groups.iter().for_each(|group| drop(cluster.agree(*group)));
+        assert_eq!(cluster.node(follower).calls.lock().contains("/phalanx.raft.v1.Raft/Append"), is_old);
+    }
+    cluster.no_fatal();
+}
+
+#[test]
 fn nothing_acknowledged_is_lost_when_leaders_are_killed() {
     let mut cluster = Cluster::start(1, quiet());
     let mut sent = 0;

@@ -58,6 +58,10 @@ pub const FRAME_BYTES: u32 = 256 * 1024;
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
 /// Flow control window of one connection, bytes: bounds what a client can have buffered here.
 const CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+/// Flow control window of one stream of a peer, bytes. The appends of all groups share one stream.
+const PEER_STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
+/// Flow control window of one connection of a peer, bytes. It leaves room beside a stream that is not read.
+const PEER_CONNECTION_WINDOW_BYTES: u32 = 4 * PEER_STREAM_WINDOW_BYTES;
 
 fn server_builder(streams: u32) -> Server {
     Server::builder()
@@ -120,6 +124,8 @@ pub async fn serve_peers(
     }
     let incoming = limit_connections(bound, Arc::default(), PEER_CONNECTIONS_MAX, shutdown.abort);
     server_builder(PEER_STREAMS_MAX)
+        .initial_stream_window_size(PEER_STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(PEER_CONNECTION_WINDOW_BYTES)
         .serve_with_incoming_shutdown(service, incoming, shutdown.drain.cancelled_owned())
         .await
 }
