@@ -14,7 +14,7 @@ use crate::control::replace_replica;
 use crate::identity::store::IdentityStore;
 use crate::identity::{Identity, IdentityError, PlanGroup, ReplicaRecord};
 use crate::net::peers::Peers;
-use crate::replica::batcher::{Batcher, Log};
+use crate::replica::batcher::{Batcher, Log, Pacer};
 use crate::replica::clock_sync::ClockSync;
 use crate::replica::effects::EffectRouter;
 use crate::replica::traces::{TracedLog, Traces};
@@ -39,6 +39,8 @@ pub struct ReplicaManager {
     pub wal: Arc<Wal>,
     /// Receives the effects of applied entries.
     pub effect_router: Arc<EffectRouter>,
+    /// Tells the batchers of all replicas when to cut their entries.
+    pub pacer: Arc<Pacer>,
     /// Identity of this node.
     pub identity: Identity,
     /// Records the replicas of this disk.
@@ -242,7 +244,7 @@ impl ReplicaManager {
             Some(traces) => Arc::new(TracedLog::new(raft_log, Arc::clone(traces))),
             None => raft_log,
         };
-        let batcher = Batcher::spawn(log, Arc::clone(&clock), stop.clone());
+        let batcher = Batcher::spawn(log, Arc::clone(&clock), Arc::clone(&self.pacer), stop.clone());
         let clock_sync = ClockSync::new(Arc::clone(&group), Arc::clone(&clock), Arc::clone(&self.peers));
         let (next_due_ms, applied_index) =
             (self.effect_router.next_due_of(id), self.effect_router.applied_index_of(id));

@@ -387,6 +387,7 @@ impl NodeRuntime {
             groups,
             wal,
             effect_router,
+            pacer: Arc::default(),
             identity,
             identity_store,
             peers,

@@ -178,7 +178,8 @@ mod tests {
     async fn next_frame_may_be_read_while_the_last_one_is_being_written() {
         let clock =
             Arc::new(MachineClock::new(Arc::new(SystemClock::default()), Arc::default(), Arc::default()));
-        let batcher = Batcher::spawn(Arc::new(UnresponsiveLog), clock, CancellationToken::new());
+        let batcher =
+            Batcher::spawn(Arc::new(UnresponsiveLog), clock, Arc::default(), CancellationToken::new());
         batcher.open(1);
         let mut pipeline = Pipeline::new(batcher);
         for number in 0..STREAM_COMMANDS_MAX {

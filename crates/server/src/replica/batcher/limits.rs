@@ -43,6 +43,9 @@ pub const TOKENS_PER_BYTE: usize = 16;
 /// Longest time that a command waits for others to share an entry with.
 pub const LINGER: Duration = Duration::from_millis(2);
 
+/// Longest time that an entry waits for those of other groups, under load. See [`super::Pacer`].
+pub const PACE_INTERVAL_MAX: Duration = Duration::from_millis(8);
+
 /// Deadline of a command whose submitter sets none.
 pub const COMMAND_DEADLINE: Duration = Duration::from_secs(10);
 

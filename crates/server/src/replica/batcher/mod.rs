@@ -2,8 +2,9 @@
 //!
 //! Each group that this node may lead has a batcher. Commands gather while earlier entries are being written.
 //! As soon as the log has room, the next entry takes them, without any delay of its own: an idle log gets a
-//! command at once, unless the command may linger (see [`Urgency`]). Small commands go before sends. Commands
-//! of one client stream keep their order.
+//! command at once, unless the command may linger (see [`Urgency`]) or the node is so busy that its
+//! groups cut small entries together (see [`Pacer`]). Small commands go before sends. Commands of one client
+//! stream keep their order.
 //!
 //! Invariants:
 //! - Nothing is proposed outside the term that [`Batcher::open`] named.
@@ -18,6 +19,7 @@ pub mod limits;
 mod admission;
 mod error;
 mod log;
+mod pacer;
 mod queue;
 mod run;
 mod traffic;
@@ -44,6 +46,7 @@ use queue::{CommandResult, QueuedCommand, SubmitQueues, SubmitState};
 
 pub use error::WriteError;
 pub use log::{Log, Proposal};
+pub use pacer::Pacer;
 pub use traffic::Traffic;
 
 /// Whether a command may wait for others that share its entry.
@@ -64,6 +67,7 @@ pub struct Batcher {
 
 struct Shared {
     log: Arc<dyn Log>,
+    pacer: Arc<Pacer>,
     admission: Admission,
     inbox: Mutex<Inbox>,
     wake: Notify,
@@ -87,9 +91,15 @@ enum State {
 impl Batcher {
     /// Starts a closed batcher in front of `log`, with its task. `stop` ends both.
     #[must_use]
-    pub fn spawn(log: Arc<dyn Log>, clock: Arc<MachineClock>, stop: CancellationToken) -> Arc<Self> {
+    pub fn spawn(
+        log: Arc<dyn Log>,
+        clock: Arc<MachineClock>,
+        pacer: Arc<Pacer>,
+        stop: CancellationToken,
+    ) -> Arc<Self> {
         let shared = Arc::new(Shared {
             log,
+            pacer,
             admission: Admission::new(),
             inbox: Mutex::new(Inbox { state: State::Closed, queues: SubmitQueues::default() }),
             wake: Notify::new(),

@@ -119,7 +119,7 @@ impl SubmitQueues {
         self.available().all(|queue| queue.items.is_empty())
     }
 
-    fn is_worthwhile(&self) -> bool {
+    pub(super) fn is_worthwhile(&self) -> bool {
         self.available().map(|queue| queue.bytes).sum::<usize>() >= ENTRY_BYTES_WORTHWHILE
     }
 
@@ -140,13 +140,16 @@ impl SubmitQueues {
         self.linger_until.filter(|_| may_all_linger)
     }
 
-    /// Takes the next entry, if the log has room for one, it is large enough, and not all commands may
-    /// linger.
-    pub(super) fn take_entry(&mut self, in_flight: InFlight, now: Instant) -> Option<EntryBatch> {
-        while !self.is_empty()
+    /// Whether the log has room for an entry of what waits, and not all commands may linger.
+    pub(super) fn is_due(&self, in_flight: InFlight, now: Instant) -> bool {
+        !self.is_empty()
             && self.has_log_room(in_flight)
             && self.linger_until().is_none_or(|until| until <= now)
-        {
+    }
+
+    /// Takes the next entry, if one is due.
+    pub(super) fn take_entry(&mut self, in_flight: InFlight, now: Instant) -> Option<EntryBatch> {
+        while self.is_due(in_flight, now) {
             let left = IN_FLIGHT_BYTES_MAX.saturating_sub(in_flight.bytes);
             let entry_bytes_max = if in_flight.entries == 0 { usize::MAX } else { left };
             let entry = self.fill(entry_bytes_max);

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::pacer::BaseTime;
 use super::queue::{CommandResult, EntryBatch, InFlight};
 use super::{Shared, State, WriteError};
 use crate::platform::clock::MachineClock;
@@ -33,7 +34,7 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
     let mut in_flight = InFlight::default();
     let mut proposals: FuturesUnordered<BoxFuture<'static, CompletedEntry>> = FuturesUnordered::new();
     let mut waits = WakeTimes::default();
-    let slow = SlowLog::default();
+    let (slow, mut base_time) = (SlowLog::default(), BaseTime::default());
     loop {
         tokio::select! {
             biased;
@@ -41,6 +42,9 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
             Some(completed) = proposals.next(), if !proposals.is_empty() => {
                 in_flight.entries -= 1;
                 in_flight.bytes -= completed.bytes;
+                if completed.outcome.is_ok() {
+                    shared.pacer.record(&mut base_time, completed.took);
+                }
                 if let Some(silent) = slow.record(completed.took) {
                     let (group_id, commands, bytes) = (shared.group(), completed.answers.len(), completed.bytes);
                     let took_ms = completed.took.as_millis() as u64;
@@ -85,9 +89,12 @@ struct WakeTimes {
     retry_at: Option<Instant>,
     /// Commands that append messages are held back until then.
     bulk_until: Option<Instant>,
+    /// The moment that the pacer has given to the entry that is due.
+    cut_at: Option<Instant>,
 }
 
-/// Takes the next entry. If there is none because commands linger or are held back, `waits` says until when.
+/// Takes the next entry. If there is none because commands linger, are held back or wait for the node's pace,
+/// `waits` says until when.
 fn next_entry(shared: &Shared, in_flight: InFlight, waits: &mut WakeTimes) -> Option<(u64, EntryBatch)> {
     let now = Instant::now();
     let mut inbox = shared.inbox.lock();
@@ -95,6 +102,14 @@ fn next_entry(shared: &Shared, in_flight: InFlight, waits: &mut WakeTimes) -> Op
     let State::Open { term } = inbox.state else { return None };
     waits.bulk_until = waits.bulk_until.filter(|until| *until > now);
     inbox.queues.is_bulk_held = waits.bulk_until.is_some();
+    if inbox.queues.is_due(in_flight, now) && !inbox.queues.is_worthwhile() {
+        let cut_at = *waits.cut_at.get_or_insert_with(|| shared.pacer.next_cut(shared.group(), now));
+        if cut_at > now {
+            waits.retry_at = Some(cut_at);
+            return None;
+        }
+    }
+    waits.cut_at = None;
     let Some(entry) = inbox.queues.take_entry(in_flight, now) else {
         // Commands that have lingered long enough wait for the log. It wakes this task when an entry is
         // applied.
