@@ -143,6 +143,8 @@ pub const OFFSETS_LEVEL: u32 = 7;
 /// Feature level from which on a node may store its checkpoints with a value log, which older ones cannot
 /// read.
 pub const VALUE_LOG_LEVEL: u32 = 7;
+/// Feature level from which on a cluster may have [`QUEUES_MAX`](crate::catalog::QUEUES_MAX) queues.
+pub const MANY_QUEUES_LEVEL: u32 = 8;
 /// Most batches of one append. Together they have the limits of one send.
 pub const APPEND_BATCHES_MAX: usize = 1_024;
 /// Most conditions on newest messages in all batches of one append.

@@ -85,6 +85,8 @@ pub struct Machine {
     /// Changed rows and garbage that no queue reports, such as those of dropped queues.
     pending_changes: Changes,
     resident_bytes: u64,
+    /// The queues and topics that have some of these bytes.
+    resident: BTreeSet<QueueUid>,
     /// Sum of the digests of all queues, tombstones and migrations.
     digest_sum: u64,
     /// Memory of purged and dropped queues. Each entry frees a part of it.
@@ -144,6 +146,7 @@ impl Machine {
             unconfirmed: Vec::new(),
             pending_changes: Changes::default(),
             resident_bytes: 0,
+            resident: BTreeSet::new(),
             digest_sum: 0,
             deferred_frees: VecDeque::new(),
             recent_digests: VecDeque::new(),

@@ -24,7 +24,7 @@ use crate::resources::{
 /// Largest file that is read, bytes.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Steps of one kind that run at the same time. The cluster puts many of them into one entry of its log.
-const CONCURRENT_STEPS_MAX: usize = 64;
+const CONCURRENT_STEPS_MAX: usize = 256;
 
 /// The plan, as `--output json` shows it.
 #[derive(Serialize)]

@@ -14,6 +14,8 @@ use super::table::StoredEntry;
 
 /// Pause between two sweeps.
 const SWEEP_PAUSE: Duration = Duration::from_secs(15);
+/// A sweep lists all queues, so where there are many, the pause is this long for each.
+const PAUSE_PER_QUEUE: Duration = Duration::from_micros(500);
 
 /// The records of a virtual host, compared with its queues.
 struct Inventory {
@@ -25,11 +27,14 @@ struct Inventory {
 
 /// Never returns.
 pub(super) async fn run(host: Arc<VirtualHost>) {
-    let mut orphan_versions = HashSet::new();
+    let (mut orphan_versions, mut pause) = (HashSet::new(), SWEEP_PAUSE);
     loop {
-        tokio::time::sleep(SWEEP_PAUSE).await;
-        if let Err(error) = host.sweep(&mut orphan_versions).await {
-            tracing::info!(%error, vhost = host.name, "the sweep of a virtual host will be repeated");
+        tokio::time::sleep(pause).await;
+        match host.sweep(&mut orphan_versions).await {
+            Ok(queue_count) => pause = (PAUSE_PER_QUEUE * queue_count as u32).max(SWEEP_PAUSE),
+            Err(error) => {
+                tracing::info!(%error, vhost = host.name, "the sweep of a virtual host will be repeated");
+            }
         }
     }
 }
@@ -45,7 +50,8 @@ impl VirtualHost {
     }
 
     /// Removes only what the last sweep found, too: a restore brings records and queues in several steps.
-    async fn sweep(&self, orphan_versions: &mut HashSet<u64>) -> Result<()> {
+    /// Returns the number of queues.
+    async fn sweep(&self, orphan_versions: &mut HashSet<u64>) -> Result<usize> {
         let Inventory { queues, mut orphans, .. } = self.inventory().await?;
         let found_before =
             std::mem::replace(orphan_versions, orphans.iter().map(|stored| stored.version).collect());
@@ -60,7 +66,8 @@ impl VirtualHost {
         }
         self.remove_entries(removable).await?;
         self.delete_abandoned_queues(&queues).await?;
-        self.apply_policies(queues).await
+        let queue_count = queues.len();
+        self.apply_policies(queues).await.map(|()| queue_count)
     }
 
     async fn inventory(&self) -> Result<Inventory> {

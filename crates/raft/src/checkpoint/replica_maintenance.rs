@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use phalanx_state_machine::ids::Sequence;
 use phalanx_state_machine::limits::VALUE_LOG_LEVEL;
 use phalanx_state_machine::machine::Machine;
 use phalanx_storage::checkpoint::VALUE_FILE_BYTES;
@@ -118,14 +117,5 @@ fn spill(group: &Group) {
     if excess == 0 {
         return;
     }
-    let bytes_max = resident - excess;
-    group.store().with_machine(|machine| {
-        let uids: Vec<_> = machine.queue_uids().collect();
-        for uid in uids {
-            machine.spill(uid, Sequence::MAX);
-            if machine.resident_bytes() <= bytes_max {
-                return;
-            }
-        }
-    });
+    group.store().with_machine(|machine| machine.spill_down_to(resident - excess));
 }

@@ -6,7 +6,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use phalanx_backup::{Begin, Frame, Group, Row, Writer};
 use phalanx_proto::raft::v1::snapshot_part::Part;
 use phalanx_proto::v1;
-use phalanx_state_machine::catalog::{Catalog, QUEUES_MAX, QueueEntry};
+use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 use phalanx_state_machine::ids::{Id128, QueueUid, RaftGroupId};
 use phalanx_state_machine::restore::decode_queue_entry;
 use tokio::sync::mpsc;
@@ -38,6 +38,9 @@ impl GroupReader for NodeState {
     }
 }
 
+/// Most queues that may be created while a backup is made. A restore sets aside a uid for each.
+const CREATED_MEANWHILE_MAX: u64 = 100_000;
+
 /// What goes into a backup.
 pub(crate) struct Scope {
     order: ReadOrder,
@@ -54,7 +57,7 @@ impl Scope {
         Self {
             order: catalog.map(|catalog| ReadOrder::of(catalog.queues())).unwrap_or_default(),
             groups: catalog.iter().flat_map(|catalog| catalog.groups()).map(|row| row.group).collect(),
-            uid_max: catalog.map_or(0, Catalog::last_uid) + QUEUES_MAX as u64,
+            uid_max: catalog.map_or(0, Catalog::last_uid) + CREATED_MEANWHILE_MAX,
             salvage: None,
         }
     }

@@ -40,7 +40,7 @@ const RECORD_CHANGES_SINCE_BACKUP_MAX: u64 = 1 << 32;
 /// Restores a backup.
 ///
 /// # Errors
-/// Why nothing was restored.
+/// Why nothing was restored; `OUTCOME_UNKNOWN` if the catalog may have some or all of the queues.
 pub(crate) async fn restore(
     state: &NodeState,
     mut chunks: Streaming<v1::BackupChunk>,
@@ -231,6 +231,13 @@ impl<'a> RestoreProgress<'a> {
     async fn complete(&mut self) -> Result<(), Status> {
         self.check_records_level()?;
         let named: BTreeSet<QueueUid> = self.entries.iter().map(|entry| entry.uid).collect();
+        if named.len() < self.entries.len() {
+            return Err(status::invalid("backup", "has two queues with the same uid"));
+        }
+        // The catalog may get the queues in several commands, and must not refuse a later one.
+        let catalog = &self.state.catalog().group;
+        let fits = catalog.read(|machine| Some(machine.catalog_state()?.check_queue_count(named.len())));
+        fits.transpose().map_err(|rejection| status::from_rejection(&rejection))?;
         let groups: Vec<RaftGroupId> = self.targets.keys().copied().collect();
         for group in groups {
             let queues = self.targets.get(&group).map(|target| &target.queues);
@@ -277,6 +284,11 @@ impl<'a> RestoreProgress<'a> {
                         "the catalog did not answer: {}",
                         error.message()
                     )));
+                }
+                // The shards must keep the messages of the queues that the catalog has.
+                Err(error) if remaining.len() < self.entries.len() => {
+                    let (named, why) = (self.entries.len() - remaining.len(), error.message());
+                    return Err(status::outcome_unknown(format!("only {named} queues were restored: {why}")));
                 }
                 outcome => outcome?,
             };

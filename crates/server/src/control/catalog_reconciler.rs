@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use parking_lot::Mutex;
 use phalanx_state_machine::catalog::{QueueEntry, QueueState};
 use phalanx_state_machine::command::{
     Bootstrap, Command, CommandKind, ConfirmQueue, DropQueue, GroupRow, Inbox, NodeRow, PutQueue, QueueKind,
@@ -30,6 +29,8 @@ use crate::status;
 
 /// Rows that are worked on at the same time.
 const ROWS_AT_ONCE: usize = 128;
+/// Rows that have a task. A policy can make a million rows pending at once; they take turns.
+const TASKS_MAX: usize = 8 * ROWS_AT_ONCE;
 /// Pause before a failed row is tried again.
 const ROW_RETRY: Duration = Duration::from_millis(100);
 /// Time that a shard's leader has for one row.
@@ -48,31 +49,51 @@ pub async fn run(state: Arc<NodeState>) {
 async fn run_as_leader(state: &Arc<NodeState>) {
     write_first_entry(state).await;
     let mut applied = state.catalog().applied_index.clone();
-    let busy = Arc::new(Mutex::new(BTreeSet::new()));
     let permits = Arc::new(Semaphore::new(ROWS_AT_ONCE));
-    let mut tasks = tokio::task::JoinSet::new();
+    let (mut turns, mut tasks) = (Turns::default(), tokio::task::JoinSet::new());
     loop {
         applied.borrow_and_update();
         // One pass over the pending rows for all tasks that have ended, not one for each.
-        while tasks.try_join_next().is_some() {}
-        let pending: Vec<QueueUid> = state.catalog().group.read(|machine| {
-            let catalog = machine.catalog_state();
-            catalog.map(|catalog| catalog.pending().map(|entry| entry.uid).collect()).unwrap_or_default()
+        while let Some(ended) = tasks.try_join_next() {
+            ended.into_iter().for_each(|uid| turns.end(uid));
+        }
+        let next = state.catalog().group.read(|machine| {
+            machine.catalog_state().map(|catalog| turns.begin(catalog.pending_after(turns.last)))
         });
-        for uid in pending {
-            if busy.lock().insert(uid) {
-                let (state, busy, permits) = (Arc::clone(state), Arc::clone(&busy), Arc::clone(&permits));
-                tasks.spawn(async move {
-                    retry_until_done(&permits, || attempt_row(&state, uid)).await;
-                    busy.lock().remove(&uid);
-                });
-            }
+        for uid in next.unwrap_or_default() {
+            let (state, permits) = (Arc::clone(state), Arc::clone(&permits));
+            tasks.spawn(async move {
+                take_turn(&permits, || attempt_row(&state, uid)).await;
+                uid
+            });
         }
         // A row that changed during its attempt is found again after its confirmation was applied.
         tokio::select! {
             changed = applied.changed() => if changed.is_err() { return },
-            Some(_) = tasks.join_next() => {}
+            Some(ended) = tasks.join_next() => ended.into_iter().for_each(|uid| turns.end(uid)),
         }
+    }
+}
+
+/// The rows that have a task. The others follow in a circle, so rows that keep failing starve none.
+#[derive(Default)]
+struct Turns {
+    busy: BTreeSet<QueueUid>,
+    /// The row that got a task last.
+    last: QueueUid,
+}
+
+impl Turns {
+    /// Chooses the rows that get a task now. `pending` begins after [`Self::last`].
+    fn begin(&mut self, pending: impl Iterator<Item = QueueUid>) -> Vec<QueueUid> {
+        let room = TASKS_MAX - self.busy.len();
+        let next: Vec<QueueUid> = pending.filter(|uid| self.busy.insert(*uid)).take(room).collect();
+        self.last = next.last().copied().unwrap_or(self.last);
+        next
+    }
+
+    fn end(&mut self, uid: QueueUid) {
+        self.busy.remove(&uid);
     }
 }
 
@@ -128,12 +149,10 @@ enum AttemptResult {
     Failed,
 }
 
-/// Works on one row until nothing is pending for it. Each attempt takes a permit of its own, so that rows of
-/// a shard without a leader do not hold up those of other shards. An attempt that panics has failed.
-async fn retry_until_done<F: Future<Output = AttemptResult>>(
-    permits: &Semaphore,
-    mut attempt: impl FnMut() -> F,
-) {
+/// Works on one row until nothing is pending for it, or an attempt has failed and its pause is over. Each
+/// attempt takes a permit of its own, so that rows of a shard without a leader do not hold up those of other
+/// shards. An attempt that panics has failed.
+async fn take_turn<F: Future<Output = AttemptResult>>(permits: &Semaphore, mut attempt: impl FnMut() -> F) {
     loop {
         let step = {
             let _permit = permits.acquire().await.expect("this semaphore is never closed");
@@ -142,7 +161,7 @@ async fn retry_until_done<F: Future<Output = AttemptResult>>(
         match step {
             AttemptResult::Done => return,
             AttemptResult::TryAgain => {}
-            AttemptResult::Failed => tokio::time::sleep(ROW_RETRY).await,
+            AttemptResult::Failed => return tokio::time::sleep(ROW_RETRY).await,
         }
     }
 }
@@ -246,26 +265,38 @@ mod tests {
     #[tokio::test]
     async fn rows_of_a_shard_that_does_not_answer_do_not_hold_up_the_others() {
         let permits = Semaphore::new(2);
-        let stuck = || retry_until_done(&permits, || std::future::ready(AttemptResult::Failed));
-        let mut steps = [AttemptResult::TryAgain, AttemptResult::Failed, AttemptResult::Done].into_iter();
-        let good = retry_until_done(&permits, || std::future::ready(steps.next().expect("it was done")));
+        let stuck = async || loop {
+            take_turn(&permits, || std::future::ready(AttemptResult::Failed)).await;
+        };
+        let mut steps = [AttemptResult::TryAgain, AttemptResult::TryAgain, AttemptResult::Done].into_iter();
+        let good = take_turn(&permits, || std::future::ready(steps.next().expect("it was done")));
         tokio::select! {
             biased;
             _ = futures::future::join_all((0..20).map(|_| stuck())) => panic!("they never end"),
             done = tokio::time::timeout(100 * ROW_RETRY, good) => done.expect("it has its turns"),
         }
+        assert!(steps.next().is_none());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_row_whose_attempt_panicked_is_tried_again() {
-        let permits = Semaphore::new(1);
-        let mut attempts = 0;
-        retry_until_done(&permits, || {
-            attempts += 1;
-            let is_first = attempts == 1;
-            async move { if is_first { panic!("a defect") } else { AttemptResult::Done } }
-        })
-        .await;
-        assert_eq!(attempts, 2);
+    async fn a_row_whose_attempt_panicked_gets_another_turn_after_a_pause() {
+        let (permits, began) = (Semaphore::new(1), tokio::time::Instant::now());
+        take_turn(&permits, || async { panic!("a defect") }).await;
+        assert_eq!((began.elapsed(), permits.available_permits()), (ROW_RETRY, 1));
+    }
+
+    #[test]
+    fn every_pending_row_gets_a_turn_although_more_than_all_tasks_keep_failing() {
+        let count = 3 * TASKS_MAX as u64 + 5;
+        let pending_after = |last: u64| (last + 1..=count).chain(1..=last);
+        let (mut turns, mut seen) = (Turns::default(), BTreeSet::new());
+        for _ in 0..4 {
+            let begun = turns.begin(pending_after(turns.last));
+            assert_eq!(begun.len(), TASKS_MAX);
+            assert!(turns.begin(pending_after(turns.last)).is_empty(), "no task is free");
+            begun.iter().for_each(|uid| turns.end(*uid));
+            seen.extend(begun);
+        }
+        assert_eq!(seen.len() as u64, count);
     }
 }

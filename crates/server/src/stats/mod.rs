@@ -34,6 +34,8 @@ use shard_walk::ShardWalk;
 const QUEUES_PER_LOCK: usize = 64;
 /// How long the result of a walk over many queues answers all who ask, ms.
 const WALK_KEPT_MS: i64 = 2_000;
+/// Beyond that, it is kept a millisecond for so many queues, so that walks take a bounded share of the time.
+const QUEUES_PER_KEPT_MS: usize = 10;
 
 /// A time of the node's monotonic clock, ms. Negative before the process began.
 type MonotonicMs = i64;
@@ -116,6 +118,11 @@ impl NodeStats {
         let (now_ms, wall) = self.catalog.clock.now();
         Some(wall.wall_ms(now_ms).saturating_sub(created_ms?))
     }
+}
+
+/// How long the result of a walk over so many queues answers all who ask, ms.
+fn walk_kept_ms(queue_count: usize) -> i64 {
+    WALK_KEPT_MS.max((queue_count / QUEUES_PER_KEPT_MS) as i64)
 }
 
 /// Whether users know it as a queue.

@@ -13,7 +13,7 @@ use phalanx_state_machine::machine::QueueActivity;
 
 use super::node_history::NodeHistory;
 use super::reading::Reading;
-use super::{Moment, MonotonicMs, NodeStats, QUEUES_PER_LOCK, WALK_KEPT_MS, is_listed, walk_queues};
+use super::{Moment, MonotonicMs, NodeStats, QUEUES_PER_LOCK, is_listed, walk_kept_ms, walk_queues};
 use crate::auth::authorize::Principal;
 use crate::replica::Replica;
 
@@ -24,7 +24,7 @@ const VIEWS_MAX: usize = 16;
 #[derive(Debug)]
 pub struct ShardWalk {
     shard: RaftGroupId,
-    finished_ms: MonotonicMs,
+    kept_until_ms: MonotonicMs,
     /// Each by uid.
     by_namespace: BTreeMap<String, Vec<v1::QueueStats>>,
     /// Oldest first.
@@ -75,7 +75,7 @@ struct WalkContext {
 }
 
 impl NodeStats {
-    /// The queues of a shard: as they are now if they are few, otherwise at most 2 s ago.
+    /// The queues of a shard: as they are now if they are few, otherwise as a recent walk found them.
     pub async fn walk(&self, replica: &Replica) -> Arc<ShardWalk> {
         let slot = Arc::clone(self.walks.lock().entry(replica.id()).or_default());
         let mut kept = slot.lock().await;
@@ -97,8 +97,8 @@ impl NodeStats {
             },
         )
         .await;
-        let (shard, finished_ms) = (replica.id(), self.monotonic_ms());
-        let walk = Arc::new(ShardWalk { shard, finished_ms, by_namespace, views: Mutex::default() });
+        let (shard, kept_until_ms) = (replica.id(), self.monotonic_ms() + walk_kept_ms(count));
+        let walk = Arc::new(ShardWalk { shard, kept_until_ms, by_namespace, views: Mutex::default() });
         *kept = (count > QUEUES_PER_LOCK).then(|| Arc::clone(&walk));
         walk
     }
@@ -228,7 +228,7 @@ impl ShardWalk {
     }
 
     fn is_recent(&self, now_ms: MonotonicMs) -> bool {
-        now_ms - self.finished_ms < WALK_KEPT_MS
+        now_ms < self.kept_until_ms
     }
 }
 

@@ -4,10 +4,11 @@
 //! Invariants: the roles of an entry exist; no version is ever given twice, so that a late copy of a change
 //! never affects a later entry of the same name.
 
+use super::namespace::{Namespace, counts_in_quota, quota_bytes};
 use super::{Catalog, QueueEntry, names};
-use crate::command::{Access, AccessRule, DeleteAccess, QueueKind, Quota, RevokeAccessKeys};
+use crate::command::{Access, AccessRule, DeleteAccess, Quota, RevokeAccessKeys};
 use crate::ids::QueueUid;
-use crate::limits::{ACCESS_MAX, ACCESS_ROLES_MAX, ACCESS_RULES_MAX, OUTBOX_PREFIX, PASSWORD_HASH_BYTES_MAX};
+use crate::limits::{ACCESS_MAX, ACCESS_ROLES_MAX, ACCESS_RULES_MAX, PASSWORD_HASH_BYTES_MAX};
 use crate::reply::{Rejection, Reply};
 
 /// Prefix of roles.
@@ -73,20 +74,6 @@ fn has_foreign_limits(quota: &Quota, is_namespace: bool) -> bool {
     if is_namespace { connections | calls | bytes_per_second | unacked != 0 } else { queues | bytes != 0 }
 }
 
-/// Whether a queue counts in the quota. Outboxes of transactions do not: nodes create them where they are
-/// needed.
-fn counts_in_quota(entry: &QueueEntry) -> bool {
-    !entry.name.starts_with(OUTBOX_PREFIX)
-}
-
-/// The bytes of a queue that count in the quota. Messages of subscriptions count in their topics.
-fn quota_bytes(entry: &QueueEntry) -> u64 {
-    match entry.kind() {
-        QueueKind::Queue | QueueKind::Topic if counts_in_quota(entry) => entry.settings.bytes_max,
-        _ => 0,
-    }
-}
-
 fn check_rule(rule: &AccessRule) -> Result<(), String> {
     if !rule.namespace.is_empty() {
         names::check("namespace", &rule.namespace)?;
@@ -140,12 +127,7 @@ impl Catalog {
         let quota =
             self.find_access(&format!("{NAMESPACE_PREFIX}{namespace}")).and_then(|(_, access)| access.quota);
         let Some(quota) = quota else { return Ok(()) };
-        let known = self.names.get(namespace).into_iter().flat_map(|names| names.values());
-        let (mut count, mut bytes) = (0, 0_u64);
-        for entry in known.filter_map(|uid| self.queue(*uid)) {
-            count += u64::from(counts_in_quota(entry));
-            bytes = bytes.saturating_add(quota_bytes(entry));
-        }
+        let (count, bytes) = self.namespaces.get(namespace).map_or((0, 0), Namespace::quota_usage);
         let (mut added, mut after) = (0, bytes);
         for row in rows {
             let before = self.queue(row.uid);

@@ -2,7 +2,7 @@
 
 use super::annotations::check_same_annotations;
 use super::policies::ResolvedSettings;
-use super::{Catalog, QUEUES_MAX, QueueEntry, QueueState, names, settings};
+use super::{Catalog, QueueEntry, QueueState, names, settings};
 use crate::command::{Annotations, CreateQueue, QueueKind, QueueSettings, Source};
 use crate::ids::{RaftGroupId, TimestampMs};
 use crate::limits::TRANSACTION_RESULTS_LEVEL;
@@ -105,11 +105,7 @@ impl Catalog {
 
     /// The shard for one more queue: that of `host`, if it must share one.
     fn shard_for_new(&self, host: Option<&QueueEntry>) -> Result<RaftGroupId, Rejection> {
-        if self.queues.len() >= QUEUES_MAX {
-            return Err(Rejection::Invalid(format!(
-                "the cluster has {QUEUES_MAX} queues, as many as it may: delete one first"
-            )));
-        }
+        self.check_queue_count(1)?;
         let group = host.map(|host| host.group).or_else(|| self.least_loaded_shard());
         group.ok_or_else(|| Rejection::Invalid("the cluster has no shards yet: bootstrap it first".into()))
     }

@@ -231,7 +231,7 @@ impl Catalog {
                 "the layout's digest is not that of nodes and groups",
             ),
             (again.access_digest == self.access_digest, "the digest of access is not that of its rows"),
-            (again.names == self.names, "the index of names is not that of the rows"),
+            (again.namespaces == self.namespaces, "the index of names is not that of the rows"),
             (
                 again.bindings_by_topic == self.bindings_by_topic
                     && again.bindings_by_target == self.bindings_by_target,
@@ -242,9 +242,10 @@ impl Catalog {
                 again.annotation_bytes == self.annotation_bytes,
                 "the bytes of annotations are not those of the rows",
             ),
+            (again.migrating == self.migrating, "the set of migrating queues is not that of the rows"),
             (pending == self.pending, "the set of pending queues is not that of the rows"),
             (
-                self.names.values().map(|names| names.len()).sum::<usize>() == self.queues.len(),
+                self.queues().all(|entry| self.lookup(&entry.namespace, &entry.name) == Some(entry)),
                 "two queues share a name",
             ),
         ];

@@ -18,6 +18,7 @@ mod load;
 mod members;
 mod moves;
 pub mod names;
+mod namespace;
 mod owners;
 mod policies;
 mod queries;
@@ -35,16 +36,20 @@ use crate::command::{
     TopicPosition,
 };
 use crate::ids::{Id128, NodeId, QueueUid, RaftGroupId, TimestampMs};
+use crate::limits::MANY_QUEUES_LEVEL;
 use crate::reply::{Rejection, Reply};
 use crate::wall_clock::WallClock;
 
 pub use moves::{LEVEL, LEVEL_IN_BATCHES};
+use namespace::Namespace;
 pub use policies::PolicyShare;
 use records::RecordStore;
 use rows::{RestoreRange, RowId};
 
 /// Most queues of a cluster, in any state.
-pub const QUEUES_MAX: usize = 100_000;
+pub const QUEUES_MAX: usize = 1_000_000;
+/// Most queues below [`MANY_QUEUES_LEVEL`].
+const QUEUES_MAX_BELOW_LEVEL: usize = 100_000;
 /// Most nodes of a cluster.
 pub const NODES_MAX: usize = 1_000;
 /// Highest id of a node.
@@ -216,12 +221,14 @@ pub struct Catalog {
     level: u32,
     /// The newest restore of a backup.
     restore: Option<RestoreRange>,
-    /// Namespace → name → uid. Follows from `queues`.
-    names: BTreeMap<String, BTreeMap<String, QueueUid>>,
+    /// Those that have a row, by name. Follows from `queues`.
+    namespaces: BTreeMap<String, Namespace>,
     /// Queues on each shard, empty shards included. Follows from `queues` and `groups`.
     queue_counts: BTreeMap<RaftGroupId, u64>,
     /// Queues whose shard has something left to do. Follows from `queues`.
     pending: BTreeSet<QueueUid>,
+    /// Those of them that migrate, or have not left their previous shard yet. Follows from `queues`.
+    migrating: BTreeSet<QueueUid>,
     /// Bytes of all annotations. Follows from `queues`.
     annotation_bytes: u64,
     /// Bindings by topic. Follows from `queues`.
@@ -249,6 +256,24 @@ impl Catalog {
         let mut catalog = Self::default();
         catalog.count_header();
         catalog
+    }
+
+    /// Checks that the cluster may have `added` more queues.
+    ///
+    /// # Errors
+    /// The text names the limit, and how to get below it.
+    pub fn check_queue_count(&self, added: usize) -> Result<(), Rejection> {
+        let (count, level) = (self.queues.len() + added, self.level());
+        let why = if count > QUEUES_MAX {
+            format!("{QUEUES_MAX}: delete some first")
+        } else if count > QUEUES_MAX_BELOW_LEVEL && level < MANY_QUEUES_LEVEL {
+            format!(
+                "{QUEUES_MAX_BELOW_LEVEL} at feature level {level}: `phalanx cluster upgrade` allows {QUEUES_MAX}"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(invalid(format!("the cluster would have {count} queues, and may have {why}")))
     }
 
     /// Applies one command of the catalog; any other is answered with `Unsupported`. Never panics.

@@ -17,8 +17,8 @@ use crate::reply::{Rejection, Reply};
 /// level, so that shards follow it. 4: queues have annotations, there are records, and access keys can be
 /// revoked. 5: queues choose the reasons for dead letters, and there are the options of
 /// [`GATEWAY_OPTIONS_LEVEL`](crate::limits::GATEWAY_OPTIONS_LEVEL). 6: transactions take messages by their
-/// sequences. 7: topics have offsets, and checkpoints a value log.
-pub const LEVEL: u32 = 7;
+/// sequences. 7: topics have offsets, and checkpoints a value log. 8: a cluster may have a million queues.
+pub const LEVEL: u32 = 8;
 /// From this level on, every entry names the feature level: see
 /// [`Batch::level`](crate::command::Batch::level).
 pub const LEVEL_IN_BATCHES: u32 = 3;
@@ -88,9 +88,7 @@ impl Catalog {
         if entry.migration.as_ref().is_some_and(|moving| moving.shard == command.shard && !moving.given_up) {
             return row(entry);
         }
-        if let Some(other) =
-            self.pending().find(|other| other.migration.is_some() || other.previous_shard.is_some())
-        {
+        if let Some(other) = self.migrating().next() {
             return Err(invalid(format!("{:?} is being moved, and one moves at a time", other.name)));
         }
         if entry.group == command.shard {
@@ -121,9 +119,13 @@ impl Catalog {
         self.colocated_queues(entry).flat_map(|one| std::iter::once(one).chain(self.subscriptions(one)))
     }
 
+    fn migrating(&self) -> impl Iterator<Item = &QueueEntry> {
+        self.migrating.iter().filter_map(|uid| self.queue(*uid))
+    }
+
     /// Whether one of these queues is migrating: a queue that is created beside it now would stay behind.
     pub(super) fn is_moving(&self, colocation_uid: QueueUid) -> bool {
-        self.pending().any(|entry| entry.migration.is_some() && entry.colocation_uid() == colocation_uid)
+        self.migrating().any(|entry| entry.migration.is_some() && entry.colocation_uid() == colocation_uid)
     }
 
     /// Has a queue or topic, and all that share its shard, always share it with those of `colocation_uid`,

@@ -270,11 +270,11 @@ impl Catalog {
         let others = self.policies(namespace).into_iter().filter(|policy| policy.name != name);
         let ranked = RankedPolicies::new(others.chain(now).cloned(), self.level());
         let mut changed = Vec::new();
-        for (queue, uid) in self.names.get(namespace).into_iter().flatten() {
-            let fits = touched.policies.iter().any(|one| one.pattern.matches(queue));
-            let Some(entry) = self.queue(*uid).filter(|entry| fits && takes_policies(entry)) else {
+        for entry in self.entries_after(QueueKind::Queue, namespace, "") {
+            let queue = &entry.name;
+            if !takes_policies(entry) || !touched.policies.iter().any(|one| one.pattern.matches(queue)) {
                 continue;
-            };
+            }
             let ResolvedSettings { settings, own_settings: own, policies } = ranked.resolve_existing(entry);
             settings::check_kind(QueueKind::Queue, &settings).map_err(|why| {
                 Rejection::Invalid(format!("queue {queue:?} would get settings that are not allowed: {why}"))
@@ -315,10 +315,10 @@ impl Catalog {
 
     /// Checks that the settings of each queue follow from its own and the policies.
     pub(super) fn check_policies(&self) -> Result<(), String> {
-        for (namespace, names) in &self.names {
+        for namespace in self.namespaces.keys() {
             let ranked = self.policies_for(QueueKind::Queue, namespace);
             for entry in
-                names.values().filter_map(|uid| self.queue(*uid)).filter(|entry| takes_policies(entry))
+                self.entries_after(QueueKind::Queue, namespace, "").filter(|entry| takes_policies(entry))
             {
                 let ResolvedSettings { settings, own_settings: own, policies } =
                     ranked.resolve_existing(entry);

@@ -50,7 +50,7 @@ impl Catalog {
     /// The row of a name, in whatever state.
     #[must_use]
     pub fn lookup(&self, namespace: &str, name: &str) -> Option<&QueueEntry> {
-        self.queue(*self.names.get(namespace)?.get(name)?)
+        self.queue(self.namespaces.get(namespace)?.uid(name)?)
     }
 
     /// The row of a uid, in whatever state.
@@ -92,14 +92,14 @@ impl Catalog {
 
     /// The namespaces behind `after` that have a queue or topic, by name.
     pub fn namespaces_after(&self, after: &str) -> impl Iterator<Item = &str> {
-        self.names.range::<str, _>((Bound::Excluded(after), Bound::Unbounded)).map(|(name, _)| name.as_str())
+        let later = self.namespaces.range::<str, _>((Bound::Excluded(after), Bound::Unbounded));
+        later.map(|(name, _)| name.as_str())
     }
 
     /// The names of a namespace behind `after`, of all kinds and in whatever state, rising.
     pub fn names_after(&self, namespace: &str, after: &str) -> impl Iterator<Item = &str> {
-        let later = (Bound::Excluded(after), Bound::Unbounded);
-        let names = self.names.get(namespace).map(|names| names.range::<str, _>(later));
-        names.into_iter().flatten().map(|(name, _)| name.as_str())
+        let names = self.namespaces.get(namespace).map(|names| names.of_all_kinds(Bound::Excluded(after)));
+        names.into_iter().flatten().map(|(name, _)| name)
     }
 
     /// The newest uid that was given; 0: none was.
@@ -112,21 +112,30 @@ impl Catalog {
     /// by name.
     #[must_use]
     pub fn list(&self, kind: QueueKind, namespace: &str, after: &str, limit: usize) -> Vec<&QueueEntry> {
-        let Some(names) = self.names.get(namespace) else {
-            return Vec::new();
-        };
-        names
-            .range::<str, _>((Bound::Excluded(after), Bound::Unbounded))
-            .filter_map(|(_, uid)| self.queue(*uid))
-            .filter(|entry| entry.kind() == kind)
-            .take(limit)
-            .collect()
+        self.entries_after(kind, namespace, after).take(limit).collect()
+    }
+
+    /// All rows of a kind of a namespace with names after `after`, by name.
+    pub(super) fn entries_after(
+        &self,
+        kind: QueueKind,
+        namespace: &str,
+        after: &str,
+    ) -> impl Iterator<Item = &QueueEntry> {
+        let names = self.namespaces.get(namespace).map(|names| names.of_kind(kind, Bound::Excluded(after)));
+        names.into_iter().flatten().filter_map(|(_, uid)| self.queue(uid))
     }
 
     /// Rows whose shard has something left to do: creating, deleting, moving, or newer settings than it has
     /// confirmed. By uid.
     pub fn pending(&self) -> impl Iterator<Item = &QueueEntry> {
         self.pending.iter().filter_map(|uid| self.queue(*uid))
+    }
+
+    /// The uids of [`Self::pending`] above `after`, and then the others.
+    pub fn pending_after(&self, after: QueueUid) -> impl Iterator<Item = QueueUid> {
+        let later = self.pending.range((Bound::Excluded(after), Bound::Unbounded));
+        later.chain(self.pending.range(..=after)).copied()
     }
 
     /// Whether this row is one of [`Self::pending`].

@@ -3,7 +3,7 @@
 use super::annotations::{ANNOTATIONS_LEVEL, with_own_memory};
 use super::moves::MIGRATION_LEVEL;
 use super::rows::RestoreRange;
-use super::{Catalog, QUEUES_MAX, QueueEntry, QueueState};
+use super::{Catalog, QueueEntry, QueueState};
 use crate::command::{Annotations, BeginRestore, NameRestored};
 use crate::limits::GATEWAY_OPTIONS_LEVEL;
 use crate::reply::{Rejection, Reply};
@@ -68,9 +68,7 @@ impl Catalog {
         }
         let new = command.entries.iter().filter(|entry| !self.queues.contains_key(&entry.uid));
         let new: Vec<QueueEntry> = new.map(|entry| self.without_newer_fields(entry)).collect();
-        if self.queues.len() + new.len() > QUEUES_MAX {
-            return Err(Rejection::Invalid(format!("a cluster has at most {QUEUES_MAX} queues")));
-        }
+        self.check_queue_count(new.len())?;
         for entry in &new {
             let refused = |why: String| Rejection::Invalid(format!("{:?} of the backup: {why}", entry.name));
             if entry.uid <= range.uids_above || entry.uid > range.uids_through {

@@ -246,13 +246,18 @@ impl Catalog {
         });
     }
 
-    /// Inserts or replaces a queue's row. A replaced row keeps its name.
+    /// Inserts or replaces a queue's row. A replaced row keeps its name and kind.
     pub(super) fn put_queue(&mut self, entry: QueueEntry) {
         self.edit(RowId::Queue(entry.uid), |catalog| {
             if is_pending(&entry) {
                 catalog.pending.insert(entry.uid);
             } else {
                 catalog.pending.remove(&entry.uid);
+            }
+            if entry.migration.is_some() || entry.previous_shard.is_some() {
+                catalog.migrating.insert(entry.uid);
+            } else {
+                catalog.migrating.remove(&entry.uid);
             }
             let before = catalog.queues.get(&entry.uid).map(|before| before.group);
             if before != Some(entry.group) {
@@ -262,17 +267,14 @@ impl Catalog {
                 *catalog.queue_counts.entry(entry.group).or_insert(0) += 1;
             }
             if before.is_none() {
-                catalog
-                    .names
-                    .entry(entry.namespace.clone())
-                    .or_default()
-                    .insert(entry.name.clone(), entry.uid);
                 catalog.ownerships.extend(entry.ownership());
                 if let Some((topic, target)) = topic_and_target(&entry) {
                     catalog.bindings_by_topic.insert((topic, entry.uid));
                     catalog.bindings_by_target.insert((target, entry.uid));
                 }
             }
+            let namespace = catalog.namespaces.entry(entry.namespace.clone()).or_default();
+            namespace.put(&entry, catalog.queues.get(&entry.uid).map(Box::as_ref));
             catalog.annotation_bytes += annotation_bytes(&entry.annotations);
             let before = catalog.queues.insert(entry.uid, Box::new(entry));
             catalog.annotation_bytes -= before.map_or(0, |before| annotation_bytes(&before.annotations));
@@ -286,6 +288,7 @@ impl Catalog {
                 return;
             };
             catalog.pending.remove(&uid);
+            catalog.migrating.remove(&uid);
             if let Some(ownership) = entry.ownership() {
                 catalog.ownerships.remove(&ownership);
             }
@@ -294,10 +297,10 @@ impl Catalog {
                 catalog.bindings_by_topic.remove(&(topic, uid));
                 catalog.bindings_by_target.remove(&(target, uid));
             }
-            if let Some(names) = catalog.names.get_mut(&entry.namespace) {
-                names.remove(&entry.name);
-                if names.is_empty() {
-                    catalog.names.remove(&entry.namespace);
+            if let Some(namespace) = catalog.namespaces.get_mut(&entry.namespace) {
+                namespace.remove(&entry);
+                if namespace.is_empty() {
+                    catalog.namespaces.remove(&entry.namespace);
                 }
             }
             if let Some(count) = catalog.queue_counts.get_mut(&entry.group) {

@@ -12,14 +12,12 @@ impl Catalog {
     /// The subscriptions and bindings of a topic, in whatever state, by name.
     pub fn subscriptions<'a>(&'a self, topic: &'a QueueEntry) -> impl Iterator<Item = &'a QueueEntry> {
         let first = format!("{}/", topic.name);
-        let names = self.names.get(&topic.namespace);
-        let names = names.filter(|_| topic.kind() == QueueKind::Topic);
-        let from =
-            names.map(|names| names.range::<str, _>((Bound::Included(first.as_str()), Bound::Unbounded)));
+        let names = self.namespaces.get(&topic.namespace).filter(|_| topic.kind() == QueueKind::Topic);
+        let from = names.map(|names| names.of_all_kinds(Bound::Included(&first)));
         from.into_iter()
             .flatten()
             .take_while(move |(name, _)| name.starts_with(&first))
-            .filter_map(|(_, uid)| self.queue(*uid))
+            .filter_map(|(_, uid)| self.queue(uid))
             .filter(|entry| entry.source.as_ref().is_some_and(|source| source.topic == topic.uid))
     }
 

@@ -103,6 +103,11 @@ impl Machine {
     pub(super) fn replace_counts(&mut self, uid: QueueUid, before: Counts, now: Counts) {
         self.digest_sum = self.digest_sum.wrapping_sub(before.digest).wrapping_add(now.digest);
         self.resident_bytes = self.resident_bytes + now.resident_bytes - before.resident_bytes;
+        match (before.resident_bytes, now.resident_bytes) {
+            (0, 1..) => _ = self.resident.insert(uid),
+            (1.., 0) => _ = self.resident.remove(&uid),
+            _ => {}
+        }
         self.dirty_rows = self.dirty_rows + now.dirty_rows - before.dirty_rows;
         self.dirty_bytes = self.dirty_bytes + now.dirty_bytes - before.dirty_bytes;
         let times = [

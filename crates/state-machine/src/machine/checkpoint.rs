@@ -79,6 +79,16 @@ impl Machine {
         freed
     }
 
+    /// Drops payloads that a durable checkpoint holds, queue by queue, until at most `bytes_max` are in memory.
+    pub fn spill_down_to(&mut self, bytes_max: u64) {
+        let mut first = 0;
+        while let Some(&uid) = self.resident.range(first..).next().filter(|_| self.resident_bytes > bytes_max)
+        {
+            self.spill(uid, Sequence::MAX);
+            first = uid + 1;
+        }
+    }
+
     /// Key of the row that holds the payload of a live message; `None` if no durable checkpoint has it. The
     /// messages of a subscription are in its topic's rows.
     #[must_use]
@@ -173,6 +183,10 @@ impl Machine {
         let all = self.queues.values().chain(self.topics.values());
         if self.due.len() != all.filter(|queue| queue.counts().due_ms.is_some()).count() {
             return Err("a due time of no queue".into());
+        }
+        let holders = self.queues.iter().chain(&self.topics).filter(|(_, queue)| queue.resident_bytes() > 0);
+        if self.resident != holders.map(|(uid, _)| *uid).collect() {
+            return Err("the queues with payloads in memory are not those that were counted".into());
         }
         if resident != self.resident_bytes {
             return Err(format!("{resident} bytes are resident, counted {}", self.resident_bytes));

@@ -373,22 +373,6 @@ fn commands_of_a_shard_are_not_supported_by_the_catalog_and_the_reverse() {
     assert_eq!(shard.one(CommandKind::Bootstrap(plan(1))), Reply::Rejected(Rejection::Unsupported));
 }
 
-#[test]
-fn one_queue_more_than_the_cluster_may_have_is_refused() {
-    let mut driver = started(8);
-    for start in (0..100_000).step_by(1_000) {
-        let applied = driver.apply((start..start + 1_000).map(|i| create(&format!("q{i}"))).collect());
-        assert!(applied.replies.iter().all(|reply| matches!(reply, Reply::Queue(_))));
-    }
-    assert!(invalid(driver.one(create("one more"))).contains("100000 queues"));
-    assert_eq!(driver.machine.catalog_state().unwrap().queue_count(), 100_000);
-    row(driver.one(create("q5")));
-    let uid = row(driver.one(delete("q7"))).uid;
-    driver.one(confirm_dropped(uid));
-    row(driver.one(create("one more")));
-    invariants::check(&driver.machine).unwrap();
-}
-
 /// A command that may or may not make sense in the present state.
 fn random_command(rng: &mut Rng) -> CommandKind {
     let name = ["a", "b", "c", "d"][rng.below(4) as usize];

@@ -195,7 +195,10 @@ fn a_large_checkpoint_loads_to_the_same_machine_and_every_spilled_payload_is_rea
     let mut loaded = rows.load(KIND).unwrap();
     invariants::check(&loaded).unwrap();
     assert_eq!((loaded.digest(), loaded.queue_info(1)), before);
-    loaded.spill(1, u64::MAX);
+    let resident = loaded.resident_bytes();
+    loaded.spill_down_to(resident);
+    assert_eq!(loaded.resident_bytes(), resident, "it is within its budget");
+    loaded.spill_down_to(resident - 1);
     assert_eq!(loaded.resident_bytes(), 0);
 
     let live = (1..=20_000).filter_map(|sequence| Some((sequence, loaded.page_key_of(1, sequence)?)));

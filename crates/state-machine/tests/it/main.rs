@@ -14,6 +14,7 @@ mod golden;
 mod large;
 mod letters;
 mod logs;
+mod many_queues;
 mod members;
 mod memory;
 mod model;

@@ -79,13 +79,17 @@ async fn change_and_wait(
     }
     // Queues that fit only the old pattern lose the settings of the policy.
     let patterns: Vec<_> = pattern_before.into_iter().chain(pattern_of(replica, policy)).collect();
-    let changed = pending_queues(replica, policy.0, &patterns);
+    let mut changed = pending_queues(replica, policy.0, &patterns);
     let late = "the change is in the catalog, but not all queues have applied it in time: they will";
     wait_applied(replica, deadline, late, |catalog| {
         let is_applied = |(uid, version): &(QueueUid, u64)| {
             catalog.queue(*uid).is_none_or(|entry| entry.confirmed_version >= *version)
         };
-        changed.iter().all(is_applied).then_some(())
+        // This runs after each entry, so it must not look at a queue again that has applied the change.
+        while changed.last().is_some_and(is_applied) {
+            changed.pop();
+        }
+        changed.is_empty().then_some(())
     })
     .await
 }

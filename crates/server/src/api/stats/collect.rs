@@ -29,6 +29,8 @@ pub(super) const COLLECT: Rule = Rule { path: "/phalanx.raft.v1.ShardStats/Colle
 
 /// How long the leaders have to answer. A page without one shard helps more than none.
 const ANSWER_WAIT: Duration = Duration::from_secs(1);
+/// Their further time for each queue of the cluster, since they may have to walk all that they lead.
+const ANSWER_WAIT_PER_QUEUE: Duration = Duration::from_micros(4);
 /// Pause before the shards that nobody answered for are asked for again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -116,8 +118,10 @@ async fn collect<Q>(
     shards: BTreeSet<RaftGroupId>,
     request: &CollectStatsRequest,
 ) -> Result<CollectedStats, Status> {
+    let queue_count = call.state.catalog().group.read(|machine| Some(machine.catalog_state()?.queue_count()));
+    let wait = ANSWER_WAIT + ANSWER_WAIT_PER_QUEUE * queue_count.unwrap_or(0) as u32;
     // The answer must reach a caller with a short deadline, too.
-    let until = Instant::now() + ANSWER_WAIT.min(time_left(call.deadline) / 2);
+    let until = Instant::now() + wait.min(time_left(call.deadline) / 2);
     let mut collected = CollectedStats { answers: Vec::new(), missing_shards: shards };
     loop {
         let candidates = possible_leaders(call.state, &collected.missing_shards).into_iter();

@@ -1,0 +1,98 @@
+//! The index of one namespace: its names, and what counts against its quota.
+//!
+//! Each kind has a map of its own, so that a page of topics costs the same beside a million queues.
+//! Invariant: a name is in at most one map.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use super::QueueEntry;
+use crate::command::QueueKind;
+use crate::ids::QueueUid;
+use crate::limits::OUTBOX_PREFIX;
+
+/// All kinds, in the order of their numbers.
+const KINDS: [QueueKind; 4] =
+    [QueueKind::Queue, QueueKind::Topic, QueueKind::Subscription, QueueKind::Binding];
+
+/// See the module.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Namespace {
+    uids_by_kind: [BTreeMap<String, QueueUid>; KINDS.len()],
+    quota_count: u64,
+    /// Wide enough for the exact sum, so that a row can be subtracted again.
+    quota_bytes: u128,
+}
+
+impl Namespace {
+    pub(super) fn uid(&self, name: &str) -> Option<QueueUid> {
+        self.uids_by_kind.iter().find_map(|uids| uids.get(name)).copied()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.uids_by_kind.iter().all(BTreeMap::is_empty)
+    }
+
+    /// The names of one kind from `first` on, rising.
+    pub(super) fn of_kind<'a>(
+        &'a self,
+        kind: QueueKind,
+        first: Bound<&str>,
+    ) -> impl Iterator<Item = (&'a str, QueueUid)> + use<'a> {
+        let uids = self.uids_by_kind[kind as usize].range::<str, _>((first, Bound::Unbounded));
+        uids.map(|(name, uid)| (name.as_str(), *uid))
+    }
+
+    /// The names of all kinds from `first` on, rising.
+    pub(super) fn of_all_kinds<'a>(
+        &'a self,
+        first: Bound<&str>,
+    ) -> impl Iterator<Item = (&'a str, QueueUid)> + use<'a> {
+        let mut kinds = KINDS.map(|kind| self.of_kind(kind, first).peekable());
+        std::iter::from_fn(move || {
+            let heads = kinds.iter_mut().filter_map(|names| Some((*names.peek()?, names)));
+            heads.min_by_key(|(head, _)| *head)?.1.next()
+        })
+    }
+
+    /// The rows that count against the quota, and their bytes.
+    pub(super) fn quota_usage(&self) -> (u64, u64) {
+        (self.quota_count, u64::try_from(self.quota_bytes).unwrap_or(u64::MAX))
+    }
+
+    /// Takes a row. `before` is the row that it replaces, which has the same name and kind.
+    pub(super) fn put(&mut self, entry: &QueueEntry, before: Option<&QueueEntry>) {
+        match before {
+            Some(before) => self.subtract_bytes(before),
+            None => {
+                self.uids_by_kind[entry.kind() as usize].insert(entry.name.clone(), entry.uid);
+                self.quota_count += u64::from(counts_in_quota(entry));
+            }
+        }
+        self.quota_bytes += u128::from(quota_bytes(entry));
+    }
+
+    pub(super) fn remove(&mut self, entry: &QueueEntry) {
+        self.uids_by_kind[entry.kind() as usize].remove(&entry.name);
+        self.quota_count = self.quota_count.saturating_sub(counts_in_quota(entry).into());
+        self.subtract_bytes(entry);
+    }
+
+    fn subtract_bytes(&mut self, entry: &QueueEntry) {
+        self.quota_bytes = self.quota_bytes.saturating_sub(quota_bytes(entry).into());
+    }
+}
+
+/// Whether a queue counts in the quota. Outboxes of transactions do not: nodes create them where they are
+/// needed.
+pub(super) fn counts_in_quota(entry: &QueueEntry) -> bool {
+    !entry.name.starts_with(OUTBOX_PREFIX)
+}
+
+/// The bytes of a queue that count in the quota. Messages of subscriptions count in their topics.
+pub(super) fn quota_bytes(entry: &QueueEntry) -> u64 {
+    match entry.kind() {
+        QueueKind::Queue | QueueKind::Topic if counts_in_quota(entry) => entry.settings.bytes_max,
+        _ => 0,
+    }
+}
