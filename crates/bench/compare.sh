@@ -4,7 +4,8 @@
 #   crates/bench/compare.sh [ARGUMENTS OF `phalanx-bench run`]
 #
 # Installs the peers, builds, and runs the workloads three times on each system. Writes runs.jsonl, tables.md
-# and chart.svg to target/compare. Takes about two hours; with `--quick` a quarter of an hour, to try the setup.
+# and chart.svg to target/compare. Takes about two hours; with `--quick` a quarter of an hour, to try the
+# setup.
 #
 # RabbitMQ 4 and Redis 8 come from conda-forge if `micromamba` is on the PATH. Otherwise Debian's older
 # packages are installed, as root. NATS comes from the Python package index.

@@ -237,6 +237,9 @@ pub const ANNOTATION_BYTES_MAX: u64 = 64 * 1024;
 pub const ANNOTATION_BYTES_TOTAL_MAX: u64 = 256 * MIB;
 /// Most policies of a cluster.
 pub const POLICIES_MAX: usize = 256;
+/// Most queues that a policy may match when it is put, by its old or its new pattern. One entry changes them
+/// all, and every node waits for that. A cluster below [`MANY_QUEUES_LEVEL`] has no more queues than this.
+pub const POLICY_QUEUES_MAX: usize = 100_000;
 /// Most access entries of a cluster.
 pub const ACCESS_MAX: usize = 10_000;
 /// Most rules of one access entry.

@@ -1,7 +1,8 @@
 //! The client of one replica for another one of its group, as openraft needs it.
 //!
-//! Appends are pipelined on a stream (see `multiplex`), and their answers come in order. Snapshots are sent in acknowledged
-//! parts. Every wait has a deadline: openraft's own for votes and heartbeats, ours for longer operations.
+//! Appends are pipelined on a stream (see `multiplex`), and their answers come in order. Snapshots are sent
+//! in acknowledged parts. Every wait has a deadline: openraft's own for votes and heartbeats, ours for longer
+//! operations.
 //! Invariant: if a peer cannot be reached, the error is `Unreachable` (openraft backs off), otherwise it is
 //! `Network` (openraft tries again soon).
 

@@ -267,9 +267,7 @@ impl Catalog {
         let why = if count > QUEUES_MAX {
             format!("{QUEUES_MAX}: delete some first")
         } else if count > QUEUES_MAX_BELOW_LEVEL && level < MANY_QUEUES_LEVEL {
-            format!(
-                "{QUEUES_MAX_BELOW_LEVEL} at feature level {level}: `phalanx cluster upgrade` allows {QUEUES_MAX}"
-            )
+            format!("{QUEUES_MAX_BELOW_LEVEL} at feature level {level}: run `phalanx cluster upgrade`")
         } else {
             return Ok(());
         };

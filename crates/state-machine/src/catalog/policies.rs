@@ -8,16 +8,17 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use bytes::{Buf as _, Bytes};
 use phalanx_filter::Pattern;
 use prost::Message as _;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 
-use super::{Catalog, QueueEntry, QueueState, names, settings};
+use super::{Catalog, QUEUES_MAX, QueueEntry, QueueState, names, settings};
 use crate::command::{DeletePolicy, PutPolicy, QueueKind, QueueSettings};
 use crate::ids::QueueUid;
-use crate::limits::{self, POLICIES_MAX};
+use crate::limits::{self, POLICIES_MAX, POLICY_QUEUES_MAX};
 use crate::reply::{Rejection, Reply};
 
 /// Field number of [`QueueSettings::dead_letter`].
@@ -238,6 +239,9 @@ impl Catalog {
                 format!("the cluster has {POLICIES_MAX} policies, as many as it may: delete one first");
             return Err(Rejection::Invalid(text));
         }
+        if known.and_then(|uid| self.policies.get(&uid)) == Some(&policy) {
+            return Ok(Reply::Done);
+        }
         let changed = self.changed_by(&policy.namespace, &policy.name, Some(&policy))?;
         self.check_quota(&policy.namespace, &changed)?;
         let uid = known.unwrap_or_else(|| self.assign_uid(&policy.name));
@@ -269,12 +273,21 @@ impl Catalog {
         let touched = RankedPolicies::new(before.into_iter().chain(now).cloned(), self.level());
         let others = self.policies(namespace).into_iter().filter(|policy| policy.name != name);
         let ranked = RankedPolicies::new(others.chain(now).cloned(), self.level());
+        let names =
+            self.namespaces.get(namespace).map(|names| names.of_kind(QueueKind::Queue, Bound::Unbounded));
+        let fits = |(queue, _): &(&str, _)| touched.policies.iter().any(|one| one.pattern.matches(queue));
+        // A policy can always be deleted, however many queues have come since it was put.
+        let count_max = if now.is_some() { POLICY_QUEUES_MAX } else { QUEUES_MAX };
+        let matching: Vec<_> = names.into_iter().flatten().filter(fits).take(count_max + 1).collect();
+        if matching.len() > count_max {
+            return Err(Rejection::Invalid(format!(
+                "policy {name:?} matches more than {count_max} queues, too many to change at once: use \
+                 several policies with narrower patterns"
+            )));
+        }
         let mut changed = Vec::new();
-        for entry in self.entries_after(QueueKind::Queue, namespace, "") {
-            let queue = &entry.name;
-            if !takes_policies(entry) || !touched.policies.iter().any(|one| one.pattern.matches(queue)) {
-                continue;
-            }
+        for (queue, uid) in matching {
+            let Some(entry) = self.queue(uid).filter(|entry| takes_policies(entry)) else { continue };
             let ResolvedSettings { settings, own_settings: own, policies } = ranked.resolve_existing(entry);
             settings::check_kind(QueueKind::Queue, &settings).map_err(|why| {
                 Rejection::Invalid(format!("queue {queue:?} would get settings that are not allowed: {why}"))

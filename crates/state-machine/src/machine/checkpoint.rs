@@ -79,7 +79,8 @@ impl Machine {
         freed
     }
 
-    /// Drops payloads that a durable checkpoint holds, queue by queue, until at most `bytes_max` are in memory.
+    /// Drops payloads that a durable checkpoint holds, queue by queue, until at most `bytes_max` are in
+    /// memory.
     pub fn spill_down_to(&mut self, bytes_max: u64) {
         let mut first = 0;
         while let Some(&uid) = self.resident.range(first..).next().filter(|_| self.resident_bytes > bytes_max)

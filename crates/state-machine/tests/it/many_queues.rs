@@ -1,11 +1,13 @@
 //! A cluster has more than 100,000 queues only from a feature level on, and finds names of each kind apart.
 
 use phalanx_state_machine::catalog::QUEUES_MAX;
-use phalanx_state_machine::command::{CommandKind, CreateQueue, QueueKind, RaiseLevel};
+use phalanx_state_machine::command::{CommandKind, CreateQueue, QueueKind, QueueSettings, RaiseLevel};
 use phalanx_state_machine::invariants;
-use phalanx_state_machine::limits::MANY_QUEUES_LEVEL;
+use phalanx_state_machine::limits::{MANY_QUEUES_LEVEL, POLICY_QUEUES_MAX};
+use phalanx_state_machine::reply::Reply;
 
 use crate::catalog::{confirm, confirm_dropped, create, delete, invalid, row, started};
+use crate::policies::{drop_policy, put};
 
 fn create_of(kind: QueueKind, name: &str) -> CommandKind {
     let CommandKind::CreateQueue(queue) = create(name) else { unreachable!("it creates a queue") };
@@ -37,6 +39,23 @@ fn the_limit_of_older_nodes_holds_until_the_cluster_is_upgraded() {
     assert_eq!(catalog.check_queue_count(QUEUES_MAX - 100_001), Ok(()));
     assert!(catalog.check_queue_count(QUEUES_MAX - 100_000).is_err());
     invariants::check(&driver.machine).unwrap();
+
+    let lease = |lease_ms| QueueSettings { lease_ms, ..QueueSettings::default() };
+    assert!(invalid(driver.one(put("all", "#", 0, lease(5_000)))).contains("more than 100000 queues"));
+    assert_eq!(driver.one(put("some", "q7.*", 0, lease(5_000))), Reply::Done);
+}
+
+#[test]
+fn a_policy_that_has_outgrown_the_limit_can_be_repeated_and_deleted_but_not_changed() {
+    let mut driver = started(2);
+    driver.one(CommandKind::RaiseLevel(RaiseLevel { level: MANY_QUEUES_LEVEL }));
+    let policy = |pattern| put("all", pattern, 0, QueueSettings { lease_ms: 5_000, ..Default::default() });
+    assert_eq!(driver.one(policy("#")), Reply::Done);
+    driver.apply((0..=POLICY_QUEUES_MAX).map(|number| create(&format!("q{number}"))).collect());
+    assert_eq!(driver.one(policy("#")), Reply::Done);
+    assert!(invalid(driver.one(policy("q1"))).contains("narrower patterns"));
+    assert_eq!(driver.one(drop_policy("all")), Reply::Done);
+    assert!(driver.machine.catalog_state().unwrap().queues().all(|entry| entry.policies.is_empty()));
 }
 
 #[test]

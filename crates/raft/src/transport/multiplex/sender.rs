@@ -147,8 +147,8 @@ impl Call {
         });
     }
 
-    /// Opens a stream that sends `appends`, and returns their answers. Appends are sent only while the answers
-    /// are polled. The answers end with the one to the last append, or with an error.
+    /// Opens a stream that sends `appends`, and returns their answers. Appends are sent only while the
+    /// answers are polled. The answers end with the one to the last append, or with an error.
     pub(crate) fn open(
         self,
         peer: v1::Peer,
@@ -288,8 +288,8 @@ impl AppendStream {
 }
 
 impl Drop for AppendStream {
-    /// Takes back what was not sent yet, so that streams which are opened again and again while the peer reads
-    /// nothing leave nothing behind.
+    /// Takes back what was not sent yet, so that streams which are opened again and again while the peer
+    /// reads nothing leave nothing behind.
     fn drop(&mut self) {
         let mut is_known_there = true;
         {

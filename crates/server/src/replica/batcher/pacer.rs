@@ -3,8 +3,8 @@
 //! An entry costs every node a write, a sync and several messages, whatever its size. Groups that each cut as
 //! soon as they can make many small entries, which then queue for the same cores and the same disk. So while
 //! entries queue, the groups wait for common moments: the entries are larger, and share a sync and a message
-//! to each peer. The interval follows the queueing delay, not the time of a commit, so that distant nodes or a
-//! slow disk alone cause no wait (docs/adr/0044).
+//! to each peer. The interval follows the queueing delay, not the time of a commit, so that distant nodes or
+//! a slow disk alone cause no wait (docs/adr/0044).
 //!
 //! Invariant: no entry waits longer than [`PACE_INTERVAL_MAX`].
 
