@@ -239,7 +239,9 @@ impl Catalog {
                 format!("the cluster has {POLICIES_MAX} policies, as many as it may: delete one first");
             return Err(Rejection::Invalid(text));
         }
-        if known.and_then(|uid| self.policies.get(&uid)) == Some(&policy) {
+        // A repetition changes nothing, however many queues the policy matches by now.
+        let is_repeated = known.and_then(|uid| self.policies.get(&uid)) == Some(&policy);
+        if is_repeated && self.level() >= limits::MANY_QUEUES_LEVEL {
             return Ok(Reply::Done);
         }
         let changed = self.changed_by(&policy.namespace, &policy.name, Some(&policy))?;
