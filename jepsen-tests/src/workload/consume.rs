@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_client::Delivery;
+use phalanx_client::{Delivery, Error};
 use rand::Rng as _;
 use tokio::task::JoinSet;
 
@@ -38,6 +38,9 @@ pub struct ConsumerBehaviour {
     pub rests: bool,
     /// Lets the server acknowledge what it delivers.
     pub auto_ack: bool,
+    /// Goes on under a new consumer id whenever it may hold a suspect. The receives of a consumer on trial
+    /// find nothing, whatever waits in the queue.
+    pub avoids_trials: bool,
 }
 
 impl Default for ConsumerBehaviour {
@@ -51,6 +54,7 @@ impl Default for ConsumerBehaviour {
             open_max: OPEN_MAX,
             rests: false,
             auto_ack: false,
+            avoids_trials: false,
         }
     }
 }
@@ -64,8 +68,11 @@ fn rest_left(actor: &Actor, habits: ConsumerBehaviour) -> Option<Duration> {
 
 /// Consumes one message after the other, each by a call.
 pub async fn by_calls(mut actor: Actor, habits: ConsumerBehaviour) {
-    let receiver = actor.client.receiver(&actor.calls.queue);
-    let receiver = if habits.auto_ack { receiver.auto_ack() } else { receiver };
+    let new_receiver = |actor: &Actor| {
+        let receiver = actor.client.receiver(&actor.calls.queue);
+        if habits.auto_ack { receiver.auto_ack() } else { receiver }
+    };
+    let mut receiver = new_receiver(&actor);
     let wait = Duration::from_millis(habits.wait_ms);
     let mut acks = JoinSet::new();
     while !actor.must_stop() {
@@ -73,7 +80,12 @@ pub async fn by_calls(mut actor: Actor, habits: ConsumerBehaviour) {
             actor.rest(time).await;
             continue;
         }
-        match actor.calls.receive(&receiver, wait).await {
+        let received = actor.calls.receive(&receiver, wait).await;
+        if habits.avoids_trials && may_be_suspect(&received) {
+            receiver = new_receiver(&actor);
+        }
+        match received {
+            Ok(Some(_)) if actor.random.random_range(0..100) < habits.drops => {}
             Ok(Some(delivery)) => {
                 let chance = actor.random.random_range(0..100);
                 if chance < habits.settles_late {
@@ -93,6 +105,14 @@ pub async fn by_calls(mut actor: Actor, habits: ConsumerBehaviour) {
         while acks.try_join_next().is_some() {}
     }
     while acks.join_next().await.is_some() {}
+}
+
+/// Only a redelivery can be a suspect, and a call that failed may have leased one.
+fn may_be_suspect(received: &Result<Option<Delivery>, Error>) -> bool {
+    match received {
+        Ok(delivery) => delivery.as_ref().is_some_and(|delivery| delivery.redelivery().is_some()),
+        Err(_) => true,
+    }
 }
 
 pub(super) async fn settle(calls: RecordedCalls, delivery: Delivery, nacks: bool) {
