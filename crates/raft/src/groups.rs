@@ -152,6 +152,7 @@ impl Groups {
         let options = &context.options;
         let log = LogStore::new(
             Arc::clone(&context.wal),
+            Arc::clone(&context.executor),
             spec.group,
             spec.replica,
             options.append_bytes_max,

@@ -18,8 +18,9 @@ use openraft::{OptionalSend, RaftTypeConfig};
 use phalanx_storage::wal::{DurableCallback, LogEntry, Wal};
 use tokio::sync::oneshot;
 
+use crate::blocking;
 use crate::codec::{decode_entry, decode_vote, encode_payload, encode_vote};
-use crate::context::FatalError;
+use crate::context::{Executor, FatalError};
 use crate::types::{Entry, LogId, Types, Vote, log_id, position};
 
 /// Pause before offering entries again to a log that is full or busy.
@@ -31,6 +32,7 @@ const APPLY_BYTES: usize = 4 * 1024 * 1024;
 #[derive(Clone)]
 pub(crate) struct LogStore {
     wal: Arc<Wal>,
+    executor: Arc<dyn Executor>,
     group: u64,
     replica: u64,
     append_bytes_max: usize,
@@ -44,12 +46,13 @@ fn io_error(error: phalanx_storage::Error) -> io::Error {
 impl LogStore {
     pub(crate) fn new(
         wal: Arc<Wal>,
+        executor: Arc<dyn Executor>,
         group: u64,
         replica: u64,
         append_bytes_max: usize,
         on_fatal: Arc<dyn Fn(FatalError) + Send + Sync>,
     ) -> Self {
-        Self { wal, group, replica, append_bytes_max, on_fatal }
+        Self { wal, executor, group, replica, append_bytes_max, on_fatal }
     }
 
     /// A callback for an operation that nobody waits for: it only reports a failure.
@@ -86,17 +89,33 @@ impl LogStore {
         ((start..end).find(begins).unwrap_or(end), end)
     }
 
-    /// Entries of `range`: all of them, or fewer if `bytes_max` is reached.
-    pub(crate) fn read(&self, range: &impl RangeBounds<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
+    /// Entries of `range`: all of them, or fewer if `bytes_max` is reached. Those that have left the log's
+    /// cache are read by the executor, so that a follower that catches up holds up no other task.
+    pub(crate) async fn read(
+        &self,
+        range: impl RangeBounds<u64>,
+        bytes_max: usize,
+    ) -> io::Result<Vec<Entry>> {
         loop {
-            let (start, end) = self.held_range(range);
+            let (start, end) = self.held_range(&range);
             if start >= end {
                 return Ok(Vec::new());
             }
-            let entries = match self.wal.read(self.group, start..end, bytes_max) {
+            let read = match self.wal.read_cached(self.group, start..end, bytes_max) {
+                Some(entries) => Ok(entries),
+                None => {
+                    let (wal, group) = (Arc::clone(&self.wal), self.group);
+                    let job = move || wal.read(group, start..end, bytes_max);
+                    blocking::run(&self.executor, job).await.map_err(io::Error::other)?
+                }
+            };
+            let entries = match read {
                 Ok(entries) => entries,
-                // The log was purged between the two calls and now begins later.
-                Err(phalanx_storage::Error::NotFound { .. }) if self.held_range(range) != (start, end) => {
+                // Since the range was looked up, the log was purged or truncated, and perhaps filled again.
+                Err(phalanx_storage::Error::NotFound { index, .. })
+                    if self.held_range(&range) != (start, end)
+                        || self.wal.term_of(self.group, index).is_some() =>
+                {
                     continue;
                 }
                 Err(error) => return Err(io_error(error)),
@@ -136,7 +155,7 @@ impl RaftLogReader<Types> for LogStore {
         &mut self,
         range: RB,
     ) -> io::Result<Vec<Entry>> {
-        self.read(&range, usize::MAX)
+        self.read(range, usize::MAX).await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -145,7 +164,7 @@ impl RaftLogReader<Types> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let entries = self.read(&(start..end), self.append_bytes_max)?;
+        let entries = self.read(start..end, self.append_bytes_max).await?;
         // Entries purged meanwhile are missing at the front. The follower's log would refuse entries after a
         // gap, and its process would stop.
         let begins_there = entries.first().is_none_or(|first| first.log_id.index == start);
@@ -165,7 +184,7 @@ impl RaftLogReader<Types> for LogStore {
             if next >= end {
                 return Ok(None);
             }
-            let mut read = store.read(&(next..end), APPLY_BYTES)?.into_iter();
+            let mut read = store.read(next..end, APPLY_BYTES).await?.into_iter();
             let next = next + read.len() as u64;
             let Some(entry) = read.next() else {
                 return Err(io::Error::other(format!("entry {next} vanished while it was read")));
@@ -250,6 +269,7 @@ impl RaftLogStorage<Types> for LogStore {
 #[cfg(test)]
 mod tests {
     use std::path::Path;
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
     use openraft::EntryPayload;
     use phalanx_storage::disk::SimDisk;
@@ -257,20 +277,47 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn read_that_would_begin_later_than_asked_is_empty() {
-        let wal = Wal::open(Arc::new(SimDisk::new(1)), Path::new("/wal"), WalOptions::small()).unwrap();
-        let wal = Arc::new(wal);
-        let mut log = LogStore::new(Arc::clone(&wal), 3, 7, 1024, Arc::new(|fatal| panic!("{fatal}")));
+    /// Counts its jobs, and runs them at once.
+    #[derive(Default)]
+    struct CountingExecutor(AtomicUsize);
+
+    impl Executor for CountingExecutor {
+        fn blocking(&self, job: Box<dyn FnOnce() + Send>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            job();
+        }
+    }
+
+    /// A log with the entries 6 to 9, and a cache of that size.
+    fn purged_log(cache_bytes: usize, executor: Arc<CountingExecutor>) -> LogStore {
+        let options = WalOptions { cache_bytes, ..WalOptions::small() };
+        let wal = Arc::new(Wal::open(Arc::new(SimDisk::new(1)), Path::new("/wal"), options).unwrap());
         let entry = |index| LogEntry { index, term: 1, body: encode_payload(&EntryPayload::Blank) };
         wal.append(3, (1..=9).map(entry).collect(), Box::new(|result| result.unwrap())).unwrap();
         wal.purge(3, (1, 5), Box::new(|result| result.unwrap()));
         while wal.commit_pending().unwrap() {}
-        let mut indexes = async |start| -> Vec<u64> {
-            let entries = log.limited_get_log_entries(start, 9).await.unwrap();
-            entries.iter().map(|entry| entry.log_id.index).collect()
-        };
-        assert_eq!(indexes(6).await, [6, 7, 8]);
-        assert!(indexes(4).await.is_empty(), "entries 4 and 5 are gone: 6 must not follow 3");
+        LogStore::new(wal, executor, 3, 7, 1024, Arc::new(|fatal| panic!("{fatal}")))
+    }
+
+    async fn indexes_from(log: &mut LogStore, start: u64) -> Vec<u64> {
+        let entries = log.limited_get_log_entries(start, 9).await.unwrap();
+        entries.iter().map(|entry| entry.log_id.index).collect()
+    }
+
+    #[tokio::test]
+    async fn read_that_would_begin_later_than_asked_is_empty() {
+        let mut log = purged_log(32 * 1024, Arc::default());
+        assert_eq!(indexes_from(&mut log, 6).await, [6, 7, 8]);
+        assert!(indexes_from(&mut log, 4).await.is_empty(), "entries 4 and 5 are gone: 6 must not follow 3");
+    }
+
+    #[tokio::test]
+    async fn only_entries_that_have_left_the_cache_are_read_by_the_executor() {
+        for (cache_bytes, jobs) in [(32 * 1024, 0), (0, 1)] {
+            let executor = Arc::new(CountingExecutor::default());
+            let mut log = purged_log(cache_bytes, Arc::clone(&executor));
+            assert_eq!(indexes_from(&mut log, 6).await, [6, 7, 8]);
+            assert_eq!(executor.0.load(Ordering::Relaxed), jobs);
+        }
     }
 }

@@ -65,13 +65,13 @@ impl Groups {
         Box::pin(async move {
             let (group, context) = (spec.group, self.context());
             let store = recover::open(context, self.connections(), &spec).await?;
-            let wal = Arc::clone(&context.wal);
+            let (wal, executor) = (Arc::clone(&context.wal), Arc::clone(&context.executor));
             let on_fatal = Arc::clone(&context.on_fatal);
-            let log = LogStore::new(wal, group, spec.replica, READ_BYTES, on_fatal);
+            let log = LogStore::new(wal, executor, group, spec.replica, READ_BYTES, on_fatal);
             let damaged = |error: std::io::Error| OpenError::Raft { group, why: error.to_string() };
             loop {
                 let next = store.read(|state| state.applied.as_ref().map_or(0, |id| id.index + 1));
-                let entries = log.read(&(next..), READ_BYTES).map_err(damaged)?;
+                let entries = log.read(next.., READ_BYTES).await.map_err(damaged)?;
                 if entries.is_empty() {
                     break;
                 }

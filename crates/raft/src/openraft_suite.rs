@@ -114,7 +114,7 @@ impl StoreBuilder<Types, LogStore, MachineStore, Committer> for Builder {
         let machine = Machine::shard(GROUP);
         let state = State { machine, applied: None, membership: StoredMembership::default() };
         let machines = MachineStore::new(GROUP, state, Arc::new(Ignore), checkpoint);
-        let log = LogStore::new(Arc::clone(&wal), GROUP, REPLICA, 1024, on_fatal);
+        let log = LogStore::new(Arc::clone(&wal), Arc::new(Inline), GROUP, REPLICA, 1024, on_fatal);
         Ok((Committer::start(wal, tempdir), log, machines))
     }
 }

@@ -171,6 +171,12 @@ impl Wal {
         read::read(&self.shared, group, range, bytes_max)
     }
 
+    /// As [`Wal::read`], but never waits for the disk. `None`: an entry is not in memory, or the read
+    /// would fail.
+    pub fn read_cached(&self, group: u64, range: Range<u64>, bytes_max: usize) -> Option<Vec<LogEntry>> {
+        read::read_cached(&self.shared, group, range, bytes_max)
+    }
+
     /// Term of one entry (or of the purged position), from memory.
     pub fn term_of(&self, group: u64, index: u64) -> Option<u64> {
         self.shared.lock().groups.get(&group)?.term_of(index)

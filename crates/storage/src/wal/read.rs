@@ -71,6 +71,21 @@ pub(super) fn read(
     Ok(entries)
 }
 
+/// The entries, if all of them are in memory.
+pub(super) fn read_cached(
+    shared: &Mutex<Shared>,
+    group: u64,
+    range: Range<u64>,
+    bytes_max: usize,
+) -> Option<Vec<LogEntry>> {
+    let cached = |item| match item {
+        LocatedEntry::Cached(entry) => Some(entry),
+        LocatedEntry::OnDisk { .. } => None,
+    };
+    let found = locate(&shared.lock(), group, range, bytes_max).ok()?;
+    found.into_iter().map(cached).collect()
+}
+
 fn locate(
     shared: &Shared,
     group: u64,
