@@ -7,9 +7,11 @@
 //! - a created, renamed or removed name is durable only after `sync_dir` of its directory;
 //! - after a failed sync nothing is known about the bytes it covered, whatever a read says.
 
+mod direct;
 mod real;
 mod sim;
 
+pub(crate) use direct::DirectWriter;
 pub use real::RealDisk;
 pub(crate) use real::{allocate, drop_page_cache, sync_failed};
 pub use sim::{SIM_BLOCK_BYTES, SimDisk};
@@ -67,6 +69,10 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Writes all of `bytes` at `offset`, growing the file as needed. On an error any part may have been
     /// written.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), Error>;
+    /// As [`Self::write_at`], for whole blocks that will not be read soon. They may bypass the page cache.
+    fn write_direct_at(&self, offset: u64, blocks: &[u8]) -> Result<(), Error> {
+        self.write_at(offset, blocks)
+    }
     /// Makes all that was written to this file before, and its length, durable. An error is
     /// [`Error::SyncFailed`].
     fn sync_data(&self) -> Result<(), Error>;

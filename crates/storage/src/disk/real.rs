@@ -1,7 +1,8 @@
 //! The operating system's file system: positioned reads and writes, `fdatasync`, `fsync` of directories.
 
-use super::{Disk, DiskFile, DiskLock, DiskSpace};
+use super::{DirectWriter, Disk, DiskFile, DiskLock, DiskSpace};
 use crate::error::{Error, is_no_space};
+use crate::format::BLOCK_BYTES;
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate, statvfs};
 use rustix::io::Errno;
 use std::fs::{File, OpenOptions, TryLockError};
@@ -16,6 +17,7 @@ pub struct RealDisk;
 
 struct RealFile {
     file: File,
+    direct: DirectWriter,
     path: PathBuf,
 }
 
@@ -64,7 +66,7 @@ impl RealDisk {
             .truncate(create)
             .open(path)
             .map_err(|e| Error::io(if create { "create" } else { "open" }, path, e))?;
-        Ok(Arc::new(RealFile { file, path: path.to_path_buf() }))
+        Ok(Arc::new(RealFile { file, direct: DirectWriter::open(path), path: path.to_path_buf() }))
     }
 }
 
@@ -154,6 +156,11 @@ impl DiskFile for RealFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), Error> {
         self.file.write_all_at(bytes, offset).map_err(|e| Error::io("write", &self.path, e))
+    }
+
+    fn write_direct_at(&self, offset: u64, blocks: &[u8]) -> Result<(), Error> {
+        debug_assert!(blocks.len().is_multiple_of(BLOCK_BYTES), "padding would overwrite what follows");
+        self.direct.write_blocks(&self.file, offset, &[blocks]).map_err(|e| Error::io("write", &self.path, e))
     }
 
     fn sync_data(&self) -> Result<(), Error> {

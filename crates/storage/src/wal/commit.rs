@@ -17,6 +17,10 @@ use crate::format::BLOCK_BYTES;
 use phalanx_canary::Canary;
 use std::collections::VecDeque;
 
+/// A batch of up to this share of the cache of bodies bypasses the page cache. The entries of larger ones may
+/// leave that cache before they are applied and replicated, and would then be read from the disk.
+const DIRECT_CACHE_DIVISOR: usize = 8;
+
 impl Wal {
     pub(super) fn commit_step(&self, committer: &mut Committer) -> Result<bool, Error> {
         self.take_pending(committer)?;
@@ -137,7 +141,11 @@ impl Wal {
         match in_flight {
             InFlight::Data | InFlight::Mark => {
                 let offset = committer.log_state.segments.back().map_or(0, |s| s.end);
-                committer.file.write_at(offset, bytes)?;
+                if bytes.len() <= self.options.cache_bytes / DIRECT_CACHE_DIVISOR {
+                    committer.file.write_direct_at(offset, bytes)?;
+                } else {
+                    committer.file.write_at(offset, bytes)?;
+                }
                 reached(WriteStep::Written)?;
                 if !Canary::AckBeforeFsync.is_planted() {
                     committer.file.sync_data()?;

@@ -75,8 +75,8 @@ impl WalOptions {
         if self.batch_bytes_max == 0 || self.batch_bytes_max as u64 > self.segment_bytes / 4 {
             return fail("batch_bytes_max", "1 byte to a quarter of a segment".into());
         }
-        if self.prepare_bytes < BLOCK_BYTES {
-            return fail("prepare_bytes", "at least 4096".into());
+        if self.prepare_bytes == 0 || !self.prepare_bytes.is_multiple_of(BLOCK_BYTES) {
+            return fail("prepare_bytes", "a multiple of 4096".into());
         }
         Ok(())
     }

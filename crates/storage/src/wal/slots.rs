@@ -154,7 +154,7 @@ impl Slots {
             let blank = blank_block(slot);
             zeros[..blank.len()].copy_from_slice(&blank);
         }
-        making.file.write_at(making.filled, &zeros)?;
+        making.file.write_direct_at(making.filled, &zeros)?;
         making.file.sync_data()?;
         making.filled += count;
         if making.filled < segment_bytes {

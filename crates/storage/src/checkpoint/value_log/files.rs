@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::ErrorKind;
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,7 +12,7 @@ use super::pointer::ValuePointer;
 use crate::Error;
 use crate::checkpoint::rewriting_engine::sync_path;
 use crate::checkpoint::space_reserve::SpaceReserve;
-use crate::disk::{drop_page_cache, sync_failed};
+use crate::disk::{DirectWriter, drop_page_cache, sync_failed};
 
 const EXTENSION: &str = ".values";
 /// Each append begins a new block, so that a torn one cannot damage values that are durable.
@@ -34,12 +33,18 @@ pub(super) struct FileUsage {
     pub(super) is_stuck: bool,
 }
 
+/// The file that is appended to. A process never appends to a file of an earlier one.
+struct ActiveFile {
+    number: u64,
+    file: File,
+    direct: DirectWriter,
+}
+
 pub(super) struct ValueFiles {
     dir: PathBuf,
     reserve: Arc<SpaceReserve>,
     usage: BTreeMap<u64, FileUsage>,
-    /// The file that is appended to, with its number. A process never appends to a file of an earlier one.
-    active: Option<(u64, File)>,
+    active: Option<ActiveFile>,
     next_number: u64,
     /// After a failed sync, one that succeeds proves nothing.
     sync_failure: Option<String>,
@@ -85,17 +90,19 @@ impl ValueFiles {
     }
 
     fn write_and_sync(&mut self, values: &[&Bytes]) -> Result<Vec<ValuePointer>, Error> {
-        let (number, file) = match self.active.take() {
+        let active = match self.active.take() {
             Some(active) => active,
             None => self.create()?,
         };
-        let (file, path) = (&self.active.insert((number, file)).1, file_path(&self.dir, number));
+        let &mut ActiveFile { number, ref file, ref direct } = self.active.insert(active);
+        let path = file_path(&self.dir, number);
         let mut offset = self.usage[&number].bytes.next_multiple_of(BLOCK_BYTES);
         let bytes: u64 = values.iter().map(|value| value.len() as u64).sum();
         self.reserve.extend(file, &path, BLOCK_BYTES + bytes)?;
+        let parts: Vec<&[u8]> = values.iter().map(|value| &value[..]).collect();
+        direct.write_blocks(file, offset, &parts).map_err(|error| Error::io("write", &path, error))?;
         let mut pointers = Vec::with_capacity(values.len());
         for value in values {
-            file.write_all_at(value, offset).map_err(|error| Error::io("write", &path, error))?;
             let start = value.first_chunk().copied().unwrap_or_default();
             pointers.push(ValuePointer { file: number, offset, bytes: value.len() as u32, start });
             offset += value.len() as u64;
@@ -104,7 +111,7 @@ impl ValueFiles {
         Ok(pointers)
     }
 
-    fn create(&mut self) -> Result<(u64, File), Error> {
+    fn create(&mut self) -> Result<ActiveFile, Error> {
         let (number, path) = (self.next_number, file_path(&self.dir, self.next_number));
         let created = self.reserve.write(|| {
             fs::create_dir_all(&self.dir)?;
@@ -115,7 +122,7 @@ impl ValueFiles {
         sync_path(self.dir.parent().unwrap_or(Path::new(".")))?;
         self.usage.insert(number, FileUsage::default());
         self.next_number = number.saturating_add(1);
-        Ok((number, file))
+        Ok(ActiveFile { number, file, direct: DirectWriter::open(&path) })
     }
 
     /// The tree points to this value. The number of a file that is missing is not used again.
@@ -135,20 +142,20 @@ impl ValueFiles {
 
     /// Only a closed file can be removed.
     pub(super) fn close_if_due(&mut self, file_bytes: u64) {
-        let closed = self.active.take_if(|(number, _)| {
-            let FileUsage { bytes, live_bytes, .. } = self.usage[number];
+        let closed = self.active.take_if(|active| {
+            let FileUsage { bytes, live_bytes, .. } = self.usage[&active.number];
             bytes >= if live_bytes == 0 { file_bytes / EARLY_CLOSE_DIVISOR } else { file_bytes }
         });
-        // Only a leader with a backlog reads it again. In the page cache it would push out what is needed,
-        // and the next file is written faster into these pages than into fresh ones.
-        if let Some(Err(error)) = closed.map(|(_, file)| drop_page_cache(&file)) {
+        // Only a leader with a backlog reads it again. Where it could not be written directly, it is in the
+        // page cache, and would push out what is needed.
+        if let Some(Err(error)) = closed.map(|closed| drop_page_cache(&closed.file)) {
             tracing::debug!(%error, "a file of the value log stays in the page cache");
         }
     }
 
     /// The files that nothing is appended to any more, by number.
     pub(super) fn closed(&self) -> impl Iterator<Item = (u64, FileUsage)> {
-        let active = self.active.as_ref().map(|(number, _)| *number);
+        let active = self.active.as_ref().map(|active| active.number);
         self.usage.iter().map(|(number, usage)| (*number, *usage)).filter(move |file| Some(file.0) != active)
     }
 
