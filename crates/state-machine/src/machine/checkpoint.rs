@@ -51,7 +51,7 @@ impl Machine {
         self.restored_unconfirmed = false;
         for uid in std::mem::take(&mut self.unconfirmed) {
             if let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, uid) {
-                queue.checkpoint_done();
+                queue.checkpoint_done(spill);
             }
             if spill {
                 self.spill(uid, Sequence::MAX);

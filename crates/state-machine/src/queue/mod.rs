@@ -221,9 +221,9 @@ impl Queue {
         self.messages.spill(through)
     }
 
-    /// The rows last taken are durable: their payloads may be spilled.
-    pub(crate) fn checkpoint_done(&mut self) {
-        self.messages.checkpoint_done();
+    /// The rows last taken are durable: their payloads may be spilled. `will_spill`: they are about to be.
+    pub(crate) fn checkpoint_done(&mut self, will_spill: bool) {
+        self.messages.checkpoint_done(will_spill);
         self.shrink();
     }
 

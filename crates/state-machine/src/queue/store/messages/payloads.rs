@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use crate::queue::collections::seq_map::CHUNK;
+use crate::queue::collections::seq_map::{CHUNK, bits};
 
 /// The payloads of a chunk that are in memory. Empty ones are not stored.
 #[derive(Debug, Default)]
@@ -55,12 +55,12 @@ impl Payloads {
         }
     }
 
-    /// Moves a payload into an allocation of its own, and returns the old one.
-    pub(super) fn reallocate(&mut self, bit: u64) -> Bytes {
-        let held = self.index(bit).and_then(|index| self.bytes.get_mut(index));
-        held.map_or_else(Bytes::new, |held| {
-            let own = Bytes::copy_from_slice(held);
-            std::mem::replace(held, own)
-        })
+    /// Moves the payloads of these messages into allocations of their own.
+    pub(super) fn reallocate(&mut self, messages: u64) {
+        for (position, payload) in bits(self.present).zip(&mut self.bytes) {
+            if messages & (1 << position) != 0 {
+                *payload = Bytes::copy_from_slice(payload);
+            }
+        }
     }
 }

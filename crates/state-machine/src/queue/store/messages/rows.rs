@@ -56,10 +56,14 @@ impl Messages {
         (pages + leases, self.table.unwritten_bytes)
     }
 
-    /// The rows last taken are durable: their payloads may be spilled.
-    pub(in crate::queue) fn checkpoint_done(&mut self) {
+    /// The rows last taken are durable: their payloads may be spilled. `will_spill`: they are about to be.
+    pub(in crate::queue) fn checkpoint_done(&mut self, will_spill: bool) {
         for number in std::mem::take(&mut self.table.unconfirmed_chunks) {
             if let Some(chunk) = self.table.slots.chunk_mut(number) {
+                if !will_spill {
+                    // A message that stays long must not pin the batch it came with.
+                    chunk.meta.payloads.reallocate(chunk.meta.written & !chunk.meta.durable);
+                }
                 chunk.meta.durable = chunk.meta.written;
             }
             self.pack_chunk(number);
@@ -172,9 +176,7 @@ fn write_pages(
             let (enqueued_ms, deletes, priority) = (slot.enqueued_ms, slot.is_tombstone(), slot.priority());
             page.messages.push(PageMessage {
                 offset: (at - start) as u32,
-                // A message that stays long must not pin the batch it came with. The page takes the old
-                // allocation.
-                payload: chunk.meta.payloads.reallocate(1 << at),
+                payload: chunk.meta.payloads.get(1 << at).cloned().unwrap_or_default(),
                 group,
                 enqueued_ms: if is_reference { 0 } else { enqueued_ms },
                 is_tombstone: deletes,
