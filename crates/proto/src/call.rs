@@ -8,13 +8,13 @@ use bytes::{Buf as _, Bytes};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use http::uri::PathAndQuery;
-use prost::{EncodeError, Message};
+use prost::Message;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder, Streaming};
 use tonic::{Request, Response, Status};
-use tonic_prost::ProstCodec;
 
 use crate::channel::{CallError, Channel};
+use crate::encoder::{StreamCodec, encode_presized};
 
 /// The future result of a call.
 pub type Answer<'a, A> = BoxFuture<'a, Result<Response<A>, Status>>;
@@ -58,7 +58,7 @@ where
 {
     Box::pin(async move {
         grpc.ready().await.map_err(not_ready)?;
-        grpc.server_streaming(request, PathAndQuery::from_static(path), ProstCodec::default()).await
+        grpc.server_streaming(request, PathAndQuery::from_static(path), StreamCodec::default()).await
     })
 }
 
@@ -74,7 +74,7 @@ where
 {
     Box::pin(async move {
         grpc.ready().await.map_err(not_ready)?;
-        grpc.client_streaming(requests, PathAndQuery::from_static(path), ProstCodec::default()).await
+        grpc.client_streaming(requests, PathAndQuery::from_static(path), StreamCodec::default()).await
     })
 }
 
@@ -90,7 +90,7 @@ where
 {
     Box::pin(async move {
         grpc.ready().await.map_err(not_ready)?;
-        grpc.streaming(requests, PathAndQuery::from_static(path), ProstCodec::default()).await
+        grpc.streaming(requests, PathAndQuery::from_static(path), StreamCodec::default()).await
     })
 }
 
@@ -100,12 +100,12 @@ fn not_ready(error: CallError) -> Status {
 
 /// A message that can be written into a frame.
 trait EncodeMessage: Send + Sync {
-    fn write(&self, frame: &mut EncodeBuf<'_>) -> Result<(), EncodeError>;
+    fn write(&self, frame: &mut EncodeBuf<'_>);
 }
 
 impl<M: Message> EncodeMessage for M {
-    fn write(&self, frame: &mut EncodeBuf<'_>) -> Result<(), EncodeError> {
-        self.encode(frame)
+    fn write(&self, frame: &mut EncodeBuf<'_>) {
+        encode_presized(self, frame);
     }
 }
 
@@ -132,8 +132,8 @@ impl Encoder for AnyMessageCodec {
     type Error = Status;
 
     fn encode(&mut self, message: Self::Item, frame: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        // This fails only if the buffer is full, and a frame grows.
-        (*message).write(frame).map_err(|error| Status::internal(error.to_string()))
+        (*message).write(frame);
+        Ok(())
     }
 }
 

@@ -11,7 +11,9 @@ use prost::bytes::Buf as _;
 use prost::encoding::decode_varint;
 use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder};
-use tonic_prost::{ProstDecoder, ProstEncoder};
+use tonic_prost::ProstDecoder;
+
+use crate::encoder::PresizedEncoder;
 
 /// Memory that any request may take, regardless of its size, bytes.
 const BASE_MEMORY_BYTES: usize = 1024 * 1024;
@@ -57,11 +59,11 @@ where
 {
     type Encode = T;
     type Decode = U;
-    type Encoder = ProstEncoder<T>;
+    type Encoder = PresizedEncoder<T>;
     type Decoder = BoundedDecoder<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
-        ProstEncoder::default()
+        PresizedEncoder::default()
     }
 
     fn decoder(&mut self) -> Self::Decoder {

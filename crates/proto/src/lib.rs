@@ -7,6 +7,7 @@ pub mod call;
 pub mod channel;
 pub mod checksum;
 pub mod codec;
+pub mod encoder;
 pub mod queue_stats;
 
 /// The API for users: `phalanx.v1`.

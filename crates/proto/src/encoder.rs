@@ -1,0 +1,59 @@
+//! Encodes messages into frames that have their final size from the start.
+//!
+//! tonic's own encoder lets a frame grow from 8 KiB by doubling, which copies a large message once more.
+
+use std::marker::PhantomData;
+
+use prost::Message;
+use tonic::Status;
+use tonic::codec::{Codec, EncodeBuf, Encoder};
+use tonic_prost::ProstDecoder;
+
+pub(crate) fn encode_presized(message: &impl Message, frame: &mut EncodeBuf<'_>) {
+    frame.reserve(message.encoded_len());
+    message.encode_raw(frame);
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct PresizedEncoder<T>(PhantomData<T>);
+
+impl<T> Default for PresizedEncoder<T> {
+    fn default() -> Self {
+        Self(PhantomData)
+    }
+}
+
+impl<T: Message> Encoder for PresizedEncoder<T> {
+    type Item = T;
+    type Error = Status;
+
+    fn encode(&mut self, message: T, frame: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        encode_presized(&message, frame);
+        Ok(())
+    }
+}
+
+/// The codec of a client's streaming calls: encodes `Q` and decodes `A`.
+pub(crate) struct StreamCodec<Q, A>(PhantomData<(Q, A)>);
+
+impl<Q, A> Default for StreamCodec<Q, A> {
+    fn default() -> Self {
+        Self(PhantomData)
+    }
+}
+
+impl<Q: Message + 'static, A: Message + Default + 'static> Codec for StreamCodec<Q, A> {
+    type Encode = Q;
+    type Decode = A;
+    type Encoder = PresizedEncoder<Q>;
+    type Decoder = ProstDecoder<A>;
+
+    fn encoder(&mut self) -> Self::Encoder {
+        PresizedEncoder::default()
+    }
+
+    fn decoder(&mut self) -> Self::Decoder {
+        ProstDecoder::default()
+    }
+}
