@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use bytes::Bytes;
+use bytes::{BufMut as _, Bytes, BytesMut};
 use phalanx_proto::{checksum, v1};
 use prost::Message as _;
 
@@ -204,7 +204,7 @@ impl Message {
 
     /// The encoded form that a producer's batch carries.
     pub(crate) fn encode(self, checksum_for: Option<&QueueKey>) -> Bytes {
-        self.into_wire_for(checksum_for).encode_to_vec().into()
+        WireMessage::new(self, checksum_for).encode()
     }
 
     /// Decodes the message of a delivery. `None`: it does not match its checksum.
@@ -230,6 +230,46 @@ impl Message {
             ttl: None,
             priority: message.priority,
         }
+    }
+}
+
+/// A message that is about to be encoded. The body is written apart from the other fields, because prost
+/// would clone it first, which costs most bodies an allocation.
+pub(crate) struct WireMessage {
+    body: Bytes,
+    fields: v1::Message,
+    encoded_len: usize,
+}
+
+impl WireMessage {
+    /// The key of the body in protobuf: field 1, with a length.
+    const BODY_KEY: u8 = 1 << 3 | 2;
+
+    #[inline]
+    pub(crate) fn new(message: Message, checksum_for: Option<&QueueKey>) -> Self {
+        let mut fields = message.into_wire_for(checksum_for);
+        let encoded_len = fields.encoded_len();
+        Self { body: std::mem::take(&mut fields.body), fields, encoded_len }
+    }
+
+    pub(crate) fn encoded_len(&self) -> usize {
+        self.encoded_len
+    }
+
+    pub(crate) fn write_to(&self, buffer: &mut BytesMut) {
+        if !self.body.is_empty() {
+            buffer.put_u8(Self::BODY_KEY);
+            prost::encoding::encode_varint(self.body.len() as u64, buffer);
+            buffer.put_slice(&self.body);
+        }
+        self.fields.encode_raw(buffer);
+    }
+
+    /// Encodes it into an allocation of its own.
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut buffer = BytesMut::with_capacity(self.encoded_len);
+        self.write_to(&mut buffer);
+        buffer.freeze()
     }
 }
 

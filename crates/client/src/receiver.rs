@@ -213,9 +213,7 @@ impl SettleWriter {
                     if is_repeated.into_inner() {
                         self.settle_queue.mark_repeated();
                     }
-                    for outcome in &response.outcomes {
-                        self.settle_queue.apply_outcome(outcome);
-                    }
+                    self.settle_queue.apply_outcomes(&response.outcomes);
                     self.settle_queue.finish_unanswered();
                 }
                 Err(

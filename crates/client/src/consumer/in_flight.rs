@@ -130,7 +130,7 @@ impl InFlight {
     /// decoded.
     pub(super) fn add(&self, deliveries: Vec<v1::Delivery>) -> Result<Vec<Arc<Lease>>, &'static str> {
         let now = Instant::now();
-        let (mut added, mut unwanted) = (Vec::new(), Vec::new());
+        let (mut added, mut unwanted) = (Vec::with_capacity(deliveries.len()), Vec::new());
         let mut state = self.state.lock();
         let mut result = Ok(());
         for delivery in deliveries {

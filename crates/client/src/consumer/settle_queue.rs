@@ -39,8 +39,9 @@ struct PendingSettle {
     since: Instant,
     /// Disabled if nobody waits for the result.
     span: Span,
-    deadline: Instant,
-    reply_senders: Vec<ReplySender>,
+    reply_sender: Option<ReplySender>,
+    /// Of the extensions that this one has replaced.
+    earlier_senders: Vec<ReplySender>,
     sent_at: Instant,
     sends: u32,
 }
@@ -148,9 +149,8 @@ impl SettleQueue {
         if let Some(error) = state.closed.clone() {
             op.resolve(Err(error), &mut state.deferred_metrics);
         } else {
-            if let Some(earlier) = state.extensions.remove(&lease.token) {
-                op.reply_senders
-                    .extend(earlier.reply_senders.into_iter().filter(|promise| !promise.is_closed()));
+            if let Some(mut earlier) = state.extensions.remove(&lease.token) {
+                op.earlier_senders.extend(earlier.take_senders().filter(|sender| !sender.is_closed()));
             }
             state.extensions.insert(lease.token, op);
         }
@@ -176,8 +176,8 @@ impl SettleQueue {
             details: None,
             since: now,
             span,
-            deadline: now + self.settle_deadline,
-            reply_senders: reply_sender.into_iter().collect(),
+            reply_sender,
+            earlier_senders: Vec::new(),
             sent_at: now,
             sends: 0,
         }
@@ -245,20 +245,23 @@ impl SettleQueue {
         }
     }
 
-    /// Applies an outcome. Each of its tokens answers the first settle of that token. The server answers in
-    /// order and skips unknown tokens, so earlier settles are resolved too: their leases have ended.
-    pub(crate) fn apply_outcome(&self, outcome: &v1::SettleOutcome) -> Vec<LeaseUpdate> {
-        let Some(tokens) = outcome.tokens else { return Vec::new() };
+    /// Applies outcomes. Each of their tokens answers the first settle of that token. The server answers
+    /// in order and skips unknown tokens, so earlier settles are resolved too: their leases have ended.
+    pub(crate) fn apply_outcomes(&self, outcomes: &[v1::SettleOutcome]) -> Vec<LeaseUpdate> {
         let mut state = self.state.lock();
-        let mut updates = Vec::new();
-        for token in (tokens.first..=tokens.last).take(OUTCOME_TOKENS_MAX) {
-            let Some(index) = state.unanswered.iter().position(|op| op.lease.token == token) else {
-                continue;
-            };
-            let State { unanswered, deferred_metrics, .. } = &mut *state;
-            updates.extend(unanswered.drain(..index).map(|op| op.resolve_lease_over(deferred_metrics)));
-            let op = unanswered.pop_front().expect("it was just found there");
-            updates.push(op.resolve_with_result(outcome.result(), deferred_metrics));
+        let State { unanswered, deferred_metrics, .. } = &mut *state;
+        let mut updates = Vec::with_capacity(outcomes.len());
+        for outcome in outcomes {
+            let Some(tokens) = outcome.tokens else { continue };
+            for token in (tokens.first..=tokens.last).take(OUTCOME_TOKENS_MAX) {
+                let Some(index) = unanswered.iter().position(|op| op.lease.token == token) else { continue };
+                if index > 0 {
+                    updates
+                        .extend(unanswered.drain(..index).map(|op| op.resolve_lease_over(deferred_metrics)));
+                }
+                let op = unanswered.pop_front().expect("it was just found there");
+                updates.push(op.resolve_with_result(outcome.result(), deferred_metrics));
+            }
         }
         self.unlock_and_report(state);
         updates
@@ -295,8 +298,8 @@ impl SettleQueue {
         let mut state = self.state.lock();
         let State { unsent, extensions, unanswered, .. } = &mut *state;
         for op in unanswered.iter_mut().chain(unsent).chain(extensions.values_mut()) {
-            if op.deadline <= now {
-                for sender in op.reply_senders.drain(..) {
+            if op.since + self.settle_deadline <= now {
+                for sender in op.take_senders() {
                     let message = String::from("no answer to the settle before the deadline");
                     let _unwanted = sender.send(Err(Error::OutcomeUnknown { message }));
                 }
@@ -321,8 +324,12 @@ impl SettleQueue {
 }
 
 impl PendingSettle {
-    fn resolve(self, result: Result<(), Error>, deferred_metrics: &mut SettleMetrics) {
-        for sender in self.reply_senders {
+    fn take_senders(&mut self) -> impl Iterator<Item = ReplySender> + use<> {
+        self.reply_sender.take().into_iter().chain(std::mem::take(&mut self.earlier_senders))
+    }
+
+    fn resolve(mut self, result: Result<(), Error>, deferred_metrics: &mut SettleMetrics) {
+        for sender in self.take_senders() {
             let _unwanted = sender.send(result.clone());
         }
         if let Err(error) = &result {
@@ -416,7 +423,7 @@ mod tests {
     fn answer_over(settle_queue: &SettleQueue) {
         let tokens = Some(v1::TokenRange { first: TOKEN, last: TOKEN });
         let result = v1::SettleResult::LeaseOver.into();
-        settle_queue.apply_outcome(&v1::SettleOutcome { tokens, result, ..v1::SettleOutcome::default() });
+        settle_queue.apply_outcomes(&[v1::SettleOutcome { tokens, result, ..v1::SettleOutcome::default() }]);
     }
 
     #[tokio::test]

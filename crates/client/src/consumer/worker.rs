@@ -201,8 +201,8 @@ impl ConsumerWorker {
         if let Some(attached) = &response.attached {
             self.in_flight.stream_attached(attached);
         }
-        for outcome in &response.settled {
-            self.in_flight.apply_updates(self.settle_queue.apply_outcome(outcome));
+        if !response.settled.is_empty() {
+            self.in_flight.apply_updates(self.settle_queue.apply_outcomes(&response.settled));
         }
         // Deliveries first: a frame can contain a delivery and the end of its lease.
         if !response.deliveries.is_empty() {

@@ -3,6 +3,7 @@
 mod confirmation;
 mod connect;
 mod deferred_metrics;
+mod encoder;
 mod outcome;
 mod send_all;
 mod state;

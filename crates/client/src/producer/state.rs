@@ -128,11 +128,15 @@ impl State {
     /// Until when the first message lingers; `None` if it does not, or there is none.
     pub(super) fn lingers_until(&self) -> Option<Instant> {
         let first = self.unsent.front()?;
-        let full = self.unsent.len() >= self.coalesce
-            || self.unsent.bytes() >= self.coalesce_bytes
-            || self.unsent.has_solo();
         let hurried = self.window_full || self.closed || first.waiter.ordinal < self.flush_before;
-        (!full && !hurried).then_some(first.linger_until)
+        (!self.has_full_batch() && !hurried).then_some(first.linger_until)
+    }
+
+    /// Whether no further message can join the first batch of those that wait.
+    pub(super) fn has_full_batch(&self) -> bool {
+        self.unsent.len() >= self.coalesce
+            || self.unsent.bytes() >= self.coalesce_bytes
+            || self.unsent.has_solo()
     }
 
     /// Whether a batch of this size may be sent behind the previous one: large batches are sent alone.
@@ -171,13 +175,15 @@ impl State {
     fn start_next_batch(&mut self) {
         let first = self.unsent.pop().expect("the caller checked that there is one");
         let can_share = first.can_share_batch();
+        let calls_max = if can_share { self.coalesce.min(1 + self.unsent.len()) } else { 1 };
         let mut batch = Batch {
             number: self.next_number,
-            messages: Vec::new(),
+            messages: Vec::with_capacity(calls_max),
             bytes: first.bytes,
-            waiters: vec![first.waiter],
+            waiters: Vec::with_capacity(calls_max),
             outcome_unknown: false,
         };
+        batch.waiters.push(first.waiter);
         match first.payload {
             Payload::Batch(messages) => batch.messages = messages,
             Payload::Single(message) => {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
+use tokio::task::coop;
 use tokio::time::Instant;
 use tracing::Span;
 
@@ -13,6 +14,7 @@ use super::confirmation::{
     self, BatchConfirmation, Confirmation, ConfirmationReceiver, ConfirmationSender, UnreportedError,
 };
 use super::deferred_metrics::MetricEvent;
+use super::encoder::MessageEncoder;
 use super::state::State;
 use super::unsent::{EnqueueWaiter, Payload, UnsentMessages};
 use crate::error::Error;
@@ -61,10 +63,12 @@ struct SendCall {
     since: Instant,
     span: Span,
 }
+
 pub(super) struct Window {
     pub(super) limits: WindowLimits,
     pub(super) metrics: QueueMetrics,
     trace_source: Option<TraceSource>,
+    encoder: MessageEncoder,
     /// Serves the callers of `enqueue` in the order of their calls.
     enqueue_lock: tokio::sync::Mutex<()>,
     state: Mutex<State>,
@@ -91,6 +95,7 @@ impl Window {
             limits,
             metrics,
             trace_source,
+            encoder: MessageEncoder::default(),
             enqueue_lock: tokio::sync::Mutex::new(()),
             state: Mutex::new(state),
             room: Notify::new(),
@@ -110,14 +115,7 @@ impl Window {
         let result = match check(&[size]) {
             Ok(()) => {
                 let payload = Payload::Single(self.encode(message));
-                self.wait_for_room(&mut Some(self.item(
-                    payload,
-                    1,
-                    size,
-                    ConfirmationSender::Single(sender),
-                    &call,
-                )))
-                .await
+                self.admit(self.item(payload, 1, size, ConfirmationSender::Single(sender), &call)).await
             }
             Err(error) => Err(error),
         };
@@ -174,14 +172,7 @@ impl Window {
                 let payload =
                     Payload::Batch(messages.into_iter().map(|message| self.encode(message)).collect());
                 let confirmation = ConfirmationSender::Batch(sender);
-                self.wait_for_room(&mut Some(self.item(
-                    payload,
-                    count,
-                    sizes.iter().sum(),
-                    confirmation,
-                    &call,
-                )))
-                .await
+                self.admit(self.item(payload, count, sizes.iter().sum(), confirmation, &call)).await
             }
             Err(error) => Err(error),
         };
@@ -190,7 +181,7 @@ impl Window {
     }
 
     fn encode(&self, message: Message) -> Bytes {
-        message.encode(self.limits.checksums.then_some(&self.metrics.queue))
+        self.encoder.encode(message, self.limits.checksums.then_some(&self.metrics.queue))
     }
 
     /// Starts the span of a call, and sets the trace context of its messages.
@@ -238,12 +229,30 @@ impl Window {
         UnsentMessages { payload, bytes, is_large: bytes > shared_max, linger_until, waiter }
     }
 
-    /// Adds the item as soon as there is room. Takes it out of the option only then, so that a cancelled call
-    /// leaves nothing behind.
-    async fn wait_for_room(&self, item: &mut Option<UnsentMessages>) -> Result<(), Error> {
-        let deadline = item.as_ref().map_or_else(Instant::now, |item| item.waiter.deadline);
+    /// Adds the item as soon as there is room. A cancelled call leaves nothing behind.
+    async fn admit(&self, item: UnsentMessages) -> Result<(), Error> {
+        // Callers that already wait come first.
+        if let Ok(_line) = self.enqueue_lock.try_lock() {
+            // A caller that always finds room must let the producer's task run now and then. Before a batch
+            // is full, that would only split it.
+            if self.lock().has_full_batch() {
+                coop::consume_budget().await;
+            }
+            let mut state = self.lock();
+            if !state.closed && state.has_room(&self.limits, item.waiter.count, item.bytes) {
+                state.push(item);
+                return Ok(());
+            }
+        }
+        // Boxed, so that the future of every send need not have space for a timer.
+        Box::pin(self.wait_for_room(item)).await
+    }
+
+    async fn wait_for_room(&self, item: UnsentMessages) -> Result<(), Error> {
+        let (deadline, mut item) = (item.waiter.deadline, Some(item));
         let admitted = tokio::time::timeout_at(deadline, async {
-            let _line = self.enqueue_lock.lock().await;
+            // A task that has used up its budget would yield before it has taken its place in the line.
+            let _line = coop::unconstrained(self.enqueue_lock.lock()).await;
             loop {
                 {
                     let mut state = self.lock();
@@ -381,4 +390,41 @@ fn check(sizes: &[usize]) -> Result<(), Error> {
         return Err(Error::Invalid { message: format!("a {what} has at most {most} bytes, not {bytes}") });
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::{FutureExt as _, poll};
+
+    use super::*;
+    use crate::router::QueueKey;
+
+    fn window_with_batches_of(coalesce: usize) -> Window {
+        let metrics = QueueMetrics::new(QueueKey { namespace: "default".into(), name: "q".into() }, None);
+        let id = Id::from_slice(&[7; 16]).expect("16 bytes");
+        Window::new(WindowLimits { coalesce, ..WindowLimits::default() }, id, metrics, None)
+    }
+
+    fn use_up_budget() {
+        while coop::consume_budget().now_or_never().is_some() {}
+    }
+
+    #[tokio::test]
+    async fn caller_yields_only_behind_a_full_batch_and_keeps_its_place_meanwhile() {
+        let window = window_with_batches_of(2);
+        use_up_budget();
+        for body in ["1", "2"] {
+            assert!(window.enqueue(body.into()).now_or_never().is_some());
+        }
+        let (mut third, mut fourth) = (pin!(window.enqueue("3".into())), pin!(window.enqueue("4".into())));
+        assert!(poll!(&mut third).is_pending());
+        assert_eq!(window.lock().next_frame().len(), 1);
+        assert!(poll!(&mut fourth).is_pending(), "the batch has left, but the third message comes first");
+        let (fourth, third) = tokio::join!(fourth, third);
+        assert!(third.is_ok() && fourth.is_ok());
+        let expected = ["3", "4"].map(|body| Message::new(body).encode(None));
+        assert_eq!(window.lock().next_frame()[0].messages, expected);
+    }
 }

@@ -1,0 +1,57 @@
+//! Encodes the messages of one producer. Small ones share an allocation.
+//!
+//! Messages leave the window in the order in which they came, so a shared allocation is free soon after its
+//! last message was confirmed.
+
+use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
+
+use crate::message::{Message, WireMessage};
+use crate::router::QueueKey;
+
+/// Size of a shared allocation, bytes. A producer without messages keeps one.
+const BUFFER_BYTES: usize = 8 * 1024;
+/// A larger message gets an allocation of its own, bytes.
+const SHARING_BYTES_MAX: usize = BUFFER_BYTES / 8;
+
+#[derive(Default)]
+pub(super) struct MessageEncoder {
+    buffer: Mutex<BytesMut>,
+}
+
+impl MessageEncoder {
+    /// If the queue that the message goes to is given, the message gets a checksum.
+    pub(super) fn encode(&self, message: Message, checksum_for: Option<&QueueKey>) -> Bytes {
+        let wire = WireMessage::new(message, checksum_for);
+        if wire.encoded_len() > SHARING_BYTES_MAX {
+            return wire.encode();
+        }
+        let mut buffer = self.buffer.lock();
+        if buffer.capacity() < wire.encoded_len() {
+            *buffer = BytesMut::with_capacity(BUFFER_BYTES);
+        }
+        wire.write_to(&mut buffer);
+        buffer.split().freeze()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn messages_have_the_bytes_that_protobuf_gives_them_whether_they_share_a_buffer_or_not() {
+        let (encoder, queue) =
+            (MessageEncoder::default(), QueueKey { namespace: "n".into(), name: "q".into() });
+        let message = |bytes: usize| Message::new(vec![bytes as u8; bytes]).priority(bytes as u32 % 2);
+        let checksum_for = |bytes: usize| bytes.is_multiple_of(3).then_some(&queue);
+        let sizes = 0..2 * SHARING_BYTES_MAX;
+        let encoded: Vec<Bytes> =
+            sizes.clone().map(|bytes| encoder.encode(message(bytes), checksum_for(bytes))).collect();
+        for bytes in sizes {
+            assert_eq!(encoded[bytes], message(bytes).into_wire_for(checksum_for(bytes)).encode_to_vec());
+        }
+    }
+}
