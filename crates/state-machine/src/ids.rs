@@ -54,6 +54,8 @@ pub type TimestampMs = u64;
 
 /// A Raft group: 0 is the catalog, 1.. are shards.
 pub type RaftGroupId = u64;
+/// The catalog's group.
+pub const CATALOG: RaftGroupId = 0;
 
 /// One replica of one group, never reused; openraft's node id. The lower 32 bits are its slot, see
 /// [`replica_slot`]. The upper 32 bits count its predecessors in that slot.

@@ -172,7 +172,8 @@ impl Client {
         let Some(first) = input.next().await else {
             return Ok(Box::pin(futures::stream::empty()));
         };
-        let input = futures::stream::iter([first]).chain(super::commit_coalescing::coalesce(input));
+        let later = super::commit_coalescing::coalesce(self.route.group, input);
+        let input = futures::stream::iter([first]).chain(later);
         let unanswered = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&unanswered);
         let appends = input.map(move |request| {

@@ -13,12 +13,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use phalanx_proto::raft::v1;
+pub use phalanx_state_machine::ids::CATALOG;
 use phalanx_state_machine::ids::{Id128, NodeId, RaftGroupId, ReplicaId, replica_slot};
 use phalanx_storage::disk::Disk;
 use prost::Message as _;
 
-/// The catalog's group.
-pub const CATALOG: RaftGroupId = 0;
 /// Name of the main file, in the data directory.
 const FILE: &str = "identity";
 /// Name of the second file, with the same content.
