@@ -57,7 +57,7 @@ impl FrameBuffer {
 
     /// The next frame. An ended lease is sent with the last of the deliveries before it, never earlier.
     pub(super) fn next_frame(&mut self, (now_ms, wall): (TimestampMs, WallClock)) -> v1::ConsumeResponse {
-        let mut deliveries = Vec::new();
+        let mut deliveries = Vec::with_capacity(self.deliveries.len().min(FRAME_DELIVERIES_MAX));
         let mut bytes = 0;
         while let Some(front) = self.deliveries.front()
             && deliveries.len() < FRAME_DELIVERIES_MAX

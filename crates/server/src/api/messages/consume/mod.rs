@@ -4,6 +4,7 @@
 //! log, whatever happens to the client meanwhile. Invariant: an attach that was proposed is followed by a
 //! detach, unless the state machine has detached the consumer itself.
 
+mod attached_stream;
 pub mod frame_buffer;
 pub mod in_flight;
 mod session;

@@ -1,0 +1,341 @@
+//! A consumer's stream while it is attached: writes deliveries and outcomes, and submits its settles.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use phalanx_proto::v1;
+use phalanx_state_machine::command::{Command, CommandKind, SetWindow};
+use phalanx_state_machine::ids::Token;
+use phalanx_state_machine::limits::resolve;
+use phalanx_state_machine::reply::{Delivery, Payload, Reply, ReturnReason};
+use tokio_util::sync::CancellationToken;
+use tonic::{Status, Streaming};
+
+use super::frame_buffer::FrameBuffer;
+use super::in_flight::InFlightTokens;
+use super::session::{ConsumeSession, Sender, SessionEnd, detach_command};
+use super::{AttachRequest, Window, items_from_proto, outcomes_to_proto, settle_command};
+use crate::api::messages::limits::FRAME_DELIVERIES_MAX;
+use crate::api::messages::{Pipeline, deliveries_to_proto};
+use crate::auth::access::{Allowance, Holder, InFlightReservation};
+use crate::replica::batcher::{Urgency, WriteError};
+use crate::replica::dispatch::{ListedStream, StreamEnd, StreamEvent, StreamEvents};
+use crate::routing::router::LocalQueue;
+use crate::status;
+
+/// Bodies that are read back together, bytes, unless a single one is larger. A consumer that does not read
+/// must not have its whole window in memory.
+const READ_BACK_BYTES_MAX: u64 = 4 * 1024 * 1024;
+/// Acknowledgements never wait for others if the lease is shorter than this.
+const LINGER_LEASE_MS_MIN: u64 = 1_000;
+
+/// The kind of a command, to handle its reply.
+enum StreamCommand {
+    Settle,
+    SetWindow,
+    /// The clean detach, which is the last command of a stream.
+    Detach,
+}
+
+/// See the module.
+pub(super) struct AttachedStream<'a> {
+    local: &'a LocalQueue,
+    attach_request: &'a AttachRequest,
+    allowance: &'a Allowance,
+    /// The part of the quota that a changed window takes.
+    reserved: InFlightReservation,
+    stop: &'a CancellationToken,
+    events: StreamEvents,
+    listed: ListedStream,
+    pending_events: Vec<StreamEvent>,
+    /// Events whose bodies are being read back, in order.
+    reading_back: Option<BoxFuture<'a, Result<ReadyEvents, Status>>>,
+    pipeline: Pipeline<StreamCommand>,
+    frame_buffer: FrameBuffer,
+    window: Window,
+    /// The lease in force, ms.
+    lease_ms: u64,
+    in_flight: InFlightTokens,
+    /// Events were just buffered while commands wait for their replies.
+    may_get_outcomes: bool,
+    is_input_closed: bool,
+    end: Option<SessionEnd>,
+}
+
+/// Events that can be written now.
+struct ReadyEvents {
+    deliveries: Vec<v1::Delivery>,
+    ended: Vec<(Token, ReturnReason)>,
+}
+
+impl<'a> AttachedStream<'a> {
+    pub(super) fn new(session: &'a ConsumeSession, events: StreamEvents, lost: Vec<Token>) -> Self {
+        let (local, attach_request) = (&session.local, &session.attach_request);
+        let mut frame_buffer = FrameBuffer::default();
+        let lease_ms = match attach_request.lease_ms {
+            0 => resolve(&local.settings).lease_ms,
+            lease_ms => lease_ms,
+        };
+        let in_flight = InFlightTokens::attached(&attach_request.held, lost.len());
+        frame_buffer.attached(lost, lease_ms, local.settings.strict);
+        Self {
+            local,
+            attach_request,
+            allowance: &session.allowance,
+            reserved: InFlightReservation::default(),
+            stop: &session.stop,
+            events,
+            listed: session.list_stream(),
+            pending_events: Vec::new(),
+            reading_back: None,
+            pipeline: Pipeline::new(Arc::clone(&local.replica.batcher)),
+            frame_buffer,
+            window: attach_request.window,
+            lease_ms,
+            in_flight,
+            may_get_outcomes: false,
+            is_input_closed: false,
+            end: None,
+        }
+    }
+
+    /// Why the dispatcher has ended the stream; `None` if it has not.
+    pub(super) fn end_reason(&self) -> Option<StreamEnd> {
+        self.events.end_reason()
+    }
+
+    pub(super) async fn serve(
+        &mut self,
+        first: v1::ConsumeRequest,
+        mut inbound: Streaming<v1::ConsumeRequest>,
+        sender: &Sender,
+    ) -> SessionEnd {
+        self.handle_frame(first);
+        loop {
+            if let Some(end) = self.end.take() {
+                self.send_remaining(sender);
+                return end;
+            }
+            self.step(&mut inbound, sender).await;
+        }
+    }
+
+    /// Handles one event.
+    async fn step(&mut self, inbound: &mut Streaming<v1::ConsumeRequest>, sender: &Sender) {
+        // The deliveries of an entry come before its replies, which pass two more tasks. Letting these run
+        // first puts both into one frame: one write less here, and one wake-up less for the client.
+        if std::mem::take(&mut self.may_get_outcomes) {
+            tokio::task::yield_now().await;
+        }
+        let can_read_input =
+            !self.is_input_closed && self.pipeline.takes_more() && self.frame_buffer.takes_outcomes();
+        let can_take_events = self.reading_back.is_none() && self.frame_buffer.takes_events();
+        if can_take_events && !self.pending_events.is_empty() {
+            return self.prepare_events();
+        }
+        tokio::select! {
+            biased;
+            () = sender.closed() => self.end = Some(SessionEnd::Disconnected),
+            () = self.stop.cancelled() => {
+                self.end = Some(SessionEnd::Failed(status::unavailable("the node is stopping")));
+            }
+            reason = self.events.ended() => self.end = Some(SessionEnd::EndedByDispatcher(reason)),
+            (command, answer) = self.pipeline.next(), if self.frame_buffer.takes_outcomes() => {
+                self.handle_reply(command, answer);
+                self.handle_ready_replies();
+            }
+            ready = wait_read_back(&mut self.reading_back) => {
+                self.reading_back = None;
+                self.buffer_events(ready);
+            }
+            permit = sender.reserve(), if !self.frame_buffer.is_empty() => match permit {
+                Ok(permit) => permit.send(Ok(self.frame_buffer.next_frame(self.local.replica.clock.now()))),
+                Err(_) => self.end = Some(SessionEnd::Disconnected),
+            },
+            frame = inbound.message(), if can_read_input => match frame {
+                Ok(Some(frame)) => self.handle_frame(frame),
+                // The client sends nothing more. It may still receive messages, and settle them by unary
+                // calls.
+                Ok(None) => self.is_input_closed = true,
+                // If the client has disconnected, nobody gets this error.
+                Err(error) => self.end = Some(SessionEnd::Failed(error)),
+            },
+            taken = self.events.take(&mut self.pending_events, FRAME_DELIVERIES_MAX), if can_take_events => match taken {
+                Ok(()) => self.prepare_events(),
+                Err(reason) => self.end = Some(SessionEnd::EndedByDispatcher(reason)),
+            },
+        }
+    }
+
+    fn handle_frame(&mut self, frame: v1::ConsumeRequest) {
+        if let Err(error) = self.try_handle_frame(frame) {
+            self.end = Some(SessionEnd::Failed(error));
+        }
+    }
+
+    fn try_handle_frame(&mut self, frame: v1::ConsumeRequest) -> Result<(), Status> {
+        if frame.attach.is_some() {
+            return Err(status::invalid("attach", "only the first frame of a stream may attach"));
+        }
+        if let Some(window) = frame.window {
+            let mut window = Window::from_proto("window", window)?;
+            let holder = (self.local.uid, Holder::Consumer(self.attach_request.consumer));
+            self.reserved = self.allowance.reserve(holder, window.messages)?;
+            window.messages = self.reserved.count;
+            self.events.set_window(window.messages);
+            let change = SetWindow {
+                uid: self.local.uid,
+                consumer: self.attach_request.consumer,
+                incarnation: self.attach_request.incarnation,
+                window_messages: window.messages,
+                window_bytes: window.bytes,
+            };
+            self.window = window;
+            self.pipeline.push(
+                StreamCommand::SetWindow,
+                Urgency::Now,
+                Command::from(CommandKind::SetWindow(change)),
+            );
+        }
+        if !frame.settle.is_empty() {
+            let command = settle_command(
+                self.local.uid,
+                self.attach_request.consumer,
+                items_from_proto(&frame.settle)?,
+            );
+            self.pipeline.push(StreamCommand::Settle, self.urgency_of(&frame.settle), command);
+        }
+        if frame.close {
+            self.is_input_closed = true;
+            self.pipeline.push(
+                StreamCommand::Detach,
+                Urgency::Now,
+                detach_command(self.local.uid, self.attach_request, true),
+            );
+        }
+        Ok(())
+    }
+
+    /// An acknowledgement may wait for others while the consumer has room for more messages. It must not wait
+    /// if the queue is strict, because the next message waits for it, nor if the lease is short. Actions that
+    /// return a message never wait, because another consumer may wait for the message.
+    fn urgency_of(&self, settle: &[v1::SettleItem]) -> Urgency {
+        let acks_only = settle.iter().all(|item| item.action == v1::SettleAction::Ack as i32);
+        let has_room = self.in_flight.is_window_half_free(self.window);
+        if acks_only && has_room && !self.local.settings.strict && self.lease_ms >= LINGER_LEASE_MS_MIN {
+            Urgency::Linger
+        } else {
+            Urgency::Now
+        }
+    }
+
+    fn handle_reply(&mut self, command: StreamCommand, answer: Result<Reply, WriteError>) {
+        match (command, answer) {
+            (StreamCommand::Settle, Ok(Reply::Settled { outcomes })) => {
+                self.listed.count_acked(self.in_flight.settled(&outcomes));
+                self.frame_buffer
+                    .settled(outcomes_to_proto(&outcomes, self.local.replica.clock.wall_clock()));
+            }
+            (StreamCommand::SetWindow, Ok(Reply::Done)) => {}
+            (StreamCommand::Detach, Ok(_)) => self.end = Some(SessionEnd::Clean),
+            (_, Ok(other)) => self.end = Some(SessionEnd::Failed(status::unexpected_reply(other))),
+            (_, Err(error)) => self.end = Some(SessionEnd::Failed(error.into())),
+        }
+    }
+
+    fn handle_ready_replies(&mut self) {
+        while self.end.is_none()
+            && self.frame_buffer.takes_outcomes()
+            && let Some((command, answer)) = self.pipeline.try_next()
+        {
+            self.handle_reply(command, answer);
+        }
+    }
+
+    /// Prepares the first of the pending events for writing. If bodies have to be read back, that happens in
+    /// the background, and the later events wait for it.
+    fn prepare_events(&mut self) {
+        let spilled = |event: &StreamEvent| match event {
+            StreamEvent::Deliver(delivery) => match &delivery.payload {
+                Payload::Spilled(bytes) => u64::from(*bytes),
+                Payload::Resident(_) => 0,
+            },
+            StreamEvent::LeaseEnded { .. } => 0,
+        };
+        let (local, mut bytes) = (self.local, 0);
+        let is_too_much = |event: &StreamEvent| {
+            let before = bytes;
+            bytes += spilled(event);
+            before > 0 && bytes > READ_BACK_BYTES_MAX
+        };
+        let fits = self.pending_events.iter().position(is_too_much).unwrap_or(self.pending_events.len());
+        let later = self.pending_events.split_off(fits);
+        let now = std::mem::replace(&mut self.pending_events, later);
+        let must_wait = now.iter().any(|event| spilled(event) > 0);
+        let run = read_bodies(local, now);
+        if must_wait {
+            self.reading_back = Some(Box::pin(run));
+            return;
+        }
+        match futures::FutureExt::now_or_never(run) {
+            Some(ready) => self.buffer_events(ready),
+            None => {
+                self.end =
+                    Some(SessionEnd::Failed(status::internal("a body in memory could not be had at once")))
+            }
+        }
+    }
+
+    fn buffer_events(&mut self, ready: Result<ReadyEvents, Status>) {
+        match ready {
+            Ok(run) => {
+                self.may_get_outcomes = !self.pipeline.is_empty();
+                self.in_flight.delivered(&run.deliveries);
+                self.in_flight.ended(run.ended.len());
+                self.frame_buffer.deliver(run.deliveries);
+                run.ended.into_iter().for_each(|(token, reason)| self.frame_buffer.ended(token, reason));
+            }
+            Err(error) => self.end = Some(SessionEnd::Failed(error)),
+        }
+    }
+
+    /// Sends the outcomes that are known before the stream ends, if the client reads them.
+    fn send_remaining(&mut self, sender: &Sender) {
+        while let Some((command, answer)) = self.pipeline.try_next() {
+            if let (StreamCommand::Settle, Ok(Reply::Settled { outcomes })) = (command, answer) {
+                self.frame_buffer
+                    .settled(outcomes_to_proto(&outcomes, self.local.replica.clock.wall_clock()));
+            }
+        }
+        while !self.frame_buffer.is_empty()
+            && let Ok(permit) = sender.try_reserve()
+        {
+            permit.send(Ok(self.frame_buffer.next_frame(self.local.replica.clock.now())));
+        }
+    }
+}
+
+/// Waits for the events that are being read back; forever if there are none. Cancel safe.
+async fn wait_read_back(
+    run: &mut Option<BoxFuture<'_, Result<ReadyEvents, Status>>>,
+) -> Result<ReadyEvents, Status> {
+    match run {
+        Some(run) => run.await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Reads the bodies of events, in order. Ended leases come after the deliveries, because a lease is delivered
+/// before it ends.
+async fn read_bodies(local: &LocalQueue, events: Vec<StreamEvent>) -> Result<ReadyEvents, Status> {
+    let mut deliveries: Vec<Delivery> = Vec::with_capacity(events.len());
+    let mut ended = Vec::new();
+    for event in events {
+        match event {
+            StreamEvent::Deliver(delivery) => deliveries.push(delivery),
+            StreamEvent::LeaseEnded { token, reason } => ended.push((token, reason)),
+        }
+    }
+    let deliveries = deliveries_to_proto(local, deliveries).await?;
+    Ok(ReadyEvents { deliveries, ended })
+}
