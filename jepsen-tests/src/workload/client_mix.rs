@@ -22,7 +22,7 @@ pub(super) fn queue(clients: &mut Clients) -> SetupResult {
 pub(super) fn fifo(clients: &mut Clients) -> SetupResult {
     for _ in 0..3 {
         clients.add("fifo", |role| send_by_calls(role, MessageKind::Plain))?;
-        // They find it empty now and then. What they drop comes back as a suspect.
+        // They find it empty now and then. What they drop may come back as a suspect.
         let habits = ConsumerBehaviour { wait_ms: 0, drops: 1, avoids_trials: true, ..Default::default() };
         clients.add("fifo", move |role| by_calls(role, habits))?;
     }
