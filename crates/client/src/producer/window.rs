@@ -232,7 +232,8 @@ impl Window {
     /// Adds the item as soon as there is room. A cancelled call leaves nothing behind.
     async fn admit(&self, item: UnsentMessages) -> Result<(), Error> {
         // Callers that already wait come first.
-        if let Ok(_line) = self.enqueue_lock.try_lock() {
+        let line = self.enqueue_lock.try_lock().ok();
+        if line.is_some() {
             // A caller that always finds room must let the producer's task run now and then. Before a batch
             // is full, that would only split it.
             if self.lock().has_full_batch() {
@@ -245,14 +246,22 @@ impl Window {
             }
         }
         // Boxed, so that the future of every send need not have space for a timer.
-        Box::pin(self.wait_for_room(item)).await
+        Box::pin(self.wait_for_room(item, line)).await
     }
 
-    async fn wait_for_room(&self, item: UnsentMessages) -> Result<(), Error> {
+    /// `line`: the caller is first in line already.
+    async fn wait_for_room(
+        &self,
+        item: UnsentMessages,
+        line: Option<tokio::sync::MutexGuard<'_, ()>>,
+    ) -> Result<(), Error> {
         let (deadline, mut item) = (item.waiter.deadline, Some(item));
         let admitted = tokio::time::timeout_at(deadline, async {
-            // A task that has used up its budget would yield before it has taken its place in the line.
-            let _line = coop::unconstrained(self.enqueue_lock.lock()).await;
+            let _line = match line {
+                Some(line) => line,
+                // A task that has used up its budget would yield before it has taken its place.
+                None => coop::unconstrained(self.enqueue_lock.lock()).await,
+            };
             loop {
                 {
                     let mut state = self.lock();
@@ -401,10 +410,10 @@ mod tests {
     use super::*;
     use crate::router::QueueKey;
 
-    fn window_with_batches_of(coalesce: usize) -> Window {
+    fn window_of(messages: usize, coalesce: usize) -> Window {
         let metrics = QueueMetrics::new(QueueKey { namespace: "default".into(), name: "q".into() }, None);
         let id = Id::from_slice(&[7; 16]).expect("16 bytes");
-        Window::new(WindowLimits { coalesce, ..WindowLimits::default() }, id, metrics, None)
+        Window::new(WindowLimits { messages, coalesce, ..WindowLimits::default() }, id, metrics, None)
     }
 
     fn use_up_budget() {
@@ -413,7 +422,7 @@ mod tests {
 
     #[tokio::test]
     async fn caller_yields_only_behind_a_full_batch_and_keeps_its_place_meanwhile() {
-        let window = window_with_batches_of(2);
+        let window = window_of(4, 2);
         use_up_budget();
         for body in ["1", "2"] {
             assert!(window.enqueue(body.into()).now_or_never().is_some());
@@ -426,5 +435,20 @@ mod tests {
         assert!(third.is_ok() && fourth.is_ok());
         let expected = ["3", "4"].map(|body| Message::new(body).encode(None));
         assert_eq!(window.lock().next_frame()[0].messages, expected);
+    }
+
+    #[tokio::test]
+    async fn caller_that_has_yielded_and_finds_no_room_is_still_first() {
+        let window = window_of(1, 1);
+        use_up_budget();
+        assert!(window.enqueue("1".into()).now_or_never().is_some());
+        let (mut second, mut third) = (pin!(window.enqueue("2".into())), pin!(window.enqueue("3".into())));
+        assert!(poll!(&mut second).is_pending() && poll!(&mut third).is_pending());
+        tokio::task::yield_now().await;
+        assert!(poll!(&mut second).is_pending(), "the window is full");
+        let first = window.lock().unsent.pop().expect("it was not sent");
+        window.lock().fail_item(first, &not_sent());
+        window.notify_progress();
+        assert!(poll!(&mut third).is_pending() && poll!(&mut second).is_ready());
     }
 }
