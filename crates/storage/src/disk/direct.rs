@@ -13,8 +13,13 @@ use rustix::fs::OFlags;
 
 use crate::format::BLOCK_BYTES;
 
-/// Most that one system call writes, bytes. This bounds the copy that aligns the data in memory.
-const WRITE_BYTES_MAX: usize = 1024 * 1024;
+/// Most that is copied to an aligned address and written at a time, bytes.
+const COPY_BYTES_MAX: usize = 1024 * 1024;
+
+/// Bytes from the start of `buffer` to an address from which it can be written without a copy.
+pub(crate) fn alignment_gap(buffer: &[u8]) -> usize {
+    buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES
+}
 
 /// A second descriptor of a file. `None`: the file could not be opened for direct I/O.
 pub(crate) struct DirectWriter(Option<File>);
@@ -30,11 +35,17 @@ impl DirectWriter {
     /// Writes `parts` one after the other from `offset` on, then zeros up to the end of the block. `file` is
     /// the ordinary descriptor, for what the file system cannot write directly.
     pub(crate) fn write_blocks(&self, file: &File, mut offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        if let [blocks] = parts
+            && alignment_gap(blocks) == 0
+            && blocks.len().is_multiple_of(BLOCK_BYTES)
+        {
+            return self.write(file, offset, blocks);
+        }
         let bytes = parts.iter().map(|part| part.len()).sum::<usize>().next_multiple_of(BLOCK_BYTES);
-        let step = bytes.clamp(BLOCK_BYTES, WRITE_BYTES_MAX);
+        let step = bytes.clamp(BLOCK_BYTES, COPY_BYTES_MAX);
         // It never grows, so `start` stays at an address that is a multiple of the block size.
         let mut buffer = Vec::<u8>::with_capacity(BLOCK_BYTES + step);
-        let start = buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
+        let start = alignment_gap(&buffer);
         buffer.resize(start, 0);
         for mut part in parts.iter().copied() {
             while !part.is_empty() {
@@ -76,8 +87,8 @@ mod tests {
 
     #[test]
     fn parts_of_any_size_are_written_in_a_row_and_padded_with_or_without_direct_io() {
-        let data: Vec<u8> = (0..3 * WRITE_BYTES_MAX).map(|at| (at % 251) as u8).collect();
-        let sizes = [0, 1, BLOCK_BYTES, BLOCK_BYTES + 1, WRITE_BYTES_MAX, 2 * WRITE_BYTES_MAX + 7];
+        let data: Vec<u8> = (0..3 * COPY_BYTES_MAX).map(|at| (at % 251) as u8).collect();
+        let sizes = [0, 1, BLOCK_BYTES, BLOCK_BYTES + 1, COPY_BYTES_MAX, 2 * COPY_BYTES_MAX + 7];
         for (bytes, is_direct) in sizes.into_iter().flat_map(|bytes| [(bytes, true), (bytes, false)]) {
             let (first, second) = data[..bytes].split_at(bytes / 3);
             let found = content_after(|path, file| {

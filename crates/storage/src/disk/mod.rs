@@ -11,7 +11,7 @@ mod direct;
 mod real;
 mod sim;
 
-pub(crate) use direct::DirectWriter;
+pub(crate) use direct::{DirectWriter, alignment_gap};
 pub use real::RealDisk;
 pub(crate) use real::{allocate, drop_page_cache, sync_failed};
 pub use sim::{SIM_BLOCK_BYTES, SimDisk};

@@ -7,6 +7,7 @@
 //! returned.
 
 use super::record::{self, CrcSeed, Decoded, RecordHeader};
+use crate::disk::alignment_gap;
 use crate::format::{BLOCK_BYTES, Fields, block_ceil};
 
 /// Size of a batch's header, bytes.
@@ -85,6 +86,8 @@ impl BatchHeader {
 #[derive(Default)]
 pub(crate) struct BatchBuilder {
     bytes: Vec<u8>,
+    /// Where the batch begins in `bytes`: at an address that suits a direct write, unless `bytes` has grown.
+    start: usize,
     offset: u64,
     seed: Option<CrcSeed>,
     record_count: u32,
@@ -96,7 +99,9 @@ impl BatchBuilder {
     pub(crate) fn begin(&mut self, incarnation: u64, offset: u64) {
         debug_assert!(offset.is_multiple_of(BLOCK_BYTES as u64), "batches start at blocks");
         self.bytes.clear();
-        self.bytes.resize(HEADER_BYTES, 0);
+        self.bytes.reserve(2 * BLOCK_BYTES);
+        self.start = alignment_gap(&self.bytes);
+        self.bytes.resize(self.start + HEADER_BYTES, 0);
         self.offset = offset;
         self.seed = Some(CrcSeed::new(incarnation));
         self.record_count = 0;
@@ -105,7 +110,7 @@ impl BatchBuilder {
 
     /// Adds a record. Returns its offset in the segment.
     pub(crate) fn push(&mut self, header: &RecordHeader, body: &[u8]) -> u64 {
-        let offset = self.offset + self.bytes.len() as u64;
+        let offset = self.offset + self.len();
         let seed = self.seed.expect("begin() comes first");
         let crc = record::encode(&mut self.bytes, seed, offset, header, body);
         self.record_count += 1;
@@ -115,7 +120,7 @@ impl BatchBuilder {
 
     /// Bytes so far, header included.
     pub(crate) fn len(&self) -> u64 {
-        self.bytes.len() as u64
+        (self.bytes.len() - self.start) as u64
     }
 
     pub(crate) fn record_count(&self) -> u32 {
@@ -124,7 +129,7 @@ impl BatchBuilder {
 
     /// Completes the header and pads to a whole block.
     pub(crate) fn finish(&mut self, kind: BatchKind, slot: u32, incarnation: u64, number: u64) -> &[u8] {
-        let content = (self.bytes.len() - HEADER_BYTES) as u32;
+        let content = (self.len() - HEADER_BYTES as u64) as u32;
         let mut header = [0u8; HEADER_BYTES];
         header[0..4].copy_from_slice(&MAGIC.to_le_bytes());
         header[4..6].copy_from_slice(&VERSION.to_le_bytes());
@@ -137,14 +142,14 @@ impl BatchBuilder {
         header[36..40].copy_from_slice(&slot.to_le_bytes());
         let crc = CrcSeed::new(incarnation).crc_at(self.offset, &header[..COVERED_BYTES]);
         header[COVERED_BYTES..].copy_from_slice(&crc.to_le_bytes());
-        self.bytes[..HEADER_BYTES].copy_from_slice(&header);
-        self.bytes.resize(block_ceil(self.bytes.len() as u64) as usize, 0);
-        &self.bytes
+        self.bytes[self.start..][..HEADER_BYTES].copy_from_slice(&header);
+        self.bytes.resize(self.start + block_ceil(self.len()) as usize, 0);
+        self.finished()
     }
 
     /// The batch as [`BatchBuilder::finish`] left it.
     pub(crate) fn finished(&self) -> &[u8] {
-        &self.bytes
+        &self.bytes[self.start..]
     }
 }
 
