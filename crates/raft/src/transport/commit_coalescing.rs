@@ -1,35 +1,58 @@
-//! Delays messages that only carry the committed index, so that the next entries can carry it instead.
+//! Tells followers of commits less often than entries are committed.
 //!
 //! When an entry is committed, openraft tells each follower by a request without entries. Under load, the
-//! next entries follow soon and carry the same index, so the extra request would cost both sides a round of
-//! messages for nothing. Invariant: a request is left out only if a later one follows on the same stream,
-//! with the same or a higher committed index.
+//! next entries follow soon and can carry the committed index, so the extra request would cost both sides a
+//! round of messages for nothing. And a follower that applies each small entry by itself does so just when
+//! the next one waits for its log, so small entries of a shard carry the index only now and then.
+//!
+//! Invariant: the committed index is left out only if a later request on the same stream will have it, or a
+//! higher one.
 
 use std::pin::pin;
 use std::time::Duration;
 
 use futures::stream::{Stream, StreamExt as _, unfold};
+use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
 use phalanx_state_machine::ids::{CATALOG, RaftGroupId};
+use tokio::time::Instant;
 
-use crate::types::Types;
+use crate::types::{Entry, Types};
 
-/// Longest delay for a shard. If nothing follows, followers apply committed entries that much later. That
-/// harms nobody, because only the leader serves reads and deliveries. It is longer than the time between two
-/// entries of a group that waits for the node's pace.
+/// How long a shard's request without entries waits, and how long its entries go without the committed
+/// index. So followers apply an entry up to twice that much later. That harms nobody, because only the leader
+/// serves reads and deliveries. It is longer than the time between two entries of a group that waits for the
+/// node's pace.
 const SHARD_DELAY: Duration = Duration::from_millis(20);
-/// Longest delay for the catalog, whose copies all nodes read.
+/// How long a request without entries waits in the catalog, whose copies all nodes read.
 const CATALOG_DELAY: Duration = Duration::from_millis(5);
+/// Most bytes of entries that go without the committed index. A follower applies them in one go, and its
+/// appends wait meanwhile.
+const WITHHELD_BYTES_MAX: usize = 128 * 1024;
 
 type Request = AppendEntriesRequest<Types>;
 
-/// The requests of `input`, without those that have no entries and are followed by another request within
-/// the delay of their group.
+/// The requests of a group's stream, with fewer reports of commits.
 pub(super) fn coalesce<S>(group: RaftGroupId, input: S) -> impl Stream<Item = Request> + Send
 where
     S: Stream<Item = Request> + Send + Unpin + 'static,
 {
-    let delay_max = if group == CATALOG { CATALOG_DELAY } else { SHARD_DELAY };
+    let is_shard = group != CATALOG;
+    let mut last_report = LastReport { at: Instant::now(), bytes_since: 0 };
+    skip_empty_requests(input, if is_shard { SHARD_DELAY } else { CATALOG_DELAY }).map(move |mut request| {
+        if is_shard && last_report.may_withhold(&request) {
+            request.leader_commit = None;
+        }
+        request
+    })
+}
+
+/// The requests of `input`, without those that have no entries and are followed by another request within
+/// `delay_max`.
+fn skip_empty_requests<S>(input: S, delay_max: Duration) -> impl Stream<Item = Request> + Send
+where
+    S: Stream<Item = Request> + Send + Unpin + 'static,
+{
     // The last request may be returned after `input` has ended, and a stream must not be polled again after
     // its end.
     unfold(input.fuse(), move |mut input| async move {
@@ -50,13 +73,42 @@ where
     })
 }
 
+/// The last request that had the committed index.
+struct LastReport {
+    at: Instant,
+    bytes_since: usize,
+}
+
+impl LastReport {
+    /// Whether `request` may go without the committed index. If not, it becomes the last report.
+    fn may_withhold(&mut self, request: &Request) -> bool {
+        let now = Instant::now();
+        self.bytes_since += request.entries.iter().map(batch_bytes).sum::<usize>();
+        // The commit of its last entry causes another request. Nothing need follow entries that are
+        // committed already.
+        let is_followed = request.entries.last().map(|entry| entry.log_id) > request.leader_commit;
+        if is_followed && now < self.at + SHARD_DELAY && self.bytes_since <= WITHHELD_BYTES_MAX {
+            return true;
+        }
+        *self = Self { at: now, bytes_since: 0 };
+        false
+    }
+}
+
+fn batch_bytes(entry: &Entry) -> usize {
+    match &entry.payload {
+        EntryPayload::Normal(body) => body.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use futures::{FutureExt as _, SinkExt as _};
-    use openraft::EntryPayload;
 
     use super::*;
-    use crate::types::{Entry, log_id, vote};
+    use crate::codec::decode_entry;
+    use crate::types::{log_id, vote};
 
     /// A request with `entries` entries after `previous`, which is committed.
     fn request(previous: u64, entries: u64) -> Request {
@@ -79,7 +131,7 @@ mod tests {
         // Like openraft's stream, this one panics when it is polled after its end.
         let input = unfold(requests, |mut requests| async { requests.next().map(|next| (next, requests)) });
         let gathered: Vec<_> =
-            coalesce(1, Box::pin(input)).map(|request| shown(Some(request)).unwrap()).collect().await;
+            coalesce(CATALOG, Box::pin(input)).map(|request| shown(Some(request)).unwrap()).collect().await;
         assert_eq!(gathered, [(4, 2), (6, 1), (7, 0)]);
     }
 
@@ -97,5 +149,34 @@ mod tests {
             assert_eq!(shown(gathered.next().await), Some((6, 0)), "the newest news is enough");
             assert_eq!(begin.elapsed(), 2 * delay);
         }
+    }
+
+    /// The committed index that a shard's follower gets with each request, when they come after these pauses.
+    async fn reported(requests: Vec<(Duration, Request)>) -> Vec<Option<u64>> {
+        let input = futures::stream::iter(requests).then(|(pause, request)| async move {
+            tokio::time::sleep(pause).await;
+            request
+        });
+        coalesce(1, Box::pin(input)).map(|request| request.leader_commit.map(|id| id.index)).collect().await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn small_entries_of_a_shard_report_commits_once_in_a_delay_and_at_their_end() {
+        let requests = [request(1, 1), request(2, 1), request(3, 1), request(4, 1), request(5, 0)];
+        let paced = requests.map(|request| (SHARD_DELAY * 2 / 5, request));
+        assert_eq!(reported(paced.into()).await, [None, None, Some(3), None, Some(5)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_entries_and_those_of_a_follower_that_catches_up_report_commits_at_once() {
+        let half_full = |previous| {
+            // A stored batch begins with a 2.
+            let entry = decode_entry(1, previous + 1, vec![2; WITHHELD_BYTES_MAX / 2 + 1].into()).unwrap();
+            Request { entries: vec![entry], ..request(previous, 0) }
+        };
+        let old = Request { leader_commit: Some(log_id(1, 9)), ..request(4, 5) };
+        let at_once =
+            [half_full(1), half_full(2), half_full(3), old].map(|request| (Duration::ZERO, request));
+        assert_eq!(reported(at_once.into()).await, [None, Some(2), None, Some(9)]);
     }
 }
