@@ -154,7 +154,8 @@ pub fn accept_each(
     mut check_body: impl FnMut(usize, usize) -> Result<(), Status>,
 ) -> Result<Vec<NewMessage>, Status> {
     let mut buffer = BytesMut::with_capacity(messages.iter().map(Bytes::len).sum());
-    let accepted = messages.into_iter().enumerate().map(|(position, encoded)| {
+    let mut accepted = Vec::with_capacity(messages.len());
+    for (position, encoded) in messages.into_iter().enumerate() {
         let message = v1::Message::decode(encoded.clone())
             .map_err(|error| status::invalid(&format!("messages[{position}]"), error))?;
         check_message(position, &message)?;
@@ -166,14 +167,14 @@ pub fn accept_each(
         } else {
             message.encode_raw(&mut buffer);
         }
-        Ok(NewMessage {
+        accepted.push(NewMessage {
             payload: buffer.split().freeze(),
             group: Bytes::copy_from_slice(&message.group),
             dedup_hash: dedup_hash(&message.deduplication_id),
             options: delivery_options(&message),
-        })
-    });
-    accepted.collect()
+        });
+    }
+    Ok(accepted)
 }
 
 /// Checks the bodies against the queue's limit and encodes the messages as the machine keeps them.
