@@ -81,6 +81,16 @@ pub(super) fn cost(command: &Command) -> usize {
     command.encoded_len().saturating_add(token_count / TOKENS_PER_BYTE).max(COMMAND_BYTES_MIN)
 }
 
+/// What a command takes of its client's window: one operation for each message that it sends or settles.
+/// Any other command is one operation.
+pub(super) fn operation_count(command: &Command) -> usize {
+    match &command.kind {
+        Some(CommandKind::Send(send)) => send.messages.len(),
+        Some(CommandKind::Settle(settle)) => settle.items.iter().map(tokens_max).sum(),
+        _ => 1,
+    }
+}
+
 /// Most tokens that an item of a settle can refer to.
 fn tokens_max(item: &SettleItem) -> usize {
     if item.up_to > 0 {

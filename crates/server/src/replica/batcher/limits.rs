@@ -43,7 +43,7 @@ pub const TOKENS_PER_BYTE: usize = 16;
 /// Longest time that a command waits for others to share an entry with.
 pub const LINGER: Duration = Duration::from_millis(2);
 
-/// Longest time that an entry waits for those of other groups, under load. See [`super::Pacer`].
+/// Longest time that a command waits for the entries of other groups, under load. See [`super::Pacer`].
 pub const PACE_INTERVAL_MAX: Duration = Duration::from_millis(8);
 
 /// Deadline of a command whose submitter sets none.

@@ -2,16 +2,18 @@
 //!
 //! An entry costs every node a write, a sync and several messages, whatever its size. Groups that each cut as
 //! soon as they can make many small entries, which then queue for the same cores and the same disk. So while
-//! entries queue, the groups wait for common moments: the entries are larger, and share a sync and a message
-//! to each peer. The interval follows the queueing delay, not the time of a commit, so that distant nodes or
-//! a slow disk alone cause no wait (docs/adr/0044).
+//! entries queue, the groups cut them in rounds: the entries are larger, and share a sync and a message to
+//! each peer. The interval of a round follows the queueing delay, not the time of a commit, so that distant
+//! nodes or a slow disk alone cause no wait. A round ends early once the clients have replaced what was
+//! answered during it: clients with a window have nothing more to submit then (docs/adr/0044).
 //!
-//! Invariant: no entry waits longer than [`PACE_INTERVAL_MAX`].
+//! Invariant: no command waits for its round for longer than [`PACE_INTERVAL_MAX`].
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use phalanx_state_machine::ids::RaftGroupId;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::limits::PACE_INTERVAL_MAX;
@@ -27,11 +29,15 @@ const DELAY_SMOOTHING: u32 = 16;
 const BASE_DRIFT: u32 = 2048;
 /// A group that was the only one to cut entries for this long has no others to wait for.
 const ALONE_AFTER: Duration = Duration::from_millis(20);
+/// A round does not wait for the last one in so many operations, since nobody replaces a tick or a single
+/// call.
+const STRAGGLER_DIVISOR: usize = 32;
 
 /// See the module. The batchers of a node share one.
 #[derive(Default)]
 pub struct Pacer {
     state: Mutex<State>,
+    round_ends: watch::Sender<()>,
 }
 
 #[derive(Default)]
@@ -41,41 +47,100 @@ struct State {
     last_group: Option<RaftGroupId>,
     /// Until when several groups count as busy.
     shared_until: Option<Instant>,
-    /// The newest common moment.
-    cut_at: Option<Instant>,
+    round: Round,
 }
 
-/// The time that an entry of one group takes when it need not queue.
+/// The time between two common cuts.
 #[derive(Default)]
-pub(super) struct BaseTime(Option<Duration>);
+struct Round {
+    number: u64,
+    /// Set by the first group that waits.
+    deadline: Option<Instant>,
+    /// Operations that were answered during this round.
+    answered: usize,
+    /// How many of these were followed by a new one.
+    replaced: usize,
+}
 
-impl Pacer {
-    /// When `group` may cut an entry that is due `now`.
-    pub(super) fn next_cut(&self, group: RaftGroupId, now: Instant) -> Instant {
-        let mut state = self.state.lock();
-        if state.last_group.replace(group).is_some_and(|last| last != group) {
-            state.shared_until = Some(now + ALONE_AFTER);
-        }
-        let interval = (state.queueing_delay * INTERVAL_PER_DELAY).min(PACE_INTERVAL_MAX);
-        if interval < INTERVAL_MIN || state.shared_until.is_none_or(|until| until <= now) {
-            return now;
-        }
-        let cut_at = match state.cut_at {
-            Some(coming) if coming > now => coming,
-            Some(last) => now.max(last + interval),
-            None => now,
-        };
-        *state.cut_at.insert(cut_at)
+/// What the pacer knows of one group.
+pub(super) struct GroupPace {
+    group: RaftGroupId,
+    /// The time that an entry takes when it need not queue.
+    base_time: Option<Duration>,
+    /// The round that its next entry belongs to.
+    round: Option<u64>,
+}
+
+impl GroupPace {
+    pub(super) fn new(group: RaftGroupId) -> Self {
+        Self { group, base_time: None, round: None }
     }
 
-    /// Takes the time from the proposal of an entry to its replies.
-    pub(super) fn record(&self, base: &mut BaseTime, took: Duration) {
-        let before = base.0.map_or(took, |base| base.min(took));
+    /// An entry was cut. The next one joins the round that is current then.
+    pub(super) fn leave_round(&mut self) {
+        self.round = None;
+    }
+}
+
+impl Pacer {
+    /// Changes when a round ends that a group waits for.
+    pub(super) fn round_ends(&self) -> watch::Receiver<()> {
+        self.round_ends.subscribe()
+    }
+
+    /// Until when a group's next entry waits at most; `None`: it may be cut now. `submitted` is the number of
+    /// operations that the group got since it last asked.
+    pub(super) fn wait_until(&self, pace: &mut GroupPace, submitted: usize, now: Instant) -> Option<Instant> {
+        let mut state = self.state.lock();
+        state.round.replaced = state.round.answered.min(state.round.replaced + submitted);
+        if *pace.round.get_or_insert_with(|| state.join_round(pace.group, now)) < state.round.number {
+            return None;
+        }
+        let deadline = state.round.deadline.unwrap_or_else(|| now + state.interval(now));
+        if now < deadline && !state.round.is_full() {
+            return Some(*state.round.deadline.insert(deadline));
+        }
+        if state.round.deadline.is_some() {
+            self.round_ends.send_replace(());
+        }
+        state.round = Round { number: state.round.number + 1, ..Round::default() };
+        None
+    }
+
+    /// Takes the number of operations in an entry that was applied, and the time since its proposal.
+    pub(super) fn record(&self, pace: &mut GroupPace, operations: usize, took: Duration) {
+        let before = pace.base_time.map_or(took, |base| base.min(took));
         // One stall must not set the pace for long.
         let delay = (took - before).min(PACE_INTERVAL_MAX);
-        base.0 = Some(before + delay / BASE_DRIFT);
-        let mean = &mut self.state.lock().queueing_delay;
-        *mean = (*mean * (DELAY_SMOOTHING - 1) + delay) / DELAY_SMOOTHING;
+        pace.base_time = Some(before + delay / BASE_DRIFT);
+        let mut state = self.state.lock();
+        state.queueing_delay = (state.queueing_delay * (DELAY_SMOOTHING - 1) + delay) / DELAY_SMOOTHING;
+        state.round.answered += operations;
+    }
+}
+
+impl State {
+    /// Notes that `group` is busy, and returns the number of the round.
+    fn join_round(&mut self, group: RaftGroupId, now: Instant) -> u64 {
+        if self.last_group.replace(group).is_some_and(|last| last != group) {
+            self.shared_until = Some(now + ALONE_AFTER);
+        }
+        self.round.number
+    }
+
+    /// How long the first group of a round waits at most.
+    fn interval(&self, now: Instant) -> Duration {
+        let interval = (self.queueing_delay * INTERVAL_PER_DELAY).min(PACE_INTERVAL_MAX);
+        let is_shared = self.shared_until.is_some_and(|until| until > now);
+        if is_shared && interval >= INTERVAL_MIN { interval } else { Duration::ZERO }
+    }
+}
+
+impl Round {
+    /// Whether waiting longer is unlikely to bring more. Without any answer, the entries of the round before
+    /// are still in flight.
+    fn is_full(&self) -> bool {
+        self.answered > 0 && self.answered - self.replaced <= self.answered / STRAGGLER_DIVISOR
     }
 }
 
@@ -85,11 +150,13 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// A pacer after one entry that took `base`, and many that took `later`.
+    /// A pacer after one entry of group 0 that took `base`, many that took `later`, and the end of that
+    /// round.
     fn after(base: Duration, later: Duration, count: usize) -> Pacer {
-        let (pacer, mut base_time) = (Pacer::default(), BaseTime::default());
-        pacer.record(&mut base_time, base);
-        (0..count).for_each(|_| pacer.record(&mut base_time, later));
+        let (pacer, mut pace) = (Pacer::default(), GroupPace::new(0));
+        pacer.record(&mut pace, 1, base);
+        (0..count).for_each(|_| pacer.record(&mut pace, 1, later));
+        assert_eq!(pacer.wait_until(&mut pace, 1, Instant::now()), None, "it is alone so far");
         pacer
     }
 
@@ -98,17 +165,35 @@ mod tests {
         let mut now = Instant::now();
         let mut wait = |group: &RaftGroupId| {
             now += MS / 10;
-            pacer.next_cut(*group, now) - now
+            pacer.wait_until(&mut GroupPace::new(*group), 1, now).map_or(Duration::ZERO, |until| until - now)
         };
         groups.iter().map(&mut wait).collect()
     }
 
     #[test]
     fn groups_whose_entries_queue_wait_for_the_same_moment() {
-        let waits = waits(&after(MS, 3 * MS, 100), &[1, 2, 3, 1]);
-        assert_eq!(waits[..2], [Duration::ZERO; 2], "the first entries after a pause go at once");
-        assert!((3 * MS..4 * MS).contains(&waits[2]), "about twice the delay of 2 ms: {waits:?}");
-        assert_eq!(waits[3] + MS / 10, waits[2]);
+        let waits = waits(&after(MS, 3 * MS, 100), &[1, 2]);
+        assert!((3 * MS..4 * MS).contains(&waits[0]), "about twice the delay of 2 ms: {waits:?}");
+        assert_eq!(waits[1] + MS / 10, waits[0]);
+    }
+
+    #[test]
+    fn a_round_ends_early_when_all_but_a_few_answered_operations_are_replaced() {
+        let (pacer, now) = (after(MS, 5 * MS, 100), Instant::now());
+        let (mut first, mut second, round_ends) = (GroupPace::new(1), GroupPace::new(2), pacer.round_ends());
+        assert!(pacer.wait_until(&mut first, 1_000, now).is_some(), "these came before any answer");
+        pacer.record(&mut first, 128, 5 * MS);
+        pacer.record(&mut second, 129, 5 * MS);
+        for submitted in [64, 64, 64] {
+            assert!(pacer.wait_until(&mut first, submitted, now).is_some());
+        }
+        assert!(!round_ends.has_changed().unwrap());
+
+        assert_eq!(pacer.wait_until(&mut second, 64, now), None);
+        assert!(round_ends.has_changed().unwrap());
+        assert_eq!(pacer.wait_until(&mut first, 0, now), None);
+        first.leave_round();
+        assert!(pacer.wait_until(&mut first, 64, now).is_some(), "this is the next round");
     }
 
     #[test]
@@ -121,10 +206,9 @@ mod tests {
     #[test]
     fn a_group_that_is_busy_alone_does_not_wait() {
         let (pacer, began) = (after(MS, 5 * MS, 100), Instant::now());
-        pacer.next_cut(2, began);
-        pacer.next_cut(1, began);
+        assert!(pacer.wait_until(&mut GroupPace::new(1), 1, began).is_some());
         for later in [ALONE_AFTER, ALONE_AFTER + MS] {
-            assert_eq!(pacer.next_cut(1, began + later), began + later);
+            assert_eq!(pacer.wait_until(&mut GroupPace::new(1), 1, began + later), None);
         }
     }
 

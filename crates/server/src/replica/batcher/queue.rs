@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::WriteError;
-use super::admission::{AdmissionClass, AdmissionPermit};
+use super::admission::{AdmissionClass, AdmissionPermit, operation_count};
 use super::limits::{
     ENTRY_BYTES_TARGET, ENTRY_BYTES_WORTHWHILE, ENTRY_COMMANDS_MAX, ENTRY_SMALL_BYTES_SHARE,
     IN_FLIGHT_BYTES_MAX, IN_FLIGHT_ENTRIES_MAX, IN_FLIGHT_SMALL_ENTRIES_MAX,
@@ -89,10 +89,13 @@ pub(super) struct SubmitQueues {
     pub(super) is_bulk_held: bool,
     /// When the first lingering command has waited long enough. Too early if that one has left already.
     linger_until: Option<Instant>,
+    /// Operations that the pacer has not been told of.
+    pub(super) new_operations: usize,
 }
 
 impl SubmitQueues {
     pub(super) fn push(&mut self, item: QueuedCommand) {
+        self.new_operations += operation_count(&item.command);
         if let Some(until) = item.linger_until {
             self.linger_until = Some(self.linger_until.map_or(until, |first| first.min(until)));
         }
@@ -115,7 +118,7 @@ impl SubmitQueues {
         std::iter::once(&self.small).chain((!self.is_bulk_held).then_some(&self.bulk))
     }
 
-    fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.available().all(|queue| queue.items.is_empty())
     }
 
@@ -141,7 +144,7 @@ impl SubmitQueues {
     }
 
     /// Whether the log has room for an entry of what waits, and not all commands may linger.
-    pub(super) fn is_due(&self, in_flight: InFlight, now: Instant) -> bool {
+    fn is_due(&self, in_flight: InFlight, now: Instant) -> bool {
         !self.is_empty()
             && self.has_log_room(in_flight)
             && self.linger_until().is_none_or(|until| until <= now)

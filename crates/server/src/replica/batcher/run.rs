@@ -10,7 +10,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::pacer::BaseTime;
+use super::admission::operation_count;
+use super::pacer::GroupPace;
 use super::queue::{CommandResult, EntryBatch, InFlight};
 use super::{Shared, State, WriteError};
 use crate::platform::clock::MachineClock;
@@ -23,6 +24,7 @@ const HOLD_MIN: Duration = Duration::from_millis(1);
 struct CompletedEntry {
     answers: Vec<oneshot::Sender<CommandResult>>,
     bytes: usize,
+    operations: usize,
     /// Time since it was proposed.
     took: Duration,
     outcome: Result<Vec<Reply>, WriteError>,
@@ -34,7 +36,8 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
     let mut in_flight = InFlight::default();
     let mut proposals: FuturesUnordered<BoxFuture<'static, CompletedEntry>> = FuturesUnordered::new();
     let mut waits = WakeTimes::default();
-    let (slow, mut base_time) = (SlowLog::default(), BaseTime::default());
+    let (mut pace, mut round_ends) = (GroupPace::new(shared.group()), shared.pacer.round_ends());
+    let slow = SlowLog::default();
     loop {
         tokio::select! {
             biased;
@@ -43,7 +46,7 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
                 in_flight.entries -= 1;
                 in_flight.bytes -= completed.bytes;
                 if completed.outcome.is_ok() {
-                    shared.pacer.record(&mut base_time, completed.took);
+                    shared.pacer.record(&mut pace, completed.operations, completed.took);
                 }
                 if let Some(silent) = slow.record(completed.took) {
                     let (group_id, commands, bytes) = (shared.group(), completed.answers.len(), completed.bytes);
@@ -53,10 +56,11 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
                 answer_submitters(&shared, completed);
             }
             () = shared.wake.notified() => {}
+            Ok(()) = round_ends.changed(), if waits.retry_at.is_some() => {}
             Some(()) = OptionFuture::from(waits.retry_at.map(tokio::time::sleep_until)) => {}
         }
-        while let Some((term, entry)) = next_entry(&shared, in_flight, &mut waits) {
-            let bytes = entry.bytes;
+        while let Some((term, entry)) = next_entry(&shared, in_flight, &mut waits, &mut pace) {
+            let (bytes, operations) = (entry.bytes, entry.commands.iter().map(operation_count).sum());
             shared.traffic.proposed(&entry.commands);
             let batch = clock.batch(entry.commands);
             let since = Instant::now();
@@ -72,7 +76,7 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
                     let answers = entry.answers;
                     proposals.push(Box::pin(async move {
                         let outcome = proposal.await;
-                        CompletedEntry { answers, bytes, took: since.elapsed(), outcome }
+                        CompletedEntry { answers, bytes, operations, took: since.elapsed(), outcome }
                     }));
                 }
                 Err(error) => fail_all(entry.answers, &error),
@@ -89,27 +93,30 @@ struct WakeTimes {
     retry_at: Option<Instant>,
     /// Commands that append messages are held back until then.
     bulk_until: Option<Instant>,
-    /// The moment that the pacer has given to the entry that is due.
-    cut_at: Option<Instant>,
 }
 
 /// Takes the next entry. If there is none because commands linger, are held back or wait for the node's pace,
 /// `waits` says until when.
-fn next_entry(shared: &Shared, in_flight: InFlight, waits: &mut WakeTimes) -> Option<(u64, EntryBatch)> {
+fn next_entry(
+    shared: &Shared,
+    in_flight: InFlight,
+    waits: &mut WakeTimes,
+    pace: &mut GroupPace,
+) -> Option<(u64, EntryBatch)> {
     let now = Instant::now();
     let mut inbox = shared.inbox.lock();
     waits.retry_at = None;
     let State::Open { term } = inbox.state else { return None };
     waits.bulk_until = waits.bulk_until.filter(|until| *until > now);
     inbox.queues.is_bulk_held = waits.bulk_until.is_some();
-    if inbox.queues.is_due(in_flight, now) && !inbox.queues.is_worthwhile() {
-        let cut_at = *waits.cut_at.get_or_insert_with(|| shared.pacer.next_cut(shared.group(), now));
-        if cut_at > now {
-            waits.retry_at = Some(cut_at);
+    if !inbox.queues.is_empty() {
+        let submitted = std::mem::take(&mut inbox.queues.new_operations);
+        let round_deadline = shared.pacer.wait_until(pace, submitted, now);
+        if round_deadline.is_some() && !inbox.queues.is_worthwhile() {
+            waits.retry_at = round_deadline;
             return None;
         }
     }
-    waits.cut_at = None;
     let Some(entry) = inbox.queues.take_entry(in_flight, now) else {
         // Commands that have lingered long enough wait for the log. It wakes this task when an entry is
         // applied.
@@ -118,6 +125,7 @@ fn next_entry(shared: &Shared, in_flight: InFlight, waits: &mut WakeTimes) -> Op
         waits.retry_at = linger_until.into_iter().chain(bulk_until).min();
         return None;
     };
+    pace.leave_round();
     let wait = shared.log.wait_after(entry.bulk_bytes);
     if wait >= HOLD_MIN {
         waits.bulk_until = Some(now + wait);

@@ -1,5 +1,7 @@
 //! The batcher, with a log whose answers are given by the test.
 
+mod pacing;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use parking_lot::Mutex;
 use phalanx_server::platform::clock::{MachineClock, SystemClock};
 use phalanx_server::replica::batcher::limits::{
     ENTRY_BYTES_TARGET, ENTRY_BYTES_WORTHWHILE, IN_FLIGHT_BYTES_MAX, IN_FLIGHT_ENTRIES_MAX,
-    IN_FLIGHT_SMALL_ENTRIES_MAX, LINGER, PACE_INTERVAL_MAX, WAITING_BYTES_MAX,
+    IN_FLIGHT_SMALL_ENTRIES_MAX, LINGER, WAITING_BYTES_MAX,
 };
 use phalanx_server::replica::batcher::{Batcher, Log, Pacer, PendingReply, Proposal, Urgency, WriteError};
 use phalanx_server::status::{self, Reason};
@@ -482,30 +484,4 @@ async fn stopped_batcher_takes_nothing_and_leaves_nobody_waiting() {
     assert_eq!(bench.batcher.submit(send(3, 10)).await, Err(WriteError::Stopped { group: GROUP }));
     bench.batcher.open(TERM + 1);
     assert!(bench.batcher.submit(send(3, 10)).await.is_err(), "a stopped batcher stays stopped");
-}
-
-#[tokio::test(start_paused = true)]
-async fn groups_whose_entries_queue_cut_small_entries_together_and_large_ones_at_once() {
-    let pacer = Arc::new(Pacer::default());
-    let [first, second, third] = [1, 2, 3].map(|group| TestBatcher::of_node(group, Arc::clone(&pacer)));
-    [&first, &second, &third].iter().for_each(|group| group.batcher.open(TERM));
-    for number in 0..50 {
-        let reply = first.put(settle(number));
-        let entry = first.entry().await;
-        tokio::time::sleep(if number == 0 { Duration::ZERO } else { PACE_INTERVAL_MAX }).await;
-        entry.apply();
-        reply.await.unwrap();
-    }
-    drop(third.put(send(1, 10)));
-    assert_eq!(third.settle_down().await, 1, "the first entry after a pause begins the pace");
-
-    let began = Instant::now();
-    drop((first.put(send(2, 10)), second.put(send(3, 10))));
-    assert_eq!((first.settle_down().await, second.settle_down().await), (0, 0));
-    drop((first.put(send(4, 10)), third.put(send(5, ENTRY_BYTES_WORTHWHILE))));
-    assert_eq!(third.settle_down().await, 2);
-    assert_eq!(names(&first.entry().await), ["s2", "s4"]);
-    let waited = began.elapsed();
-    assert_eq!(names(&second.entry().await), ["s3"]);
-    assert_eq!((waited, began.elapsed()), (PACE_INTERVAL_MAX, PACE_INTERVAL_MAX));
 }
