@@ -5,8 +5,8 @@
 //! round of messages for nothing. And a follower that applies each small entry by itself does so just when
 //! the next one waits for its log, so small entries of a shard carry the index only now and then.
 //!
-//! Invariant: the committed index is left out only if a later request on the same stream will have it, or a
-//! higher one.
+//! Invariant: the committed index is left out only if another request follows, at the latest when the entries
+//! of this one commit. If they never do, or the stream ends, the next heartbeat has the index.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -20,9 +20,9 @@ use tokio::time::Instant;
 use crate::types::{Entry, Types};
 
 /// How long a shard's request without entries waits, and how long its entries go without the committed
-/// index. So followers apply an entry up to twice that much later. That harms nobody, because only the leader
-/// serves reads and deliveries. It is longer than the time between two entries of a group that waits for the
-/// node's pace.
+/// index. So followers apply an entry later by up to twice that time and one commit. That harms nobody,
+/// because only the leader serves reads and deliveries. It is longer than the time between two entries of a
+/// group that waits for the node's pace.
 const SHARD_DELAY: Duration = Duration::from_millis(20);
 /// How long a request without entries waits in the catalog, whose copies all nodes read.
 const CATALOG_DELAY: Duration = Duration::from_millis(5);

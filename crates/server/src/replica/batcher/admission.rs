@@ -82,11 +82,12 @@ pub(super) fn cost(command: &Command) -> usize {
 }
 
 /// What a command takes of its client's window: one operation for each message that it sends or settles.
-/// Any other command is one operation.
+/// Any other command is one operation, and so is a cumulative settle, whose messages are not known yet.
 pub(super) fn operation_count(command: &Command) -> usize {
+    let of_item = |item: &SettleItem| if item.up_to > 0 { 1 } else { tokens_max(item) };
     match &command.kind {
         Some(CommandKind::Send(send)) => send.messages.len(),
-        Some(CommandKind::Settle(settle)) => settle.items.iter().map(tokens_max).sum(),
+        Some(CommandKind::Settle(settle)) => settle.items.iter().map(of_item).sum(),
         _ => 1,
     }
 }

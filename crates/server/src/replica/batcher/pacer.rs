@@ -29,8 +29,8 @@ const DELAY_SMOOTHING: u32 = 16;
 const BASE_DRIFT: u32 = 2048;
 /// A group that was the only one to cut entries for this long has no others to wait for.
 const ALONE_AFTER: Duration = Duration::from_millis(20);
-/// A round does not wait for the last one in so many operations, since nobody replaces a tick or a single
-/// call.
+/// A round may end while this part of the answered operations is not replaced: a busy node also answers
+/// ticks and single calls, which nobody replaces.
 const STRAGGLER_DIVISOR: usize = 32;
 
 /// See the module. The batchers of a node share one.
@@ -44,7 +44,8 @@ pub struct Pacer {
 struct State {
     /// Mean time by which entries took longer than the base time of their groups.
     queueing_delay: Duration,
-    last_group: Option<RaftGroupId>,
+    /// The group that last joined a round, and when.
+    last_joined: Option<(RaftGroupId, Instant)>,
     /// Until when several groups count as busy.
     shared_until: Option<Instant>,
     round: Round,
@@ -93,18 +94,27 @@ impl Pacer {
     pub(super) fn wait_until(&self, pace: &mut GroupPace, submitted: usize, now: Instant) -> Option<Instant> {
         let mut state = self.state.lock();
         state.round.replaced = state.round.answered.min(state.round.replaced + submitted);
-        if *pace.round.get_or_insert_with(|| state.join_round(pace.group, now)) < state.round.number {
+        let joined = *pace.round.get_or_insert_with(|| state.join_round(pace.group, now));
+        // Even a group that is left over from an earlier round may have filled this one.
+        if state.round.is_full() {
+            self.end_round(&mut state.round);
+        }
+        if joined < state.round.number {
             return None;
         }
         let deadline = state.round.deadline.unwrap_or_else(|| now + state.interval(now));
-        if now < deadline && !state.round.is_full() {
+        if now < deadline {
             return Some(*state.round.deadline.insert(deadline));
         }
-        if state.round.deadline.is_some() {
+        self.end_round(&mut state.round);
+        None
+    }
+
+    fn end_round(&self, round: &mut Round) {
+        if round.deadline.is_some() {
             self.round_ends.send_replace(());
         }
-        state.round = Round { number: state.round.number + 1, ..Round::default() };
-        None
+        *round = Round { number: round.number + 1, ..Round::default() };
     }
 
     /// Takes the number of operations in an entry that was applied, and the time since its proposal.
@@ -122,7 +132,8 @@ impl Pacer {
 impl State {
     /// Notes that `group` is busy, and returns the number of the round.
     fn join_round(&mut self, group: RaftGroupId, now: Instant) -> u64 {
-        if self.last_group.replace(group).is_some_and(|last| last != group) {
+        let last_joined = self.last_joined.replace((group, now));
+        if last_joined.is_some_and(|(last, at)| last != group && now < at + ALONE_AFTER) {
             self.shared_until = Some(now + ALONE_AFTER);
         }
         self.round.number
@@ -150,19 +161,18 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// A pacer after one entry of group 0 that took `base`, many that took `later`, and the end of that
-    /// round.
-    fn after(base: Duration, later: Duration, count: usize) -> Pacer {
-        let (pacer, mut pace) = (Pacer::default(), GroupPace::new(0));
+    /// A pacer after one entry of group 0 that took `base` and many that took `later`, and the moment at
+    /// which that group ended the round.
+    fn after(base: Duration, later: Duration, count: usize) -> (Pacer, Instant) {
+        let (pacer, mut pace, now) = (Pacer::default(), GroupPace::new(0), Instant::now());
         pacer.record(&mut pace, 1, base);
         (0..count).for_each(|_| pacer.record(&mut pace, 1, later));
-        assert_eq!(pacer.wait_until(&mut pace, 1, Instant::now()), None, "it is alone so far");
-        pacer
+        assert_eq!(pacer.wait_until(&mut pace, 1, now), None, "it is alone so far");
+        (pacer, now)
     }
 
     /// How long each of these groups waits, when they ask 100 µs after each other.
-    fn waits(pacer: &Pacer, groups: &[RaftGroupId]) -> Vec<Duration> {
-        let mut now = Instant::now();
+    fn waits((pacer, mut now): (Pacer, Instant), groups: &[RaftGroupId]) -> Vec<Duration> {
         let mut wait = |group: &RaftGroupId| {
             now += MS / 10;
             pacer.wait_until(&mut GroupPace::new(*group), 1, now).map_or(Duration::ZERO, |until| until - now)
@@ -172,14 +182,14 @@ mod tests {
 
     #[test]
     fn groups_whose_entries_queue_wait_for_the_same_moment() {
-        let waits = waits(&after(MS, 3 * MS, 100), &[1, 2]);
+        let waits = waits(after(MS, 3 * MS, 100), &[1, 2]);
         assert!((3 * MS..4 * MS).contains(&waits[0]), "about twice the delay of 2 ms: {waits:?}");
         assert_eq!(waits[1] + MS / 10, waits[0]);
     }
 
     #[test]
     fn a_round_ends_early_when_all_but_a_few_answered_operations_are_replaced() {
-        let (pacer, now) = (after(MS, 5 * MS, 100), Instant::now());
+        let (pacer, now) = after(MS, 5 * MS, 100);
         let (mut first, mut second, round_ends) = (GroupPace::new(1), GroupPace::new(2), pacer.round_ends());
         assert!(pacer.wait_until(&mut first, 1_000, now).is_some(), "these came before any answer");
         pacer.record(&mut first, 128, 5 * MS);
@@ -197,15 +207,34 @@ mod tests {
     }
 
     #[test]
+    fn a_group_of_an_earlier_round_can_fill_the_current_one() {
+        let (pacer, began) = after(MS, 5 * MS, 100);
+        let (mut late, mut waiting) = (GroupPace::new(1), GroupPace::new(2));
+        let now = pacer.wait_until(&mut late, 1, began).unwrap();
+        assert_eq!(pacer.wait_until(&mut late, 0, now), None);
+        pacer.record(&mut late, 2, 5 * MS);
+        assert!(pacer.wait_until(&mut waiting, 1, now).is_some());
+        let round_ends = pacer.round_ends();
+        assert_eq!(pacer.wait_until(&mut late, 1, now), None);
+        assert!(round_ends.has_changed().unwrap());
+    }
+
+    #[test]
+    fn the_first_entry_after_a_pause_does_not_wait() {
+        let (pacer, began) = after(MS, 5 * MS, 100);
+        assert_eq!(waits((pacer, began + ALONE_AFTER), &[1]), [Duration::ZERO]);
+    }
+
+    #[test]
     fn nobody_waits_for_entries_that_are_slow_without_queueing() {
-        assert_eq!(waits(&after(40 * MS, 40 * MS, 100), &[1, 2, 3, 1]), [Duration::ZERO; 4]);
+        assert_eq!(waits(after(40 * MS, 40 * MS, 100), &[1, 2, 3, 1]), [Duration::ZERO; 4]);
         let has_become_slower = after(MS, 4 * MS, 10_000);
-        assert_eq!(waits(&has_become_slower, &[1, 2, 3, 1]), [Duration::ZERO; 4]);
+        assert_eq!(waits(has_become_slower, &[1, 2, 3, 1]), [Duration::ZERO; 4]);
     }
 
     #[test]
     fn a_group_that_is_busy_alone_does_not_wait() {
-        let (pacer, began) = (after(MS, 5 * MS, 100), Instant::now());
+        let (pacer, began) = after(MS, 5 * MS, 100);
         assert!(pacer.wait_until(&mut GroupPace::new(1), 1, began).is_some());
         for later in [ALONE_AFTER, ALONE_AFTER + MS] {
             assert_eq!(pacer.wait_until(&mut GroupPace::new(1), 1, began + later), None);
@@ -215,7 +244,7 @@ mod tests {
     #[test]
     fn stalls_make_no_entry_wait_longer_than_the_limit() {
         let groups: Vec<RaftGroupId> = (0..1_000).collect();
-        let longest = waits(&after(MS, 10_000 * MS, 100), &groups).into_iter().max().unwrap();
+        let longest = waits(after(MS, 10_000 * MS, 100), &groups).into_iter().max().unwrap();
         assert!(longest > PACE_INTERVAL_MAX / 2 && longest <= PACE_INTERVAL_MAX, "{longest:?}");
     }
 }

@@ -65,6 +65,14 @@ pub(super) struct EntryBatch {
     pub(super) bulk_bytes: usize,
 }
 
+impl EntryBatch {
+    /// The operations whose replacements the pacer waits for. Those of a large entry will not wait for a
+    /// round either.
+    pub(super) fn paced_operations(&self) -> usize {
+        if self.bytes < ENTRY_BYTES_WORTHWHILE { self.commands.iter().map(operation_count).sum() } else { 0 }
+    }
+}
+
 /// Entries that were proposed and are not applied yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct InFlight {
@@ -118,12 +126,17 @@ impl SubmitQueues {
         std::iter::once(&self.small).chain((!self.is_bulk_held).then_some(&self.bulk))
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.available().all(|queue| queue.items.is_empty())
     }
 
-    pub(super) fn is_worthwhile(&self) -> bool {
+    fn is_worthwhile(&self) -> bool {
         self.available().map(|queue| queue.bytes).sum::<usize>() >= ENTRY_BYTES_WORTHWHILE
+    }
+
+    /// Whether the next entry belongs into a round of the pacer. A large one does not.
+    pub(super) fn is_paced(&self) -> bool {
+        !self.is_empty() && !self.is_worthwhile()
     }
 
     /// Whether commands wait only because they are held back.

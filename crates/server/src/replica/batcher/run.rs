@@ -10,7 +10,6 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::admission::operation_count;
 use super::pacer::GroupPace;
 use super::queue::{CommandResult, EntryBatch, InFlight};
 use super::{Shared, State, WriteError};
@@ -60,7 +59,7 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
             Some(()) = OptionFuture::from(waits.retry_at.map(tokio::time::sleep_until)) => {}
         }
         while let Some((term, entry)) = next_entry(&shared, in_flight, &mut waits, &mut pace) {
-            let (bytes, operations) = (entry.bytes, entry.commands.iter().map(operation_count).sum());
+            let (bytes, operations) = (entry.bytes, entry.paced_operations());
             shared.traffic.proposed(&entry.commands);
             let batch = clock.batch(entry.commands);
             let since = Instant::now();
@@ -109,19 +108,18 @@ fn next_entry(
     let State::Open { term } = inbox.state else { return None };
     waits.bulk_until = waits.bulk_until.filter(|until| *until > now);
     inbox.queues.is_bulk_held = waits.bulk_until.is_some();
-    if !inbox.queues.is_empty() {
-        let submitted = std::mem::take(&mut inbox.queues.new_operations);
-        let round_deadline = shared.pacer.wait_until(pace, submitted, now);
-        if round_deadline.is_some() && !inbox.queues.is_worthwhile() {
-            waits.retry_at = round_deadline;
-            return None;
-        }
+    let bulk_until = waits.bulk_until.filter(|_| inbox.queues.has_held_commands());
+    let submitted = std::mem::take(&mut inbox.queues.new_operations);
+    if inbox.queues.is_paced()
+        && let Some(round_deadline) = shared.pacer.wait_until(pace, submitted, now)
+    {
+        waits.retry_at = bulk_until.into_iter().chain([round_deadline]).min();
+        return None;
     }
     let Some(entry) = inbox.queues.take_entry(in_flight, now) else {
         // Commands that have lingered long enough wait for the log. It wakes this task when an entry is
         // applied.
         let linger_until = inbox.queues.linger_until().filter(|until| *until > now);
-        let bulk_until = waits.bulk_until.filter(|_| inbox.queues.has_held_commands());
         waits.retry_at = linger_until.into_iter().chain(bulk_until).min();
         return None;
     };
