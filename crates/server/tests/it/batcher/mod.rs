@@ -10,8 +10,8 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use phalanx_server::platform::clock::{MachineClock, SystemClock};
 use phalanx_server::replica::batcher::limits::{
-    ENTRY_BYTES_TARGET, ENTRY_BYTES_WORTHWHILE, IN_FLIGHT_BYTES_MAX, IN_FLIGHT_ENTRIES_MAX,
-    IN_FLIGHT_SMALL_ENTRIES_MAX, LINGER, WAITING_BYTES_MAX,
+    ENTRY_BYTES_TARGET, IN_FLIGHT_BYTES_MAX, IN_FLIGHT_ENTRIES_MAX, IN_FLIGHT_SMALL_ENTRIES_MAX, LINGER,
+    WAITING_BYTES_MAX,
 };
 use phalanx_server::replica::batcher::{Batcher, Log, Pacer, PendingReply, Proposal, Urgency, WriteError};
 use phalanx_server::status::{self, Reason};
