@@ -29,6 +29,9 @@ const DELAY_SMOOTHING: u32 = 16;
 const BASE_DRIFT: u32 = 2048;
 /// A group that was the only one to cut entries for this long has no others to wait for.
 const ALONE_AFTER: Duration = Duration::from_millis(20);
+/// A node on which no group joined a round for this long is idle. It is well above the time from one round to
+/// the next on an overloaded node.
+const IDLE_AFTER: Duration = Duration::from_millis(100);
 /// A round may end while this part of the answered operations is not replaced: a busy node also answers
 /// ticks and single calls, which nobody replaces.
 const STRAGGLER_DIVISOR: usize = 32;
@@ -133,7 +136,7 @@ impl State {
     /// Notes that `group` is busy, and returns the number of the round.
     fn join_round(&mut self, group: RaftGroupId, now: Instant) -> u64 {
         let last_joined = self.last_joined.replace((group, now));
-        if last_joined.is_some_and(|(last, at)| last != group && now < at + ALONE_AFTER) {
+        if last_joined.is_some_and(|(last, at)| last != group && now < at + IDLE_AFTER) {
             self.shared_until = Some(now + ALONE_AFTER);
         }
         self.round.number
@@ -220,9 +223,11 @@ mod tests {
     }
 
     #[test]
-    fn the_first_entry_after_a_pause_does_not_wait() {
-        let (pacer, began) = after(MS, 5 * MS, 100);
-        assert_eq!(waits((pacer, began + ALONE_AFTER), &[1]), [Duration::ZERO]);
+    fn the_first_entry_of_an_idle_node_does_not_wait_but_that_of_a_slow_one_does() {
+        for (pause, must_wait) in [(IDLE_AFTER, false), (2 * ALONE_AFTER, true)] {
+            let (pacer, began) = after(MS, 5 * MS, 100);
+            assert_eq!(pacer.wait_until(&mut GroupPace::new(1), 1, began + pause).is_some(), must_wait);
+        }
     }
 
     #[test]
