@@ -51,12 +51,12 @@ struct State {
     last_joined: Option<(RaftGroupId, Instant)>,
     /// Until when several groups count as busy.
     shared_until: Option<Instant>,
-    round: Round,
+    round: PaceRound,
 }
 
-/// The time between two common cuts.
+/// The time between two common cuts. It has nothing to do with the rounds of a fair queue.
 #[derive(Default)]
-struct Round {
+struct PaceRound {
     number: u64,
     /// Set by the first group that waits.
     deadline: Option<Instant>,
@@ -113,11 +113,11 @@ impl Pacer {
         None
     }
 
-    fn end_round(&self, round: &mut Round) {
+    fn end_round(&self, round: &mut PaceRound) {
         if round.deadline.is_some() {
             self.round_ends.send_replace(());
         }
-        *round = Round { number: round.number + 1, ..Round::default() };
+        *round = PaceRound { number: round.number + 1, ..PaceRound::default() };
     }
 
     /// Takes the number of operations in an entry that was applied, and the time since its proposal.
@@ -150,7 +150,7 @@ impl State {
     }
 }
 
-impl Round {
+impl PaceRound {
     /// Whether waiting longer is unlikely to bring more. Without any answer, the entries of the round before
     /// are still in flight.
     fn is_full(&self) -> bool {
