@@ -48,17 +48,23 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         configured.boxed(".phalanx.v1.SettleItem.details").btree_map(".phalanx.v1.RejectDetails");
     configured.bytes(".").build_client(false).compile_fds(descriptors)?;
     for package in ["phalanx.v1", "phalanx.raft.v1"] {
-        use_bounded_codec(&out.join(format!("{package}.rs")))?;
+        adapt_servers(&out.join(format!("{package}.rs")))?;
     }
     Ok(())
 }
 
-/// Makes the generated servers decode with `src/codec.rs`. tonic's generator has no option for that.
-fn use_bounded_codec(path: &Path) -> Result<(), Box<dyn std::error::Error>> {
-    const CODEC: &str = "tonic_prost::ProstCodec::default()";
-    let text = std::fs::read_to_string(path)?;
-    assert!(text.contains(CODEC), "{}: the servers have another codec", path.display());
-    std::fs::write(path, text.replace(CODEC, "crate::codec::BoundedCodec::default()"))?;
+/// Makes the generated servers decode with `src/codec.rs`, and split the bodies of two-way streams with
+/// `src/framing.rs`. tonic's generator has no options for that.
+fn adapt_servers(path: &Path) -> Result<(), Box<dyn std::error::Error>> {
+    let mut text = std::fs::read_to_string(path)?;
+    for (generated, own) in [
+        ("tonic_prost::ProstCodec::default()", "crate::codec::BoundedCodec::default()"),
+        ("grpc.streaming(method, req)", "grpc.streaming(method, req.map(crate::framing::split_at_prefixes))"),
+    ] {
+        assert!(text.contains(generated), "{}: the servers lack `{generated}`", path.display());
+        text = text.replace(generated, own);
+    }
+    std::fs::write(path, text)?;
     Ok(())
 }
 

@@ -1,13 +1,13 @@
 //! A channel to one address, through which the generated clients make their calls.
 //!
-//! In production it is tonic's own channel, without overhead. Anything else that can transport whole calls,
+//! In production it is tonic's own channel. Anything else that can transport whole calls,
 //! such as a simulated network without sockets, can be used instead.
 
 use std::fmt;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures::future::{BoxFuture, Either, MapErr, TryFutureExt as _};
+use futures::future::{BoxFuture, Either, FutureExt as _, Map};
 use http::HeaderValue;
 use http::header::AUTHORIZATION;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -16,10 +16,16 @@ use tonic::transport;
 use tower::Service;
 use tower::util::BoxCloneSyncService;
 
+use crate::framing::split_at_prefixes;
+
 /// Why a call got no answer.
 pub type CallError = Box<dyn std::error::Error + Send + Sync>;
 type Request = http::Request<Body>;
 type Response = http::Response<Body>;
+type TonicFuture = Map<
+    transport::channel::ResponseFuture,
+    fn(Result<Response, transport::Error>) -> Result<Response, CallError>,
+>;
 
 /// See the module. Clones share the underlying channel.
 #[derive(Clone)]
@@ -85,10 +91,7 @@ impl fmt::Debug for Channel {
 impl Service<Request> for Channel {
     type Response = Response;
     type Error = CallError;
-    type Future = Either<
-        MapErr<transport::channel::ResponseFuture, fn(transport::Error) -> CallError>,
-        BoxFuture<'static, Result<Response, CallError>>,
-    >;
+    type Future = Either<TonicFuture, BoxFuture<'static, Result<Response, CallError>>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), CallError>> {
         match &mut self.transport {
@@ -102,7 +105,9 @@ impl Service<Request> for Channel {
             request.headers_mut().insert(AUTHORIZATION, header);
         }
         match &mut self.transport {
-            Transport::Tonic(channel) => Either::Left(channel.call(request).map_err(CallError::from)),
+            Transport::Tonic(channel) => {
+                Either::Left(channel.call(request).map(|response| Ok(response?.map(split_at_prefixes))))
+            }
             Transport::Other(service) => Either::Right(service.call(request)),
         }
     }

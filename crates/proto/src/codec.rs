@@ -13,7 +13,7 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder};
 use tonic_prost::ProstDecoder;
 
-use crate::encoder::PresizedEncoder;
+use crate::encoder::{PresizedEncoder, exact_decoder};
 
 /// Memory that any request may take, regardless of its size, bytes.
 const BASE_MEMORY_BYTES: usize = 1024 * 1024;
@@ -67,7 +67,7 @@ where
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        BoundedDecoder(ProstDecoder::default())
+        BoundedDecoder(exact_decoder())
     }
 }
 

@@ -1,4 +1,4 @@
-//! Encodes messages into frames that have their final size from the start.
+//! Encodes and decodes messages in buffers that are allocated when their size is known.
 //!
 //! tonic's own encoder lets a frame grow from 8 KiB by doubling, which copies a large message once more.
 
@@ -6,12 +6,21 @@ use std::marker::PhantomData;
 
 use prost::Message;
 use tonic::Status;
-use tonic::codec::{Codec, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, Codec, EncodeBuf, Encoder};
 use tonic_prost::ProstDecoder;
+
+use crate::framing::PREFIX_BYTES;
 
 pub(crate) fn encode_presized(message: &impl Message, frame: &mut EncodeBuf<'_>) {
     frame.reserve(message.encoded_len());
     message.encode_raw(frame);
+}
+
+/// A decoder that makes room for a message when it knows its length. tonic's own begins with 8 KiB, which are
+/// copied when they turn out to be too few.
+pub(crate) fn exact_decoder<T>() -> ProstDecoder<T> {
+    // The second setting is only for encoders.
+    ProstDecoder::new(BufferSettings::new(PREFIX_BYTES, 0))
 }
 
 /// See the module.
@@ -54,6 +63,6 @@ impl<Q: Message + 'static, A: Message + Default + 'static> Codec for StreamCodec
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        ProstDecoder::default()
+        exact_decoder()
     }
 }

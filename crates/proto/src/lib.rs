@@ -8,6 +8,7 @@ pub mod channel;
 pub mod checksum;
 pub mod codec;
 pub mod encoder;
+pub mod framing;
 pub mod queue_stats;
 
 /// The API for users: `phalanx.v1`.

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body::{Frame, SizeHint};
 use parking_lot::Mutex;
+use phalanx_proto::framing::MessageCursor;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, TryAcquireError};
 use tokio::time::{Instant, Sleep};
 use tonic::Status;
@@ -30,8 +31,6 @@ const ARRIVAL_MAX: Duration = Duration::from_secs(30);
 const SLOWEST_BYTES_PER_SECOND: usize = 256 * 1024;
 /// If the deadline is noticed later than this, nobody was reading the request: it gets the full time again.
 const READER_AWAY_MIN: Duration = Duration::from_secs(1);
-/// Before each message: a flag, and its length.
-const PREFIX_BYTES: usize = 5;
 
 /// Memory for the large requests of all clients together.
 #[derive(Clone, Debug)]
@@ -114,10 +113,7 @@ impl RequestBudget {
 struct MessageReader {
     /// The reader refuses longer messages, so they need no memory.
     message_bytes_max: usize,
-    bytes: [u8; PREFIX_BYTES],
-    count: usize,
-    /// What is missing of the current message, bytes.
-    bytes_left: usize,
+    cursor: MessageCursor,
 }
 
 impl MessageReader {
@@ -125,29 +121,18 @@ impl MessageReader {
     /// and the size of the largest. All but the last are complete in this part, so they are small.
     fn read(&mut self, mut data: &[u8]) -> (usize, usize) {
         let (mut begun, mut largest) = (0_usize, 0);
-        while let Some((first, rest)) = data.split_first() {
-            if self.bytes_left > 0 {
-                let taken = self.bytes_left.min(data.len());
-                self.bytes_left -= taken;
-                data = &data[taken..];
-                continue;
-            }
-            self.bytes[self.count] = *first;
-            self.count += 1;
-            data = rest;
-            if self.count == PREFIX_BYTES {
-                let [_, length @ ..] = self.bytes;
-                (self.count, self.bytes_left) = (0, u32::from_be_bytes(length) as usize);
-                if self.bytes_left <= self.message_bytes_max {
-                    (begun, largest) = (begun + self.bytes_left, largest.max(self.bytes_left));
-                }
+        while !data.is_empty() {
+            let (taken, length) = self.cursor.advance(data);
+            data = &data[taken..];
+            if let Some(length) = length.filter(|length| *length <= self.message_bytes_max) {
+                (begun, largest) = (begun + length, largest.max(length));
             }
         }
         (begun.min(self.message_bytes_max), largest)
     }
 
     fn is_inside(&self) -> bool {
-        self.bytes_left > 0 || self.count > 0
+        self.cursor.is_inside_message()
     }
 }
 
@@ -271,6 +256,7 @@ impl http_body::Body for BudgetedBody {
 mod tests {
     use futures::StreamExt as _;
     use http_body_util::{BodyExt as _, BodyStream, StreamBody};
+    use phalanx_proto::framing::PREFIX_BYTES;
 
     use super::*;
 
