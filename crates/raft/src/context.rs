@@ -20,6 +20,12 @@ use crate::types::PeerNode;
 
 /// Receives the effects of committed entries.
 pub trait EffectSink: Send + Sync + 'static {
+    /// Whether the next entry's effects are of use; if not, [`Self::applied`] gets none. The same rules apply
+    /// as there.
+    fn takes_effects(&self, _group: RaftGroupId) -> bool {
+        true
+    }
+
     /// Called in the apply path of every replica, leader or not, once for each entry and in the order of the
     /// log, while the machine is locked. Must not block and must not call back into the group.
     fn applied(&self, group: RaftGroupId, machine: &Machine, effects: Vec<Effect>);

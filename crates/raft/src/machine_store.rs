@@ -194,7 +194,11 @@ impl MachineStore {
         let mut state = self.inner.state.write();
         state.applied = Some(entry.log_id);
         let Some(decoded) = decoded else { return Ok(Replies::default()) };
-        let applied = state.machine.apply(decoded);
+        let applied = if self.inner.sink.takes_effects(self.inner.group) {
+            state.machine.apply(decoded)
+        } else {
+            state.machine.apply_without_effects(decoded)
+        };
         self.inner.backlog.set_changed(state.machine.dirty_estimate().1);
         self.inner.sink.applied(self.inner.group, &state.machine, applied.effects);
         for reply in &applied.replies {

@@ -8,6 +8,7 @@
 pub mod catalog;
 pub mod command;
 pub mod digest;
+mod effects;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod ids;

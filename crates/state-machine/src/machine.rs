@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::catalog::{Catalog, LEVEL_IN_BATCHES};
 use crate::command::{Batch, CheckDigest, CommandKind, TermStart};
 use crate::digest;
+use crate::effects::Effects;
 use crate::ids::{QueueUid, RaftGroupId, TimestampMs};
 use crate::limits;
 use crate::queue::{ApplyContext, DeferredFree, Queue};
-use crate::reply::{Applied, Effect, Rejection, Reply};
+use crate::reply::{Applied, Rejection, Reply};
 use crate::wall_clock::WallClock;
 
 pub mod accounting;
@@ -168,20 +169,30 @@ impl Machine {
     /// Applies one committed entry: first what is due by time, then the commands in order. Never panics,
     /// whatever the entry says.
     pub fn apply(&mut self, entry: Entry) -> Applied {
-        let mut applied = Applied::default();
+        let mut effects = Effects::kept();
+        let replies = self.apply_entry(&entry, &mut effects);
+        Applied { replies, effects: effects.into_list() }
+    }
+
+    /// As [`Self::apply`], for a replica that has no consumers to tell. It saves making a delivery for each
+    /// lease.
+    pub fn apply_without_effects(&mut self, entry: Entry) -> Applied {
+        Applied { replies: self.apply_entry(&entry, &mut Effects::dropped()), effects: Vec::new() }
+    }
+
+    fn apply_entry(&mut self, entry: &Entry, effects: &mut Effects) -> Vec<Reply> {
         if entry.batch.version > Batch::VERSION {
             let refused = |_| Reply::Rejected(Rejection::Unsupported);
-            applied.replies = entry.batch.commands.iter().map(refused).collect();
             self.applied_index = self.applied_index.max(entry.index);
-            return applied;
+            return entry.batch.commands.iter().map(refused).collect();
         }
         self.now_ms = self.now_ms.max(entry.batch.now_ms);
         self.level = self.level.max(entry.batch.level);
         if entry.batch.level >= LEVEL_IN_BATCHES {
             self.wall.set(entry.batch.wall_offset_ms, self.now_ms);
         }
-        self.sweep(&mut applied.effects);
-        applied.replies.reserve_exact(entry.batch.commands.len());
+        self.sweep(effects);
+        let mut replies = Vec::with_capacity(entry.batch.commands.len());
         let (mut sent, deferred_before) = (0, self.deferred_frees.len());
         for command in &entry.batch.commands {
             let reply = match &command.kind {
@@ -190,21 +201,21 @@ impl Machine {
                 Some(kind) if self.kind == MachineKind::Catalog => {
                     self.catalog.apply(self.now_ms, self.wall, kind)
                 }
-                Some(kind) => self.apply_shard(kind, &mut applied.effects),
+                Some(kind) => self.apply_shard(kind, effects),
             };
             sent += sent_count(&reply);
-            applied.replies.push(reply);
+            replies.push(reply);
         }
         self.applied_index = self.applied_index.max(entry.index);
-        self.finish_entry(&mut applied.effects);
+        self.finish_entry(effects);
         // Even the smallest item takes two steps: one to free it, one to see that nothing is left.
         let added = self.deferred_frees.len() - deferred_before;
         self.free_deferred(sent / limits::FREE_SENDS_PER_CHUNK + 2 * added);
-        applied
+        replies
     }
 
     /// Does what is due by time, as much as one entry may.
-    fn sweep(&mut self, effects: &mut Vec<Effect>) {
+    fn sweep(&mut self, effects: &mut Effects) {
         let (mut budget, mut forget) = (limits::DUE_PER_ENTRY_MAX, limits::FORGET_PER_ENTRY_MAX);
         let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
         for uid in self.due_queues() {
@@ -231,7 +242,7 @@ impl Machine {
         }
     }
 
-    fn start_term(&mut self, start: TermStart, effects: &mut Vec<Effect>) -> Reply {
+    fn start_term(&mut self, start: TermStart, effects: &mut Effects) -> Reply {
         if start.term <= self.term {
             return Reply::Done;
         }

@@ -108,6 +108,11 @@ impl EffectRouter {
 }
 
 impl EffectSink for EffectRouter {
+    fn takes_effects(&self, group: RaftGroupId) -> bool {
+        // A stream that registers right after this misses nothing: its attach comes in a later entry.
+        self.dispatcher.is_leading(group)
+    }
+
     fn applied(&self, group: RaftGroupId, machine: &Machine, effects: Vec<Effect>) {
         let signals = self.signals_of(group);
         signals.clock.observe(machine.now_ms());

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{Machine, TransferRoute, queue_mut};
+use crate::effects::Effects;
 use crate::ids::{QueueUid, TimestampMs};
 use crate::limits;
 use crate::queue::{Counts, is_ahead};
@@ -38,14 +39,14 @@ impl Machine {
     }
 
     /// Recounts the queues that this entry touched, and tells which of them have something to deliver.
-    pub(super) fn finish_entry(&mut self, effects: &mut Vec<Effect>) {
+    pub(super) fn finish_entry(&mut self, effects: &mut Effects) {
         for uid in std::mem::take(&mut self.touched) {
             let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, uid) else { continue };
             if queue.has_offer() {
                 effects.push(Effect::Ready { uid });
             }
             let to_wake = queue.take_consumers_to_wake().into_iter();
-            effects.extend(to_wake.map(|consumer| Effect::GroupReady { uid, consumer }));
+            to_wake.for_each(|consumer| effects.push(Effect::GroupReady { uid, consumer }));
             self.recount(uid);
         }
         self.record_digest();

@@ -8,10 +8,11 @@ use std::collections::VecDeque;
 
 use super::{Machine, invalid, mark_touched, queue_gone, queue_mut};
 use crate::command::{Inbox, Transfer, TransferMessage};
+use crate::effects::Effects;
 use crate::ids::{QueueUid, Sequence};
 use crate::limits::{SEND_BYTES_MAX, SEND_MESSAGES_MAX, TRANSFERS_PER_COMMAND_MAX};
 use crate::queue::{ApplyContext, check_transfer, into_resident_transfer};
-use crate::reply::{Effect, Rejection, Reply};
+use crate::reply::{Rejection, Reply};
 
 /// Transfers that one command sets off, from topic to topic.
 #[derive(Debug, Default)]
@@ -27,7 +28,7 @@ pub(super) struct Cascade {
 impl Machine {
     /// Makes all transfers that are possible at once, and trims the topics. Ends even if bindings form a
     /// cycle: the number of transferred messages is bounded.
-    pub(super) fn run_cascade(&mut self, mut cascade: Cascade, effects: &mut Vec<Effect>) {
+    pub(super) fn run_cascade(&mut self, mut cascade: Cascade, effects: &mut Effects) {
         while let Some((binding, first)) = cascade.bindings.pop_front() {
             self.transfer_locally(binding, first, &mut cascade, effects);
         }
@@ -45,7 +46,7 @@ impl Machine {
         binding: QueueUid,
         first: Sequence,
         cascade: &mut Cascade,
-        effects: &mut Vec<Effect>,
+        effects: &mut Effects,
     ) {
         let Some(queue) = self.queues.get(&binding) else { return };
         let (Some(target), Some(topic)) = (queue.binding_target(), self.topic_of(queue)) else { return };
@@ -71,7 +72,7 @@ impl Machine {
         &mut self,
         transfer: &Transfer,
         cascade: &mut Cascade,
-        effects: &mut Vec<Effect>,
+        effects: &mut Effects,
     ) -> Result<Sequence, Rejection> {
         let Transfer { uid: target, source, ref messages, from_queue } = *transfer;
         if self.is_closed_or_moved(target) {
@@ -106,7 +107,7 @@ impl Machine {
     }
 
     /// Takes messages that a leader brings from a binding or queue to their target.
-    pub(super) fn transfer(&mut self, transfer: &Transfer, effects: &mut Vec<Effect>) -> Reply {
+    pub(super) fn transfer(&mut self, transfer: &Transfer, effects: &mut Effects) -> Reply {
         if let Err(rejection) = check_transfer(&transfer.messages) {
             return Reply::Rejected(rejection);
         }
@@ -153,7 +154,7 @@ impl Machine {
         source: QueueUid,
         target: QueueUid,
         through: u64,
-        effects: &mut Vec<Effect>,
+        effects: &mut Effects,
     ) -> Reply {
         self.with_queue(source, effects, |queue, _| {
             queue.remove_arrived(target, through);

@@ -3,12 +3,13 @@
 
 use super::{Machine, invalid, mark_touched, queue_gone, queue_migration};
 use crate::command::{CommandKind, Purge, QueueKind, Receive, Seek, Send};
+use crate::effects::Effects;
 use crate::ids::QueueUid;
 use crate::queue::{ApplyContext, Queue};
-use crate::reply::{Effect, Rejection, Reply};
+use crate::reply::{Rejection, Reply};
 
 impl Machine {
-    pub(super) fn apply_shard(&mut self, kind: &CommandKind, effects: &mut Vec<Effect>) -> Reply {
+    pub(super) fn apply_shard(&mut self, kind: &CommandKind, effects: &mut Effects) -> Reply {
         if !self.expired.is_empty() && kind.queue_uid().is_some_and(|uid| self.expired.contains(&uid)) {
             return queue_gone();
         }
@@ -41,7 +42,7 @@ impl Machine {
     }
 
     /// Applies a command that changes one queue and nothing else.
-    fn apply_to_queue(&mut self, uid: QueueUid, kind: &CommandKind, effects: &mut Vec<Effect>) -> Reply {
+    fn apply_to_queue(&mut self, uid: QueueUid, kind: &CommandKind, effects: &mut Effects) -> Reply {
         if let CommandKind::Settle(settle) = kind
             && settle.items.iter().any(|item| item.group_state.is_some())
         {
@@ -72,7 +73,7 @@ impl Machine {
 
     /// Applies what the leaders of the catalog and of other shards ask for when a change concerns more than
     /// one shard.
-    fn apply_cross_shard(&mut self, kind: &CommandKind, effects: &mut Vec<Effect>) -> Reply {
+    fn apply_cross_shard(&mut self, kind: &CommandKind, effects: &mut Effects) -> Reply {
         match kind {
             CommandKind::Transfer(transfer) => self.transfer(transfer, effects),
             CommandKind::Transferred(command) if command.target != 0 => {
@@ -90,7 +91,7 @@ impl Machine {
         }
     }
 
-    fn send(&mut self, send: &Send, effects: &mut Vec<Effect>) -> Reply {
+    fn send(&mut self, send: &Send, effects: &mut Effects) -> Reply {
         if self.topics.contains_key(&send.uid) {
             return self.publish(send, effects);
         }
@@ -106,7 +107,7 @@ impl Machine {
     pub(super) fn with_queue(
         &mut self,
         uid: QueueUid,
-        effects: &mut Vec<Effect>,
+        effects: &mut Effects,
         change: impl FnOnce(&mut Queue, &mut ApplyContext<'_>) -> Reply,
     ) -> Reply {
         let Some(queue) = self.queues.get_mut(&uid) else { return self.missing_queue_reply(uid) };
@@ -126,7 +127,7 @@ impl Machine {
     pub(super) fn with_consumer_queue(
         &mut self,
         uid: QueueUid,
-        effects: &mut Vec<Effect>,
+        effects: &mut Effects,
         change: impl FnOnce(&mut Queue, &mut ApplyContext<'_>) -> Reply,
     ) -> Reply {
         self.with_queue(uid, effects, |queue, context| match queue.binding_target() {
@@ -143,7 +144,7 @@ impl Machine {
         queue_gone()
     }
 
-    fn receive(&mut self, receive: &Receive, effects: &mut Vec<Effect>) -> Reply {
+    fn receive(&mut self, receive: &Receive, effects: &mut Effects) -> Reply {
         if self.queues.get(&receive.uid).is_some_and(|queue| queue.must_record_use(self.now_ms)) {
             self.with_queue(receive.uid, effects, |queue, context| {
                 queue.record_use(context.now_ms);
@@ -163,7 +164,7 @@ impl Machine {
         self.with_queue(receive.uid, effects, |queue, context| queue.receive(context, receive))
     }
 
-    fn purge(&mut self, purge: Purge, effects: &mut Vec<Effect>) -> Reply {
+    fn purge(&mut self, purge: Purge, effects: &mut Effects) -> Reply {
         let uid = purge.uid;
         if self.topics.contains_key(&uid) {
             return invalid("a topic has no messages of its own: purge its subscriptions");
@@ -178,7 +179,7 @@ impl Machine {
         reply
     }
 
-    fn seek(&mut self, seek: &Seek, effects: &mut Vec<Effect>) -> Reply {
+    fn seek(&mut self, seek: &Seek, effects: &mut Effects) -> Reply {
         let mut deferred = None;
         let reply = self.with_consumer_queue(seek.uid, effects, |queue, context| {
             let (reply, purged) = queue.seek(context, seek);

@@ -3,12 +3,13 @@
 use super::binding_transfer::Cascade;
 use super::{LogView, Machine, invalid, mark_touched, queue_gone};
 use crate::command::{Append, AppendBatch, TrimTopic};
+use crate::effects::Effects;
 use crate::ids::QueueUid;
 use crate::limits::{
     APPEND_BATCHES_MAX, APPEND_CONDITIONS_MAX, FANOUT_MAX, OFFSETS_LEVEL, SEND_BYTES_MAX, SEND_MESSAGES_MAX,
 };
 use crate::queue::ApplyContext;
-use crate::reply::{Appended, Effect, Rejection, Reply};
+use crate::reply::{Appended, Rejection, Reply};
 
 impl Machine {
     /// A topic as a log of records; `None` if no topic has that uid.
@@ -17,7 +18,7 @@ impl Machine {
         Some(LogView { topic: self.topics.get(&uid)?, wall: self.wall })
     }
 
-    pub(super) fn append(&mut self, append: &Append, effects: &mut Vec<Effect>) -> Reply {
+    pub(super) fn append(&mut self, append: &Append, effects: &mut Effects) -> Reply {
         if let Some(refusal) = self.refuse_log_command(append.uid) {
             return refusal;
         }
@@ -35,7 +36,7 @@ impl Machine {
         uid: QueueUid,
         batch: &AppendBatch,
         matches: &mut usize,
-        effects: &mut Vec<Effect>,
+        effects: &mut Effects,
     ) -> Result<Appended, Rejection> {
         if *matches > FANOUT_MAX {
             let text = format!("earlier batches of this call have matched over {FANOUT_MAX} subscriptions");

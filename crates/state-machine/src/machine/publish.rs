@@ -9,12 +9,13 @@ use super::binding_transfer::Cascade;
 use super::queues::kind_of;
 use super::{Machine, invalid, mark_touched, queue_gone};
 use crate::command::{PutQueue, Send, Source};
+use crate::effects::Effects;
 use crate::ids::QueueUid;
 use crate::queue::{ApplyContext, Queue, Routes, parse_conditions};
 use crate::reply::{Effect, Rejection, Reply};
 
 impl Machine {
-    pub(super) fn publish(&mut self, send: &Send, effects: &mut Vec<Effect>) -> Reply {
+    pub(super) fn publish(&mut self, send: &Send, effects: &mut Effects) -> Reply {
         let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
         let Some(topic) = self.topics.get_mut(&send.uid) else { return queue_gone() };
         mark_touched(&mut self.touched, topic);
@@ -33,7 +34,7 @@ impl Machine {
         uid: QueueUid,
         routes: &Routes,
         cascade: &mut Cascade,
-        effects: &mut Vec<Effect>,
+        effects: &mut Effects,
     ) {
         let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
         let Some(topic) = self.topics.get_mut(&uid) else { return };

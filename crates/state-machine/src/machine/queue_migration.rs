@@ -10,6 +10,7 @@ use super::restore::catalog_command_uid;
 use super::{Machine, RowChange, invalid, mark_touched, queue_gone};
 use crate::command::{CommandKind, HandOver, HandOverStep};
 use crate::digest;
+use crate::effects::Effects;
 use crate::ids::QueueUid;
 use crate::limits::TOMBSTONES_MAX;
 use crate::machine::LoadError;
@@ -100,7 +101,7 @@ impl Machine {
         uid.is_some_and(|uid| self.is_closed_or_moved(uid))
     }
 
-    pub(super) fn hand_over(&mut self, command: &HandOver, effects: &mut Vec<Effect>) -> Reply {
+    pub(super) fn hand_over(&mut self, command: &HandOver, effects: &mut Effects) -> Reply {
         let HandOver { uid, migration_id, step, .. } = *command;
         let known = self.migrations.get(&uid).copied();
         if migration_id == 0 || known.is_some_and(|known| known.id > migration_id) {
@@ -138,7 +139,7 @@ impl Machine {
         self.queue(uid).is_some_and(|queue| queue.topic_uid().is_none())
     }
 
-    fn close(&mut self, command: &HandOver, effects: &mut Vec<Effect>) -> Reply {
+    fn close(&mut self, command: &HandOver, effects: &mut Effects) -> Reply {
         let HandOver { uid, migration_id, ref colocated, .. } = *command;
         if self.queue(uid).is_none() {
             return if self.is_closed_or_moved(uid) { queue_moved() } else { queue_gone() };
@@ -184,10 +185,10 @@ impl Machine {
         Reply::Done
     }
 
-    fn forget(&mut self, migration_id: u64, effects: &mut Vec<Effect>) -> Reply {
+    fn forget(&mut self, migration_id: u64, effects: &mut Effects) -> Reply {
         for member in self.migrating_queues(migration_id) {
             // The queue was not deleted, so the effects that say so are dropped.
-            self.remove_queue(member, &mut Vec::new());
+            self.remove_queue(member, &mut Effects::dropped());
             self.set_migration(member, Some(MigrationState { id: migration_id, phase: Phase::MovedAway }));
             effects.push(Effect::QueueMoved { uid: member });
         }

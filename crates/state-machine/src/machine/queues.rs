@@ -5,6 +5,7 @@ use phalanx_canary::Canary;
 
 use super::{Machine, RowChange, invalid, mark_touched, queue_gone, tombstone_hash};
 use crate::command::{PutQueue, QueueKind};
+use crate::effects::Effects;
 use crate::ids::QueueUid;
 use crate::limits;
 use crate::queue::{Counts, Queue};
@@ -13,7 +14,7 @@ use crate::reply::{Effect, Reply};
 impl Machine {
     /// Creates or updates a queue. If it is not `single_active` any more, consumers on standby get messages
     /// at once.
-    pub(super) fn put_and_assign(&mut self, put: &PutQueue, effects: &mut Vec<Effect>) -> Reply {
+    pub(super) fn put_and_assign(&mut self, put: &PutQueue, effects: &mut Effects) -> Reply {
         let is_single_active = |machine: &Self| machine.queue(put.uid).is_some_and(Queue::is_single_active);
         let was_single_active = is_single_active(self);
         let reply = self.put_queue(put);
@@ -56,7 +57,7 @@ impl Machine {
         Reply::Done
     }
 
-    pub(super) fn drop_queue(&mut self, uid: QueueUid, effects: &mut Vec<Effect>) -> Reply {
+    pub(super) fn drop_queue(&mut self, uid: QueueUid, effects: &mut Effects) -> Reply {
         if Canary::UidConfusion.is_planted() {
             return Reply::Done;
         }
@@ -67,13 +68,13 @@ impl Machine {
         Reply::Done
     }
 
-    pub(super) fn drop_with_tombstone(&mut self, uid: QueueUid, effects: &mut Vec<Effect>) {
+    pub(super) fn drop_with_tombstone(&mut self, uid: QueueUid, effects: &mut Effects) {
         self.remove_queue(uid, effects);
         self.set_migration(uid, None);
         self.add_tombstone(uid);
     }
 
-    pub(super) fn remove_queue(&mut self, uid: QueueUid, effects: &mut Vec<Effect>) {
+    pub(super) fn remove_queue(&mut self, uid: QueueUid, effects: &mut Effects) {
         if let Some(queue) = self.take_queue(uid) {
             self.replace_counts(uid, queue.counts(), Counts::default());
             self.dirty.remove(&uid);

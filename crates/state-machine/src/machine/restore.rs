@@ -17,8 +17,9 @@ use super::queue_migration::MigrationState;
 use super::{LoadError, Machine, RowChange, invalid, mark_touched};
 use crate::command::{CommandKind, Restore, RestoreNext};
 use crate::digest;
+use crate::effects::Effects;
 use crate::ids::QueueUid;
-use crate::reply::{Effect, Reply};
+use crate::reply::Reply;
 use crate::rows::{self, RestoreRow, Table};
 
 /// The newest restore. It is remembered after its end, so that late commands do nothing.
@@ -267,7 +268,7 @@ impl Machine {
             return Err(LoadError(format!("queue {uid} is or was here")));
         }
         for uid in dropped {
-            staging.remove_queue(*uid, &mut Vec::new());
+            staging.remove_queue(*uid, &mut Effects::dropped());
         }
         // Topics drop messages that only the removed queues waited for. The checkpoint has to say so, too.
         let touched = std::mem::take(&mut staging.touched);
@@ -285,7 +286,7 @@ impl Machine {
     }
 
     /// Puts the queues of a complete restore to use if the command is about one of them.
-    pub(super) fn open_restored_for(&mut self, kind: &CommandKind, effects: &mut Vec<Effect>) {
+    pub(super) fn open_restored_for(&mut self, kind: &CommandKind, effects: &mut Effects) {
         let is_awaited = |uid| self.restoring.as_ref().is_some_and(|restoring| restoring.is_ready_with(uid));
         if catalog_command_uid(kind).is_some_and(is_awaited) {
             self.open_restored(effects);
@@ -293,7 +294,7 @@ impl Machine {
     }
 
     /// Opens the queues of a migration: this shard serves them from now on.
-    pub(super) fn open(&mut self, number: u64, effects: &mut Vec<Effect>) -> Reply {
+    pub(super) fn open(&mut self, number: u64, effects: &mut Effects) -> Reply {
         let is_complete =
             |known: &RestoreState| known.uids_above == number && matches!(known.phase, Phase::Complete(_));
         if !self.restoring.as_ref().is_some_and(is_complete) {
@@ -305,7 +306,7 @@ impl Machine {
 
     /// Moves the staged queues into this machine. Consumers of a backup's queues count as lost; those of
     /// migrated queues may resume.
-    fn open_restored(&mut self, effects: &mut Vec<Effect>) {
+    fn open_restored(&mut self, effects: &mut Effects) {
         let Some(restoring) = &mut self.restoring else { return };
         restoring.is_dirty = true;
         let number = restoring.uids_above;

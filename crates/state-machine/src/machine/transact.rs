@@ -10,17 +10,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::binding_transfer::Cascade;
 use super::{Machine, mark_touched, queue_gone, queue_mut};
 use crate::command::{Send, Settle, Transaction};
+use crate::effects::Effects;
 use crate::ids::QueueUid;
 use crate::limits::{
     DELETE_MESSAGES_MAX, PLANS_COUNTED_LEVEL, SEND_BYTES_MAX, TAKE_LEVEL, TRANSACTION_QUEUES_MAX,
     TRANSACTION_RESULTS_LEVEL,
 };
 use crate::queue::{ApplyContext, GroupStateUpdates, SendPlan};
-use crate::reply::{Effect, Rejection, Reply, Sent};
+use crate::reply::{Rejection, Reply, Sent};
 use crate::wall_clock::ApplyTime;
 
 impl Machine {
-    pub(super) fn transact(&mut self, command: &Transaction, effects: &mut Vec<Effect>) -> Reply {
+    pub(super) fn transact(&mut self, command: &Transaction, effects: &mut Effects) -> Reply {
         let now_ms = self.now_ms;
         let Some(recording_queue) = queue_mut(&mut self.queues, &mut self.topics, command.uid) else {
             return queue_gone();
@@ -112,12 +113,7 @@ impl Machine {
 
     /// Takes first, since a settle may have the next message of a group delivered. Then settles, sends to
     /// queues, and publishes. Returns the results of the sends, in their order.
-    fn execute(
-        &mut self,
-        command: &Transaction,
-        plans: Vec<SendPlan>,
-        effects: &mut Vec<Effect>,
-    ) -> Vec<Sent> {
+    fn execute(&mut self, command: &Transaction, plans: Vec<SendPlan>, effects: &mut Effects) -> Vec<Sent> {
         for take in &command.takes {
             self.with_queue(take.uid, effects, |queue, context| queue.delete_messages(context, take));
         }
@@ -140,7 +136,7 @@ impl Machine {
         sent
     }
 
-    fn execute_send(&mut self, send: &Send, plan: SendPlan, effects: &mut Vec<Effect>) -> Sent {
+    fn execute_send(&mut self, send: &Send, plan: SendPlan, effects: &mut Effects) -> Sent {
         let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
         let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, send.uid) else {
             return Sent::default();

@@ -21,9 +21,10 @@
 use bytes::Bytes;
 
 use crate::command::{PutQueue, QueueKind, QueueSettings};
+use crate::effects::Effects;
 use crate::ids::{QueueUid, Sequence, TimestampMs};
 use crate::limits;
-use crate::reply::{Effect, Reply};
+use crate::reply::Reply;
 use crate::wall_clock::{ApplyTime, WallClock};
 
 mod topic;
@@ -70,7 +71,7 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) level: u32,
     /// The time of day.
     pub(crate) wall: WallClock,
-    pub(crate) effects: &'a mut Vec<Effect>,
+    pub(crate) effects: &'a mut Effects,
     /// Only for a subscription.
     pub(crate) topic: Option<&'a mut Queue>,
 }

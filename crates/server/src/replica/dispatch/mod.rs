@@ -111,6 +111,12 @@ impl Dispatcher {
         }
     }
 
+    /// Whether this node is between [`Self::start_leading`] and [`Self::stop_leading`].
+    #[must_use]
+    pub fn is_leading(&self, group: RaftGroupId) -> bool {
+        self.groups.read().get(&group).is_some_and(|registry| registry.state.lock().is_leader)
+    }
+
     /// Registers a consumer's stream. Call it before the attach is proposed, and
     /// [`StreamEvents::set_attached`] once the consumer is attached.
     ///

@@ -218,7 +218,8 @@ impl Queue {
             };
             deliveries.reserve(run.len() as usize);
             let topic = context.topic.as_deref();
-            self.deliver(context.now_ms, topic, run, grant, |_, delivery| deliveries.push(delivery));
+            let hand_over = |_: &Consumer, delivery| deliveries.push(delivery);
+            self.deliver(context.now_ms, topic, run, grant, Some(hand_over));
             if deliveries.len() >= count_max {
                 break;
             }

@@ -146,6 +146,7 @@ impl Queue {
         let remembered = consumer.settle_results.range(range.first, range.last);
         let mut tokens: Vec<Token> = remembered.into_iter().map(|(token, _)| token).collect();
         let before = tokens.len();
+        tokens.reserve(width.saturating_add(1).min(in_flight) as usize);
         // The cheaper way: look up each token of the range, or walk the consumer's leases.
         if width < in_flight {
             let own = |token: &Token| {

@@ -60,8 +60,10 @@ impl Queue {
                 .deliver_to_streams(context, run, |consumers, _| Some((first, consumers.get(first)?)));
         }
         // The consumers have room for all of it, so more runs are likely to follow.
-        if run == offered {
-            context.effects.reserve(self.messages.fresh_count().min(EFFECTS_RESERVED_MAX) as usize);
+        if run == offered
+            && let Some(effects) = context.effects.list()
+        {
+            effects.reserve(self.messages.fresh_count().min(EFFECTS_RESERVED_MAX) as usize);
         }
         let mut rotation = Rotation::new(&self.consumers);
         self.deliver_to_streams(context, run, |consumers, bytes| rotation.pick(consumers, bytes));
@@ -75,19 +77,18 @@ impl Queue {
         run: Run,
         mut pick: impl FnMut(&Consumers, u32) -> Option<(u64, &Consumer)>,
     ) {
-        let (uid, effects) = (self.uid(), &mut *context.effects);
+        let (uid, effects) = (self.uid(), context.effects.list());
         let grant = |consumers: &Consumers, payload_bytes| {
             let (number, consumer) = pick(consumers, payload_bytes)?;
             Some(NewLease { consumer: number, lease_ms: consumer.lease_ms, is_auto_ack: consumer.auto_ack })
         };
-        self.deliver(context.now_ms, context.topic.as_deref(), run, grant, |holder, delivery| {
-            effects.push(Effect::Deliver {
-                uid,
-                consumer: holder.id,
-                incarnation: holder.incarnation,
-                delivery,
-            });
+        let hand_over = effects.map(|effects| {
+            move |holder: &Consumer, delivery| {
+                let (consumer, incarnation) = (holder.id, holder.incarnation);
+                effects.push(Effect::Deliver { uid, consumer, incarnation, delivery });
+            }
         });
+        self.deliver(context.now_ms, context.topic.as_deref(), run, grant, hand_over);
         self.refresh_consumers();
     }
 
@@ -109,14 +110,14 @@ impl Queue {
     }
 
     /// Leases messages of a run as long as `grant` has a lease for one of that size; a `lease_ms` of 0 means
-    /// the queue's setting. `hand_over` gets each holder and its delivery.
+    /// the queue's setting. `hand_over` gets each holder and its delivery; without it, none are made.
     pub(in crate::queue) fn deliver(
         &mut self,
         now_ms: TimestampMs,
         topic: Option<&Self>,
         run: Run,
         mut grant: impl FnMut(&Consumers, u32) -> Option<NewLease>,
-        mut hand_over: impl FnMut(&Consumer, Delivery),
+        hand_over: Option<impl FnMut(&Consumer, Delivery)>,
     ) {
         let (default_ms, topic) = (self.settings().lease_ms, topic.filter(|_| self.subscription().is_some()));
         let grant = |consumers: &Consumers, payload_bytes| {
@@ -124,17 +125,21 @@ impl Queue {
             let lease_ms = if new.lease_ms == 0 { default_ms } else { new.lease_ms.min(LEASE_MAX_MS) };
             Some(NewLease { lease_ms, ..new })
         };
-        self.messages.lease_run(&mut self.consumers, run, now_ms, grant, |holder, mut delivery| {
-            delivery.group_state = self.group_states.get(&delivery.group);
-            if let Some(topic) = topic
-                && let Some(slot) = topic.messages.get(delivery.sequence)
-            {
-                delivery.payload = topic.messages.payload(delivery.sequence, &slot);
+        let group_states = &self.group_states;
+        let complete = hand_over.map(|mut hand_over| {
+            move |holder: &Consumer, mut delivery: Delivery| {
+                delivery.group_state = group_states.get(&delivery.group);
+                if let Some(topic) = topic
+                    && let Some(slot) = topic.messages.get(delivery.sequence)
+                {
+                    delivery.payload = topic.messages.payload(delivery.sequence, &slot);
+                }
+                hand_over(holder, delivery);
             }
-            self.totals.delivered += 1;
-            self.totals.redelivered += u64::from(delivery.attempt > 1);
-            hand_over(holder, delivery);
         });
+        let granted = self.messages.lease_run(&mut self.consumers, run, now_ms, grant, complete);
+        self.totals.delivered += granted.count;
+        self.totals.redelivered += granted.redelivered;
     }
 
     /// The delivery of a live lease, to be sent once more.

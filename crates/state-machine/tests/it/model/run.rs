@@ -1,5 +1,5 @@
-//! Runs a history through the model and two machines: one that keeps everything in memory, and one that is
-//! checkpointed, spilled and loaded again on the way. All three must agree after every entry.
+//! Runs a history through the model and three machines: one that keeps everything in memory, one that is
+//! checkpointed, spilled and loaded again on the way, and a follower. All must agree after every entry.
 
 use phalanx_state_machine::catalog::LEVEL;
 use phalanx_state_machine::command::{CheckDigest, CommandKind};
@@ -62,6 +62,8 @@ pub struct World {
     pub coverage: Coverage,
     main: Machine,
     main_rows: Rows,
+    /// Applies the entries without effects.
+    follower: Machine,
     stored: Machine,
     rows: Rows,
     index: u64,
@@ -74,6 +76,7 @@ impl World {
             shard: Shard::default(),
             coverage: Coverage::default(),
             main: Machine::new(KIND),
+            follower: Machine::new(KIND),
             main_rows: Rows::default(),
             stored: Machine::new(KIND),
             rows: Rows::default(),
@@ -96,6 +99,7 @@ impl World {
         let before = self.chunks();
         let entry = at_level(step.level, entry(self.index, self.now_ms, commands));
         let mut main = self.main.apply(entry.clone());
+        self.apply_to_follower(entry.clone(), &main)?;
         let mut stored = self.apply_to_stored(entry);
         self.shard.level = self.shard.level.max(step.level);
         self.coverage.entry(&step.commands, &main);
@@ -156,6 +160,14 @@ impl World {
         self.same_queues()
     }
 
+    fn apply_to_follower(&mut self, entry: Entry, main: &Applied) -> Check {
+        let Applied { replies, effects } = self.follower.apply_without_effects(entry);
+        ensure!(replies == main.replies, "replies {:?}, of the follower {replies:?}", main.replies);
+        ensure!(effects.is_empty(), "effects of the follower: {effects:?}");
+        ensure!(self.follower.digest() == self.main.digest(), "the follower has another digest");
+        Ok(())
+    }
+
     fn apply_to_stored(&mut self, entry: Entry) -> Applied {
         let packed = invariants::packed_count(&self.stored);
         let applied = self.stored.apply(entry);
@@ -165,11 +177,13 @@ impl World {
         applied
     }
 
-    /// Checks that both machines say the same of every queue, and that past deliveries match the model.
+    /// Checks that all machines say the same of every queue, and that past deliveries match the model.
     fn same_queues(&mut self) -> Check {
         for (uid, queue) in &self.shard.queues {
             let (main, stored) = (self.main.queue_info(*uid), self.stored.queue_info(*uid));
             ensure!(main == stored, "{main:?}, stored {stored:?}");
+            let follower = self.follower.queue_info(*uid);
+            ensure!(main == follower, "{main:?}, of the follower {follower:?}");
             queue.compare_past(&self.main)?;
             queue.compare_past(&self.stored)?;
             if queue.messages.iter().any(|message| message.past_attempts.len() > 1) {

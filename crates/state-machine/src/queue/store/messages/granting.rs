@@ -25,6 +25,13 @@ pub(in crate::queue) struct NewLease {
     pub(in crate::queue) is_auto_ack: bool,
 }
 
+/// How many leases a run got.
+pub(in crate::queue) struct Granted {
+    pub(in crate::queue) count: u64,
+    /// Those on a message that was delivered before.
+    pub(in crate::queue) redelivered: u64,
+}
+
 impl Messages {
     /// How many messages are offered that can be part of a longer run.
     pub(in crate::queue) fn fresh_count(&self) -> u64 {
@@ -53,11 +60,11 @@ impl Messages {
         run: Run,
         now_ms: TimestampMs,
         mut grant: impl FnMut(&Consumers, u32) -> Option<NewLease>,
-        mut deliver: impl FnMut(&Consumer, Delivery),
-    ) {
+        mut deliver: Option<impl FnMut(&Consumer, Delivery)>,
+    ) -> Granted {
         let Self { table, leases, groups, .. } = self;
         let first_token = leases.next_token;
-        let mut granted = Vec::with_capacity(run.len() as usize);
+        let (mut granted, mut redelivered) = (Vec::with_capacity(run.len() as usize), 0);
         let leased = table.change_run(run, |sequence, slot, payload| {
             let Some(new) = grant(consumers, slot.payload_bytes) else { return false };
             assert!(slot.state == SlotState::Ready, "only a ready message is offered");
@@ -67,12 +74,15 @@ impl Messages {
             let mut lease = new.lease_on(sequence, slot, now_ms);
             let holder = consumers.add_lease(token, &mut lease);
             granted.push(lease);
-            let payload = if slot.spilled {
-                Payload::Spilled(slot.payload_bytes)
-            } else {
-                Payload::Resident(payload.cloned().unwrap_or_default())
-            };
-            deliver(holder, lease.delivery(token, slot, groups.key(slot.group), payload));
+            redelivered += u64::from(slot.attempts > 1);
+            if let Some(deliver) = &mut deliver {
+                let payload = if slot.spilled {
+                    Payload::Spilled(slot.payload_bytes)
+                } else {
+                    Payload::Resident(payload.cloned().unwrap_or_default())
+                };
+                deliver(holder, lease.delivery(token, slot, groups.key(slot.group), payload));
+            }
             if lease.is_suspect() {
                 consumers.begin_trial(new.consumer, slot.losses, now_ms);
             }
@@ -86,6 +96,7 @@ impl Messages {
         {
             self.withdraw_offer(consumers, only.sequence, only.consumer);
         }
+        Granted { count: granted.len() as u64, redelivered }
     }
 
     /// Takes a message that was leased, and was not fresh, from where it was offered. The next one of its
