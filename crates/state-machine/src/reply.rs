@@ -225,6 +225,12 @@ impl Payload {
         }
     }
 
+    /// Whether it has to be read from the checkpoint.
+    #[must_use]
+    pub fn is_spilled(&self) -> bool {
+        matches!(self, Self::Spilled(_))
+    }
+
     /// Whether there is nothing in it.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -36,22 +36,40 @@ pub async fn read_payloads<T>(
     uid: QueueUid,
     wanted: Vec<(Sequence, Payload, T)>,
 ) -> Result<Vec<(Sequence, Option<Bytes>, T)>, Status> {
-    let is_spilled = |payload: &Payload| matches!(payload, Payload::Spilled(_));
-    let spilled: Vec<Sequence> =
-        wanted.iter().filter(|(_, payload, _)| is_spilled(payload)).map(|(sequence, ..)| *sequence).collect();
-    let mut read = BTreeMap::new();
-    if !spilled.is_empty() {
-        read = group.payloads(uid, spilled).await.map_err(|error| {
+    let spilled =
+        wanted.iter().filter_map(|(sequence, payload, _)| payload.is_spilled().then_some(*sequence));
+    let read = ReadBack::of(group, uid, spilled.collect()).await?;
+    let with_payload = |(sequence, payload, of)| (sequence, read.bytes_of(sequence, payload), of);
+    Ok(wanted.into_iter().map(with_payload).collect())
+}
+
+/// Payloads that were read back from the checkpoint.
+pub struct ReadBack(BTreeMap<Sequence, Bytes>);
+
+impl ReadBack {
+    /// Reads the payloads of these messages. Does not wait if there are none.
+    ///
+    /// # Errors
+    /// As [`read_messages`].
+    pub async fn of(group: &Group, uid: QueueUid, spilled: Vec<Sequence>) -> Result<Self, Status> {
+        if spilled.is_empty() {
+            return Ok(Self(BTreeMap::new()));
+        }
+        group.payloads(uid, spilled).await.map(Self).map_err(|error| {
             tracing::error!(group_id = group.id(), uid, %error, "read-back failed");
             status::unavailable("a message's body could not be read back here")
-        })?;
+        })
     }
-    let with_payload = wanted.into_iter().map(|(sequence, payload, of)| match payload {
-        Payload::Resident(bytes) => (sequence, Some(bytes), of),
-        // A message may come twice, if its lease ended in between.
-        Payload::Spilled(_) => (sequence, read.get(&sequence).cloned(), of),
-    });
-    Ok(with_payload.collect())
+
+    /// The bytes of a payload, spilled or not; `None` if its message is gone.
+    #[must_use]
+    pub fn bytes_of(&self, sequence: Sequence, payload: Payload) -> Option<Bytes> {
+        match payload {
+            Payload::Resident(bytes) => Some(bytes),
+            // A message may come twice, if its lease ended in between.
+            Payload::Spilled(_) => self.0.get(&sequence).cloned(),
+        }
+    }
 }
 
 fn decode(sequence: Sequence, payload: Bytes) -> Result<v1::Message, Status> {

@@ -21,7 +21,7 @@ use super::limits::{
     ATTRIBUTE_BYTES_MAX, BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, DEDUPLICATION_ID_BYTES_MAX, GROUP_BYTES_MAX,
     HEADER_NAME_BYTES_MAX, HEADERS_BYTES_MAX, HEADERS_MAX, ROUTING_KEY_BYTES_MAX,
 };
-use crate::replica::payloads::read_payloads;
+use crate::replica::payloads::ReadBack;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
@@ -226,17 +226,17 @@ pub async fn deliveries_to_proto(
     local: &LocalQueue,
     deliveries: Vec<Delivery>,
 ) -> Result<Vec<v1::Delivery>, Status> {
-    let wanted = deliveries.into_iter().map(|one| (one.sequence, one.payload.clone(), one)).collect();
-    let found = read_payloads(&local.replica.group, local.uid, wanted).await?;
+    let spilled = deliveries.iter().filter(|one| one.payload.is_spilled()).map(|one| one.sequence).collect();
+    let read = ReadBack::of(&local.replica.group, local.uid, spilled).await?;
     let (now_ms, wall) = (local.replica.clock.now_ms(), local.replica.clock.wall_clock());
-    let there = found.into_iter().filter_map(|(_, message, delivery)| Some((message?, delivery)));
-    let out = there.map(|(message, delivery)| {
+    let converted = deliveries.into_iter().filter_map(|delivery| {
+        let message = read.bytes_of(delivery.sequence, delivery.payload.clone())?;
         if let Some(traces) = &local.replica.traces {
             traces.delivered(local.uid, &delivery, &message, now_ms);
         }
-        delivery_to_proto(delivery, message, now_ms, wall)
+        Some(delivery_to_proto(delivery, message, now_ms, wall))
     });
-    Ok(out.collect())
+    Ok(converted.collect())
 }
 
 fn delivery_to_proto(
