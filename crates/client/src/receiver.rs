@@ -159,8 +159,8 @@ impl Receiver {
             let granted = received.lease_left;
             let lease = Arc::new(Lease::new(received.token, now + granted, granted));
             let task = Some(self.task.clone());
-            let delivery =
-                Delivery::new(received, lease, self.settle_queue.clone(), task).nack_if_damaged()?;
+            let delivery = Delivery::new(Box::new(received), lease, self.settle_queue.clone(), task)
+                .nack_if_damaged()?;
             Some(if self.auto_ack { delivery.acked_by_server() } else { delivery })
         });
         Ok(deliveries.collect())

@@ -72,7 +72,8 @@ impl ReturnReason {
 /// has a higher token.
 #[must_use = "a delivery that is dropped is delivered again when its lease ends"]
 pub struct Delivery {
-    received: ReceivedMessage,
+    /// Boxed, because it is large and a delivery is moved many times on its way to the application.
+    received: Box<ReceivedMessage>,
     lease: Arc<Lease>,
     settle_queue: Arc<SettleQueue>,
     /// Keeps the task of a receiver alive, which this delivery can outlive.
@@ -83,7 +84,7 @@ pub struct Delivery {
 
 impl Delivery {
     pub(crate) fn new(
-        received: ReceivedMessage,
+        received: Box<ReceivedMessage>,
         lease: Arc<Lease>,
         settle_queue: Arc<SettleQueue>,
         settle_task: Option<Arc<AbortOnDropHandle<()>>>,

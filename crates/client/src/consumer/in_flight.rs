@@ -28,7 +28,7 @@ use crate::receive::ReceivedMessage;
 const IN_FLIGHT_MAX: usize = 2 * limits::CONSUMER_WINDOW_MESSAGES_MAX as usize;
 
 /// A message and its lease.
-pub(super) type LeasedMessage = (ReceivedMessage, Arc<Lease>);
+pub(super) type LeasedMessage = (Box<ReceivedMessage>, Arc<Lease>);
 
 pub(super) struct InFlight {
     state: Mutex<State>,
@@ -145,7 +145,7 @@ impl InFlight {
                 break;
             }
             let (token, redelivery) = (delivery.token, delivery.redelivery);
-            let Ok(received) = ReceivedMessage::read(delivery) else {
+            let Ok(received) = ReceivedMessage::read(delivery).map(Box::new) else {
                 result = Err("a message that cannot be read");
                 break;
             };

@@ -108,19 +108,22 @@ impl Window {
         self.state.lock()
     }
 
-    pub(super) async fn enqueue(&self, mut message: Message) -> Result<Confirmation, Error> {
+    /// Encodes the message at once, so that the future, which is moved around, need not have space for it.
+    pub(super) fn enqueue(&self, mut message: Message) -> impl Future<Output = Result<Confirmation, Error>> {
         let call = self.start_send(std::slice::from_mut(&mut message));
         let size = message.size();
-        let (sender, receiver) = oneshot::channel();
-        let result = match check(&[size]) {
-            Ok(()) => {
-                let payload = Payload::Single(self.encode(message));
-                self.admit(self.item(payload, 1, size, ConfirmationSender::Single(sender), &call)).await
-            }
-            Err(error) => Err(error),
-        };
-        self.report_enqueued(1, &call, &result);
-        result.map(|()| Confirmation(ConfirmationReceiver::new(receiver, self.unreported.clone())))
+        let payload = check(&[size]).map(|()| Payload::Single(self.encode(message)));
+        async move {
+            let (sender, receiver) = oneshot::channel();
+            let result = match payload {
+                Ok(payload) => {
+                    self.admit(self.item(payload, 1, size, ConfirmationSender::Single(sender), &call)).await
+                }
+                Err(error) => Err(error),
+            };
+            self.report_enqueued(1, &call, &result);
+            result.map(|()| Confirmation(ConfirmationReceiver::new(receiver, self.unreported.clone())))
+        }
     }
 
     pub(super) fn try_enqueue(&self, mut message: Message) -> Result<Confirmation, Box<NotEnqueued>> {
