@@ -62,3 +62,41 @@ async fn groups_cut_as_soon_as_producers_and_consumers_have_replaced_what_was_an
     assert_eq!(names(&third.entry().await), ["s5"]);
     assert_eq!(began.elapsed(), Duration::ZERO);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_cumulative_ack_is_replaced_by_one_operation() {
+    let [_, second, _] = busy_node().await;
+    let items = vec![SettleItem { up_to: 1_000, ..Default::default() }];
+    let reply = second.put(Command::from(CommandKind::Settle(Settle { items, ..Default::default() })));
+    second.entry().await.apply();
+    reply.await.unwrap();
+
+    drop(second.put(ack(1, 1)));
+    assert_eq!(second.settle_down().await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_waits_for_the_clients_of_a_large_entry() {
+    let [_, second, third] = busy_node().await;
+    let replies = [second.put(send(1, 10)), third.put(send(2, ENTRY_BYTES_WORTHWHILE))];
+    let entries = [second.entry().await, third.entry().await];
+    entries.into_iter().for_each(super::Proposed::apply);
+    futures::future::try_join_all(replies).await.unwrap();
+
+    drop(second.put(send(3, 10)));
+    assert_eq!(second.settle_down().await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_send_that_was_held_back_does_not_wait_for_the_round_of_an_ack() {
+    let [_, second, _] = busy_node().await;
+    let hold = PACE_INTERVAL_MAX / 4;
+    *second.log.wait.lock() = hold;
+    drop(second.put(send(1, ENTRY_BYTES_WORTHWHILE)));
+    let _in_flight = second.entry().await;
+
+    let began = Instant::now();
+    drop((second.put(send(2, ENTRY_BYTES_WORTHWHILE)), second.put(ack(3, 1))));
+    assert_eq!(names(&second.entry().await), ["a3", "s2"]);
+    assert_eq!(began.elapsed(), hold);
+}
