@@ -1,0 +1,377 @@
+//! The tasks of a node, in the order in which they start: first those that answer before the node is a member,
+//! then the catalog, the listener for clients, and the other groups.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::{Mutex, RwLock};
+use phalanx_raft::{Groups, NodeContext, PayloadBudget, RaftOptions};
+use phalanx_storage::disk::LockWatch;
+use phalanx_storage::wal::Wal;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+
+use super::bootstrap::Bootstrapper;
+use super::peer_service::NodeService;
+use super::{OnFatal, StartError, access_rules, clock_skew, disk_pressure};
+use crate::admin_http::metrics::Metrics;
+use crate::admin_http::{self, Health};
+use crate::api;
+use crate::auth::audit::AuditOptions;
+use crate::auth::authorize::Authorizer;
+use crate::auth::caller::Listener;
+use crate::config::{Limits, NodeConfig};
+use crate::control::replica_manager::{self, HostedReplica, OpenReplicaError, ReplicaManager};
+use crate::control::{catalog_reconciler, placement};
+use crate::identity::Identity;
+use crate::identity::store::IdentityStore;
+use crate::leader_tasks::{outbox, queue_tasks};
+use crate::net::listener::{self, ClientRoutes, LateRoutes, LocalCalls, ShutdownSignals};
+use crate::net::peers::Peers;
+use crate::net::transport::BoundListener;
+use crate::node::platform::Platform;
+use crate::platform::disk_monitor::DiskMonitor;
+use crate::platform::threads::CommitterHandle;
+use crate::replica::Replica;
+use crate::replica::dispatch::Dispatcher;
+use crate::replica::effects::EffectRouter;
+use crate::replica::leader_loop;
+use crate::replica::traces::Traces;
+use crate::routing::node_state::NodeState;
+use crate::routing::resources::{self, ResourceMonitor};
+use crate::stats::NodeStats;
+
+/// What exists before the node is a member. Dropping it stops everything at once.
+pub(crate) struct NodeRuntime {
+    pub(crate) health: Arc<Health>,
+    pub(crate) clients: ShutdownSignals,
+    /// Cancelled when every client connection has ended.
+    pub(crate) clients_done: CancellationToken,
+    pub(crate) peers: ShutdownSignals,
+    pub(crate) stop: CancellationToken,
+    pub(crate) tasks: JoinSet<()>,
+    pub(crate) committer: Arc<dyn CommitterHandle>,
+    pub(crate) wal_lock: LockWatch,
+    pub(crate) reporter: tonic_health::server::HealthReporter,
+    pub(super) _lock: phalanx_storage::disk::DiskLock,
+}
+
+impl Drop for NodeRuntime {
+    fn drop(&mut self) {
+        self.stop.cancel();
+        for ending in [&self.clients, &self.peers] {
+            ending.drain.cancel();
+            ending.abort.cancel();
+        }
+    }
+}
+
+impl NodeRuntime {
+    /// Makes the node a member, and starts everything that a member does.
+    pub(super) async fn join(
+        &mut self,
+        config: NodeConfig,
+        platform: &Platform,
+        wal: Arc<Wal>,
+        identity_store: Arc<IdentityStore>,
+        [client, peer, admin]: [BoundListener; 3],
+        on_fatal: OnFatal,
+    ) -> Result<(Arc<NodeState>, Arc<LocalCalls>), StartError> {
+        let (started, log_writes) = (platform.clock.monotonic(), self.committer.write_times());
+        let resources = ResourceMonitor::new(started, log_writes, platform.resident_bytes);
+        let (late_state, late_routes) = (Arc::new(OnceLock::new()), LateRoutes::default());
+        let service = NodeService::new(Arc::clone(&identity_store), Arc::clone(&late_state));
+        let metrics = Metrics {
+            health: Arc::clone(&self.health),
+            log_writes: self.committer.write_times(),
+            state: Arc::downgrade(&late_state),
+        };
+        self.start_early_services(peer, admin, service, late_routes.clone(), metrics);
+        let bootstrapper = Bootstrapper::new(
+            &config,
+            Arc::clone(&identity_store),
+            Arc::clone(&platform.entropy),
+            platform.dialer.as_ref(),
+        );
+        let identity = bootstrapper.join().await?;
+        let (node, cluster, store) = (identity.node, identity.plan.cluster, identity.store_id);
+        tracing::info!(node, %cluster, %store, "takes part in its cluster");
+
+        let dispatcher = Dispatcher::new();
+        let effect_router = EffectRouter::new(Arc::clone(&platform.clock), Arc::clone(&dispatcher));
+        let groups = Groups::new(context(
+            &identity,
+            &wal,
+            platform,
+            &effect_router,
+            &config.limits,
+            Arc::clone(&on_fatal),
+        ));
+        // These cells are set only here, and this runs once.
+        let _ = late_routes.raft.set(listener::raft_routes(&groups));
+        let peers = Arc::new(Peers::new(Arc::clone(&platform.dialer), &identity.plan, identity.node));
+        let stop = self.stop.clone();
+        let traces = platform
+            .span_sink
+            .as_ref()
+            .map(|sink| Traces::new(Arc::clone(sink), Arc::clone(&platform.clock)));
+        let manager = Arc::new(ReplicaManager {
+            groups,
+            wal,
+            effect_router,
+            pacer: Arc::default(),
+            identity,
+            identity_store,
+            peers,
+            traces,
+            stop,
+        });
+        let state = open_catalog(config, platform, &manager, dispatcher, resources).await?;
+        placement::catalog_watch::update_peers(&state, &manager);
+        let _ = late_state.set(Arc::clone(&state));
+        let _ = late_routes.api.set(api::routes(&state, Listener::Peer));
+        let local_calls = self.start_services(client, &state, &manager, on_fatal).await;
+        Ok((state, local_calls))
+    }
+
+    /// Starts what answers before the node is a member.
+    fn start_early_services(
+        &mut self,
+        peer: BoundListener,
+        admin: BoundListener,
+        node: NodeService,
+        late_routes: LateRoutes,
+        metrics: Metrics,
+    ) {
+        let ending = self.peers.clone();
+        self.tasks.spawn(async move {
+            if let Err(error) = listener::serve_peers(peer, node, late_routes, ending).await {
+                tracing::error!(%error, "the peer listener failed");
+            }
+        });
+        let stop = self.peers.drain.clone();
+        self.tasks.spawn(async move {
+            if let Err(error) = admin_http::serve(admin, metrics, stop).await {
+                tracing::error!(%error, "the admin listener failed");
+            }
+        });
+        let (health, committer) = (Arc::clone(&self.health), Arc::clone(&self.committer));
+        self.tasks.spawn(async move { health.run_heartbeat(committer).await });
+    }
+
+    /// Starts the client listener, and everything that runs in the background. Returns what answers calls
+    /// from this process.
+    async fn start_services(
+        &mut self,
+        client: BoundListener,
+        state: &Arc<NodeState>,
+        manager: &Arc<ReplicaManager>,
+        on_fatal: OnFatal,
+    ) -> Arc<LocalCalls> {
+        let limits = state.config.limits.clone();
+        let (calls, access) = (Arc::clone(&state.call_metrics), Arc::clone(&state.access));
+        let routes = ClientRoutes::new(self.client_routes(state).await, &limits, calls, access);
+        let (ending, done) = (self.clients.clone(), self.clients_done.clone());
+        let local_calls = LocalCalls::new(routes.clone(), ending.clone());
+        let draining = Arc::clone(&local_calls);
+        // The rules must be there before the first client is accepted.
+        let loaded_digest = state.access.load_rules(&state.catalog().group);
+        self.tasks.spawn(access_rules::follow(
+            Arc::clone(&state.access),
+            Arc::clone(state.catalog()),
+            loaded_digest,
+        ));
+        self.tasks.spawn(access_rules::catch_up(Arc::clone(state)));
+        self.tasks.spawn(async move {
+            if let Err(error) = listener::serve_clients(client, routes, &limits, ending).await {
+                tracing::error!(%error, "the client listener failed");
+            }
+            draining.drained().await;
+            done.cancel();
+        });
+        self.tasks.spawn(catalog_reconciler::run(Arc::clone(state)));
+        self.tasks.spawn(clock_skew::run(Arc::clone(state)));
+        self.tasks.spawn(disk_pressure::run(Arc::clone(state)));
+        let sampled = Arc::clone(state);
+        self.tasks.spawn(async move {
+            sampled.stop.run_until_cancelled(sampled.stats.keep_sampling(|| sampled.replicas())).await;
+        });
+        self.tasks.spawn(resources::run(Arc::clone(state)));
+        let (probing, refused) = (Arc::clone(state), Arc::clone(&on_fatal));
+        self.tasks.spawn(async move {
+            refused(probing.peers.probe(placement::catalog_watch::hello_request(&probing)).await)
+        });
+        self.run_group_tasks(state, state.catalog());
+        self.open_other_groups(state, manager, &on_fatal);
+        self.tasks.spawn(placement::catalog_watch::run(Arc::clone(state), Arc::clone(manager)));
+        self.tasks.spawn(placement::reconcile::run(Arc::clone(state)));
+        self.tasks.spawn(placement::reconcile::announce_addresses(Arc::clone(state)));
+        let noting = Arc::clone(manager);
+        self.tasks.spawn(async move {
+            if let Err(error) = noting.record_started().await {
+                on_fatal(error.to_string());
+            }
+        });
+        local_calls
+    }
+
+    async fn client_routes(&self, state: &Arc<NodeState>) -> Routes {
+        let health = tonic_health::pb::health_server::HealthServer::new(
+            tonic_health::server::HealthService::from_health_reporter(self.reporter.clone()),
+        );
+        self.reporter.set_service_status("", tonic_health::ServingStatus::NotServing).await;
+        listener::with_reflection(api::routes(state, Listener::Client).add_service(health))
+    }
+
+    fn run_group_tasks(&mut self, state: &Arc<NodeState>, replica: &Arc<Replica>) {
+        self.tasks.spawn(queue_tasks::run(Arc::clone(state), Arc::clone(replica)));
+        self.tasks.spawn(outbox::run(Arc::clone(state), Arc::clone(replica)));
+        let (shard, dispatcher) = (Arc::clone(replica), Arc::clone(&state.dispatcher));
+        self.tasks.spawn(leader_loop::run(shard, dispatcher, state.stop.clone()));
+    }
+
+    /// Opens the other groups at the same time. The node is ready when all have applied what was committed
+    /// before its start.
+    fn open_other_groups(
+        &mut self,
+        state: &Arc<NodeState>,
+        manager: &Arc<ReplicaManager>,
+        on_fatal: &OnFatal,
+    ) {
+        let mut opening = JoinSet::new();
+        for hosted in manager.hosted_replicas() {
+            opening.spawn(open_one(Arc::clone(state), Arc::clone(manager), hosted, Arc::clone(on_fatal)));
+        }
+        let (state, health, reporter) = (Arc::clone(state), Arc::clone(&self.health), self.reporter.clone());
+        let hosting = Arc::clone(manager);
+        self.tasks.spawn(async move {
+            let mut drives = JoinSet::new();
+            let mut opened_replicas = Vec::new();
+            while let Some(opened) = opening.join_next().await {
+                match opened {
+                    Ok(Some((shard, committed_at_start))) => {
+                        opened_replicas.push((Arc::clone(&shard), committed_at_start));
+                        drives.spawn(queue_tasks::run(Arc::clone(&state), Arc::clone(&shard)));
+                        drives.spawn(outbox::run(Arc::clone(&state), Arc::clone(&shard)));
+                        drives.spawn(leader_loop::run(
+                            shard,
+                            Arc::clone(&state.dispatcher),
+                            state.stop.clone(),
+                        ));
+                    }
+                    Ok(None) => {}
+                    Err(error) => tracing::error!(%error, "opening a replica failed"),
+                }
+            }
+            hosting.release_log();
+            for (shard, committed_at_start) in opened_replicas {
+                replica_manager::wait_caught_up(&shard, committed_at_start).await;
+            }
+            hosting.wait_started().await;
+            let known = state.catalog().wait_until(|machine| machine.catalog_state()?.cluster());
+            if known.await.is_some() {
+                health.set_ready(true);
+                reporter.set_service_status("", tonic_health::ServingStatus::Serving).await;
+                tracing::info!(groups = state.replicas().len(), "ready");
+            }
+            while drives.join_next().await.is_some() {}
+        });
+    }
+}
+
+/// Opens one replica and makes it known. `None` for the catalog, which is open and driven already.
+async fn open_one(
+    state: Arc<NodeState>,
+    manager: Arc<ReplicaManager>,
+    hosted: HostedReplica,
+    on_fatal: OnFatal,
+) -> Option<(Arc<Replica>, u64)> {
+    let group = hosted.group;
+    if let Some(open) = state.replica(group) {
+        replica_manager::wait_caught_up(&open, hosted.committed_at_start).await;
+        return None;
+    }
+    match manager.open(&hosted).await {
+        Ok(shard) => {
+            state.replicas.write().insert(group, Arc::clone(&shard));
+            Some((shard, hosted.committed_at_start))
+        }
+        Err(error) => {
+            on_fatal(format!("open group {group}: {error}"));
+            None
+        }
+    }
+}
+
+fn context(
+    identity: &Identity,
+    wal: &Arc<Wal>,
+    platform: &Platform,
+    effect_router: &Arc<EffectRouter>,
+    limits: &Limits,
+    on_fatal: OnFatal,
+) -> NodeContext {
+    NodeContext {
+        payload_budget: Arc::new(PayloadBudget::new(limits.payload_memory_bytes)),
+        node: identity.node,
+        cluster: identity.plan.cluster,
+        wal: Arc::clone(wal),
+        engine: Arc::clone(&platform.engine),
+        dialer: Arc::clone(&platform.dialer),
+        executor: Arc::clone(&platform.executor),
+        sink: Arc::clone(effect_router) as Arc<dyn phalanx_raft::EffectSink>,
+        options: RaftOptions {
+            snapshot_bytes_per_second: limits.copy_bytes_per_second,
+            ..platform.raft.clone()
+        },
+        on_fatal: Arc::new(move |error| on_fatal(error.to_string())),
+    }
+}
+
+async fn open_catalog(
+    config: NodeConfig,
+    platform: &Platform,
+    manager: &ReplicaManager,
+    dispatcher: Arc<Dispatcher>,
+    resources: ResourceMonitor,
+) -> Result<Arc<NodeState>, OpenReplicaError> {
+    let hosted = manager.hosted_replicas();
+    let first = hosted.first().expect("a plan is kept only if it gives this node a replica of the catalog");
+    let catalog = manager.open(first).await?;
+    let shards = BTreeMap::from([(catalog.id(), Arc::clone(&catalog))]);
+    let identity = manager.identity.clone();
+    platform.access.audit.start(AuditOptions {
+        clock: Arc::clone(&platform.clock),
+        records_browsing: config.audit.browse,
+        has_names: platform.access.is_enabled(),
+    });
+    Ok(Arc::new(NodeState {
+        disk_monitor: DiskMonitor::new(
+            &config,
+            Arc::clone(&platform.disk),
+            Arc::clone(&platform.engine),
+            Arc::clone(&platform.executor),
+        ),
+        resources,
+        peers: Arc::clone(&manager.peers),
+        config,
+        identity,
+        groups: Arc::clone(&manager.groups),
+        clock: Arc::clone(&platform.clock),
+        access: Arc::clone(&platform.access),
+        authorizer: if platform.access.is_enabled() {
+            Arc::clone(&platform.access) as Arc<dyn Authorizer>
+        } else {
+            Arc::clone(&platform.authorizer)
+        },
+        dispatcher,
+        stats: NodeStats::new(Arc::clone(&platform.clock), Arc::clone(&catalog)),
+        call_metrics: Arc::default(),
+        gateway_metrics: OnceLock::new(),
+        stop: manager.stop.clone(),
+        membership_steps: Mutex::default(),
+        catalog,
+        replicas: RwLock::new(shards),
+    }))
+}
