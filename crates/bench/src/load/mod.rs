@@ -75,6 +75,23 @@ impl LoadPlan {
             await_duplicates: false,
         }
     }
+
+    /// One producer that waits for each confirmation, and one consumer.
+    pub fn one_send(span: StopAfter) -> Self {
+        Self { producers: 1, producer_window: 1, consumers: 1, ..Self::full(span) }
+    }
+
+    /// A producer and a consumer for each of [`limits::QUEUES`] queues, with as many messages in flight as in
+    /// [`Self::full`].
+    pub fn many_queues(span: StopAfter) -> Self {
+        Self {
+            producers: limits::QUEUES,
+            producer_window: limits::MANY_QUEUES_WINDOW,
+            consumers: limits::QUEUES,
+            consumer_window: limits::MANY_QUEUES_WINDOW,
+            ..Self::full(span)
+        }
+    }
 }
 
 /// Results of a load.

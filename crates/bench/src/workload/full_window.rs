@@ -12,22 +12,17 @@ pub(super) async fn run<S: System>(
     workload: Workload,
     record: &mut Record,
 ) -> Result<(), Error> {
-    let mut plan = LoadPlan::full(StopAfter::Time(stage.sizes.span));
-    let mut queues = vec![QUEUE.to_owned()];
-    match workload {
-        Workload::W1 => {
-            (plan.producers, plan.producer_window) = (1, 1);
-            plan.consumers = 1;
-        }
-        Workload::W2Large => plan.body_bytes = limits::LARGE_BODY_BYTES,
-        Workload::W3 => {
-            queues = (0..limits::QUEUES).map(|place| format!("{QUEUE}-{place}")).collect();
-            (plan.producers, plan.consumers) = (limits::QUEUES, limits::QUEUES);
-            (plan.producer_window, plan.consumer_window) =
-                (limits::MANY_QUEUES_WINDOW, limits::MANY_QUEUES_WINDOW);
-        }
-        _ => {}
-    }
+    let span = StopAfter::Time(stage.sizes.span);
+    let plan = match workload {
+        Workload::W1 => LoadPlan::one_send(span),
+        Workload::W2Large => LoadPlan { body_bytes: limits::LARGE_BODY_BYTES, ..LoadPlan::full(span) },
+        Workload::W3 => LoadPlan::many_queues(span),
+        _ => LoadPlan::full(span),
+    };
+    let queues = match workload {
+        Workload::W3 => (0..limits::QUEUES).map(|place| format!("{QUEUE}-{place}")).collect(),
+        _ => vec![QUEUE.to_owned()],
+    };
     record.body_bytes = plan.body_bytes;
     let target = stage.system.connect(None).await?;
     for queue in &queues {

@@ -71,12 +71,14 @@ pub enum Workload {
     /// Four producers with windows of 256, four consumers with windows of 256, one ack per message:
     /// throughput.
     W2,
+    /// 16 queues, each with a producer and a consumer with windows of 64: throughput of all shards.
+    W3,
 }
 
 /// Arguments of `bench`.
 #[derive(Debug, Args)]
 pub struct BenchArgs {
-    /// Workloads to run. Default: both.
+    /// Workloads to run. Default: w1 and w2.
     #[arg(value_enum)]
     pub workloads: Vec<Workload>,
     /// Duration of each workload in seconds.

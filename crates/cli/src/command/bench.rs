@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use phalanx_bench::limits;
 use phalanx_bench::load::check::Violations;
 use phalanx_bench::load::{Load, LoadPlan, LoadResult as Loaded, StopAfter};
 use phalanx_bench::machine::{ResourceMonitor, ResourceUsage};
@@ -89,32 +90,35 @@ async fn measure(
     pids: Option<Vec<u32>>,
 ) -> Result<Figures, Failure> {
     let span = StopAfter::Time(Duration::from_secs(args.seconds));
-    let plan = LoadPlan { body_bytes: args.size as usize, ..LoadPlan::full(span) };
-    let (name, plan) = match workload {
-        Workload::W1 => ("W1", LoadPlan { producers: 1, producer_window: 1, consumers: 1, ..plan }),
+    let (name, queue_count, plan) = match workload {
+        Workload::W1 => ("W1", 1, LoadPlan::one_send(span)),
         Workload::W2 => {
             let (producers, consumers) = (args.producers as usize, args.consumers as usize);
-            let window = args.window as usize;
-            (
-                "W2",
-                LoadPlan { producers, producer_window: window, consumers, consumer_window: window, ..plan },
-            )
+            let (producer_window, consumer_window) = (args.window as usize, args.window as usize);
+            let full = LoadPlan::full(span);
+            ("W2", 1, LoadPlan { producers, producer_window, consumers, consumer_window, ..full })
         }
+        Workload::W3 => ("W3", limits::QUEUES, LoadPlan::many_queues(span)),
     };
+    let plan = LoadPlan { body_bytes: args.size as usize, ..plan };
     output::note(&format!(
         "{name}: {} x {} sends in flight, {} s ...",
         plan.producers, plan.producer_window, args.seconds
     ));
-    let queue = format!("bench-{}", client.random_id());
+    let queues: Vec<String> = (0..queue_count).map(|_| format!("bench-{}", client.random_id())).collect();
     let target = Phalanx::sharing(client.clone());
-    target.create_queue(&queue).await?;
+    for queue in &queues {
+        target.create_queue(queue).await?;
+    }
     let monitor = pids.map(ResourceMonitor::start);
-    let loaded = match Load::start(&target, std::slice::from_ref(&queue), plan.clone()).await {
+    let loaded = match Load::start(&target, &queues, plan.clone()).await {
         Ok(load) => load.finish().await,
         Err(error) => Err(error),
     };
     let usage = monitor.map(|mut watch| watch.finish());
-    target.delete_queue(&queue).await?;
+    for queue in &queues {
+        target.delete_queue(queue).await?;
+    }
     Ok(figures(name, &plan, args, &loaded?, usage))
 }
 
