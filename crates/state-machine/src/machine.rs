@@ -22,6 +22,8 @@ pub mod binding_transfer;
 mod checkpoint;
 mod commands;
 mod interface;
+mod invariants;
+mod loader;
 mod logs;
 mod publish;
 mod queries;

@@ -12,7 +12,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::checkpoint::Loader;
+use super::loader::Loader;
 use super::queue_migration::MigrationState;
 use super::{LoadError, Machine, RowChange, invalid, mark_touched};
 use crate::command::{CommandKind, Restore, RestoreNext};

@@ -1,0 +1,310 @@
+//! Loads a machine from the rows of a checkpoint or of a backup.
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::queue_migration::MigrationState;
+use super::restore::RestoreState;
+use super::{LoadError, Machine, MachineKind, tombstone_hash};
+use crate::ids::QueueUid;
+use crate::limits::TOMBSTONES_MAX;
+use crate::queue::{DeferredFree, QueueLoader};
+use crate::rows::{self, MachineRow, MigrationRow, Table};
+use crate::wall_clock::WallClock;
+
+impl Machine {
+    /// Builds the machine that the rows of a checkpoint describe. Rows must come in key order; the first is
+    /// the machine's own. Garbage rows are skipped and reported by the next [`Self::take_changes`].
+    ///
+    /// # Errors
+    /// If any row is unknown, damaged or contradicts another. The caller compares [`Self::digest`] with its
+    /// manifest: a missing row of some kinds shows only there.
+    pub fn load(kind: MachineKind, rows: impl Iterator<Item = (Bytes, Bytes)>) -> Result<Self, LoadError> {
+        Self::load_within(kind, rows, u64::MAX)
+    }
+
+    /// As [`Self::load`], but keeps at most `resident_bytes_max` of payloads in memory; the others are
+    /// spilled.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub fn load_within(
+        kind: MachineKind,
+        rows: impl Iterator<Item = (Bytes, Bytes)>,
+        resident_bytes_max: u64,
+    ) -> Result<Self, LoadError> {
+        let mut loader = Loader::new(Self::new(kind), resident_bytes_max);
+        for (key, value) in rows {
+            loader.load_row(&key, &value)?;
+        }
+        loader.finish()
+    }
+}
+
+/// A machine that is being loaded.
+pub(super) struct Loader {
+    machine: Machine,
+    queue: Option<(QueueUid, QueueLoader)>,
+    /// A queue that has rows but no queue row: it was dropped, and its rows are yet to be deleted.
+    garbage_uid: Option<QueueUid>,
+    previous_key: Option<Bytes>,
+    resident_budget: u64,
+    /// Of a restore: the queue of which this checkpoint does not have all rows; 0 = none.
+    pub(super) incomplete_uid: QueueUid,
+    /// The loader of that queue and the key of its last row, while later queues are loaded.
+    interrupted: Option<(QueueLoader, Option<Bytes>)>,
+}
+
+impl Loader {
+    /// Loads into an empty machine.
+    pub(super) fn new(machine: Machine, resident_budget: u64) -> Self {
+        Self {
+            machine,
+            queue: None,
+            garbage_uid: None,
+            previous_key: None,
+            resident_budget,
+            incomplete_uid: 0,
+            interrupted: None,
+        }
+    }
+
+    /// Takes a row of a restore. Its queues come one after the other, in any order.
+    pub(super) fn load_restored_row(&mut self, key: &Bytes, value: &Bytes) -> Result<(), LoadError> {
+        let uid = rows::row_uid_of(key).unwrap_or(0);
+        let is_next = self.current_uid() == uid;
+        if is_next && self.previous_key.as_ref().is_some_and(|before| before >= key) {
+            return Err("rows are out of order".into());
+        }
+        if !is_next {
+            // A checkpoint has the queues in the order of their uids, so the incomplete one may come before
+            // others.
+            if self.incomplete_uid != 0 && self.current_uid() == self.incomplete_uid {
+                self.interrupted = self.queue.take().map(|(_, queue)| (queue, self.previous_key.take()));
+            }
+            if self.machine.queue(uid).is_some() {
+                return Err("rows of a queue that was complete".into());
+            }
+            if key.get(9) != Some(&(Table::Queue as u8)) {
+                return Err("rows of a queue without its own".into());
+            }
+        }
+        // A copy: the key must not keep the whole command in memory.
+        self.previous_key = Some(Bytes::copy_from_slice(key));
+        self.load_queue_row(&key[1..], value)
+    }
+
+    /// Whether a row belongs to a queue, and is not left over from a dropped one.
+    fn accepts(&self, key: &[u8]) -> bool {
+        key.get(9) == Some(&(Table::Queue as u8)) || rows::row_uid_of(key) == Some(self.current_uid())
+    }
+
+    /// The queue whose rows are coming; 0 = none.
+    pub(super) fn current_uid(&self) -> QueueUid {
+        self.queue.as_ref().map_or(0, |(uid, _)| *uid)
+    }
+
+    /// Called after the rows of a checkpoint: goes on with the queue that was not complete.
+    pub(super) fn resume(&mut self) -> Result<(), LoadError> {
+        let incomplete_uid = std::mem::take(&mut self.incomplete_uid);
+        if self.current_uid() != incomplete_uid {
+            self.finish_queue()?;
+            let Some((queue, previous_key)) = self.interrupted.take().filter(|_| incomplete_uid != 0) else {
+                return if incomplete_uid == 0 {
+                    Ok(())
+                } else {
+                    Err("a restored queue without its rows".into())
+                };
+            };
+            (self.queue, self.previous_key) = (Some((incomplete_uid, queue)), previous_key);
+        }
+        Ok(())
+    }
+
+    /// Called after the last row of a restore.
+    pub(super) fn finish_restored(&mut self) -> Result<(), LoadError> {
+        self.finish_queue()?;
+        let topics: Vec<QueueUid> = self.machine.topics.keys().copied().collect();
+        topics.into_iter().for_each(|uid| self.machine.recount(uid));
+        Ok(())
+    }
+
+    /// Whether all rows of that queue were loaded.
+    pub(super) fn has_queue(&self, uid: QueueUid) -> bool {
+        self.machine.queue(uid).is_some()
+    }
+
+    /// All queues that were loaded completely.
+    pub(super) fn uids(&self) -> impl Iterator<Item = QueueUid> {
+        self.machine.queue_uids()
+    }
+
+    /// The machine so far.
+    pub(super) fn machine(&mut self) -> &mut Machine {
+        &mut self.machine
+    }
+
+    /// The machine, when all its queues are complete.
+    pub(super) fn into_machine(self) -> Machine {
+        self.machine
+    }
+
+    /// The uids in the keys of its rows, and the memory to free.
+    pub(super) fn into_deferred_frees(self) -> (Vec<QueueUid>, Vec<DeferredFree>) {
+        let mut uids: Vec<QueueUid> = Vec::new();
+        uids.extend(self.queue.map(|(uid, _)| uid));
+        let queues = self.machine.queues.into_iter().chain(self.machine.topics);
+        let deferred = queues.map(|(_, queue)| {
+            uids.push(queue.row_uid());
+            queue.into_deferred_free().0
+        });
+        let deferred = deferred.collect();
+        (uids, deferred)
+    }
+
+    fn load_row(&mut self, key: &Bytes, value: &Bytes) -> Result<(), LoadError> {
+        if self.previous_key.as_ref().is_some_and(|before| before >= key) {
+            return Err("rows are out of order".into());
+        }
+        if self.previous_key.replace(key.clone()).is_none() {
+            return self.load_machine_row(key, value);
+        }
+        match key.first() {
+            Some(&rows::TOMBSTONE) => self.load_tombstone(&key[1..]),
+            Some(&rows::MIGRATION) => self.load_migration(&key[1..], value),
+            Some(&rows::RESTORE) if key.len() == 1 && self.machine.kind != MachineKind::Catalog => {
+                let staging = Machine::new(self.machine.kind);
+                self.machine.restoring = Some(RestoreState::from_row(value, staging)?);
+                Ok(())
+            }
+            Some(&rows::QUEUE) => {
+                match self.machine.restoring.as_mut().and_then(|restoring| restoring.loader_for_row(key)) {
+                    Some(staging) if staging.accepts(key) => staging.load_restored_row(key, value),
+                    _ => self.load_queue_row(&key[1..], value),
+                }
+            }
+            Some(&rows::CATALOG) if self.machine.kind == MachineKind::Catalog => {
+                self.machine.catalog.load_row(key, value)
+            }
+            _ => Err("a row of an unknown table".into()),
+        }
+    }
+
+    fn load_machine_row(&mut self, key: &Bytes, value: &Bytes) -> Result<(), LoadError> {
+        if *key != rows::machine_key() {
+            return Err("the first row is not the machine's".into());
+        }
+        let row =
+            MachineRow::decode(value.clone()).map_err(|cause| LoadError(format!("machine row: {cause}")))?;
+        if row.format == 0 || row.format > rows::FORMAT {
+            return Err(format!("format {} is not known here, at most {}", row.format, rows::FORMAT).into());
+        }
+        if row.group != self.machine.to_row().group {
+            return Err(format!("rows of group {}", row.group).into());
+        }
+        self.machine.now_ms = row.now_ms;
+        self.machine.term = row.term;
+        self.machine.level = row.level;
+        self.machine.wall = WallClock::new(row.wall_offset_ms, row.wall_stepped_ms);
+        self.machine.applied_index = row.applied_index;
+        self.machine.checkpoint_index = row.applied_index;
+        Ok(())
+    }
+
+    fn load_tombstone(&mut self, suffix: &[u8]) -> Result<(), LoadError> {
+        let Ok(uid) = <[u8; 8]>::try_from(suffix) else { return Err("a key of the wrong length".into()) };
+        let uid = QueueUid::from_be_bytes(uid);
+        self.machine.tombstones.insert(uid);
+        self.machine.digest_sum = self.machine.digest_sum.wrapping_add(tombstone_hash(uid));
+        if self.machine.tombstones.len() > TOMBSTONES_MAX {
+            Err("too many tombstones".into())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn load_migration(&mut self, suffix: &[u8], value: &Bytes) -> Result<(), LoadError> {
+        let Ok(uid) = <[u8; 8]>::try_from(suffix) else { return Err("a key of the wrong length".into()) };
+        let uid = QueueUid::from_be_bytes(uid);
+        let row = MigrationRow::decode(value.clone())
+            .map_err(|cause| LoadError(format!("row of a move: {cause}")))?;
+        let migration = MigrationState::from_row(row)?;
+        self.machine.migrations.insert(uid, migration);
+        self.machine.digest_sum = self.machine.digest_sum.wrapping_add(migration.hash(uid));
+        Ok(())
+    }
+
+    fn load_queue_row(&mut self, key: &[u8], value: &Bytes) -> Result<(), LoadError> {
+        if self.machine.kind == MachineKind::Catalog {
+            return Err("a queue's row in the catalog".into());
+        }
+        let Some((uid, rest)) = key.split_at_checked(8) else {
+            return Err("a key of the wrong length".into());
+        };
+        let Some((table, suffix)) = rest.split_first() else {
+            return Err("a key of the wrong length".into());
+        };
+        let uid = <[u8; 8]>::try_from(uid).map_or(0, QueueUid::from_be_bytes);
+        let Some(table) = Table::from_byte(*table) else { return Err("a row of an unknown table".into()) };
+        if self.queue.as_ref().is_some_and(|(current, _)| *current != uid) {
+            self.finish_queue()?;
+        }
+        if let Some((_, queue)) = &mut self.queue {
+            let topic = queue.topic_uid().and_then(|topic| self.machine.topics.get(&topic)).map(Box::as_ref);
+            return queue.load_row(table, suffix, value, &mut self.resident_budget, topic);
+        }
+        if table == Table::Queue {
+            let queue = QueueLoader::new(uid, suffix, value)?;
+            if self.machine.tombstones.contains(&queue.uid()) {
+                return Err(format!("queue {} was dropped and has a row", queue.uid()).into());
+            }
+            self.queue = Some((uid, queue));
+        } else if self.garbage_uid.replace(uid) != Some(uid) {
+            self.machine.pending_changes.garbage.push(rows::queue_row_range(uid));
+        }
+        Ok(())
+    }
+
+    fn finish_queue(&mut self) -> Result<(), LoadError> {
+        let Some((uid, queue)) = self.queue.take() else { return Ok(()) };
+        let named = |LoadError(cause)| LoadError(format!("queue {uid}: {cause}"));
+        let (queue, garbage) = queue.finish().map_err(named)?;
+        let uid = queue.uid();
+        if self.machine.queue(uid).is_some() {
+            return Err(format!("queue {uid} has two places").into());
+        }
+        let same_kind =
+            if queue.topic().is_some() { &mut self.machine.topics } else { &mut self.machine.queues };
+        same_kind.insert(uid, Box::new(queue));
+        self.machine.pending_changes.garbage.extend(garbage);
+        self.join_topic(uid).map_err(|cause| LoadError(format!("queue {uid}: {cause}")))?;
+        self.machine.recount(uid);
+        Ok(())
+    }
+
+    /// Adds a loaded subscription to its topic.
+    fn join_topic(&mut self, uid: QueueUid) -> Result<(), String> {
+        let Some(queue) = self.machine.queues.get_mut(&uid) else { return Ok(()) };
+        let Some(topic) = queue.topic_uid() else { return Ok(()) };
+        let topic = self.machine.topics.get_mut(&topic).ok_or("its topic is not there")?;
+        queue.rejoin(topic)
+    }
+
+    fn finish(mut self) -> Result<Machine, LoadError> {
+        self.finish_queue()?;
+        if self.previous_key.is_none() {
+            return Err("no rows: not even the machine's own".into());
+        }
+        self.machine.restoring.as_mut().map_or(Ok(()), RestoreState::finish_load)?;
+        // Whether something is due in a topic depends on the cursors of all subscriptions, which are known
+        // now.
+        let topics: Vec<QueueUid> = self.machine.topics.keys().copied().collect();
+        topics.into_iter().for_each(|uid| self.machine.recount(uid));
+        if self.machine.kind == MachineKind::Catalog {
+            self.machine.catalog.finish_load()?;
+        }
+        self.machine.recent_digests.clear();
+        self.machine.record_digest();
+        Ok(self.machine)
+    }
+}
