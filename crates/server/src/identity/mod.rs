@@ -7,6 +7,7 @@
 //! before anything that relies on it is answered. The copy is replaced first, so it is never older than the
 //! main file. If both are damaged, the node does not start; it never makes a new identity in their place.
 
+mod plan;
 pub mod store;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,8 @@ pub use phalanx_state_machine::ids::CATALOG;
 use phalanx_state_machine::ids::{Id128, NodeId, RaftGroupId, ReplicaId, replica_slot};
 use phalanx_storage::disk::Disk;
 use prost::Message as _;
+
+pub use plan::{ClusterPlan, PlanGroup, PlanNode};
 
 /// Name of the main file, in the data directory.
 const FILE: &str = "identity";
@@ -106,43 +109,6 @@ pub struct Identity {
     pub slots_above: u64,
 }
 
-/// A cluster: its groups when this disk joined it, and its nodes as last seen.
-#[derive(Clone, Debug, PartialEq)]
-pub struct ClusterPlan {
-    /// Id of the cluster.
-    pub cluster: Id128,
-    /// Its nodes, sorted by id.
-    pub nodes: Vec<PlanNode>,
-    /// Its groups, the catalog first.
-    pub groups: Vec<PlanGroup>,
-    /// The feature level that all its nodes know; 0 means 1.
-    pub level: u32,
-}
-
-/// A node in a plan.
-#[derive(Clone, Debug, PartialEq)]
-pub struct PlanNode {
-    /// Id of the node.
-    pub node: NodeId,
-    /// Id of its disk.
-    pub store_id: Id128,
-    /// Address for clients.
-    pub client_address: String,
-    /// Address for other nodes.
-    pub peer_address: String,
-    /// Failure domain.
-    pub zone: String,
-}
-
-/// A group in a plan.
-#[derive(Clone, Debug, PartialEq)]
-pub struct PlanGroup {
-    /// Id of the group; 0 is the catalog.
-    pub group: RaftGroupId,
-    /// Its replicas, each with its node.
-    pub replicas: Vec<(ReplicaId, NodeId)>,
-}
-
 /// Why the identity file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
@@ -182,70 +148,6 @@ pub enum IdentityError {
         /// Id in the configuration.
         configured: NodeId,
     },
-}
-
-impl ClusterPlan {
-    /// The node's entry in the plan.
-    #[must_use]
-    pub fn node(&self, node: NodeId) -> Option<&PlanNode> {
-        self.nodes.iter().find(|planned| planned.node == node)
-    }
-
-    /// Converts the plan for sending and storing.
-    #[must_use]
-    pub fn to_proto(&self) -> v1::ClusterPlan {
-        v1::ClusterPlan {
-            cluster_id: crate::convert::id_bytes(self.cluster),
-            nodes: self
-                .nodes
-                .iter()
-                .map(|node| v1::PlannedNode {
-                    node: node.node,
-                    store_id: crate::convert::id_bytes(node.store_id),
-                    client_address: node.client_address.clone(),
-                    peer_address: node.peer_address.clone(),
-                    zone: node.zone.clone(),
-                })
-                .collect(),
-            groups: self
-                .groups
-                .iter()
-                .map(|group| v1::PlannedGroup {
-                    group: group.group,
-                    replicas: group
-                        .replicas
-                        .iter()
-                        .map(|&(replica, node)| v1::PlannedReplica { replica, node })
-                        .collect(),
-                })
-                .collect(),
-            level: self.level,
-        }
-    }
-
-    /// The reverse of [`Self::to_proto`]; `None` if an id is malformed.
-    #[must_use]
-    pub fn from_proto(plan: &v1::ClusterPlan) -> Option<Self> {
-        let nodes = plan.nodes.iter().map(|node| {
-            Some(PlanNode {
-                node: node.node,
-                store_id: read_id(&node.store_id)?,
-                client_address: node.client_address.clone(),
-                peer_address: node.peer_address.clone(),
-                zone: node.zone.clone(),
-            })
-        });
-        let groups = plan.groups.iter().map(|group| PlanGroup {
-            group: group.group,
-            replicas: group.replicas.iter().map(|replica| (replica.replica, replica.node)).collect(),
-        });
-        Some(Self {
-            cluster: read_id(&plan.cluster_id)?,
-            nodes: nodes.collect::<Option<Vec<_>>>()?,
-            groups: groups.collect(),
-            level: plan.level,
-        })
-    }
 }
 
 /// Reads a 16-byte id; `None` if it has another length or is all zero.
