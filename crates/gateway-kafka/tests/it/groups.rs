@@ -60,7 +60,9 @@ impl TestMember {
 
     /// Sends heartbeats until it is told to join again, and does.
     async fn follow(&mut self) -> i32 {
+        let end = Instant::now() + PATIENCE;
         while self.heartbeat().await != ErrorCode::RebalanceInProgress {
+            assert!(Instant::now() < end, "no rebalance began");
             sleep(Duration::from_secs(1)).await;
         }
         self.rebalance().await
@@ -132,12 +134,16 @@ async fn gateways_find_each_other_and_another_coordinates_when_one_is_gone() {
         settings.broker_id = id;
         TestGateway::start(&fixture.native, settings, OpenDirectory)
     };
-    let brokers = async |client: &mut TestClient, wanted: (usize, i32)| loop {
-        let metadata = client.call(MetadataRequest::default()).await;
-        if (metadata.brokers.len(), metadata.controller) == wanted {
-            break;
+    let brokers = async |client: &mut TestClient, wanted: (usize, i32)| {
+        let end = Instant::now() + PATIENCE;
+        loop {
+            let metadata = client.call(MetadataRequest::default()).await;
+            if (metadata.brokers.len(), metadata.controller) == wanted {
+                break;
+            }
+            assert!(Instant::now() < end, "{metadata:?}, instead of {wanted:?}");
+            sleep(Duration::from_millis(100)).await;
         }
-        sleep(Duration::from_millis(100)).await;
     };
     let first = start(1);
     // Like any client, this one asks for the coordinator first, which waits until there is one.
