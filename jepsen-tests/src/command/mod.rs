@@ -84,7 +84,7 @@ struct ClusterOptions {
     /// one.
     #[arg(long)]
     other: Option<PathBuf>,
-    /// Directory of the results; made anew.
+    /// Directory of the results. It must not hold an earlier run.
     #[arg(long)]
     out: Option<PathBuf>,
     /// Do not use namespaces, even where they are allowed: links are proxies then.

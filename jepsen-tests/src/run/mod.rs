@@ -79,6 +79,10 @@ pub async fn run(
 
 fn prepare_dir(settings: &Settings) -> Result<(), String> {
     let dir = &settings.dir;
+    // The nodes would start with the messages of that run, which the checkers would take for unexpected ones.
+    if dir.join("seed").exists() {
+        return Err(format!("{} holds an earlier run: remove it, or name another directory", dir.display()));
+    }
     std::fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     write(dir, "seed", &format!("{}\n", settings.seed))?;
     write(dir, "command", &(settings.words.join("\n") + "\n"))

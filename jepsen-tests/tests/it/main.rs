@@ -61,6 +61,17 @@ fn what_cannot_be_run_says_why_and_ends_with_2() {
 }
 
 #[test]
+fn the_results_of_an_earlier_run_are_neither_used_nor_overwritten() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("seed"), "7").unwrap();
+    let (binary, out) = (env!("CARGO_BIN_EXE_jepsen"), dir.path().to_str().unwrap());
+    let output = jepsen(&["run", "--proxies", "--nemesis", "kill", "--binary", binary, "--out", out]);
+    let said = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.code() == Some(2) && said.contains("holds an earlier run"), "{said}");
+    assert_eq!(std::fs::read_to_string(dir.path().join("seed")).unwrap(), "7");
+}
+
+#[test]
 fn all_workloads_and_nemeses_are_listed() {
     let output = jepsen(&["list"]);
     let said = String::from_utf8(output.stdout).unwrap();
