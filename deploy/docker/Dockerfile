@@ -2,15 +2,22 @@
 #
 # Both images may be others: any with Rust 1.95 and a C compiler to build in; any with a glibc that is no older to run in,
 # a shell is not needed:             docker build --build-arg BASE_IMAGE=... -f deploy/docker/Dockerfile -t phalanx .
+#
+# A faster binary, in twice the time:  docker build --build-arg PGO=true -f deploy/docker/Dockerfile -t phalanx .
 ARG BUILD_IMAGE=rust:1.95-slim-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
 
 FROM ${BUILD_IMAGE} AS build
+ARG PGO=false
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
-    cargo build --locked --profile dist -p phalanx-cli \
-    && install -D target/dist/phalanx /image/usr/local/bin/phalanx \
+    case $PGO in \
+      true) binary=target/pgo/phalanx && rustup component add llvm-tools && deploy/pgo/build ;; \
+      false) binary=target/dist/phalanx && cargo build --locked --profile dist -p phalanx-cli ;; \
+      *) echo "PGO must be true or false" >&2 && exit 2 ;; \
+    esac \
+    && install -D "$binary" /image/usr/local/bin/phalanx \
     && install -D -m 0644 deploy/docker/phalanx.toml /image/etc/phalanx/phalanx.toml \
     && install -D -m 0644 LICENSE /image/usr/share/doc/phalanx/LICENSE \
     && install -d -m 0700 /data
