@@ -3,7 +3,7 @@
 # Both images may be others: any with Rust 1.95 and a C compiler to build in; any with a glibc that is no older to run in,
 # a shell is not needed:             docker build --build-arg BASE_IMAGE=... -f deploy/docker/Dockerfile -t phalanx .
 #
-# A faster binary, in twice the time:  docker build --build-arg PGO=true -f deploy/docker/Dockerfile -t phalanx .
+# A faster binary, a longer build:   docker build --build-arg PGO=true -f deploy/docker/Dockerfile -t phalanx .
 ARG BUILD_IMAGE=rust:1.95-slim-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
 
