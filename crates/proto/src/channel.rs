@@ -1,7 +1,7 @@
 //! A channel to one address, through which the generated clients make their calls.
 //!
-//! In production it is tonic's own channel. Anything else that can transport whole calls,
-//! such as a simulated network without sockets, can be used instead.
+//! In production it is tonic's own channel. Anything else that can transport whole calls, such as a simulated
+//! network without sockets, can be used instead.
 
 use std::fmt;
 use std::sync::Arc;

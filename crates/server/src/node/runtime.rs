@@ -1,5 +1,5 @@
-//! The tasks of a node, in the order in which they start: first those that answer before the node is a member,
-//! then the catalog, the listener for clients, and the other groups.
+//! The tasks of a node, in the order in which they start: first those that answer before the node is a
+//! member, then the catalog, the listener for clients, and the other groups.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
