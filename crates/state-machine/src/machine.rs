@@ -25,6 +25,7 @@ mod interface;
 mod invariants;
 mod loader;
 mod logs;
+mod pages;
 mod publish;
 mod queries;
 pub mod queue_migration;
@@ -32,13 +33,14 @@ mod queues;
 mod restore;
 mod transact;
 
-pub use crate::queue::{LogView, OffsetMessage};
+pub use crate::queue::{BodyCheck, LogView, OffsetMessage};
 pub use activity::QueueActivity;
 pub use interface::{
     Changes, Conditions, ConsumerInfo, DelayedPage, Entry, GroupInfo, GroupPage, Holder, LoadError,
     MachineKind, MessagePage, MessageState, OutboxMessage, OutboxPage, PeekQuery, PeekScope, PeekedMessage,
     QueueInfo, QueueNumbers, ReplayTask, RowChange, StateFilter, TransferInfo, TransferRoute,
 };
+pub use pages::StoredPage;
 
 /// The replicated state of one Raft group.
 #[derive(Debug)]
@@ -87,6 +89,8 @@ pub struct Machine {
     unconfirmed: Vec<QueueUid>,
     /// Changed rows and garbage that no queue reports, such as those of dropped queues.
     pending_changes: Changes,
+    /// Pages that the next checkpoint writes again. Not part of the state.
+    rewritten_pages: pages::RewrittenPages,
     resident_bytes: u64,
     /// The queues and topics that have some of these bytes.
     resident: BTreeSet<QueueUid>,
@@ -148,6 +152,7 @@ impl Machine {
             dirty_bytes: 0,
             unconfirmed: Vec::new(),
             pending_changes: Changes::default(),
+            rewritten_pages: BTreeMap::new(),
             resident_bytes: 0,
             resident: BTreeSet::new(),
             digest_sum: 0,

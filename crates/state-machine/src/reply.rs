@@ -330,6 +330,8 @@ pub enum ParkReason {
     TargetDeleted = 3,
     /// It has become a dead letter too often, without anybody deciding about it.
     DeadLetterCycle = 4,
+    /// No replica could read its body.
+    Damaged = 5,
 }
 
 /// Why a command was not carried out.

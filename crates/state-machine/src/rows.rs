@@ -32,7 +32,8 @@ pub use idempotency::{
 };
 pub use logs::{AppendedBatchRow, RecordLogRow, RecordProducerRow, RecordSpan};
 pub use messages::{
-    LeaseItem, LeaseRow, MessageStateRow, OutboxRow, PageMessage, PageRow, PageStateRow, PastDelivery,
+    LeaseItem, LeaseRow, LostBody, MessageStateRow, OutboxRow, PageMessage, PageRow, PageStateRow,
+    PastDelivery,
 };
 pub(crate) use times::shifted;
 
@@ -227,6 +228,13 @@ pub fn numbered_row_key(uid: QueueUid, table: Table, number: u64) -> Bytes {
 #[must_use]
 pub fn page_key(uid: QueueUid, first: Sequence) -> Bytes {
     numbered_row_key(uid, Table::Pages, first)
+}
+
+/// The reverse of [`page_key`]; `None` for any other key.
+#[must_use]
+pub fn parse_page_key(key: &[u8]) -> Option<(QueueUid, Sequence)> {
+    let first = key.get(9..)?.strip_prefix(&[Table::Pages as u8])?;
+    Some((row_uid_of(key)?, Sequence::from_be_bytes(first.try_into().ok()?)))
 }
 
 /// Whether two rows are of one table and of one queue.

@@ -18,7 +18,8 @@ use crate::reply::{Rejection, Reply};
 /// revoked. 5: queues choose the reasons for dead letters, and there are the options of
 /// [`GATEWAY_OPTIONS_LEVEL`](crate::limits::GATEWAY_OPTIONS_LEVEL). 6: transactions take messages by their
 /// sequences. 7: topics have offsets, and checkpoints a value log. 8: a cluster may have a million queues.
-pub const LEVEL: u32 = 8;
+/// 9: a message can outlive a body of which no good copy exists.
+pub const LEVEL: u32 = 9;
 /// From this level on, every entry names the feature level: see
 /// [`Batch::level`](crate::command::Batch::level).
 pub const LEVEL_IN_BATCHES: u32 = 3;

@@ -339,6 +339,17 @@ impl Catalog {
         self.digest
     }
 
+    /// Marks every row as changed.
+    pub(crate) fn mark_all_changed(&mut self) {
+        self.dirty.insert(RowId::Header);
+        self.dirty.extend(self.nodes.keys().copied().map(RowId::Node));
+        self.dirty.extend(self.groups.keys().copied().map(RowId::Group));
+        self.dirty.extend(self.queues.keys().copied().map(RowId::Queue));
+        self.dirty.extend(self.policies.keys().copied().map(RowId::Policy));
+        self.dirty.extend(self.access.keys().copied().map(RowId::Access));
+        self.dirty.extend(self.records.versions().map(RowId::Record));
+    }
+
     /// Adds the rows that changed since the last call, by key.
     pub fn take_changes(&mut self, rows: &mut Vec<RowChange>) {
         self.dirty_bytes = 0;

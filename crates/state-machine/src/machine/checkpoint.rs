@@ -6,10 +6,10 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::restore::RestoreState;
-use super::{Changes, LoadError, Machine, MachineKind, RowChange, queue_mut};
+use super::{Changes, Machine, MachineKind, RowChange, queue_mut};
 use crate::catalog::Catalog;
 use crate::ids::{QueueUid, Sequence};
-use crate::rows::{self, MachineRow, PageRow};
+use crate::rows::{self, MachineRow};
 
 impl Machine {
     /// The rows that changed since the last call. They must become durable as one batch, or the process must
@@ -25,6 +25,7 @@ impl Machine {
             }
             self.recount(uid);
         }
+        self.take_rewritten_pages(&mut changes.rows);
         if self.kind == MachineKind::Catalog {
             self.catalog.take_changes(&mut changes.rows);
         }
@@ -58,7 +59,7 @@ impl Machine {
     #[must_use]
     pub fn dirty_estimate(&self) -> (usize, u64) {
         let (rows, bytes) = self.catalog_state().map_or((0, 0), Catalog::dirty_estimate);
-        let pending = self.pending_changes.rows.len();
+        let pending = self.pending_changes.rows.len() + self.rewritten_pages.len();
         (
             rows + self.dirty_rows + pending,
             bytes + self.dirty_bytes + self.restored_bytes + pending as u64 * 32,
@@ -85,25 +86,14 @@ impl Machine {
         }
     }
 
-    /// Key of the row that holds the payload of a live message; `None` if no durable checkpoint has it. The
-    /// messages of a subscription are in its topic's rows.
-    #[must_use]
-    pub fn page_key_of(&self, uid: QueueUid, sequence: Sequence) -> Option<Bytes> {
-        let queue = self.queue(uid)?;
-        self.topic_of(queue).unwrap_or(queue).page_key_of(sequence)
-    }
-
-    /// The payloads in a row that [`Self::page_key_of`] named, including those of messages that were settled
-    /// since. They share the row's allocation.
-    ///
-    /// # Errors
-    /// If the row is not a page.
-    pub fn payloads_in_page(row: &Bytes) -> Result<BTreeMap<Sequence, Bytes>, LoadError> {
-        let page = PageRow::decode(row.clone()).map_err(|cause| LoadError(format!("page row: {cause}")))?;
-        let messages = page.messages.into_iter();
-        let payloads = messages
-            .filter_map(|message| Some((page.first.checked_add(message.offset.into())?, message.payload)));
-        Ok(payloads.collect())
+    /// Has the next [`Self::take_changes`] return every row of the catalog, for a store that has lost them.
+    /// Returns `false` for a shard, which does not have all its rows in memory.
+    pub fn mark_catalog_changed(&mut self) -> bool {
+        let is_catalog = self.kind == MachineKind::Catalog;
+        if is_catalog {
+            self.catalog.mark_all_changed();
+        }
+        is_catalog
     }
 
     pub(super) fn to_row(&self) -> MachineRow {

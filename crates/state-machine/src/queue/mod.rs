@@ -18,8 +18,6 @@
 //! - A shorter deduplication window also applies to ids that are remembered already, counted from the change.
 //!   A longer one does not.
 
-use bytes::Bytes;
-
 use crate::command::{PutQueue, QueueKind, QueueSettings};
 use crate::effects::Effects;
 use crate::ids::{QueueUid, Sequence, TimestampMs};
@@ -46,6 +44,7 @@ pub(crate) use commands::send::SendPlan;
 pub(crate) use persist::load::QueueLoader;
 pub(crate) use store::bookkeeping::Counts;
 pub(crate) use store::group_state::GroupStateUpdates;
+pub use store::messages::BodyCheck;
 pub(crate) use topic::binding::{check_transfer, into_resident_transfer};
 pub use topic::log_view::{LogView, OffsetMessage};
 pub(crate) use topic::{Routes, parse_conditions};
@@ -251,10 +250,5 @@ impl Queue {
             .into_iter()
             .flatten()
             .min()
-    }
-
-    /// Key of the page row that has a message's payload, if the checkpoint has it.
-    pub(crate) fn page_key_of(&self, sequence: Sequence) -> Option<Bytes> {
-        self.messages.page_of(sequence).map(|first| crate::rows::page_key(self.row_uid(), first))
     }
 }

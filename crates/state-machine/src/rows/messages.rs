@@ -41,6 +41,24 @@ pub struct PageMessage {
     /// Of a topic: the records that the message holds. Most messages have none.
     #[prost(message, optional, boxed, tag = "7")]
     pub span: Option<Box<RecordSpan>>,
+    /// It was settled when its page was written again, and only holds its place. The page's state row says
+    /// so, too.
+    #[prost(bool, tag = "8")]
+    pub is_settled: bool,
+    /// Stands for the payload, if no good copy of that was left.
+    #[prost(message, optional, boxed, tag = "9")]
+    pub lost: Option<Box<LostBody>>,
+}
+
+/// What the digest and the limits of a queue need of a payload that is lost. Stored.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct LostBody {
+    /// Hash of all that never changes in the message.
+    #[prost(fixed64, tag = "1")]
+    pub hash: u64,
+    /// Length of the payload, bytes.
+    #[prost(uint32, tag = "2")]
+    pub bytes: u32,
 }
 
 /// What has changed in a page since it was written. Without this row: nothing. Stored.

@@ -152,7 +152,7 @@ fn send(rng: &mut Rng) -> Send {
 fn settle(rng: &mut Rng) -> Settle {
     let items = (0..rng.below(4))
         .map(|_| SettleItem {
-            action: if rng.chance(90) { rng.below(7) as i32 } else { rng.next() as i32 },
+            action: if rng.chance(90) { rng.below(8) as i32 } else { rng.next() as i32 },
             tokens: ranges(rng),
             up_to: number(rng),
             delay_ms: number(rng),

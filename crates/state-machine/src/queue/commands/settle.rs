@@ -8,8 +8,8 @@ use std::iter::Peekable;
 use crate::command::{LateAck, Settle, SettleAction, SettleItem, TokenRange};
 use crate::ids::{TimestampMs, Token};
 use crate::limits::{
-    GATEWAY_OPTIONS_LEVEL, LEASE_MAX_MS, REJECT_DETAILS_STORED_BYTES_MAX, SETTLE_ITEMS_MAX,
-    SETTLE_OUTCOMES_MAX, SETTLE_RANGES_MAX, SETTLE_STEPS_MAX,
+    GATEWAY_OPTIONS_LEVEL, LEASE_MAX_MS, LOST_BODIES_LEVEL, REJECT_DETAILS_STORED_BYTES_MAX,
+    SETTLE_ITEMS_MAX, SETTLE_OUTCOMES_MAX, SETTLE_RANGES_MAX, SETTLE_STEPS_MAX,
 };
 use crate::queue::store::consumers::ConsumerPhase;
 use crate::queue::store::messages::{Lease, LeaseRun};
@@ -29,7 +29,7 @@ struct Settlement<'a> {
 
 impl Queue {
     pub(crate) fn settle(&mut self, context: &mut ApplyContext<'_>, settle: &Settle) -> Reply {
-        if let Err(rejection) = check_items(settle) {
+        if let Err(rejection) = check_items(settle, context.level >= LOST_BODIES_LEVEL) {
             return Reply::Rejected(rejection);
         }
         let number = self.consumers.number_of(settle.consumer);
@@ -72,7 +72,7 @@ impl Queue {
 
     /// Checks a part of a transaction: whether it can settle all deliveries that it names.
     pub(crate) fn check_settle(&self, settle: &Settle, now_ms: TimestampMs) -> Result<(), Rejection> {
-        check_items(settle)?;
+        check_items(settle, false)?;
         let mut seen = BTreeSet::new();
         let number = self.consumers.number_of(settle.consumer);
         for item in &settle.items {
@@ -231,6 +231,10 @@ impl Queue {
                 self.end_and_defer(token, context.now_ms);
                 SettleResult::Nacked
             }
+            SettleAction::ParkDamaged => {
+                self.end_and_park_damaged(token, context.now_ms);
+                SettleResult::Nacked
+            }
             SettleAction::Extend => {
                 let lease_ms = if item.lease_ms == 0 { given_ms } else { item.lease_ms.min(LEASE_MAX_MS) };
                 let deadline_ms = context.now_ms.saturating_add(lease_ms);
@@ -264,7 +268,7 @@ fn spend_steps(steps: &mut usize, tokens: u64) -> bool {
 }
 
 /// A settle is refused as a whole before it changes anything.
-fn check_items(settle: &Settle) -> Result<(), Rejection> {
+fn check_items(settle: &Settle, may_park_damaged: bool) -> Result<(), Rejection> {
     let invalid = |text: &str| Err(Rejection::Invalid(text.into()));
     if settle.items.len() > SETTLE_ITEMS_MAX {
         return invalid("too many items in one settle");
@@ -273,8 +277,10 @@ fn check_items(settle: &Settle) -> Result<(), Rejection> {
     if ranges > SETTLE_RANGES_MAX {
         return invalid("too many token ranges in one settle");
     }
-    let known = |item: &SettleItem| {
-        SettleAction::try_from(item.action).is_ok_and(|action| action != SettleAction::Unspecified)
+    let known = |item: &SettleItem| match SettleAction::try_from(item.action) {
+        Ok(SettleAction::ParkDamaged) => may_park_damaged,
+        Ok(SettleAction::Unspecified) | Err(_) => false,
+        Ok(_) => true,
     };
     if settle.items.iter().all(known) { Ok(()) } else { invalid("a settle item without a known action") }
 }

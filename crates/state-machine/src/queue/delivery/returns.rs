@@ -48,9 +48,21 @@ impl Queue {
 
     /// Ends a lease and parks its message until a consumer asks for it. The group goes on.
     pub(in crate::queue) fn end_and_defer(&mut self, token: Token, now_ms: TimestampMs) {
-        let end = LeaseEnd { reason: ReturnReason::Nacked, now_ms };
-        if let Some(lease) = self.messages.park_leased(&mut self.consumers, token, end, ParkReason::Deferred)
-        {
+        self.end_and_park(token, LeaseEnd { reason: ReturnReason::Nacked, now_ms }, ParkReason::Deferred);
+    }
+
+    /// Ends a lease whose message never reached its consumer, because nobody has its body. That is no
+    /// attempt. The group goes on.
+    pub(in crate::queue) fn end_and_park_damaged(&mut self, token: Token, now_ms: TimestampMs) {
+        self.end_and_park(
+            token,
+            LeaseEnd { reason: ReturnReason::ConsumerClosed, now_ms },
+            ParkReason::Damaged,
+        );
+    }
+
+    fn end_and_park(&mut self, token: Token, end: LeaseEnd, why: ParkReason) {
+        if let Some(lease) = self.messages.park_leased(&mut self.consumers, token, end, why) {
             self.consumers.record_result(lease.consumer, token, SettleResult::Nacked);
         }
     }

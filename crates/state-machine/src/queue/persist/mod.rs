@@ -3,5 +3,6 @@
 pub mod checkpoint;
 pub mod digest;
 pub mod load;
+mod pages;
 pub mod rows;
 mod shrink;

@@ -14,6 +14,7 @@ mod leases;
 mod limits;
 mod looking;
 mod overflow;
+mod page_rewrites;
 mod priority;
 mod retry;
 mod schedules;

@@ -8,9 +8,9 @@ use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::reply::{LeaveReason, ParkReason, ReturnReason};
 use phalanx_state_machine::rows::{
     ConsumerRow, DuplicateRow, GroupStateRow, IdWindowItem, IdWindowRow, IdWindowValue, InboxRow, LeaseItem,
-    LeaseRow, MachineRow, MarkRow, MatchRow, MessageStateRow, MigrationRow, OutboxRow, PageMessage, PageRow,
-    PageStateRow, PastDelivery, ProducerRow, QueueRow, RestoreRow, RoundRow, ScheduleRow, SendResultRow,
-    SendResultsRow, SettleResultsRow,
+    LeaseRow, LostBody, MachineRow, MarkRow, MatchRow, MessageStateRow, MigrationRow, OutboxRow, PageMessage,
+    PageRow, PageStateRow, PastDelivery, ProducerRow, QueueRow, RestoreRow, RoundRow, ScheduleRow,
+    SendResultRow, SendResultsRow, SettleResultsRow,
 };
 
 use super::catalog_commands::{access, annotations, group, node, policy, record};
@@ -70,6 +70,7 @@ pub fn names() -> Vec<String> {
         "queue-expired",
         "page-deletes",
         "page-priority",
+        "page-rewritten",
         "topic-priority",
         "replaying",
         "catalog-start",
@@ -259,10 +260,15 @@ fn golden_rows_of_messages() {
         payload: bytes(payload),
         group: bytes(group),
         enqueued_ms: 1_700_000_000_000 + u64::from(offset),
-        is_tombstone: false,
-        priority: 0,
-        span: None,
+        ..PageMessage::default()
     };
+    let settled = PageMessage { is_settled: true, ..PageMessage::default() };
+    let lost = Some(Box::new(LostBody { hash: 0x0123_4567_89ab_cdef, bytes: 300 }));
+    let lost = PageMessage { lost, ..message(2, "", "customer-1") };
+    check(
+        "row-page-rewritten",
+        &PageRow { first: 65, messages: vec![settled, lost, message(3, "kept", "")] },
+    );
     check(
         "row-page",
         &PageRow { first: 65, messages: vec![message(0, "first", "customer-1"), message(3, "second", "")] },

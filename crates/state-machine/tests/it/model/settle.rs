@@ -233,6 +233,7 @@ impl Queue {
                 SettleResult::Extended(deadline_ms)
             }
             SettleAction::Unspecified => return Err("checked before".into()),
+            SettleAction::ParkDamaged => return Err("no consumer says that".into()),
         };
         expected.outcomes.push_back((SettleOutcome { token, result }, true));
         Ok(())

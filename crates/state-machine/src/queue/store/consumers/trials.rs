@@ -78,7 +78,10 @@ impl Consumers {
     pub(in crate::queue) fn record_survivor(&mut self, action: SettleAction) {
         let has_survived = match action {
             SettleAction::Ack | SettleAction::Nack | SettleAction::Reject | SettleAction::Defer => true,
-            SettleAction::Unspecified | SettleAction::Extend | SettleAction::Release => false,
+            SettleAction::Unspecified
+            | SettleAction::Extend
+            | SettleAction::Release
+            | SettleAction::ParkDamaged => false,
         };
         self.grow_slow_start(u32::from(has_survived));
     }

@@ -165,6 +165,11 @@ impl MessagesLoader {
                 flags: SlotFlags::new(message.priority, message.is_tombstone, false),
                 ..Slot::default()
             };
+            if let Some(lost) = message.lost {
+                let slot = Slot { base_hash: lost.hash, payload_bytes: lost.bytes, spilled: true, ..slot };
+                self.append(first, sequence, slot, None);
+                continue;
+            }
             let is_resident = u64::from(payload_bytes) <= *resident_left;
             // Its own allocation: it must not pin the whole row.
             let payload =

@@ -1,7 +1,8 @@
 //! Writes the rows of messages and leases that changed since the last checkpoint.
 //!
-//! A message that was settled before its first checkpoint never becomes a row; a page row is written once and
-//! deleted when its last message is settled; what happens in between goes to the page's state row.
+//! A message that was settled before its first checkpoint never becomes a row; a page row is written once
+//! (but see `page_rewrite`) and deleted when its last message is settled; what happens in between goes to the
+//! page's state row.
 
 use bytes::Bytes;
 
@@ -181,7 +182,7 @@ fn write_pages(
                 enqueued_ms: if is_reference { 0 } else { enqueued_ms },
                 is_tombstone: deletes,
                 priority: if is_reference { 0 } else { priority },
-                span: None,
+                ..PageMessage::default()
             });
             left &= !(1 << at);
             chunk.meta.written |= 1 << at;

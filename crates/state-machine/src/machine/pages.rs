@@ -1,0 +1,150 @@
+//! The page rows that hold payloads: finding them, reading them, and writing them again when they are damaged
+//! or mostly settled.
+//!
+//! Each replica does this by itself. Nothing here changes the replicated state or its digest.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::{BodyCheck, LoadError, Machine, RowChange};
+use crate::ids::{QueueUid, Sequence};
+use crate::limits::LOST_BODIES_LEVEL;
+use crate::queue::Queue;
+use crate::reply::Payload;
+use crate::rows::{self, PageRow};
+
+/// The payloads of each page, by its queue and its first sequence.
+pub(super) type RewrittenPages = BTreeMap<(QueueUid, Sequence), BTreeMap<Sequence, Bytes>>;
+
+/// A page row of the durable checkpoint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredPage {
+    /// The queue or topic whose payloads it holds.
+    pub uid: QueueUid,
+    /// The sequence that it begins with.
+    pub first: Sequence,
+    /// The key of the row.
+    pub key: Bytes,
+    /// Its messages that are not settled, in order.
+    pub live: Vec<BodyCheck>,
+}
+
+impl Machine {
+    /// The queue itself, or the topic of a subscription.
+    fn payload_holder(&self, uid: QueueUid) -> Option<&Queue> {
+        let queue = self.queue(uid)?;
+        Some(self.topic_of(queue).unwrap_or(queue))
+    }
+
+    /// Key of the row that holds the payload of a live message; `None` if no durable checkpoint has it. The
+    /// messages of a subscription are in its topic's rows.
+    #[must_use]
+    pub fn page_key_of(&self, uid: QueueUid, sequence: Sequence) -> Option<Bytes> {
+        self.payload_holder(uid)?.page_key_of(sequence)
+    }
+
+    /// The page that [`Self::page_key_of`] names.
+    #[must_use]
+    pub fn page_of(&self, uid: QueueUid, sequence: Sequence) -> Option<StoredPage> {
+        self.payload_holder(uid)?.page_of(sequence)
+    }
+
+    /// The page under a key; `None` for any other row, and for a page that is no longer needed. For a queue
+    /// that was moved or restored, this may look at all queues.
+    #[must_use]
+    pub fn page_at(&self, key: &[u8]) -> Option<StoredPage> {
+        let (row_uid, first) = rows::parse_page_key(key)?;
+        let is_owner = |queue: &&Queue| queue.row_uid() == row_uid;
+        let mut all = self.queues.values().chain(self.topics.values()).map(Box::as_ref);
+        self.queue(row_uid).filter(is_owner).or_else(|| all.find(is_owner))?.page_at(first)
+    }
+
+    /// The payload of a live message, or its length if it is not in memory.
+    #[must_use]
+    pub fn payload_of(&self, uid: QueueUid, sequence: Sequence) -> Option<Payload> {
+        self.payload_holder(uid)?.payload_of(sequence)
+    }
+
+    /// The check for the payload of a live message.
+    #[must_use]
+    pub fn body_check(&self, uid: QueueUid, sequence: Sequence) -> Option<BodyCheck> {
+        self.payload_holder(uid)?.body_check(sequence)
+    }
+
+    /// Namespace and name of a queue or topic.
+    #[must_use]
+    pub fn queue_name(&self, uid: QueueUid) -> Option<(&str, &str)> {
+        self.queue(uid).map(Queue::full_name)
+    }
+
+    /// The payloads in a row that [`Self::page_key_of`] named, including those of messages that were settled
+    /// since it was written, but not those that are lost. They share the row's allocation.
+    ///
+    /// # Errors
+    /// If the row is not a page.
+    pub fn payloads_in_page(row: &Bytes) -> Result<BTreeMap<Sequence, Bytes>, LoadError> {
+        let page = PageRow::decode(row.clone()).map_err(|cause| LoadError(format!("page row: {cause}")))?;
+        let messages = page.messages.into_iter().filter(|one| !one.is_settled && one.lost.is_none());
+        let payloads = messages
+            .filter_map(|message| Some((page.first.checked_add(message.offset.into())?, message.payload)));
+        Ok(payloads.collect())
+    }
+
+    /// Whether a row is a page that names a payload as lost.
+    #[must_use]
+    pub fn has_lost_payloads(key: &[u8], row: &Bytes) -> bool {
+        let names_one = |page: PageRow| page.messages.iter().any(|message| message.lost.is_some());
+        rows::parse_page_key(key).is_some() && PageRow::decode(row.clone()).is_ok_and(names_one)
+    }
+
+    /// Has the next checkpoint write a page again under its key, with these payloads and without those of
+    /// settled messages. The payloads stay in memory until then, so the caller bounds their number and asks
+    /// for a checkpoint, which is not due by this alone.
+    ///
+    /// Returns `false`, and changes nothing, if the page is gone, or the payload of a live message is missing
+    /// or not the right one.
+    pub fn rewrite_page(&mut self, page: &StoredPage, payloads: BTreeMap<Sequence, Bytes>) -> bool {
+        self.queue_rewrite(page, payloads, false)
+    }
+
+    /// As [`Self::rewrite_page`], but payloads that are missing are written as lost. Their messages stay.
+    /// Below [`LOST_BODIES_LEVEL`] none may be missing.
+    pub fn rewrite_page_with_losses(
+        &mut self,
+        page: &StoredPage,
+        payloads: BTreeMap<Sequence, Bytes>,
+    ) -> bool {
+        self.queue_rewrite(page, payloads, self.level >= LOST_BODIES_LEVEL)
+    }
+
+    fn queue_rewrite(
+        &mut self,
+        page: &StoredPage,
+        payloads: BTreeMap<Sequence, Bytes>,
+        may_lose: bool,
+    ) -> bool {
+        let now = self.queue(page.uid).and_then(|queue| queue.page_at(page.first));
+        let is_right = |check: &BodyCheck| {
+            payloads.get(&check.sequence).map_or(may_lose, |payload| check.matches(payload))
+        };
+        if !now.is_some_and(|now| now.live.iter().all(is_right)) {
+            return false;
+        }
+        self.rewritten_pages.insert((page.uid, page.first), payloads);
+        true
+    }
+
+    /// Call it after the queues have given their changes: a message that is left out of a page must be
+    /// settled in the state row of the same checkpoint.
+    pub(super) fn take_rewritten_pages(&mut self, changes: &mut Vec<RowChange>) {
+        for ((uid, first), payloads) in std::mem::take(&mut self.rewritten_pages) {
+            let Some(queue) = self.queue(uid) else { continue };
+            if let Some(page) = queue.rebuild_page(first, &payloads) {
+                let key = rows::page_key(queue.row_uid(), first);
+                changes.push(RowChange { key, value: Some(page.encode_to_vec().into()) });
+            }
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The pages of a queue or topic, for whoever reads them back or writes them again.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::ids::Sequence;
+use crate::machine::StoredPage;
+use crate::queue::{BodyCheck, Queue};
+use crate::reply::Payload;
+use crate::rows::{self, PageRow};
+
+impl Queue {
+    /// Key of the page row that has a message's payload, if the checkpoint has it.
+    pub(crate) fn page_key_of(&self, sequence: Sequence) -> Option<Bytes> {
+        self.messages.page_of(sequence).map(|first| rows::page_key(self.row_uid(), first))
+    }
+
+    /// The durable page that has a message's payload.
+    pub(crate) fn page_of(&self, sequence: Sequence) -> Option<StoredPage> {
+        self.page_at(self.messages.page_of(sequence)?)
+    }
+
+    /// The durable page that begins with `first`. The pages of a subscription have no payloads, and do not
+    /// count.
+    pub(crate) fn page_at(&self, first: Sequence) -> Option<StoredPage> {
+        if self.topic_uid().is_some() {
+            return None;
+        }
+        let sequences = self.messages.page_sequences(first)?;
+        Some(StoredPage {
+            uid: self.uid(),
+            first,
+            key: rows::page_key(self.row_uid(), first),
+            live: sequences.filter_map(|sequence| self.body_check(sequence)).collect(),
+        })
+    }
+
+    pub(crate) fn body_check(&self, sequence: Sequence) -> Option<BodyCheck> {
+        self.messages.body_check(sequence)
+    }
+
+    pub(crate) fn payload_of(&self, sequence: Sequence) -> Option<Payload> {
+        self.messages.get(sequence).map(|slot| self.messages.payload(sequence, &slot))
+    }
+
+    pub(crate) fn rebuild_page(
+        &self,
+        first: Sequence,
+        payloads: &BTreeMap<Sequence, Bytes>,
+    ) -> Option<PageRow> {
+        self.messages.rebuild_page(first, payloads)
+    }
+}
