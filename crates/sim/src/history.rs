@@ -232,6 +232,8 @@ pub enum EventKind {
     Drained,
     /// A process ended by itself; `planted` names the fault that explains it.
     Stopped { node: u64, why: String, planted: Option<&'static str> },
+    /// A process has left a pointer without its value. `is_damaged`: a bit has flipped in that value log.
+    ValueLost { node: u64, place: String, is_damaged: bool },
 }
 
 /// An event with its simulated time.

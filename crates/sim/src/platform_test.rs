@@ -8,6 +8,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 use phalanx_client::{Client, Connector, Message, QueueSettings};
 use phalanx_raft::RaftOptions;
+use phalanx_storage::checkpoint::ValueLogLimits;
 
 use crate::history::Recorder;
 use crate::nemesis::FaultTarget as _;
@@ -55,6 +56,7 @@ pub struct Outcome {
 
 fn setup() -> Setup {
     Setup {
+        value_log: ValueLogLimits { value_bytes_min: 256, file_bytes_max: 16 * 1024 },
         nodes: 3,
         has_spare: false,
         replicas: 3,

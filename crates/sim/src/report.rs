@@ -27,6 +27,8 @@ pub struct Report {
     pub faults: BTreeMap<String, u64>,
     /// What happened to messages, by kind. Empty if the network does not count it.
     pub network: BTreeMap<String, u64>,
+    /// What the value logs have done, by kind.
+    pub value_log: BTreeMap<String, u64>,
     /// Leaders that served, one for each group and term.
     pub leaders: u64,
     /// Processes that ended at the fail point of the run.

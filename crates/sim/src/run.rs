@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use phalanx_raft::RaftOptions;
+use phalanx_storage::checkpoint::ValueLogLimits;
 use phalanx_storage::fail_point::{FailPoint, WriteKind};
 
 use crate::history::{Bounds, Event, EventKind, FanOutEvent, Outcome, Recorder};
@@ -104,6 +105,16 @@ fn setup(seed: u64, nodes: Option<u64>, pace: &Timing) -> Setup {
         budget_bytes: 5 * 1024 * 1024,
         request_bytes: 128 * 1024,
         raft,
+        value_log: value_log_limits(seed),
+    }
+}
+
+/// Most pages of messages are large enough for this value log, and a few checkpoints fill one of its files.
+fn value_log_limits(seed: u64) -> ValueLogLimits {
+    let mut random = Random::new(seed, 31);
+    ValueLogLimits {
+        value_bytes_min: random.within(64..512) as usize,
+        file_bytes_max: random.within(4 * 1024..24 * 1024),
     }
 }
 
@@ -142,6 +153,7 @@ pub fn run(config: RunConfig) -> Report {
     let Run { world, recorder, mut report, .. } = run;
     report.fail_point_hits = world.fail_point_hits();
     report.network = world.event_counts().into_iter().map(|(what, count)| (what.to_owned(), count)).collect();
+    report.value_log = world.value_log_counts();
     report.simulated_ms = world.now().as_millis() as u64;
     let history = recorder.take();
     report.count(&history);

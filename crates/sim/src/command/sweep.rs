@@ -36,6 +36,7 @@ struct Summary {
     wall_s: f64,
     faults: BTreeMap<String, u64>,
     network: BTreeMap<String, u64>,
+    value_log: BTreeMap<String, u64>,
     leaders: u64,
     carried: u64,
     dead_letters: u64,
@@ -139,6 +140,9 @@ fn summarize(reports: &[Report]) -> Summary {
         for (what, count) in &report.network {
             *summary.network.entry(what.clone()).or_default() += count;
         }
+        for (what, count) in &report.value_log {
+            *summary.value_log.entry(what.clone()).or_default() += count;
+        }
         summary.leaders += report.leaders;
         summary.simulated_hours += report.simulated_ms as f64 / 3_600_000.0;
         summary.carried += report.carried;
@@ -174,6 +178,9 @@ fn table(summary: &Summary) -> String {
     }
     for (what, count) in &summary.network {
         row(&format!("  {what}"), count.to_string());
+    }
+    for (what, count) in &summary.value_log {
+        row(what, count.to_string());
     }
     row("leaders that served", summary.leaders.to_string());
     let in_fault = summary.sends_confirmed_in_fault;

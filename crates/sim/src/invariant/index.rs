@@ -171,6 +171,7 @@ impl Index {
             | EventKind::Fault { .. }
             | EventKind::Clock { .. }
             | EventKind::Healed
+            | EventKind::ValueLost { .. }
             | EventKind::Stopped { .. } => {}
         }
     }

@@ -32,6 +32,7 @@ mod schedules;
 pub mod time_of_day;
 mod time_within_term;
 mod unplanned_stops;
+mod value_log;
 
 pub use index::Index;
 
@@ -74,6 +75,7 @@ pub const RULES: &[(&str, Rule)] = &[
     ("machine-time", machine_time::check),
     ("time-within-a-term", time_within_term::check),
     ("time-of-day", time_of_day::check),
+    ("value-before-pointer", value_log::check),
     ("no-unplanned-stop", unplanned_stops::check),
 ];
 

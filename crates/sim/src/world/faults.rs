@@ -9,7 +9,7 @@ use phalanx_storage::wal::find_batches;
 use phalanx_state_machine::command::{NodeState as Life, QueueKind};
 use phalanx_state_machine::limits::OUTBOX_PREFIX;
 
-use super::host::AdminCommand;
+use super::host::{AdminCommand, VALUES};
 use super::{ProcessEnd, World};
 use crate::history::EventKind;
 use crate::nemesis::FaultTarget;
@@ -61,6 +61,23 @@ impl World {
         for other in self.others(node) {
             self.network.mend(&self.sim, &host, &other);
         }
+    }
+
+    /// Flips a bit in a file of the value log, if there is one. Returns where.
+    fn flip_value_bit(&mut self, node: u64, random: &mut Random) -> Option<String> {
+        let disk = &self.nodes[node as usize - 1].disk;
+        let names = disk.list(Path::new(VALUES)).ok().filter(|names| !names.is_empty())?;
+        let path = Path::new(VALUES).join(random.pick(&names));
+        // The gaps between appends hold nothing to damage.
+        let bytes = (0..).zip(disk.contents(&path)?);
+        let written: Vec<u64> = bytes.filter(|(_, byte)| *byte != 0).map(|(offset, _)| offset).collect();
+        if written.is_empty() {
+            return None;
+        }
+        let offset = *random.pick(&written);
+        disk.flip_bit(&path, offset, random.within(0..8) as u8);
+        self.damaged_value_logs.insert(node);
+        Some(format!("{} at {offset}", path.display()))
     }
 
     fn excuse_stop(&mut self, node: u64, why: &'static str) {
@@ -176,7 +193,7 @@ impl FaultTarget for World {
         let mut done = Vec::new();
         if random.chance(30) {
             let (row, bit) = (random.next() as usize, random.next() as usize);
-            machine.engine.flip_bit(row, bit);
+            machine.store.tree().flip_bit(row, bit);
             done.push("a checkpoint row".to_owned());
         }
         let segments = machine.disk.list(Path::new(WAL)).unwrap_or_default();
@@ -198,6 +215,9 @@ impl FaultTarget for World {
             let offset = random.within(0..end);
             machine.disk.flip_bit(&path, offset, random.within(0..8) as u8);
             done.push(format!("{} at {offset}", path.display()));
+        }
+        if random.chance(30) {
+            done.extend(self.flip_value_bit(node, random));
         }
         format!("node {node}: {}", done.join(", "))
     }

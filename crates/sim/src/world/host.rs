@@ -1,6 +1,6 @@
 //! A machine of the simulation: what survives its crashes, and how its process is started.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use phalanx_server::routing::node_state::NodeState;
 use phalanx_server::routing::remote_command::run_on_leader;
 use phalanx_state_machine::command::{Command, CommandKind, MoveQueue, NodeState as Life, SetNode};
 use phalanx_state_machine::ids::Id128;
-use phalanx_storage::checkpoint::{Engine, MemoryEngine};
+use phalanx_storage::checkpoint::{Engine as _, SimStore, ValueLogLimits};
 use phalanx_storage::disk::{Disk, SimDisk};
 use tokio::sync::Notify;
 
@@ -32,6 +32,9 @@ const CHANGE_DEADLINE: Duration = Duration::from_secs(2);
 const SYNC_TIME: Duration = Duration::from_micros(500);
 /// Simulated time that a blocking job takes.
 const JOB_TIME: Duration = Duration::from_millis(1);
+
+/// Where a node keeps its value log.
+pub(super) const VALUES: &str = "/data/checkpoint/values";
 
 /// How the nodes of a cluster are set up.
 #[derive(Clone, Debug)]
@@ -52,6 +55,8 @@ pub struct Setup {
     pub request_bytes: u64,
     /// Intervals and limits of the groups.
     pub raft: RaftOptions,
+    /// Sizes of the value log.
+    pub value_log: ValueLogLimits,
 }
 
 /// What the process on a machine shares with the world outside.
@@ -88,7 +93,7 @@ pub struct SimMachine {
     raft: RaftOptions,
     pub disk: Arc<SimDisk>,
     /// Its checkpoints.
-    pub engine: Arc<MemoryEngine>,
+    pub store: Arc<SimStore>,
     network: Arc<dyn HostNetwork>,
     /// Its wall clock.
     pub wall: WallError,
@@ -130,7 +135,7 @@ impl SimMachine {
             id,
             config,
             raft: setup.raft.clone(),
-            engine: Arc::new(MemoryEngine::on_machine_of(disk.clone())),
+            store: Arc::new(SimStore::new(disk.clone(), Path::new(VALUES), setup.value_log)),
             disk: Arc::new(disk),
             network: network.host_network(&name(id)),
             wall: WallError::default(),
@@ -158,7 +163,11 @@ impl SimMachine {
     /// The power has failed: what was not synced is lost, all or part of it.
     pub fn power_failed(&self) {
         self.disk.power_cut();
-        self.engine.power_cut();
+        // A real engine may flush at any time. Every other process has just done so.
+        if self.process.lock().starts.is_multiple_of(2) {
+            self.store.tree().flush().expect("the power is back");
+        }
+        self.store.tree().power_cut();
         self.ended();
     }
 
@@ -178,7 +187,7 @@ impl SimMachine {
     /// Erases everything that it has stored.
     pub fn erase(&self) {
         self.disk.wipe();
-        self.engine.wipe();
+        self.store.tree().wipe();
     }
 
     /// Gives its process a command.
@@ -187,17 +196,28 @@ impl SimMachine {
         self.ordered.notify_one();
     }
 
+    /// Says why the process does not start, and waits until the simulation ends it.
+    async fn refuse<T>(&self, error: &dyn std::error::Error) -> T {
+        trace::record(&format!("refused {}: {error}", self.name()));
+        self.process.lock().refused = Some(describe(error));
+        std::future::pending().await
+    }
+
     /// Runs the node's process until the simulation ends it.
     pub async fn run(self) -> Result<(), Box<dyn std::error::Error>> {
         trace::record(&format!("start {}", self.name()));
         self.process.lock().starts += 1;
         let (name, telling) = (self.name(), Arc::clone(&self.process));
         let executor: Arc<dyn Executor> = Arc::new(TaskExecutor { job_time: JOB_TIME });
+        let engine = match self.store.open() {
+            Ok(engine) => engine,
+            Err(error) => return self.refuse(&error).await,
+        };
         let platform = Platform {
             clock: Arc::new(SimClock::new(self.wall.clone())),
             entropy: Arc::new(SystemEntropy),
             disk: Arc::clone(&self.disk) as Arc<dyn Disk>,
-            engine: Arc::clone(&self.engine) as Arc<dyn Engine>,
+            engine,
             dialer: Arc::clone(&self.network) as Arc<dyn Dialer>,
             tls: None,
             listen: Arc::clone(&self.network) as Arc<dyn Listen>,
@@ -215,11 +235,7 @@ impl SimMachine {
         };
         let node = match Node::start(self.config.clone(), platform).await {
             Ok(node) => node,
-            Err(error) => {
-                trace::record(&format!("refused {}: {error}", self.name()));
-                self.process.lock().refused = Some(describe(&error));
-                return std::future::pending().await;
-            }
+            Err(error) => return self.refuse(&error).await,
         };
         self.process.lock().node = Some(Arc::downgrade(node.state()));
         loop {

@@ -42,6 +42,26 @@ impl World {
         }
     }
 
+    /// Records a value that the ended process of node `id` has lost. Its peers would refill the replica, so
+    /// clients would notice only if a majority lost one.
+    pub(super) fn inspect_value_log(&self, id: u64) {
+        let lost = self.nodes[id as usize - 1].store.find_lost_value().expect("the power is back");
+        if let Some(place) = lost {
+            let is_damaged = self.damaged_value_logs.contains(&id);
+            self.recorder.add(EventKind::ValueLost { node: id, place, is_damaged });
+        }
+    }
+
+    /// What the value logs of all machines have done, by kind.
+    pub fn value_log_counts(&self) -> BTreeMap<String, u64> {
+        let all = || self.nodes.iter().map(|machine| machine.store.counts());
+        BTreeMap::from([
+            ("value files created".to_owned(), all().map(|counts| counts.files_created).sum()),
+            ("value files removed".to_owned(), all().map(|counts| counts.files_removed).sum()),
+            ("values swept".to_owned(), all().map(|counts| counts.values_swept).sum()),
+        ])
+    }
+
     /// Messages in all queues, waiting or leased, as their leaders see them; `None` while a group has no
     /// leader.
     pub fn depth(&self) -> Option<u64> {

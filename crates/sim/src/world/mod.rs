@@ -11,7 +11,7 @@ mod inspect;
 
 pub use host::{Setup, SimMachine};
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -65,6 +65,8 @@ pub struct World {
     failing_power: BTreeMap<u64, Duration>,
     /// Nodes that may stop by themselves, and why.
     excused_stops: BTreeMap<u64, &'static str>,
+    /// Nodes in whose value log a bit has flipped.
+    damaged_value_logs: BTreeSet<u64>,
     /// Nodes that are kept down.
     is_kept_down: Vec<bool>,
     /// The fail point at which processes end.
@@ -117,6 +119,7 @@ impl World {
             last_samples: BTreeMap::new(),
             failing_power: BTreeMap::new(),
             excused_stops: BTreeMap::new(),
+            damaged_value_logs: BTreeSet::new(),
             fail_point: None,
             restarts: BTreeMap::new(),
             wanted_states: BTreeMap::new(),
@@ -275,6 +278,7 @@ impl World {
             ProcessEnd::Kill => machine.killed(),
             ProcessEnd::PowerCut => machine.power_failed(),
         }
+        self.inspect_value_log(id);
         self.failing_power.remove(&id);
         self.is_up[at] = false;
     }

@@ -36,4 +36,4 @@ pub use replica::ReplicaCheckpoint;
 pub use sled_engine::{SledOptions, open_sled, open_sled_with};
 pub use store_maintenance::{QuarantinedStore, maintain, open_or_quarantine, quarantine};
 pub use stream::RowStream;
-pub use value_log::VALUE_FILE_BYTES;
+pub use value_log::{SimStore, VALUE_FILE_BYTES, ValueLogCounts, ValueLogLimits};

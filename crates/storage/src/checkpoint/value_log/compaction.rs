@@ -4,13 +4,10 @@
 //! values stay in many files, a sweep through the tree appends these again.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
 
 use super::files::{FileUsage, ValueFiles, file_path};
 use super::pointer::ValuePointer;
-use super::reader::ValueReader;
 use super::{ValueLogEngine, WriteState};
 use crate::Error;
 use crate::checkpoint::engine::Engine as _;
@@ -72,17 +69,10 @@ impl ValueLogEngine {
         // Reads that begin from now on find no pointer into them.
         drop(self.reads.write());
         for number in dead {
-            let path = file_path(&self.dir, number);
-            match fs::remove_file(&path) {
-                Err(error) if error.kind() != ErrorKind::NotFound => {
-                    return Err(Error::io("remove", &path, error));
-                }
-                _ => {
-                    let files = &mut self.writes.lock().files;
-                    files.forget(number);
-                    self.log_bytes.store(files.bytes(), Ordering::Relaxed);
-                }
-            }
+            self.disk.remove(&file_path(&self.dir, number))?;
+            let files = &mut self.writes.lock().files;
+            files.forget(number);
+            self.log_bytes.store(files.bytes(), Ordering::Relaxed);
         }
         Ok(true)
     }
@@ -91,7 +81,7 @@ impl ValueLogEngine {
     pub(super) fn sweep_step(&self) -> Result<bool, Error> {
         let Some(file_bytes) = self.file_bytes_max() else { return Ok(false) };
         let mut writes = self.writes.lock();
-        let has_space_for = |bytes| self.tree.reserve().has_space_for(bytes);
+        let has_space_for = |bytes| self.disk.has_space_for(bytes);
         let sweep = writes.sweep.take().or_else(|| Sweep::plan(&writes.files, file_bytes, has_space_for));
         let Some(mut sweep) = sweep else { return Ok(false) };
         if self.move_values(&mut writes, &mut sweep)? {
@@ -106,7 +96,7 @@ impl ValueLogEngine {
     /// Returns `false` at the end of the tree.
     fn move_values(&self, writes: &mut WriteState, sweep: &mut Sweep) -> Result<bool, Error> {
         let pairs = self.tree.scan(&sweep.next_key, keyspace::ALL_KEYS.1, STEP_PAIRS, SCAN_BYTES)?;
-        let (mut reader, mut moved, mut bytes) = (ValueReader::new(&self.dir), Vec::new(), 0);
+        let (mut reader, mut moved, mut bytes) = (self.reader(), Vec::new(), 0);
         for (key, stored) in &pairs {
             if bytes >= STEP_BYTES {
                 break;
@@ -129,7 +119,9 @@ impl ValueLogEngine {
             }
         }
         if !moved.is_empty() {
+            let count = moved.len();
             self.write_locked(writes, moved)?;
+            self.disk.count_swept(count);
         }
         Ok(!pairs.is_empty())
     }

@@ -1,22 +1,16 @@
 //! The files of the value log: appending to the newest, and counting what the tree needs of each.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::disk::{AppendFile, BLOCK_BYTES, ValueDisk};
 use super::pointer::ValuePointer;
 use crate::Error;
-use crate::checkpoint::rewriting_engine::sync_path;
-use crate::checkpoint::space_reserve::SpaceReserve;
-use crate::disk::{DirectWriter, drop_page_cache, sync_failed};
 
 const EXTENSION: &str = ".values";
-/// Each append begins a new block, so that a torn one cannot damage values that are durable.
-const BLOCK_BYTES: u64 = 4096;
 /// The newest file is closed early if none of it is needed and it has this share of a whole one.
 const EARLY_CLOSE_DIVISOR: u64 = 8;
 
@@ -36,13 +30,12 @@ pub(super) struct FileUsage {
 /// The file that is appended to. A process never appends to a file of an earlier one.
 struct ActiveFile {
     number: u64,
-    file: File,
-    direct: DirectWriter,
+    file: Box<dyn AppendFile>,
 }
 
 pub(super) struct ValueFiles {
     dir: PathBuf,
-    reserve: Arc<SpaceReserve>,
+    disk: Arc<dyn ValueDisk>,
     usage: BTreeMap<u64, FileUsage>,
     active: Option<ActiveFile>,
     next_number: u64,
@@ -52,26 +45,16 @@ pub(super) struct ValueFiles {
 
 impl ValueFiles {
     /// Finds the files. None of their values counts as live yet.
-    pub(super) fn list(dir: &Path, reserve: Arc<SpaceReserve>) -> Result<Self, Error> {
-        let failed = |error| Error::io("list", dir, error);
-        let entries = match fs::read_dir(dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            entries => Some(entries.map_err(failed)?),
-        };
+    pub(super) fn list(dir: &Path, disk: Arc<dyn ValueDisk>) -> Result<Self, Error> {
         let mut usage = BTreeMap::new();
-        for entry in entries.into_iter().flatten() {
-            let entry = entry.map_err(failed)?;
-            let name = entry.file_name();
-            if let Some(number) = name.to_str().and_then(|name| name.strip_suffix(EXTENSION)?.parse().ok()) {
-                usage.insert(
-                    number,
-                    FileUsage { bytes: entry.metadata().map_err(failed)?.len(), ..FileUsage::default() },
-                );
+        for (name, bytes) in disk.list(dir)? {
+            if let Some(number) = name.strip_suffix(EXTENSION).and_then(|number| number.parse().ok()) {
+                usage.insert(number, FileUsage { bytes, ..FileUsage::default() });
             }
         }
         let next_number = usage.last_key_value().map_or(1, |(last, _): (&u64, _)| last.saturating_add(1));
         let dir = dir.to_owned();
-        Ok(Self { dir, reserve, usage, active: None, next_number, sync_failure: None })
+        Ok(Self { dir, disk, usage, active: None, next_number, sync_failure: None })
     }
 
     /// Writes values one after the other, durably. They count as live from now on.
@@ -94,35 +77,26 @@ impl ValueFiles {
             Some(active) => active,
             None => self.create()?,
         };
-        let &mut ActiveFile { number, ref file, ref direct } = self.active.insert(active);
-        let path = file_path(&self.dir, number);
+        let &mut ActiveFile { number, ref file } = self.active.insert(active);
         let mut offset = self.usage[&number].bytes.next_multiple_of(BLOCK_BYTES);
-        let bytes: u64 = values.iter().map(|value| value.len() as u64).sum();
-        self.reserve.extend(file, &path, BLOCK_BYTES + bytes)?;
         let parts: Vec<&[u8]> = values.iter().map(|value| &value[..]).collect();
-        direct.write_blocks(file, offset, &parts).map_err(|error| Error::io("write", &path, error))?;
+        file.write(offset, &parts)?;
         let mut pointers = Vec::with_capacity(values.len());
         for value in values {
             let start = value.first_chunk().copied().unwrap_or_default();
             pointers.push(ValuePointer { file: number, offset, bytes: value.len() as u32, start });
             offset += value.len() as u64;
         }
-        file.sync_data().map_err(|error| sync_failed("fdatasync", &path, &error))?;
+        file.sync()?;
         Ok(pointers)
     }
 
     fn create(&mut self) -> Result<ActiveFile, Error> {
-        let (number, path) = (self.next_number, file_path(&self.dir, self.next_number));
-        let created = self.reserve.write(|| {
-            fs::create_dir_all(&self.dir)?;
-            File::create(&path)
-        });
-        let file = created.map_err(|error| Error::io("create", &path, error))?;
-        sync_path(&self.dir)?;
-        sync_path(self.dir.parent().unwrap_or(Path::new(".")))?;
+        let number = self.next_number;
+        let file = self.disk.create(&file_path(&self.dir, number))?;
         self.usage.insert(number, FileUsage::default());
         self.next_number = number.saturating_add(1);
-        Ok(ActiveFile { number, file, direct: DirectWriter::open(&path) })
+        Ok(ActiveFile { number, file })
     }
 
     /// The tree points to this value. The number of a file that is missing is not used again.
@@ -146,10 +120,8 @@ impl ValueFiles {
             let FileUsage { bytes, live_bytes, .. } = self.usage[&active.number];
             bytes >= if live_bytes == 0 { file_bytes / EARLY_CLOSE_DIVISOR } else { file_bytes }
         });
-        // Only a leader with a backlog reads it again. Where it could not be written directly, it is in the
-        // page cache, and would push out what is needed.
-        if let Some(Err(error)) = closed.map(|closed| drop_page_cache(&closed.file)) {
-            tracing::debug!(%error, "a file of the value log stays in the page cache");
+        if let Some(closed) = closed {
+            closed.file.close();
         }
     }
 

@@ -9,9 +9,13 @@
 //! counted from the tree at each start.
 
 mod compaction;
+mod disk;
 mod files;
 mod pointer;
 mod reader;
+mod sim;
+
+pub use sim::{SimStore, ValueLogCounts};
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,6 +26,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use self::compaction::Sweep;
+use self::disk::{RealValueDisk, ValueDisk};
 use self::files::ValueFiles;
 use self::pointer::{ValuePointer, head_of};
 use self::reader::ValueReader;
@@ -30,6 +35,7 @@ use super::rewriting_engine::{OpenStore, RewritingEngine};
 use super::rows::{Batch, batch_bytes};
 use super::store_maintenance::{for_each_pair, quarantine};
 use crate::Error;
+use crate::fail_point::FailPoint;
 
 /// The size at which a node closes a file of the value log, bytes.
 pub const VALUE_FILE_BYTES: u64 = 16 * 1024 * 1024;
@@ -44,9 +50,20 @@ const TREE_HEADROOM_BYTES: u64 = 8 * 1024 * 1024;
 /// `None` deletes.
 type Changes = BTreeMap<Vec<u8>, Option<Bytes>>;
 
+/// The sizes of a value log. The simulation has small ones, so that seconds fill and empty many files.
+#[derive(Clone, Copy, Debug)]
+pub struct ValueLogLimits {
+    /// Smaller values stay in the tree, bytes. At least 8, which a pointer repeats.
+    pub value_bytes_min: usize,
+    /// Caps the size that [`Engine::enable_value_log`] is given, bytes.
+    pub file_bytes_max: u64,
+}
+
 pub(super) struct ValueLogEngine {
-    tree: RewritingEngine,
+    tree: Arc<dyn Engine>,
+    disk: Arc<dyn ValueDisk>,
     dir: PathBuf,
+    limits: ValueLogLimits,
     /// 0 while the value log is not enabled.
     file_bytes_max: AtomicU64,
     /// The size of all files. Metrics read it, and must not wait for a write.
@@ -73,19 +90,37 @@ impl ValueLogEngine {
             tracing::warn!(path = %path.display(), "a value log without its store was set aside");
         }
         let tree = RewritingEngine::open(dir, rewrite_bytes_min, open)?;
-        let (mut files, mut tree_bytes) = (ValueFiles::list(&values, Arc::clone(tree.reserve()))?, 0);
-        for_each_pair(&tree, |key, stored| {
+        let disk = RealValueDisk { reserve: Arc::clone(tree.reserve()) };
+        let limits = ValueLogLimits { value_bytes_min: VALUE_BYTES_MIN, file_bytes_max: u64::MAX };
+        Self::over(Arc::new(tree), Arc::new(disk), values, limits)
+    }
+
+    /// Opens the value log in `dir` that `tree` points into.
+    fn over(
+        tree: Arc<dyn Engine>,
+        disk: Arc<dyn ValueDisk>,
+        dir: PathBuf,
+        limits: ValueLogLimits,
+    ) -> Result<Self, Error> {
+        let (mut files, mut tree_bytes) = (ValueFiles::list(&dir, Arc::clone(&disk))?, 0);
+        for_each_pair(&*tree, |key, stored| {
             tree_bytes += pair_bytes(key, stored);
             ValuePointer::decode(key, stored).into_iter().for_each(|pointer| files.add_live(pointer));
         })?;
         Ok(Self {
             tree,
-            dir: values,
+            disk,
+            dir,
+            limits,
             file_bytes_max: AtomicU64::new(0),
             log_bytes: AtomicU64::new(files.bytes()),
             writes: Mutex::new(WriteState { files, tree_bytes, sweep: None }),
             reads: RwLock::new(()),
         })
+    }
+
+    fn reader(&self) -> ValueReader<'_> {
+        ValueReader::new(&*self.disk, &self.dir)
     }
 
     fn file_bytes_max(&self) -> Option<u64> {
@@ -105,12 +140,13 @@ impl ValueLogEngine {
                 replaced_bytes += pair_bytes(key, &stored);
             }
         }
+        let is_large = |value: &Bytes| self.limits.is_large(value);
         if self.file_bytes_max().is_some() && changes.values().flatten().any(is_large) {
             // Space that the values take is lost if the tree then finds none, and acknowledgements need it.
-            if !self.tree.reserve().has_space_for(TREE_HEADROOM_BYTES + 2 * batch_bytes) {
+            if !self.disk.has_space_for(TREE_HEADROOM_BYTES + 2 * batch_bytes) {
                 return Err(Error::DiskFull { path: self.dir.clone() });
             }
-            append_large(files, &mut changes)?;
+            append_large(files, &mut changes, self.limits)?;
             self.log_bytes.store(files.bytes(), Ordering::Relaxed);
         }
         let added = changes.iter().filter_map(|(key, stored)| Some(pair_bytes(key, stored.as_ref()?)));
@@ -128,14 +164,16 @@ fn pair_bytes(key: &[u8], stored: &[u8]) -> u64 {
     (key.len() + stored.len()) as u64
 }
 
-fn is_large(value: &Bytes) -> bool {
-    (VALUE_BYTES_MIN..=u32::MAX as usize).contains(&value.len())
+impl ValueLogLimits {
+    fn is_large(self, value: &Bytes) -> bool {
+        (self.value_bytes_min..=u32::MAX as usize).contains(&value.len())
+    }
 }
 
 /// Appends the large values to the log, and puts their pointers in their place.
-fn append_large(files: &mut ValueFiles, changes: &mut Changes) -> Result<(), Error> {
+fn append_large(files: &mut ValueFiles, changes: &mut Changes, limits: ValueLogLimits) -> Result<(), Error> {
     let values = changes.iter_mut().filter_map(|(key, value)| Some((key, value.as_mut()?)));
-    let large: Vec<_> = values.filter(|(_, value)| is_large(value)).collect();
+    let large: Vec<_> = values.filter(|(_, value)| limits.is_large(value)).collect();
     let pointers = files.append(&large.iter().map(|(_, value)| &**value).collect::<Vec<_>>())?;
     for ((key, value), pointer) in large.into_iter().zip(pointers) {
         *value = pointer.encode(key);
@@ -154,7 +192,7 @@ impl Engine for ValueLogEngine {
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let _reading = self.reads.read();
-        self.tree.get(key)?.map(|stored| ValueReader::new(&self.dir).resolve(key, stored)).transpose()
+        self.tree.get(key)?.map(|stored| self.reader().resolve(key, stored)).transpose()
     }
 
     fn scan(
@@ -165,7 +203,7 @@ impl Engine for ValueLogEngine {
         bytes_max: usize,
     ) -> Result<Vec<(Vec<u8>, Bytes)>, Error> {
         let _reading = self.reads.read();
-        let (mut reader, mut from) = (ValueReader::new(&self.dir), start.to_vec());
+        let (mut reader, mut from) = (self.reader(), start.to_vec());
         let (mut rows, mut bytes) = (Vec::new(), 0);
         loop {
             let pairs_max = (rows_max - rows.len()).min(SCAN_STEP_PAIRS);
@@ -206,7 +244,7 @@ impl Engine for ValueLogEngine {
     }
 
     fn enable_value_log(&self, file_bytes: u64) {
-        self.file_bytes_max.store(file_bytes, Ordering::Relaxed);
+        self.file_bytes_max.store(file_bytes.min(self.limits.file_bytes_max), Ordering::Relaxed);
     }
 
     fn reserve_space(&self, bytes: u64) -> Result<bool, Error> {
@@ -215,6 +253,10 @@ impl Engine for ValueLogEngine {
 
     fn is_short_of_space(&self) -> bool {
         self.tree.is_short_of_space()
+    }
+
+    fn hit_fail_point(&self, point: FailPoint) -> Result<(), Error> {
+        self.tree.hit_fail_point(point)
     }
 
     fn rewrite_step(&self, live_bytes: u64) -> Result<bool, Error> {

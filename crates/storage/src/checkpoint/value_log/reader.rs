@@ -1,25 +1,25 @@
 //! Reads the values that pointers name.
 
-use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use bytes::Bytes;
 
+use super::disk::{ReadFile, ValueDisk};
 use super::files::file_path;
 use super::pointer::ValuePointer;
 use crate::Error;
 
 /// For one call. It keeps only the last file open: a large store has more files than a process may open.
 pub(super) struct ValueReader<'a> {
+    disk: &'a dyn ValueDisk,
     dir: &'a Path,
-    open: Option<(u64, File)>,
+    open: Option<(u64, Box<dyn ReadFile>)>,
 }
 
 impl<'a> ValueReader<'a> {
-    pub(super) fn new(dir: &'a Path) -> Self {
-        Self { dir, open: None }
+    pub(super) fn new(disk: &'a dyn ValueDisk, dir: &'a Path) -> Self {
+        Self { disk, dir, open: None }
     }
 
     /// The value of a pair of the tree.
@@ -43,10 +43,10 @@ impl<'a> ValueReader<'a> {
     fn read_exact(&mut self, pointer: ValuePointer) -> io::Result<Bytes> {
         let file = match self.open.take() {
             Some((number, file)) if number == pointer.file => file,
-            _ => File::open(file_path(self.dir, pointer.file))?,
+            _ => self.disk.open(&file_path(self.dir, pointer.file))?,
         };
         let mut value = vec![0; pointer.bytes as usize];
-        self.open.insert((pointer.file, file)).1.read_exact_at(&mut value, pointer.offset)?;
+        self.open.insert((pointer.file, file)).1.fill(&mut value, pointer.offset)?;
         Ok(value.into())
     }
 }
