@@ -109,7 +109,7 @@ pub enum OpenError {
         replica: ReplicaId,
     },
     /// The log or the checkpoint store has failed.
-    #[error("storage of group {group}")]
+    #[error("storage of group {group}: {source}")]
     Storage {
         /// The group.
         group: RaftGroupId,

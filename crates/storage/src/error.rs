@@ -13,7 +13,7 @@ use std::sync::Arc;
 #[non_exhaustive]
 pub enum Error {
     /// An operating system call failed. No data is known to be lost; the operator should check the disk.
-    #[error("{operation} {}", path.display())]
+    #[error("{operation} {}: {source}", path.display())]
     Io {
         /// What was tried, as a verb: "open", "write", ...
         operation: &'static str,
@@ -27,6 +27,17 @@ pub enum Error {
     DiskFull {
         /// The file or directory that could not grow.
         path: PathBuf,
+    },
+    /// The process or the system has no free file descriptor. It says nothing about the file; retry later.
+    /// Only an engine that opens its own files returns this: the rest of this crate waits for a descriptor.
+    #[error("{operation} {}: {source}", path.display())]
+    NoDescriptor {
+        /// What was tried, as a verb.
+        operation: &'static str,
+        /// The file or directory.
+        path: PathBuf,
+        /// `EMFILE` or `ENFILE`.
+        source: Arc<io::Error>,
     },
     /// A sync failed: the kernel may have dropped data that it could not write. The process must stop, never
     /// retry.
@@ -136,6 +147,7 @@ impl Error {
             Self::SyncFailed { .. } => true,
             Self::Io { .. }
             | Self::DiskFull { .. }
+            | Self::NoDescriptor { .. }
             | Self::Locked { .. }
             | Self::Quarantined { .. }
             | Self::Corrupt { .. }
@@ -155,6 +167,7 @@ impl Error {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::DiskFull { .. }
+            | Self::NoDescriptor { .. }
             | Self::Overloaded { .. }
             | Self::Locked { .. }
             | Self::StreamBusy { .. } => true,
@@ -172,13 +185,21 @@ impl Error {
         }
     }
 
-    /// Wraps an operating system error; a full disk gets its own variant.
+    /// Wraps an operating system error; a full disk and a lack of descriptors get their own variants.
     pub(crate) fn io(operation: &'static str, path: &Path, source: io::Error) -> Self {
         if is_no_space(&source) {
             return Self::DiskFull { path: path.to_path_buf() };
         }
+        if is_no_descriptor(&source) {
+            return Self::NoDescriptor { operation, path: path.to_path_buf(), source: Arc::new(source) };
+        }
         Self::Io { operation, path: path.to_path_buf(), source: Arc::new(source) }
     }
+}
+
+/// True when the process or the whole system has as many open files as it may.
+pub(crate) fn is_no_descriptor(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
 /// True when the disk is full, or when the owner of the files has used up their quota.

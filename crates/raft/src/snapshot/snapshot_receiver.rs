@@ -25,7 +25,7 @@ pub(crate) enum ReceiveError {
     Machine(String),
     #[error("the rows make another machine than the sender's (digest {got:016x}, not {expected:016x})")]
     Digest { got: u64, expected: u64 },
-    #[error("keep a part of the snapshot")]
+    #[error("keep a part of the snapshot: {0}")]
     Storage(#[from] phalanx_storage::Error),
 }
 

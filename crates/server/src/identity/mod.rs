@@ -113,7 +113,7 @@ pub struct Identity {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// An error of the disk.
-    #[error("identity file in {dir}")]
+    #[error("identity file in {dir}: {source}")]
     Disk {
         /// Data directory.
         dir: PathBuf,

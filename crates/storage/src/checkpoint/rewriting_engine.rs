@@ -18,7 +18,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use crate::Error;
-use crate::disk::{drop_page_cache, sync_failed};
+use crate::disk::{drop_page_cache, open_waiting, sync_failed};
 use crate::keyspace;
 
 use super::engine::Engine;
@@ -77,14 +77,14 @@ fn store_dir(dir: &Path, number: u64) -> PathBuf {
 }
 
 pub(super) fn sync_path(path: &Path) -> Result<(), Error> {
-    let synced = File::open(path).and_then(|file| file.sync_all());
+    let synced = open_waiting(path, File::open).and_then(|file| file.sync_all());
     synced.map_err(|error| sync_failed("fsync", path, &error))
 }
 
 /// Syncs what an earlier process wrote, and drops it from the page cache, so that the engine reads it from
 /// the disk: if a sync of that process had failed, the cache would hold data that the disk does not.
 pub(super) fn sync_and_drop_cache(path: &Path) -> Result<(), Error> {
-    let file = match File::open(path) {
+    let file = match open_waiting(path, File::open) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(Error::io("open", path, error)),
@@ -139,7 +139,7 @@ fn create_store(
 fn mark_complete(dir: &Path, number: u64) -> Result<(), Error> {
     let path = store_dir(dir, number);
     let mark = path.join(COMPLETE);
-    File::create(&mark).map_err(|error| Error::io("create", &mark, error))?;
+    open_waiting(&mark, File::create).map_err(|error| Error::io("create", &mark, error))?;
     sync_path(&mark)?;
     sync_path(&path)
 }

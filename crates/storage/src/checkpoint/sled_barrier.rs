@@ -19,6 +19,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::disk::open_waiting;
+
 static SYNCS: AtomicU64 = AtomicU64::new(0);
 static RENAMES: AtomicU64 = AtomicU64::new(0);
 static FAILURES: AtomicU64 = AtomicU64::new(0);
@@ -81,7 +83,7 @@ pub unsafe extern "C" fn rename(from: *const libc::c_char, to: *const libc::c_ch
 fn sync_snapshot(path: &Path) -> io::Result<()> {
     let is_snapshot = path.file_name().is_some_and(|name| name.as_bytes().starts_with(b"snap."));
     match path.parent() {
-        Some(dir) if is_snapshot => File::open(dir)?.sync_all(),
+        Some(dir) if is_snapshot => open_waiting(dir, File::open)?.sync_all(),
         _ => Ok(()),
     }
 }

@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use bytes::Bytes;
 
 use crate::Error;
+use crate::disk::open_waiting;
 
 use super::engine::{Engine, file_error};
 use super::rewriting_engine::{sync_and_drop_cache, sync_path};
@@ -183,7 +184,7 @@ fn check_rename(dir: &Path) -> Result<(), Error> {
 
 fn refuse_blobs(dir: &Path) -> Result<(), Error> {
     let blobs = dir.join("blobs");
-    match fs::read_dir(&blobs).map(|mut list| list.next().is_some()) {
+    match open_waiting(&blobs, fs::read_dir).map(|mut list| list.next().is_some()) {
         Ok(true) => Err(Error::Corrupt {
             what: blobs.display().to_string(),
             why: "blob files are there, which sled never syncs; this replica must be refilled from its peers"

@@ -11,6 +11,7 @@ use std::path::Path;
 
 use rustix::fs::OFlags;
 
+use super::open_waiting;
 use crate::format::BLOCK_BYTES;
 
 /// Most that is copied to an aligned address and written at a time, bytes.
@@ -27,7 +28,8 @@ pub(crate) struct DirectWriter(Option<File>);
 impl DirectWriter {
     /// `path` must exist.
     pub(crate) fn open(path: &Path) -> Self {
-        let opened = File::options().write(true).custom_flags(OFlags::DIRECT.bits().cast_signed()).open(path);
+        let flags = OFlags::DIRECT.bits().cast_signed();
+        let opened = open_waiting(path, |path| File::options().write(true).custom_flags(flags).open(path));
         let unavailable = |error: &_| tracing::debug!(%error, path = %path.display(), "no direct I/O");
         Self(opened.inspect_err(unavailable).ok())
     }

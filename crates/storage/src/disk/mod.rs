@@ -7,10 +7,12 @@
 //! - a created, renamed or removed name is durable only after `sync_dir` of its directory;
 //! - after a failed sync nothing is known about the bytes it covered, whatever a read says.
 
+mod descriptors;
 mod direct;
 mod real;
 mod sim;
 
+pub(crate) use descriptors::open_waiting;
 pub(crate) use direct::{DirectWriter, alignment_gap};
 pub use real::RealDisk;
 pub(crate) use real::{allocate, drop_page_cache, sync_failed};

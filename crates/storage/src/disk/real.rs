@@ -1,6 +1,6 @@
 //! The operating system's file system: positioned reads and writes, `fdatasync`, `fsync` of directories.
 
-use super::{DirectWriter, Disk, DiskFile, DiskLock, DiskSpace};
+use super::{DirectWriter, Disk, DiskFile, DiskLock, DiskSpace, open_waiting};
 use crate::error::{Error, is_no_space};
 use crate::format::BLOCK_BYTES;
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate, statvfs};
@@ -53,18 +53,15 @@ pub(crate) fn drop_page_cache(file: &File) -> io::Result<()> {
 }
 
 fn sync_directory(dir: &Path) -> Result<(), Error> {
-    let handle = File::open(dir).map_err(|e| Error::io("open directory", dir, e))?;
+    let handle = open_waiting(dir, File::open).map_err(|e| Error::io("open directory", dir, e))?;
     handle.sync_all().map_err(|e| sync_failed("fsync", dir, &e))
 }
 
 impl RealDisk {
     fn open_with(path: &Path, create: bool) -> Result<Arc<dyn DiskFile>, Error> {
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(create)
-            .truncate(create)
-            .open(path)
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create(create).truncate(create);
+        let file = open_waiting(path, |path| options.open(path))
             .map_err(|e| Error::io(if create { "create" } else { "open" }, path, e))?;
         Ok(Arc::new(RealFile { file, direct: DirectWriter::open(path), path: path.to_path_buf() }))
     }
@@ -89,7 +86,7 @@ impl Disk for RealDisk {
     fn list(&self, dir: &Path) -> Result<Vec<String>, Error> {
         let list_error = |e| Error::io("list", dir, e);
         let mut names = Vec::new();
-        for entry in std::fs::read_dir(dir).map_err(list_error)? {
+        for entry in open_waiting(dir, std::fs::read_dir).map_err(list_error)? {
             let entry = entry.map_err(list_error)?;
             if entry.file_type().map_err(list_error)?.is_file() {
                 names.push(entry.file_name().to_string_lossy().into_owned());

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::Error;
 use crate::checkpoint::rewriting_engine::sync_path;
 use crate::checkpoint::space_reserve::SpaceReserve;
-use crate::disk::{DirectWriter, drop_page_cache, sync_failed};
+use crate::disk::{DirectWriter, drop_page_cache, open_waiting, sync_failed};
 
 /// Each append begins a new block, so that a torn one cannot damage values that are durable.
 pub(super) const BLOCK_BYTES: u64 = 4096;
@@ -63,7 +63,7 @@ struct RealAppendFile {
 impl ValueDisk for RealValueDisk {
     fn list(&self, dir: &Path) -> Result<Vec<(String, u64)>, Error> {
         let failed = |error| Error::io("list", dir, error);
-        let entries = match fs::read_dir(dir) {
+        let entries = match open_waiting(dir, fs::read_dir) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries.map_err(failed)?,
         };
@@ -80,7 +80,7 @@ impl ValueDisk for RealValueDisk {
         let dir = path.parent().unwrap_or(Path::new("."));
         let created = self.reserve.write(|| {
             fs::create_dir_all(dir)?;
-            File::create(path)
+            open_waiting(path, File::create)
         });
         let file = created.map_err(|error| Error::io("create", path, error))?;
         sync_path(dir)?;
@@ -94,7 +94,7 @@ impl ValueDisk for RealValueDisk {
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn ReadFile>> {
-        Ok(Box::new(File::open(path)?))
+        Ok(Box::new(open_waiting(path, File::open)?))
     }
 
     fn remove(&self, path: &Path) -> Result<(), Error> {
