@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 
 use super::errors::{ApiError, SERIALIZATION};
+use super::input::shortened;
 use super::{NESTING_MAX, members};
 
 /// Parameters of one request: a batch of ten messages with ten attributes has some 500.
@@ -36,10 +37,12 @@ pub fn decode(parameters: impl IntoIterator<Item = (String, String)>) -> Result<
 }
 
 fn insert(root: &mut BTreeMap<String, Node>, name: &str, text: String) -> Result<(), ApiError> {
-    let contradiction = || SERIALIZATION.with(format!("The parameter {name} contradicts another one."));
-    let mut parts = name.split('.').collect::<Vec<_>>();
+    let refusal = |why: &str| SERIALIZATION.with(format!("The parameter {} {why}.", shortened(name)));
+    let contradiction = || refusal("contradicts another one");
+    // A name may have millions of parts, each of which would take eight times its bytes.
+    let mut parts: Vec<&str> = name.split('.').take(NESTING_MAX + 1).collect();
     let Some(last) = parts.pop().filter(|_| parts.len() < NESTING_MAX) else {
-        return Err(SERIALIZATION.with(format!("The parameter {name} has too many parts.")));
+        return Err(refusal("has too many parts"));
     };
     let mut children = root;
     for part in parts {
