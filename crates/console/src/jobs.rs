@@ -138,7 +138,7 @@ impl Jobs {
             state: JobState::Running,
             started: request.now,
             ended: None,
-            stop: CancellationToken::new(),
+            stop: request.viewer.revoked.child_token(),
         }));
         all.push_front(Arc::clone(&status));
         Ok(status)

@@ -28,7 +28,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use phalanx_gateway::http::{HttpLimits, IncomingConnections, ResponseBody};
+use phalanx_gateway::IncomingClients;
+use phalanx_gateway::http::{HttpLimits, ResponseBody};
 use tokio_util::sync::CancellationToken;
 
 use crate::jobs::Jobs;
@@ -77,7 +78,7 @@ impl Console {
     }
 
     /// Serves browsers until the shutdown.
-    pub async fn serve(self, incoming: IncomingConnections) {
+    pub async fn serve(self, incoming: IncomingClients) {
         let shutdown = self.0.shutdown.clone();
         let service = move |request| {
             let console = self.clone();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use phalanx_client::{Client, Error, Id};
 use ring::digest::{Context, SHA256};
 use serde_json::Value;
+use tokio_util::sync::CancellationToken;
 
 use crate::client_errors::NO_QUEUE;
 use crate::gateway::State;
@@ -50,6 +51,8 @@ pub(crate) struct Call {
     pub(crate) client: Client,
     /// The caller's name in access rules, if it has proved it.
     pub(crate) caller: Option<String>,
+    /// Cancelled when the access key that signed the call is revoked.
+    pub(crate) revoked: CancellationToken,
     /// The caller's account.
     pub(crate) account: String,
     /// Begins the URLs of queues.

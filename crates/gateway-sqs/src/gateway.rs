@@ -8,9 +8,9 @@ use http::header::{CONTENT_TYPE, HOST};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use phalanx_client::Client;
-use phalanx_gateway::Callers;
-use phalanx_gateway::http::{HttpLimits, IncomingConnections, ResponseBody};
+use phalanx_gateway::http::{HttpLimits, ResponseBody};
 use phalanx_gateway::metrics::Metrics;
+use phalanx_gateway::{Callers, IncomingClients};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -75,7 +75,7 @@ impl SqsGateway {
     }
 
     /// Serves connections, and continues the move tasks of nodes that have stopped, until the shutdown.
-    pub async fn serve(self, incoming: IncomingConnections) {
+    pub async fn serve(self, incoming: IncomingClients) {
         let http_limits = HttpLimits {
             connections: limits::CONNECTIONS_MAX,
             body_bytes: limits::BODY_BYTES_MAX,
@@ -121,13 +121,13 @@ impl SqsGateway {
         head: &Parts,
         body: &[u8],
     ) -> Result<Answer, ApiError> {
-        let callers = &self.0.callers;
-        let identity = auth::authenticate(head, body, callers.directory(), SystemTime::now())?;
+        let identity = auth::authenticate(head, body, &self.0.callers, SystemTime::now())?;
         let client = self.0.client_of(identity.name.as_deref());
         let call = Call {
             account: self.account(&identity, head),
             client,
             caller: identity.name,
+            revoked: identity.revoked,
             base_url: self.base_url(&head.headers),
             path: (protocol != Protocol::Json).then(|| head.uri.path().trim_matches('/').to_owned()),
             invocation_id: header_text(&head.headers, INVOCATION_ID).map(str::to_owned),

@@ -1,9 +1,15 @@
-//! Logins, and access checks for what a gateway does in its own name.
+//! Logins and their end, and access checks for what a gateway does in its own name.
+
+use std::net::SocketAddr;
 
 use phalanx_client::{AccessAction, Client};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
-use crate::Callers;
+use crate::{AccessKey, Callers, Peer};
+
+/// What the audit log calls a client that gave no name.
+const ANONYMOUS: &str = "anonymous";
 
 /// What a client shows to log in.
 #[derive(Clone, Copy)]
@@ -20,8 +26,18 @@ pub enum Credentials<'a> {
     Certificate(&'a str),
 }
 
-/// A client that has logged in.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// Where a login comes from, for the audit log.
+#[derive(Clone, Copy, Debug)]
+pub struct LoginOrigin {
+    /// Such as `amqp`.
+    pub protocol: &'static str,
+    /// The other end of the connection, if it has an address.
+    pub address: Option<SocketAddr>,
+}
+
+/// A client that has logged in. Whatever is kept open for it must end when its login has
+/// [ended](Self::ended).
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Caller {
     /// The caller as access rules name it, such as `user:ann`. `None`: the cluster has no access rules.
@@ -30,6 +46,9 @@ pub struct Caller {
     pub user: String,
     /// When the caller's token expires.
     pub expires_at: Option<Instant>,
+    /// Cancelled when the key is revoked, the password is changed, or the caller's entry is deleted. That
+    /// happens before the cluster confirms the change.
+    pub revoked: CancellationToken,
 }
 
 /// Why a client is not logged in.
@@ -57,22 +76,59 @@ pub enum Resource<'a> {
     },
 }
 
+impl LoginOrigin {
+    /// The origin of a request that [`crate::http::serve`] has read.
+    #[must_use]
+    pub fn of_request(protocol: &'static str, extensions: &http::Extensions) -> Self {
+        Self { protocol, address: extensions.get::<Peer>().and_then(|peer| peer.address) }
+    }
+}
+
 impl Caller {
     /// The caller who has proven that access rules call it `name`.
     #[must_use]
     pub fn proven(name: &str, expires_at: Option<Instant>) -> Self {
         // Other prefixes stay, so that the subject of a token cannot pass for the user of that name.
         let user = name.strip_prefix("user:").unwrap_or(name).to_owned();
-        Self { name: Some(name.to_owned()), user, expires_at }
+        Self { name: Some(name.to_owned()), user, expires_at, revoked: CancellationToken::new() }
+    }
+
+    /// The caller who has proven that it has the secret of `key`.
+    #[must_use]
+    pub fn with_key(key: &AccessKey) -> Self {
+        Self { revoked: key.revoked.clone(), ..Self::proven(&key.name, None) }
+    }
+
+    /// Resolves, with the reason, when what proved the caller no longer holds.
+    pub fn ended(&self) -> impl Future<Output = &'static str> + Send + use<> {
+        let (revoked, expires_at) = (self.revoked.clone(), self.expires_at);
+        async move {
+            let expired = async {
+                match expires_at {
+                    Some(time) => tokio::time::sleep_until(time).await,
+                    None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                () = revoked.cancelled() => "credential revoked",
+                () = expired => "credential expired",
+            }
+        }
     }
 }
 
 impl Callers {
-    /// Finds out who calls. Without access rules, any credentials are accepted.
+    /// Finds out who calls. Without access rules, any credentials are accepted. Wrong ones get a line in the
+    /// audit log.
     ///
     /// # Errors
     /// See [`LoginError`].
-    pub async fn log_in(&self, credentials: Credentials<'_>) -> Result<Caller, LoginError> {
+    pub async fn log_in(
+        &self,
+        credentials: Credentials<'_>,
+        origin: LoginOrigin,
+    ) -> Result<Caller, LoginError> {
         match credentials {
             Credentials::Password { user, .. } | Credentials::Certificate(user)
                 if !self.directory().is_proof_required() =>
@@ -82,8 +138,34 @@ impl Callers {
             _ if !self.directory().is_current() => Err(LoginError::Unavailable(
                 "the node has just started and does not know all access rules yet".to_owned(),
             )),
-            Credentials::Password { user, password } => self.directory().log_in(user, password).await,
-            Credentials::Certificate(name) => Ok(Caller::proven(name, None)),
+            Credentials::Password { user, password } => {
+                let login = self.directory().log_in(user, password).await;
+                if matches!(login, Err(LoginError::Refused(_))) {
+                    self.directory().record_failed_login(&format!("user:{user}"), origin);
+                }
+                login
+            }
+            Credentials::Certificate(name) => Ok(self.directory().log_in_by_certificate(name)),
+        }
+    }
+
+    /// Writes a line into the audit log for a login that the gateway has refused by itself. `key_id` is the
+    /// access key that the client named, if it got that far.
+    pub fn record_failed_login(&self, key_id: Option<&str>, origin: LoginOrigin) {
+        let name = key_id.map_or_else(|| ANONYMOUS.to_owned(), |id| format!("key:{id}"));
+        self.directory().record_failed_login(&name, origin);
+    }
+
+    /// Resolves when `is_allowed` is false. It is asked at once, and again after each change of the rules.
+    pub async fn wait_for_denial(&self, is_allowed: impl Fn() -> bool) {
+        if let Some(mut changes) = self.directory().rule_changes() {
+            while is_allowed() {
+                if changes.changed().await.is_err() {
+                    return std::future::pending().await;
+                }
+            }
+        } else {
+            std::future::pending().await
         }
     }
 

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use phalanx_client::{AccessAction, Client};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
-use crate::access::{Caller, LoginError, Resource};
+use crate::access::{Caller, LoginError, LoginOrigin, Resource};
 
 /// Beginning of the queue names and record kinds that only [`Callers::own`] and administrators of the cluster
 /// may use or change.
@@ -15,12 +17,14 @@ pub const RESERVED_PREFIX: &str = "~gateway.";
 const OWN_NAME: &str = "gateway";
 
 /// Proves that a caller is who it says. Protocols use the secret to sign requests, or as a password.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct AccessKey {
     /// The caller, as access rules name it, such as `user:billing`.
     pub name: String,
     /// The secret that belongs to the id of the key.
     pub secret: String,
+    /// Cancelled when the key is revoked, or its owner is deleted.
+    pub revoked: CancellationToken,
 }
 
 impl fmt::Debug for AccessKey {
@@ -43,6 +47,16 @@ pub trait Directory: Send + Sync + 'static {
     /// `user`, or a signed token.
     fn log_in<'a>(&'a self, _user: &'a str, _secret: &'a str) -> BoxFuture<'a, Result<Caller, LoginError>> {
         Box::pin(std::future::ready(Err(LoginError::Refused("there are no passwords".to_owned()))))
+    }
+    /// The caller whom a verified certificate names.
+    fn log_in_by_certificate(&self, name: &str) -> Caller {
+        Caller::proven(name, None)
+    }
+    /// Writes a line into the audit log for a client that did not prove the name it gave.
+    fn record_failed_login(&self, _name: &str, _origin: LoginOrigin) {}
+    /// Changes whenever the answers of [`Self::allows`] may have; `None` if they never do.
+    fn rule_changes(&self) -> Option<watch::Receiver<u64>> {
+        None
     }
     /// Whether the caller `name` may do this. With an `operation`, the audit log records it like a call.
     fn allows(

@@ -1,7 +1,8 @@
 //! What all gateways share. A gateway lets the clients of another system work with Phalanx: it translates a
 //! protocol into calls of `phalanx-client`, in the name of whoever calls.
 //!
-//! - [`Callers`] has a client for each caller, and asks a [`Directory`] who a caller is.
+//! - [`Callers`] has a client for each caller, and asks a [`Directory`] who a caller is. A [`Caller`] tells
+//!   when its login has ended.
 //! - [`accept`] runs a task for each connection, up to a limit.
 //! - [`http`] serves protocols that use HTTP/1.1, within limits.
 //! - [`metrics`] collects what the node shows of its gateways on `/metrics`.
@@ -13,8 +14,10 @@ mod access;
 mod caller;
 pub mod http;
 mod listener;
+mod log_limit;
 pub mod metrics;
 
-pub use access::{Caller, Credentials, LoginError, Resource};
+pub use access::{Caller, Credentials, LoginError, LoginOrigin, Resource};
 pub use caller::{AccessKey, Callers, Directory, OpenDirectory, RESERVED_PREFIX};
 pub use listener::{Accepted, IncomingClients, Peer, Socket, accept};
+pub use log_limit::LogLimit;

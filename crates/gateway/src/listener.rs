@@ -12,6 +12,8 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use crate::LogLimit;
+
 /// Time for open connections to finish after the listener was stopped.
 pub const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// Pause after a connection could not be accepted, for example because no file descriptor was free.
@@ -40,7 +42,7 @@ pub struct Accepted {
     pub peer: Peer,
 }
 
-/// Connections as they arrive, for protocols that need to know their clients.
+/// Connections as they arrive.
 pub type IncomingClients = BoxStream<'static, io::Result<Accepted>>;
 
 /// Runs `serve` for each connection until `shutdown`, and then waits for those that are open. A connection
@@ -54,6 +56,7 @@ pub async fn accept<T, F>(
     F: Future<Output = ()> + Send + 'static,
 {
     let mut connections = JoinSet::new();
+    let refusals = LogLimit::new();
     loop {
         let accepted = tokio::select! {
             () = shutdown.cancelled() => break,
@@ -70,7 +73,10 @@ pub async fn accept<T, F>(
             None => break,
         };
         let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
-            tracing::warn!(connections = connections.len(), "a connection was refused: too many are open");
+            if let Some(silent) = refusals.admit() {
+                let connections = connections.len();
+                tracing::warn!(connections, silent, "a connection was refused: too many are open");
+            }
             continue;
         };
         connections.spawn(serve(socket).map(|()| drop(slot)));

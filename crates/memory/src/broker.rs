@@ -123,6 +123,7 @@ impl MemoryBroker {
             dialer: Arc::new(self.network.clone()),
             tls: None,
             listen: Arc::new(self.network.clone()),
+            descriptors: None,
             access: AccessControl::off(Arc::clone(&executor)),
             executor,
             log_driver: Arc::new(TaskLogDriver { sync_time: Duration::ZERO }),

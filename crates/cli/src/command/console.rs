@@ -3,28 +3,27 @@
 use std::net::SocketAddr;
 
 use phalanx_console::{ConsoleOptions, SignIn};
-use phalanx_server::net::tcp::bound_listener;
 use serde_json::json;
-use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::{CommonArgs, ConsoleArgs, OutputFormat};
 use crate::command::connect;
 use crate::context::ClusterConnection;
-use crate::gateway::RunningGateways;
 use crate::gateway::console::{bind_default, instance};
+use crate::gateway::{Binder, RunningGateways};
 use crate::output::{self, Failure, Outcome, note};
 
 /// Runs `phalanx console`.
 pub async fn run(args: ConsoleArgs, common: &CommonArgs) -> Outcome {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
+    let binder = Binder::of_process()?;
     let bound = match &args.listen {
         Some(address) => {
-            let bound = TcpListener::bind(loopback(address)?).await.and_then(bound_listener);
+            let bound = binder.bind(loopback(address)?).await;
             bound.map_err(|error| Failure::new(format!("--listen {address}: {error}")))?
         }
-        None => bind_default().await?,
+        None => bind_default(&binder).await?,
     };
     let (destination, client) = (ClusterConnection::of(common)?, connect(common).await?);
     let mut options = ConsoleOptions::default();

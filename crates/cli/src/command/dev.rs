@@ -54,6 +54,7 @@ pub fn options(dir: &Path, ports: Ports) -> Result<ClusterOptions, Failure> {
 
 /// Runs `phalanx dev`.
 pub async fn run(args: DevArgs) -> Outcome {
+    let binder = gateway::Binder::of_process()?;
     let data = DataDir::new(args.data.as_deref())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -66,7 +67,7 @@ pub async fn run(args: DevArgs) -> Outcome {
         _ = interrupt.recv() => return Ok(()),
         _ = terminate.recv() => return Ok(()),
     };
-    let (gateways, hints) = gateway::dev::start(&cluster.addresses()).await?;
+    let (gateways, hints) = gateway::dev::start(&binder, &cluster.addresses()).await?;
     introduce(&mut cluster, &args, data.path(), &hints);
     let mut reported = Vec::new();
     loop {

@@ -6,18 +6,16 @@ use phalanx_console::{Console, ConsoleOptions, SignIn};
 use phalanx_gateway::Callers;
 use phalanx_server::RunningNode;
 use phalanx_server::config::{ConsoleSection, NodeConfig};
-use phalanx_server::net::tcp::bound_listener;
 use phalanx_server::net::transport::BoundListener;
-use tokio::net::TcpListener;
 
 use super::directory::NodeDirectory;
-use super::{Listener, RunningGateways};
+use super::{Binder, Listener, RunningGateways};
 use crate::output::Failure;
 
 impl RunningGateways {
     /// Serves the console until the gateways stop.
     pub fn serve_console(&self, options: ConsoleOptions, sign_in: SignIn, bound: BoundListener) {
-        let incoming = Listener::new(bound, options.is_tls).into_connections();
+        let incoming = Listener::new(bound, options.is_tls).clients;
         self.tasks.spawn(Console::new(options, sign_in, self.shutdown.clone()).serve(incoming));
     }
 
@@ -68,11 +66,11 @@ impl RunningGateways {
 }
 
 /// Binds the customary address, or any free port on loopback if that is taken.
-pub async fn bind_default() -> io::Result<BoundListener> {
+pub async fn bind_default(binder: &Binder) -> io::Result<BoundListener> {
     let customary = ConsoleSection::default().listen.unwrap_or_default();
-    match TcpListener::bind(customary).await {
-        Ok(listener) => bound_listener(listener),
-        Err(_) => bound_listener(TcpListener::bind("127.0.0.1:0").await?),
+    match binder.bind(customary).await {
+        Ok(bound) => Ok(bound),
+        Err(_) => binder.bind("127.0.0.1:0").await,
     }
 }
 

@@ -2,9 +2,11 @@
 
 use futures::future::BoxFuture;
 use phalanx_client::AccessAction;
-use phalanx_gateway::{AccessKey, Caller, Directory, LoginError, Resource};
+use phalanx_gateway::{AccessKey, Caller, Directory, LoginError, LoginOrigin, Resource};
+use phalanx_server::auth::audit;
 use phalanx_server::auth::authorize::{Action, Target};
-use phalanx_server::{AccessKeys, GatewayAccess, RunningNode};
+use phalanx_server::{AccessKeys, GatewayAccess, Login, RunningNode};
+use tokio::sync::watch;
 
 pub(super) struct NodeDirectory {
     keys: AccessKeys,
@@ -19,7 +21,7 @@ impl NodeDirectory {
 
 impl Directory for NodeDirectory {
     fn access_key(&self, id: &str) -> Option<AccessKey> {
-        self.keys.find(id).map(|key| AccessKey { name: key.name, secret: key.secret })
+        self.keys.find(id).map(|key| AccessKey { name: key.name, secret: key.secret, revoked: key.revoked })
     }
 
     fn is_proof_required(&self) -> bool {
@@ -33,10 +35,22 @@ impl Directory for NodeDirectory {
     fn log_in<'a>(&'a self, user: &'a str, secret: &'a str) -> BoxFuture<'a, Result<Caller, LoginError>> {
         Box::pin(async move {
             match self.access.log_in(user, secret).await.map_err(LoginError::Unavailable)? {
-                Some(login) => Ok(Caller::proven(&login.name, login.expires_at)),
+                Some(login) => Ok(caller_of(login)),
                 None => Err(LoginError::Refused("the user name or the password is wrong".to_owned())),
             }
         })
+    }
+
+    fn log_in_by_certificate(&self, name: &str) -> Caller {
+        caller_of(self.access.log_in_as(name))
+    }
+
+    fn record_failed_login(&self, name: &str, LoginOrigin { protocol, address }: LoginOrigin) {
+        self.access.record_failed_login(name, audit::LoginOrigin { protocol, address });
+    }
+
+    fn rule_changes(&self) -> Option<watch::Receiver<u64>> {
+        self.keys.is_required().then(|| self.access.rule_changes())
     }
 
     fn allows(
@@ -61,4 +75,10 @@ impl Directory for NodeDirectory {
         };
         self.access.allows(caller, action, &target, operation)
     }
+}
+
+fn caller_of(login: Login) -> Caller {
+    let mut caller = Caller::proven(&login.name, login.expires_at);
+    caller.revoked = login.revoked;
+    caller
 }

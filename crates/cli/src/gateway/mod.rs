@@ -7,15 +7,22 @@ mod directory;
 mod kafka;
 pub mod node;
 
+use std::io;
+use std::sync::Arc;
+
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use phalanx_gateway::http::IncomingConnections;
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::{Accepted, Callers, IncomingClients, Peer};
 use phalanx_gateway_amqp091::{AmqpGateway, Settings as AmqpSettings};
 use phalanx_gateway_sqs::SqsGateway;
+use phalanx_server::net::descriptors::{DescriptorBudget, Share};
+use phalanx_server::net::tcp;
 use phalanx_server::net::transport::BoundListener;
+use tokio::net::ToSocketAddrs;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+use crate::output::Failure;
 
 /// Calls that gateways may make at once, waiting receives included.
 const CALLS_MAX: usize = 16_384;
@@ -35,9 +42,19 @@ impl Listener {
         });
         Self { address: bound.address, is_tls, clients: clients.boxed() }
     }
+}
 
-    fn into_connections(self) -> IncomingConnections {
-        self.clients.map_ok(|accepted| accepted.socket).boxed()
+/// Opens the listeners of a process that is no node, within one budget of file descriptors.
+pub struct Binder(Arc<DescriptorBudget>);
+
+impl Binder {
+    /// Raises the process's limit of open files.
+    pub fn of_process() -> Result<Self, Failure> {
+        DescriptorBudget::of_process(0).map(Self).map_err(|error| Failure::new(error.to_string()))
+    }
+
+    pub async fn bind(&self, address: impl ToSocketAddrs) -> io::Result<BoundListener> {
+        Ok(self.0.guard(tcp::bind(address).await?, Share::Clients))
     }
 }
 
@@ -73,8 +90,7 @@ impl RunningGateways {
         }
         let gateway = AmqpGateway::new(settings, callers, &self.metrics, self.shutdown.clone());
         if let Some(listener) = management {
-            self.tasks
-                .spawn(gateway.clone().serve_management(listener.into_connections(), self.shutdown.clone()));
+            self.tasks.spawn(gateway.clone().serve_management(listener.clients, self.shutdown.clone()));
         }
         // Even without a listener, this ends the gateway's background work at the shutdown.
         self.tasks.spawn(
@@ -82,7 +98,7 @@ impl RunningGateways {
         );
     }
 
-    fn serve_sqs(&self, gateway: SqsGateway, incoming: IncomingConnections) {
+    fn serve_sqs(&self, gateway: SqsGateway, incoming: IncomingClients) {
         self.tasks.spawn(gateway.serve(incoming));
     }
 }

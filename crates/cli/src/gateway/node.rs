@@ -33,7 +33,7 @@ pub async fn start(
         let callers = Callers::new(client(node)?, NodeDirectory::of(node));
         let settings = sqs_settings(node, &section.sqs, has_tls);
         let gateway = SqsGateway::new(settings, callers, &gateways.metrics, gateways.shutdown.clone());
-        gateways.serve_sqs(gateway, Listener::new(bound, has_tls).into_connections());
+        gateways.serve_sqs(gateway, Listener::new(bound, has_tls).clients);
     }
     start_amqp(&gateways, node, &section.amqp, has_tls).await?;
     super::kafka::start(&gateways, node).await?;

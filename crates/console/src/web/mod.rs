@@ -48,7 +48,7 @@ async fn route(console: &Arc<ConsoleState>, request: &Request<Bytes>) -> Respons
         "sign-out" if is_post => return sign_in::sign_out(console, request),
         _ => {}
     }
-    let Some(viewer) = console.sessions.viewer(request.headers()).await else {
+    let Some(viewer) = console.sessions.viewer(request).await else {
         return sign_in::ask(console, page, query, is_post);
     };
     let request = PageRequest::new(console, viewer, page, params, is_post);

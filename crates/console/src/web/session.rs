@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderMap, header};
+use bytes::Bytes;
+use http::{HeaderMap, Request, header};
 use parking_lot::Mutex;
 use phalanx_client::Client;
-use phalanx_gateway::{Callers, Credentials, LoginError};
+use phalanx_gateway::{Caller, Callers, Credentials, LoginError, LoginOrigin};
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
@@ -16,7 +17,7 @@ use crate::ConsoleOptions;
 
 /// Longest life of a session.
 const SESSION_LIFE: Duration = Duration::from_secs(12 * 60 * 60);
-/// Credentials are checked again after this time, so a changed password or a revoked key ends a session.
+/// A token is checked again after this time: the key that signed it may have been removed.
 const RECHECK_AFTER: Duration = Duration::from_secs(60);
 /// Sessions of all people together, and of one. The oldest makes room.
 const SESSIONS_MAX: usize = 1_024;
@@ -43,8 +44,8 @@ struct Session {
     viewer: Arc<Viewer>,
     started_at: Instant,
     expires_at: Instant,
-    /// User and password, and when they were last found right.
-    login: Option<(String, String, Instant)>,
+    /// The token that was signed in with, and when it was last found right.
+    token: Option<(String, Instant)>,
 }
 
 pub struct Sessions {
@@ -60,7 +61,7 @@ impl Sessions {
     pub fn new(sign_in: SignIn, options: &ConsoleOptions) -> Self {
         let (mut everybody, mut key) = (None, None);
         match &sign_in {
-            SignIn::Open(client) => everybody = Some(Viewer::new(None, client.clone())),
+            SignIn::Open(client) => everybody = Some(Viewer::new(Caller::default(), client.clone())),
             SignIn::OneTimeKey(_, announce) => key = Some(new_key(announce)),
             SignIn::Accounts(_) => {}
         }
@@ -73,27 +74,29 @@ impl Sessions {
     }
 
     /// `None`: the browser must sign in.
-    pub async fn viewer(&self, headers: &HeaderMap) -> Option<Arc<Viewer>> {
+    pub async fn viewer(&self, request: &Request<Bytes>) -> Option<Arc<Viewer>> {
         if self.is_open() {
             return self.everybody.clone();
         }
-        let (hash, viewer, login) = {
+        let (hash, viewer, token) = {
             let sessions = self.by_cookie.lock();
-            let (hash, session) = self.cookies(headers).find_map(|hash| sessions.get_key_value(&hash))?;
-            let is_over = session.expires_at <= Instant::now();
-            let login = session.login.clone().filter(|login| login.2.elapsed() >= RECHECK_AFTER);
-            (*hash, Some(Arc::clone(&session.viewer)).filter(|_| !is_over), login)
+            let (hash, session) =
+                self.cookies(request.headers()).find_map(|hash| sessions.get_key_value(&hash))?;
+            let is_over = session.expires_at <= Instant::now() || session.viewer.revoked.is_cancelled();
+            let token = session.token.clone().filter(|(_, checked_at)| checked_at.elapsed() >= RECHECK_AFTER);
+            (*hash, Some(Arc::clone(&session.viewer)).filter(|_| !is_over), token)
         };
         let viewer = viewer?;
-        if let (Some((user, password, _)), SignIn::Accounts(callers)) = (login, &self.sign_in) {
-            let checked = callers.log_in(Credentials::Password { user: &user, password: &password }).await;
+        if let (Some((token, _)), SignIn::Accounts(callers)) = (token, &self.sign_in) {
+            let checked =
+                callers.log_in(Credentials::Password { user: "", password: &token }, origin(request)).await;
             let mut sessions = self.by_cookie.lock();
             // While credentials cannot be checked the session stays: that is when operators need it most.
             if matches!(checked, Err(LoginError::Refused(_))) {
                 sessions.remove(&hash);
                 return None;
             }
-            sessions.get_mut(&hash)?.login = Some((user, password, Instant::now()));
+            sessions.get_mut(&hash)?.token = Some((token, Instant::now()));
         }
         Some(viewer)
     }
@@ -104,17 +107,23 @@ impl Sessions {
         let mut expected = self.key.lock();
         expected.take_if(|expected| *expected == hash(key))?;
         *expected = Some(new_key(announce));
-        Some(self.open(Viewer::new(None, client.clone()), None, None))
+        Some(self.open(Viewer::new(Caller::default(), client.clone()), None, None))
     }
 
     /// Returns the cookie of a new session. `password` may be a token.
-    pub async fn open_with_password(&self, user: &str, password: &str) -> Result<String, LoginError> {
+    pub async fn open_with_password(
+        &self,
+        user: &str,
+        password: &str,
+        request: &Request<Bytes>,
+    ) -> Result<String, LoginError> {
         let SignIn::Accounts(callers) = &self.sign_in else {
             return Err(LoginError::Refused("this console takes no passwords".to_owned()));
         };
-        let caller = callers.log_in(Credentials::Password { user, password }).await?;
-        let viewer = Viewer::new(caller.name.clone(), callers.client_of(&caller));
-        Ok(self.open(viewer, caller.expires_at, Some((user.to_owned(), password.to_owned(), Instant::now()))))
+        let caller = callers.log_in(Credentials::Password { user, password }, origin(request)).await?;
+        let (client, expires_at) = (callers.client_of(&caller), caller.expires_at);
+        let token = expires_at.map(|_| (password.to_owned(), Instant::now()));
+        Ok(self.open(Viewer::new(caller, client), expires_at, token))
     }
 
     /// Returns the cookie that makes the browser forget its own.
@@ -128,12 +137,12 @@ impl Sessions {
         &self,
         viewer: Arc<Viewer>,
         expires_at: Option<Instant>,
-        login: Option<(String, String, Instant)>,
+        token: Option<(String, Instant)>,
     ) -> String {
         let (secret, now) = (new_secret(), Instant::now());
         let expires_at = expires_at.unwrap_or(now + SESSION_LIFE).min(now + SESSION_LIFE);
         let mut sessions = self.by_cookie.lock();
-        sessions.retain(|_, session| session.expires_at > now);
+        sessions.retain(|_, session| session.expires_at > now && !session.viewer.revoked.is_cancelled());
         let is_own = |session: &Session| session.viewer.name == viewer.name;
         let has_many = sessions.values().filter(|session| is_own(session)).count() >= SESSIONS_PER_NAME_MAX;
         if has_many || sessions.len() >= SESSIONS_MAX {
@@ -141,7 +150,7 @@ impl Sessions {
             let oldest = candidates.min_by_key(|(_, session)| session.started_at).map(|(hash, _)| *hash);
             sessions.retain(|hash, _| Some(*hash) != oldest);
         }
-        sessions.insert(hash(&secret), Session { viewer, started_at: now, expires_at, login });
+        sessions.insert(hash(&secret), Session { viewer, started_at: now, expires_at, token });
         // Without a `Path`, the cookie belongs to whatever prefix a proxy has put in front.
         format!("{}={secret}; HttpOnly; SameSite=Lax", self.cookie_name)
     }
@@ -153,6 +162,10 @@ impl Sessions {
         let pairs = lines.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='));
         pairs.filter(|(name, _)| *name == self.cookie_name).map(|(_, secret)| hash(secret))
     }
+}
+
+fn origin(request: &Request<Bytes>) -> LoginOrigin {
+    LoginOrigin::of_request("console", request.extensions())
 }
 
 fn new_key(announce: &KeyAnnouncer) -> SecretHash {

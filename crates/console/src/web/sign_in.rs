@@ -26,14 +26,19 @@ pub async fn sign_in(console: &ConsoleState, request: &Request<Bytes>, params: &
     let cookie = match &sessions.sign_in {
         SignIn::OneTimeKey(..) => match sessions.open_with_key(params.typed("key")) {
             Some(cookie) => Ok(cookie),
-            None if sessions.viewer(request.headers()).await.is_some() => return reply::redirect("overview"),
-            None => Err("This key is wrong, or was used already.".to_owned()),
+            None if sessions.viewer(request).await.is_some() => return reply::redirect("overview"),
+            None => {
+                // This console runs outside of a node, so there is no audit log.
+                tracing::info!("a sign-in to the console was refused: its key is wrong");
+                Err("This key is wrong, or was used already.".to_owned())
+            }
         },
         SignIn::Accounts(_) if request.method() == Method::POST => {
             let secret = Some(params.typed("token")).filter(|token| !token.is_empty());
             let secret = secret.unwrap_or(params.text("password"));
-            let opened =
-                sessions.open_with_password(user.strip_prefix("user:").unwrap_or(user), secret).await;
+            let opened = sessions
+                .open_with_password(user.strip_prefix("user:").unwrap_or(user), secret, request)
+                .await;
             opened.map_err(|(LoginError::Refused(why) | LoginError::Unavailable(why))| sentence(&why))
         }
         SignIn::Accounts(_) => return form(console, next, "", None),
@@ -41,10 +46,7 @@ pub async fn sign_in(console: &ConsoleState, request: &Request<Bytes>, params: &
     };
     match cookie {
         Ok(cookie) => with_cookie(console, request, reply::redirect(&own_address(next)), &cookie),
-        Err(why) => {
-            tracing::info!(user, why, "a sign-in to the console was refused");
-            form(console, next, user, Some(&why))
-        }
+        Err(why) => form(console, next, user, Some(&why)),
     }
 }
 

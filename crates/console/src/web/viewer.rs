@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_client::{Client, QueueStatsReader};
+use phalanx_gateway::Caller;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::error::{PageError, PageResult};
 use crate::cluster::ClusterView;
@@ -21,6 +23,8 @@ const CLUSTER_DEADLINE: Duration = Duration::from_secs(6);
 pub struct Viewer {
     /// As access rules name them; `None` where nobody signs in.
     pub name: Option<String>,
+    /// Cancelled when what they signed in with no longer holds.
+    pub revoked: CancellationToken,
     pub client: Client,
     pub stats: QueueStatsReader,
     pub frame: RecentRead<FrameData>,
@@ -28,9 +32,9 @@ pub struct Viewer {
 }
 
 impl Viewer {
-    pub fn new(name: Option<String>, client: Client) -> Arc<Self> {
+    pub fn new(Caller { name, revoked, .. }: Caller, client: Client) -> Arc<Self> {
         let (frame, cluster) = (RecentRead(Mutex::default()), RecentRead(Mutex::default()));
-        Arc::new(Self { name, client, stats: QueueStatsReader::default(), frame, cluster })
+        Arc::new(Self { name, revoked, client, stats: QueueStatsReader::default(), frame, cluster })
     }
 
     pub async fn cluster(&self) -> PageResult<Arc<ClusterView>> {

@@ -8,13 +8,19 @@ use http::{Method, StatusCode};
 use parking_lot::Mutex;
 use phalanx_console::SignIn;
 use phalanx_gateway::{AccessKey, Caller, Callers, Directory, LoginError};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::visitor::{HOST, SAME_ORIGIN, Visitor};
 
-/// Knows one user, ann, with this password.
-struct OnePassword(Arc<Mutex<&'static str>>);
+/// Knows one user, ann, with the password `first`, and takes one token.
+#[derive(Clone, Default)]
+struct OneUser {
+    password_changed: CancellationToken,
+    signing_key_removed: CancellationToken,
+}
 
-impl Directory for OnePassword {
+impl Directory for OneUser {
     fn access_key(&self, _: &str) -> Option<AccessKey> {
         None
     }
@@ -24,18 +30,26 @@ impl Directory for OnePassword {
     }
 
     fn log_in<'a>(&'a self, user: &'a str, secret: &'a str) -> BoxFuture<'a, Result<Caller, LoginError>> {
-        let is_right = user == "ann" && secret == *self.0.lock();
-        let caller = is_right.then(|| Caller::proven("user:ann", None));
+        let caller = match (user, secret) {
+            ("ann", "first") => {
+                let mut ann = Caller::proven("user:ann", None);
+                ann.revoked = self.password_changed.clone();
+                Some(ann)
+            }
+            (_, "signed") if !self.signing_key_removed.is_cancelled() => {
+                Some(Caller::proven("token:job", Some(Instant::now() + Duration::from_secs(3_600))))
+            }
+            _ => None,
+        };
         Box::pin(std::future::ready(caller.ok_or(LoginError::Refused("the password is wrong".to_owned()))))
     }
 }
 
 const ANN: [(&str, &str); 2] = [("user", " user:ann "), ("password", "first")];
 
-async fn with_ann() -> (Visitor, Arc<Mutex<&'static str>>) {
-    let password = Arc::new(Mutex::new("first"));
-    let directory = OnePassword(Arc::clone(&password));
-    (Visitor::with(|client| SignIn::Accounts(Callers::new(client, directory))).await, password)
+async fn with_ann() -> (Visitor, OneUser) {
+    let directory = OneUser::default();
+    (Visitor::with(|client| SignIn::Accounts(Callers::new(client, directory.clone()))).await, directory)
 }
 
 #[tokio::test]
@@ -91,12 +105,22 @@ async fn the_cookie_is_hidden_from_scripts_and_is_worth_nothing_after_signing_ou
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_ends_when_its_password_is_changed() {
-    let (visitor, password) = with_ann().await;
+async fn a_session_ends_as_soon_as_its_password_is_changed() {
+    let (visitor, directory) = with_ann().await;
     visitor.post("sign-in", &ANN).await;
     tokio::time::sleep(Duration::from_secs(61)).await;
     assert_eq!(visitor.get("jobs").await.status, StatusCode::OK);
-    *password.lock() = "second";
+    directory.password_changed.cancel();
+    assert_eq!(visitor.get("jobs").await.status, StatusCode::UNAUTHORIZED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_ends_within_a_minute_when_its_token_is_no_longer_taken() {
+    let (visitor, directory) = with_ann().await;
+    visitor.post("sign-in", &[("token", "signed")]).await;
+    tokio::time::sleep(Duration::from_secs(61)).await;
+    assert_eq!(visitor.get("jobs").await.status, StatusCode::OK);
+    directory.signing_key_removed.cancel();
     tokio::time::sleep(Duration::from_secs(61)).await;
     assert_eq!(visitor.get("jobs").await.status, StatusCode::UNAUTHORIZED);
 }

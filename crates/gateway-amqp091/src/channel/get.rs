@@ -71,7 +71,7 @@ impl Channel {
         }
         let queue: Arc<str> = self.queue_name(method.queue)?.into();
         self.flush().await?;
-        if self.connection.output.is_closed() {
+        if self.connection.output.is_closed() || self.connection.output.is_revoked() {
             return Ok(());
         }
         let session = &self.connection.session;
@@ -82,6 +82,10 @@ impl Channel {
             self.send(BasicGetEmpty::default());
             return Ok(());
         };
+        // The receive may have waited for a leader.
+        if self.connection.output.is_revoked() {
+            return Ok(());
+        }
         let AmqpMessage { exchange, routing_key, properties, body } =
             to_amqp(delivery.take_message(), &delivery, &queue, status.is_quorum);
         let delivery_tag = self.next_delivery_tag();

@@ -113,7 +113,7 @@ impl Dispatcher {
     }
 
     async fn connection_method(&self, method: Method) -> Result<(), ReplyError> {
-        let Connection { gateway, caller, output, .. } = &*self.connection;
+        let Connection { gateway, caller, entry, output, .. } = &*self.connection;
         let Method::ConnectionUpdateSecret(update) = method else {
             return Err(ReplyError::new(
                 ReplyCode::CommandInvalid,
@@ -121,7 +121,9 @@ impl Dispatcher {
             ));
         };
         let current = caller.borrow().clone();
-        caller.send_replace(login::renew(&gateway.callers, &current, &update.new_secret).await?);
+        let renewed = login::renew(&gateway.callers, &entry.peer, &current, &update.new_secret).await?;
+        output.deliver_until(&renewed.revoked);
+        caller.send_replace(renewed);
         output.send(0, ConnectionUpdateSecretOk {});
         Ok(())
     }

@@ -81,7 +81,7 @@ pub(super) async fn open(
         failure: Default::default(),
     });
     let publisher = Publisher::new(session.client().clone(), caller.name.as_deref().unwrap_or_default());
-    let output = Output::new(tuned.frame_max as usize, &gateway.delivery_memory);
+    let output = Output::new(tuned.frame_max as usize, &gateway.delivery_memory, &caller.revoked);
     Ok(Arc::new(Connection {
         gateway,
         session,

@@ -1,6 +1,6 @@
 //! The mechanisms PLAIN, AMQPLAIN and EXTERNAL.
 
-use phalanx_gateway::{Caller, Callers, Credentials, LoginError, Peer};
+use phalanx_gateway::{Caller, Callers, Credentials, LoginError, LoginOrigin, Peer};
 
 use crate::codec::FieldTable;
 use crate::codec::method::ConnectionStartOk;
@@ -34,25 +34,28 @@ pub(super) async fn log_in(
         ReplyError::new(ReplyCode::AccessRefused, text)
     };
     let Some(credentials) = credentials else {
+        callers.record_failed_login(None, origin(peer));
         return Err(refused(&format!(
             "The response is malformed, or the mechanism is none of {}.",
             mechanisms(peer)
         )));
     };
-    callers.log_in(credentials).await.map_err(|error| match error {
-        LoginError::Refused(reason) => {
-            tracing::info!(peer = ?peer.address, reason, "a login over AMQP was refused");
-            refused("For details see the broker logfile.")
-        }
+    callers.log_in(credentials, origin(peer)).await.map_err(|error| match error {
+        LoginError::Refused(_) => refused("For details see the broker logfile."),
         // Clients give up after a refusal, but try again after this.
         LoginError::Unavailable(reason) => ReplyError::new(ReplyCode::ConnectionForced, reason),
     })
 }
 
 /// Checks the secret of `connection.update-secret`, which must prove the same caller.
-pub(super) async fn renew(callers: &Callers, caller: &Caller, secret: &[u8]) -> Result<Caller, ReplyError> {
+pub(super) async fn renew(
+    callers: &Callers,
+    peer: &Peer,
+    caller: &Caller,
+    secret: &[u8],
+) -> Result<Caller, ReplyError> {
     let password = &String::from_utf8_lossy(secret);
-    match callers.log_in(Credentials::Password { user: &caller.user, password }).await {
+    match callers.log_in(Credentials::Password { user: &caller.user, password }, origin(peer)).await {
         Ok(renewed) if renewed.name == caller.name => Ok(renewed),
         Err(LoginError::Unavailable(reason)) => Err(ReplyError::new(ReplyCode::ConnectionForced, reason)),
         _ => Err(ReplyError::new(
@@ -60,6 +63,10 @@ pub(super) async fn renew(callers: &Callers, caller: &Caller, secret: &[u8]) -> 
             "New secret was refused: it is not valid, or names another user",
         )),
     }
+}
+
+fn origin(peer: &Peer) -> LoginOrigin {
+    LoginOrigin { protocol: "amqp", address: peer.address }
 }
 
 /// RFC 4616. The identity to act as, which some clients put first, is ignored as by RabbitMQ.

@@ -22,7 +22,7 @@ use bytes::BytesMut;
 use futures::FutureExt as _;
 use futures::future::FusedFuture as _;
 use phalanx_gateway::metrics::GaugeGuard;
-use phalanx_gateway::{Accepted, Caller};
+use phalanx_gateway::{Accepted, Caller, LogLimit};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -49,7 +49,7 @@ pub(crate) struct Connection {
     pub(crate) entry: Arc<ConnectionEntry>,
     pub(crate) publisher: Publisher,
     pub(crate) output: Output,
-    /// Changes when the client renews its token.
+    /// Changes when the client renews its secret.
     caller: watch::Sender<Caller>,
 }
 
@@ -87,7 +87,10 @@ pub(crate) async fn serve(gateway: Arc<GatewayState>, mut accepted: Accepted) {
         ConnectionEnd::Failed(_, _) if gateway.shutdown.is_cancelled() => {}
         ConnectionEnd::Failed(error, _) => {
             gateway.metrics.count_error(error);
-            tracing::info!(?peer, error = error.to_string(), "an AMQP connection was closed");
+            static LOG_LIMIT: LogLimit = LogLimit::new();
+            if let Some(silent) = LOG_LIMIT.admit() {
+                tracing::info!(?peer, error = error.to_string(), silent, "an AMQP connection was closed");
+            }
         }
     }
     let close = async {
@@ -143,8 +146,11 @@ impl Connection {
         let mut dispatcher = Dispatcher::new(Arc::clone(&self));
         let serve = async {
             let end = tokio::select! {
-                Err(end) = dispatcher.read(input) => end,
+                // Nothing more is read of a client whose login has ended.
+                biased;
+                reason = self.login_ended() => ReplyError::new(ReplyCode::ConnectionForced, reason).into(),
                 end = self.interruption() => end,
+                Err(end) = dispatcher.read(input) => end,
             };
             Box::pin(self.finish(dispatcher, &end)).await;
             end
@@ -168,7 +174,6 @@ impl Connection {
             }
             (error, method) = self.entry.failure.wait() => ConnectionEnd::Failed(error.clone(), *method),
             _ = self.session.lost() => forced("the vhost was deleted, or the exclusive queues were lost"),
-            () = self.token_expired() => forced("credential expired"),
             // A client that has closed its socket may have left publishes in it, which are still read.
             () = self.output.closed().then(|()| tokio::time::sleep(CLOSE_TIMEOUT)) => {
                 ConnectionEnd::Lost("the socket cannot be written to".to_owned())
@@ -176,14 +181,16 @@ impl Connection {
         }
     }
 
-    async fn token_expired(&self) {
+    /// Resolves, with the reason, when the client could no longer open this connection.
+    async fn login_ended(&self) -> &'static str {
         let mut caller = self.caller.subscribe();
         loop {
-            let expires_at = caller.borrow_and_update().expires_at;
-            match expires_at {
-                Some(time) if tokio::time::timeout_at(time, caller.changed()).await.is_err() => return,
-                Some(_) => {}
-                None => _ = caller.changed().await,
+            let ended = caller.borrow_and_update().ended();
+            tokio::select! {
+                biased;
+                _ = caller.changed() => {}
+                reason = ended => return reason,
+                () = self.session.locked_out() => return "access to the vhost was withdrawn",
             }
         }
     }

@@ -32,17 +32,20 @@ struct State {
     /// Size of the last write, as a guess for the next. An idle connection keeps no buffer.
     last_bytes: usize,
     has_stopped_deliveries: bool,
+    /// That of the caller. Channels have tasks of their own, and may run before the connection has ended.
+    revoked: CancellationToken,
     is_closed: bool,
 }
 
 impl Output {
-    pub(super) fn new(frame_max: usize, pool: &MemoryPool) -> Self {
+    pub(super) fn new(frame_max: usize, pool: &MemoryPool, revoked: &CancellationToken) -> Self {
         let state = State {
             buffer: BytesMut::new(),
             memory: pool.usage(),
             answer_bytes: 0,
             last_bytes: 0,
             has_stopped_deliveries: false,
+            revoked: revoked.clone(),
             is_closed: false,
         };
         Self {
@@ -76,7 +79,18 @@ impl Output {
         let state = self.state.lock();
         let has_room = state.memory.bytes() < OUTPUT_BYTES_MIN
             || (state.buffer.len() < OUTPUT_BYTES_MAX && !state.memory.pool().is_half_full());
-        has_room && !state.has_stopped_deliveries
+        has_room && !state.has_stopped_deliveries && !state.revoked.is_cancelled()
+    }
+
+    /// Whether the client must get no more messages, because what proved it no longer holds.
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.state.lock().revoked.is_cancelled()
+    }
+
+    /// The client has proven its name anew.
+    pub(super) fn deliver_until(&self, revoked: &CancellationToken) {
+        self.state.lock().revoked = revoked.clone();
+        self.emptied.notify_waiters();
     }
 
     pub(crate) async fn wait_for_delivery_room(&self) {

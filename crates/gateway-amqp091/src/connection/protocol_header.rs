@@ -2,7 +2,7 @@
 
 use std::io;
 
-use phalanx_gateway::Accepted;
+use phalanx_gateway::{Accepted, LogLimit};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::codec::PROTOCOL_HEADER;
@@ -28,7 +28,10 @@ pub(super) async fn negotiate(Accepted { socket, peer }: &mut Accepted) -> io::R
         _ if is_http => "it speaks HTTP: the management API has a port of its own",
         _ => "it does not speak AMQP 0-9-1",
     };
-    tracing::info!(peer = ?peer.address, "a client of the AMQP port was refused: {reason}");
+    static LOG_LIMIT: LogLimit = LogLimit::new();
+    if let Some(silent) = LOG_LIMIT.admit() {
+        tracing::info!(peer = ?peer.address, silent, "a client of the AMQP port was refused: {reason}");
+    }
     let refuse = async {
         socket.write_all(if is_http { HTTP_ANSWER } else { &PROTOCOL_HEADER }).await?;
         socket.shutdown().await?;

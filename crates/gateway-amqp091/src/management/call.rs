@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, HOST, ORIGIN};
 use http::{Request, StatusCode};
 use phalanx_client::{AccessAction, Admin};
-use phalanx_gateway::{Caller, Credentials, LoginError, Resource};
+use phalanx_gateway::{Caller, Credentials, LoginError, LoginOrigin, Resource};
 
 use super::ManagementApi;
 use super::fields::{Fields, count_values};
@@ -45,8 +45,13 @@ impl<'a> Call<'a> {
             ));
         }
         let refused = || ApiError::new(StatusCode::UNAUTHORIZED, "Login failed");
-        let (user, password) = credentials(request).ok_or_else(refused)?;
-        let login = api.gateway.callers().log_in(Credentials::Password { user: &user, password: &password });
+        let callers = api.gateway.callers();
+        let origin = LoginOrigin::of_request("amqp-management", request.extensions());
+        let Some((user, password)) = credentials(request) else {
+            callers.record_failed_login(None, origin);
+            return Err(refused());
+        };
+        let login = callers.log_in(Credentials::Password { user: &user, password: &password }, origin);
         let caller = login.await.map_err(|error| match error {
             LoginError::Refused(_) => refused(),
             LoginError::Unavailable(why) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why),

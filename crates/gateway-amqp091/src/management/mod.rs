@@ -27,7 +27,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Request, Response};
 use percent_encoding::percent_decode_str;
-use phalanx_gateway::http::{HttpLimits, IncomingConnections, ResponseBody};
+use phalanx_gateway::IncomingClients;
+use phalanx_gateway::http::{HttpLimits, ResponseBody};
 use tokio_util::sync::CancellationToken;
 
 use crate::AmqpGateway;
@@ -47,7 +48,7 @@ struct ManagementApi {
 
 impl AmqpGateway {
     /// Serves the management API until `shutdown`, and then finishes the open requests.
-    pub async fn serve_management(self, incoming: IncomingConnections, shutdown: CancellationToken) {
+    pub async fn serve_management(self, incoming: IncomingClients, shutdown: CancellationToken) {
         let api = Arc::new(ManagementApi { gateway: self, rates: Rates::default() });
         let service = move |request| {
             let api = Arc::clone(&api);

@@ -65,6 +65,12 @@ impl Session {
         self.owner.lost.cancelled().await;
     }
 
+    /// Resolves when the caller has no right left in the virtual host.
+    pub(crate) async fn locked_out(&self) {
+        let (callers, host) = (&self.host.callers, Resource::Namespace(self.client.namespace()));
+        callers.wait_for_denial(|| callers.allows(&self.caller, AccessAction::Observe, host, None)).await;
+    }
+
     /// Checks that the caller may send direct replies.
     pub(crate) fn check_reply(&self) -> Result<()> {
         self.authorize(AccessAction::Send, self.host.queue("amq.rabbitmq.reply-to"), "amqp/basic.publish")

@@ -61,7 +61,7 @@ pub(crate) async fn fetch(
     }
     let deadline = Instant::now() + Duration::from_millis(request.wait_ms.max(0) as u64).min(FETCH_WAIT_MAX);
     let bytes_max = (request.bytes_max.max(1) as usize).min(FETCH_BYTES_MAX);
-    let (mut response, mut readers, has_errors) = resolve(session, request.topics).await;
+    let (mut response, mut readers, mut has_errors) = resolve(session, request.topics).await;
     session.fetch_count += 1;
     let first = session.fetch_count % readers.len().max(1);
     readers.rotate_left(first);
@@ -79,7 +79,16 @@ pub(crate) async fn fetch(
             partitions.for_each(|partition| partition.records = bytes::Bytes::new());
             sleep_until(deadline.min(Instant::now() + REREAD_PAUSE)).await;
         }
-        let _ = timeout_at(deadline, wait_for_records(session, &readers)).await;
+        let may_read = |reader: &Reader| session.allows(AccessAction::Browse, &reader.log, None);
+        tokio::select! {
+            biased;
+            () = session.gateway.callers.wait_for_denial(|| readers.iter().all(may_read)) => {}
+            _ = timeout_at(deadline, wait_for_records(session, &readers)) => continue,
+        }
+        for denied in readers.extract_if(.., |reader| !may_read(reader)) {
+            denied.slot(&mut response).error = ErrorCode::TopicAuthorizationFailed;
+            has_errors = true;
+        }
     }
 }
 

@@ -26,7 +26,7 @@ pub(crate) async fn join(
     memory: Option<Arc<Reservation>>,
     request: JoinGroupRequest,
 ) -> JoinGroupResponse {
-    let member = request.member.clone();
+    let (group, member) = (request.group.clone(), request.member.clone());
     let joined = async {
         if request.group.is_empty() {
             return Err(ErrorCode::InvalidGroupId);
@@ -43,7 +43,7 @@ pub(crate) async fn join(
         };
         let held = coordinator.join(request, joiner)?;
         drop(memory);
-        coordinator.when_stored(held).await
+        session.while_member(&group, coordinator.when_stored(held)).await
     };
     joined.await.unwrap_or_else(|error| JoinGroupResponse { error, member, ..Default::default() })
 }
@@ -60,7 +60,7 @@ pub(crate) async fn sync(
         let held =
             coordinator.with_members(&group, |group| group.sync(claim, assignments, Instant::now()))?;
         drop(memory);
-        coordinator.when_stored(held).await
+        session.while_member(&group, coordinator.when_stored(held)).await
     };
     synced.await.unwrap_or_else(|error| SyncGroupResponse { error, ..Default::default() })
 }

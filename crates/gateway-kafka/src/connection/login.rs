@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use phalanx_gateway::{Caller, Credentials, LoginError};
-use tokio::time::Instant;
 
 use super::scram::{ScramExchange, ScramHash};
 use super::{CloseReason, Response, Session};
@@ -34,7 +33,7 @@ impl Login {
         let callers = session.gateway.callers.clone();
         let mut is_needed = callers.directory().is_proof_required();
         if let Some(name) = &session.peer.certificate_name
-            && let Ok(caller) = callers.log_in(Credentials::Certificate(name)).await
+            && let Ok(caller) = callers.log_in(Credentials::Certificate(name), session.login_origin()).await
         {
             session.act_for(caller);
             is_needed = false;
@@ -54,9 +53,8 @@ impl Login {
         if matches!(key, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
             Ok(())
         } else if self.is_needed {
+            session.record_failed_login(None);
             Err(CloseReason::Rule("a request came before the login; is the client set up for SASL?"))
-        } else if session.caller.expires_at.is_some_and(|at| at <= Instant::now()) {
-            Err(CloseReason::Rule("the caller's token has expired"))
         } else {
             Ok(())
         }
@@ -79,7 +77,10 @@ impl Login {
             "PLAIN" => SaslStep::Plain,
             "SCRAM-SHA-256" if has_keys => SaslStep::ScramFirst(ScramHash::Sha256),
             "SCRAM-SHA-512" if has_keys => SaslStep::ScramFirst(ScramHash::Sha512),
-            _ => return SaslHandshakeResponse { error: ErrorCode::UnsupportedSaslMechanism, mechanisms },
+            _ => {
+                session.record_failed_login(None);
+                return SaslHandshakeResponse { error: ErrorCode::UnsupportedSaslMechanism, mechanisms };
+            }
         };
         (self.is_needed, self.has_bare_tokens) = (true, version == 0);
         SaslHandshakeResponse { error: ErrorCode::None, mechanisms }
@@ -100,8 +101,6 @@ impl Login {
                 Err(CloseReason::Rule("logins cannot be checked at the moment"))
             }
             Err(LoginError::Refused(reason)) => {
-                let peer = session.peer.address;
-                tracing::info!(?peer, reason, "the login of a Kafka client was refused");
                 let message = Some(format!("Authentication failed: {reason}"));
                 Ok(SaslAuthenticateResponse {
                     error: ErrorCode::SaslAuthenticationFailed,
@@ -125,7 +124,10 @@ impl Login {
     /// Returns the server's next token. After an error there is no further attempt.
     async fn advance(&mut self, session: &mut Session, token: &[u8]) -> Result<String, LoginError> {
         let callers = session.gateway.callers.clone();
-        let malformed = || LoginError::Refused("the token is malformed".to_owned());
+        let malformed = || {
+            session.record_failed_login(None);
+            LoginError::Refused("the token is malformed".to_owned())
+        };
         let step = std::mem::replace(&mut self.step, SaslStep::Done);
         let token = str::from_utf8(token).map_err(|_| malformed())?;
         let (caller, reply) = match step {
@@ -133,7 +135,8 @@ impl Login {
                 // RFC 4616: the identity to act as, the user, and the password.
                 let login = token.split_once('\0').and_then(|(_, login)| login.split_once('\0'));
                 let (user, password) = login.ok_or_else(malformed)?;
-                (callers.log_in(Credentials::Password { user, password }).await?, String::new())
+                let credentials = Credentials::Password { user, password };
+                (callers.log_in(credentials, session.login_origin()).await?, String::new())
             }
             SaslStep::ScramFirst(_) if !callers.directory().is_current() => {
                 return Err(LoginError::Unavailable("the node does not know all access keys yet".to_owned()));
@@ -141,7 +144,7 @@ impl Login {
             SaslStep::ScramFirst(hash) => {
                 let mut exchange = ScramExchange::begin(hash, token, rand::random()).ok_or_else(malformed)?;
                 let key = callers.directory().access_key(&exchange.user);
-                let caller = key.as_ref().map(|key| Caller::proven(&key.name, None));
+                let caller = key.as_ref().map(Caller::with_key);
                 // An unknown user is refused only at the end, like a wrong secret.
                 exchange.secret = key.map(|key| key.secret).unwrap_or_default();
                 let challenge = exchange.challenge.clone();
@@ -149,12 +152,17 @@ impl Login {
                 return Ok(challenge);
             }
             SaslStep::ScramFinal(exchange, caller) => {
-                let token = token.to_owned();
+                let (token, key_id) = (token.to_owned(), exchange.user.clone());
                 let signature =
                     tokio::task::spawn_blocking(move || exchange.finish(&token)).await.ok().flatten();
                 let advice =
                     "SCRAM takes the id of an access key as the user, and its secret as the password";
-                caller.zip(signature).ok_or_else(|| LoginError::Refused(advice.to_owned()))?
+                // The key may have been revoked since the first message.
+                let caller = caller.filter(|caller| !caller.revoked.is_cancelled());
+                caller.zip(signature).ok_or_else(|| {
+                    session.record_failed_login(Some(&key_id));
+                    LoginError::Refused(advice.to_owned())
+                })?
             }
             SaslStep::Handshake | SaslStep::Done => return Err(malformed()),
         };

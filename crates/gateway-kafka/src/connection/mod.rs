@@ -1,7 +1,8 @@
 //! One connection. Responses go out in the order of the requests.
 //!
 //! Produce requests overlap, since clients send many without waiting. Any other request begins when all
-//! before it are answered, and holds up those behind it, as in Kafka.
+//! before it are answered, and holds up those behind it, as in Kafka. When the caller's login ends, the
+//! connection answers the requests that it has read, except those that wait, and closes.
 
 mod dispatch;
 mod login;
@@ -9,12 +10,13 @@ mod scram;
 mod session;
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use phalanx_gateway::Accepted;
 use phalanx_gateway::metrics::GaugeGuard;
+use phalanx_gateway::{Accepted, LogLimit};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::timeout;
@@ -69,7 +71,10 @@ pub(crate) async fn serve(gateway: Arc<GatewayState>, accepted: Accepted, number
         match gateway.shutdown.run_until_cancelled(reading).await {
             None | Some(Ok(()) | Err(CloseReason::Io(_) | CloseReason::Slow(_))) => {}
             Some(Err(reason)) => {
-                tracing::info!(?address, %reason, "a connection of a Kafka client is closed")
+                static LOG_LIMIT: LogLimit = LogLimit::new();
+                if let Some(silent) = LOG_LIMIT.admit() {
+                    tracing::info!(?address, %reason, silent, "a connection of a Kafka client is closed");
+                }
             }
         }
         std::future::pending().await
@@ -88,26 +93,50 @@ async fn read_requests<'a>(
 ) -> Result<(), CloseReason> {
     let mut login = Login::new(&mut session).await;
     loop {
-        let (frame, memory) = read_frame(&mut input, &session.gateway, login.is_needed()).await?;
-        let closed = |_| CloseReason::Rule("the connection is closed");
-        let (response, slot): (PendingResponse, _) = if login.expects_bare_token() {
-            let response = login.answer_bare_token(&mut session, frame).await;
-            (Box::pin(async { response }), in_flight.acquire().await.map_err(closed)?)
-        } else {
-            let (header, body) = RequestHeader::decode(frame)?;
-            login.admit(&session, header.key)?;
-            if let (ApiKey::Produce, Some(memory)) = (header.key, &memory) {
-                let slot = in_flight.acquire().await.map_err(closed)?;
-                (dispatch::produce(&session, header, body, Arc::clone(memory)).await?, slot)
-            } else {
-                let slots = in_flight.acquire_many(REQUESTS_IN_FLIGHT_MAX as u32).await.map_err(closed)?;
-                let response = dispatch::answer(&mut session, &mut login, &header, body, memory).await?;
-                (Box::pin(async { response }), slots)
-            }
-        };
-        if responses.send((response, slot)).await.is_err() {
+        let response = next_response(&mut session, &mut login, &mut input, in_flight).await?;
+        if responses.send(response).await.is_err() {
             return Ok(());
         }
+    }
+}
+
+/// Reads a request, and answers it or begins to.
+async fn next_response<'a>(
+    session: &mut Session,
+    login: &mut Login,
+    input: &mut (impl AsyncRead + Unpin),
+    in_flight: &'a Semaphore,
+) -> Result<(PendingResponse, SemaphorePermit<'a>), CloseReason> {
+    let reading = read_frame(input, &session.gateway, login.is_needed());
+    let (frame, memory) = until_login_ends(session.caller.ended(), reading).await?;
+    let closed = |_| CloseReason::Rule("the connection is closed");
+    if login.expects_bare_token() {
+        let response = login.answer_bare_token(session, frame).await;
+        return Ok((Box::pin(async { response }), in_flight.acquire().await.map_err(closed)?));
+    }
+    let (header, body) = RequestHeader::decode(frame)?;
+    login.admit(session, header.key)?;
+    if let (ApiKey::Produce, Some(memory)) = (header.key, &memory) {
+        let slot = in_flight.acquire().await.map_err(closed)?;
+        return Ok((dispatch::produce(session, header, body, Arc::clone(memory)).await?, slot));
+    }
+    let slots = in_flight.acquire_many(REQUESTS_IN_FLIGHT_MAX as u32).await.map_err(closed)?;
+    let login_ended = session.caller.ended();
+    let answer = pin!(dispatch::answer(session, login, &header, body, memory));
+    // Other requests take little time, and a change must not be left half done.
+    let may_wait = matches!(header.key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
+    let response = if may_wait { until_login_ends(login_ended, answer).await? } else { answer.await? };
+    Ok((Box::pin(async { response }), slots))
+}
+
+async fn until_login_ends<T>(
+    login_ended: impl Future<Output = &'static str>,
+    work: impl Future<Output = Result<T, CloseReason>>,
+) -> Result<T, CloseReason> {
+    tokio::select! {
+        biased;
+        reason = login_ended => Err(CloseReason::Rule(reason)),
+        outcome = work => outcome,
     }
 }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use phalanx_client::{AccessAction, Client};
-use phalanx_gateway::{Caller, Peer, Resource};
+use phalanx_gateway::{Caller, LoginOrigin, Peer, Resource};
 
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
@@ -43,6 +43,15 @@ impl Session {
     pub(super) fn act_for(&mut self, caller: Caller) {
         self.client = self.gateway.callers.client_of(&caller).in_namespace(&self.gateway.settings.namespace);
         self.caller = caller;
+    }
+
+    pub(super) fn login_origin(&self) -> LoginOrigin {
+        LoginOrigin { protocol: "kafka", address: self.peer.address }
+    }
+
+    /// `key_id` is the access key that the client has named, if any.
+    pub(super) fn record_failed_login(&self, key_id: Option<&str>) {
+        self.gateway.callers.record_failed_login(key_id, self.login_origin());
     }
 
     /// With an `operation`, the audit log records the decision.
@@ -121,6 +130,20 @@ impl Session {
             Ok(())
         } else {
             Err(ErrorCode::GroupAuthorizationFailed)
+        }
+    }
+
+    /// Waits for what a member of a group waits for, as long as the caller may be a member.
+    pub(crate) async fn while_member<T>(
+        &self,
+        group: &str,
+        wait: impl Future<Output = Result<T, ErrorCode>>,
+    ) -> Result<T, ErrorCode> {
+        let may_be_member = || self.check_group(AccessAction::Receive, group, None).is_ok();
+        tokio::select! {
+            biased;
+            () = self.gateway.callers.wait_for_denial(may_be_member) => Err(ErrorCode::GroupAuthorizationFailed),
+            outcome = wait => outcome,
         }
     }
 

@@ -14,6 +14,7 @@ use phalanx_gateway::metrics::GaugeGuard;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::auth;
 use crate::call::{Answer, Call, QueueAddress, hashed_id};
 use crate::message::origin::Origin;
 use crate::message::{ReceiptHandle, attributes, body, md5, system_attributes};
@@ -68,6 +69,8 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
     };
     let _counted = receive.permit.as_ref().map(|_| GaugeGuard::new(&call.state.metrics.long_polls));
     let received = tokio::select! {
+        biased;
+        () = call.revoked.cancelled() => return Err(auth::unknown_key()),
         received = receive.run() => received,
         () = call.state.shutdown.cancelled() => {
             // The repetition gets what was leased meanwhile. After an empty answer, nobody would ask for it.

@@ -17,10 +17,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::body::{RequestMemory, ResponseBody};
 use super::{HEAD_BYTES_MAX, HEAD_TIMEOUT, HEADERS_MAX, Socket, WRITE_STALL_MAX};
+use crate::Accepted;
 
 /// After `drain`, the connection finishes its open request and accepts no other.
 pub(super) async fn serve<S, F>(
-    socket: Box<dyn Socket>,
+    Accepted { socket, peer }: Accepted,
     service: S,
     memory: RequestMemory,
     drain: CancellationToken,
@@ -28,11 +29,16 @@ pub(super) async fn serve<S, F>(
     S: Fn(Request<Bytes>) -> F + Send + Sync + 'static,
     F: Future<Output = Response<ResponseBody>> + Send + 'static,
 {
-    let answer = service_fn(|request| answer(&service, &memory, request));
+    let answer = service_fn(|mut request: Request<Incoming>| {
+        request.extensions_mut().insert(peer.clone());
+        answer(&service, &memory, request)
+    });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
         .max_buf_size(HEAD_BYTES_MAX)
+        // One read may fill the buffer beyond its size, so that alone does not limit a head.
+        .max_header_size(HEAD_BYTES_MAX)
         .max_headers(HEADERS_MAX)
         .serve_connection(TokioIo::new(StallGuard::new(socket)), answer);
     let mut connection = pin!(connection);

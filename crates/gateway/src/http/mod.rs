@@ -6,16 +6,15 @@
 mod body;
 mod connection;
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::stream::BoxStream;
 use http::{Request, Response};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+use crate::listener::IncomingClients;
 pub use crate::listener::{DRAIN_MAX, Socket};
 use body::RequestMemory;
 pub use body::ResponseBody;
@@ -32,9 +31,6 @@ pub const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// A connection ends if its client reads nothing of an answer for this time.
 pub const WRITE_STALL_MAX: Duration = Duration::from_secs(30);
 
-/// Connections as they arrive.
-pub type IncomingConnections = BoxStream<'static, io::Result<Box<dyn Socket>>>;
-
 /// Limits of one listener.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpLimits {
@@ -46,9 +42,10 @@ pub struct HttpLimits {
     pub memory_bytes: usize,
 }
 
-/// Serves requests until `shutdown`, and then finishes those that are open.
+/// Serves requests until `shutdown`, and then finishes those that are open. Each request has its
+/// [`Peer`](crate::Peer) in its extensions.
 pub async fn serve<S, F>(
-    incoming: IncomingConnections,
+    incoming: IncomingClients,
     service: S,
     limits: HttpLimits,
     shutdown: CancellationToken,
@@ -59,12 +56,13 @@ pub async fn serve<S, F>(
     let slots = Arc::new(Semaphore::new(limits.connections));
     let memory = RequestMemory::new(limits);
     let drain = shutdown.clone();
-    let serve = move |socket| connection::serve(socket, service.clone(), memory.clone(), drain.clone());
+    let serve = move |accepted| connection::serve(accepted, service.clone(), memory.clone(), drain.clone());
     crate::listener::accept(incoming, slots, &shutdown, serve).await;
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use futures::StreamExt as _;
@@ -73,10 +71,11 @@ mod tests {
     use tokio::task::JoinHandle;
 
     use super::*;
+    use crate::{Accepted, Peer};
 
     /// A request is slow if its path is `/slow`. Counts those that are being answered.
     struct Server {
-        connect: mpsc::UnboundedSender<io::Result<Box<dyn Socket>>>,
+        connect: mpsc::UnboundedSender<io::Result<Accepted>>,
         active: Arc<AtomicUsize>,
         shutdown: CancellationToken,
         ended: JoinHandle<()>,
@@ -120,7 +119,8 @@ mod tests {
 
         async fn send_part(&self, path: &str, body: &str, length: usize) -> DuplexStream {
             let (mut ours, theirs) = tokio::io::duplex(4_096);
-            self.connect.unbounded_send(Ok(Box::new(theirs))).expect("it listens");
+            let accepted = Accepted { socket: Box::new(theirs), peer: Peer::default() };
+            self.connect.unbounded_send(Ok(accepted)).expect("it listens");
             let request = format!(
                 "POST {path} HTTP/1.1\r\nhost: h\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
             );

@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 
 use crate::auth::audit::AuditContext;
@@ -28,11 +29,17 @@ pub enum Listener {
     Peer,
 }
 
+/// Carries [`Caller::revoked`] in the extensions of a request.
+#[derive(Clone)]
+pub(crate) struct Revocation(pub(crate) CancellationToken);
+
 /// Who made a call, and how it arrived.
 #[derive(Clone, Debug, Default)]
 pub struct Caller {
     /// The name that was proven, if any.
     pub principal: Principal,
+    /// Cancelled when the password that proved it no longer holds. Only the node that the client called has it.
+    pub revoked: Option<CancellationToken>,
     /// Where a consumer's stream comes from, for listings. Other calls have none.
     pub address: Option<SocketAddr>,
     /// A peer has forwarded the call: it must not be forwarded again.
@@ -55,7 +62,8 @@ impl Caller {
             // The listener has put it there, never the client.
             let principal = request.extensions().get().cloned().unwrap_or(Principal::Anonymous);
             let audit = request.extensions().get().cloned().unwrap_or_default();
-            return Ok(Self { principal, address: None, is_forwarded: false, timeout, audit });
+            let revoked = request.extensions().get().map(|Revocation(token)| token.clone());
+            return Ok(Self { principal, revoked, address: None, is_forwarded: false, timeout, audit });
         }
         let forwarded = match metadata.get(HOP_HEADER).map(|hop| hop.as_bytes()) {
             Some(b"1") => true,
@@ -71,6 +79,7 @@ impl Caller {
             .ok_or_else(|| status::unauthenticated("a forwarded call without a valid phalanx-principal"))?;
         Ok(Self {
             principal,
+            revoked: None,
             address: None,
             is_forwarded: forwarded,
             timeout,

@@ -1,9 +1,44 @@
-//! What a caller is told when the access rules refuse a call.
+//! When the access rules refuse a call, and what its caller is told.
 
 use tonic::Status;
 
-use super::authorize::{Action, Denied, Principal, Target};
+use super::authorize::{self, Action, Authorizer, Denied, Principal, Rule, Target};
+use super::caller::Caller;
 use crate::status::{self, Reason};
+
+/// Resolves when an admitted call must end: the caller has lost the permission, or the password that proved
+/// it.
+pub(crate) async fn wait(
+    authorizer: &dyn Authorizer,
+    caller: &Caller,
+    rule: &Rule,
+    target: &Target<'_>,
+) -> Status {
+    let Some(mut changes) = authorizer.changes() else { return std::future::pending().await };
+    loop {
+        if let Err(revoked) = check_password_holds(caller) {
+            return revoked;
+        }
+        if let Err(denied) = authorize::check(authorizer, caller, rule, target) {
+            return to_status(&caller.principal, &denied, target);
+        }
+        if changes.changed().await.is_err() {
+            return status::unavailable("the node is stopping");
+        }
+    }
+}
+
+/// Checks that the password with which a call began is still that of its caller.
+///
+/// # Errors
+/// `UNAUTHENTICATED`.
+pub(crate) fn check_password_holds(caller: &Caller) -> Result<(), Status> {
+    if caller.revoked.as_ref().is_some_and(|revoked| revoked.is_cancelled()) {
+        let name = caller.principal.name();
+        return Err(status::unauthenticated(format!("the password of {name} was changed or removed")));
+    }
+    Ok(())
+}
 
 /// The caller may not do that. The text names the caller, and does not reveal whether the target exists.
 #[must_use]

@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::TryStreamExt as _;
 use phalanx_backup::{Begin, Frame, Reader, Row};
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::records::RecordRow;
@@ -21,8 +22,9 @@ use phalanx_state_machine::limits::RECORDS_LEVEL;
 use phalanx_state_machine::machine::LoadError;
 use phalanx_state_machine::restore::{Translator, restored_shard};
 use phalanx_state_machine::rows::{self, Table};
-use tonic::{Status, Streaming};
+use tonic::Status;
 
+use crate::net::frames::FrameStream;
 use crate::replica::CATALOG;
 use crate::routing::catalog_reader;
 use crate::routing::node_state::NodeState;
@@ -43,7 +45,7 @@ const RECORD_CHANGES_SINCE_BACKUP_MAX: u64 = 1 << 32;
 /// Why nothing was restored; `OUTCOME_UNKNOWN` if the catalog may have some or all of the queues.
 pub(crate) async fn restore(
     state: &NodeState,
-    mut chunks: Streaming<v1::BackupChunk>,
+    mut chunks: FrameStream<v1::BackupChunk>,
 ) -> Result<v1::RestoreBackupResponse, Status> {
     let has_cluster = state.catalog().wait_until(|machine| machine.catalog_state()?.cluster());
     has_cluster.await.ok_or_else(|| status::unavailable("the node is stopping"))?;
@@ -76,12 +78,12 @@ pub(crate) async fn restore(
 /// Sends all rows of the backup to the shards.
 async fn receive_rows<'a>(
     state: &'a NodeState,
-    chunks: &mut Streaming<v1::BackupChunk>,
+    chunks: &mut FrameStream<v1::BackupChunk>,
     reader: &mut Reader,
     progress: &mut Option<RestoreProgress<'a>>,
 ) -> Result<(), Status> {
     let damaged = |error: phalanx_backup::Error| status::invalid("backup", error);
-    while let Some(chunk) = chunks.message().await? {
+    while let Some(chunk) = chunks.try_next().await? {
         reader.put(&chunk.data);
         while let Some(frame) = reader.next_frame().map_err(damaged)? {
             if let Some(progress) = progress.as_mut() {

@@ -55,8 +55,13 @@ impl BrowserTls {
             }
         }
         let acceptor = TlsAcceptor::from(Arc::clone(&self.config.lock()));
-        let done = tokio::time::timeout(HANDSHAKE_MAX, acceptor.accept(socket?)).await;
-        Ok(done.ok().and_then(Result::ok).map(AcceptedConnection::new))
+        let socket = socket?;
+        let address = socket.address;
+        let done = tokio::time::timeout(HANDSHAKE_MAX, acceptor.accept(socket)).await;
+        let Ok(Ok(stream)) = done else { return Ok(None) };
+        let mut accepted = AcceptedConnection::new(stream);
+        accepted.address = address;
+        Ok(Some(accepted))
     }
 }
 

@@ -1,12 +1,14 @@
 //! Listeners and connections of the operating system.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::stream::StreamExt as _;
+use futures::stream::{self, StreamExt as _};
 use phalanx_proto::channel::{Channel, tcp};
 use phalanx_raft::{ConnectionPurpose, Dialer};
+use tokio::net::{TcpListener, TcpSocket, ToSocketAddrs};
 use tonic::transport::Endpoint;
 
 use super::listener::FRAME_BYTES;
@@ -18,6 +20,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(1000);
 /// The peer has this long to answer the ping. After that the connection is closed.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(1000);
+/// Connections that wait to be accepted, as after a restart. The kernel lowers it to `net.core.somaxconn`.
+const BACKLOG: u32 = 65_535;
+/// Pause after a failed accept. Without a free file descriptor, the next one would fail at once, too.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 
 /// TCP listeners of the operating system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,25 +31,53 @@ pub struct TcpListen;
 
 impl Listen for TcpListen {
     fn listen<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<BoundListener>> {
-        Box::pin(async move { bound_listener(tokio::net::TcpListener::bind(address).await?) })
+        Box::pin(bind(address))
     }
+}
+
+/// Listens on the first address of a name that can be bound.
+///
+/// # Errors
+/// That of the last address.
+pub async fn bind(address: impl ToSocketAddrs) -> io::Result<BoundListener> {
+    let mut failure = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
+    for address in tokio::net::lookup_host(address).await? {
+        match listen_on(address) {
+            Ok(listener) => return bound_listener(listener),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    // A node that restarts must not wait for the connections of its predecessor to time out.
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 /// Accepts connections from a bound TCP listener.
 ///
 /// # Errors
 /// When the listener's address cannot be read.
-pub fn bound_listener(listener: tokio::net::TcpListener) -> io::Result<BoundListener> {
+pub fn bound_listener(listener: TcpListener) -> io::Result<BoundListener> {
     let address = listener.local_addr()?.to_string();
-    let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener).map(|accepted| {
-        let stream = accepted?;
-        stream.set_nodelay(true)?;
-        let address = stream.peer_addr().ok();
-        let mut accepted = AcceptedConnection::new(stream);
-        accepted.address = address;
-        Ok(accepted)
-    });
+    let incoming = stream::unfold(listener, |listener| async { Some((accept(&listener).await, listener)) });
     Ok(BoundListener { address, incoming: incoming.boxed(), calls: None })
+}
+
+async fn accept(listener: &TcpListener) -> io::Result<AcceptedConnection> {
+    let accepted = listener.accept().await;
+    if accepted.is_err() {
+        tokio::time::sleep(ACCEPT_PAUSE).await;
+    }
+    let (stream, address) = accepted?;
+    stream.set_nodelay(true)?;
+    let mut accepted = AcceptedConnection::new(stream);
+    accepted.address = Some(address);
+    Ok(accepted)
 }
 
 /// TCP connections that are opened on first use, and again after they broke.

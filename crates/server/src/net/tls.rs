@@ -33,9 +33,11 @@ use tokio_rustls::rustls::{
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tower::service_fn;
 
+use crate::auth::audit::{Audit, LoginOrigin};
 use crate::config::TlsSection;
 use crate::net::tcp::peer_endpoint;
 use crate::net::transport::{AcceptedConnection, BoundListener};
+use crate::platform::log_limit::LogLimit;
 use crate::platform::reread_timer::RereadTimer;
 
 /// The DNS name in the certificate of every node, and of nobody else. Nodes check this name, not that of a
@@ -83,6 +85,7 @@ pub struct Tls {
     asks_clients: bool,
     loaded: Mutex<LoadedFiles>,
     reread_timer: RereadTimer,
+    failed_handshakes: LogLimit,
 }
 
 struct LoadedFiles {
@@ -124,8 +127,13 @@ impl Tls {
         let files = Files::from_results(section, read)?;
         let configs = files.configs(section, asks_clients)?;
         let loaded = Mutex::new(LoadedFiles { files, configs });
-        let reread_timer = RereadTimer::start();
-        Ok(Some(Arc::new(Self { section: section.clone(), asks_clients, loaded, reread_timer })))
+        Ok(Some(Arc::new(Self {
+            section: section.clone(),
+            asks_clients,
+            loaded,
+            reread_timer: RereadTimer::start(),
+            failed_handshakes: LogLimit::default(),
+        })))
     }
 
     /// What new connections use.
@@ -152,12 +160,17 @@ impl Tls {
         Ok(())
     }
 
-    /// Adds a TLS handshake before each connection of a listener.
+    /// Adds a TLS handshake before each connection of a listener. A refused certificate is a failed login.
     #[must_use]
-    pub fn guard(self: Arc<Self>, bound: BoundListener, listener_kind: ListenerKind) -> BoundListener {
+    pub fn guard(
+        self: Arc<Self>,
+        bound: BoundListener,
+        listener_kind: ListenerKind,
+        audit: Arc<Audit>,
+    ) -> BoundListener {
         let handshakes = bound.incoming.map(move |accepted| {
-            let tls = Arc::clone(&self);
-            async move { tls.handshake(accepted?, listener_kind).await }
+            let (tls, audit) = (Arc::clone(&self), Arc::clone(&audit));
+            async move { tls.handshake(accepted?, listener_kind, &audit).await }
         });
         // Handshakes may finish in any order, so that a slow client delays no other.
         let incoming = handshakes.buffer_unordered(HANDSHAKES_MAX).filter_map(async |done| done.transpose());
@@ -169,6 +182,7 @@ impl Tls {
         &self,
         socket: AcceptedConnection,
         door: ListenerKind,
+        audit: &Audit,
     ) -> io::Result<Option<AcceptedConnection>> {
         let configs = self.configs().await;
         let config = match door {
@@ -192,10 +206,17 @@ impl Tls {
                 (accepted.client.certificate, accepted.client.refusal) = (certificate, refusal);
                 return Ok(Some(accepted));
             }
-            Ok(Err(error)) => error.to_string(),
+            Ok(Err(error)) => {
+                if is_about_certificate(&error) {
+                    audit.record_failed_login("cert:", LoginOrigin { protocol: "tls", address });
+                }
+                error.to_string()
+            }
             Err(_) => format!("nothing was heard for {} s", HANDSHAKE_MAX.as_secs()),
         };
-        tracing::info!(?door, why, "a connection was refused: no TLS handshake");
+        if let Some(silent) = self.failed_handshakes.admit() {
+            tracing::info!(?door, ?address, why, silent, "a connection was refused: no TLS handshake");
+        }
         Ok(None)
     }
 }
@@ -354,6 +375,12 @@ fn accept_expired(
         }
         verdict => verdict,
     }
+}
+
+/// Whether a handshake failed because the other side showed a wrong certificate, or none.
+fn is_about_certificate(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>());
+    matches!(cause, Some(Error::InvalidCertificate(_) | Error::NoCertificatesPresented))
 }
 
 fn has_expired(error: &Error) -> bool {

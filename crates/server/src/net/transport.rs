@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
 
+use super::descriptors::DescriptorLease;
 use super::listener::ShutdownSignals;
 use super::listener::connection::ClientConnection;
 
@@ -25,13 +26,24 @@ pub struct AcceptedConnection {
     pub(crate) client: ClientConnection,
     /// Address of the other end, if the network has such addresses.
     pub address: Option<std::net::SocketAddr>,
+    /// Its part of the budget. Fields are dropped in order, so the socket is closed before this is free.
+    pub(super) descriptor: Option<DescriptorLease>,
 }
 
 impl AcceptedConnection {
     /// Wraps a socket.
     #[must_use]
     pub fn new(socket: impl Socket) -> Self {
-        Self { socket: Box::new(socket), client: ClientConnection::default(), address: None }
+        Self {
+            socket: Box::new(socket),
+            client: ClientConnection::default(),
+            address: None,
+            descriptor: None,
+        }
+    }
+
+    fn check_kept(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        self.descriptor.as_mut().map_or(Ok(()), |descriptor| descriptor.check_kept(cx))
     }
 
     /// The client as access rules name it, if it has shown a valid certificate.
@@ -47,12 +59,14 @@ impl AsyncRead for AcceptedConnection {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.check_kept(cx)?;
         Pin::new(&mut self.socket).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for AcceptedConnection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.check_kept(cx)?;
         Pin::new(&mut self.socket).poll_write(cx, buf)
     }
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -66,6 +80,7 @@ impl AsyncWrite for AcceptedConnection {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_kept(cx)?;
         Pin::new(&mut self.socket).poll_write_vectored(cx, bufs)
     }
     fn is_write_vectored(&self) -> bool {

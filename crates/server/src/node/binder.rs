@@ -2,20 +2,29 @@
 
 use std::sync::Arc;
 
+use crate::auth::audit::Audit;
+use crate::net::descriptors::{DescriptorBudget, Share};
 use crate::net::tls::{ListenerKind, Tls};
 use crate::net::transport::{BoundListener, Listen};
 use crate::node::StartError;
 use crate::node::platform::Platform;
 
-/// Opens listeners, with TLS if the node has certificates.
+/// Opens listeners within the budget of descriptors, with TLS if the node has certificates.
 pub(super) struct Binder {
     listen: Arc<dyn Listen>,
     tls: Option<Arc<Tls>>,
+    descriptors: Option<Arc<DescriptorBudget>>,
+    audit: Arc<Audit>,
 }
 
 impl Binder {
     pub(super) fn new(platform: &Platform) -> Self {
-        Self { listen: Arc::clone(&platform.listen), tls: platform.tls.clone() }
+        Self {
+            listen: Arc::clone(&platform.listen),
+            tls: platform.tls.clone(),
+            descriptors: platform.descriptors.clone(),
+            audit: Arc::clone(&platform.access.audit),
+        }
     }
 
     /// Binds the `address` that `key` of the configuration names. Without a `kind`, the listener has no TLS.
@@ -23,12 +32,18 @@ impl Binder {
         &self,
         key: &'static str,
         address: &str,
+        share: Share,
         kind: Option<ListenerKind>,
     ) -> Result<BoundListener, StartError> {
         let wrap = |source| StartError::Listen { key, address: address.to_owned(), source };
-        let bound = self.listen.listen(address).await.map_err(wrap)?;
+        let mut bound = self.listen.listen(address).await.map_err(wrap)?;
+        if let Some(descriptors) = &self.descriptors {
+            bound = descriptors.guard(bound, share);
+        }
         Ok(match (&self.tls, kind) {
-            (Some(tls), Some(listener_kind)) => Arc::clone(tls).guard(bound, listener_kind),
+            (Some(tls), Some(listener_kind)) => {
+                Arc::clone(tls).guard(bound, listener_kind, Arc::clone(&self.audit))
+            }
             _ => bound,
         })
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::auth::access::{AccessKeys, GatewayAccess};
 use crate::config::ConsoleSection;
 use crate::net::browser_tls::BrowserTls;
+use crate::net::descriptors::Share;
 use crate::net::listener::LocalApi;
 use crate::net::tls::ListenerKind;
 use crate::net::transport::BoundListener;
@@ -44,13 +45,13 @@ impl RunningNode {
     }
 
     /// Binds a listener for a gateway, with the node's TLS if it has any. `key` is the key of the
-    /// configuration that has the address. The listener yields connections; to limit and to end them is up to
-    /// the gateway.
+    /// configuration that has the address. The listener yields connections while there are file descriptors
+    /// for clients; any other limit, and to end them, is up to the gateway.
     ///
     /// # Errors
     /// [`StartError::Listen`] when the address cannot be bound.
     pub async fn bind_gateway(&self, key: &'static str, address: &str) -> Result<BoundListener, StartError> {
-        self.binder.bind(key, address, Some(ListenerKind::Gateway)).await
+        self.binder.bind(key, address, Share::Clients, Some(ListenerKind::Gateway)).await
     }
 
     /// Binds the listener of the console: with its own certificate if it has one, else with the node's beyond
@@ -65,12 +66,15 @@ impl RunningNode {
     ) -> Result<BoundListener, StartError> {
         let key = "console.listen";
         if !console.has_certificate() {
-            return self.binder.bind(key, address, console.has_tls().then_some(ListenerKind::Gateway)).await;
+            return self
+                .binder
+                .bind(key, address, Share::Clients, console.has_tls().then_some(ListenerKind::Gateway))
+                .await;
         }
         let failed =
             |error| StartError::Listen { key, address: address.to_owned(), source: io::Error::other(error) };
         let tls = BrowserTls::load(console).await.map_err(failed)?;
-        Ok(tls.guard(self.binder.bind(key, address, None).await?))
+        Ok(tls.guard(self.binder.bind(key, address, Share::Clients, None).await?))
     }
 
     /// Like [`Self::bind_gateway`], for a protocol other than HTTP whose clients may log in by a certificate.
@@ -82,6 +86,6 @@ impl RunningNode {
         key: &'static str,
         address: &str,
     ) -> Result<BoundListener, StartError> {
-        self.binder.bind(key, address, Some(ListenerKind::GatewayWithCertificates)).await
+        self.binder.bind(key, address, Share::Clients, Some(ListenerKind::GatewayWithCertificates)).await
     }
 }

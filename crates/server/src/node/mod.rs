@@ -30,6 +30,7 @@ use crate::admin_http::Health;
 use crate::config::{ConfigError, NodeConfig};
 use crate::control::replica_manager::OpenReplicaError;
 use crate::identity::store::{IdentityStore, IdentityStoreError};
+use crate::net::descriptors::Share;
 use crate::net::listener::{LocalCalls, ShutdownSignals};
 use crate::net::tls::ListenerKind;
 use crate::node::platform::Platform;
@@ -120,10 +121,13 @@ impl Node {
             let lock = platform.disk.lock(&config.node.data_dir.join("lock")).map_err(storage)?;
             let admin_kind = config.admin_speaks_tls().then_some(ListenerKind::Admin);
             let binder = Binder::new(&platform);
-            let client =
-                binder.bind("client.listen", &config.client.listen, Some(ListenerKind::Clients)).await?;
-            let peer = binder.bind("peer.listen", &config.peer.listen, Some(ListenerKind::Peers)).await?;
-            let admin = binder.bind("admin.listen", &config.admin.listen, admin_kind).await?;
+            let client = binder
+                .bind("client.listen", &config.client.listen, Share::Clients, Some(ListenerKind::Clients))
+                .await?;
+            let peer = binder
+                .bind("peer.listen", &config.peer.listen, Share::Peers, Some(ListenerKind::Peers))
+                .await?;
+            let admin = binder.bind("admin.listen", &config.admin.listen, Share::Admin, admin_kind).await?;
             let addresses = Addresses {
                 client: client.address.clone(),
                 peer: peer.address.clone(),

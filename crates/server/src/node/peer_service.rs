@@ -113,8 +113,12 @@ impl Node for NodeService {
         let doing = self.state()?.membership_steps.lock().get(&request.get_ref().group).cloned();
         let doing = doing.filter(|_| leader.is_some_and(|(_, node)| node == own)).unwrap_or_default();
         let leads_catalog = request.get_ref().group == CATALOG && leader.is_some_and(|(_, node)| node == own);
-        let access_digest =
-            if leads_catalog { Some(self.state()?.catalog().group.read(rules_digest)) } else { None };
+        // The leader tells a starting node which rules it needs. The others tell which rules are in force.
+        let access_digest = if leads_catalog {
+            Some(self.state()?.catalog().group.read(rules_digest))
+        } else {
+            Some(self.state()?.access.loaded_digest())
+        };
         let leader_node = leader.map_or(0, |(_, node)| node);
         Ok(Response::new(LeaderResponse { leader_node, doing, access_digest }))
     }

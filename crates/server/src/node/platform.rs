@@ -14,6 +14,7 @@ use phalanx_storage::disk::{Disk, RealDisk};
 use crate::auth::access::{AccessControl, AccessError};
 use crate::auth::authorize::{AllowAll, Authorizer};
 use crate::config::{EngineKind, NodeConfig};
+use crate::net::descriptors::{DescriptorBudget, TooFewDescriptors};
 use crate::net::tcp::{TcpDialer, TcpListen};
 use crate::net::tls::{Tls, TlsDialer, TlsError};
 use crate::net::transport::Listen;
@@ -39,6 +40,8 @@ pub struct Platform {
     pub tls: Option<Arc<Tls>>,
     /// Opens listeners.
     pub listen: Arc<dyn Listen>,
+    /// The file descriptors that connections may take; `None`: this network needs none.
+    pub descriptors: Option<Arc<DescriptorBudget>>,
     /// Runs the blocking jobs of the groups.
     pub executor: Arc<dyn Executor>,
     /// Runs the log's committer.
@@ -69,6 +72,9 @@ pub enum PlatformError {
         /// Why.
         source: phalanx_storage::Error,
     },
+    /// The process may open too few files.
+    #[error(transparent)]
+    Descriptors(#[from] TooFewDescriptors),
     /// The certificates could not be loaded.
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -81,15 +87,20 @@ pub enum PlatformError {
 }
 
 impl Platform {
-    /// The operating system's platform, with the checkpoint store in the node's data directory.
+    /// The operating system's platform, with the checkpoint store in the node's data directory. Raises the
+    /// process's limit of open files.
     ///
     /// # Errors
-    /// When the certificates or the access configuration cannot be loaded, the store does not open, or no
-    /// thread can be started.
+    /// When that limit is too low, the certificates or the access configuration cannot be loaded, the store
+    /// does not open, or no thread can be started.
     pub fn production(
         config: &NodeConfig,
         on_fatal: Arc<dyn Fn(String) + Send + Sync>,
     ) -> Result<Self, PlatformError> {
+        // The log may grow to twice its budget, and opens each segment twice.
+        let log_descriptors = 4 * (config.wal.budget_bytes / config.wal.segment_bytes.max(1));
+        let descriptors = DescriptorBudget::of_process(log_descriptors)?;
+        descriptors.log(config.limits.connections);
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let dir = config.node.data_dir.join("checkpoint");
         let tls = Tls::load(&config.tls, config.access.enabled)?;
@@ -102,6 +113,7 @@ impl Platform {
             dialer: dialer(tls.as_ref()),
             tls,
             listen: Arc::new(TcpListen),
+            descriptors: Some(descriptors),
             access: AccessControl::load(&config.access, Arc::clone(&executor) as Arc<dyn Executor>)?,
             executor,
             log_driver: Arc::new(ThreadLogDriver),

@@ -85,6 +85,7 @@ impl NodeRuntime {
         let metrics = Metrics {
             health: Arc::clone(&self.health),
             log_writes: self.committer.write_times(),
+            descriptors: platform.descriptors.clone(),
             state: Arc::downgrade(&late_state),
         };
         self.start_early_services(peer, admin, service, late_routes.clone(), metrics);

@@ -4,6 +4,7 @@
 pub mod clock;
 pub mod disk_monitor;
 pub mod histogram;
+pub mod log_limit;
 pub mod reread_timer;
 pub mod slow_log;
 pub mod threads;

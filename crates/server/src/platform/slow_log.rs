@@ -3,24 +3,14 @@
 
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::time::Instant;
+use super::log_limit::LogLimit;
 
 /// An operation that takes this long is logged.
 const SLOW_MIN: Duration = Duration::from_secs(1);
-/// Shortest time between two lines.
-const LINE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Decides which slow operations are logged. Each kind of operation has its own.
 #[derive(Debug, Default)]
-pub struct SlowLog(Mutex<LogState>);
-
-#[derive(Debug, Default)]
-struct LogState {
-    last: Option<Instant>,
-    /// Slow operations since the last line.
-    unlogged_count: u64,
-}
+pub struct SlowLog(LogLimit);
 
 impl SlowLog {
     /// Records an operation that has ended. `Some` if a line is to be written, with the number of slow
@@ -29,19 +19,14 @@ impl SlowLog {
         if took < SLOW_MIN {
             return None;
         }
-        let mut state = self.0.lock();
-        if state.last.is_some_and(|last| last.elapsed() < LINE_INTERVAL_MIN) {
-            state.unlogged_count += 1;
-            return None;
-        }
-        state.last = Some(Instant::now());
-        Some(std::mem::take(&mut state.unlogged_count))
+        self.0.admit()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::platform::log_limit::LINE_INTERVAL_MIN;
 
     #[tokio::test(start_paused = true)]
     async fn slow_operations_have_one_line_a_second_that_counts_the_others() {

@@ -98,8 +98,10 @@ impl NodeState {
     /// stops.
     ///
     /// # Errors
-    /// `PERMISSION_DENIED`, `UNAVAILABLE`.
+    /// `UNAUTHENTICATED`, `PERMISSION_DENIED`, `UNAVAILABLE`.
     pub fn admit(&self, caller: &Caller, rule: &Rule, target: &Target<'_>) -> Result<(), Status> {
+        // A client may send the headers of a call long before its first message.
+        denial::check_password_holds(caller)?;
         let allowed = authorize::check(self.authorizer.as_ref(), caller, rule, target);
         self.access.audit.record_call(caller, rule, target, allowed.is_ok());
         if let Err(denied) = allowed {
@@ -119,14 +121,32 @@ impl NodeState {
         self.authorizer.authorize(&caller.principal, Action::Observe, &target).is_ok()
     }
 
-    /// Passes on the frames of an admitted stream for as long as its caller has the permission.
+    /// Waits for the answer to an admitted call for as long as its caller has the permission and the password.
+    /// Not for calls that change something for good: their callers must learn the outcome.
+    pub(crate) async fn answer_while_allowed<A>(
+        &self,
+        (caller, rule): (&Caller, &Rule),
+        target: &Target<'_>,
+        answer: impl Future<Output = Result<A, Status>>,
+    ) -> Result<A, Status> {
+        tokio::select! {
+            biased;
+            refusal = denial::wait(self.authorizer.as_ref(), caller, rule, target) => Err(refusal),
+            answer = answer => answer,
+        }
+    }
+
+    /// Passes on the frames of an admitted stream for as long as its caller has the permission and the
+    /// password.
     pub(crate) fn while_allowed<A: Send + 'static>(
         &self,
         (caller, rule): (&Caller, &Rule),
         target: &Target<'_>,
         frames: FrameStream<A>,
     ) -> FrameStream<A> {
-        let Some(mut changes) = self.authorizer.changes() else { return frames };
+        if self.authorizer.changes().is_none() {
+            return frames;
+        }
         let (authorizer, caller, rule) = (Arc::clone(&self.authorizer), caller.clone(), *rule);
         let target = match *target {
             Target::Queue { namespace, name } => Some((namespace.to_owned(), Some(name.to_owned()))),
@@ -134,19 +154,12 @@ impl NodeState {
             Target::Cluster => None,
         };
         let refusal = async move {
-            loop {
-                let target = match &target {
-                    Some((namespace, Some(name))) => Target::Queue { namespace, name },
-                    Some((namespace, None)) => Target::Namespace(namespace),
-                    None => Target::Cluster,
-                };
-                if let Err(denied) = authorize::check(authorizer.as_ref(), &caller, &rule, &target) {
-                    return denial::to_status(&caller.principal, &denied, &target);
-                }
-                if changes.changed().await.is_err() {
-                    return status::unavailable("the node is stopping");
-                }
-            }
+            let target = match &target {
+                Some((namespace, Some(name))) => Target::Queue { namespace, name },
+                Some((namespace, None)) => Target::Namespace(namespace),
+                None => Target::Cluster,
+            };
+            denial::wait(authorizer.as_ref(), &caller, &rule, &target).await
         };
         until_failure(frames, refusal.boxed())
     }

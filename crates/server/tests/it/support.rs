@@ -16,6 +16,7 @@ use phalanx_raft::{Dialer, Executor, RaftOptions};
 use phalanx_server::auth::access::AccessControl;
 use phalanx_server::auth::authorize::{AllowAll, Authorizer};
 use phalanx_server::config::{NodeConfig, PeerConfig};
+use phalanx_server::net::descriptors::DescriptorBudget;
 use phalanx_server::net::tcp::{TcpListen, bound_listener};
 use phalanx_server::net::tls::Tls;
 use phalanx_server::net::transport::{BoundListener, Listen};
@@ -207,6 +208,7 @@ impl TestCluster {
             dialer: (self.wrap_dialer)(dialer(tls.as_ref())),
             tls,
             listen: Arc::clone(&self.reserved_ports) as Arc<dyn Listen>,
+            descriptors: Some(DescriptorBudget::new(65_536, 0).unwrap()),
             access: AccessControl::load(&config.access, Arc::clone(&executor))
                 .expect("the password can be used"),
             executor,

@@ -221,6 +221,7 @@ impl SimMachine {
             dialer: Arc::clone(&self.network) as Arc<dyn Dialer>,
             tls: None,
             listen: Arc::clone(&self.network) as Arc<dyn Listen>,
+            descriptors: None,
             access: AccessControl::off(Arc::clone(&executor)),
             executor,
             log_driver: Arc::new(TaskLogDriver { sync_time: SYNC_TIME }),

@@ -5,6 +5,7 @@
 //! traffic by the node that served it, so a sum over all nodes gives the cluster's total.
 //! docs/operating/monitoring.md describes every metric; a test compares the two.
 
+mod descriptors;
 pub mod queue_totals;
 pub mod text;
 
@@ -14,6 +15,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use phalanx_raft::GroupStatus;
 
 use crate::admin_http::Health;
+use crate::net::descriptors::DescriptorBudget;
 use crate::platform::histogram::{Histogram, HistogramTotals};
 use crate::replica::Replica;
 use crate::replica::batcher::Traffic;
@@ -27,6 +29,8 @@ pub struct Metrics {
     pub health: Arc<Health>,
     /// Durations of writes to the log.
     pub log_writes: Arc<Histogram>,
+    /// The file descriptors of the listeners.
+    pub descriptors: Option<Arc<DescriptorBudget>>,
     /// The node, once it is a member of a cluster. Weak, so that an idle connection of a monitoring system
     /// does not keep the log of a stopped node open.
     pub state: Weak<OnceLock<Arc<NodeState>>>,
@@ -45,6 +49,9 @@ impl Metrics {
             let replicas = state.replicas();
             node(&mut page, &state);
             clients(&mut page, &state);
+            if let Some(budget) = &self.descriptors {
+                descriptors::add(&mut page, budget);
+            }
             traffic(&mut page, &state, &replicas);
             groups(&mut page, &replicas);
             let by_queue_max = state.config.metrics.queues_max as usize;

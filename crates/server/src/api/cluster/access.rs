@@ -1,11 +1,15 @@
 //! `phalanx.v1.AccessControl`: users and roles, their rules, quotas and access keys.
 
+use std::time::Duration;
+
+use futures::future::join_all;
 use phalanx_proto::v1;
 use phalanx_proto::v1::access_control_server::AccessControl;
 use phalanx_raft::RaftOptions;
 use phalanx_state_machine::command::{
     Access, AccessRule, CommandKind, DeleteAccess, Quota, RevokeAccessKeys,
 };
+use phalanx_state_machine::ids::NodeId;
 use phalanx_state_machine::machine::Machine;
 use phalanx_state_machine::reply::Reply;
 use prost::Message as _;
@@ -18,13 +22,19 @@ use crate::api::retry::time_left;
 use crate::auth::access::is_caller;
 use crate::auth::authorize;
 use crate::net::forward::CallKind;
-use crate::replica::Replica;
+use crate::replica::{CATALOG, Replica};
 use crate::routing::catalog_reader;
+use crate::routing::node_state::NodeState;
 use crate::status::{self, Reason};
 
 /// A page ends with the entry that brings it to this size, bytes: any client takes an answer of 4 MiB, and no
 /// entry has a quarter of that.
 const PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Longest wait for the other nodes to have a change. One node that is ill must not keep a key from being
+/// revoked.
+const SPREAD_MAX: Duration = Duration::from_secs(3);
+/// Pause before a node that lacks the change is asked again.
+const SPREAD_PAUSE: Duration = Duration::from_millis(50);
 
 #[tonic::async_trait]
 impl AccessControl for AdminApi {
@@ -179,14 +189,14 @@ async fn put_command(
     catalog_reader::linearize(replica, time_left(call.deadline)).await?;
     let current = replica.group.read(|machine| {
         let mut known = machine.catalog_state()?.access();
-        known.find(|known| known.name == access.name).map(|known| (known.version, known.password.clone()))
+        known.find(|known| known.name == access.name).map(|known| known.password.clone())
     });
-    let (version, hashed) = current.unwrap_or_default();
+    let hashed = current.unwrap_or_default();
     let control = &call.state.access;
     let password = if password.is_empty() {
         if access.has_password { hashed } else { String::new() }
-    } else if version != access.version && control.verify_password(&password, &hashed).await? {
-        // A repetition keeps the hash, so that the catalog recognises it.
+    } else if !hashed.is_empty() && control.verify_password(&password, &hashed).await? {
+        // The same password keeps its hash, so that the catalog recognises a repetition, and logins stay.
         hashed
     } else {
         control.hash_password(password).await?
@@ -197,7 +207,8 @@ async fn put_command(
     Ok(put_entry(Access { name, version, rules, roles, password, quota, ..Access::default() }))
 }
 
-/// Changes the entries in the catalog. When the call is answered, the change is in force on this node.
+/// Changes the entries in the catalog. When the call is answered, the change is in force on all nodes that
+/// answer.
 async fn change<Q>(call: &AdminCall<'_, Q>, replica: &Replica, command: CommandKind) -> Result<(), Status> {
     match submit(replica, call.deadline, command).await? {
         Reply::Done => _ = call.state.access.load_rules(&replica.group),
@@ -206,7 +217,25 @@ async fn change<Q>(call: &AdminCall<'_, Q>, replica: &Replica, command: CommandK
     // The other nodes learn from the next heartbeat that the change is committed. The caller may go to any of
     // them, so the answer waits for that.
     tokio::time::sleep(2 * RaftOptions::default().heartbeat).await;
+    let others = call.state.peers.all().into_iter().filter(|(node, _)| *node != call.state.node());
+    let spread = join_all(others.map(|(node, _)| wait_for_rules(call.state, node)));
+    if tokio::time::timeout(SPREAD_MAX.min(time_left(call.deadline) / 2), spread).await.is_err() {
+        tracing::warn!("a change of access rules is confirmed, although a node does not have it yet");
+    }
     Ok(())
+}
+
+/// Waits until a node has the rules that are in force here, or counts as unreachable.
+async fn wait_for_rules(state: &NodeState, node: NodeId) {
+    while state.peers.get(node).is_some_and(|peer| peer.is_reachable()) {
+        let own = state.access.loaded_digest();
+        let answer = state.peers.ask_leadership(node, CATALOG).await;
+        // A follower of an older version sends no digest.
+        if answer.is_some_and(|answer| answer.access_digest.is_none_or(|digest| digest == own)) {
+            return;
+        }
+        tokio::time::sleep(SPREAD_PAUSE).await;
+    }
 }
 
 /// The first page of `entries`, by name.

@@ -50,8 +50,10 @@ impl Backups for AdminApi {
         &self,
         request: Request<Streaming<v1::BackupChunk>>,
     ) -> Result<Response<v1::RestoreBackupResponse>, Status> {
-        let call = self.admit(request, &authorize::RESTORE_BACKUP, |_| RequestTarget::Cluster)?;
-        let (state, chunks) = (Arc::clone(call.state), call.request);
+        let rule = &authorize::RESTORE_BACKUP;
+        let call = self.admit(request, rule, |_| RequestTarget::Cluster)?;
+        let state = Arc::clone(call.state);
+        let chunks = state.while_allowed((&call.caller, rule), &Target::Cluster, call.request.boxed());
         // The restore has a task of its own, because it must undo its work if the client disconnects.
         let restored = tokio::spawn(async move { backup::restore(&state, chunks).await }).await;
         restored.map_err(|error| status::internal(error.to_string()))?.map(Response::new)

@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 
 use super::admin_call::{AdminApi, ExpectedQueue, topic};
 use super::queues::peek::queue_gone;
-use crate::auth::authorize;
+use crate::auth::authorize::{self, Target};
 use crate::net::forward::CallKind;
 use crate::routing::catalog_reader::check_offsets_level;
 use crate::routing::router::LocalQueue;
@@ -51,7 +51,9 @@ impl Logs for AdminApi {
         let times = wait::WaitTimes::new(&call.caller, call.request.wait_ms)?;
         call.deadline = times.deadline;
         let serve = |local| wait::serve(call.state, local, call.request.offset, times);
-        call.at_known_queue(&call.request.topic, CallKind::Read, serve).await
+        let answer = call.at_known_queue(&call.request.topic, CallKind::Read, serve);
+        let target = Target::Queue { namespace: &call.namespace, name: &call.request.topic };
+        call.state.answer_while_allowed((&call.caller, &authorize::WAIT_FOR_RECORDS), &target, answer).await
     }
 
     async fn find_offset(

@@ -4,6 +4,7 @@
 //! id. Invariants: a repeated call gets what was leased under its request id, and never waits for anything
 //! else. After a repeated call was answered without messages, an earlier attempt that arrives late gets none.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -69,7 +70,9 @@ pub(in crate::api) async fn receive(
         kind: CallKind::Write,
     };
     let allowance = api.state.access.allowance(&caller.principal);
-    serve_at_leader(&call, &request, |local| serve(&api.state, local, params.clone(), &allowance)).await
+    let answer =
+        pin!(serve_at_leader(&call, &request, |local| serve(&api.state, local, params.clone(), &allowance)));
+    api.state.answer_while_allowed((&caller, rule), &queue_target(namespace, queue), answer).await
 }
 
 /// Checks a request, and gives it a request id if it has none: this node needs one to propose again.

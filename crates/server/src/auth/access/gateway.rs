@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
+use tokio::sync::watch;
 use tokio::time::Instant;
-use tonic::{Code, Status};
+use tokio_util::sync::CancellationToken;
 
 use super::AccessControl;
+use super::revocation::Proof;
+use crate::auth::audit::LoginOrigin;
 use crate::auth::authorize::{Action, Principal, Rule, Target};
 use crate::auth::caller::Caller;
 
@@ -20,6 +23,8 @@ pub struct Login {
     pub name: String,
     /// When the caller's token expires.
     pub expires_at: Option<Instant>,
+    /// Cancelled when the key is revoked, the password is changed, or the caller's entry is deleted.
+    pub revoked: CancellationToken,
 }
 
 /// The passwords and access rules of the cluster, as this node knows them.
@@ -28,34 +33,46 @@ pub struct GatewayAccess(pub(crate) Arc<AccessControl>);
 
 impl GatewayAccess {
     /// Finds out who calls. `secret` is the password of `user`, the secret of the access key with the id
-    /// `user`, or a signed token. `None`: it is none of these.
+    /// `user`, or a signed token. `None`: it is none of these, which the gateway is to record.
     ///
     /// # Errors
     /// Why the node cannot tell at the moment.
     pub async fn log_in(&self, user: &str, secret: &str) -> Result<Option<Login>, String> {
-        match self.identify(user, secret).await {
-            Ok(login) => Ok(Some(login)),
-            Err(status) if status.code() == Code::Unauthenticated => Ok(None),
-            Err(status) => Err(status.message().to_owned()),
-        }
-    }
-
-    async fn identify(&self, user: &str, secret: &str) -> Result<Login, Status> {
         let access = &self.0;
         let key_owner = access.table.read().key_owner(user).map(str::to_owned);
         if let (Some(name), Some(cluster_secret)) = (key_owner, &access.cluster_secret)
             && cluster_secret.is_key_secret(user, secret)
         {
-            return Ok(Login { name, expires_at: None });
+            let revoked = access.revocation_of(Proof::AccessKey { id: user.to_owned() });
+            return Ok(Some(Login { name, expires_at: None, revoked }));
         }
         if let Some(tokens) = &access.tokens
             && let Ok(proven) = tokens.check(secret).await
         {
             let expires_at = Instant::now().checked_add(proven.time_left);
-            return Ok(Login { name: format!("token:{}", proven.subject), expires_at });
+            return Ok(Some(Login { expires_at, ..self.log_in_as(&format!("token:{}", proven.subject)) }));
         }
-        let name = access.check_password(user, secret.to_owned(), None).await?;
-        Ok(Login { name, expires_at: None })
+        let name = format!("user:{user}");
+        let checked = access.check_password(&name, secret.to_owned()).await;
+        let revoked = checked.map_err(|status| status.message().to_owned())?;
+        Ok(revoked.map(|revoked| Login { name, expires_at: None, revoked }))
+    }
+
+    /// The login of a caller whose name a certificate or token has proven.
+    #[must_use]
+    pub fn log_in_as(&self, name: &str) -> Login {
+        Login { name: name.to_owned(), expires_at: None, revoked: self.0.deletion_of(name) }
+    }
+
+    /// Writes a line into the audit log for a caller that did not prove the name it gave.
+    pub fn record_failed_login(&self, name: &str, origin: LoginOrigin) {
+        self.0.audit.record_failed_login(name, origin);
+    }
+
+    /// Changes whenever the access rules do.
+    #[must_use]
+    pub fn rule_changes(&self) -> watch::Receiver<u64> {
+        self.0.changes.subscribe()
     }
 
     /// Whether the caller `name` may do this. With an `operation`, the audit log records it as it would an

@@ -17,8 +17,10 @@ use std::sync::atomic::Ordering;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
+use tokio_util::sync::CancellationToken;
 
 use super::AccessControl;
+use super::revocation::Proof;
 
 /// Beginning of every id.
 const ID_PREFIX: &str = "PHX";
@@ -38,6 +40,8 @@ pub struct AccessKey {
     pub name: String,
     /// The secret.
     pub secret: String,
+    /// Cancelled when the key is revoked, or its entry is deleted.
+    pub revoked: CancellationToken,
 }
 
 impl fmt::Debug for AccessKey {
@@ -60,7 +64,12 @@ impl AccessKeys {
     #[must_use]
     pub fn find(&self, id: &str) -> Option<AccessKey> {
         let name = self.0.table.read().key_owner(id)?.to_owned();
-        Some(AccessKey { name, secret: self.0.cluster_secret.as_ref()?.key_secret(id) })
+        let secret = self.0.cluster_secret.as_ref()?.key_secret(id);
+        Some(AccessKey {
+            name,
+            secret,
+            revoked: self.0.revocation_of(Proof::AccessKey { id: id.to_owned() }),
+        })
     }
 
     /// Whether callers must prove who they are (`access.enabled`).

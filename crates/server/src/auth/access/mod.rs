@@ -9,6 +9,7 @@ mod gateway;
 mod keys;
 mod password;
 mod quota;
+mod revocation;
 mod table;
 mod token;
 
@@ -29,9 +30,10 @@ use phalanx_state_machine::command::Quota;
 use phalanx_state_machine::machine::Machine;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::auth::audit::Audit;
+use crate::auth::audit::{Audit, LoginOrigin};
 use crate::auth::authorize::{Action, Authorizer, Denied, Principal, Target};
 use crate::config::AccessSection;
 use crate::status;
@@ -47,11 +49,14 @@ pub use password::{PASSWORD_BYTES_MAX, PASSWORD_BYTES_MIN};
 pub(crate) use phalanx_state_machine::limits::GATEWAY_PREFIX;
 pub use quota::{Account, Allowance, Holder, InFlightReservation, QuotaPermit};
 use quota::{Accounts, QuotaKind};
+use revocation::{Proof, Revocations};
 use table::AccessTable;
 use token::TokenVerifier;
 
 /// The user whose password is in `access.password_file`.
 pub const ADMINISTRATOR: &str = "user:administrator";
+/// The protocol of the client listener, as the audit log names it.
+pub(crate) const GRPC: &str = "grpc";
 
 /// What the calls of one connection share when they are authenticated.
 #[derive(Debug)]
@@ -82,6 +87,8 @@ pub enum CallOrigin<'a> {
 pub struct AuthenticatedCall {
     /// The caller.
     pub principal: Principal,
+    /// Cancelled when the caller's password is changed or removed; `None` without a password.
+    pub revoked: Option<CancellationToken>,
     /// When the caller's token expires.
     token_expires_at: Option<Instant>,
     /// The caller's account, if it has a quota.
@@ -90,6 +97,10 @@ pub struct AuthenticatedCall {
 }
 
 impl AuthenticatedCall {
+    fn of(principal: Principal) -> Self {
+        Self { principal, ..Self::default() }
+    }
+
     /// The account that the call counts for.
     #[must_use]
     pub fn account(&self) -> Option<Arc<Account>> {
@@ -122,6 +133,7 @@ pub struct AccessControl {
     tokens: Option<TokenVerifier>,
     cluster_secret: Option<ClusterSecret>,
     accounts: Accounts,
+    revocations: Revocations,
     /// Whether this node has caught up with the rules of the catalog's leader since its start.
     is_current: AtomicBool,
     /// Digest of the rules in `table`.
@@ -187,6 +199,7 @@ impl AccessControl {
             tokens,
             cluster_secret,
             accounts: Accounts::default(),
+            revocations: Revocations::default(),
             is_current: AtomicBool::new(false),
             digest: AtomicU64::new(0),
             table,
@@ -241,15 +254,13 @@ impl AccessControl {
         headers: &HeaderMap,
         origin: CallOrigin<'_>,
     ) -> Result<AuthenticatedCall, Status> {
-        let (principal, token_expires_at) = match origin {
-            CallOrigin::Local(principal) => (principal.clone(), None),
+        let identified = match origin {
+            CallOrigin::Local(principal) => AuthenticatedCall::of(principal.clone()),
             CallOrigin::Remote(login, certificate, address) => {
                 self.identify(headers, login, certificate, address).await?
             }
         };
-        let Some((account, quota)) = self.account_of(&principal) else {
-            return Ok(AuthenticatedCall { principal, token_expires_at, ..AuthenticatedCall::default() });
-        };
+        let Some((account, quota)) = self.account_of(&identified.principal) else { return Ok(identified) };
         if let CallOrigin::Remote(login, ..) = origin {
             let mut permit = login.quota_permit.lock();
             if permit.as_ref().is_none_or(|held| held.name() != account.name()) {
@@ -257,7 +268,7 @@ impl AccessControl {
             }
         }
         let call = account.acquire(QuotaKind::Calls, quota.calls)?;
-        Ok(AuthenticatedCall { principal, token_expires_at, account: Some(account), _call: Some(call) })
+        Ok(AuthenticatedCall { account: Some(account), _call: Some(call), ..identified })
     }
 
     fn account_of(&self, principal: &Principal) -> Option<(Arc<Account>, Quota)> {
@@ -284,21 +295,24 @@ impl AccessControl {
         login: &ConnectionLogin,
         certificate: Option<&str>,
         address: Option<SocketAddr>,
-    ) -> Result<(Principal, Option<Instant>), Status> {
+    ) -> Result<AuthenticatedCall, Status> {
         let Some(authorization) = headers.get(AUTHORIZATION) else {
             let named = |uri| Principal::Named(format!("cert:{uri}"));
-            return Ok((certificate.map_or(Principal::Anonymous, named), None));
+            return Ok(AuthenticatedCall::of(certificate.map_or(Principal::Anonymous, named)));
         };
+        let origin = LoginOrigin { protocol: GRPC, address };
         let authorization = authorization.to_str().unwrap_or_default();
         if let (Some(token), Some(tokens)) = (bearer(authorization), &self.tokens) {
             let proven = tokens.check(token).await.map_err(|why| {
-                self.audit.record_failed_login("token:", address);
+                self.audit.record_failed_login("token:", origin);
                 status::unauthenticated(format!("the token is not valid: {why}"))
             })?;
             let name = Principal::Named(format!("token:{}", proven.subject));
-            return Ok((name, Instant::now().checked_add(proven.time_left)));
+            let token_expires_at = Instant::now().checked_add(proven.time_left);
+            return Ok(AuthenticatedCall { token_expires_at, ..AuthenticatedCall::of(name) });
         }
         let (user, password) = basic(authorization).ok_or_else(|| {
+            self.audit.record_failed_login(Principal::Anonymous.name(), origin);
             let tokens = if self.tokens.is_some() { ", or `Bearer` with a signed token" } else { "" };
             let why =
                 format!("authorization: this node takes `Basic` with a user name and a password{tokens}");
@@ -307,25 +321,32 @@ impl AccessControl {
         // Passwords of one connection are checked one after the other, so a client that guesses slows down
         // only itself.
         let _permit = login.password_check.acquire().await;
-        Ok((Principal::Named(self.check_password(&user, password, address).await?), None))
+        let name = format!("user:{user}");
+        let Some(revoked) = self.check_password(&name, password).await? else {
+            self.audit.record_failed_login(&name, origin);
+            self.check_rules_are_current()?;
+            return Err(status::unauthenticated("the user name or the password is wrong"));
+        };
+        Ok(AuthenticatedCall { revoked: Some(revoked), ..AuthenticatedCall::of(Principal::Named(name)) })
     }
 
-    /// The name of a user in access rules, if this is the user's password.
+    /// If this is the password of the user `name`: a token that is cancelled when it no longer is.
     async fn check_password(
         &self,
-        user: &str,
+        name: &str,
         password: String,
-        address: Option<SocketAddr>,
-    ) -> Result<String, Status> {
-        let name = format!("user:{user}");
-        let table = Arc::clone(&self.table.read());
-        let hashed = if name == ADMINISTRATOR { self.password.as_deref() } else { table.password(&name) };
-        if self.passwords.matches_hash(password, hashed).await? {
-            return Ok(name);
+    ) -> Result<Option<CancellationToken>, Status> {
+        if name == ADMINISTRATOR {
+            // This password changes only with a restart.
+            let is_right = self.passwords.matches_hash(password, self.password.as_deref()).await?;
+            return Ok(is_right.then(CancellationToken::new));
         }
-        self.audit.record_failed_login(&name, address);
-        self.check_rules_are_current()?;
-        Err(status::unauthenticated("the user name or the password is wrong"))
+        let hashed = self.table.read().password(name).map(str::to_owned);
+        let is_right = self.passwords.matches_hash(password, hashed.as_deref()).await?;
+        let proof =
+            hashed.filter(|_| is_right).map(|hashed| Proof::Password { name: name.to_owned(), hashed });
+        // The password may have been changed during the check.
+        Ok(proof.map(|proof| self.revocation_of(proof)).filter(|revoked| !revoked.is_cancelled()))
     }
 
     /// Checks that this node has the current rules, before it refuses a call because of them. A node that was
@@ -347,7 +368,7 @@ impl AccessControl {
 
     /// Digest of the rules that are in force here.
     pub(crate) fn loaded_digest(&self) -> u64 {
-        self.digest.load(Ordering::Relaxed)
+        self.digest.load(Ordering::Acquire)
     }
 
     /// Loads the rules from this node's replica of the catalog, and returns their digest.
@@ -364,8 +385,10 @@ impl AccessControl {
         });
         self.accounts.retain(|name| table.quota(name).is_some());
         *self.table.write() = Arc::new(table);
-        self.digest.store(digest, Ordering::Relaxed);
+        self.revoke_lost_proofs();
         self.changes.send_modify(|version| *version += 1);
+        // Last, because the catalog's leader takes the digest as the sign that the change is in force here.
+        self.digest.store(digest, Ordering::Release);
         digest
     }
 }
@@ -458,7 +481,7 @@ mod tests {
         ] {
             let who = access.identify(&giving(user, password), &login, None, None).await;
             let expected = is_right.then(|| Principal::Named(format!("user:{user}")));
-            assert_eq!(who.ok().map(|(who, _)| who), expected, "{user} with {password:?}");
+            assert_eq!(who.ok().map(|call| call.principal), expected, "{user} with {password:?}");
         }
         ann("another one");
         assert!(access.identify(&giving("ann", "battery staple"), &login, None, None).await.is_err());
@@ -469,9 +492,9 @@ mod tests {
     async fn who_gives_no_password_is_who_the_certificate_says() {
         let access = with_password("correct horse").unwrap();
         let (login, certificate) = (ConnectionLogin::default(), Some("phalanx:client:billing"));
-        let (who, _) = access.identify(&HeaderMap::new(), &login, certificate, None).await.unwrap();
+        let who = access.identify(&HeaderMap::new(), &login, certificate, None).await.unwrap().principal;
         assert_eq!(who, Principal::Named("cert:phalanx:client:billing".into()));
-        let (nobody, _) = access.identify(&HeaderMap::new(), &login, None, None).await.unwrap();
+        let nobody = access.identify(&HeaderMap::new(), &login, None, None).await.unwrap().principal;
         assert_eq!(nobody, Principal::Anonymous);
         assert!(access.authorize(&nobody, Action::Observe, &Target::Cluster).is_err());
         // A wrong password is not made good by a certificate.

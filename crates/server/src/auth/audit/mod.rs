@@ -3,10 +3,10 @@
 //!
 //! Each call is recorded once, on the node that the client called, whichever node answers it.
 
+mod failed_logins;
 mod pending;
 pub mod recent;
 
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -19,9 +19,11 @@ use crate::auth::caller::Caller;
 use crate::platform::clock::Clock;
 use crate::status::Reason;
 
+use failed_logins::FailedLogins;
+pub use failed_logins::LoginOrigin;
 pub use pending::AuditContext;
 pub(crate) use pending::PendingEntry;
-use recent::{AuditEntry, EntryKind, RecentEntries};
+use recent::{AuditEntry, EntryKind, RecentEntries, cut};
 
 /// The `tracing` target of audit events.
 pub const TARGET: &str = "phalanx_audit";
@@ -39,6 +41,7 @@ const LOG_IN: &str = "log in";
 #[derive(Default)]
 pub struct Audit {
     refusals: Mutex<Refusals>,
+    failed_logins: Mutex<FailedLogins>,
     recent: Mutex<RecentEntries>,
     options: OnceLock<AuditOptions>,
 }
@@ -72,7 +75,9 @@ impl Audit {
         }
         let silent = if is_allowed { Some(0) } else { self.count_refusal() };
         let Some(silent) = silent else { return };
+        // Nothing has checked these names yet.
         let (namespace, queue) = names_of(target);
+        let (namespace, queue) = (cut(namespace), cut(queue));
         let (who, action) = (caller.principal.name(), rule.path);
         let outcome = if is_allowed { "allowed" } else { "refused" };
         tracing::info!(target: TARGET, who, action, namespace, queue, outcome, silent);
@@ -120,13 +125,25 @@ impl Audit {
     }
 
     /// Records a caller that did not prove the name it gave.
-    pub(crate) fn record_failed_login(&self, name: &str, address: Option<SocketAddr>) {
-        if let Some(silent) = self.count_refusal() {
-            let (action, outcome) = (LOG_IN, "refused");
-            tracing::info!(target: TARGET, who = name, action, outcome, silent);
-            let (subject, outcome) = (name.to_owned(), Reason::Unauthenticated.name_and_code().0);
-            self.remember(AuditEntry { subject, address, call: LOG_IN, outcome, ..AuditEntry::default() });
-        }
+    pub(crate) fn record_failed_login(&self, name: &str, LoginOrigin { protocol, address }: LoginOrigin) {
+        let Some(silent) = self.failed_logins.lock().count(address) else { return };
+        tracing::info!(
+            target: TARGET,
+            who = cut(name),
+            action = LOG_IN,
+            protocol,
+            address = address.map(tracing::field::display),
+            outcome = "refused",
+            silent
+        );
+        self.remember(AuditEntry {
+            subject: name.to_owned(),
+            address,
+            call: LOG_IN,
+            detail: protocol.to_owned(),
+            outcome: Reason::Unauthenticated.name_and_code().0,
+            ..AuditEntry::default()
+        });
     }
 
     /// Records whose access entry a call changes.

@@ -116,6 +116,11 @@ impl RecentEntries {
     }
 }
 
+/// The beginning of a text that a stranger has chosen, for a line of the log.
+pub(super) fn cut(text: &str) -> &str {
+    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
+}
+
 /// Cuts a text to [`TEXT_BYTES_MAX`] with an ellipsis, and frees the rest.
 fn shorten(text: &mut String) {
     const ELLIPSIS: char = '…';

@@ -24,8 +24,9 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tower::Service;
 
-use crate::auth::access::{AccessControl, AuthenticatedCall};
-use crate::auth::audit::{AuditContext, PendingEntry};
+use crate::auth::access::{AccessControl, AuthenticatedCall, GRPC};
+use crate::auth::audit::{AuditContext, LoginOrigin, PendingEntry};
+use crate::auth::caller::Revocation;
 use crate::config::{GRPC_MESSAGE_BYTES_MAX, Limits};
 use crate::net::call_metrics::ClientCalls;
 use crate::net::transport::{BoundListener, CallService};
@@ -202,8 +203,9 @@ impl ClientRoutes {
 
     fn answer(&mut self, mut request: http::Request<Body>) -> BoxFuture<'static, RouteResult> {
         let client = request.extensions().get::<ClientConnection>().cloned();
-        if let Some(why) = client.as_ref().and_then(|visitor| visitor.refusal.as_deref()) {
-            return Box::pin(std::future::ready(Ok(status::unauthenticated(why).into_http())));
+        if let Some(ClientConnection { refusal: Some(why), address, .. }) = &client {
+            self.access.audit.record_failed_login("cert:", LoginOrigin { protocol: GRPC, address: *address });
+            return Box::pin(std::future::ready(Ok(status::unauthenticated(&**why).into_http())));
         }
         if !self.access.is_enabled() {
             // Without a connection there is nothing to limit: the simulation delivers whole calls.
@@ -228,6 +230,9 @@ impl ClientRoutes {
                 Err(refusal) => return Ok(refusal.into_http()),
             };
             request.extensions_mut().insert(authenticated.principal.clone());
+            if let Some(revoked) = &authenticated.revoked {
+                request.extensions_mut().insert(Revocation(revoked.clone()));
+            }
             let (request, mut call) = match ActiveCall::begin(request, &client, &budget, authenticated) {
                 Ok(begun) => begun,
                 Err(refusal) => return Ok(refusal.into_http()),

@@ -16,6 +16,7 @@ use tonic::transport::server::Connected;
 
 use super::connection::ClientConnection;
 use crate::net::transport::{AcceptedConnection, BoundListener};
+use crate::platform::log_limit::LogLimit;
 
 /// A connection that accepts no byte for this long is cut: it could not even be told that it ends.
 const WRITE_STALL_MAX: Duration = Duration::from_secs(20);
@@ -27,17 +28,21 @@ pub(super) fn limit_connections(
     max: u64,
     abort: CancellationToken,
 ) -> impl Stream<Item = std::io::Result<GuardedSocket>> {
+    let log_limit = LogLimit::default();
     bound.incoming.filter_map(move |accepted| {
         // A single failed accept says nothing about the next one; a connection over the limit is closed by
         // dropping it.
         let guarded = match accepted.map(|socket| GuardedSocket::admit(socket, &open_count, max, &abort)) {
             Ok(Some(guarded)) => Some(Ok(guarded)),
             Ok(None) => {
-                tracing::warn!(
-                    connections_max = max,
-                    address = bound.address,
-                    "a connection was refused: too many are open"
-                );
+                if let Some(silent) = log_limit.admit() {
+                    tracing::warn!(
+                        connections_max = max,
+                        address = bound.address,
+                        silent,
+                        "a connection was refused: too many are open"
+                    );
+                }
                 None
             }
             Err(error) => {

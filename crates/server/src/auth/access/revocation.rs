@@ -1,0 +1,66 @@
+//! Tells connections and calls when what proved their caller no longer holds (docs/adr/0050).
+//!
+//! Invariant: when [`AccessControl::load_rules`] returns, the token of every proof that the new rules lack is
+//! cancelled. There is at most one token for each proof that holds, so the rules bound their number.
+
+use std::collections::HashMap;
+
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use super::AccessControl;
+use super::table::AccessTable;
+
+/// What a login rests on.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) enum Proof {
+    /// The password that has this hash. Each new password has a new salt.
+    Password { name: String, hashed: String },
+    /// An access key. Its id names the entry and the generation of its keys.
+    AccessKey { id: String },
+    /// A certificate or token. These cannot be revoked, but the entry that they name can be deleted.
+    Entry { name: String },
+}
+
+/// The tokens of the proofs that were used.
+#[derive(Default)]
+pub(super) struct Revocations(Mutex<HashMap<Proof, CancellationToken>>);
+
+impl Proof {
+    fn holds_in(&self, table: &AccessTable) -> bool {
+        match self {
+            Self::Password { name, hashed } => table.password(name) == Some(hashed.as_str()),
+            Self::AccessKey { id } => table.key_owner(id).is_some(),
+            Self::Entry { name } => table.rules.contains_key(name),
+        }
+    }
+}
+
+impl AccessControl {
+    /// A token that is cancelled when the proof no longer holds, which may be the case already.
+    pub(super) fn revocation_of(&self, proof: Proof) -> CancellationToken {
+        // The rules are read under the lock, so a change either shows here or finds the new token.
+        let mut tokens = self.revocations.0.lock();
+        if proof.holds_in(&self.table.read()) {
+            // A child, so that its holder cannot cancel the tokens of others.
+            return tokens.entry(proof).or_default().child_token();
+        }
+        let revoked = CancellationToken::new();
+        revoked.cancel();
+        revoked
+    }
+
+    /// A token that is cancelled when the entry `name` is deleted; never, if there is none now.
+    pub(super) fn deletion_of(&self, name: &str) -> CancellationToken {
+        let proof = Proof::Entry { name: name.to_owned() };
+        let has_entry = proof.holds_in(&self.table.read());
+        if has_entry { self.revocation_of(proof) } else { CancellationToken::new() }
+    }
+
+    /// Cancels the tokens of the proofs that the current rules lack.
+    pub(super) fn revoke_lost_proofs(&self) {
+        let mut tokens = self.revocations.0.lock();
+        let table = self.table.read();
+        tokens.extract_if(|proof, _| !proof.holds_in(&table)).for_each(|(_, token)| token.cancel());
+    }
+}
