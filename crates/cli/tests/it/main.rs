@@ -13,6 +13,7 @@ mod commands;
 mod conformance;
 mod full_disk;
 mod golden;
+mod guards;
 mod kill;
 mod ledger;
 mod load;
