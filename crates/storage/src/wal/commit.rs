@@ -103,7 +103,7 @@ impl Wal {
     }
 
     /// True if entries may use the next segment, or one can be created.
-    fn can_rotate(&self, committer: &Committer) -> bool {
+    pub(super) fn can_rotate(&self, committer: &Committer) -> bool {
         let slots = self.slots.lock();
         let left = (slots.free.len() + committer.log_state.dead_count()).checked_sub(1);
         let has_free = !slots.free.is_empty() && left.is_some_and(|left| left >= RESERVE_ENTRIES);
@@ -112,21 +112,24 @@ impl Wal {
 
     /// Puts the next segment into use.
     fn rotate(&self, committer: &mut Committer, reserve: usize) -> Result<(), Error> {
-        let slot = {
-            let mut slots = self.slots.lock();
-            let freed = committer.log_state.dead_count();
-            while slots.free.is_empty() || slots.free.len() - 1 + freed < reserve {
-                if !slots.may_grow() {
-                    return Err(Error::DiskFull { path: self.dir.clone() });
-                }
-                slots.create_now()?;
-            }
-            self.shared.lock().files.clone_from(&slots.files);
-            slots.free.pop_front().expect("checked above")
-        };
+        let slot = self.take_slot(committer, reserve)?;
         let incarnation = committer.begin_head();
         committer.finish_head(slot, incarnation);
         self.sync_in_flight(committer)
+    }
+
+    /// Takes the slot for the next segment, so that `reserve` others are left.
+    pub(super) fn take_slot(&self, committer: &Committer, reserve: usize) -> Result<u32, Error> {
+        let mut slots = self.slots.lock();
+        let freed = committer.log_state.dead_count();
+        while slots.free.is_empty() || slots.free.len() - 1 + freed < reserve {
+            if !slots.may_grow() {
+                return Err(Error::DiskFull { path: self.dir.clone() });
+            }
+            slots.create_now()?;
+        }
+        self.shared.lock().files.clone_from(&slots.files);
+        Ok(slots.free.pop_front().expect("checked above"))
     }
 
     /// Writes and syncs the batch in flight, then publishes it.
@@ -165,6 +168,7 @@ impl Wal {
                 reached(WriteStep::Durable)?;
                 committer.file = file;
                 self.activate_segment(committer, slot, incarnation, extent);
+                self.publish_moved(committer);
             }
         }
         committer.in_flight = None;

@@ -7,6 +7,7 @@ use super::batch::{self, BatchBuilder, BatchKind};
 use super::head::GroupLogState;
 use super::index::EntryLocation;
 use super::log_state::LogState;
+use super::move_forward::MovedEntry;
 use super::options::WalOptions;
 use super::record::{self, FLAG_POSITION, RecordHeader, RecordKind};
 use super::shared::{LogAction, LogOperation, WrittenEntry};
@@ -42,6 +43,8 @@ pub(super) struct Committer {
     pub(super) builder: BatchBuilder,
     pub(super) in_flight: Option<InFlight>,
     pub(super) written_entries: Vec<WrittenEntry>,
+    /// Entries of older segments that the head in flight repeats.
+    pub(super) moved_entries: Vec<MovedEntry>,
     pub(super) finished_callbacks: Vec<DurableCallback>,
     pub(super) finished_bytes: usize,
     /// Which kinds of writes are in the batch that is being built.
@@ -71,6 +74,7 @@ impl Committer {
             builder: BatchBuilder::default(),
             in_flight: None,
             written_entries: Vec::new(),
+            moved_entries: Vec::new(),
             finished_callbacks: Vec::new(),
             finished_bytes: 0,
             write_kinds: BTreeSet::new(),
@@ -157,8 +161,8 @@ impl Committer {
         self.in_flight = Some(in_flight);
     }
 
-    /// Starts the head of a new segment and returns the segment's incarnation. Recovery adds the entries that
-    /// it moves, then calls `finish_head`.
+    /// Starts the head of a new segment and returns the segment's incarnation. The caller adds the entries
+    /// that it moves, then calls `finish_head`.
     pub(super) fn begin_head(&mut self) -> u64 {
         let incarnation = self.next_incarnation;
         self.next_incarnation += 1;

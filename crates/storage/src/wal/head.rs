@@ -1,9 +1,8 @@
 //! The head of a segment: everything that recovery needs to know about older segments.
 //!
 //! A manifest record names the live segments and where each one ends; a group record repeats a group's vote,
-//! purged, last, committed and checkpoint state. Entries that recovery copied from the end of the segment
-//! before may follow. Invariant: a segment that the newest synced head does not name may be overwritten, any
-//! other may not.
+//! purged, last, committed and checkpoint state. Entries that were copied from older segments may follow.
+//! Invariant: a segment that the newest synced head does not name may be overwritten, any other may not.
 
 use super::record::{RecordHeader, RecordKind};
 use super::types::LogPosition;

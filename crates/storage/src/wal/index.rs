@@ -139,7 +139,7 @@ impl GroupLog {
         }
     }
 
-    /// Recovery has copied the entry to another location.
+    /// The entry was copied to another location.
     pub(crate) fn set_location(&mut self, index: u64, place: EntryLocation) {
         if let Some(entry) = self.get_mut(index) {
             entry.location = place;

@@ -20,6 +20,7 @@ mod head;
 mod index;
 mod inventory;
 pub mod log_state;
+mod move_forward;
 mod options;
 mod read;
 mod record;

@@ -1,0 +1,80 @@
+//! Entries that cannot be purged are moved out of the oldest segment, and no power cut loses them.
+
+use super::rig::*;
+use phalanx_storage::Error;
+use phalanx_storage::disk::SimDisk;
+use phalanx_storage::wal::{LogEntry, Wal};
+
+const STUCK: u64 = 1;
+const BUSY: u64 = 2;
+
+fn stuck_entries() -> Vec<LogEntry> {
+    entries(STUCK, 4..=9, 1, 3_000)
+}
+
+fn with_stuck_group(disk: &SimDisk) -> Wal {
+    let wal = open(disk);
+    wal.append(STUCK, entries(STUCK, 1..=9, 1, 3_000), expect_ok()).unwrap();
+    wal.purge(STUCK, (1, 3), expect_ok());
+    commit_all(&wal);
+    wal
+}
+
+/// Writes about three times what the log can hold. The busy group's purges lag by `kept` entries.
+fn keep_busy(wal: &Wal, kept: u64) -> Result<(), Error> {
+    for index in 1..=200 {
+        wal.append(BUSY, entries(BUSY, index..=index, 1, 12_000), ignore_result())?;
+        if index > kept {
+            wal.purge(BUSY, (1, index - kept), ignore_result());
+        }
+        while wal.commit_pending()? {}
+        if wal.pressure().is_some_and(|pressure| pressure.pinned_by.iter().any(|(group, _)| *group == STUCK))
+        {
+            assert!(wal.move_forward(STUCK)?);
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn moved_entries_let_the_log_go_on_and_survive_a_power_cut_at_every_write() {
+    // With 18, the segment that they leave is still needed for the other group.
+    for kept in [0, 18] {
+        let whole = SimDisk::new(0);
+        let wal = with_stuck_group(&whole);
+        let before = whole.operations();
+        keep_busy(&wal, kept).unwrap();
+        assert_eq!(read_all(&wal, STUCK), stuck_entries());
+        // The first third has two moves.
+        for cut in 0..(whole.operations() - before) / 3 {
+            let disk = SimDisk::new(cut);
+            let wal = with_stuck_group(&disk);
+            disk.cut_power_at(cut);
+            assert!(keep_busy(&wal, kept).is_err());
+            drop(wal);
+            disk.power_cut();
+            let wal = open(&disk);
+            assert!(wal.quarantined().is_empty(), "cut {cut}: {:?}", wal.quarantined());
+            assert_eq!(read_all(&wal, STUCK), stuck_entries(), "cut {cut}");
+        }
+    }
+}
+
+#[test]
+fn entries_that_are_new_too_many_or_being_changed_are_not_moved() {
+    let disk = SimDisk::new(0);
+    let wal = with_stuck_group(&disk);
+    assert!(!wal.move_forward(STUCK).unwrap(), "they are in the newest segment");
+    wal.append(BUSY, entries(BUSY, 1..=9, 1, 12_000), expect_ok()).unwrap();
+    commit_all(&wal);
+    assert!(!wal.move_forward(BUSY).unwrap(), "they take more than half a segment");
+    wal.truncate_after(STUCK, Some((1, 7)), expect_ok());
+    assert!(!wal.move_forward(STUCK).unwrap(), "a truncation waits");
+    commit_all(&wal);
+    assert!(wal.move_forward(STUCK).unwrap());
+    wal.append(STUCK, entries(STUCK, 8..=8, 2, 100), expect_ok()).unwrap();
+    commit_all(&wal);
+    drop(wal);
+    let expected = [entries(STUCK, 4..=7, 1, 3_000), entries(STUCK, 8..=8, 2, 100)].concat();
+    assert_eq!(read_all(&open(&disk), STUCK), expected);
+}
