@@ -40,6 +40,7 @@ pub use interface::{
     MachineKind, MessagePage, MessageState, OutboxMessage, OutboxPage, PeekQuery, PeekScope, PeekedMessage,
     QueueInfo, QueueNumbers, ReplayTask, RowChange, StateFilter, TransferInfo, TransferRoute,
 };
+pub use loader::MachineLoader;
 pub use pages::StoredPage;
 
 /// The replicated state of one Raft group.

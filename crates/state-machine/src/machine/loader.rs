@@ -33,11 +33,36 @@ impl Machine {
         rows: impl Iterator<Item = (Bytes, Bytes)>,
         resident_bytes_max: u64,
     ) -> Result<Self, LoadError> {
-        let mut loader = Loader::new(Self::new(kind), resident_bytes_max);
-        for (key, value) in rows {
-            loader.load_row(&key, &value)?;
-        }
+        let mut loader = MachineLoader::new(kind, resident_bytes_max);
+        loader.load(rows)?;
         loader.finish()
+    }
+}
+
+/// [`Machine::load_within`] in steps.
+pub struct MachineLoader(Loader);
+
+impl MachineLoader {
+    /// Begins an empty machine.
+    #[must_use]
+    pub fn new(kind: MachineKind, resident_bytes_max: u64) -> Self {
+        Self(Loader::new(Machine::new(kind), resident_bytes_max))
+    }
+
+    /// Takes the next rows.
+    ///
+    /// # Errors
+    /// As [`Machine::load`].
+    pub fn load(&mut self, mut rows: impl Iterator<Item = (Bytes, Bytes)>) -> Result<(), LoadError> {
+        rows.try_for_each(|(key, value)| self.0.load_row(&key, &value))
+    }
+
+    /// The machine, after the last row.
+    ///
+    /// # Errors
+    /// As [`Machine::load`].
+    pub fn finish(self) -> Result<Machine, LoadError> {
+        self.0.finish()
     }
 }
 
