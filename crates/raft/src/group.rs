@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::checkpoint::writer::CheckpointReader;
+use crate::checkpoint::reader::CheckpointReader;
 use crate::codec::{Body, ENTRY_BYTES_MAX};
 use crate::context::{GroupSpec, NodeContext, RaftOptions};
 use crate::error::{ChangeError, ProposeError};
@@ -37,7 +37,7 @@ use crate::proposal::{ProposalBudget, ProposalHandle, RETRY_AFTER};
 use crate::snapshot::part_stream;
 use crate::types::{LeaderTerm, PeerNode, Raft, Types};
 
-/// Pause before the next attempt to read a checkpoint that another reader is using.
+/// Pause before the next attempt to read a checkpoint that has too many readers.
 const BACKUP_RETRY: Duration = Duration::from_millis(250);
 
 /// The parts of a snapshot, as they are read.
@@ -369,8 +369,8 @@ impl Group {
     /// and includes everything that was acknowledged before this call. The group continues to work meanwhile.
     ///
     /// # Errors
-    /// When this replica does not lead, or cannot confirm it within `deadline`; when another reader uses the
-    /// checkpoint for that long.
+    /// When this replica does not lead, or cannot confirm it within `deadline`; when the checkpoint has too
+    /// many readers for that long.
     pub fn backup(&self, deadline: Duration) -> BoxFuture<'_, Result<BackupStream, BackupError>> {
         Box::pin(async move {
             self.read_barrier(deadline).await?;
@@ -379,7 +379,6 @@ impl Group {
             loop {
                 match self.stream_checkpoint(index).await {
                     Ok(rows) => return Ok(part_stream(rows).boxed()),
-                    // Most likely a follower is receiving a snapshot.
                     Err(_) if Instant::now() + BACKUP_RETRY < until => tokio::time::sleep(BACKUP_RETRY).await,
                     Err(why) => return Err(BackupError::Busy { group: self.id(), why }),
                 }
@@ -387,13 +386,17 @@ impl Group {
         })
     }
 
+    /// Writes a checkpoint unless the durable one includes this entry.
+    pub(crate) async fn checkpoint_through(&self, index_min: u64) -> Result<(), String> {
+        if self.store.checkpoint().durable().is_some_and(|fields| fields.index >= index_min) {
+            return Ok(());
+        }
+        self.checkpoint_now().await.map_err(|error| error.to_string())
+    }
+
     /// The durable checkpoint, for a peer that needs one of at least this index.
     pub(crate) async fn stream_checkpoint(&self, index_min: u64) -> Result<CheckpointReader, String> {
-        let is_new_enough =
-            |fields: Option<ManifestFields>| fields.is_some_and(|fields| fields.index >= index_min);
-        if !is_new_enough(self.store.checkpoint().durable()) {
-            self.checkpoint_now().await.map_err(|error| error.to_string())?;
-        }
+        self.checkpoint_through(index_min).await?;
         let rows = self.store.checkpoint().stream().await.map_err(|error| error.to_string())?;
         if rows.fields().index < index_min {
             let index = rows.fields().index;

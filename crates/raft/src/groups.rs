@@ -31,8 +31,6 @@ use crate::transport::server::PeerService;
 use crate::types::Raft;
 use crate::{failover, recover, watchdog};
 
-/// How long openraft waits for a whole snapshot. Each part also has a deadline of its own.
-const SNAPSHOT_TIMEOUT_MS: u64 = 30 * 60 * 1000;
 /// Messages that may wait for the Raft task of one group.
 const API_QUEUE: u64 = 4096;
 /// Rows of a discarded replica deleted in one slice.
@@ -304,6 +302,7 @@ impl Groups {
 
 async fn shut_down(group: &Group) {
     group.stop.cancel();
+    group.store().checkpoint().copies().close().await;
     if let Err(error) = group.raft().shutdown().await {
         tracing::warn!(group_id = group.id(), %error, "a group ended badly");
     }
@@ -335,7 +334,6 @@ fn config_of(options: &RaftOptions, group: RaftGroupId) -> Result<Config, openra
         // looks like one that was being written. The leader then fills the log up again. If this was not
         // allowed, openraft would stop the leader, which has done nothing wrong (docs/adr/0015).
         allow_log_reversion: Some(true),
-        install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,
         max_payload_entries: options.append_entries_max,
         // A follower gets a snapshot only if the log was purged, never for lagging alone.
         replication_lag_threshold: u64::MAX,

@@ -42,6 +42,7 @@ pub use membership::leadership::Leadership;
 pub use membership::membership_change::{ChangeStep, TargetReplica};
 pub use offline_replica::OfflineReplica;
 pub use proposal::ProposalHandle;
+pub use snapshot::copies::CopyProgress;
 pub use snapshot::decode_rows as snapshot_rows;
 pub use transport::server::PeerService;
 pub use types::PeerNode;

@@ -243,7 +243,7 @@ impl MachineStore {
 
     fn current_snapshot(&self) -> io::Result<Option<Snapshot>> {
         let Some(fields) = self.inner.checkpoint.durable() else { return Ok(None) };
-        let source = SnapshotSource::Own(Arc::clone(&self.inner.checkpoint));
+        let source = SnapshotSource::Own(self.clone());
         Ok(Some(Snapshot { meta: meta_of(&fields)?, snapshot: SnapshotHandle { source } }))
     }
 }
@@ -260,7 +260,7 @@ impl RaftSnapshotBuilder<Types> for MachineStore {
         }
         // An empty snapshot. openraft would ask for one when a replica starts that has applied nothing but
         // whose log was purged. Opening a replica refuses that case earlier.
-        let source = SnapshotSource::Own(Arc::clone(&self.inner.checkpoint));
+        let source = SnapshotSource::Own(self.clone());
         Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotHandle { source } })
     }
 }
@@ -299,7 +299,7 @@ impl RaftStateMachine<Types> for MachineStore {
     async fn install_snapshot(&mut self, _meta: &SnapshotMeta, snapshot: SnapshotHandle) -> io::Result<()> {
         let received = match snapshot.source {
             SnapshotSource::Received(received) => *received,
-            SnapshotSource::Own(other) => self.copy_snapshot(&other).await?,
+            SnapshotSource::Own(other) => self.copy_snapshot(other.checkpoint()).await?,
         };
         self.install(received).await
     }

@@ -23,8 +23,7 @@ use crate::codec::replica_of_vote;
 use crate::context::{GroupSpec, NodeContext};
 use crate::error::OpenError;
 use crate::machine_store::{MachineStore, State};
-use crate::snapshot::ReceivedSnapshot;
-use crate::snapshot::snapshot_receiver::SnapshotReceiver;
+use crate::snapshot::{ReceivedSnapshot, copy_calls};
 use crate::transport::connections::Connections;
 use crate::transport::wire::RpcRoute;
 use crate::types::StoredMembership;
@@ -237,7 +236,7 @@ async fn fetch_from_any(
     }
 }
 
-/// Fetches one peer's checkpoint into a new generation.
+/// Fetches one peer's checkpoint into a new generation. What has arrived is kept for the next attempt.
 async fn fetch(
     context: &NodeContext,
     connections: &Connections,
@@ -249,16 +248,6 @@ async fn fetch(
     let part_timeout = context.options.snapshot_chunk_timeout;
     let route = RpcRoute { cluster: context.cluster, group: spec.group, from: spec.replica, to: 0 };
     let request = v1::FetchSnapshotRequest { peer: Some(route.encode()), index_at_least: index_min };
-    let mut bulk = connections.to(address).bulk.clone();
-    let late = |_| "no answer in time".to_owned();
-    let call = tokio::time::timeout(part_timeout, bulk.fetch_snapshot(request)).await.map_err(late)?;
-    let mut parts = call.map_err(|status| status.to_string())?.into_inner();
-    let mut receiver = SnapshotReceiver::new(Arc::clone(checkpoint));
-    loop {
-        let part = tokio::time::timeout(part_timeout, parts.message()).await.map_err(late)?;
-        let part = part.map_err(|status| status.to_string())?.ok_or("it ended early")?;
-        if let Some(received) = receiver.take(part).await.map_err(|error| error.to_string())? {
-            return Ok(received);
-        }
-    }
+    let bulk = connections.to(address).bulk.clone();
+    copy_calls::fetch(bulk, request, checkpoint, part_timeout).await.map_err(|status| status.to_string())
 }

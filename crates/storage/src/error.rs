@@ -116,8 +116,8 @@ pub enum Error {
         /// The limit.
         groups_max: u64,
     },
-    /// A snapshot of this replica is being read already. Nothing was changed; retry when that one has ended.
-    #[error("a snapshot of replica {replica} is being read already")]
+    /// Too many snapshots of this replica are being read. Nothing was changed; retry when one has ended.
+    #[error("too many snapshots of replica {replica} are being read")]
     StreamBusy {
         /// The replica.
         replica: u64,

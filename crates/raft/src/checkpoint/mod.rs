@@ -1,8 +1,10 @@
 //! Checkpoints of the state machine: writing them often enough, and reading payloads back from them.
 
 pub mod checkpoint_backlog;
+pub mod log_holds;
 pub mod payload_budget;
 pub mod read_back;
+pub mod reader;
 pub mod replica_maintenance;
 pub mod store_gc;
 #[cfg(test)]

@@ -13,6 +13,7 @@ use phalanx_state_machine::machine::Machine;
 use phalanx_storage::checkpoint::VALUE_FILE_BYTES;
 use tokio::time::Instant;
 
+use crate::blocking;
 use crate::group::Group;
 use crate::runtime::until_tick_after;
 
@@ -42,6 +43,11 @@ pub(crate) async fn run(group: Arc<Group>) {
                 return;
             }
         }
+        let applied = group.store().read(|state| state.applied.map(|id| id.index));
+        if is_pinning {
+            move_unapplied(&group, applied).await;
+        }
+        group.store().checkpoint().copies().expire(applied);
         spill(&group);
         if let Err(error) = group.store().checkpoint().collect_garbage().await {
             tracing::warn!(group_id = group.id(), %error, "garbage of old checkpoints stays for now");
@@ -93,20 +99,32 @@ async fn purge(group: &Group) {
     // Under pressure, everything that is safe is purged: only whole segments are freed, so a smaller purge
     // might free nothing.
     let safe = if pinned_index(group).is_some() { previous.index } else { previous.index.min(kept) };
-    // A replica that receives a snapshot needs the entries after it, else it will need another snapshot. But
-    // the log's budget comes first.
+    // A replica that receives a copy needs the entries that it has not got yet. But the log's budget comes
+    // first, if they are what keeps the log above it.
     let pressure = group.context.wal.pressure();
     let is_over_budget = pressure.is_some_and(|pressure| pressure.used_bytes > pressure.budget_bytes);
-    let upto = if is_over_budget {
-        safe
-    } else {
-        safe.min(group.store().checkpoint().read_index().unwrap_or(u64::MAX))
-    };
+    let held = group.store().checkpoint().copies().holds.lowest();
+    let held = held.filter(|held| !is_over_budget || pinned_index(group) <= Some(*held));
+    let upto = safe.min(held.unwrap_or(u64::MAX));
     if upto <= purged {
         return;
     }
     if let Err(error) = group.raft().trigger().purge_log(upto).await {
         tracing::debug!(group_id = group.id(), %error, "a stopped group keeps its log");
+    }
+}
+
+/// Frees the log's oldest segment of entries that cannot be purged, because this replica does not learn
+/// whether they are committed: it waits for a copy, or for a leader. The node's other groups need the space.
+async fn move_unapplied(group: &Group, applied: Option<u64>) {
+    let (wal, group_id) = (Arc::clone(&group.context.wal), group.id());
+    let purged = wal.state(group_id).purged.map(|(_, index)| index);
+    if purged < applied || pinned_index(group) <= applied {
+        return;
+    }
+    // If the log has failed, its committer reports that.
+    if let Ok(Err(error)) = blocking::run(&group.context.executor, move || wal.move_forward(group_id)).await {
+        tracing::warn!(group_id, %error, "entries that wait for their commit keep the log's oldest segment");
     }
 }
 

@@ -1,10 +1,7 @@
 //! The durable checkpoint of one replica: writes, reads and installs, and how they exclude each other.
 //!
-//! A snapshot can be read while newer checkpoints are written: the store saves the old values of changed
-//! rows, up to a limit, and ends the snapshot beyond it. The log after a snapshot that is being read is kept,
-//! unless the log is over its budget. Invariants: changes taken from the machine become durable as one batch,
-//! or the process stops; a checkpoint of the old machine is never written after a received snapshot was
-//! installed.
+//! Invariants: changes taken from the machine become durable as one batch, or the process stops; a checkpoint
+//! of the old machine is never written after a received snapshot was installed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,20 +9,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use phalanx_state_machine::machine::{Changes, LoadError, Machine, MachineKind};
-use phalanx_storage::checkpoint::{self, CheckpointInstall, ManifestFields, ReplicaCheckpoint};
+use phalanx_storage::checkpoint::{CheckpointInstall, ManifestFields, ReplicaCheckpoint};
 use phalanx_storage::fail_point::FailPoint;
 use phalanx_storage::wal::{DurableCallback, Wal};
 
 use crate::blocking;
 use crate::checkpoint::payload_budget::PayloadBudget;
 use crate::context::{Executor, FatalError};
+use crate::snapshot::copies::Copies;
 
 /// Pause before the next attempt to write a checkpoint on a full disk.
 const FULL_PAUSE: Duration = Duration::from_millis(500);
 /// Rows deleted in one slice of garbage collection: each slice keeps the engine busy for a few milliseconds.
 const GARBAGE_ROWS: usize = 5_000;
-/// Changed rows kept in memory for a snapshot that is being read, bytes.
-const SNAPSHOT_SAVED_BYTES: usize = 64 * 1024 * 1024;
 
 /// See the module.
 pub(crate) struct CheckpointStore {
@@ -39,8 +35,7 @@ pub(crate) struct CheckpointStore {
     /// Held while a checkpoint is written or a received snapshot is installed.
     write_lock: tokio::sync::Mutex<()>,
     durable: Mutex<DurableCheckpoints>,
-    /// Index of the snapshot that is being read.
-    read_index: Mutex<Option<u64>>,
+    copies: Copies,
     on_fatal: Arc<dyn Fn(FatalError) + Send + Sync>,
     waits_for_space: bool,
 }
@@ -81,6 +76,7 @@ impl CheckpointStore {
         Arc::new(Self {
             group,
             kind,
+            copies: Copies::new(group, kind, rows.clone(), &shared),
             rows: Arc::new(rows),
             wal: shared.wal,
             executor: shared.executor,
@@ -88,7 +84,6 @@ impl CheckpointStore {
             payload_budget: shared.payload_budget,
             write_lock: tokio::sync::Mutex::new(()),
             durable: Mutex::new(DurableCheckpoints { current, previous: None }),
-            read_index: Mutex::new(None),
             on_fatal: shared.on_fatal,
             waits_for_space: shared.waits_for_space,
         })
@@ -109,12 +104,11 @@ impl CheckpointStore {
         self.durable.lock().previous.clone()
     }
 
-    /// Index of the snapshot that is being read. Its reader will need the log after it.
-    pub(crate) fn read_index(&self) -> Option<u64> {
-        *self.read_index.lock()
+    pub(crate) fn copies(&self) -> &Copies {
+        &self.copies
     }
 
-    async fn run_job<T: Send + 'static>(
+    pub(super) async fn run_job<T: Send + 'static>(
         &self,
         job: impl FnOnce(&ReplicaCheckpoint) -> Result<T, phalanx_storage::Error> + Send + 'static,
     ) -> Result<T, phalanx_storage::Error> {
@@ -212,14 +206,6 @@ impl CheckpointStore {
         self.run_job(|rows| rows.collect_garbage(GARBAGE_ROWS)).await
     }
 
-    /// Reads all of the durable checkpoint as it is now. Only one reader at a time.
-    pub(crate) async fn stream(self: &Arc<Self>) -> Result<CheckpointReader, phalanx_storage::Error> {
-        let rows = self.run_job(|rows| rows.stream(SNAPSHOT_SAVED_BYTES)).await?;
-        let fields = rows.manifest().fields.clone();
-        *self.read_index.lock() = Some(fields.index);
-        Ok(CheckpointReader { store: Arc::clone(self), rows: Some(rows), fields })
-    }
-
     pub(crate) async fn begin_install(&self) -> Result<CheckpointInstall, phalanx_storage::Error> {
         self.run_job(ReplicaCheckpoint::begin_install).await
     }
@@ -298,38 +284,4 @@ fn load_rows(
     });
     let machine = machine_of(kind, chunks.flatten(), resident_bytes_max);
     failure.map_or(Ok(machine), Err)
-}
-
-/// A durable checkpoint that is being read.
-pub(crate) struct CheckpointReader {
-    store: Arc<CheckpointStore>,
-    /// `None` after a read has failed.
-    rows: Option<checkpoint::RowStream>,
-    fields: ManifestFields,
-}
-
-impl CheckpointReader {
-    pub(crate) fn fields(&self) -> &ManifestFields {
-        &self.fields
-    }
-
-    /// The next rows, in key order; empty at the end.
-    pub(crate) async fn next(&mut self) -> Result<Vec<(Bytes, Bytes)>, phalanx_storage::Error> {
-        let ended = || phalanx_storage::Error::Engine {
-            operation: "read a snapshot",
-            why: "an earlier read of it failed".to_owned(),
-        };
-        let mut rows = self.rows.take().ok_or_else(ended)?;
-        let chunk_bytes = self.store.chunk_bytes;
-        let (rows, next) =
-            self.store.run_job(move |_| rows.next(chunk_bytes).map(|next| (rows, next))).await?;
-        self.rows = Some(rows);
-        Ok(next)
-    }
-}
-
-impl Drop for CheckpointReader {
-    fn drop(&mut self) {
-        *self.store.read_index.lock() = None;
-    }
 }

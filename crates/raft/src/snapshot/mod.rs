@@ -4,9 +4,18 @@
 //! own checkpoint, or holds a new generation that was received and checked (row count, checksum of each part,
 //! digest of the resulting machine) but is not in use yet. Invariant: a generation is used only after the
 //! machine built from it had the sender's digest.
+//!
+//! A snapshot travels as a *copy* (docs/adr/0048), from `copy_sender` to `copy_receiver`. Backups and older
+//! nodes get it whole, as the parts in this file.
 
+pub mod copies;
+pub mod copy_calls;
+mod copy_receiver;
+mod copy_sender;
+mod incoming;
 pub mod snapshot_receiver;
 pub mod snapshot_throttle;
+mod spool;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,14 +32,18 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use crate::checkpoint::writer::{CheckpointReader, CheckpointStore};
+use crate::checkpoint::reader::CheckpointReader;
+use crate::checkpoint::writer::CheckpointStore;
 use crate::codec::decode_membership;
+use crate::machine_store::MachineStore;
 use crate::transport::wire::{self, RpcRoute};
-use crate::types::{Snapshot, SnapshotMeta, Vote, log_id};
+use crate::types::{SnapshotMeta, Vote, log_id};
 use snapshot_throttle::SnapshotThrottle;
 
 /// Parts that may be in flight without an acknowledgement.
 const PARTS_IN_FLIGHT_MAX: usize = 2;
+/// The slowest load of a whole snapshot that its sender waits for, bytes per second.
+const LOAD_BYTES_PER_SECOND_MIN: u64 = 8 * 1024 * 1024;
 
 /// The data of a snapshot, as openraft calls it.
 pub struct SnapshotHandle {
@@ -39,7 +52,7 @@ pub struct SnapshotHandle {
 
 pub(crate) enum SnapshotSource {
     /// This replica's own checkpoint.
-    Own(Arc<CheckpointStore>),
+    Own(MachineStore),
     /// Received and checked.
     Received(Box<ReceivedSnapshot>),
 }
@@ -71,6 +84,10 @@ pub(crate) enum TransferError {
     TimedOut(Duration),
     #[error("the receiver ended the stream early")]
     Ended,
+    #[error("the log could not keep the entries for the receiver: it takes them more slowly than they come")]
+    Overtaken,
+    #[error("the receiver knows the newer vote {0}")]
+    Deposed(Vote),
 }
 
 /// The parts of a checkpoint, in order: header, rows, trailer.
@@ -159,19 +176,20 @@ fn crc_of(rows: &[v1::SnapshotRow]) -> u32 {
     rows.iter().fold(0, step)
 }
 
-/// Sends a snapshot to a follower. Returns the follower's vote afterwards.
-pub(crate) async fn send(
+/// Sends all of a checkpoint to a follower on an older node. Returns the follower's vote afterwards.
+async fn send_whole(
     mut bulk: RaftClient,
     route: RpcRoute,
     vote: Vote,
-    snapshot: Snapshot,
+    checkpoint: &Arc<CheckpointStore>,
     part_timeout: Duration,
     throttle: &SnapshotThrottle,
 ) -> Result<Vote, TransferError> {
-    let SnapshotSource::Own(checkpoint) = snapshot.snapshot.source else {
-        return Err(TransferError::Source("a received snapshot is not sent on".to_owned()));
-    };
     let rows = checkpoint.stream().await.map_err(|error| TransferError::Source(error.to_string()))?;
+    let _hold = checkpoint.copies().holds.hold_after(rows.fields().index);
+    // The last part is acknowledged only after all rows are loaded.
+    let load_timeout =
+        part_timeout + Duration::from_secs(rows.manifest().row_bytes / LOAD_BYTES_PER_SECOND_MIN);
     let mut parts = SnapshotParts::new(rows);
     let (outgoing, requests) = mpsc::channel(1);
     let ballot = wire::encode_vote(&vote);
@@ -204,7 +222,7 @@ pub(crate) async fn send(
     drop(outgoing);
     let mut last = None;
     while in_flight > 0 {
-        last = next_acknowledgement(&mut answers, part_timeout).await?;
+        last = next_acknowledgement(&mut answers, load_timeout).await?;
         in_flight -= 1;
     }
     let ballot = last.ok_or(TransferError::Ended)?;

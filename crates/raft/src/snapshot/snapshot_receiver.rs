@@ -1,4 +1,4 @@
-//! Receives a snapshot: stores its parts as a new generation, which is checked before it is used.
+//! Receives a whole snapshot: stores its parts as a new generation, which is checked before it is used.
 //!
 //! Invariant: parts come in order (header, rows, trailer); a part out of order or a failed check drops the
 //! whole generation.
@@ -7,10 +7,15 @@ use std::sync::Arc;
 
 use phalanx_proto::raft::v1;
 use phalanx_proto::raft::v1::snapshot_part::Part;
+use phalanx_state_machine::machine::Machine;
 use phalanx_storage::checkpoint::{CheckpointInstall, ManifestFields};
+use tonic::Status;
 
 use crate::checkpoint::writer::CheckpointStore;
-use crate::snapshot::{self, ReceivedSnapshot};
+use crate::group::Group;
+use crate::snapshot::{self, ReceivedSnapshot, SnapshotHandle, SnapshotSource};
+use crate::transport::wire::WireError;
+use crate::types::{Snapshot, Vote};
 
 /// Why a received snapshot was rejected. None of it is in use.
 #[derive(Debug, thiserror::Error)]
@@ -27,6 +32,28 @@ pub(crate) enum ReceiveError {
     Digest { got: u64, expected: u64 },
     #[error("keep a part of the snapshot: {0}")]
     Storage(#[from] phalanx_storage::Error),
+    #[error("a newer snapshot is on its way, or the replica was closed")]
+    Superseded,
+    #[error("there is the newer vote {0}")]
+    Deposed(Vote),
+    #[error("{0}")]
+    Raft(String),
+}
+
+impl From<WireError> for ReceiveError {
+    fn from(error: WireError) -> Self {
+        Self::Malformed(error.to_string())
+    }
+}
+
+impl From<ReceiveError> for Status {
+    fn from(error: ReceiveError) -> Self {
+        match error {
+            ReceiveError::Superseded | ReceiveError::Deposed(_) => Self::aborted(error.to_string()),
+            ReceiveError::Raft(why) => Self::unavailable(why),
+            error => Self::data_loss(error.to_string()),
+        }
+    }
 }
 
 /// A snapshot that is being received.
@@ -51,9 +78,7 @@ impl SnapshotReceiver {
                 if self.current.is_some() {
                     return Err(ReceiveError::Order);
                 }
-                let malformed =
-                    |error: crate::transport::wire::WireError| ReceiveError::Malformed(error.to_string());
-                let fields = snapshot::fields_of(header).map_err(malformed)?;
+                let fields = snapshot::fields_of(header)?;
                 let install = self.store.begin_install().await?;
                 self.current = Some((fields, install));
                 Ok(None)
@@ -87,9 +112,28 @@ impl SnapshotReceiver {
     ) -> Result<ReceivedSnapshot, ReceiveError> {
         let (install, machine) = self.store.load_install(install).await?;
         let machine = machine.map_err(|error| ReceiveError::Machine(error.to_string()))?;
-        if machine.digest() != fields.digest {
-            return Err(ReceiveError::Digest { got: machine.digest(), expected: fields.digest });
-        }
+        check_digest(&machine, &fields)?;
         Ok(ReceivedSnapshot { install, fields, row_count: self.row_count, machine })
     }
+}
+
+pub(super) fn check_digest(machine: &Machine, fields: &ManifestFields) -> Result<(), ReceiveError> {
+    if machine.digest() != fields.digest {
+        return Err(ReceiveError::Digest { got: machine.digest(), expected: fields.digest });
+    }
+    Ok(())
+}
+
+/// Hands the snapshot of the leader with `vote` to Raft. Returns the replica's vote afterwards.
+pub(crate) async fn install(
+    group: &Group,
+    vote: Vote,
+    received: ReceivedSnapshot,
+) -> Result<Vote, ReceiveError> {
+    let meta = snapshot::meta_of(&received.fields).map_err(WireError::from)?;
+    tracing::info!(group_id = group.id(), index = received.fields.index, "a snapshot was received");
+    let source = SnapshotSource::Received(Box::new(received));
+    let snapshot = Snapshot { meta, snapshot: SnapshotHandle { source } };
+    let answer = group.raft().install_full_snapshot(vote, snapshot).await;
+    Ok(answer.map_err(|error| ReceiveError::Raft(error.to_string()))?.vote)
 }

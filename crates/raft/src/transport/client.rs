@@ -27,7 +27,7 @@ use tonic::{Code, Status};
 use super::connections::{Connections, PeerConnection};
 use super::multiplex::receiver::Answers;
 use super::wire::{self, RpcRoute};
-use crate::snapshot::{self, SnapshotHandle};
+use crate::snapshot::{SnapshotHandle, copy_calls};
 use crate::types::{PeerNode, Snapshot, Types, Vote};
 
 /// An append stream must be set up within this time.
@@ -297,14 +297,7 @@ impl RaftNetworkV2<Types> for Client {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let bulk = self.peer().bulk.clone();
-        let send = snapshot::send(
-            bulk,
-            self.route,
-            vote,
-            snapshot,
-            self.chunk_timeout,
-            &self.connections.snapshot_throttle,
-        );
+        let send = copy_calls::push(&self.connections, bulk, self.route, vote, snapshot, self.chunk_timeout);
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = send => match sent {

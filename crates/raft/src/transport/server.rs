@@ -10,6 +10,7 @@ use futures::stream::StreamExt as _;
 use futures::{FutureExt as _, Stream};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use phalanx_proto::raft::v1;
+use phalanx_proto::raft::v1::copy_step::Step;
 use phalanx_proto::raft::v1::heartbeat_response::Outcome;
 use phalanx_proto::raft::v1::raft_server::Raft;
 use phalanx_storage::wal::Wal;
@@ -21,9 +22,9 @@ use super::multiplex::receiver::{self, Answers};
 use super::wire::{self, RpcRoute, WireError};
 use crate::group::Group;
 use crate::groups::Groups;
-use crate::snapshot::snapshot_receiver::SnapshotReceiver;
-use crate::snapshot::{ReceivedSnapshot, SnapshotHandle, SnapshotSource, meta_of, part_stream};
-use crate::types::{Snapshot, Types, Vote};
+use crate::snapshot::snapshot_receiver::{ReceiveError, SnapshotReceiver, install};
+use crate::snapshot::{copy_calls, part_stream};
+use crate::types::{Types, Vote};
 
 /// Most heartbeats of one peer that are handled at the same time.
 const HEARTBEATS_MAX: usize = 8192;
@@ -34,7 +35,7 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 const LOG_SPACE_CHECKS_MAX: u32 = 20;
 /// Pause between two of these checks.
 const LOG_SPACE_PAUSE: Duration = Duration::from_millis(100);
-/// How long the first message of an append stream may take.
+/// How long the first message of a stream may take.
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -69,6 +70,17 @@ impl PeerService {
             )));
         }
         Ok(group)
+    }
+
+    /// As [`Self::replica`], but replica 0 stands for whichever this node has.
+    fn any_replica(&self, peer: Option<&v1::Peer>) -> Result<Arc<Group>, Status> {
+        let mut route = RpcRoute::decode(peer)?;
+        if route.to == 0
+            && let Some(group) = self.groups.get(route.group)
+        {
+            route.to = group.replica();
+        }
+        self.replica(route)
     }
 
     fn check_cluster(&self, cluster_id: &[u8]) -> Result<(), Status> {
@@ -126,6 +138,11 @@ fn stopped(error: impl std::fmt::Display) -> Status {
     Status::unavailable(error.to_string())
 }
 
+async fn first_message<T>(requests: &mut Streaming<T>) -> Result<Option<T>, Status> {
+    let first = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, requests.message()).await;
+    first.map_err(|_| Status::deadline_exceeded("no first message"))?
+}
+
 /// Waits until the log has space for entries; false if it takes too long. The entries wait here and not in
 /// the group's Raft task, which can answer other requests meanwhile.
 async fn wait_for_log_space(wal: &Wal) -> bool {
@@ -162,6 +179,8 @@ impl Raft for PeerService {
     type AppendStream = ResponseStream<v1::AppendResponse>;
     type ReplicateStream = ResponseStream<v1::ReplicateResponse>;
     type HeartbeatStream = ResponseStream<v1::HeartbeatResponse>;
+    type PushCopyStream = ResponseStream<v1::CopyAnswer>;
+    type FetchCopyStream = ResponseStream<v1::CopyStep>;
     type InstallSnapshotStream = ResponseStream<v1::InstallSnapshotResponse>;
     type FetchSnapshotStream = ResponseStream<v1::SnapshotPart>;
     type WatchStream = ResponseStream<v1::WatchResponse>;
@@ -171,8 +190,7 @@ impl Raft for PeerService {
         request: Request<Streaming<v1::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let mut requests = request.into_inner();
-        let hello = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, requests.message()).await;
-        let hello = hello.map_err(|_| Status::deadline_exceeded("no first message"))??;
+        let hello = first_message(&mut requests).await?;
         let appends = futures::stream::unfold(requests, async |mut requests| {
             // An end and a failure mean the same here: the stream brings no more appends.
             let append = requests.message().await.ok()??.append?;
@@ -233,14 +251,38 @@ impl Raft for PeerService {
         Ok(Response::new(v1::TransferLeaderResponse { refusal }))
     }
 
+    async fn push_copy(
+        &self,
+        request: Request<Streaming<v1::CopyStep>>,
+    ) -> Result<Response<Self::PushCopyStream>, Status> {
+        let mut steps = request.into_inner();
+        let Some(Step::Begin(begin)) = first_message(&mut steps).await?.and_then(|first| first.step) else {
+            return Err(WireError::Missing("begin").into());
+        };
+        let group = self.replica(RpcRoute::decode(begin.peer.as_ref())?)?;
+        let answers = copy_calls::answer_push(group, wire::decode_vote(begin.ballot)?, steps);
+        Ok(Response::new(answers))
+    }
+
+    async fn fetch_copy(
+        &self,
+        request: Request<Streaming<v1::CopyAnswer>>,
+    ) -> Result<Response<Self::FetchCopyStream>, Status> {
+        let mut answers = request.into_inner();
+        let fetch = first_message(&mut answers).await?.and_then(|first| first.fetch);
+        let fetch = fetch.ok_or(WireError::Missing("fetch"))?;
+        let group = self.any_replica(fetch.peer.as_ref())?;
+        group.checkpoint_through(fetch.index_at_least).await.map_err(Status::unavailable)?;
+        let connections = Arc::clone(self.groups.connections());
+        Ok(Response::new(copy_calls::answer_fetch(&group, connections, fetch.index_at_least, answers)))
+    }
+
     async fn install_snapshot(
         &self,
         request: Request<Streaming<v1::InstallSnapshotRequest>>,
     ) -> Result<Response<Self::InstallSnapshotStream>, Status> {
         let mut requests = request.into_inner();
-        let first = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, requests.message()).await;
-        let first = first.map_err(|_| Status::deadline_exceeded("no first message"))??;
-        let first = first.ok_or(WireError::Missing("header"))?;
+        let first = first_message(&mut requests).await?.ok_or(WireError::Missing("header"))?;
         let group = self.replica(RpcRoute::decode(first.peer.as_ref())?)?;
         let vote = wire::decode_vote(first.ballot)?;
         let part_timeout = group.options().snapshot_chunk_timeout;
@@ -264,7 +306,7 @@ impl Raft for PeerService {
                 }
             };
             if turn.is_superseded() {
-                return Err(Status::aborted("a newer snapshot is on its way"));
+                return Err(ReceiveError::Superseded.into());
             }
             let ballot = receiving.take(part).await?;
             let state = ballot.is_none().then_some((receiving, requests, None, turn));
@@ -278,19 +320,15 @@ impl Raft for PeerService {
         request: Request<v1::FetchSnapshotRequest>,
     ) -> Result<Response<Self::FetchSnapshotStream>, Status> {
         let request = request.into_inner();
-        let mut route = RpcRoute::decode(request.peer.as_ref())?;
-        if route.to == 0
-            && let Some(group) = self.groups.get(route.group)
-        {
-            route.to = group.replica();
-        }
-        let group = self.replica(route)?;
+        let group = self.any_replica(request.peer.as_ref())?;
         let rows = group.stream_checkpoint(request.index_at_least).await.map_err(Status::unavailable)?;
         let part_timeout = group.options().snapshot_chunk_timeout;
         let (parts, answers) = mpsc::channel(1);
-        // Read in a task of its own, so that a caller that stops reading blocks other readers of the
-        // checkpoint for no longer than one part may take.
+        let hold = group.store().checkpoint().copies().holds.hold_after(rows.fields().index);
+        // Read in a task of its own, so that a caller that stops reading pins the checkpoint for no longer
+        // than one part may take.
         tokio::spawn(async move {
+            let _hold = hold;
             let mut stream = std::pin::pin!(part_stream(rows));
             while let Some(part) = stream.next().await {
                 if tokio::time::timeout(part_timeout, parts.send(part)).await.is_err() {
@@ -328,19 +366,7 @@ struct SnapshotInstall {
 impl SnapshotInstall {
     /// Takes one part. After the trailer, it installs the snapshot and returns the replica's vote.
     async fn take(&mut self, part: v1::SnapshotPart) -> Result<Option<v1::Ballot>, Status> {
-        let taken = self.receiver.take(part).await;
-        match taken.map_err(|error| Status::data_loss(error.to_string()))? {
-            None => Ok(None),
-            Some(received) => self.install(received).await.map(Some),
-        }
-    }
-
-    async fn install(&self, received: ReceivedSnapshot) -> Result<v1::Ballot, Status> {
-        let meta = meta_of(&received.fields).map_err(|error| Status::data_loss(error.to_string()))?;
-        tracing::info!(group_id = self.group.id(), index = received.fields.index, "a snapshot was received");
-        let source = SnapshotSource::Received(Box::new(received));
-        let snapshot = Snapshot { meta, snapshot: SnapshotHandle { source } };
-        let answer = self.group.raft().install_full_snapshot(self.vote, snapshot).await.map_err(stopped)?;
-        Ok(wire::encode_vote(&answer.vote))
+        let Some(received) = self.receiver.take(part).await? else { return Ok(None) };
+        Ok(Some(wire::encode_vote(&install(&self.group, self.vote, received).await?)))
     }
 }

@@ -20,7 +20,7 @@ use phalanx_state_machine::command::{
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::machine::{Machine, MachineKind};
 use phalanx_state_machine::reply::{Effect, Reply};
-use phalanx_storage::checkpoint::{Engine, MemoryEngine};
+use phalanx_storage::checkpoint::Engine;
 use phalanx_storage::disk::RealDisk;
 use phalanx_storage::wal::{Wal, WalOptions};
 use tokio::runtime::Runtime;
@@ -28,6 +28,7 @@ use tonic::transport::{Endpoint, Server};
 use tower::util::MapRequestLayer;
 
 use crate::committer::Committer;
+use crate::watched_engine::WatchedEngine;
 
 /// No operation takes that long; a test that waits longer has failed.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -35,6 +36,8 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 pub const QUEUE: u64 = 7;
 /// The cluster.
 pub const CLUSTER: Id128 = Id128 { hi: 1, lo: 2 };
+
+const NEWER_CALLS: [&str; 3] = ["/Replicate", "/PushCopy", "/FetchCopy"];
 
 struct Threads;
 
@@ -88,8 +91,10 @@ pub struct Node {
     pub dir: PathBuf,
     pub address: String,
     pub engine: Arc<dyn Engine>,
+    /// The same engine.
+    pub watched: Arc<WatchedEngine>,
     pub fatal: Arc<Mutex<Vec<FatalError>>>,
-    /// From its next start on, it does not know the call `Replicate`, like nodes of older versions.
+    /// From its next start on, it does not know [`NEWER_CALLS`], like nodes of older versions.
     pub is_old: bool,
     /// The paths of the calls that it has got since its start.
     pub calls: Arc<Mutex<BTreeSet<String>>>,
@@ -144,11 +149,13 @@ impl Cluster {
         let node = |id: u64| {
             // Bound once to learn a free port; every start of the node binds it again.
             let listener = phalanx_testkit::hold_free_port().expect("a port");
+            let watched = Arc::new(WatchedEngine::default());
             Node {
                 id,
                 dir: dir.path().join(id.to_string()),
                 address: listener.local_addr().expect("an address").to_string(),
-                engine: Arc::new(MemoryEngine::default()),
+                engine: Arc::clone(&watched) as Arc<dyn Engine>,
+                watched,
                 fatal: Arc::default(),
                 is_old: false,
                 calls: Arc::default(),
@@ -226,7 +233,7 @@ impl Cluster {
         let (is_old, calls) = (node.is_old, Arc::clone(&node.calls));
         let note_call = MapRequestLayer::new(move |mut call: http::Request<tonic::body::Body>| {
             calls.lock().insert(call.uri().path().to_owned());
-            if is_old && call.uri().path().ends_with("/Replicate") {
+            if is_old && NEWER_CALLS.iter().any(|newer| call.uri().path().ends_with(newer)) {
                 *call.uri_mut() = http::Uri::from_static("/phalanx.raft.v1.Raft/Unknown");
             }
             call

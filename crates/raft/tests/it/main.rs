@@ -2,7 +2,9 @@
 
 mod cluster;
 mod committer;
+mod copies;
 mod leadership;
 mod quarantine;
 mod replication;
 mod snapshots;
+mod watched_engine;

@@ -20,8 +20,8 @@ use crate::status;
 
 /// Time that a leader has to confirm its leadership, and to get access to its checkpoint.
 const BEGIN_DEADLINE: Duration = Duration::from_secs(20);
-/// Time that the caller has to take the next part. After that the backup is dropped, because followers that
-/// need a snapshot wait for its end.
+/// Time that the caller has to take the next part. After that the backup is dropped, because the state that
+/// it reads takes disk space.
 const PART_DEADLINE: Duration = Duration::from_secs(60);
 /// How long a group may be without a leader before the backup fails.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);

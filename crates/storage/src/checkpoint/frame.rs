@@ -20,9 +20,9 @@ const VERSION: u8 = 1;
 /// become a blob file (see the sled engine).
 pub(super) const PIECE_BYTES_MAX: usize = 36 * 1024;
 /// Bytes before the payload.
-const HEAD_BYTES: usize = 1 + 4 + 2;
+pub(super) const HEAD_BYTES: usize = 1 + 4 + 2;
 
-fn crc(key: &[u8], pieces: u16, payload: &[u8]) -> u32 {
+pub(super) fn crc(key: &[u8], pieces: u16, payload: &[u8]) -> u32 {
     let crc = crc32c::crc32c(key);
     let crc = crc32c::crc32c_append(crc, &pieces.to_le_bytes());
     crc32c::crc32c_append(crc, payload)
@@ -63,6 +63,17 @@ pub(super) fn decode_head(key: &[u8], head: &ValueHead) -> Result<u16, Error> {
         }
         _ => decode(key, &head.start).map(|(pieces, _)| pieces),
     }
+}
+
+/// The checksum that a value with a decoded head would have under an empty key; `None` if it is too long for
+/// a piece. A crc is linear, so the part of the key can be taken out without reading the payload.
+pub(super) fn crc_without_key(key: &[u8], head: &ValueHead) -> Option<u32> {
+    /// Bytes of the head that the checksum covers: the number of pieces.
+    const COVERED_BYTES: usize = 2;
+    static ZEROS: [u8; COVERED_BYTES + PIECE_BYTES_MAX] = [0; COVERED_BYTES + PIECE_BYTES_MAX];
+    let stored = Fields::new(head.start.get(1..)?).u32()?;
+    let zeros = ZEROS.get(..COVERED_BYTES + head.bytes.checked_sub(HEAD_BYTES)?)?;
+    Some(stored ^ !crc32c::crc32c_append(!crc32c::crc32c(key), zeros))
 }
 
 /// What a stored pair of `bytes` that begins with `framed` adds to the digest of its generation. It trusts

@@ -15,7 +15,9 @@ use crate::keyspace;
 
 use super::engine::Engine;
 use super::frame;
+use super::manifest::Manifest;
 use super::rows::{Batch, ReplicaRows, SCAN_BYTES, damaged_row};
+use super::scratch::SCRATCH_PREFIX;
 
 /// Stored keys `start..end`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +26,17 @@ pub(super) struct KeyRange {
     pub(super) end: Vec<u8>,
 }
 
+impl KeyRange {
+    fn of_generation(replica: u64, generation: u32) -> Self {
+        Self {
+            start: keyspace::generation_start(replica, generation),
+            end: keyspace::generation_end(replica, generation),
+        }
+    }
+}
+
 /// Rows that wait to be deleted, and the next free generation.
+#[derive(Default)]
 pub(super) struct Garbage {
     /// No stored row has this generation or a higher one.
     pub(super) next_generation: u32,
@@ -36,6 +48,10 @@ pub(super) struct Garbage {
     rejected: Vec<KeyRange>,
     /// Ranges of the generation in use. Its manifest still counts their rows.
     counted: VecDeque<KeyRange>,
+    /// The generation of a rejected checkpoint, while it stays.
+    pub(super) rejected_generation: Option<u32>,
+    /// Generations, rising, that earlier processes began to receive. Nothing of them was deleted since.
+    unfinished: Vec<u32>,
 }
 
 impl Garbage {
@@ -45,22 +61,21 @@ impl Garbage {
         let mark = engine.get(&keyspace::destroyed_mark(replica))?;
         let is_marked = mark.is_some();
         let after_mark = mark.map_or(Ok(0), |mark| parse_destroyed_mark(replica, &mark))?;
-        let mut garbage = Self {
-            next_generation: after_current.max(after_mark),
-            uncounted: VecDeque::new(),
-            has_destroyed_mark: is_marked,
-            rejected: Vec::new(),
-            counted: VecDeque::new(),
-        };
+        let unused_from = after_current.max(after_mark);
+        let mut garbage =
+            Self { next_generation: unused_from, has_destroyed_mark: is_marked, ..Self::default() };
         // Jumps from generation to generation. Any other than the current one is from an unfinished install,
         // or was replaced by a finished one.
         let (mut from, end) = (keyspace::generation_start(replica, 0), keyspace::replica_end(replica));
         while let Some((stored_key, _)) = engine.scan_heads(&from, &end, 1, 1)?.into_iter().next() {
-            let (generation, _, _) = keyspace::parse_row(replica, &stored_key)
+            let (generation, key, _) = keyspace::parse_row(replica, &stored_key)
                 .ok_or_else(|| damaged_row(&stored_key, "it is not the key of a row"))?;
             if Some(generation) != current {
                 garbage.add_generation(replica, generation);
                 garbage.next_generation = garbage.next_generation.max(generation_after(replica, generation)?);
+            }
+            if generation >= unused_from && key.first() != Some(&SCRATCH_PREFIX) {
+                garbage.unfinished.push(generation);
             }
             from = keyspace::generation_end(replica, generation);
         }
@@ -76,16 +91,24 @@ impl Garbage {
 
     /// Adds all rows of a generation that is not, or no longer, in use.
     pub(super) fn add_generation(&mut self, replica: u64, generation: u32) {
-        self.uncounted.push_back(KeyRange {
-            start: keyspace::generation_start(replica, generation),
-            end: keyspace::generation_end(replica, generation),
-        });
+        self.uncounted.push_back(KeyRange::of_generation(replica, generation));
+    }
+
+    /// Takes the newest generation that an earlier process began to receive out of the garbage.
+    pub(super) fn take_unfinished(&mut self, replica: u64) -> Option<u32> {
+        let generation = std::mem::take(&mut self.unfinished).pop()?;
+        let taken = KeyRange::of_generation(replica, generation);
+        self.uncounted.retain(|range| *range != taken);
+        self.rejected.retain(|range| *range != taken);
+        Some(generation)
     }
 
     /// The replica is destroyed: all its rows are garbage.
     pub(super) fn add_all_generations(&mut self, replica: u64) {
         self.uncounted.clear();
         self.rejected.clear();
+        self.rejected_generation = None;
+        self.unfinished.clear();
         self.counted.clear();
         self.has_destroyed_mark = true;
         self.uncounted.push_back(KeyRange {
@@ -94,13 +117,21 @@ impl Garbage {
         });
     }
 
-    /// Keeps the ranges found so far until [`Garbage::release_rejected`].
-    pub(super) fn keep_rejected(&mut self) {
+    /// Keeps the ranges found so far until [`Garbage::release_rejected`]. `manifest` is the stored one.
+    pub(super) fn keep_rejected(&mut self, manifest: Option<Result<Manifest, Error>>) {
+        let rejected = match manifest {
+            Some(Ok(manifest)) => Some(manifest.generation),
+            Some(Err(_)) => self.unfinished.first().copied(),
+            None => None,
+        };
+        self.rejected_generation = rejected;
+        self.unfinished.retain(|generation| Some(*generation) > rejected);
         self.rejected.extend(self.uncounted.drain(..));
     }
 
     /// A new checkpoint is in use, so the rows of the rejected one may go.
     pub(super) fn release_rejected(&mut self) {
+        self.rejected_generation = None;
         self.uncounted.extend(self.rejected.drain(..));
     }
 
@@ -144,7 +175,11 @@ impl ReplicaRows {
     /// Deletes up to `pairs_max` stored pairs of generations that are not in use. Returns how many.
     pub(super) fn collect_uncounted(&self, pairs_max: usize) -> Result<usize, Error> {
         loop {
-            let next = self.garbage.lock().uncounted.front().cloned();
+            let next = {
+                let mut garbage = self.garbage.lock();
+                garbage.unfinished.clear();
+                garbage.uncounted.front().cloned()
+            };
             let Some(range) = next else {
                 return self.remove_destroyed_mark().map(|()| 0);
             };
@@ -274,13 +309,7 @@ mod tests {
 
     #[test]
     fn a_row_that_is_written_into_garbage_is_kept() {
-        let mut garbage = Garbage {
-            next_generation: 0,
-            uncounted: VecDeque::new(),
-            has_destroyed_mark: false,
-            rejected: Vec::new(),
-            counted: VecDeque::new(),
-        };
+        let mut garbage = Garbage::default();
         garbage.add_counted(range(b"b", b"f"));
         garbage.add_counted(range(b"x", b"z"));
         garbage.exclude_row(b"a", b"b");

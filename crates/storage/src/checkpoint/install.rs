@@ -1,5 +1,8 @@
 //! Receives a checkpoint from another replica. Its rows get a generation of their own, and the manifest,
 //! written last, puts that generation into use.
+//!
+//! A copy that broke off goes on in the same generation: its rows are compared with the sender's, in key
+//! order. Invariant: up to the last key that was compared, the manifest counts exactly the stored rows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,19 +14,96 @@ use crate::fail_point::{FailPoint, WriteKind, WriteStep};
 use crate::keyspace;
 
 use super::manifest::{Manifest, ManifestFields};
-use super::rows::ReplicaRows;
+use super::marks::{RowHeads, RowMark};
+use super::rows::{Batch, ReplicaRows};
 
 /// A checkpoint that is being received. If it is dropped unfinished, its rows become garbage.
 pub struct CheckpointInstall {
     inner: Arc<ReplicaRows>,
     /// Counts rows as they come; becomes the replica's manifest at the end.
     manifest: Manifest,
+    compared_through: Option<Bytes>,
     in_use: bool,
 }
 
 impl CheckpointInstall {
     pub(super) fn new(inner: Arc<ReplicaRows>, generation: u32) -> Self {
-        Self { inner, manifest: Manifest { generation, ..Manifest::default() }, in_use: false }
+        let manifest = Manifest { generation, ..Manifest::default() };
+        Self { inner, manifest, compared_through: None, in_use: false }
+    }
+
+    /// The totals of the rows so far.
+    #[must_use]
+    pub fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    /// Begins again with the first key, for another state. The rows stay until they are compared.
+    pub fn rewind(&mut self) {
+        self.manifest = Manifest { generation: self.manifest.generation, ..Manifest::default() };
+        self.compared_through = None;
+    }
+
+    /// Takes the sender's next marks, which must be in key order; none at the end. Keeps the stored rows that
+    /// match, and deletes the others up to there. Returns the positions of the marks whose rows are missing.
+    /// With `reuses_own`, it takes those from the replica's own checkpoint where that has them undamaged.
+    ///
+    /// # Errors
+    /// As [`Self::put`]. Continue with [`Self::rewind`] then.
+    pub fn compare(&mut self, marks: &[RowMark], reuses_own: bool) -> Result<Vec<usize>, Error> {
+        let mut is_stored = vec![false; marks.len()];
+        let until = marks.last().map(|mark| &mark.key);
+        let mut after = self.compared_through.clone();
+        loop {
+            let mut rows = self.inner.row_heads(self.manifest.generation, after.as_deref())?;
+            rows.retain(|row| until.is_none_or(|until| row.key <= *until));
+            let Some(last) = rows.last() else { break };
+            after = Some(last.key.clone());
+            self.keep_matching(rows, marks, &mut is_stored)?;
+            if after.as_ref() == until {
+                break;
+            }
+        }
+        self.compared_through = until.cloned().or(after);
+        let (mut own_rows, mut missing) = (Vec::new(), Vec::new());
+        for (at, mark) in marks.iter().enumerate().filter(|(at, _)| !is_stored[*at]) {
+            match reuses_own.then(|| self.own_value(mark)).flatten() {
+                Some(value) => own_rows.push((mark.key.clone(), value)),
+                None => missing.push(at),
+            }
+        }
+        if !own_rows.is_empty() {
+            self.put(own_rows)?;
+        }
+        Ok(missing)
+    }
+
+    fn keep_matching(
+        &mut self,
+        rows: Vec<RowHeads>,
+        marks: &[RowMark],
+        is_stored: &mut [bool],
+    ) -> Result<(), Error> {
+        let mut obsolete = Batch::new();
+        for row in rows {
+            match marks.binary_search_by(|mark| mark.key.cmp(&row.key)) {
+                Ok(at) if row.mark().is_ok_and(|stored| stored == marks[at]) => {
+                    is_stored[at] = true;
+                    self.manifest.row_count += 1;
+                    row.pairs.iter().for_each(|(stored_key, head)| self.manifest.add_head(stored_key, head));
+                }
+                _ => obsolete.extend(row.pairs.into_iter().map(|(stored_key, _)| (stored_key, None))),
+            }
+        }
+        if obsolete.is_empty() { Ok(()) } else { self.inner.engine.write(obsolete) }
+    }
+
+    /// Commits may change the row meanwhile: whatever is read counts only if it has the mark.
+    fn own_value(&self, mark: &RowMark) -> Option<Bytes> {
+        let in_use = self.inner.manifest.read().as_ref().map(|manifest| manifest.generation);
+        let generation = in_use.or_else(|| self.inner.garbage.lock().rejected_generation)?;
+        let value = self.inner.row(generation, &mark.key).ok()??;
+        (RowMark::of(mark.key.clone(), &value) == *mark).then_some(value)
     }
 
     /// Adds rows. Of two rows with one key, the later one counts. Durable only after
@@ -32,9 +112,7 @@ impl CheckpointInstall {
     /// # Errors
     /// Errors of the engine. [`Error::DiskFull`] also while the remaining space is reserved for checkpoints.
     pub fn put(&mut self, rows: Vec<(Bytes, Bytes)>) -> Result<(), Error> {
-        if self.inner.engine.is_short_of_space() {
-            return Err(Error::DiskFull { path: "the checkpoint store".into() });
-        }
+        self.inner.check_spare_space()?;
         let rows: BTreeMap<Bytes, Bytes> = rows.into_iter().collect();
         let mut batch = Vec::with_capacity(rows.len());
         let mut manifest = self.manifest.clone();
@@ -58,7 +136,7 @@ impl CheckpointInstall {
     }
 
     /// Puts the received rows into use if there are `row_count` of them. Durable on return. The previous rows
-    /// become garbage, and a [`super::RowStream`] that reads them ends.
+    /// become garbage, and each [`super::RowStream`] that reads them ends.
     ///
     /// # Errors
     /// [`Error::Corrupt`] when rows are missing: nothing has changed.
@@ -86,10 +164,8 @@ impl CheckpointInstall {
         reached(WriteStep::Durable)?;
         self.in_use = true;
         {
-            let mut pin = inner.pinned.lock();
-            if let Some(pin) = pin.as_mut() {
-                pin.end("a received checkpoint has taken its place".to_owned());
-            }
+            let mut pins = inner.pinned.lock();
+            pins.end_all("a received checkpoint has taken its place");
             *inner.manifest.write() = Some(manifest.clone());
         }
         let mut garbage = inner.garbage.lock();

@@ -97,6 +97,12 @@ impl Manifest {
         self.row_digest = self.row_digest.wrapping_add(frame::fingerprint(framed, framed.len()));
     }
 
+    /// As [`Self::add`], for a pair that is stored already.
+    pub(super) fn add_head(&mut self, key: &[u8], head: &ValueHead) {
+        self.row_bytes = self.row_bytes.wrapping_add((key.len() + head.bytes) as u64);
+        self.row_digest = self.row_digest.wrapping_add(frame::fingerprint(&head.start, head.bytes));
+    }
+
     /// Subtracts a stored pair from the totals.
     pub(super) fn subtract(&mut self, key: &[u8], head: &ValueHead) {
         self.row_bytes = self.row_bytes.wrapping_sub((key.len() + head.bytes) as u64);

@@ -19,6 +19,7 @@ use super::garbage::{Garbage, KeyRange, destroyed_mark};
 use super::install::CheckpointInstall;
 use super::manifest::{Manifest, ManifestFields};
 use super::rows::ReplicaRows;
+use super::scratch::ScratchRows;
 use super::stream::RowStream;
 use super::verified_rows::VerifiedRows;
 
@@ -67,15 +68,17 @@ impl ReplicaCheckpoint {
     }
 
     /// Opens a replica whose checkpoint was rejected, to receive a new one by
-    /// [`ReplicaCheckpoint::begin_install`]. No row of the old one is used; batch numbers continue above
-    /// `batch_min`.
+    /// [`ReplicaCheckpoint::begin_install`]. A row of the old one is used only if it matches the sender's;
+    /// batch numbers continue above `batch_min`.
     ///
     /// # Errors
     /// Errors of the engine. [`Error::Corrupt`]: the engine itself cannot read this part of its store, see
     /// [`super::quarantine`].
     pub fn open_rejected(engine: Arc<dyn Engine>, replica: u64, batch_min: u64) -> Result<Self, Error> {
         let checkpoint = Self::unverified(engine, replica, None, batch_min)?;
-        checkpoint.inner.garbage.lock().keep_rejected();
+        let stored = checkpoint.inner.engine.get(&keyspace::manifest(replica)).transpose();
+        let manifest = stored.map(|stored| Manifest::decode(replica, &stored?));
+        checkpoint.inner.garbage.lock().keep_rejected(manifest);
         Ok(checkpoint)
     }
 
@@ -93,7 +96,7 @@ impl ReplicaCheckpoint {
                 replica,
                 writer: Mutex::new(()),
                 batch_floor,
-                pinned: Mutex::new(None),
+                pinned: Mutex::default(),
                 manifest: RwLock::new(manifest),
                 garbage: Mutex::new(garbage),
             }),
@@ -169,22 +172,14 @@ impl ReplicaCheckpoint {
         manifest.fields = fields;
         let rows: BTreeMap<Bytes, Option<Bytes>> = rows.into_iter().collect();
         let mut batch = Vec::with_capacity(rows.len() + 1);
-        // A stream begins under the writer lock, so none can begin during this commit.
-        let is_pinned = inner.pinned.lock().is_some();
-        let mut old_values = Vec::new();
         for (key, value) in &rows {
-            if is_pinned {
-                old_values.push((key, inner.row(manifest.generation, key)?));
-            }
             inner.change_row(&mut manifest, key, value.as_ref(), &mut batch)?;
         }
         batch.push((keyspace::manifest(inner.replica), Some(manifest.encode(inner.replica))));
+        inner.save_for_streams(&rows)?;
         reached(WriteStep::Before)?;
         {
-            let mut pin = inner.pinned.lock();
-            if let Some(pin) = pin.as_mut() {
-                old_values.into_iter().for_each(|(key, before)| pin.save_old_value(key, before));
-            }
+            let _no_reads = inner.pinned.lock();
             inner.engine.write(batch)?;
         }
         reached(WriteStep::Written)?;
@@ -216,11 +211,11 @@ impl ReplicaCheckpoint {
     }
 
     /// Begins to read all rows of the newest checkpoint as they are now, while commits continue. The old
-    /// values of rows that these change are kept in memory, up to `saved_bytes_max`.
+    /// values of rows that these change are kept in memory up to `saved_bytes_max`, and beyond it on disk.
     ///
     /// # Errors
-    /// [`Error::StreamBusy`] while this replica has another stream; [`Error::StreamEnded`] before the first
-    /// checkpoint.
+    /// [`Error::StreamBusy`] while this replica has [`super::STREAMS_MAX`] streams; [`Error::StreamEnded`]
+    /// before the first checkpoint.
     pub fn stream(&self, saved_bytes_max: usize) -> Result<RowStream, Error> {
         let _writer = self.inner.writer.lock();
         RowStream::begin(&self.inner, saved_bytes_max)
@@ -233,6 +228,22 @@ impl ReplicaCheckpoint {
     pub fn begin_install(&self) -> Result<CheckpointInstall, Error> {
         let generation = self.inner.garbage.lock().take_generation(self.inner.replica)?;
         Ok(CheckpointInstall::new(Arc::clone(&self.inner), generation))
+    }
+
+    /// What an earlier process had received of a checkpoint, unless it is being collected already. Continue
+    /// with [`CheckpointInstall::compare`]. Does not touch the store.
+    #[must_use]
+    pub fn resume_install(&self) -> Option<CheckpointInstall> {
+        let generation = self.inner.garbage.lock().take_unfinished(self.inner.replica)?;
+        Some(CheckpointInstall::new(Arc::clone(&self.inner), generation))
+    }
+
+    /// Space for rows that need not survive this process.
+    ///
+    /// # Errors
+    /// When there is no further generation.
+    pub fn scratch(&self) -> Result<ScratchRows, Error> {
+        ScratchRows::new(&self.inner)
     }
 
     /// Whether [`ReplicaCheckpoint::collect_garbage`] would find something. Does not touch the store.
@@ -250,7 +261,7 @@ impl ReplicaCheckpoint {
         let _writer = inner.writer.lock();
         let deleted = inner.collect_uncounted(rows_max)?;
         // A stream needs every row that its manifest counts, garbage or not.
-        if deleted > 0 || inner.pinned.lock().is_some() {
+        if deleted > 0 || !inner.pinned.lock().is_empty() {
             return Ok(deleted);
         }
         inner.collect_counted(rows_max)
@@ -268,9 +279,7 @@ impl ReplicaCheckpoint {
         let mark = destroyed_mark(inner.replica, below);
         inner.engine.write(vec![(keyspace::manifest(inner.replica), None), mark])?;
         inner.engine.flush()?;
-        if let Some(pin) = inner.pinned.lock().as_mut() {
-            pin.end("the replica was destroyed".to_owned());
-        }
+        inner.pinned.lock().end_all("the replica was destroyed");
         *inner.manifest.write() = None;
         inner.garbage.lock().add_all_generations(inner.replica);
         Ok(())

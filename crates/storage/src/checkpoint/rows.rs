@@ -14,7 +14,7 @@ use super::engine::Engine;
 use super::frame::{self, PIECE_BYTES_MAX};
 use super::garbage::Garbage;
 use super::manifest::Manifest;
-use super::stream::PinnedSnapshot;
+use super::pins::Pins;
 
 /// Stored pairs read in one step of a scan.
 pub(super) const SCAN_PAIRS: usize = 1024;
@@ -38,9 +38,9 @@ pub(super) struct ReplicaRows {
     pub(super) writer: Mutex<()>,
     /// Batch numbers continue above this one.
     pub(super) batch_floor: u64,
-    /// The snapshot that is being read. Its lock is held while rows of the generation in use are written, and
-    /// by readers that must not see half of such a write.
-    pub(super) pinned: Mutex<Option<PinnedSnapshot>>,
+    /// The states that are being read. Their lock is held while rows of the generation in use are written,
+    /// and by readers that must not see half of such a write.
+    pub(super) pinned: Mutex<Pins>,
     pub(super) manifest: RwLock<Option<Manifest>>,
     pub(super) garbage: Mutex<Garbage>,
 }
@@ -59,6 +59,14 @@ struct PartialRow {
 }
 
 impl ReplicaRows {
+    /// Fails while the remaining space is reserved for checkpoints.
+    pub(super) fn check_spare_space(&self) -> Result<(), Error> {
+        if self.engine.is_short_of_space() {
+            return Err(Error::DiskFull { path: "the checkpoint store".into() });
+        }
+        Ok(())
+    }
+
     /// Adds the change of one row to a batch and to the manifest's totals.
     pub(super) fn change_row(
         &self,

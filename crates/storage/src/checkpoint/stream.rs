@@ -1,12 +1,9 @@
 //! Reads all rows of one manifest while newer checkpoints are written.
 //!
-//! The engines keep no old versions of rows. So before a commit changes rows that the stream has not read
-//! yet, it saves their old values in memory, and the stream returns those instead. The memory is bounded: if
-//! too many rows change, the stream ends with an error; it never slows down a commit. Invariant: the rows
-//! that a stream returns are exactly the rows that its manifest counts.
+//! Invariants: the rows that a stream returns are exactly the rows that its manifest counts; a call that
+//! fails has not moved the stream, so it can be repeated.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,82 +11,22 @@ use bytes::Bytes;
 use crate::Error;
 
 use super::manifest::Manifest;
-use super::rows::ReplicaRows;
+use super::marks::RowMark;
+use super::pins::{FoundRow, Pin};
+use super::rows::{ReplicaRows, SCAN_PAIRS};
 
-/// Memory of a saved row beyond its key and value, bytes.
-const SAVED_ROW_BYTES: usize = 128;
-
-/// The state of the snapshot that is being read.
-pub(super) struct PinnedSnapshot {
-    manifest: Manifest,
-    /// Key of the last row that was returned.
-    last_key: Option<Bytes>,
-    /// Old values of rows after it that commits have changed; `None`: the row did not exist.
-    saved: BTreeMap<Bytes, Option<Bytes>>,
-    saved_bytes: usize,
-    saved_bytes_max: usize,
-    /// Why the stream cannot continue.
-    end_reason: Option<String>,
-}
-
-fn memory_bytes(key: &Bytes, before: Option<&Bytes>) -> usize {
-    SAVED_ROW_BYTES + key.len() + before.map_or(0, Bytes::len)
-}
-
-impl PinnedSnapshot {
-    /// Saves the old value of a row that is about to change.
-    pub(super) fn save_old_value(&mut self, key: &Bytes, before: Option<Bytes>) {
-        let is_read = self.last_key.as_ref().is_some_and(|passed| key <= passed);
-        if is_read || self.end_reason.is_some() || self.saved.contains_key(key) {
-            return;
-        }
-        self.saved_bytes += memory_bytes(key, before.as_ref());
-        if self.saved_bytes > self.saved_bytes_max {
-            self.end(format!("more than {} bytes changed while it was read", self.saved_bytes_max));
-            return;
-        }
-        // Copied: the value may be a slice of something larger.
-        let before = before.map(|before| Bytes::copy_from_slice(&before));
-        self.saved.insert(key.clone(), before);
-    }
-
-    /// Ends the stream: its next read fails with `why`.
-    pub(super) fn end(&mut self, why: String) {
-        self.saved.clear();
-        self.saved_bytes = 0;
-        self.end_reason.get_or_insert(why);
-    }
-
-    /// Replaces changed rows by their saved values, up to the last row found, or to the end if none was
-    /// found. `None`: the row did not exist.
-    fn merge_saved(&self, found: Vec<(Bytes, Bytes)>) -> BTreeMap<Bytes, Option<Bytes>> {
-        let until = found.last().map_or(Bound::Unbounded, |(key, _)| Bound::Included(key.clone()));
-        let mut merged: BTreeMap<_, _> = found.into_iter().map(|(key, value)| (key, Some(value))).collect();
-        let saved = self.saved.range((Bound::Unbounded, until));
-        merged.extend(saved.map(|(key, before)| (key.clone(), before.clone())));
-        merged
-    }
-
-    /// Records that rows up to `key` were returned, and drops their saved values.
-    fn advance_to(&mut self, key: Bytes) {
-        let mut behind = self.saved.split_off(&key);
-        if let Some(last) = behind.remove(&key) {
-            self.saved.insert(key.clone(), last);
-        }
-        for (key, before) in std::mem::replace(&mut self.saved, behind) {
-            self.saved_bytes -= memory_bytes(&key, before.as_ref());
-        }
-        self.last_key = Some(key);
-    }
-}
-
-/// Reads all rows of one manifest, in key order, as they were when the stream began. A replica has at most
-/// one stream at a time, and collects no garbage of this generation meanwhile.
+/// Reads all rows of one manifest, in key order, as they were when the stream began. The replica collects no
+/// garbage of this generation meanwhile.
 pub struct RowStream {
     inner: Arc<ReplicaRows>,
+    number: u64,
     manifest: Manifest,
-    returned_rows: u64,
-    is_at_end: bool,
+    /// Rows that were found and not returned yet.
+    found: VecDeque<RowMark>,
+    found_through: Option<Bytes>,
+    found_count: u64,
+    is_all_found: bool,
+    returned_through: Option<Bytes>,
 }
 
 impl RowStream {
@@ -99,19 +36,17 @@ impl RowStream {
             replica: inner.replica,
             why: "there is no checkpoint yet".to_owned(),
         })?;
-        let mut pin = inner.pinned.lock();
-        if pin.is_some() {
-            return Err(Error::StreamBusy { replica: inner.replica });
-        }
-        *pin = Some(PinnedSnapshot {
-            manifest: manifest.clone(),
-            last_key: None,
-            saved: BTreeMap::new(),
-            saved_bytes: 0,
-            saved_bytes_max,
-            end_reason: None,
-        });
-        Ok(Self { inner: Arc::clone(inner), manifest, returned_rows: 0, is_at_end: false })
+        let number = inner.pinned.lock().add(manifest.generation, saved_bytes_max);
+        Ok(Self {
+            inner: Arc::clone(inner),
+            number: number.ok_or(Error::StreamBusy { replica: inner.replica })?,
+            manifest,
+            found: VecDeque::new(),
+            found_through: None,
+            found_count: 0,
+            is_all_found: false,
+            returned_through: None,
+        })
     }
 
     /// The checkpoint whose rows these are.
@@ -123,58 +58,96 @@ impl RowStream {
     /// The next rows, about `bytes_max` bytes of them; empty at the end.
     ///
     /// # Errors
-    /// [`Error::StreamEnded`] when too much has changed since the stream began; [`Error::Corrupt`] when a row
-    /// fails its check.
+    /// [`Error::StreamEnded`] when the state could not be kept; [`Error::Corrupt`] when a row fails its
+    /// check.
     pub fn next(&mut self, bytes_max: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        while !self.is_at_end {
-            let rows = self.step(bytes_max)?;
-            self.returned_rows += rows.len() as u64;
-            if !rows.is_empty() {
-                return Ok(rows);
-            }
-        }
-        if self.returned_rows == self.manifest.row_count {
-            return Ok(Vec::new());
-        }
-        Err(Error::Corrupt {
-            what: format!("snapshot of replica {}", self.inner.replica),
-            why: format!(
-                "{} rows were read, its manifest counts {}",
-                self.returned_rows, self.manifest.row_count
-            ),
-        })
+        let count = self.prepare(bytes_max)?;
+        let rows = self.read(self.found.iter().take(count).map(|mark| mark.key.clone()))?;
+        self.take(count);
+        Ok(rows)
     }
 
-    fn step(&mut self, bytes_max: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
-        let mut pin = self.inner.pinned.lock();
-        let ended = |why: &str| Error::StreamEnded { replica: self.inner.replica, why: why.to_owned() };
-        let pin = pin.as_mut().ok_or_else(|| ended("it is not pinned"))?;
-        if let Some(why) = &pin.end_reason {
-            return Err(ended(why));
+    /// As [`Self::next`], without the values. Until the next call, [`Self::read`] returns any of these.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub fn next_marks(&mut self, bytes_max: usize) -> Result<Vec<RowMark>, Error> {
+        let count = self.prepare(bytes_max)?;
+        Ok(self.take(count))
+    }
+
+    /// Rows that the last call of [`Self::next_marks`] named.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub fn read(&self, keys: impl Iterator<Item = Bytes>) -> Result<Vec<(Bytes, Bytes)>, Error> {
+        // The lock is taken row by row: commits and deliveries wait for it.
+        let read = |key: Bytes| match self.with_pin(|pin| pin.value(&self.inner, &key))? {
+            Some(value) => Ok((key, value)),
+            None => Err(self.corrupt("a row has vanished".to_owned())),
+        };
+        keys.map(read).collect()
+    }
+
+    fn with_pin<T>(&self, job: impl FnOnce(&mut Pin) -> Result<T, Error>) -> Result<T, Error> {
+        let ended = |why| Error::StreamEnded { replica: self.inner.replica, why };
+        job(self.inner.pinned.lock().get(self.number).map_err(ended)?)
+    }
+
+    fn corrupt(&self, why: String) -> Error {
+        Error::Corrupt { what: format!("snapshot of replica {}", self.inner.replica), why }
+    }
+
+    /// Lets go of the rows that were returned, and finds the next ones. Returns how many to return.
+    fn prepare(&mut self, bytes_max: usize) -> Result<usize, Error> {
+        self.with_pin(|pin| {
+            self.returned_through.iter().for_each(|key| pin.advance_to(key.clone()));
+            Ok(())
+        })?;
+        while self.found.is_empty() && !self.is_all_found {
+            self.find_more()?;
         }
-        let found = self.inner.rows(pin.manifest.generation, pin.last_key.as_deref(), bytes_max)?.rows;
-        let is_last = found.is_empty();
-        let mut merged = pin.merge_saved(found).into_iter();
-        let (mut rows, mut bytes, mut passed) = (Vec::new(), 0, None);
-        for (key, value) in merged.by_ref() {
-            passed = Some(key.clone());
-            let Some(value) = value else { continue };
-            bytes += key.len() + value.len();
-            rows.push((key, value));
-            if bytes >= bytes_max {
-                break;
+        if self.found.is_empty() && self.found_count != self.manifest.row_count {
+            let counted = self.manifest.row_count;
+            return Err(
+                self.corrupt(format!("{} rows were read, its manifest counts {counted}", self.found_count))
+            );
+        }
+        let mut bytes = 0;
+        let fitting = self.found.iter().take(SCAN_PAIRS).take_while(|mark| {
+            let had_room = bytes < bytes_max.max(1);
+            bytes += mark.row_bytes();
+            had_room
+        });
+        Ok(fitting.count())
+    }
+
+    fn find_more(&mut self) -> Result<(), Error> {
+        let rows = self.with_pin(|pin| pin.find_rows(&self.inner, self.found_through.as_ref()))?;
+        let mut marks = Vec::with_capacity(rows.len());
+        for (key, row) in &rows {
+            match row {
+                FoundRow::Stored(heads) => marks.push(heads.mark()?),
+                FoundRow::Saved(value) => marks.push(RowMark::of(key.clone(), value)),
+                FoundRow::Absent => {}
             }
         }
-        self.is_at_end = is_last && merged.next().is_none();
-        if let Some(passed) = passed {
-            pin.advance_to(passed);
-        }
-        Ok(rows)
+        self.is_all_found = rows.is_empty();
+        self.found_through = rows.into_keys().next_back();
+        self.found_count += marks.len() as u64;
+        self.found.extend(marks);
+        Ok(())
+    }
+
+    fn take(&mut self, count: usize) -> Vec<RowMark> {
+        let marks: Vec<RowMark> = self.found.drain(..count).collect();
+        self.returned_through = marks.last().map(|mark| mark.key.clone());
+        marks
     }
 }
 
 impl Drop for RowStream {
     fn drop(&mut self) {
-        *self.inner.pinned.lock() = None;
+        self.inner.pinned.lock().remove(self.number);
     }
 }

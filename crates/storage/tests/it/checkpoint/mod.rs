@@ -1,5 +1,6 @@
 //! What a replica's checkpoint promises, tested on every engine.
 
+mod copy;
 mod engine;
 mod full_disk;
 mod garbage;

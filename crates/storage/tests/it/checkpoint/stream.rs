@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use phalanx_storage::Error;
-use phalanx_storage::checkpoint::{ReplicaCheckpoint, RowStream};
+use phalanx_storage::checkpoint::{Engine as _, MemoryEngine, ReplicaCheckpoint, RowStream, STREAMS_MAX};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 
@@ -45,7 +45,7 @@ fn commits_during_a_snapshot_do_not_change_it() {
             };
             checkpoint.commit(fields(1), (0..80).map(|_| change(9)).collect(), vec![]).unwrap();
             let before = all_rows(&checkpoint);
-            let mut stream = checkpoint.stream(64 << 20).unwrap();
+            let mut stream = checkpoint.stream([64 << 20, 20_000, 0][seed as usize % 3]).unwrap();
             assert_eq!(stream.manifest(), &checkpoint.manifest().unwrap());
             let mut rows = BTreeMap::new();
             loop {
@@ -84,34 +84,77 @@ fn rows_deleted_before_the_snapshot_reaches_them_come_in_bounded_steps() {
 }
 
 #[test]
-fn a_snapshot_that_is_overtaken_by_too_much_ends_and_the_commits_do_not() {
+fn snapshots_outlast_more_changes_than_their_memory_holds_and_leave_nothing_behind() {
     on_each_engine(|open| {
-        let checkpoint = ReplicaCheckpoint::open(open(), 1, 0).unwrap();
-        let rows = |mark: u8| (0..100_u8).map(|number| put([number], [mark; 1_000])).collect();
-        checkpoint.commit(fields(1), rows(1), vec![]).unwrap();
-        let mut stream = checkpoint.stream(50_000).unwrap();
-        assert!(!stream.next(10_000).unwrap().is_empty());
-        checkpoint.commit(fields(2), rows(2), vec![]).unwrap();
-        assert!(matches!(stream.next(10_000), Err(Error::StreamEnded { replica: 1, .. })));
-        drop(stream);
-        let mut again = checkpoint.stream(50_000).unwrap();
-        assert_eq!(read(&mut again, 10_000), all_rows(&checkpoint));
+        let engine = open();
+        let checkpoint = ReplicaCheckpoint::open(Arc::clone(&engine), 1, 0).unwrap();
+        // More rows than one scan reads, of which half are new each time and a third is deleted.
+        let changes = |round: u16| {
+            let key = |number: u16| (number * 2 + number % 2 * round).to_be_bytes();
+            let change = |number| {
+                if number % 3 == round { delete(key(number)) } else { put(key(number), [round as u8; 20]) }
+            };
+            (0..2_400).map(change).collect()
+        };
+        let mut begun = Vec::new();
+        for (round, saved_bytes_max) in [(0, 5_000), (1, SAVED_BYTES_MAX), (2, 0)] {
+            checkpoint.commit(fields(1), changes(round), vec![]).unwrap();
+            begun.push((checkpoint.stream(saved_bytes_max).unwrap(), all_rows(&checkpoint)));
+        }
+        let all = all_rows(&checkpoint).into_keys().map(delete).collect();
+        checkpoint.commit(fields(2), all, vec![]).unwrap();
+        for (mut stream, before) in begun {
+            assert!(read(&mut stream, 10_000) == before);
+        }
+        while checkpoint.collect_garbage(5_000).unwrap() > 0 {}
+        assert!(engine.scan(b"R", b"S", 1, 1).unwrap().is_empty());
     });
 }
 
 #[test]
-fn one_snapshot_of_a_replica_is_read_at_a_time() {
+fn a_damaged_row_that_changes_ends_the_snapshot_and_not_the_commit_unless_it_is_restored() {
+    for (value, is_restored) in [([7; 5_000], true), ([8; 5_000], false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = super::with_value_log(phalanx_storage::checkpoint::open_redb(dir.path()).unwrap());
+        let checkpoint = ReplicaCheckpoint::open(engine, 1, 0).unwrap();
+        checkpoint.commit(fields(1), vec![put("a", [7; 5_000])], vec![]).unwrap();
+        let mut stream = checkpoint.stream(SAVED_BYTES_MAX).unwrap();
+        std::fs::write(dir.path().join("values/00000001.values"), [0; 8_192]).unwrap();
+        assert!(matches!(stream.next(1), Err(Error::Corrupt { .. })));
+        checkpoint.commit(fields(2), vec![put("a", value)], vec![]).unwrap();
+        match stream.next(1) {
+            Ok(rows) => assert!(is_restored && rows[0].1 == value[..]),
+            Err(error) => assert!(!is_restored && matches!(error, Error::StreamEnded { .. }), "{error}"),
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_notices_a_row_that_is_lost() {
+    let engine = Arc::new(MemoryEngine::new());
+    let checkpoint = ReplicaCheckpoint::open(engine.clone(), 1, 0).unwrap();
+    checkpoint.commit(fields(1), vec![put("a", "1"), put("b", "2")], vec![]).unwrap();
+    let (lost, _) = engine.scan(b"R", b"S", 1, 1).unwrap().remove(0);
+    engine.write(vec![(lost, None)]).unwrap();
+    let mut stream = checkpoint.stream(SAVED_BYTES_MAX).unwrap();
+    assert_eq!(stream.next(1_000).unwrap().len(), 1);
+    assert!(matches!(stream.next(1_000), Err(Error::Corrupt { .. })));
+}
+
+#[test]
+fn the_snapshots_of_one_replica_are_limited() {
     on_each_engine(|open| {
         let engine = open();
         let checkpoint = ReplicaCheckpoint::open(Arc::clone(&engine), 1, 0).unwrap();
         assert!(matches!(checkpoint.stream(SAVED_BYTES_MAX), Err(Error::StreamEnded { .. })));
         checkpoint.commit(fields(1), vec![put("a", "1")], vec![]).unwrap();
-        let stream = checkpoint.stream(SAVED_BYTES_MAX).unwrap();
+        let mut streams: Vec<_> =
+            (0..STREAMS_MAX).map(|_| checkpoint.stream(SAVED_BYTES_MAX).unwrap()).collect();
         assert!(matches!(checkpoint.stream(SAVED_BYTES_MAX), Err(Error::StreamBusy { replica: 1 })));
         let other = ReplicaCheckpoint::open(engine, 2, 0).unwrap();
         other.commit(fields(1), vec![put("a", "1")], vec![]).unwrap();
         other.stream(SAVED_BYTES_MAX).unwrap();
-        drop(stream);
+        streams.pop();
         checkpoint.stream(SAVED_BYTES_MAX).unwrap();
     });
 }
