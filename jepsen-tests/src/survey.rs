@@ -53,6 +53,30 @@ pub fn is_level(replicas: &[(u64, GroupStatus)], copies: usize) -> bool {
     is_healthy(replicas, copies) && by_group(replicas).values().all(same)
 }
 
+/// Whether all replicas are healthy, and each has applied what any of its group had applied `earlier`. Under
+/// load they are never level.
+pub fn keeps_up(earlier: &[(u64, GroupStatus)], later: &[(u64, GroupStatus)], copies: usize) -> bool {
+    let is_not_behind = |replica: &GroupStatus| {
+        let mut same_group = earlier.iter().filter(|(_, other)| other.group == replica.group);
+        same_group.all(|(_, other)| other.applied_index <= replica.applied_index)
+    };
+    is_healthy(earlier, copies)
+        && is_healthy(later, copies)
+        && later.iter().all(|(_, replica)| is_not_behind(replica))
+}
+
+/// The states of all replicas in one line.
+pub fn describe(replicas: &[(u64, GroupStatus)]) -> String {
+    let rows = replicas.iter().map(|(node, group)| {
+        let voters = group.voter_nodes.len();
+        format!(
+            "node {node} group {}: {} at {} of {voters} voters",
+            group.group, group.state, group.applied_index
+        )
+    });
+    rows.collect::<Vec<_>>().join("; ")
+}
+
 /// Waits until all replicas are healthy. Returns whether they are.
 pub async fn wait_healthy(client: &Client, addresses: &[String], copies: usize, deadline: Duration) -> bool {
     let begin = Instant::now();

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{Finding, Verdict};
-use crate::history::{Function, Index, Kind};
+use crate::history::{Event, Function, Index, Kind};
 use crate::nemesis::Fault;
 
 /// Replicas that have applied the same entries have the same state.
@@ -114,7 +114,7 @@ pub(super) fn coverage(index: &Index) -> Finding {
     finding.count("confirmed", sends.len());
     if sends.is_empty() {
         finding.unknown("nothing was confirmed at all");
-    } else if !bands.is_empty() && confirmed_under == 0 {
+    } else if bands.iter().any(|(_, _, fault)| !is_outage(fault)) && confirmed_under == 0 {
         finding.unknown("nothing was confirmed while a fault was in force");
     }
     let has_healed = index.noted(Function::Healed).next().is_some();
@@ -123,6 +123,11 @@ pub(super) fn coverage(index: &Index) -> Finding {
     }
     debug_assert!(finding.verdict != Verdict::Invalid, "little was shown is never a fault of the queue");
     finding
+}
+
+/// Nothing can be confirmed under this fault. It tests the verdict on health.
+fn is_outage(fault: &Event) -> bool {
+    fault.facts.note.as_deref().is_some_and(|note| note.starts_with(Fault::Outage.kind()))
 }
 
 /// A fault's kind is the first word of its note.

@@ -8,6 +8,7 @@ use crate::history::{Event, Facts, Function, Kind, Process};
 pub struct HistoryBuilder {
     events: Vec<Event>,
     processes: u64,
+    waited_ms: u64,
 }
 
 /// An operation that has begun.
@@ -31,9 +32,17 @@ impl HistoryBuilder {
         self.note(Function::Queue, Kind::Info, Facts { note: Some(class.to_owned()), ..queue_facts(queue) })
     }
 
+    /// A millisecond passes between two events.
+    fn now_ns(&self) -> u64 {
+        (self.events.len() as u64 + self.waited_ms) * 1_000_000
+    }
+
+    pub fn wait_ms(&mut self, ms: u64) {
+        self.waited_ms += ms;
+    }
+
     fn add(&mut self, kind: Kind, process: Process, f: Function, value: Option<u64>, facts: Facts) {
-        // A millisecond passes between two events.
-        let time_ns = self.events.len() as u64 * 1_000_000;
+        let time_ns = self.now_ns();
         self.events.push(Event { time_ns, kind, process, f, value, facts });
     }
 
@@ -72,7 +81,7 @@ impl HistoryBuilder {
     pub fn delivered_as(&mut self, value: u64, seq: u64, token: u64, holder: u64, facts: Facts) -> &mut Self {
         let queue = facts.queue.clone();
         let asked = Facts { queue, holder: Some(holder), ..Facts::default() };
-        let asked_ns = self.events.len() as u64 * 1_000_000;
+        let asked_ns = self.now_ns();
         let begun = self.begin(Function::Dequeue, None, asked);
         let facts = Facts { sequence: Some(seq), token: Some(token), asked_ns: Some(asked_ns), ..facts };
         self.end(begun, Kind::Ok, Some(value), facts)

@@ -18,6 +18,7 @@ pub mod fifo;
 pub mod fifo_by_search;
 mod group_states;
 mod groups;
+pub mod health;
 mod high_water;
 #[cfg(test)]
 mod history_builder;
@@ -29,6 +30,7 @@ pub mod overflow;
 mod reads;
 mod recovery;
 mod schedules;
+pub mod self_healing;
 mod tally;
 mod totals;
 
@@ -197,6 +199,8 @@ pub fn check(events: &[Event]) -> CheckResults {
         cluster::digests(&index),
         cluster::liveness(&index),
         cluster::unplanned_stops(&index),
+        self_healing::check(&index),
+        health::check(&index),
         cluster::coverage(&index),
         recovery::check(&index),
         tally::strikes(&index),

@@ -28,6 +28,8 @@ pub(super) fn strikes(index: &Index) -> Finding {
         }
     }
     let flips = index.noted(Function::Damage).filter(|note| note.facts.flips.is_some_and(|flips| flips > 0));
+    // Flips under a node that runs name that node, and were counted as strikes.
+    let flips = flips.filter(|note| note.facts.node.is_none());
     finding.count(Fault::Flip.name(), flips.count());
     for (f, name) in [(Function::Move, "moved"), (Function::Rejoined, "rejoined")] {
         let done = index.noted(f).filter(|note| note.kind == Kind::Ok).count();

@@ -34,9 +34,10 @@ pub struct ClusterConfig {
     pub engine: &'static str,
 }
 
-/// Logs are small, so that segments are recycled and checkpoints made all the time.
-const CONFIG: &str =
-    "[wal]\nsegment_bytes = 4194304\nbudget_bytes = 20971520\n\n[limits]\nrequest_bytes = 1572864\n";
+/// Logs are small, so that segments are recycled and checkpoints made all the time. Little memory for bodies
+/// makes leaders read them back from their checkpoints.
+const CONFIG: &str = "[wal]\nsegment_bytes = 4194304\nbudget_bytes = 20971520\n\n\
+                      [limits]\nrequest_bytes = 1572864\npayload_memory_bytes = 1048576\n";
 
 /// A cluster of child processes. Dropping it kills them.
 pub struct Cluster {

@@ -81,6 +81,11 @@ impl Node {
         self.environment.push((name.to_owned(), value.into()));
     }
 
+    /// Sets its soft and hard limit of open files, from the next start on.
+    pub fn limit_descriptors(&mut self, most: usize) {
+        self.wrapper.extend(["prlimit".to_owned(), format!("--nofile={most}"), "--".to_owned()]);
+    }
+
     /// The server that it runs, or will run from the next start on.
     pub fn binary(&self) -> &Path {
         &self.binary

@@ -1,5 +1,6 @@
 //! The command line.
 
+mod ailments;
 mod canaries;
 mod failover;
 mod interrupt;
@@ -55,6 +56,14 @@ enum Command {
     /// What every change must pass: three runs of half a minute each, with several workloads, kills,
     /// partitions and pauses.
     Smoke(ClusterOptions),
+    /// Check that nodes heal while they run, and that `phalanx check` tells the truth meanwhile: five runs,
+    /// about eight minutes.
+    Ailments {
+        /// Only these runs: `rot`, `hung-disk`, `descriptors`, `slow-copy`, `outage`.
+        only: Vec<String>,
+        #[command(flatten)]
+        place: ClusterOptions,
+    },
     /// Make an extra build with planted bugs, and check that each bug is caught.
     Canaries {
         /// Only these bugs, by their names.
@@ -80,6 +89,9 @@ struct ClusterOptions {
     /// The server binary.
     #[arg(long, default_value = "target/release/phalanx")]
     binary: PathBuf,
+    /// The program whose `check` the workload `health` runs. Default: --binary.
+    #[arg(long)]
+    cli: Option<PathBuf>,
     /// Another version of the server, for the fault `upgrade`. The cluster is founded by --binary: the older
     /// one.
     #[arg(long)]
@@ -189,6 +201,7 @@ pub fn main() -> ExitCode {
         Command::Failover(args) => failover::failover(&args),
         Command::Soak(args) => soak::soak(&args),
         Command::Canaries { only, place } => canaries::canaries(&only, &place),
+        Command::Ailments { only, place } => ailments::ailments(&only, &place),
         Command::Smoke(place) => processes::smoke(&place),
         Command::Replay { dir, place } => run::replay(&dir, place),
         Command::List(place) => list::list(&place),

@@ -49,6 +49,9 @@ impl ChildRun {
             command.arg("--rounds").arg(rounds.to_string());
         }
         command.arg("--binary").arg(&place.binary).arg("--out").arg(&self.dir);
+        if let Some(cli) = &place.cli {
+            command.arg("--cli").arg(cli);
+        }
         if place.proxies {
             command.arg("--proxies");
         }

@@ -35,16 +35,20 @@ pub(super) fn enter_namespaces(place: &ClusterOptions) {
     }
 }
 
-fn faults(words: &[String], nodes: u64, place: &ClusterOptions) -> Result<Vec<Fault>, String> {
+fn faults(args: &RunArgs) -> Result<Vec<Fault>, String> {
     let mut faults = Vec::new();
-    for word in words {
+    for word in &args.nemesis {
         faults.extend(Fault::parse(word)?);
     }
     for fault in &faults {
-        if fault.needs() == Needs::SpareNodes && nodes < SPARES_NODES_MIN {
+        if fault.needs() == Needs::SpareNodes && args.nodes < SPARES_NODES_MIN {
             return Err(format!("nemesis {} needs spare nodes: --nodes 5", fault.name()));
         }
-        if let Some(why) = obstacle(fault.needs(), place) {
+        let needed = fault.workloads();
+        if !needed.is_empty() && !args.workload.split(',').any(|workload| needed.contains(&workload)) {
+            return Err(format!("nemesis {} needs the workload {}", fault.name(), needed.join(" or ")));
+        }
+        if let Some(why) = obstacle(fault.needs(), &args.place) {
             return Err(format!("nemesis {} is not possible here: {why}", fault.name()));
         }
     }
@@ -55,6 +59,9 @@ fn check_workloads(names: &str) -> Result<(), String> {
     let is_unknown = |name: &&str| workload::ALL.iter().all(|(known, _)| known != name);
     match names.split(',').find(is_unknown) {
         Some(name) => Err(format!("there is no workload {name:?}; see `jepsen list`")),
+        None if names.contains("backlog") && names.contains("archive") => {
+            Err("the workloads backlog and archive have the same queues: name one of them".to_owned())
+        }
         None => Ok(()),
     }
 }
@@ -104,6 +111,7 @@ pub(super) fn settings_of(
         time: Duration::ZERO,
         rounds: None,
         seed,
+        cli: place.cli.clone().unwrap_or_else(|| binary.clone()),
         binary,
         other: place
             .other
@@ -129,7 +137,7 @@ fn settings(args: &RunArgs, seed: u64, dir: PathBuf) -> Result<Settings, String>
         words.extend(["--rounds".to_owned(), rounds.to_string()]);
     }
     Ok(Settings {
-        faults: faults(&args.nemesis, args.nodes, &args.place)?,
+        faults: faults(args)?,
         time: Duration::from_secs(args.time),
         rounds: args.rounds,
         ..settings_of(&args.place, &args.workload, args.nodes, seed, dir, words)?

@@ -80,6 +80,10 @@ pub enum Function {
     Move,
     /// A node has left the cluster, and joined it again.
     Rejoined,
+    /// A node has dealt with an ailment (`:ok`) after `took_ms`, has not (`:fail`), or was not tested.
+    Cure,
+    /// `phalanx check` ran from `asked_ns` on, and ended with `status`.
+    Health,
     /// A process ended by itself; `planned`: a fault explains it.
     Exit,
     /// A log holds a panic.
@@ -87,7 +91,7 @@ pub enum Function {
 }
 
 impl Function {
-    const ALL: [(Self, &'static str); 22] = [
+    const ALL: [(Self, &'static str); 24] = [
         (Self::Enqueue, "enqueue"),
         (Self::Dequeue, "dequeue"),
         (Self::Ack, "ack"),
@@ -108,6 +112,8 @@ impl Function {
         (Self::Replica, "replica"),
         (Self::Move, "move"),
         (Self::Rejoined, "rejoined"),
+        (Self::Cure, "cure"),
+        (Self::Health, "health"),
         (Self::Exit, "exit"),
         (Self::Panic, "panic"),
     ];
@@ -227,6 +233,8 @@ facts! {
     lost = "lost-blocks",
     /// Bits that flipped.
     flips = "flips",
+    /// Exit status of a check of health.
+    status = "status",
     /// 1: a fault explains it.
     planned = "planned";
     /// The queue.

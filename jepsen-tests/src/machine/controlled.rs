@@ -106,7 +106,8 @@ impl Machines for ControlledMachines {
         let disk = self.disk(node)?;
         match fault {
             Fault::SyncFails => disk.tree.lock().next_sync_fails = true,
-            Fault::Full => disk.tree.lock().is_full = true,
+            Fault::Full => disk.tree.lock().free_bytes = Some(0),
+            Fault::HungDisk => disk.hang(),
             _ => disk.slow_down(SLOW),
         }
         Ok(())
@@ -119,8 +120,10 @@ impl Machines for ControlledMachines {
 
     fn heal(&self) -> io::Result<()> {
         for disk in &self.disks {
+            disk.resume();
             let mut tree = disk.tree.lock();
-            (tree.is_full, tree.next_sync_fails) = (false, false);
+            tree.free_bytes = None;
+            tree.next_sync_fails = false;
             disk.slow_down(Duration::ZERO);
         }
         self.clocks.iter().try_for_each(|clock| set(clock, 0))

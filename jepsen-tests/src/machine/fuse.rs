@@ -16,6 +16,7 @@ use fuser::{
     WriteFlags,
 };
 use parking_lot::Mutex;
+use rustix::fs::FallocateFlags;
 
 use super::tree::{FileTree, ROOT, Refusal};
 
@@ -31,7 +32,27 @@ pub struct Disk {
     /// The files on it.
     pub tree: Arc<Mutex<FileTree>>,
     sync_delay_ms: Arc<AtomicU64>,
+    hang: Arc<Hang>,
     _session: BackgroundSession,
+}
+
+/// A write or sync, with its answer.
+type Operation = Box<dyn FnOnce() + Send>;
+
+/// Holds writes and syncs back, as a frozen file system does. Reads go on, as they would from a page cache.
+#[derive(Default)]
+struct Hang {
+    /// At most one for each thread of the node. `None`: the disk works.
+    waiting: Mutex<Option<Vec<Operation>>>,
+}
+
+impl Hang {
+    fn run_or_hold(&self, operation: impl FnOnce() + Send + 'static) {
+        if let Some(waiting) = &mut *self.waiting.lock() {
+            return waiting.push(Box::new(operation));
+        }
+        operation();
+    }
 }
 
 impl Disk {
@@ -42,20 +63,41 @@ impl Disk {
     pub fn mount(directory: &Path) -> io::Result<Self> {
         let tree = Arc::new(Mutex::new(FileTree::default()));
         let sync_delay_ms = Arc::new(AtomicU64::new(0));
+        let hang = Arc::new(Hang::default());
         let mut config = Config::default();
         config.mount_options = vec![MountOption::FSName("phalanx-jepsen".to_owned())];
-        let mounted = Mounted { tree: tree.clone(), sync_delay_ms: sync_delay_ms.clone() };
+        let mounted =
+            Mounted { tree: tree.clone(), sync_delay_ms: sync_delay_ms.clone(), hang: hang.clone() };
         let session = fuser::spawn_mount(mounted, directory, &config)?;
-        Ok(Self { tree, sync_delay_ms, _session: session })
+        Ok(Self { tree, sync_delay_ms, hang, _session: session })
     }
 
     /// From now on each sync takes this long.
     pub fn slow_down(&self, delay: Duration) {
         self.sync_delay_ms.store(delay.as_millis() as u64, Ordering::Relaxed);
     }
+
+    /// From now on no write or sync ends.
+    pub fn hang(&self) {
+        self.hang.waiting.lock().get_or_insert_default();
+    }
+
+    /// Ends a hang, and carries out what has waited.
+    pub fn resume(&self) {
+        let waiting = self.hang.waiting.lock().take();
+        waiting.into_iter().flatten().for_each(|operation| operation());
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        // A process that waits for an answer cannot even be killed.
+        self.resume();
+    }
 }
 
 struct Mounted {
+    hang: Arc<Hang>,
     tree: Arc<Mutex<FileTree>>,
     sync_delay_ms: Arc<AtomicU64>,
 }
@@ -113,7 +155,8 @@ impl Mounted {
         if delay_ms > 0 {
             std::thread::sleep(Duration::from_millis(delay_ms));
         }
-        answer!(reply, self.tree.lock().sync(id), |()| reply.ok());
+        let tree = self.tree.clone();
+        self.hang.run_or_hold(move || answer!(reply, tree.lock().sync(id), |()| reply.ok()));
     }
 
     fn entry(&self, id: Result<u64, Refusal>, reply: ReplyEntry) {
@@ -242,8 +285,33 @@ impl Filesystem for Mounted {
         _lock_owner: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let written = self.tree.lock().write(ino.0, offset, data);
-        answer!(reply, written, |()| reply.written(data.len() as u32));
+        let (tree, data) = (self.tree.clone(), data.to_vec());
+        self.hang.run_or_hold(move || {
+            let written = tree.lock().write(ino.0, offset, &data);
+            answer!(reply, written, |()| reply.written(data.len() as u32));
+        });
+    }
+
+    fn fallocate(
+        &self,
+        _: &Request,
+        ino: INodeNo,
+        _fh: FileHandle,
+        offset: u64,
+        length: u64,
+        mode: i32,
+        reply: ReplyEmpty,
+    ) {
+        let mut tree = self.tree.lock();
+        let end = offset + length;
+        let allocated = match FallocateFlags::from_bits_retain(mode.cast_unsigned()) {
+            FallocateFlags::KEEP_SIZE => tree.allocate(ino.0, end),
+            flags if flags.is_empty() => {
+                tree.metadata(ino.0).and_then(|(_, before)| tree.set_length(ino.0, end.max(before)))
+            }
+            _ => return reply.error(Errno::EOPNOTSUPP),
+        };
+        answer!(reply, allocated, |()| reply.ok());
     }
 
     fn flush(&self, _: &Request, _: INodeNo, _: FileHandle, _: LockOwner, reply: ReplyEmpty) {
@@ -289,7 +357,7 @@ impl Filesystem for Mounted {
     }
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
-        let free = if self.tree.lock().is_full { 0 } else { BLOCKS / 2 };
+        let free = self.tree.lock().free_bytes.map_or(BLOCKS / 2, |bytes| bytes / u64::from(BLOCK_BYTES));
         reply.statfs(BLOCKS, free, free, BLOCKS, BLOCKS, BLOCK_BYTES, 255, BLOCK_BYTES);
     }
 }

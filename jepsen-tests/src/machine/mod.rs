@@ -2,12 +2,14 @@
 
 mod controlled;
 mod fuse;
+mod rot;
 mod tree;
 
 pub use controlled::{ControlledMachines, fake_time};
+pub use rot::{FileKind, StoredFiles};
 
 use std::fs::{self, File};
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
 use rand::Rng as _;
@@ -24,7 +26,7 @@ pub trait Machines: Send {
     /// When these machines cannot do it.
     fn power_cut(&self, node: u64, seed: u64) -> io::Result<usize>;
 
-    /// Makes a disk fail a sync, be full, or be slow.
+    /// Makes a disk fail a sync, be full, be slow, or hang.
     ///
     /// # Errors
     /// When these machines cannot do it.
@@ -43,16 +45,25 @@ pub trait Machines: Send {
     fn heal(&self) -> io::Result<()>;
 }
 
+/// Adds the files that hold something. A node that runs may remove any of them meanwhile.
 fn files_below(dir: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
-    for entry in fs::read_dir(dir)? {
+    for entry in unless_gone(fs::read_dir(dir))?.into_iter().flatten() {
         let path = entry?.path();
-        if path.is_dir() {
-            files_below(&path, files)?;
-        } else if fs::metadata(&path)?.len() > 0 {
-            files.push(path);
+        match unless_gone(fs::metadata(&path))? {
+            Some(found) if found.is_dir() => files_below(&path, files)?,
+            Some(found) if found.len() > 0 => files.push(path),
+            _ => {}
         }
     }
     Ok(())
+}
+
+/// `None` if the file was removed or cut meanwhile.
+fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 /// Flips some bits in the files below a directory, where they hold more than zeros. Returns where.

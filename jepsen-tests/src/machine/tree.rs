@@ -45,6 +45,8 @@ struct Inode {
     durable: Vec<u8>,
     dirty: BTreeSet<usize>,
     open: u64,
+    /// The space that it takes: its length, or more if that was allocated in advance.
+    allocated_bytes: u64,
 }
 
 /// Names that change together: directory, name, and the new inode, if any.
@@ -57,8 +59,8 @@ pub struct FileTree {
     next: u64,
     /// Changes of names that were not synced, in order.
     pending: Vec<Change>,
-    /// The disk is full, so files cannot grow.
-    pub is_full: bool,
+    /// What files may still grow by. Files that shrink or are removed add to it. `None`: any amount.
+    pub free_bytes: Option<u64>,
     /// The next sync fails, and what it was to sync is lost with the power.
     pub next_sync_fails: bool,
     /// Syncs that failed.
@@ -73,7 +75,7 @@ impl Default for FileTree {
             inodes,
             next: ROOT + 1,
             pending: Vec::new(),
-            is_full: false,
+            free_bytes: None,
             next_sync_fails: false,
             syncs_failed: 0,
         }
@@ -159,6 +161,7 @@ impl FileTree {
             names if names.is_some() != is_directory => return Err(Refusal::WrongKind),
             _ => {}
         }
+        self.release(id, 0)?;
         self.change(vec![(directory, name.to_owned(), None)]);
         Ok(())
     }
@@ -192,14 +195,11 @@ impl FileTree {
     /// # Errors
     /// [`Refusal::NoSpace`] when a full disk would have to hold more.
     pub fn write(&mut self, id: u64, offset: u64, bytes: &[u8]) -> Result<(), Refusal> {
-        let is_full = self.is_full;
+        self.allocate(id, offset + bytes.len() as u64)?;
         let inode = self.inode_mut(id)?;
         let (begin, end) = (offset as usize, offset as usize + bytes.len());
         if end > inode.visible.len() {
-            if is_full {
-                return Err(Refusal::NoSpace);
-            }
-            inode.visible.resize(end, 0);
+            resize(&mut inode.visible, end);
         }
         inode.visible[begin..end].copy_from_slice(bytes);
         inode.dirty.extend(begin / BLOCK_BYTES..end.div_ceil(BLOCK_BYTES));
@@ -211,15 +211,37 @@ impl FileTree {
     /// # Errors
     /// As [`FileTree::write`].
     pub fn set_length(&mut self, id: u64, length: u64) -> Result<(), Refusal> {
-        let is_full = self.is_full;
+        self.allocate(id, length)?;
+        self.release(id, length)?;
         let inode = self.inode_mut(id)?;
         let (before, after) = (inode.visible.len(), length as usize);
-        if after > before && is_full {
-            return Err(Refusal::NoSpace);
-        }
-        inode.visible.resize(after, 0);
+        resize(&mut inode.visible, after);
         // What is cut off and grows again are zeros, not what was there.
-        inode.dirty.extend(before.min(after) / BLOCK_BYTES..before.max(after).div_ceil(BLOCK_BYTES));
+        let stale_end = before.max(after).min(inode.durable.len());
+        inode.dirty.extend(before.min(after) / BLOCK_BYTES..stale_end.div_ceil(BLOCK_BYTES));
+        Ok(())
+    }
+
+    /// Takes space for the first `bytes` of a file, without changing its length. Writes there succeed on a
+    /// full disk.
+    ///
+    /// # Errors
+    /// As [`FileTree::write`].
+    pub fn allocate(&mut self, id: u64, bytes: u64) -> Result<(), Refusal> {
+        let more = bytes.saturating_sub(self.inode(id)?.allocated_bytes);
+        if let Some(free_bytes) = &mut self.free_bytes {
+            *free_bytes = free_bytes.checked_sub(more).ok_or(Refusal::NoSpace)?;
+        }
+        self.inode_mut(id)?.allocated_bytes += more;
+        Ok(())
+    }
+
+    /// Gives the space back that a file has beyond `bytes`.
+    fn release(&mut self, id: u64, bytes: u64) -> Result<(), Refusal> {
+        let inode = self.inode_mut(id)?;
+        let less = inode.allocated_bytes.saturating_sub(bytes);
+        inode.allocated_bytes -= less;
+        self.free_bytes = self.free_bytes.map(|free_bytes| free_bytes + less);
         Ok(())
     }
 
@@ -240,7 +262,7 @@ impl FileTree {
             return Err(Refusal::Broken);
         }
         let inode = self.inode_mut(id)?;
-        inode.durable.resize(inode.visible.len(), 0);
+        resize(&mut inode.durable, inode.visible.len());
         for block in std::mem::take(&mut inode.dirty) {
             make_block_durable(inode, block);
         }
@@ -317,7 +339,7 @@ impl FileTree {
             }
             let survives = |random: &mut SmallRng| random.random_range(0..100) < survivors_percent;
             if inode.visible.len() != inode.durable.len() && survives(random) {
-                inode.durable.resize(inode.visible.len(), 0);
+                resize(&mut inode.durable, inode.visible.len());
             }
             for block in std::mem::take(&mut inode.dirty) {
                 if survives(random) {
@@ -327,10 +349,21 @@ impl FileTree {
                 }
             }
             inode.visible.clone_from(&inode.durable);
+            inode.allocated_bytes = inode.visible.len() as u64;
         }
-        (self.next_sync_fails, self.is_full) = (false, false);
+        self.next_sync_fails = false;
+        self.free_bytes = None;
         self.forget_unreachable();
         lost
+    }
+}
+
+/// Cuts bytes, or adds zeros. In a build without optimisation, `Vec::resize` would stall the disk for a
+/// node's reserve of 64 MiB.
+fn resize(bytes: &mut Vec<u8>, length: usize) {
+    match length.checked_sub(bytes.len()) {
+        Some(more) => bytes.extend_from_slice(&vec![0; more]),
+        None => bytes.truncate(length),
     }
 }
 

@@ -1,8 +1,10 @@
 //! Faults, and the plan by which they strike.
 
+mod ailment;
 mod plan;
 mod strike;
 
+pub use ailment::DESCRIPTORS_MAX;
 pub use plan::{Plan, Strike};
 pub use strike::Nemesis;
 
@@ -76,11 +78,27 @@ pub enum Fault {
     Skew,
     /// A wall clock jumps back and forth.
     Strobe,
+    /// Bits flip in bodies in the value log of a node that runs.
+    RotValue,
+    /// The same in the file of its checkpoint engine.
+    RotEngine,
+    /// The same in its log.
+    RotLog,
+    /// The same in its identity.
+    RotIdentity,
+    /// A disk ends no write and no sync.
+    HungDisk,
+    /// A node gets more idle connections than it may have open files.
+    Descriptors,
+    /// A disk is replaced, and the copy to the new one takes longer than the log lasts.
+    SlowCopy,
+    /// A majority is dead or frozen for half a minute.
+    Outage,
 }
 
 impl Fault {
     /// Every fault, its name, what it needs.
-    pub const ALL: [(Self, &'static str, Needs); 26] = [
+    pub const ALL: [(Self, &'static str, Needs); 34] = [
         (Self::Kill, "kill", Needs::Nothing),
         (Self::KillMajority, "kill-majority", Needs::Nothing),
         (Self::KillAll, "kill-all", Needs::Nothing),
@@ -107,10 +125,18 @@ impl Fault {
         (Self::Upgrade, "upgrade", Needs::OtherVersion),
         (Self::Skew, "skew", Needs::FakeTime),
         (Self::Strobe, "strobe", Needs::FakeTime),
+        (Self::RotValue, "rot-value", Needs::Nothing),
+        (Self::RotEngine, "rot-engine", Needs::Nothing),
+        (Self::RotLog, "rot-log", Needs::Nothing),
+        (Self::RotIdentity, "rot-identity", Needs::Nothing),
+        (Self::HungDisk, "hung-disk", Needs::Fuse),
+        (Self::Descriptors, "descriptors", Needs::Nothing),
+        (Self::SlowCopy, "slow-copy", Needs::Nothing),
+        (Self::Outage, "outage", Needs::Nothing),
     ];
 
     /// Names for groups of faults.
-    pub const GROUPS: [(&'static str, &'static [&'static str]); 8] = [
+    pub const GROUPS: [(&'static str, &'static [&'static str]); 9] = [
         ("kills", &["kill", "kill-majority", "kill-all"]),
         ("pauses", &["pause", "pause-majority"]),
         ("partition", &["halves", "ring", "bridge", "one-way", "isolated-leader"]),
@@ -119,6 +145,7 @@ impl Fault {
         ("disk", &["sync-fails", "full", "slow-disk", "flip"]),
         ("clock", &["skew", "strobe"]),
         ("membership", &["replace", "move", "restart"]),
+        ("rot", &["rot-value", "rot-engine", "rot-log", "rot-identity"]),
     ];
 
     /// Its name on the command line.
@@ -138,11 +165,11 @@ impl Fault {
     pub fn parse(word: &str) -> Result<Vec<Self>, String> {
         match word {
             "none" => return Ok(Vec::new()),
-            // Faults that need a special cluster must be asked for by name.
+            // Faults that need a special cluster, or much time, must be asked for by name.
             "all" => {
                 let any =
                     Self::ALL.iter().filter(|row| !matches!(row.2, Needs::OtherVersion | Needs::SpareNodes));
-                return Ok(any.map(|row| row.0).collect());
+                return Ok(any.map(|row| row.0).filter(|fault| !fault.is_ailment()).collect());
             }
             _ => {}
         }
@@ -162,6 +189,32 @@ impl Fault {
             Self::PowerCut | Self::PowerCutMajority | Self::PowerCutAll => "power-cut",
             other => other.name(),
         }
+    }
+
+    /// Whether a node must deal with it while it runs. Such a fault strikes alone, and lasts until the node
+    /// has done so.
+    pub fn is_ailment(self) -> bool {
+        self.is_rot() || matches!(self, Self::HungDisk | Self::Descriptors | Self::SlowCopy | Self::Outage)
+    }
+
+    /// Whether it flips bits under a node that runs.
+    pub fn is_rot(self) -> bool {
+        matches!(self, Self::RotValue | Self::RotEngine | Self::RotLog | Self::RotIdentity)
+    }
+
+    /// The workloads of which a run with this fault needs one. Empty: any will do.
+    pub fn workloads(self) -> &'static [&'static str] {
+        match self {
+            Self::RotValue | Self::RotLog => &["backlog", "archive"],
+            Self::SlowCopy => &["archive"],
+            _ => &[],
+        }
+    }
+
+    /// Whether it may strike together with `other`.
+    fn goes_with(self, other: Self) -> bool {
+        let undo_each_other = self.affects_processes() && other.affects_processes();
+        self != other && !undo_each_other && !self.is_ailment() && !other.is_ailment()
     }
 
     /// Whether it stops processes or changes what they run on. Two such faults would undo each other's

@@ -58,11 +58,7 @@ impl Iterator for Plan {
         let mut faults = vec![first];
         if !self.round.is_empty() && self.random.random_range(0..100) < 30 {
             match self.take() {
-                Some(second)
-                    if second != first && !(first.affects_processes() && second.affects_processes()) =>
-                {
-                    faults.push(second);
-                }
+                Some(second) if first.goes_with(second) => faults.push(second),
                 // It strikes later.
                 Some(second) => self.round.push(second),
                 None => {}
@@ -70,7 +66,9 @@ impl Iterator for Plan {
         }
         let mut millis = |from, to| Duration::from_millis(self.random.random_range(from..to));
         let (calm, hold) = (millis(1_000, 2_500), millis(1_500, 4_500));
-        Some(Strike { faults, pause: calm, duration: hold, seed: self.random.random() })
+        // An ailment takes the time that it needs while it strikes.
+        let duration = if first.is_ailment() { Duration::ZERO } else { hold };
+        Some(Strike { faults, pause: calm, duration, seed: self.random.random() })
     }
 }
 
@@ -81,12 +79,19 @@ mod tests {
     #[test]
     fn a_seed_decides_everything_and_every_fault_has_its_turn() {
         let all: Vec<Fault> = Fault::ALL.iter().map(|row| row.0).collect();
-        let of = |seed| Plan::new(&all, seed).take(40).collect::<Vec<_>>();
+        let of = |seed| Plan::new(&all, seed).take(all.len()).collect::<Vec<_>>();
         assert_eq!(of(5), of(5));
         assert_ne!(of(5), of(6));
         let struck: std::collections::BTreeSet<Fault> =
             of(5).into_iter().flat_map(|strike| strike.faults).collect();
         assert_eq!(struck.len(), all.len());
         assert_eq!(Plan::new(&[], 1).next(), None);
+    }
+
+    #[test]
+    fn an_ailment_strikes_alone() {
+        for strike in Plan::new(&[Fault::HungDisk, Fault::Halves, Fault::Kill], 1).take(100) {
+            assert!(strike.faults.len() == 1 || !strike.faults.contains(&Fault::HungDisk), "{strike:?}");
+        }
     }
 }

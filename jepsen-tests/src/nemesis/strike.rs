@@ -49,10 +49,12 @@ pub struct Nemesis {
     pub rejoining: Vec<u64>,
     /// The servers that nodes may run.
     pub versions: Vec<PathBuf>,
+    /// The ailments that have struck so far.
+    pub ailments: Vec<Fault>,
 }
 
 impl Nemesis {
-    async fn leader(&self) -> Option<u64> {
+    pub(super) async fn leader(&self) -> Option<u64> {
         let admin = self.client.admin();
         let topology = tokio::time::timeout(ASK_DEADLINE, admin.topology(&self.queue)).await;
         topology.ok()?.ok()?.leader_node
@@ -77,6 +79,10 @@ impl Nemesis {
     pub async fn strike(&mut self, strike: &Strike) -> io::Result<()> {
         let mut random = SmallRng::seed_from_u64(strike.seed);
         for fault in &strike.faults {
+            if fault.is_ailment() {
+                self.afflict(*fault, &mut random).await?;
+                continue;
+            }
             let (nodes, leader) = self.victims(&mut random).await;
             let majority = nodes.len() / 2 + 1;
             let victims = match fault {
@@ -88,23 +94,28 @@ impl Nemesis {
                 Fault::IsolatedLeader => &leader.map_or([nodes[0]], |leader| [leader])[..],
                 _ => &nodes[..1],
             };
-            let hit = victims.iter().any(|node| Some(*node) == leader);
-            let all = victims.len() >= majority && matches!(fault.kind(), "kill" | "power-cut");
-            let note =
-                format!("{} {} {victims:?}{}", fault.kind(), fault.name(), if hit { " leader" } else { "" });
-            let facts = Facts {
-                note: Some(note),
-                queue: Some(self.queue.clone()),
-                node: victims.first().copied(),
-                leader: hit.then_some(1),
-                majority: (victims.len() < majority).then_some(1),
-                all: all.then_some(1),
-                ..Facts::default()
-            };
-            self.recorder.note(Function::Fault, Kind::Info, facts);
+            self.note_fault(*fault, victims, leader);
             self.cause(*fault, victims, &nodes, &mut random, strike.duration).await?;
         }
         Ok(())
+    }
+
+    pub(super) fn note_fault(&self, fault: Fault, victims: &[u64], leader: Option<u64>) {
+        let is_majority = victims.len() as u64 > self.cluster.size() / 2;
+        let hit = victims.iter().any(|node| Some(*node) == leader);
+        let all = is_majority && matches!(fault.kind(), "kill" | "power-cut" | "outage");
+        let note =
+            format!("{} {} {victims:?}{}", fault.kind(), fault.name(), if hit { " leader" } else { "" });
+        let facts = Facts {
+            note: Some(note),
+            queue: Some(self.queue.clone()),
+            node: victims.first().copied(),
+            leader: hit.then_some(1),
+            majority: (!is_majority).then_some(1),
+            all: all.then_some(1),
+            ..Facts::default()
+        };
+        self.recorder.note(Function::Fault, Kind::Info, facts);
     }
 
     async fn cause(
@@ -176,6 +187,7 @@ impl Nemesis {
                 }
                 Ok(())
             }
+            ailment => Err(io::Error::other(format!("{} is an ailment", ailment.name()))),
         }
     }
 
@@ -195,7 +207,7 @@ impl Nemesis {
 
     /// Empties a node's disk, which is declared lost when the network is healed. As with damage, this is done
     /// to one replica of a group at a time.
-    async fn lose_disk(&mut self, victim: u64) -> io::Result<()> {
+    pub(super) async fn lose_disk(&mut self, victim: u64) -> io::Result<()> {
         if !self.is_repaired().await {
             return Ok(());
         }
@@ -211,7 +223,7 @@ impl Nemesis {
         Ok(())
     }
 
-    async fn kill(&mut self, victims: &[u64]) -> io::Result<()> {
+    pub(super) async fn kill(&mut self, victims: &[u64]) -> io::Result<()> {
         for node in victims {
             self.cluster.node(*node).send_kill()?;
         }
@@ -221,7 +233,7 @@ impl Nemesis {
         Ok(())
     }
 
-    async fn is_repaired(&self) -> bool {
+    pub(super) async fn is_repaired(&self) -> bool {
         let (addresses, copies) = (self.cluster.addresses(), self.cluster.copies());
         survey::wait_healthy(&self.client, &addresses, copies, REPAIR_DEADLINE).await
     }
@@ -319,6 +331,15 @@ impl Nemesis {
         Ok(())
     }
 
+    /// Starts the nodes whose disks were emptied.
+    pub(super) async fn replace_lost_disks(&mut self) -> io::Result<()> {
+        for id in std::mem::take(&mut self.lost_disks) {
+            self.declare_disk_lost(id).await?;
+            self.cluster.start(id)?;
+        }
+        Ok(())
+    }
+
     /// Notes nodes that have ended by themselves, and starts them again, as a supervisor does.
     ///
     /// # Errors
@@ -357,10 +378,7 @@ impl Nemesis {
                 self.cluster.start(id)?;
             }
         }
-        for id in std::mem::take(&mut self.lost_disks) {
-            self.declare_disk_lost(id).await?;
-            self.cluster.start(id)?;
-        }
+        self.replace_lost_disks().await?;
         for id in std::mem::take(&mut self.rejoining) {
             self.rejoin(id).await?;
         }

@@ -59,7 +59,9 @@ pub fn timeline(events: &[Event]) -> String {
     let is_shown = |(number, op): &(usize, &Op)| !op.is_ok() || number.is_multiple_of(every);
     let mut ops =
         index.ops.iter().enumerate().filter(is_shown).map(|(_, op)| op).take(2 * ROWS_MAX).peekable();
-    for (place, note) in index.notes.iter().filter(|(_, note)| note.f != Function::Queue) {
+    for (place, note) in
+        index.notes.iter().filter(|(_, note)| !matches!(note.f, Function::Queue | Function::Health))
+    {
         while let Some(op) = ops.next_if(|op| op.began < *place) {
             page += &row(op);
         }

@@ -135,6 +135,7 @@ async fn act(
         queue,
         lost_disks: Vec::new(),
         rejoining: Vec::new(),
+        ailments: Vec::new(),
         versions: Vec::new(),
     };
     let mut cluster_under_test = TrialCluster { nemesis, client, gate: Arc::default() };
@@ -146,8 +147,13 @@ async fn act(
     recorder.note(Function::Queue, Kind::Info, class);
     let (stop, stopped) = watch::channel(false);
     let mut senders = cluster_under_test.send(order, &recorder, &stopped)?;
-    let shared =
-        SharedContext { addresses, recorder: recorder.clone(), stop: stopped, send_interval: SEND_INTERVAL };
+    let shared = SharedContext {
+        addresses,
+        recorder: recorder.clone(),
+        stop: stopped,
+        send_interval: SEND_INTERVAL,
+        cli: order.settings.cli.clone(),
+    };
     let mut consumers = Clients::new(shared, order.settings.seed);
     (0..2).try_for_each(|_| consumers.add(QUEUE, consume_all))?;
     let begin = Instant::now();

@@ -205,17 +205,7 @@ async fn compare(nemesis: &mut Nemesis, client: &Client) {
     let (replicas, level) =
         survey::wait_level(client, &nemesis.cluster.addresses(), nemesis.cluster.copies(), LEVEL_DEADLINE)
             .await;
-    let describe = || {
-        let rows = replicas.iter().map(|(node, group)| {
-            let voters = group.voter_nodes.len();
-            format!(
-                "node {node} group {}: {} at {} of {voters} voters",
-                group.group, group.state, group.applied_index
-            )
-        });
-        rows.collect::<Vec<_>>().join("; ")
-    };
-    let (kind, facts) = outcome(begin, (!level).then(describe));
+    let (kind, facts) = outcome(begin, (!level).then(|| survey::describe(&replicas)));
     nemesis.recorder.note(Function::Level, kind, facts);
     for (node, group) in &replicas {
         let facts = Facts {

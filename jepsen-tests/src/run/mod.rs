@@ -42,7 +42,9 @@ pub struct Settings {
     pub seed: u64,
     /// The server.
     pub binary: PathBuf,
-    /// Another version of it.
+    /// The program that has the command `check`.
+    pub cli: PathBuf,
+    /// Another version of the server.
     pub other: Option<PathBuf>,
     /// Where everything is written.
     pub dir: PathBuf,
@@ -131,6 +133,7 @@ async fn act(settings: &Settings, recorder: &Recorder, watch: &mut dyn Watch) ->
         queue: String::new(),
         lost_disks: Vec::new(),
         rejoining: Vec::new(),
+        ailments: Vec::new(),
         versions: settings.other.iter().chain([&settings.binary]).cloned().collect(),
     };
     let started = nemesis.cluster.start_all().await;
@@ -142,6 +145,7 @@ async fn act(settings: &Settings, recorder: &Recorder, watch: &mut dyn Watch) ->
         recorder: recorder.clone(),
         stop: stopped,
         send_interval: Duration::from_millis(busy),
+        cli: settings.cli.clone(),
     };
     let mut clients = Clients::new(shared, settings.seed);
     prepare(&mut clients, &client, &settings.workload).await?;

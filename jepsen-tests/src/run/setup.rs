@@ -3,15 +3,25 @@
 use std::path::PathBuf;
 
 use super::Settings;
-use crate::cluster::{Cluster, ClusterConfig};
+use crate::cluster::{Cluster, ClusterConfig, Node};
 use crate::machine::{ControlledMachines, Machines};
-use crate::nemesis::Needs;
+use crate::nemesis::{DESCRIPTORS_MAX, Fault, Needs};
 use crate::net::{self, Namespaces, Network, Proxies};
 
 /// Number of shards: few, so that each has work.
 pub const SHARDS: u64 = 2;
 /// Replicas of each shard when nodes come and go.
 const COPIES_WITH_SPARES: usize = 3;
+/// Settings with which a scrubber makes a pass every few seconds.
+const QUICK_SCRUB: [(&str, u64); 2] =
+    [("PHALANX_SCRUB_BYTES_PER_SECOND", 16 << 20), ("PHALANX_SCRUB_INTERVAL_SECONDS", 3)];
+/// Settings with which the log lasts 10 s of the workload `archive`, and a copy of that takes over 24 s.
+const SLOW_COPY: [(&str, u64); 4] = [
+    ("PHALANX_WAL_SEGMENT_BYTES", 1 << 20),
+    ("PHALANX_WAL_BUDGET_BYTES", 5 << 20),
+    ("PHALANX_LIMITS_REQUEST_BYTES", 128 << 10),
+    ("PHALANX_LIMITS_COPY_BYTES_PER_SECOND", 1 << 20),
+];
 
 /// The cluster, not started, and its machines.
 pub async fn build(settings: &Settings) -> Result<(Cluster, Box<dyn Machines>), String> {
@@ -50,6 +60,23 @@ pub async fn build(settings: &Settings) -> Result<(Cluster, Box<dyn Machines>), 
         if let Some(canary) = &settings.canary {
             node.set_environment("CANARY", canary.clone());
         }
+        prepare_for_ailments(node, &settings.faults);
     }
     Ok((cluster, Box::new(machines)))
+}
+
+fn prepare_for_ailments(node: &mut Node, faults: &[Fault]) {
+    let mut variables = Vec::new();
+    if faults.iter().any(|fault| fault.is_rot()) {
+        variables.extend(QUICK_SCRUB);
+    }
+    if faults.contains(&Fault::SlowCopy) {
+        variables.extend(SLOW_COPY);
+    }
+    for (name, value) in variables {
+        node.set_environment(name, value.to_string());
+    }
+    if faults.contains(&Fault::Descriptors) {
+        node.limit_descriptors(DESCRIPTORS_MAX);
+    }
 }

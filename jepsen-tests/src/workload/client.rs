@@ -9,6 +9,7 @@ use phalanx_client::{
     Client, Consumer, Delivery, Error, Id, Message, Metrics, QueueName, Receiver, ReturnReason,
 };
 
+use super::body::{number, value_in};
 use crate::history::{Facts, Function, Kind, Recorder};
 
 /// Deadlines of calls, with all their repetitions, ms. Some clients give up in the middle of a fault, others
@@ -91,13 +92,9 @@ pub struct RecordedCalls {
     pub abandoned: AbandonedAttempts,
 }
 
-fn number(text: &[u8]) -> Option<u64> {
-    std::str::from_utf8(text).ok()?.parse().ok()
-}
-
 /// The number of a message, from its body. A message that no client has numbered has its sequence.
 pub fn value_of(delivery: &Delivery) -> u64 {
-    number(delivery.body()).unwrap_or_else(|| delivery.sequence())
+    value_in(delivery.body()).unwrap_or_else(|| delivery.sequence())
 }
 
 fn reason(reason: Option<ReturnReason>) -> Option<String> {

@@ -3,18 +3,22 @@
 //! A workload declares its queues, with the classes that tell the checkers what must hold, and starts
 //! clients. They work until they are told to stop. Then [`crate::run`] receives what is left in the queues.
 
+pub mod backlog;
+pub mod body;
 pub mod client;
 mod client_mix;
 mod consume;
 mod deferral;
 mod exclusive;
 mod group_states;
+mod health;
 mod incarnations;
 mod produce;
 mod queues;
 mod reads;
 mod schedules;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use phalanx_client::{Client, Conditions, Policy, QueueSettings, SubscriptionSettings, TopicSettings};
@@ -28,7 +32,7 @@ use client::{AbandonedAttempts, RecordedCalls};
 use queues::{DELIVERIES_MAX, lease};
 
 /// Every workload, and its description.
-pub const ALL: [(&str, &str); 22] = [
+pub const ALL: [(&str, &str); 25] = [
     ("queue", "producers, pipelined and by call; consumers that sometimes nack"),
     ("fifo", "one message at a time, by calls, with receives of an empty queue"),
     ("groups", "ordering groups and a strict queue, with consumers that nack"),
@@ -53,7 +57,13 @@ pub const ALL: [(&str, &str); 22] = [
     ("lives", "queues that are deleted and created again under load, with tokens and ids of earlier ones"),
     ("owned", "exclusive queues that end with their consumer, among others that stay"),
     ("reads", "totals and messages of a queue, read through every node"),
-    ("mixed", "all of them at once"),
+    ("mixed", "all of those at once"),
+    (
+        "backlog",
+        "backlogs of large messages that leaders read back from disk: plain, strict, auto-ack, at rest",
+    ),
+    ("archive", "the same, with 24 MiB at rest"),
+    ("health", "`phalanx check` every second, and sends to each shard through each node"),
 ];
 
 /// Most queues that are created for a binding, until one is on another shard than its topic.
@@ -70,6 +80,8 @@ pub struct SharedContext {
     pub stop: watch::Receiver<bool>,
     /// Pause between two messages of a producer.
     pub send_interval: Duration,
+    /// The program that has the command `check`.
+    pub cli: PathBuf,
 }
 
 /// The clients of a run.
@@ -245,12 +257,7 @@ impl Clients {
             "groups" => client_mix::groups(self),
             "priorities" => client_mix::priorities(self),
             "tenants" => {
-                // The policy makes a queue fair that exists already.
-                let settings =
-                    QueueSettings { fair_by: Some(queues::TENANT.to_owned()), ..QueueSettings::default() };
-                let (name, pattern) = ("tenants".to_owned(), "tenants".to_owned());
-                let put = client.admin().put_policy(Policy { name, pattern, precedence: 0, settings }).await;
-                put.map_err(|error| format!("the policy of tenants: {error}"))?;
+                make_fair(client, "tenants").await?;
                 client_mix::tenants(self)
             }
             "delays" => client_mix::delays(self),
@@ -287,8 +294,11 @@ impl Clients {
                 client_mix::exclusive(self)
             }
             "reads" => client_mix::reads(self),
+            "backlog" => backlog::start(self, backlog::RESTING_MESSAGES).await,
+            "archive" => backlog::start(self, backlog::ARCHIVE_MESSAGES).await,
+            "health" => health::start(self, client).await,
             "mixed" => {
-                for (workload, _) in ALL.iter().filter(|(name, _)| *name != "mixed") {
+                for (workload, _) in ALL.iter().take_while(|(name, _)| *name != "mixed") {
                     Box::pin(self.start(client, workload)).await?;
                 }
                 Ok(())
@@ -296,6 +306,18 @@ impl Clients {
             other => Err(format!("there is no workload {other:?}")),
         }
     }
+}
+
+/// Makes a queue fair that exists already, by a policy.
+async fn make_fair(client: &Client, queue: &str) -> Result<(), String> {
+    let settings = QueueSettings { fair_by: Some(queues::TENANT.to_owned()), ..QueueSettings::default() };
+    let policy = Policy { name: queue.to_owned(), pattern: queue.to_owned(), precedence: 0, settings };
+    client
+        .admin()
+        .put_policy(policy)
+        .await
+        .map(drop)
+        .map_err(|error| format!("the policy of {queue}: {error}"))
 }
 
 /// Receives and acknowledges everything.

@@ -7,6 +7,7 @@ use rand::Rng as _;
 use tokio::task::JoinSet;
 
 use super::Actor;
+use super::body::body_of;
 use super::client::connect;
 use super::queues::TENANT;
 use crate::check::delays::delay_of;
@@ -43,7 +44,7 @@ pub enum MessageKind {
 
 fn message(actor: &mut Actor, kind: MessageKind) -> (Message, u64, Facts) {
     let value = actor.shared.recorder.fresh_value();
-    let message = Message::new(value.to_string());
+    let message = Message::new(body_of(value));
     match kind {
         MessageKind::Plain => (message, value, Facts::default()),
         MessageKind::Grouped => {

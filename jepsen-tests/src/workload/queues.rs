@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use phalanx_client::{Backoff, Overflow, QueueSettings};
 
+use super::backlog::{MOVING, RESTING};
 use crate::check::delays::BACKOFF_MS;
 use crate::check::overflow::LENGTH_MAX;
 
@@ -61,6 +62,11 @@ pub fn of(workload: &str) -> Vec<(&'static str, &'static str, QueueSettings)> {
         "pauses" => vec![("pauses", "plain", lease(2))],
         "owned" => vec![("unowned", "plain", lease(8))],
         "reads" => vec![("reads", "plain", lease(8))],
+        "backlog" | "archive" => {
+            let settings = |class| QueueSettings { strict: class == "strict", ..lease(ONCE_LEASE_S) };
+            let queues = [(RESTING, "plain")].into_iter().chain(MOVING);
+            queues.map(|(queue, class)| (queue, class, settings(class))).collect()
+        }
         _ => Vec::new(),
     }
 }

@@ -46,10 +46,12 @@ fn exit_codes_tell_valid_from_invalid_from_unknown() {
 
 #[test]
 fn what_cannot_be_run_says_why_and_ends_with_2() {
-    let cases: [(&[&str], &str); 4] = [
+    let cases: [(&[&str], &str); 6] = [
         (&["check", "/nowhere/history.edn"], "/nowhere/history.edn"),
         (&["run", "--workload", "quueue"], "no workload \"quueue\""),
         (&["run", "--nemesis", "meteor"], "no nemesis \"meteor\""),
+        (&["run", "--nemesis", "slow-copy"], "needs the workload archive"),
+        (&["ailments", "flu"], "no ailment \"flu\""),
         (&["run", "--proxies", "--nemesis", "kill", "--binary", "/nowhere/phalanx"], "build it"),
     ];
     for (words, told) in cases {

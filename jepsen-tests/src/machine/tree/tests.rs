@@ -85,7 +85,23 @@ fn what_a_failed_sync_lost_stays_lost() {
 #[test]
 fn a_full_disk_takes_what_is_there_already() {
     let (mut tree, id) = synced(b"abc");
-    tree.is_full = true;
+    tree.free_bytes = Some(0);
     assert_eq!(tree.write(id, 1, b"xy"), Ok(()));
     assert_eq!(tree.write(id, 1, b"xyz"), Err(Refusal::NoSpace));
+}
+
+#[test]
+fn space_that_one_file_gives_back_on_a_full_disk_can_be_allocated_to_another() {
+    let (mut tree, id) = synced(b"abc");
+    let reserve = tree.make(ROOT, name("reserve"), false).unwrap();
+    tree.set_length(reserve, 10).unwrap();
+    tree.free_bytes = Some(0);
+    assert_eq!(tree.allocate(id, 7), Err(Refusal::NoSpace));
+    tree.set_length(reserve, 6).unwrap();
+    assert_eq!(tree.allocate(id, 7), Ok(()));
+    assert_eq!(tree.metadata(id), Ok((false, 3)));
+    assert_eq!(tree.set_length(reserve, 7), Err(Refusal::NoSpace));
+    assert_eq!(tree.write(id, 3, b"defg"), Ok(()));
+    tree.remove(ROOT, name("f"), false).unwrap();
+    assert_eq!(tree.free_bytes, Some(7));
 }
