@@ -22,7 +22,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} runs, and has not become ready"
+          summary: "{{ $labels.instance }} runs, and is not ready"
 
       - alert: PhalanxPeerUnreachable
         expr: phalanx_peer_reachable == 0 and on (job) (min by (job) (up{job=~".*phalanx.*"}) == 1)
@@ -30,6 +30,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not reach node {{ $labels.peer }}, although all nodes run"
+
+      - alert: PhalanxNodeCutOff
+        expr: phalanx_conditions{kind="cut_off"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is cut off from most other nodes, and serves nothing"
 
       - alert: PhalanxClockWrong
         expr: abs(phalanx_clock_ahead_seconds) > 2
@@ -51,6 +58,26 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the state of its replica of group {{ $labels.group }} is not its leader's"
 
+      - alert: PhalanxMessagesLost
+        expr: phalanx_conditions{kind="messages_lost"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged messages of which no good copy exists"
+
+      - alert: PhalanxReplicaDamaged
+        expr: phalanx_conditions{kind="damaged"} > 0
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged replica, which is being repaired"
+
+      - alert: PhalanxReplicaCatchingUp
+        expr: phalanx_conditions{kind=~"catching_up|no_vote"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has replicas that are catching up: stop no other node"
+
       - alert: PhalanxReplicaLags
         expr: >-
           max by (job, group) (phalanx_group_last_index)
@@ -67,12 +94,26 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: its replica of group {{ $labels.group }} does not answer"
 
-      - alert: PhalanxDiskLow
-        expr: phalanx_disk_low == 1
+      - alert: PhalanxDiskHangs
+        expr: phalanx_conditions{kind="disk_hangs"} > 0
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: its disk hangs"
+
+      - alert: PhalanxNoSpace
+        expr: phalanx_conditions{kind="no_space"} > 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: the disk is nearly full, and messages are refused"
+          summary: "{{ $labels.job }}: messages are refused, because too many disks are full"
+
+      - alert: PhalanxDiskLow
+        expr: phalanx_disk_low == 1
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the disk is nearly full, and the node takes no messages"
 
       - alert: PhalanxDiskFull
         expr: phalanx_log_full == 1

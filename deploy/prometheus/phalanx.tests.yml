@@ -58,6 +58,20 @@ tests:
           - exp_labels: {severity: warning, job: phalanx, instance: a}
             exp_annotations: {summary: "a: its clock is 10m 0s from the others', so it leads nothing"}
 
+  - name: a disk that hangs is reported, but not one that stalls for a moment
+    interval: 15s
+    input_series:
+      - series: 'phalanx_conditions{job="phalanx", instance="a", kind="disk_hangs", severity="warning"}'
+        values: "0x4 1x36"
+      - series: 'phalanx_conditions{job="phalanx", instance="b", kind="disk_hangs", severity="warning"}'
+        values: "0x19 1 0x20"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: PhalanxDiskHangs
+        exp_alerts:
+          - exp_labels: {severity: warning, job: phalanx, instance: a, kind: disk_hangs}
+            exp_annotations: {summary: "a: its disk hangs"}
+
   # As deploy/helm names them: one release name in two namespaces.
   - name: the health of one cluster does not hide what another one lacks
     interval: 15s

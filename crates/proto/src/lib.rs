@@ -1,5 +1,6 @@
 //! Generated gRPC code, the code with which it calls and decodes, and what nodes and clients must compute
-//! alike: the checksum of a message, and the conditions and orders of queues. There is no other logic here.
+//! alike: the checksum of a message, the conditions and orders of queues, and the conditions of nodes. There
+//! is no other logic here.
 //!
 //! The proto files are in `proto/` at the root of the repository; they document themselves.
 
@@ -9,6 +10,7 @@ pub mod checksum;
 pub mod codec;
 pub mod encoder;
 pub mod framing;
+pub mod health;
 pub mod queue_stats;
 
 /// The API for users: `phalanx.v1`.

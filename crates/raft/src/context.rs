@@ -33,6 +33,9 @@ pub trait EffectSink: Send + Sync + 'static {
     /// Called when a `CheckDigest` at entry `index` has compared this replica's state with its leader's. The
     /// same rules apply.
     fn compared(&self, group: RaftGroupId, index: u64, agrees: bool);
+
+    /// Called when a replica that is being opened has rejected its checkpoint, and asks its peers for one.
+    fn refills(&self, _group: RaftGroupId, _why: &str) {}
 }
 
 /// Runs jobs that block: checkpoints, snapshots, read-back. In production, a bounded number of threads of its

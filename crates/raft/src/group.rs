@@ -33,6 +33,7 @@ use crate::context::{GroupSpec, NodeContext, RaftOptions};
 use crate::error::{ChangeError, ProposeError};
 use crate::machine_store::MachineStore;
 use crate::membership::leadership::Leadership;
+use crate::progress::LastHeartbeat;
 use crate::proposal::{ProposalBudget, ProposalHandle, RETRY_AFTER};
 use crate::snapshot::part_stream;
 use crate::types::{LeaderTerm, PeerNode, Raft, Types};
@@ -59,6 +60,7 @@ pub struct Group {
     pub(crate) stop: CancellationToken,
     /// The Raft task of this replica does not answer.
     pub(crate) is_silent: AtomicBool,
+    pub(crate) last_heartbeat: parking_lot::Mutex<Option<LastHeartbeat>>,
 }
 
 /// The state of a replica, as far as it knows.
@@ -146,6 +148,7 @@ impl Group {
             read_back_lock: reading_back,
             stop,
             is_silent,
+            last_heartbeat: parking_lot::Mutex::default(),
         }
     }
 

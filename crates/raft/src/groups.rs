@@ -47,15 +47,13 @@ pub struct Groups {
     has_node_tasks: Mutex<bool>,
 }
 
-/// Disk space that a node uses.
+/// Disk space that a node's log uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskUsage {
     /// Segments of the log that are still needed, bytes.
     pub log_bytes: u64,
     /// Entries are refused for lack of space.
     pub log_is_full: bool,
-    /// The checkpoint store, bytes.
-    pub checkpoint_bytes: u64,
 }
 
 impl Groups {
@@ -90,15 +88,11 @@ impl Groups {
         self.context.cluster
     }
 
-    /// The disk space that all groups use.
+    /// The disk space that the log of all groups uses. It does not ask the disk, which may hang.
     #[must_use]
     pub fn disk_usage(&self) -> DiskUsage {
-        let NodeContext { wal, engine, .. } = &*self.context;
-        DiskUsage {
-            log_bytes: wal.stats().used_bytes,
-            log_is_full: wal.is_full(),
-            checkpoint_bytes: engine.disk_bytes(),
-        }
+        let wal = &self.context.wal;
+        DiskUsage { log_bytes: wal.stats().used_bytes, log_is_full: wal.is_full() }
     }
 
     /// An open group.

@@ -21,6 +21,7 @@ pub mod membership;
 mod offline_replica;
 #[cfg(test)]
 mod openraft_suite;
+mod progress;
 mod proposal;
 mod recover;
 mod runtime;
@@ -41,6 +42,7 @@ pub use groups::{DiskUsage, Groups};
 pub use membership::leadership::Leadership;
 pub use membership::membership_change::{ChangeStep, TargetReplica};
 pub use offline_replica::OfflineReplica;
+pub use progress::ReplicaProgress;
 pub use proposal::ProposalHandle;
 pub use snapshot::copies::CopyProgress;
 pub use snapshot::decode_rows as snapshot_rows;

@@ -52,6 +52,7 @@ pub(crate) async fn open(
                 why,
                 "the checkpoint is quarantined; asking the peers for theirs"
             );
+            context.sink.refills(spec.group, &why);
             refill(context, connections, spec, &log, why).await
         }
     }

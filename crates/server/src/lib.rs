@@ -19,6 +19,7 @@ pub mod auth;
 pub mod control;
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod health;
 pub mod identity;
 pub mod leader_tasks;
 pub mod net;

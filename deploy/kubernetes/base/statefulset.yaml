@@ -61,6 +61,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # The other nodes reach this one, and it has caught up: the disruption budget may let the next pod go.
           readinessProbe:
             httpGet: {path: /readyz, port: admin}
             periodSeconds: 5

@@ -18,6 +18,8 @@ use crate::survey;
 
 /// Deadline of the question who leads.
 const ASK_DEADLINE: Duration = Duration::from_millis(800);
+/// How long a rolling restart waits for a node that answers, but is not ready.
+const RESTART_WAIT: Duration = Duration::from_secs(5);
 
 /// Deadline of a queue's move, faults included.
 const MOVE_DEADLINE: Duration = Duration::from_secs(60);
@@ -312,7 +314,23 @@ impl Nemesis {
                 self.cluster.node(*node).set_binary(other);
             }
             self.cluster.start(*node)?;
-            self.cluster.wait_ready(*node, START_DEADLINE).await?;
+            self.wait_restarted(*node).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until a node is ready. Another fault of the strike may keep it from its peers, and so from being
+    /// ready: then it is enough that it answers clients.
+    async fn wait_restarted(&mut self, node: u64) -> io::Result<()> {
+        let address = self.cluster.addresses().swap_remove(node as usize - 1);
+        let begin = Instant::now();
+        while let Err(error) = self.cluster.wait_ready(node, RESTART_WAIT).await {
+            if self.client.admin().status_at(&address).await.is_ok() {
+                break;
+            }
+            if begin.elapsed() > START_DEADLINE {
+                return Err(error);
+            }
         }
         Ok(())
     }

@@ -127,6 +127,7 @@ impl PeerService {
     async fn append_one(&self, item: v1::HeartbeatItem) -> Result<StreamAppendResult<Types>, Status> {
         let group = self.replica(RpcRoute::decode(item.peer.as_ref())?)?;
         let append = wire::decode_append(item.append.ok_or(WireError::Missing("append"))?)?;
+        group.note_heartbeat(append.leader_commit.map(|id| id.index));
         let previous = append.prev_log_id;
         let last = append.entries.last().map_or(previous, |entry| Some(entry.log_id));
         let response = group.raft().append_entries(append).await.map_err(stopped)?;

@@ -1,8 +1,8 @@
-//! Health checks and metrics over HTTP: `/healthz` (is the process alive?), `/readyz` (may it get traffic?)
-//! and `/metrics`.
+//! Health checks and metrics over HTTP: `/healthz` (is the process alive?), `/readyz` (does it take its part,
+//! so that another node may stop?) and `/metrics`.
 //!
 //! `/healthz` never depends on other nodes, because a restart only helps against problems of this process.
-//! `/readyz` stays good while a shard has no leader, because other nodes could not serve it either.
+//! `/readyz` shows what [`crate::health`] has decided.
 
 pub mod metrics;
 
@@ -34,13 +34,17 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 pub struct Health {
     clock: Arc<dyn Clock>,
     last_progress: Mutex<LastProgress>,
-    ready: AtomicBool,
+    /// `None`: the node is ready.
+    unready_reason: Mutex<Option<String>>,
+    is_stopping: AtomicBool,
     failure: Mutex<Option<String>>,
 }
 
 struct LastProgress {
     event_loop: Duration,
-    log: Duration,
+    /// How long the event loop has seen the same `log_heartbeat`. Time in which the whole process stood still
+    /// does not count.
+    log_stall: Duration,
     log_heartbeat: u64,
 }
 
@@ -51,27 +55,52 @@ impl Health {
         let now = clock.monotonic();
         Arc::new(Self {
             clock,
-            last_progress: Mutex::new(LastProgress { event_loop: now, log: now, log_heartbeat: 0 }),
-            ready: AtomicBool::new(false),
+            last_progress: Mutex::new(LastProgress {
+                event_loop: now,
+                log_stall: Duration::ZERO,
+                log_heartbeat: 0,
+            }),
+            unready_reason: Mutex::new(Some("it joins its cluster, or opens the catalog".to_owned())),
+            is_stopping: AtomicBool::new(false),
             failure: Mutex::new(None),
         })
     }
 
-    /// Sets whether the node may get traffic.
-    pub fn set_ready(&self, ready: bool) {
-        self.ready.store(ready, Ordering::Release);
+    /// Sets why the node is not ready; `None`: it is.
+    pub fn set_unready_reason(&self, reason: Option<String>) {
+        *self.unready_reason.lock() = reason;
     }
 
-    /// Whether the node may get traffic.
+    /// Ends the readiness for good.
+    pub fn begin_stop(&self) {
+        self.is_stopping.store(true, Ordering::Release);
+    }
+
+    /// Why the node is not ready; `None`: it is.
+    #[must_use]
+    pub fn unready_reason(&self) -> Option<String> {
+        if self.is_stopping.load(Ordering::Acquire) {
+            return Some("it is stopping".to_owned());
+        }
+        self.unready_reason.lock().clone()
+    }
+
+    /// Whether the node is ready.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        self.ready.load(Ordering::Acquire)
+        self.unready_reason().is_none()
+    }
+
+    /// Whether the log has made no progress for [`STALL_MAX`].
+    #[must_use]
+    pub fn is_log_stalled(&self) -> bool {
+        self.last_progress.lock().log_stall > STALL_MAX
     }
 
     /// Records why the node stops.
     pub fn fail(&self, why: String) {
         self.failure.lock().get_or_insert(why);
-        self.set_ready(false);
+        self.begin_stop();
     }
 
     /// Records that the event loop is alive, and checks whether the log's committer is. Runs until the node
@@ -83,9 +112,10 @@ impl Health {
                 let mut last_progress = self.last_progress.lock();
                 last_progress.event_loop = now;
                 let log_heartbeat = log.heartbeat();
-                if log_heartbeat != last_progress.log_heartbeat {
-                    (last_progress.log_heartbeat, last_progress.log) = (log_heartbeat, now);
-                }
+                let has_moved =
+                    std::mem::replace(&mut last_progress.log_heartbeat, log_heartbeat) != log_heartbeat;
+                last_progress.log_stall =
+                    if has_moved { Duration::ZERO } else { last_progress.log_stall + HEARTBEAT_INTERVAL };
             }
             tokio::time::sleep(HEARTBEAT_INTERVAL).await;
         }
@@ -99,8 +129,8 @@ impl Health {
         }
         let now = self.clock.monotonic();
         let last_progress = self.last_progress.lock();
-        for (what, at) in [("event loop", last_progress.event_loop), ("log", last_progress.log)] {
-            let stalled = now.saturating_sub(at);
+        let event_loop_stall = now.saturating_sub(last_progress.event_loop);
+        for (what, stalled) in [("event loop", event_loop_stall), ("log", last_progress.log_stall)] {
             if stalled > STALL_MAX {
                 return Some(format!("the {what} has made no progress for {} ms", stalled.as_millis()));
             }
@@ -125,12 +155,11 @@ pub async fn serve(bound: BoundListener, metrics: Metrics, stop: CancellationTok
         }
     };
     let readyz = move || {
-        let is_ready = ready.is_ready();
+        let unready_reason = ready.unready_reason();
         async move {
-            if is_ready {
-                (StatusCode::OK, "ready\n")
-            } else {
-                (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")
+            match unready_reason {
+                None => (StatusCode::OK, "ready\n".to_owned()),
+                Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
             }
         }
     };

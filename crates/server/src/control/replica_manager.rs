@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use phalanx_proto::health::ConditionKind;
 use phalanx_raft::{Group, GroupSpec, Groups, OpenError, PeerNode};
 use phalanx_state_machine::ids::{RaftGroupId, ReplicaId};
 use phalanx_state_machine::machine::MachineKind;
@@ -122,11 +123,14 @@ impl ReplicaManager {
                         why,
                         "the log of a replica is damaged"
                     );
+                    let details = format!("its log is given up once the others serve ({why})");
+                    self.effect_router.reported.report(group, ConditionKind::Damaged, &details);
                     spec.replica = self.replace_damaged(group, spec.replica).await?;
                 }
                 Err(error) => return Err(error.into()),
             }
         };
+        self.effect_router.reported.clear(group, ConditionKind::Damaged);
         self.initialize_if_new(&opened);
         self.complete_record(group);
         Ok(self.start_replica(opened))
@@ -156,14 +160,13 @@ impl ReplicaManager {
         };
         let (identity_store, stop) = (Arc::clone(&self.identity_store), self.stop.clone());
         if replace_replica::is_successor(replica_record.replica) {
-            let peers = Arc::clone(&self.peers);
-            tokio::spawn(replace_replica::acquire_vote(
-                peers,
-                identity_store,
-                self.identity.clone(),
-                replica_record,
-                stop,
-            ));
+            let (peers, identity) = (Arc::clone(&self.peers), self.identity.clone());
+            let reported = Arc::clone(&self.effect_router.reported);
+            reported.report(group, ConditionKind::Damaged, "a new replica takes its place");
+            tokio::spawn(async move {
+                replace_replica::acquire_vote(peers, identity_store, identity, replica_record, stop).await;
+                reported.clear(group, ConditionKind::Damaged);
+            });
         } else {
             tokio::spawn(replace_replica::record_log_started(
                 Arc::clone(&self.wal),

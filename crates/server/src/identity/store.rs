@@ -286,8 +286,8 @@ impl IdentityStore {
             refusal: String::new(),
             level: LEVEL,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            // The caller adds this.
-            disk_is_low: false,
+            // The caller adds how the node is.
+            ..HelloResponse::default()
         }
     }
 }

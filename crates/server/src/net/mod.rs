@@ -3,6 +3,7 @@
 
 pub(crate) mod browser_tls;
 pub mod call_metrics;
+pub mod contact;
 pub mod descriptors;
 pub mod forward;
 pub mod frames;

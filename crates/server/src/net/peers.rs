@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::future::join_all;
 use parking_lot::{Mutex, RwLock};
 use phalanx_proto::channel::Channel;
 use phalanx_proto::raft::v1::node_client::NodeClient;
@@ -16,11 +17,13 @@ use phalanx_raft::{ConnectionPurpose, Dialer, PeerNode};
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::ids::{Id128, NodeId, RaftGroupId};
 use prost::Message as _;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
 use crate::convert::id_bytes;
 use crate::identity::{ClusterPlan, PlanNode};
+use crate::net::contact::Contact;
 use crate::net::forward::{self, RemoteLeader};
 use crate::status;
 
@@ -28,6 +31,8 @@ use crate::status;
 const ASK_DEADLINE: Duration = Duration::from_millis(500);
 /// Time between two probes of all peers.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The same when a peer that has just started asks for one.
+const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// All nodes of the cluster, this one included: at first those of the identity file, then those of the
 /// catalog.
@@ -36,6 +41,17 @@ pub struct Peers {
     own_node: NodeId,
     membership: RwLock<Membership>,
     channels: Mutex<BTreeMap<NodeId, (String, Channel)>>,
+    has_probed: AtomicBool,
+    probe_wanted: Notify,
+}
+
+/// The leaderships that a node must not be given.
+#[derive(Clone, Debug, Default)]
+pub struct Unfitness {
+    /// None at all.
+    pub is_for_all: bool,
+    /// Not those of these groups.
+    pub groups: Vec<RaftGroupId>,
 }
 
 #[derive(Default)]
@@ -61,6 +77,8 @@ pub struct Peer {
     /// Version of its program; empty until it has answered.
     version: Mutex<String>,
     disk_is_low: AtomicBool,
+    contact: Mutex<Contact>,
+    unfitness: Mutex<Unfitness>,
 }
 
 impl Peer {
@@ -94,13 +112,27 @@ impl Peer {
         self.disk_is_low.load(Ordering::Relaxed)
     }
 
+    /// Whether it and this node reach each other.
+    #[must_use]
+    pub fn contact(&self) -> Contact {
+        *self.contact.lock()
+    }
+
+    /// The leaderships that it must not be given, as of its last answer.
+    #[must_use]
+    pub fn unfitness(&self) -> Unfitness {
+        self.unfitness.lock().clone()
+    }
+
     fn record_answer(&self, answer: Option<&HelloResponse>) {
         self.reachable.store(answer.is_some(), Ordering::Relaxed);
-        if let Some(answer) = answer {
-            *self.last_answer_at.lock() = Instant::now();
-            self.version.lock().clone_from(&answer.version);
-            self.disk_is_low.store(answer.disk_is_low, Ordering::Relaxed);
-        }
+        let Some(answer) = answer else { return self.contact.lock().record_silence() };
+        *self.last_answer_at.lock() = Instant::now();
+        self.version.lock().clone_from(&answer.version);
+        self.disk_is_low.store(answer.disk_is_low, Ordering::Relaxed);
+        self.contact.lock().record_answer(answer.is_opening);
+        *self.unfitness.lock() =
+            Unfitness { is_for_all: answer.is_unfit, groups: answer.unfit_groups.clone() };
     }
 }
 
@@ -108,7 +140,14 @@ impl Peers {
     /// The nodes of a plan.
     #[must_use]
     pub fn new(dialer: Arc<dyn Dialer>, plan: &ClusterPlan, own_node: NodeId) -> Self {
-        let peers = Self { dialer, own_node, membership: RwLock::default(), channels: Mutex::default() };
+        let peers = Self {
+            dialer,
+            own_node,
+            membership: RwLock::default(),
+            channels: Mutex::default(),
+            has_probed: AtomicBool::new(false),
+            probe_wanted: Notify::new(),
+        };
         let nodes_by_group =
             plan.groups.iter().map(|group| (group.group, group.replicas.iter().map(|row| row.1).collect()));
         peers.update(&plan.nodes, nodes_by_group.collect());
@@ -131,6 +170,8 @@ impl Peers {
                     last_answer_at: Mutex::new(Instant::now()),
                     version: Mutex::default(),
                     disk_is_low: AtomicBool::new(false),
+                    contact: Mutex::default(),
+                    unfitness: Mutex::default(),
                 })
             });
             (node.node, peer)
@@ -142,6 +183,51 @@ impl Peers {
     #[must_use]
     pub fn all(&self) -> Vec<(NodeId, Arc<Peer>)> {
         self.membership.read().nodes.iter().map(|(node, peer)| (*node, Arc::clone(peer))).collect()
+    }
+
+    /// All nodes but this one, ordered by id.
+    #[must_use]
+    pub fn others(&self) -> Vec<(NodeId, Arc<Peer>)> {
+        self.all().into_iter().filter(|(node, _)| *node != self.own_node).collect()
+    }
+
+    /// Whether the disk of another node is full.
+    #[must_use]
+    pub fn is_any_disk_low(&self) -> bool {
+        self.membership.read().nodes.values().any(|peer| peer.disk_is_low())
+    }
+
+    /// Whether a node, which may be this one, has said that it must not lead a group.
+    #[must_use]
+    pub fn is_unfit(&self, node: NodeId, group: RaftGroupId) -> bool {
+        self.get(node).is_some_and(|peer| {
+            let unfitness = peer.unfitness.lock();
+            unfitness.is_for_all || unfitness.groups.contains(&group)
+        })
+    }
+
+    /// Sets the leaderships that this node must not be given.
+    pub fn set_own_unfitness(&self, unfitness: Unfitness) {
+        if let Some(own) = self.get(self.own_node) {
+            *own.unfitness.lock() = unfitness;
+        }
+    }
+
+    /// Records that a node of this cluster has reached this one.
+    pub fn record_hello(&self, hello: &HelloRequest) {
+        let Some(peer) = self.get(hello.node).filter(|peer| id_bytes(peer.store) == hello.store_id) else {
+            return;
+        };
+        peer.contact.lock().record_greeting();
+        if hello.wants_hello {
+            self.probe_wanted.notify_one();
+        }
+    }
+
+    /// Whether all nodes have been asked once since the start.
+    #[must_use]
+    pub fn has_probed(&self) -> bool {
+        self.has_probed.load(Ordering::Relaxed)
     }
 
     /// The ids of all nodes, in order.
@@ -273,20 +359,28 @@ impl Peers {
     /// only when a peer says that this node is no longer a member, with the reason.
     pub async fn probe(&self, hello: HelloRequest) -> String {
         loop {
-            for (node, peer) in self.all().into_iter().filter(|(node, _)| *node != self.own_node) {
-                let Some(channel) = self.channel(node) else { continue };
-                let mut client = NodeClient::new(channel);
-                let answer = tokio::time::timeout(ASK_DEADLINE, client.hello(hello.clone())).await;
-                let answer = answer.ok().and_then(Result::ok).map(tonic::Response::into_inner);
-                // A node with another disk is another node.
-                peer.record_answer(answer.as_ref().filter(|answer| answer.store_id == id_bytes(peer.store)));
-                if let Some(refusal) =
-                    answer.map(|answer| answer.refusal).filter(|refusal| !refusal.is_empty())
-                {
-                    return refusal;
-                }
+            let others = self.others();
+            let refusals =
+                join_all(others.iter().map(|(node, peer)| self.probe_one(*node, peer, &hello))).await;
+            if let Some(refusal) = refusals.into_iter().flatten().next() {
+                return refusal;
             }
-            tokio::time::sleep(PROBE_INTERVAL).await;
+            self.has_probed.store(true, Ordering::Relaxed);
+            tokio::time::sleep(PROBE_INTERVAL_MIN).await;
+            // The next round begins either way.
+            let _ =
+                tokio::time::timeout(PROBE_INTERVAL - PROBE_INTERVAL_MIN, self.probe_wanted.notified()).await;
         }
+    }
+
+    /// Asks one node. Returns its refusal, if it has one.
+    async fn probe_one(&self, node: NodeId, peer: &Peer, hello: &HelloRequest) -> Option<String> {
+        let hello = HelloRequest { wants_hello: !peer.contact().has_greeted(), ..hello.clone() };
+        let mut client = NodeClient::new(self.channel(node)?);
+        let answer = tokio::time::timeout(ASK_DEADLINE, client.hello(hello)).await;
+        let answer = answer.ok().and_then(Result::ok).map(tonic::Response::into_inner);
+        // A node with another disk is another node.
+        peer.record_answer(answer.as_ref().filter(|answer| answer.store_id == id_bytes(peer.store)));
+        answer.map(|answer| answer.refusal).filter(|refusal| !refusal.is_empty())
     }
 }

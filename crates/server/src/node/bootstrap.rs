@@ -412,6 +412,7 @@ impl IdentityStore {
             store_id: id_bytes(self.store_id()),
             since: 0,
             level: LEVEL,
+            wants_hello: false,
         }
     }
 }

@@ -23,7 +23,7 @@ const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between two checks whether this node's clock was set.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A wall clock that is further than this from the median of all is wrong, ms.
-const TOLERANCE_MS: i64 = 2_000;
+const TOLERANCE_MS: i64 = phalanx_proto::health::CLOCK_AHEAD_MS_MAX.cast_signed();
 /// An answer that took longer is not accurate enough.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 

@@ -8,11 +8,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_state_machine::ids::NodeId;
 use tokio::time::Instant;
 
 use super::shutdown::hand_over_leadership;
-use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 
 /// Time between two checks of the disk.
@@ -32,33 +30,18 @@ async fn watch(state: &NodeState) {
     loop {
         state.disk_monitor.check().await;
         let is_low = state.disk_monitor.is_low();
-        let others_are_low = state.peers.all().iter().any(|(_, peer)| peer.disk_is_low());
         let since = *low_since.get_or_insert_with(Instant::now);
         let may_hand_over = is_low && since.elapsed() >= HAND_OVER_AFTER;
         if !is_low || may_hand_over {
             low_since = None;
         }
         for replica in state.replicas() {
-            let refuses = is_low || (others_are_low && !majority_has_space(state, &replica));
-            replica.batcher.refuse_messages(refuses);
-            if may_hand_over && replica.is_leader() && majority_has_space(state, &replica) {
-                hand_over_leadership(state, &replica, |node| has_space(state, node)).await;
+            let lacks_space = state.health.lacks_space(&replica);
+            replica.batcher.refuse_messages(is_low || lacks_space);
+            if may_hand_over && replica.is_leader() && !lacks_space {
+                hand_over_leadership(state, &replica, |node| state.health.has_space(node)).await;
             }
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
-}
-
-/// Whether a node probably has space for what it is sent.
-fn has_space(state: &NodeState, node: NodeId) -> bool {
-    if node == state.node() {
-        return !state.disk_monitor.is_low();
-    }
-    state.peers.get(node).is_some_and(|peer| peer.is_reachable() && !peer.disk_is_low())
-}
-
-fn majority_has_space(state: &NodeState, replica: &Replica) -> bool {
-    let voters = replica.group.status().voters;
-    let with_room = voters.values().filter(|voter| has_space(state, voter.node)).count();
-    with_room * 2 > voters.len()
 }

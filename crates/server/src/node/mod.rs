@@ -12,6 +12,7 @@ pub mod bootstrap;
 pub mod clock_skew;
 mod disk_pressure;
 mod gateways;
+mod health_monitor;
 pub mod peer_service;
 pub mod platform;
 mod runtime;

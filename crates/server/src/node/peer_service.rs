@@ -72,8 +72,13 @@ impl Node for NodeService {
 
     async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloResponse>, Status> {
         let mut answer = self.identity_store.hello(request.get_ref());
+        answer.is_opening = self.state.get().is_none();
         answer.disk_is_low = self.state.get().is_some_and(|state| state.disk_monitor.is_low());
         if let Some(state) = self.state.get().filter(|_| answer.cluster_id == request.get_ref().cluster_id) {
+            state.peers.record_hello(request.get_ref());
+            let unfitness = state.peers.get(state.node()).map(|own| own.unfitness()).unwrap_or_default();
+            answer.is_unfit = unfitness.is_for_all;
+            answer.unfit_groups = unfitness.groups;
             let refusal = state.catalog().group.read(|machine| {
                 machine.catalog_state().and_then(|catalog| join::refusal_reason(catalog, request.get_ref()))
             });
@@ -107,6 +112,9 @@ impl Node for NodeService {
     async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
         let shard = self.state()?.replica(request.get_ref().group);
         let leadership = shard.map(|shard| shard.group.leadership().borrow().clone());
+        // A replica that cannot store a vote does not learn of new leaders.
+        let log_hangs = self.state()?.health.log_hangs();
+        let leadership = leadership.filter(|now| now.is_leader || !log_hangs);
         // A node names itself as the leader only while it has a quorum.
         let own = self.identity_store.node();
         let leader = leadership.and_then(|now| now.leader.filter(|(_, node)| *node != own || now.is_leader));

@@ -14,7 +14,7 @@ use tonic::service::Routes;
 
 use super::bootstrap::Bootstrapper;
 use super::peer_service::NodeService;
-use super::{OnFatal, StartError, access_rules, clock_skew, disk_pressure};
+use super::{OnFatal, StartError, access_rules, clock_skew, disk_pressure, health_monitor};
 use crate::admin_http::metrics::Metrics;
 use crate::admin_http::{self, Health};
 use crate::api;
@@ -24,6 +24,7 @@ use crate::auth::caller::Listener;
 use crate::config::{Limits, NodeConfig};
 use crate::control::replica_manager::{self, HostedReplica, OpenReplicaError, ReplicaManager};
 use crate::control::{catalog_reconciler, placement};
+use crate::health::NodeHealth;
 use crate::identity::Identity;
 use crate::identity::store::IdentityStore;
 use crate::leader_tasks::{outbox, queue_tasks};
@@ -194,6 +195,11 @@ impl NodeRuntime {
         self.tasks.spawn(catalog_reconciler::run(Arc::clone(state)));
         self.tasks.spawn(clock_skew::run(Arc::clone(state)));
         self.tasks.spawn(disk_pressure::run(Arc::clone(state)));
+        self.tasks.spawn(health_monitor::run(
+            Arc::clone(state),
+            Arc::clone(&self.health),
+            self.reporter.clone(),
+        ));
         let sampled = Arc::clone(state);
         self.tasks.spawn(async move {
             sampled.stop.run_until_cancelled(sampled.stats.keep_sampling(|| sampled.replicas())).await;
@@ -232,8 +238,8 @@ impl NodeRuntime {
         self.tasks.spawn(leader_loop::run(shard, dispatcher, state.stop.clone()));
     }
 
-    /// Opens the other groups at the same time. The node is ready when all have applied what was committed
-    /// before its start.
+    /// Opens the other groups at the same time. The node cannot be ready before all have applied what was
+    /// committed before its start.
     fn open_other_groups(
         &mut self,
         state: &Arc<NodeState>,
@@ -244,7 +250,7 @@ impl NodeRuntime {
         for hosted in manager.hosted_replicas() {
             opening.spawn(open_one(Arc::clone(state), Arc::clone(manager), hosted, Arc::clone(on_fatal)));
         }
-        let (state, health, reporter) = (Arc::clone(state), Arc::clone(&self.health), self.reporter.clone());
+        let state = Arc::clone(state);
         let hosting = Arc::clone(manager);
         self.tasks.spawn(async move {
             let mut drives = JoinSet::new();
@@ -272,9 +278,7 @@ impl NodeRuntime {
             hosting.wait_started().await;
             let known = state.catalog().wait_until(|machine| machine.catalog_state()?.cluster());
             if known.await.is_some() {
-                health.set_ready(true);
-                reporter.set_service_status("", tonic_health::ServingStatus::Serving).await;
-                tracing::info!(groups = state.replicas().len(), "ready");
+                state.health.mark_open();
             }
             while drives.join_next().await.is_some() {}
         });
@@ -347,13 +351,21 @@ async fn open_catalog(
         records_browsing: config.audit.browse,
         has_names: platform.access.is_enabled(),
     });
+    let disk_monitor = DiskMonitor::new(
+        &config,
+        Arc::clone(&platform.disk),
+        Arc::clone(&platform.engine),
+        Arc::clone(&platform.executor),
+    );
+    let reported = Arc::clone(&manager.effect_router.reported);
     Ok(Arc::new(NodeState {
-        disk_monitor: DiskMonitor::new(
-            &config,
-            Arc::clone(&platform.disk),
-            Arc::clone(&platform.engine),
-            Arc::clone(&platform.executor),
+        health: NodeHealth::new(
+            identity.node,
+            Arc::clone(&manager.peers),
+            Arc::clone(&disk_monitor),
+            reported,
         ),
+        disk_monitor,
         resources,
         peers: Arc::clone(&manager.peers),
         config,

@@ -32,7 +32,7 @@ impl RunningNode {
         Box::pin(async move {
             let state = Arc::clone(self.state());
             tracing::info!(node = state.node(), "stops");
-            self.runtime.health.set_ready(false);
+            self.runtime.health.begin_stop();
             self.runtime.reporter.set_service_status("", tonic_health::ServingStatus::NotServing).await;
             self.runtime.clients.drain.cancel();
             hand_over_all(&state).await;
@@ -91,7 +91,7 @@ pub(crate) async fn hand_over_leaderships(state: &NodeState, may_lead: impl Fn(N
     }
 }
 
-/// Hands over one group that this node leads to a node for which `may_lead` is true.
+/// Hands over one group that this node leads to a node for which `may_lead` is true, and that is fit to lead.
 pub(crate) async fn hand_over_leadership(
     state: &NodeState,
     shard: &Replica,
@@ -100,12 +100,17 @@ pub(crate) async fn hand_over_leadership(
     let own = state.node();
     let reachable = |node: NodeId| state.peers.get(node).is_some_and(|known| known.is_reachable());
     let voters = shard.group.status().voters;
-    let candidate = |node: NodeId| node != own && may_lead(node) && reachable(node);
+    let is_fit = |node: NodeId| !state.peers.is_unfit(node, shard.id());
+    let candidate = |node: NodeId| node != own && may_lead(node) && reachable(node) && is_fit(node);
     for (replica, to) in voters.into_iter().filter(|(_, peer)| candidate(peer.node)) {
         match shard.group.transfer_leader(replica).await {
             Ok(()) => {
                 tracing::info!(group_id = shard.id(), to = to.node, "leadership handed over");
                 return;
+            }
+            // A replica whose log hangs cannot store its vote for the successor, and never sees it lead.
+            Err(_) if !shard.is_leader() => {
+                return tracing::info!(group_id = shard.id(), to = to.node, "leadership given up");
             }
             Err(error) => {
                 tracing::info!(group_id = shard.id(), to = to.node, %error, "leadership not handed over");

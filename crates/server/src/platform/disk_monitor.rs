@@ -23,6 +23,9 @@ const RESERVE_DIVISOR: u64 = 32;
 /// Otherwise the first ones would reach it again.
 const RESUME_DIVISOR: u64 = 8;
 
+/// The checkpoint store is measured at one check of so many, because that reads its directories.
+const CHECKS_PER_STORE_SIZE: u64 = 10;
+
 /// Watches the disk of this node.
 pub struct DiskMonitor {
     disk: Arc<dyn Disk>,
@@ -34,6 +37,8 @@ pub struct DiskMonitor {
     free_bytes: AtomicU64,
     total_bytes: AtomicU64,
     is_low: AtomicBool,
+    checkpoint_bytes: AtomicU64,
+    check_count: AtomicU64,
 }
 
 /// The result of one check.
@@ -42,6 +47,8 @@ struct DiskCheck {
     space: Option<DiskSpace>,
     /// All of the space for checkpoints is kept back.
     is_reserve_complete: bool,
+    /// `None`: not measured this time.
+    checkpoint_bytes: Option<u64>,
 }
 
 /// Free space below which messages are refused, bytes.
@@ -75,6 +82,8 @@ impl DiskMonitor {
             free_bytes: AtomicU64::new(u64::MAX),
             total_bytes: AtomicU64::new(0),
             is_low: AtomicBool::new(false),
+            checkpoint_bytes: AtomicU64::new(0),
+            check_count: AtomicU64::new(0),
         })
     }
 
@@ -96,10 +105,18 @@ impl DiskMonitor {
         self.total_bytes.load(Ordering::Relaxed)
     }
 
+    /// Size of the checkpoint store on disk some seconds ago, bytes.
+    #[must_use]
+    pub fn checkpoint_bytes(&self) -> u64 {
+        self.checkpoint_bytes.load(Ordering::Relaxed)
+    }
+
     /// Checks the disk, on a thread that may block.
     pub async fn check(&self) {
         let (disk, engine, dir) = (Arc::clone(&self.disk), Arc::clone(&self.engine), self.dir.clone());
         let (done, found) = oneshot::channel();
+        let measures_store =
+            self.check_count.fetch_add(1, Ordering::Relaxed).is_multiple_of(CHECKS_PER_STORE_SIZE);
         self.executor.blocking(Box::new(move || {
             let space = disk.space(&dir).unwrap_or_else(|error| {
                 tracing::debug!(%error, "how much space is free is not known");
@@ -111,10 +128,14 @@ impl DiskMonitor {
                 tracing::warn!(%error, "no disk space is kept back for checkpoints");
                 true
             });
+            let checkpoint_bytes = measures_store.then(|| engine.disk_bytes());
             // This fails if the node stops meanwhile.
-            let _ = done.send(DiskCheck { space, is_reserve_complete });
+            let _ = done.send(DiskCheck { space, is_reserve_complete, checkpoint_bytes });
         }));
-        let Ok(DiskCheck { space, is_reserve_complete }) = found.await else { return };
+        let Ok(DiskCheck { space, is_reserve_complete, checkpoint_bytes }) = found.await else { return };
+        if let Some(checkpoint_bytes) = checkpoint_bytes {
+            self.checkpoint_bytes.store(checkpoint_bytes, Ordering::Relaxed);
+        }
         let Some(DiskSpace { free_bytes, total_bytes }) = space else {
             self.is_low.store(false, Ordering::Relaxed);
             return self.free_bytes.store(u64::MAX, Ordering::Relaxed);

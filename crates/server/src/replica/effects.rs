@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use phalanx_proto::health::ConditionKind;
 use phalanx_raft::EffectSink;
 use phalanx_state_machine::ids::{RaftGroupId, TimestampMs};
 use phalanx_state_machine::machine::Machine;
@@ -16,10 +17,13 @@ use tokio::sync::watch;
 use crate::platform::clock::{Clock, FeatureLevel, MachineClock};
 use crate::platform::time_of_day::TimeOfDay;
 use crate::replica::dispatch::Dispatcher;
+use crate::replica::reported_conditions::ReportedConditions;
 
 /// Holds the signals of each group. It is made before the groups are opened, since they apply entries while
 /// they open.
 pub struct EffectRouter {
+    /// Damage and the like, which may be found before a replica is open.
+    pub reported: Arc<ReportedConditions>,
     clock: Arc<dyn Clock>,
     level: Arc<FeatureLevel>,
     time_of_day: Arc<TimeOfDay>,
@@ -43,7 +47,15 @@ impl EffectRouter {
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>, dispatcher: Arc<Dispatcher>) -> Arc<Self> {
         let (level, time_of_day) = (Arc::default(), Arc::default());
-        Arc::new(Self { clock, level, time_of_day, dispatcher, signals: Mutex::new(BTreeMap::new()) })
+        let reported = Arc::default();
+        Arc::new(Self {
+            reported,
+            clock,
+            level,
+            time_of_day,
+            dispatcher,
+            signals: Mutex::new(BTreeMap::new()),
+        })
     }
 
     fn signals_of(&self, group: RaftGroupId) -> Arc<GroupSignals> {
@@ -68,6 +80,7 @@ impl EffectRouter {
     /// Removes a group that has no replica here any more. Its receivers see that the channels are closed.
     pub fn forget(&self, group: RaftGroupId) {
         self.signals.lock().remove(&group);
+        self.reported.forget(group);
     }
 
     /// The machine clock of a group.
@@ -131,6 +144,10 @@ impl EffectSink for EffectRouter {
         signals.outgoing_count.send_if_modified(|old| std::mem::replace(old, outgoing) != outgoing);
         signals.applied_index.send_replace(machine.applied_index());
         self.dispatcher.apply_effects(group, effects);
+    }
+
+    fn refills(&self, group: RaftGroupId, why: &str) {
+        self.reported.report(group, ConditionKind::Damaged, &format!("it needs a peer's checkpoint ({why})"));
     }
 
     fn compared(&self, group: RaftGroupId, index: u64, agrees: bool) {

@@ -6,6 +6,7 @@ pub mod dispatch;
 pub mod effects;
 pub mod leader_loop;
 pub mod payloads;
+pub mod reported_conditions;
 pub mod traces;
 
 use std::future::Future;

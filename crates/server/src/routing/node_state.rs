@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures::future::FutureExt as _;
 use parking_lot::{Mutex, RwLock};
+use phalanx_proto::health::NodeCondition;
 use phalanx_raft::Groups;
 use phalanx_state_machine::ids::{Id128, NodeId, RaftGroupId};
 use tokio_util::sync::CancellationToken;
@@ -15,6 +16,7 @@ use crate::auth::authorize::{self, Action, Authorizer, Rule, Target};
 use crate::auth::caller::Caller;
 use crate::auth::denial;
 use crate::config::NodeConfig;
+use crate::health::NodeHealth;
 use crate::identity::Identity;
 use crate::net::call_metrics::ClientCalls;
 use crate::net::frames::{FrameStream, until_failure};
@@ -37,6 +39,8 @@ pub struct NodeState {
     pub groups: Arc<Groups>,
     /// Whether the disk has space for more messages.
     pub disk_monitor: Arc<DiskMonitor>,
+    /// Decides what is wrong with the node.
+    pub health: NodeHealth,
     /// What the node uses of its machine.
     pub resources: ResourceMonitor,
     /// The node's clocks.
@@ -92,6 +96,12 @@ impl NodeState {
     #[must_use]
     pub fn replicas(&self) -> Vec<Arc<Replica>> {
         self.replicas.read().values().cloned().collect()
+    }
+
+    /// All that is wrong with this node now.
+    #[must_use]
+    pub fn conditions(&self) -> Vec<NodeCondition> {
+        self.health.conditions(&self.replicas())
     }
 
     /// Whether the caller may make this call. The first step of every RPC. Also refuses calls while the node

@@ -143,6 +143,10 @@ pub async fn find_leader(state: &NodeState, caller: &Caller, group: RaftGroupId)
             return connect_to(state, leader).map(Leader::Remote);
         }
     }
+    if !caller.is_forwarded && !replica.is_leader() && state.health.log_hangs() {
+        // The replica cannot store a vote, so it does not learn who has taken over.
+        return ask_peers_for_leader(state, caller, group).await;
+    }
     let mut leadership = replica.group.leadership();
     if caller.is_forwarded {
         return if replica.is_leader() { Ok(Leader::Local(replica)) } else { Err(replica.not_leader()) };

@@ -63,7 +63,12 @@ async fn flipped_bit_is_healed(offset_in_batch: usize) {
         create(&cluster, number % 3 + 1, &format!("queue-{number}")).await;
     }
     cluster.crash(3).await;
-    let batches = record_batches(&cluster.data_dir(3).join("wal"));
+    let mut batches = record_batches(&cluster.data_dir(3).join("wal"));
+    // A batch that only notes a checkpoint is so short that the bit would be in its padding.
+    let segments = files(&cluster.data_dir(3).join("wal"));
+    batches.retain(|(path, at)| {
+        segments[path][at + offset_in_batch..at + BLOCK_BYTES].iter().any(|byte| *byte != 0)
+    });
     assert!(batches.len() > 4, "the log was not read: {batches:?}");
     // A damaged batch in the middle cannot be taken for an incomplete write at the end.
     let (path, at) = &batches[batches.len() / 2];

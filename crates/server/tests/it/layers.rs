@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::support::files;
 
 /// From the top down.
-const LAYERS: [&str; 16] = [
+const LAYERS: [&str; 17] = [
     "node",
     "api",
     "admin_http",
@@ -13,6 +13,7 @@ const LAYERS: [&str; 16] = [
     "control",
     "leader_tasks",
     "routing",
+    "health",
     "stats",
     "replica",
     "net",

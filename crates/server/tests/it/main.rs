@@ -21,6 +21,7 @@ mod dead_letters;
 mod delays;
 mod dispatch;
 mod errors;
+mod health;
 mod layers;
 mod local_api;
 mod logs;

@@ -195,7 +195,8 @@ impl TestCluster {
         cluster
     }
 
-    fn platform(&self, id: u64) -> Platform {
+    /// What a node runs on. A test may replace parts of it, and start the node itself.
+    pub fn platform(&self, id: u64) -> Platform {
         let fatal = Arc::clone(&self.fatal_errors);
         let config = &self.nodes[&id].config;
         let tls = Tls::load(&config.tls, config.access.enabled).expect("the certificates can be used");

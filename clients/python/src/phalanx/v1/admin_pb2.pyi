@@ -1287,7 +1287,7 @@ class StatusRequest(_message.Message):
     def __init__(self, node: _Optional[int] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "node", "version", "nodes", "groups", "placements", "rebalancing", "feature_level", "clock", "resources")
+    __slots__ = ("cluster_id", "node", "version", "nodes", "groups", "placements", "rebalancing", "feature_level", "clock", "resources", "health")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -1298,6 +1298,7 @@ class StatusResponse(_message.Message):
     FEATURE_LEVEL_FIELD_NUMBER: _ClassVar[int]
     CLOCK_FIELD_NUMBER: _ClassVar[int]
     RESOURCES_FIELD_NUMBER: _ClassVar[int]
+    HEALTH_FIELD_NUMBER: _ClassVar[int]
     cluster_id: bytes
     node: int
     version: str
@@ -1308,7 +1309,26 @@ class StatusResponse(_message.Message):
     feature_level: int
     clock: ClockStatus
     resources: NodeResources
-    def __init__(self, cluster_id: _Optional[bytes] = ..., node: _Optional[int] = ..., version: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupStatus, _Mapping]]] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., rebalancing: bool = ..., feature_level: _Optional[int] = ..., clock: _Optional[_Union[ClockStatus, _Mapping]] = ..., resources: _Optional[_Union[NodeResources, _Mapping]] = ...) -> None: ...
+    health: NodeHealth
+    def __init__(self, cluster_id: _Optional[bytes] = ..., node: _Optional[int] = ..., version: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupStatus, _Mapping]]] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., rebalancing: bool = ..., feature_level: _Optional[int] = ..., clock: _Optional[_Union[ClockStatus, _Mapping]] = ..., resources: _Optional[_Union[NodeResources, _Mapping]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ...) -> None: ...
+
+class NodeHealth(_message.Message):
+    __slots__ = ("conditions",)
+    CONDITIONS_FIELD_NUMBER: _ClassVar[int]
+    conditions: _containers.RepeatedCompositeFieldContainer[HealthCondition]
+    def __init__(self, conditions: _Optional[_Iterable[_Union[HealthCondition, _Mapping]]] = ...) -> None: ...
+
+class HealthCondition(_message.Message):
+    __slots__ = ("kind", "is_critical", "group", "text")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    IS_CRITICAL_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    is_critical: bool
+    group: int
+    text: str
+    def __init__(self, kind: _Optional[str] = ..., is_critical: bool = ..., group: _Optional[int] = ..., text: _Optional[str] = ...) -> None: ...
 
 class NodeResources(_message.Message):
     __slots__ = ("disk_free_bytes", "disk_bytes", "is_disk_nearly_full", "log_bytes", "log_bytes_max", "memory_bytes", "connections", "commit_p99_us", "fsync_p99_us", "started_ms")

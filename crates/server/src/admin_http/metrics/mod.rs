@@ -12,9 +12,11 @@ pub mod text;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
+use phalanx_proto::health::{ConditionKind, NodeCondition};
 use phalanx_raft::GroupStatus;
 
 use crate::admin_http::Health;
+use crate::health;
 use crate::net::descriptors::DescriptorBudget;
 use crate::platform::histogram::{Histogram, HistogramTotals};
 use crate::replica::Replica;
@@ -25,7 +27,7 @@ use text::MetricsPage;
 
 /// Sources of the metrics.
 pub struct Metrics {
-    /// Whether the node may get traffic.
+    /// Whether the node is ready.
     pub health: Arc<Health>,
     /// Durations of writes to the log.
     pub log_writes: Arc<Histogram>,
@@ -41,19 +43,21 @@ impl Metrics {
     pub async fn page(&self) -> String {
         let mut page = MetricsPage::default();
         let ready = u8::from(self.health.is_ready());
-        page.gauge("phalanx_ready", "1 while the node may get traffic, as /readyz says.").add(&[], ready);
+        page.gauge("phalanx_ready", "1 while the node is ready, as /readyz says.").add(&[], ready);
         let mut writes = HistogramTotals::default();
         self.log_writes.add_to(&mut writes);
         page.histogram("phalanx_log_write_seconds", "One write to the log, with its fsync.", &writes);
         if let Some(state) = self.state.upgrade().and_then(|state| state.get().cloned()) {
             let replicas = state.replicas();
+            let conditions = state.health.conditions(&replicas);
             node(&mut page, &state);
+            condition_counts(&mut page, &conditions);
             clients(&mut page, &state);
             if let Some(budget) = &self.descriptors {
                 descriptors::add(&mut page, budget);
             }
             traffic(&mut page, &state, &replicas);
-            groups(&mut page, &replicas);
+            groups(&mut page, &replicas, &conditions);
             let by_queue_max = state.config.metrics.queues_max as usize;
             let queue_totals = QueueTotals::collect(&state, by_queue_max).await;
             queues(&mut page, &queue_totals);
@@ -70,7 +74,7 @@ fn node(page: &mut MetricsPage, state: &NodeState) {
     let labels = [("node", &*node), ("cluster", &*cluster), ("version", env!("CARGO_PKG_VERSION"))];
     page.gauge("phalanx_info", "Always 1. The labels identify the node.").add(&labels, 1);
     let mut reachable = page.gauge("phalanx_peer_reachable", "1 if the other node answered when last asked.");
-    for (peer, known) in state.peers.all().into_iter().filter(|(peer, _)| *peer != state.node()) {
+    for (peer, known) in state.peers.others() {
         reachable.add(&[("peer", &peer.to_string())], u8::from(known.is_reachable()));
     }
     let clock = state.catalog().clock.time_of_day().status();
@@ -90,9 +94,20 @@ fn node(page: &mut MetricsPage, state: &NodeState) {
     }
     page.gauge("phalanx_disk_low", "1 while messages are refused for want of disk space on this node.")
         .add(&[], u8::from(state.disk_monitor.is_low()));
-    page.gauge("phalanx_checkpoint_bytes", "Checkpoint store on disk.").add(&[], disk.checkpoint_bytes);
+    page.gauge("phalanx_checkpoint_bytes", "Checkpoint store on disk.")
+        .add(&[], state.disk_monitor.checkpoint_bytes());
     page.gauge("phalanx_payload_memory_limit_bytes", "limits.payload_memory_bytes.")
         .add(&[], state.config.limits.payload_memory_bytes);
+}
+
+/// Adds a sample for every kind, so that an alert on it can be tested on a healthy cluster.
+fn condition_counts(page: &mut MetricsPage, conditions: &[NodeCondition]) {
+    let mut counts = page.gauge("phalanx_conditions", "What is wrong with the node and its replicas.");
+    for kind in ConditionKind::ALL {
+        let severity = if kind.is_critical() { "critical" } else { "warning" };
+        let count = conditions.iter().filter(|condition| condition.kind == *kind).count();
+        counts.add(&[("kind", kind.name()), ("severity", severity)], count);
+    }
 }
 
 fn clients(page: &mut MetricsPage, state: &NodeState) {
@@ -145,39 +160,41 @@ fn traffic(page: &mut MetricsPage, state: &NodeState, replicas: &[Arc<Replica>])
 }
 
 /// Adds one sample for each group with a replica on this node.
-fn groups(page: &mut MetricsPage, replicas: &[Arc<Replica>]) {
+fn groups(page: &mut MetricsPage, replicas: &[Arc<Replica>], conditions: &[NodeCondition]) {
     let statuses: Vec<_> =
         replicas.iter().map(|replica| (replica.id().to_string(), replica.group.status())).collect();
-    let mut gauge = |name, help, value: fn(&GroupStatus) -> u64| {
+    let mut gauge = |name, help, value: &dyn Fn(&GroupStatus) -> u64| {
         let mut samples = page.gauge(name, help);
         for (group, status) in &statuses {
             samples.add(&[("group", group)], value(status));
         }
     };
-    gauge("phalanx_group_leads", "1 if this node leads the group and has its quorum.", |status| {
-        u64::from(status.is_leader)
+    let has_leader = |status: &GroupStatus| health::has_leader(conditions, status.group);
+    let has = |status: &GroupStatus, kind| health::concerns(conditions, status.group, |one| one == kind);
+    gauge("phalanx_group_leads", "1 if this node leads the group and has its quorum.", &|status| {
+        u64::from(status.is_leader && has_leader(status))
     });
-    gauge("phalanx_group_leader_known", "1 if this replica knows a leader.", |status| {
-        u64::from(status.leader.is_some())
+    gauge("phalanx_group_leader_known", "1 if this replica hears from a leader, or is one.", &|status| {
+        u64::from(status.leader.is_some() && has_leader(status))
     });
-    gauge("phalanx_group_term", "Term of the replica.", |status| status.term);
-    gauge("phalanx_group_last_index", "Last entry in the replica's log.", |status| status.last_index);
-    gauge("phalanx_group_applied_index", "Last entry that the replica has applied.", |status| status.applied);
-    let mut silent = page.gauge("phalanx_group_silent", "1 if the Raft task of the replica does not answer.");
-    for (replica, (group, _)) in replicas.iter().zip(&statuses) {
-        silent.add(&[("group", group)], u8::from(replica.group.is_silent()));
-    }
+    gauge("phalanx_group_term", "Term of the replica.", &|status| status.term);
+    gauge("phalanx_group_last_index", "Last entry in the replica's log.", &|status| status.last_index);
+    gauge("phalanx_group_applied_index", "Last entry that the replica has applied.", &|status| {
+        status.applied
+    });
+    gauge("phalanx_group_silent", "1 if the Raft task of the replica does not answer.", &|status| {
+        u64::from(has(status, ConditionKind::ReplicaSilent))
+    });
+    gauge("phalanx_group_diverged", "1 if the replica's state is not its leader's.", &|status| {
+        u64::from(has(status, ConditionKind::Diverged))
+    });
     let mut offset =
         page.gauge("phalanx_group_time_of_day_offset_seconds", "Time of day minus machine time.");
     for (replica, (group, _)) in replicas.iter().zip(&statuses) {
         offset.add(&[("group", group)], replica.clock.wall_clock().offset_ms() as f64 / 1e3);
     }
-    let mut diverged = page.gauge("phalanx_group_diverged", "1 if the replica's state is not its leader's.");
-    let mut resident = 0;
-    for (replica, (group, _)) in replicas.iter().zip(&statuses) {
-        diverged.add(&[("group", group)], u8::from(replica.diverged_index.load(Ordering::Relaxed) > 0));
-        resident += replica.group.read(|machine| machine.resident_bytes());
-    }
+    let resident: u64 =
+        replicas.iter().map(|replica| replica.group.read(|machine| machine.resident_bytes())).sum();
     page.gauge("phalanx_payload_memory_bytes", "Message bodies in memory.").add(&[], resident);
 }
 

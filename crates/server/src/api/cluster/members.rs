@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use phalanx_proto::health::NodeCondition;
 use phalanx_proto::v1::{self, NodeChange};
 use phalanx_raft::RaftOptions;
 use phalanx_state_machine::catalog::{Catalog, LEVEL, QueueState};
@@ -15,6 +16,7 @@ use tonic::Status;
 
 use crate::control::placement::{arrange, catalog_watch};
 use crate::convert::{self, id_bytes};
+use crate::health;
 use crate::identity::read_id;
 use crate::replica::CATALOG;
 use crate::routing::catalog_reader;
@@ -114,15 +116,25 @@ pub(in crate::api) async fn placements(state: &NodeState) -> Vec<v1::Placement> 
             .map(|row| (row.clone(), if row.group == CATALOG { 0 } else { copies }))
             .collect::<Vec<_>>()
     });
-    join_all(rows.iter().flatten().map(|(row, copies)| placement(state, row, *copies))).await
+    let conditions = state.conditions();
+    join_all(rows.iter().flatten().map(|(row, copies)| placement(state, row, *copies, &conditions))).await
 }
 
-async fn placement(state: &NodeState, row: &GroupRow, copies: usize) -> v1::Placement {
+async fn placement(
+    state: &NodeState,
+    row: &GroupRow,
+    copies: usize,
+    conditions: &[NodeCondition],
+) -> v1::Placement {
     let group = row.group;
     let known_leader = state.replica(group).and_then(|shard| shard.group.leadership().borrow().leader);
     let leader = match known_leader {
-        Some((_, node)) => Some(node),
-        None => state.peers.ask_leader(group).await,
+        Some((_, node)) => health::has_leader(conditions, group).then_some(node),
+        // Followers go on naming a dead leader until there is another one.
+        None => {
+            let answers = |node: &NodeId| state.peers.get(*node).is_some_and(|peer| peer.contact().answers());
+            state.peers.ask_leader(group).await.filter(answers)
+        }
     };
     let nodes = |learner: bool| -> Vec<NodeId> {
         row.replicas.iter().filter(|replica| replica.learner == learner).map(|replica| replica.node).collect()

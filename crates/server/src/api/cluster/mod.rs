@@ -7,20 +7,17 @@ pub mod members;
 mod access_check;
 mod ask_node;
 mod audit;
+mod replicas;
 
-use std::sync::atomic::Ordering;
-
+use phalanx_proto::health::NodeCondition;
 use phalanx_proto::v1;
 use phalanx_proto::v1::cluster_server::Cluster;
-use phalanx_state_machine::ids::RaftGroupId;
 use tonic::{Request, Response, Status};
 
 use super::admin_call::{AdminApi, RequestTarget};
 use crate::auth::authorize;
 use crate::convert;
 use crate::platform::time_of_day::WallClockStatus;
-use crate::replica::{CATALOG, Replica};
-use crate::routing::node_state::NodeState;
 use crate::routing::{resources, router};
 use crate::status;
 
@@ -49,17 +46,23 @@ impl Cluster for AdminApi {
             }
             return ask_node::ask(&call, &authorize::STATUS, node).await.map(Response::new);
         }
+        // This may wait for other nodes, so it comes before what must be fresh.
+        let placements = members::placements(state).await;
+        let conditions = state.conditions();
         Ok(Response::new(v1::StatusResponse {
             cluster_id: convert::id_bytes(state.cluster()),
             node: state.node(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             nodes: members::nodes(state),
-            groups: group_statuses(state),
-            placements: members::placements(state).await,
+            groups: replicas::statuses(state, &conditions),
+            placements,
             rebalancing: members::is_balancing(state),
             feature_level: members::feature_level(state),
             clock: Some(clock_to_proto(state.catalog().clock.time_of_day().status())),
             resources: Some(resources::report(state)),
+            health: Some(v1::NodeHealth {
+                conditions: conditions.into_iter().map(NodeCondition::into_wire).collect(),
+            }),
         }))
     }
 
@@ -81,7 +84,9 @@ impl Cluster for AdminApi {
             return Err(status::queue_not_found(&call.namespace, name));
         }
         let entry = router::find_queue(call.state, &call.namespace, name).await?;
-        let leader = match call.state.replica(entry.group) {
+        let log_hangs = call.state.health.log_hangs();
+        let leader = match call.state.replica(entry.group).filter(|replica| replica.is_leader() || !log_hangs)
+        {
             Some(replica) => {
                 let now = replica.group.leadership().borrow().clone();
                 now.leader.map(|(_, node)| (now.term, node))
@@ -136,63 +141,5 @@ impl Cluster for AdminApi {
     ) -> Result<Response<v1::UpgradeResponse>, Status> {
         let call = self.admit(request, &authorize::UPGRADE, |_| RequestTarget::Cluster)?;
         members::upgrade(call.state).await.map(Response::new)
-    }
-}
-
-/// A replica that has not applied more committed entries than this is catching up.
-const LAG_NORMAL: u64 = 1_000;
-
-/// The status of each replica that this node should have, whether it is open or not.
-fn group_statuses(state: &NodeState) -> Vec<v1::GroupStatus> {
-    let node = state.node();
-    let hosted = state.peers.groups_on(node).into_iter();
-    hosted
-        .map(|group| match state.replica(group) {
-            Some(replica) => group_status(state, &replica),
-            None => v1::GroupStatus {
-                group,
-                state: "not open: it is being started or refilled".to_owned(),
-                ..Default::default()
-            },
-        })
-        .collect()
-}
-
-/// Whether a replica has no vote on purpose. All nodes have a copy of the catalog, but not all of them vote.
-fn is_learner(state: &NodeState, group: RaftGroupId, replica: u64) -> bool {
-    state.catalog().group.read(|machine| {
-        let row = machine.catalog_state().and_then(|catalog| catalog.group(group));
-        row.is_some_and(|row| row.replicas.iter().any(|one| one.replica == replica && one.learner))
-    })
-}
-
-fn group_status(state: &NodeState, shard: &Replica) -> v1::GroupStatus {
-    let status = shard.group.status();
-    let is_voter = status.voters.contains_key(&status.replica);
-    let mut voter_nodes: Vec<_> = status.voters.values().map(|peer| peer.node).collect();
-    voter_nodes.sort_unstable();
-    let is_own_leader = status.leader.is_some_and(|(replica, _)| replica == status.replica);
-    let state = match status.leader {
-        None => "no leader known",
-        Some(_) if is_own_leader && !status.is_leader => "leads without a quorum",
-        Some(_) if !is_voter && !is_learner(state, shard.id(), status.replica) => "has no vote",
-        Some(_) if shard.diverged_index.load(Ordering::Relaxed) > 0 => "differs from its leader",
-        Some(_) if shard.group.is_silent() => "its Raft task does not answer",
-        // Reported once for each node, because every node has a replica of the catalog.
-        Some(_) if state.disk_monitor.is_low() && shard.id() == CATALOG => {
-            "its disk is nearly full: no messages are taken"
-        }
-        Some(_) if status.committed.saturating_sub(status.applied) > LAG_NORMAL => "catching up",
-        Some(_) => "healthy",
-    };
-    v1::GroupStatus {
-        group: shard.id(),
-        leader_node: status.leader.map_or(0, |(_, node)| node),
-        term: status.term,
-        voter_nodes,
-        applied_index: status.applied,
-        last_index: status.last_index,
-        digest: status.digest,
-        state: state.to_owned(),
     }
 }

@@ -52,7 +52,7 @@ pub async fn take_step(
     };
     let outcome = match outcome {
         Ok(ChangeStep::Done) => {
-            transfer_to_node(replica, request.leader_node).await?;
+            transfer_to_node(state, replica, request.leader_node).await?;
             None
         }
         Ok(ChangeStep::Working(step)) => Some(step),
@@ -86,7 +86,7 @@ fn target_replicas(replica: &Replica, request: &ArrangeRequest) -> Vec<TargetRep
 }
 
 /// Transfers the leadership to a node, if it does not lead already; 0: to none.
-async fn transfer_to_node(replica: &Replica, node: NodeId) -> Result<(), Status> {
+async fn transfer_to_node(state: &NodeState, replica: &Replica, node: NodeId) -> Result<(), Status> {
     let status = replica.group.status();
     if node == 0 || status.leader.is_some_and(|(_, leader)| leader == node) {
         return Ok(());
@@ -96,6 +96,10 @@ async fn transfer_to_node(replica: &Replica, node: NodeId) -> Result<(), Status>
     let new_leader = new_leader.ok_or_else(|| {
         status::invalid("node", format!("node {node} has no vote in group {}", replica.id()))
     })?;
+    if state.peers.is_unfit(node, replica.id()) {
+        let why = format!("node {node} is not fit to lead group {}: `phalanx check` says why", replica.id());
+        return Err(status::invalid("node", why));
+    }
     replica.group.transfer_leader(new_leader).await.map_err(|error| status::from_change(&error))?;
     tracing::info!(group_id = replica.id(), to = node, "leadership handed over, as asked");
     Ok(())

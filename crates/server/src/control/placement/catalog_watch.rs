@@ -256,6 +256,7 @@ pub fn hello_request(state: &NodeState) -> HelloRequest {
         store_id: id_bytes(identity.store_id),
         since: identity.slots_above,
         level: LEVEL,
+        wants_hello: false,
     }
 }
 

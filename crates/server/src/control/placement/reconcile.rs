@@ -167,7 +167,8 @@ fn placement_input(state: &NodeState) -> Option<PlacementInput> {
 async fn spread_leaders(state: &NodeState, input: &PlacementInput) -> bool {
     let asked = input.groups.keys().map(|group| async { (*group, state.peers.ask_leader(*group).await) });
     let leaders: BTreeMap<RaftGroupId, Option<NodeId>> = join_all(asked).await.into_iter().collect();
-    let Some((group, node)) = next_transfer(input, &leaders) else { return false };
+    let is_fit = |node, group| !state.peers.is_unfit(node, group);
+    let Some((group, node)) = next_transfer(input, &leaders, &is_fit) else { return false };
     match arrange::transfer_leadership(state, group, node).await {
         Ok(()) => true,
         Err(error) => {
@@ -181,11 +182,13 @@ async fn spread_leaders(state: &NodeState, input: &PlacementInput) -> bool {
 fn next_transfer(
     input: &PlacementInput,
     leaders: &BTreeMap<RaftGroupId, Option<NodeId>>,
+    is_fit: &dyn Fn(NodeId, RaftGroupId) -> bool,
 ) -> Option<(RaftGroupId, NodeId)> {
     let led_count = |node: NodeId| leaders.values().filter(|leader| **leader == Some(node)).count();
     let moves = input.groups.values().flat_map(|row| {
         let from = leaders.get(&row.group).copied().flatten();
-        let candidates = row.replicas.iter().filter(|replica| !replica.learner);
+        let candidates =
+            row.replicas.iter().filter(move |replica| !replica.learner && is_fit(replica.node, row.group));
         candidates.filter_map(move |candidate| {
             Some((led_count(from?), led_count(candidate.node), row.group, candidate.node))
         })
@@ -244,8 +247,8 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn leaders_are_spread_until_none_leads_two_more_than_another() {
+    /// The groups that each of three nodes leads after the spreading, if node 1 led all nine.
+    fn spread(is_fit: &dyn Fn(NodeId, RaftGroupId) -> bool) -> [usize; 3] {
         let replicas: Vec<_> =
             (1..=3).map(|node| ReplicaRow { replica: node, node, learner: false }).collect();
         let row = |group| GroupRow { group, replicas: replicas.clone(), ..GroupRow::default() };
@@ -256,12 +259,22 @@ mod tests {
         let mut leaders: BTreeMap<RaftGroupId, Option<NodeId>> =
             (0..=8).map(|group| (group, Some(1))).collect();
         let mut moves = 0;
-        while let Some((group, node)) = next_transfer(&input, &leaders) {
+        while let Some((group, node)) = next_transfer(&input, &leaders, is_fit) {
             leaders.insert(group, Some(node));
             moves += 1;
             assert!(moves < 20, "it never ends");
         }
         let led = |node| leaders.values().filter(|leader| **leader == Some(node)).count();
-        assert_eq!([led(1), led(2), led(3)].map(|count| (2..=4).contains(&count)), [true; 3]);
+        [1, 2, 3].map(led)
+    }
+
+    #[test]
+    fn leaders_are_spread_until_none_leads_two_more_than_another() {
+        assert_eq!(spread(&|_, _| true).map(|count| (2..=4).contains(&count)), [true; 3]);
+    }
+
+    #[test]
+    fn leaders_are_spread_only_over_nodes_that_are_fit() {
+        assert_eq!(spread(&|node, _| node != 2), [5, 0, 4]);
     }
 }

@@ -1,0 +1,92 @@
+//! Whether a replica keeps up with its leader.
+//!
+//! Lag is measured in time, since an entry may hold one small message or megabytes: how long does the replica
+//! take to apply what its leader has committed?
+
+use std::time::Duration;
+
+/// A replica that takes longer than this is catching up.
+const BEHIND_AFTER: Duration = Duration::from_secs(5);
+/// It has caught up when it takes at most this long. The distance to [`BEHIND_AFTER`] prevents flapping.
+const LEVEL_WITHIN: Duration = Duration::from_secs(2);
+
+/// How a replica stands to its leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Lag {
+    /// It has just been opened.
+    #[default]
+    Unknown,
+    Level,
+    Behind,
+}
+
+/// Follows one replica.
+#[derive(Debug, Default)]
+pub(super) struct LagWatch {
+    lag: Lag,
+    /// A committed entry that the replica has not applied.
+    awaited_index: Option<u64>,
+    /// How long it has waited for that entry, or for a leader.
+    waited: Duration,
+}
+
+impl LagWatch {
+    pub(super) fn lag(&self) -> Lag {
+        self.lag
+    }
+
+    /// `committed` is `None` while the replica hears no leader. It may miss any number of entries then.
+    pub(super) fn observe(&mut self, applied: u64, committed: Option<u64>, passed: Duration) {
+        self.waited = self.waited.saturating_add(passed);
+        if self.waited > BEHIND_AFTER {
+            self.lag = Lag::Behind;
+        }
+        let Some(committed) = committed else { return };
+        let has_reached = self.awaited_index.map(|index| applied >= index);
+        if applied >= committed || has_reached == Some(true) && self.waited <= LEVEL_WITHIN {
+            self.lag = Lag::Level;
+        }
+        if applied >= committed || has_reached != Some(false) {
+            self.awaited_index = (applied < committed).then_some(committed);
+            self.waited = Duration::ZERO;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The lag after each second, for the applied and committed entries at that second.
+    fn lags(seconds: impl IntoIterator<Item = (u64, Option<u64>)>) -> Vec<Lag> {
+        let mut watch = LagWatch::default();
+        let observe = |(applied, committed)| {
+            watch.observe(applied, committed, Duration::from_secs(1));
+            watch.lag()
+        };
+        seconds.into_iter().map(observe).collect()
+    }
+
+    #[test]
+    fn a_replica_that_follows_closely_under_load_is_level_however_many_entries_it_lacks() {
+        let lags = lags((1..20).map(|second| (second * 1_000_000, Some((second + 1) * 1_000_000))));
+        assert_eq!(lags[0], Lag::Unknown);
+        assert!(lags[1..].iter().all(|lag| *lag == Lag::Level), "{lags:?}");
+    }
+
+    #[test]
+    fn a_replica_that_installs_one_old_copy_after_the_other_never_is_level() {
+        let lags = lags((0..100).map(|second| (second / 25 * 25, Some(second + 20))));
+        assert!(lags[6..].iter().all(|lag| *lag == Lag::Behind), "{lags:?}");
+    }
+
+    #[test]
+    fn an_election_changes_nothing_but_after_a_long_silence_the_replica_must_show_that_it_is_level() {
+        let after_silence = |seconds| {
+            let silence = std::iter::repeat_n((7, None), seconds);
+            lags([(7, Some(7))].into_iter().chain(silence).chain([(7, Some(90)), (90, Some(95))]))
+        };
+        assert!(after_silence(2).iter().all(|lag| *lag == Lag::Level));
+        assert!(after_silence(9).ends_with(&[Lag::Behind, Lag::Level]));
+    }
+}

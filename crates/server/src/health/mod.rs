@@ -1,0 +1,199 @@
+//! What is wrong with this node: the one place where that is decided.
+//!
+//! `Cluster.Status`, `/readyz`, the metrics, the answers to peers and the hand-over of leaderships all use
+//! [`NodeHealth::conditions`]. What each kind leads to is in [`ConditionKind`]. To add a condition that
+//! cannot be seen from here, report it to [`NodeHealth::reported`].
+//! Invariant: nothing here waits for a disk, a Raft task or another node, since any of them may hang.
+
+mod disk_watch;
+mod lag;
+mod replica_conditions;
+mod start;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use phalanx_proto::health::{ConditionKind, NodeCondition};
+use phalanx_state_machine::ids::{NodeId, RaftGroupId, ReplicaId};
+
+use crate::net::peers::Peers;
+use crate::platform::disk_monitor::DiskMonitor;
+use crate::replica::Replica;
+use crate::replica::reported_conditions::ReportedConditions;
+use disk_watch::{DiskSample, DiskState, DiskWatch};
+use lag::{Lag, LagWatch};
+pub use replica_conditions::has_leader;
+
+/// See the module.
+pub struct NodeHealth {
+    /// Conditions that others have found, such as damage.
+    pub reported: Arc<ReportedConditions>,
+    node: NodeId,
+    peers: Arc<Peers>,
+    disk_monitor: Arc<DiskMonitor>,
+    history: Mutex<History>,
+}
+
+/// What one look cannot tell.
+#[derive(Default)]
+struct History {
+    /// The replicas that the node had at its start are open.
+    is_open: bool,
+    /// The node has been ready since its start.
+    was_ready: bool,
+    disk: DiskWatch,
+    lags: BTreeMap<ReplicaId, LagWatch>,
+}
+
+impl NodeHealth {
+    /// A node that is starting.
+    #[must_use]
+    pub fn new(
+        node: NodeId,
+        peers: Arc<Peers>,
+        disk_monitor: Arc<DiskMonitor>,
+        reported: Arc<ReportedConditions>,
+    ) -> Self {
+        Self { reported, node, peers, disk_monitor, history: Mutex::default() }
+    }
+
+    /// Records that the node has opened its replicas, and applied what was committed before its start.
+    pub fn mark_open(&self) {
+        self.history.lock().is_open = true;
+    }
+
+    /// Whether the node has been ready since its start.
+    #[must_use]
+    pub fn was_ready(&self) -> bool {
+        self.history.lock().was_ready
+    }
+
+    /// Whether the log hangs. The replicas then cannot store a vote, and do not learn who leads.
+    #[must_use]
+    pub fn log_hangs(&self) -> bool {
+        self.history.lock().disk.state() == DiskState::LogHangs
+    }
+
+    /// All that is wrong now, the whole node's conditions first. `replicas`: the open ones, the catalog's
+    /// first.
+    #[must_use]
+    pub fn conditions(&self, replicas: &[Arc<Replica>]) -> Vec<NodeCondition> {
+        let mut conditions = self.lasting_conditions(replicas);
+        if !self.was_ready() {
+            let details = self.start_obstacle(replicas, &conditions);
+            let starting = NodeCondition::of_node(ConditionKind::Starting);
+            conditions.insert(0, starting.with_details(details.as_deref().unwrap_or("it is nearly ready")));
+        }
+        conditions
+    }
+
+    /// Follows the disk, the replicas and the start. Call it regularly. `pause` is the time that the caller
+    /// meant to sleep since the last call, so that a process that was stopped does not blame its disk.
+    pub fn observe(&self, replicas: &[Arc<Replica>], is_log_stalled: bool, pause: Duration) {
+        let mut sample = DiskSample { is_log_stalled, ..DiskSample::default() };
+        let mut history = self.history.lock();
+        let mut lags = std::mem::take(&mut history.lags);
+        for replica in replicas {
+            let progress = replica.group.progress();
+            let is_led = replica_conditions::leader_trouble(replica, &progress).is_none();
+            let mut lag = lags.remove(&replica.group.replica()).unwrap_or_default();
+            lag.observe(progress.applied, progress.leader_committed.filter(|_| is_led), pause);
+            history.lags.insert(replica.group.replica(), lag);
+            // Such a replica may write no checkpoints, however well the disk works.
+            let is_excused =
+                replica.group.is_silent() || self.reported.has(replica.id(), ConditionKind::Damaged);
+            sample.is_checkpoint_due |= progress.applied > progress.checkpoint && !is_excused;
+            sample.checkpoint_sum = sample.checkpoint_sum.wrapping_add(progress.checkpoint);
+        }
+        // Checkpoints wait while there is no space, and while replicas are loaded on the same threads.
+        sample.is_checkpoint_due &= history.is_open && !self.disk_monitor.is_low();
+        history.disk.observe(sample, pause);
+        drop(history);
+        if !self.was_ready() && self.start_obstacle(replicas, &self.lasting_conditions(replicas)).is_none() {
+            self.history.lock().was_ready = true;
+        }
+    }
+
+    /// Whether a node probably has space for what it is sent.
+    #[must_use]
+    pub fn has_space(&self, node: NodeId) -> bool {
+        if node == self.node {
+            return !self.disk_monitor.is_low();
+        }
+        self.peers.get(node).is_some_and(|peer| peer.is_reachable() && !peer.disk_is_low())
+    }
+
+    /// Whether some disk is full, and no majority of a group's voters has space.
+    #[must_use]
+    pub fn lacks_space(&self, replica: &Replica) -> bool {
+        let is_any_low = self.disk_monitor.is_low() || self.peers.is_any_disk_low();
+        is_any_low && !is_majority(replica, |node| self.has_space(node))
+    }
+
+    /// All conditions but that of the start.
+    fn lasting_conditions(&self, replicas: &[Arc<Replica>]) -> Vec<NodeCondition> {
+        let hosted = self.peers.groups_on(self.node);
+        let mut of_replicas = self.reported.all();
+        for &group in &hosted {
+            self.add_replica_conditions(group, replicas, &mut of_replicas);
+        }
+        let hears_a_leader = hosted.iter().any(|group| {
+            replicas.iter().any(|replica| replica.id() == *group) && has_leader(&of_replicas, *group)
+        });
+        let clock = replicas.first().map(|catalog| catalog.clock.time_of_day().status());
+        let of_node = [
+            self.history.lock().disk.condition(),
+            self.network_condition(hears_a_leader),
+            self.space_condition(),
+            clock.and_then(|clock| NodeCondition::of_clock(clock.ahead_ms)),
+        ];
+        of_node.into_iter().flatten().chain(of_replicas).collect()
+    }
+
+    fn network_condition(&self, hears_a_leader: bool) -> Option<NodeCondition> {
+        let others = self.peers.others();
+        let in_contact = others.iter().filter(|(_, peer)| peer.contact().is_mutual()).count();
+        // Not "no majority": one of two nodes is not cut off by the loss of the other.
+        if !hears_a_leader && (in_contact + 1) * 2 < others.len() + 1 {
+            return Some(NodeCondition::of_node(ConditionKind::CutOff));
+        }
+        let (node, _) = others.iter().find(|(_, peer)| peer.contact().is_one_way())?;
+        Some(NodeCondition::of_node(ConditionKind::Unreached).with_details(&format!("node {node}")))
+    }
+
+    fn space_condition(&self) -> Option<NodeCondition> {
+        if self.disk_monitor.is_low() {
+            return Some(NodeCondition::of_node(ConditionKind::DiskFull));
+        }
+        NodeCondition::of_disk_space(self.disk_monitor.free_bytes()?, self.disk_monitor.total_bytes())
+    }
+
+    fn lag_of(&self, replica: &Replica) -> Lag {
+        self.history.lock().lags.get(&replica.group.replica()).map_or(Lag::Unknown, LagWatch::lag)
+    }
+}
+
+/// A condition for people, with its group if it has one.
+#[must_use]
+pub fn describe(condition: &NodeCondition) -> String {
+    match condition.group {
+        Some(group) => format!("group {group}: {}", condition.text),
+        None => condition.text.clone(),
+    }
+}
+
+/// Whether a group's replica, or its whole node, has a condition that `is_meant` accepts.
+pub fn concerns(
+    conditions: &[NodeCondition],
+    group: RaftGroupId,
+    is_meant: impl Fn(ConditionKind) -> bool,
+) -> bool {
+    conditions.iter().any(|one| one.group.is_none_or(|own| own == group) && is_meant(one.kind))
+}
+
+fn is_majority(replica: &Replica, counts: impl Fn(NodeId) -> bool) -> bool {
+    let voters = replica.group.status().voters;
+    voters.values().filter(|voter| counts(voter.node)).count() * 2 > voters.len()
+}

@@ -1,0 +1,106 @@
+//! Acts on the node's conditions: sets its readiness, tells the peers what it must not lead, and hands over
+//! the leaderships of a node whose disk hangs and of replicas that are damaged.
+//!
+//! Such a replica still takes part in elections, because it may have the only complete log. If it wins, it
+//! hands over again. Invariant: a leadership goes only to a node that is fit, so a cluster whose disks are
+//! all slow keeps its leaders.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use phalanx_proto::health::{ConditionKind, NodeCondition};
+use tokio::sync::Notify;
+use tonic_health::ServingStatus;
+use tonic_health::server::HealthReporter;
+
+use super::shutdown::hand_over_leadership;
+use crate::admin_http::Health;
+use crate::health;
+use crate::net::peers::Unfitness;
+use crate::routing::node_state::NodeState;
+
+/// Time between two looks at the node.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The same until it is ready for the first time, which somebody waits for.
+const START_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Runs until the node stops.
+pub(super) async fn run(state: Arc<NodeState>, probes: Arc<Health>, reporter: HealthReporter) {
+    let must_hand_over = Notify::new();
+    // A hand-over takes seconds when the disk hangs, so it runs beside the checks.
+    let work = async {
+        tokio::join!(watch(&state, &probes, &reporter, &must_hand_over), hand_over(&state, &must_hand_over))
+    };
+    state.stop.run_until_cancelled(work).await;
+}
+
+async fn watch(state: &NodeState, probes: &Health, reporter: &HealthReporter, must_hand_over: &Notify) {
+    let (mut was_ready, mut last_hang) = (false, None);
+    let mut pause = Duration::ZERO;
+    loop {
+        state.health.observe(&state.replicas(), probes.is_log_stalled(), pause);
+        let conditions = state.conditions();
+        let hang = conditions.iter().find(|condition| condition.kind == ConditionKind::DiskHangs).cloned();
+        match &hang {
+            _ if hang == last_hang => {}
+            Some(hang) => tracing::warn!(why = hang.text, "this node hands over its leaderships"),
+            None => tracing::info!("the disk of this node works again"),
+        }
+        last_hang = hang;
+        state.peers.set_own_unfitness(unfitness(&conditions));
+        if conditions.iter().any(|condition| is_illness(condition.kind)) {
+            must_hand_over.notify_one();
+        }
+        let obstacle = conditions.iter().find(|condition| condition.kind.ends_readiness());
+        probes.set_unready_reason(obstacle.map(health::describe));
+        if probes.is_ready() != was_ready {
+            was_ready = !was_ready;
+            report_readiness(state, probes, reporter).await;
+        }
+        pause = if state.health.was_ready() { CHECK_INTERVAL } else { START_CHECK_INTERVAL };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn report_readiness(state: &NodeState, probes: &Health, reporter: &HealthReporter) {
+    let status = match probes.unready_reason() {
+        None => {
+            tracing::info!(groups = state.replicas().len(), "ready");
+            ServingStatus::Serving
+        }
+        Some(why) => {
+            tracing::info!(why, "not ready");
+            ServingStatus::NotServing
+        }
+    };
+    reporter.set_service_status("", status).await;
+}
+
+fn unfitness(conditions: &[NodeCondition]) -> Unfitness {
+    let barring = || conditions.iter().filter(|condition| condition.kind.bars_leading());
+    Unfitness {
+        is_for_all: barring().any(|condition| condition.group.is_none()),
+        groups: barring().filter_map(|condition| condition.group).collect(),
+    }
+}
+
+/// Whether leaderships are handed over here. A full disk and a wrong clock have rules of their own for when
+/// and to whom.
+fn is_illness(kind: ConditionKind) -> bool {
+    kind.bars_leading() && !matches!(kind, ConditionKind::DiskFull | ConditionKind::ClockWrong)
+}
+
+async fn hand_over(state: &NodeState, must_hand_over: &Notify) {
+    loop {
+        must_hand_over.notified().await;
+        let (replicas, conditions) = (state.replicas(), state.conditions());
+        // Without a quorum nobody could be elected, and the group would stay without a leader for longer.
+        let ill = replicas.iter().filter(|replica| {
+            replica.is_leader()
+                && health::has_leader(&conditions, replica.id())
+                && health::concerns(&conditions, replica.id(), is_illness)
+        });
+        join_all(ill.map(|replica| hand_over_leadership(state, replica, |_| true))).await;
+    }
+}
