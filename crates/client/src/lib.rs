@@ -81,6 +81,7 @@ mod trace;
 mod transaction;
 
 pub use admin::MessageState;
+pub use admin::NodeReport;
 pub use admin::ResourceKind;
 /// The old name of [`SelectionAction`].
 pub use admin::SelectionAction as SiftAction;
@@ -114,6 +115,7 @@ pub use id::{Id, ParseIdError};
 pub use message::{Message, Sent};
 pub use metrics::{HandlerOutcome, Metrics, QueueName, SettleKind, StreamKind};
 pub use phalanx_proto::channel::Channel;
+pub use phalanx_proto::health::{ConditionKind, NodeCondition};
 pub use producer::{BatchConfirmation, Confirmation, NotEnqueued, Producer, ProducerBuilder, SendAll};
 pub use receive::{ReceiveOptions, ReceivedMessage};
 pub use receiver::Receiver;

@@ -8,9 +8,11 @@ use phalanx_values::parse::duration_ms;
 /// Commands of `phalanx cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show nodes, shards, leaders, and what is being moved.
+    /// Show the cluster's health, nodes, shards, leaders, and what is being moved.
+    ///
+    /// The exit status is 1 if some shard, or the catalog, is not served.
     Status {
-        /// Wait until every replica is in place, for instance after a node has joined or was replaced.
+        /// Wait until every replica is in place and has caught up, so that the next node may stop.
         #[arg(long)]
         wait: bool,
     },

@@ -433,7 +433,9 @@ async fn check_and_top_tell_what_is_wrong() {
     let begin = std::time::Instant::now();
     let degraded = loop {
         let degraded = shell.run("check");
-        if (degraded.status == 1 && degraded.out.contains("node 3")) || begin.elapsed() > DEADLINE {
+        if (degraded.status == 1 && degraded.out.contains("node 3 does not answer"))
+            || begin.elapsed() > DEADLINE
+        {
             break degraded;
         }
     };

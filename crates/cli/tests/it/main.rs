@@ -14,6 +14,7 @@ mod conformance;
 mod full_disk;
 mod golden;
 mod guards;
+mod health;
 mod kill;
 mod ledger;
 mod load;

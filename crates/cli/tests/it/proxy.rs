@@ -14,14 +14,18 @@ const ROUNDS: u64 = 50;
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A listener whose connections are forwarded to a node.
-struct Proxy {
+pub struct Proxy {
     address: String,
     task: AbortHandle,
 }
 
 impl Proxy {
     async fn start(node: u16) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        Self::on(TcpListener::bind("127.0.0.1:0").await.expect("a free port"), node)
+    }
+
+    /// Forwards the connections of `listener` to the port `node`.
+    pub fn on(listener: TcpListener, node: u16) -> Self {
         let address = format!("http://{}", listener.local_addr().expect("it is bound"));
         let task = tokio::spawn(async move {
             let mut links = JoinSet::new();

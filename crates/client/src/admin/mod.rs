@@ -12,6 +12,7 @@ mod groups;
 mod log;
 mod members;
 mod messages;
+mod node_report;
 mod node_status;
 mod peek;
 mod policies;
@@ -38,6 +39,7 @@ pub use groups::OrderingGroup;
 pub use log::{LogMessage, LogPage, Mark, Place};
 pub use members::{NodeChange, Placement, Upgrade};
 pub use messages::DeletedMessages;
+pub use node_report::NodeReport;
 pub use node_status::NodeResources;
 pub use peek::{Holder, MessageState, ParkedReason, PastDelivery, Peek, PeekPage, PeekState, Peeked};
 pub use policies::{AppliedPolicy, Policy};
@@ -356,7 +358,7 @@ impl Admin {
     /// # Errors
     /// None specific to this call.
     pub async fn status(&self) -> Result<ClusterStatus, Error> {
-        self.status_by(self.to_any_node(Idempotency::ReadOnly)).await
+        Ok(self.report().await?.status)
     }
 
     /// Like [`Self::status`], as the node at this address sees it.
@@ -364,19 +366,7 @@ impl Admin {
     /// # Errors
     /// [`Error::Unavailable`] when that node does not answer.
     pub async fn status_at(&self, address: &str) -> Result<ClusterStatus, Error> {
-        let target = self.client.shared.router.target_at(address)?;
-        self.status_by(Call { only_target: Some(&target), ..self.to_any_node(Idempotency::ReadOnly) }).await
-    }
-
-    async fn status_by(&self, call: Call<'_>) -> Result<ClusterStatus, Error> {
-        let status = self
-            .client
-            .shared
-            .call(call, |target, _| async move {
-                cluster_client(&target).status(v1::StatusRequest::default()).await
-            })
-            .await?;
-        Ok(ClusterStatus::from_wire(status))
+        Ok(self.report_at(address).await?.status)
     }
 
     /// The leader of a queue's shard, and the addresses of all nodes.

@@ -3,13 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use phalanx_proto::v1;
-use tonic::Response;
-use tonic_types::StatusExt as _;
 
 use super::types::{non_zero, system_time};
 use super::{Admin, ClusterStatus};
-use crate::call::Idempotency;
-use crate::client::cluster_client;
 use crate::error::Error;
 
 /// What a node uses of its machine, and how fast it has been of late.
@@ -65,26 +61,6 @@ impl Admin {
     /// noticed; [`Error::Invalid`] when there is no such node; an error that
     /// [`is_unsupported`](Error::is_unsupported) when the node that answers is too old to ask another.
     pub async fn status_of(&self, node: u64) -> Result<ClusterStatus, Error> {
-        let answer =
-            self.client.shared.call(self.to_any_node(Idempotency::ReadOnly), |target, _| async move {
-                match cluster_client(&target).status(v1::StatusRequest { node }).await {
-                    Ok(answer) => Ok(answer.map(Ok)),
-                    // That the node is silent is the answer, so the call is not repeated.
-                    Err(status)
-                        if status
-                            .get_details_error_info()
-                            .is_some_and(|info| info.reason == "PEER_UNREACHABLE") =>
-                    {
-                        Ok(Response::new(Err(Error::Unavailable { message: status.message().to_owned() })))
-                    }
-                    Err(status) => Err(status),
-                }
-            });
-        let status = answer.await??;
-        if node != 0 && status.node != node {
-            let message = format!("node {} runs an older version, which cannot ask node {node}", status.node);
-            return Err(Error::Other { reason: "UNSUPPORTED".to_owned(), message, retry_after: None });
-        }
-        Ok(ClusterStatus::from_wire(status))
+        Ok(self.report_of(node).await?.status)
     }
 }

@@ -338,7 +338,7 @@ impl NodeStatus {
 pub struct GroupStatus {
     /// Id of the Raft group; 0: the catalog.
     pub group: u64,
-    /// The leader; `None` if unknown.
+    /// The leader; `None` if the replica knows none, does not hear from it, or leads without a quorum.
     pub leader_node: Option<u64>,
     /// Latest known term.
     pub term: u64,

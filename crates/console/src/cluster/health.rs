@@ -1,117 +1,38 @@
-//! What is wrong with a cluster. Pure: it follows from the reports of the nodes.
+//! The verdict on a cluster. Pure: it follows from the reports of the nodes.
+//!
+//! Each node decides what is wrong with itself. This adds what no node can know alone: which nodes are
+//! missing, and which groups nobody serves.
 
-use std::fmt;
 use std::time::SystemTime;
 
-use phalanx_values::format::duration;
+use phalanx_client::{ConditionKind, NodeCondition, NodeReport};
 
-use super::ClusterView;
-
-/// Largest difference between a node's clock and the others', ms. A node beyond it leads no shard.
-const CLOCK_AHEAD_MS_MAX: u64 = 2_000;
-/// A disk is reported when less than its size divided by this is free, and less than
-/// [`DISK_FREE_BYTES_AMPLE`].
-const DISK_FREE_DIVISOR: u64 = 10;
-/// Free space that is never reported, bytes: a tenth of a large disk lasts long.
-const DISK_FREE_BYTES_AMPLE: u64 = 4 << 30;
-/// The state of a replica whose data is not that of its leader.
-const DIVERGED: &str = "differs from its leader";
-
-/// Something that an operator should look at. Its text is one clause, in lower case.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-#[expect(missing_docs, reason = "the fields are the numbers in the text of each variant")]
-pub enum ClusterTrouble {
-    /// Nobody reaches the node.
-    NodeSilent { node: u64 },
-    /// The node's clock is far from the others'.
-    ClockWrong { node: u64, ahead_ms: i64 },
-    /// The node will soon refuse sends. Once it does, its replica of the catalog reports that.
-    DiskNearlyFull { node: u64, free_bytes: u64, bytes: u64 },
-    /// The group serves no calls.
-    NoLeader { group: u64 },
-    /// A replica reports a problem.
-    ReplicaUnhealthy { group: u64, node: u64, state: String },
-    /// A replica has not applied this many entries.
-    ReplicaBehind { group: u64, entries: u64 },
-}
-
-impl ClusterTrouble {
-    /// Whether queues are not served, or a replica has wrong data.
-    #[must_use]
-    pub fn is_critical(&self) -> bool {
-        match self {
-            Self::NoLeader { .. } => true,
-            Self::ReplicaUnhealthy { state, .. } => state == DIVERGED,
-            _ => false,
-        }
-    }
-}
-
-impl fmt::Display for ClusterTrouble {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NodeSilent { node } => write!(f, "node {node} does not answer"),
-            Self::ClockWrong { node, ahead_ms } => {
-                let (by, direction) =
-                    (duration(ahead_ms.unsigned_abs()), if *ahead_ms > 0 { "ahead of" } else { "behind" });
-                write!(f, "the clock of node {node} is {by} {direction} the others'")
-            }
-            Self::DiskNearlyFull { node, free_bytes, bytes } => {
-                let (free_mib, percent) = (free_bytes >> 20, free_bytes * 100 / bytes);
-                write!(f, "the disk of node {node} is nearly full: {free_mib} MiB are free ({percent} %)")
-            }
-            Self::NoLeader { group } => {
-                write!(f, "{} has no leader: its queues are not served", group_name(*group))
-            }
-            Self::ReplicaUnhealthy { group, node, state } => {
-                write!(f, "{} on node {node}: {state}", group_name(*group))
-            }
-            Self::ReplicaBehind { group, entries } => {
-                write!(f, "{}: a replica is {entries} entries behind", group_name(*group))
-            }
-        }
-    }
-}
-
-/// `the catalog`, or `shard 4`.
-#[must_use]
-pub fn group_name(group: u64) -> String {
-    if group == 0 { "the catalog".to_owned() } else { format!("shard {group}") }
-}
+use super::{ClusterTrouble, ClusterView};
 
 impl ClusterView {
-    /// All that is wrong. A replica may be `lag_max` entries behind.
+    /// All that is wrong, the worst first.
     #[must_use]
-    pub fn troubles(&self, lag_max: u64) -> Vec<ClusterTrouble> {
-        let mut troubles: Vec<_> =
-            self.lost_nodes().into_iter().map(|node| ClusterTrouble::NodeSilent { node }).collect();
-        for (&node, status) in &self.status_by_node {
-            if status.clock.ahead_ms.unsigned_abs() > CLOCK_AHEAD_MS_MAX {
-                troubles.push(ClusterTrouble::ClockWrong { node, ahead_ms: status.clock.ahead_ms });
+    pub fn troubles(&self) -> Vec<ClusterTrouble> {
+        let (stopped, lost) = (self.stopped_groups(), self.lost_nodes());
+        let mut troubles = Vec::new();
+        if !stopped.is_empty() {
+            troubles.push(ClusterTrouble::NotServed { groups: stopped.clone() });
+        }
+        let missing =
+            self.status.nodes.iter().map(|row| row.node).filter(|node| !self.reports.contains_key(node));
+        troubles.extend(missing.map(|node| {
+            if lost.contains(&node) {
+                ClusterTrouble::NodeSilent { node }
+            } else {
+                ClusterTrouble::NoReport { node }
             }
-            if let Some(resources) = status.resources.filter(|resources| !resources.is_disk_nearly_full)
-                && let Some((free_bytes, bytes)) = resources.disk_free_bytes.zip(resources.disk_bytes)
-                && free_bytes < DISK_FREE_BYTES_AMPLE.min(bytes / DISK_FREE_DIVISOR)
-            {
-                troubles.push(ClusterTrouble::DiskNearlyFull { node, free_bytes, bytes });
+        }));
+        for report in self.reports.values() {
+            for condition in report.conditions.iter().filter(|one| !is_explained(one, report, &stopped)) {
+                add_trouble(&mut troubles, report, condition);
             }
         }
-        for view in self.groups() {
-            let group = view.group;
-            if view.leader_node.is_none() {
-                troubles.push(ClusterTrouble::NoLeader { group });
-            }
-            let unhealthy = view.unhealthy.into_iter();
-            troubles.extend(unhealthy.map(|(node, state)| ClusterTrouble::ReplicaUnhealthy {
-                group,
-                node,
-                state,
-            }));
-            if view.lag > lag_max {
-                troubles.push(ClusterTrouble::ReplicaBehind { group, entries: view.lag });
-            }
-        }
+        troubles.sort_by_key(|trouble| !trouble.is_critical());
         troubles
     }
 
@@ -126,18 +47,10 @@ impl ClusterView {
         self.status.placements.iter().map(|placement| (placement.group, margin(&placement.nodes))).collect()
     }
 
-    /// The Raft groups that serve no calls. Nodes go on naming a leader for a while after it has lost its
-    /// majority.
+    /// The Raft groups that serve no calls.
     #[must_use]
     pub fn stopped_groups(&self) -> Vec<u64> {
-        let without_leader =
-            self.groups().into_iter().filter(|view| view.leader_node.is_none()).map(|view| view.group);
-        let without_majority =
-            self.margins().into_iter().filter(|(_, margin)| *margin < 0).map(|(group, _)| group);
-        let mut groups: Vec<u64> = without_leader.chain(without_majority).collect();
-        groups.sort_unstable();
-        groups.dedup();
-        groups
+        self.groups().into_iter().filter(|view| view.leader_node.is_none()).map(|view| view.group).collect()
     }
 
     /// Since when no node has reached this one.
@@ -153,9 +66,131 @@ impl ClusterView {
     }
 
     fn reports_about(&self, node: u64) -> impl Iterator<Item = &phalanx_client::NodeStatus> {
-        self.status_by_node
-            .values()
-            .flat_map(|status| &status.nodes)
-            .filter(move |report| report.node == node)
+        self.reports.values().flat_map(|report| &report.status.nodes).filter(move |row| row.node == node)
+    }
+}
+
+/// Whether a replica's warning only follows from a trouble that is told anyway.
+fn is_explained(condition: &NodeCondition, report: &NodeReport, stopped: &[u64]) -> bool {
+    let Some(group) = condition.group else { return false };
+    let has = |kind| report.conditions.iter().any(|one| one.kind == kind);
+    match condition.kind {
+        ConditionKind::NoLeader | ConditionKind::NoQuorum => {
+            stopped.contains(&group) || has(ConditionKind::CutOff) || has(ConditionKind::DiskHangs)
+        }
+        ConditionKind::CatchingUp | ConditionKind::ReplicaSilent => has(ConditionKind::DiskHangs),
+        _ => false,
+    }
+}
+
+/// What is wrong with one replica of a node is mostly wrong with all of them: one trouble says it.
+fn add_trouble(troubles: &mut Vec<ClusterTrouble>, report: &NodeReport, condition: &NodeCondition) {
+    let node = report.status.node;
+    let same = troubles.iter_mut().find_map(|trouble| match trouble {
+        ClusterTrouble::Reported { node: of, groups, text, .. } if *of == node && *text == condition.text => {
+            Some(groups)
+        }
+        _ => None,
+    });
+    if let Some(groups) = same {
+        return groups.extend(condition.group);
+    }
+    let resources = report.status.resources.unwrap_or_default();
+    troubles.push(match condition.kind {
+        ConditionKind::ClockWrong => {
+            ClusterTrouble::ClockWrong { node, ahead_ms: report.status.clock.ahead_ms }
+        }
+        ConditionKind::DiskNearlyFull => ClusterTrouble::DiskNearlyFull {
+            node,
+            free_bytes: resources.disk_free_bytes.unwrap_or(0),
+            bytes: resources.disk_bytes.unwrap_or(0),
+        },
+        kind => ClusterTrouble::Reported {
+            node,
+            kind,
+            is_critical: condition.is_critical,
+            groups: condition.group.into_iter().collect(),
+            text: condition.text.clone(),
+        },
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use phalanx_client::GroupStatus;
+
+    use super::super::samples::{cluster_view, group, view};
+    use super::*;
+
+    fn texts(cluster: &ClusterView) -> Vec<String> {
+        cluster.troubles().iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn an_older_node_that_is_left_alone_serves_nothing_whatever_leader_it_names() {
+        let mut led = group(2, Some(3), 4, 9);
+        led.state = "leads without a quorum".into();
+        let groups = vec![group(0, Some(1), 4, 9), group(1, Some(2), 4, 9), led];
+        // It has not even noticed yet.
+        let cluster = cluster_view(vec![view(3, [true; 3], groups)]);
+        assert_eq!(cluster.stopped_groups(), [0, 1, 2]);
+        assert_eq!(
+            texts(&cluster)[0],
+            "the catalog and shards 1 and 2 have no leader: their queues are not served"
+        );
+    }
+
+    #[test]
+    fn a_leader_that_tells_no_status_serves_if_a_majority_follows_it() {
+        let cluster =
+            cluster_view([2, 3].map(|node| view(node, [true; 3], vec![group(1, Some(1), 4, 9)])).into());
+        assert_eq!(texts(&cluster), ["node 1 does not tell its status"]);
+    }
+
+    #[test]
+    fn older_nodes_are_seen_to_be_cut_off_or_far_behind() {
+        let node = |node, reachable, applied| view(node, reachable, vec![group(1, Some(1), 4, applied)]);
+        let behind =
+            cluster_view(vec![node(1, [true; 3], 50_000), node(2, [true; 3], 49_000), node(3, [true; 3], 5)]);
+        assert_eq!(texts(&behind), ["shard 1 on node 3: catching up"]);
+        let (most, alone) = ([true, true, false], [false, false, true]);
+        let parted = cluster_view(vec![node(1, most, 5), node(2, most, 5), node(3, alone, 5)]);
+        assert_eq!(texts(&parted), ["node 3: it is cut off from most other nodes"]);
+    }
+
+    #[test]
+    fn a_newer_node_is_understood_when_an_older_one_passes_its_status_on() {
+        let in_state = |id, state: &str| GroupStatus { state: state.into(), ..group(id, Some(1), 4, 9) };
+        let hangs = "its disk hangs: the log makes no progress";
+        let cluster = cluster_view(vec![
+            view(
+                1,
+                [true; 3],
+                vec![in_state(0, "healthy"), in_state(1, "damaged, and being repaired: a row")],
+            ),
+            view(2, [true; 3], vec![in_state(0, hangs), in_state(1, hangs)]),
+            view(3, [true; 3], vec![in_state(0, "its disk is nearly full: no messages are taken")]),
+        ]);
+        let troubles = cluster.troubles();
+        let kinds: Vec<_> = troubles.iter().map(|trouble| (trouble.kind(), trouble.groups())).collect();
+        assert_eq!(kinds, [("damaged", &[1][..]), ("disk_hangs", &[]), ("disk_full", &[])]);
+    }
+
+    #[test]
+    fn conditions_are_told_once_for_each_node_without_their_consequences_and_the_worst_first() {
+        let groups = || vec![group(1, Some(1), 4, 9), group(2, Some(1), 4, 9)];
+        let mut reports = [1, 2, 3].map(|node| NodeReport::inferred_from(view(node, [true; 3], groups())));
+        let behind = |group| NodeCondition::of_replica(ConditionKind::CatchingUp, group);
+        reports[0].conditions = vec![behind(1), behind(2)];
+        reports[1].conditions = vec![NodeCondition::of_node(ConditionKind::DiskHangs), behind(1)];
+        reports[2].conditions =
+            vec![NodeCondition::of_replica(ConditionKind::MessagesLost, 2).with_details("7 of q")];
+        let [first, others @ ..] = reports;
+        let expected = [
+            "shard 2 on node 3: has damaged messages of which no good copy exists: 7 of q",
+            "shards 1 and 2 on node 1: catching up",
+            "node 2: its disk hangs",
+        ];
+        assert_eq!(texts(&ClusterView::of(first, others)), expected);
     }
 }

@@ -1,10 +1,11 @@
-//! The state of nodes and Raft groups, and what is wrong with it. The console, `phalanx check` and
-//! `phalanx top` share it, so they never disagree.
+//! The state of nodes and Raft groups, and the verdict on it. The console, `phalanx check`,
+//! `phalanx cluster status` and `phalanx top` share it, so they never disagree.
 
 mod health;
 #[doc(hidden)]
 pub mod samples;
+mod trouble;
 mod view;
 
-pub use health::{ClusterTrouble, group_name};
+pub use trouble::{ClusterTrouble, group_name, group_names};
 pub use view::{ClusterView, GroupView};

@@ -1,6 +1,6 @@
 //! Made-up reports of nodes, for the tests of this crate and of the command line.
 
-use phalanx_client::{ClockStatus, ClusterStatus, GroupStatus, NodeStatus};
+use phalanx_client::{ClockStatus, ClusterStatus, GroupStatus, NodeReport, NodeStatus};
 
 use super::ClusterView;
 
@@ -47,10 +47,8 @@ pub fn view(node: u64, reachable: [bool; 3], groups: Vec<GroupStatus>) -> Cluste
     }
 }
 
-/// The first report is that of the node that was asked.
+/// The reports of older nodes. The first one is that of the node that was asked.
 pub fn cluster_view(views: Vec<ClusterStatus>) -> ClusterView {
-    ClusterView {
-        status: views[0].clone(),
-        status_by_node: views.into_iter().map(|view| (view.node, view)).collect(),
-    }
+    let mut reports = views.into_iter().map(NodeReport::inferred_from);
+    ClusterView::of(reports.next().expect("some node was asked"), reports)
 }

@@ -5,17 +5,24 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use phalanx_client::{Admin, ClusterStatus, Error, GroupStatus};
+use phalanx_client::{Admin, ClusterStatus, ConditionKind, Error, GroupStatus, NodeCondition, NodeReport};
+use tokio::time::Instant;
 
 /// A node that does not report its status within this time counts as silent.
 const VIEW_DEADLINE: Duration = Duration::from_secs(3);
+/// A group that has the nodes for an election gets this long to show a leader.
+const ELECTION_WAIT: Duration = Duration::from_secs(2);
+/// Pause before the nodes are asked again meanwhile.
+const ELECTION_PAUSE: Duration = Duration::from_millis(200);
+/// Log entries that a replica of an older node may be behind. Under load it is always some.
+const INFERRED_LAG_ENTRIES_MAX: u64 = 10_000;
 
-/// The status reports of all nodes that answered.
+/// The reports of all nodes that answered.
 pub struct ClusterView {
-    /// Report of the node that answered first.
+    /// Status of the node that answered first.
     pub status: ClusterStatus,
     /// Reports by node number, that one included.
-    pub status_by_node: BTreeMap<u64, ClusterStatus>,
+    pub reports: BTreeMap<u64, NodeReport>,
 }
 
 /// State of a Raft group, combined from all reports.
@@ -23,7 +30,7 @@ pub struct ClusterView {
 pub struct GroupView {
     /// Number of the group; 0 is the catalog.
     pub group: u64,
-    /// Leader in the latest term that any node knows; `None`: there is none.
+    /// The leader that a quorum confirms; `None`: the group is not served.
     pub leader_node: Option<u64>,
     /// The latest term that any node knows.
     pub term: u64,
@@ -38,61 +45,104 @@ pub struct GroupView {
 }
 
 impl ClusterView {
-    /// Asks one node for its status, then through it all nodes that it lists.
+    /// Asks all nodes. They do not answer at the same moment, so a leadership that moves may be in no report.
+    /// They are asked again for a moment then, as clients would wait, too.
     ///
     /// # Errors
     /// When no node answers.
     pub async fn take(admin: &Admin) -> Result<Self, Error> {
-        let status = admin.status().await?;
-        let is_cut_off = status.nodes.iter().filter(|node| node.reachable).count() * 2 <= status.nodes.len();
-        let asked = status.nodes.iter().filter(|node| node.node != status.node).map(|node| async move {
-            let ask = async {
-                match admin.status_of(node.node).await {
-                    // An old node cannot ask another, and one that reaches no majority may be the one that
-                    // is cut off.
-                    Err(error) if error.is_unsupported() || is_cut_off => {
-                        admin.status_at(&node.client_address).await
-                    }
-                    answer => answer,
-                }
-            };
-            let view = tokio::time::timeout(VIEW_DEADLINE, ask).await;
-            // A node that does not answer is reported as silent, whatever the reason.
-            view.ok().and_then(Result::ok).filter(|view| view.node == node.node)
-        });
-        let mut status_by_node: BTreeMap<u64, ClusterStatus> =
-            join_all(asked).await.into_iter().flatten().map(|view| (view.node, view)).collect();
-        status_by_node.insert(status.node, status.clone());
-        Ok(Self { status, status_by_node })
+        let until = Instant::now() + ELECTION_WAIT;
+        loop {
+            let view = Self::take_once(admin).await?;
+            let stopped = view.stopped_groups();
+            let may_elect =
+                view.margins().iter().any(|(group, margin)| *margin >= 0 && stopped.contains(group));
+            if !may_elect || Instant::now() >= until {
+                return Ok(view);
+            }
+            tokio::time::sleep(ELECTION_PAUSE).await;
+        }
+    }
+
+    /// Combines the report of the node that was asked first with those of the others.
+    pub fn of(first: NodeReport, others: impl IntoIterator<Item = NodeReport>) -> Self {
+        let status = first.status.clone();
+        let reports = others.into_iter().chain([first]).map(|report| (report.status.node, report)).collect();
+        let mut view = Self { status, reports };
+        view.complete_older_reports();
+        view
     }
 
     /// Nodes that did not answer, and that no other node reaches.
     pub fn lost_nodes(&self) -> Vec<u64> {
-        let reached = |node: u64| {
-            self.status_by_node.contains_key(&node)
-                || self
-                    .status_by_node
-                    .values()
-                    .any(|view| view.nodes.iter().any(|seen| seen.node == node && seen.reachable))
-        };
-        self.status.nodes.iter().map(|node| node.node).filter(|node| !reached(*node)).collect()
+        let nodes = self.status.nodes.iter().map(|node| node.node);
+        nodes.filter(|node| !self.reports.contains_key(node) && !self.is_reached(*node)).collect()
     }
 
-    /// The state of all Raft groups.
+    /// The state of all Raft groups, also of those of which no replica has answered.
     pub fn groups(&self) -> Vec<GroupView> {
-        let mut rows: BTreeMap<u64, Vec<(u64, &GroupStatus)>> = BTreeMap::new();
-        for (node, view) in &self.status_by_node {
-            for group in &view.groups {
+        let mut rows: BTreeMap<u64, Vec<(u64, &GroupStatus)>> =
+            self.status.placements.iter().map(|placement| (placement.group, Vec::new())).collect();
+        for (node, report) in &self.reports {
+            for group in &report.status.groups {
                 rows.entry(group.group).or_default().push((*node, group));
             }
         }
         rows.into_iter().map(|(group, rows)| self.group(group, &rows)).collect()
     }
 
+    /// Asks one node, then through it all nodes that it lists.
+    async fn take_once(admin: &Admin) -> Result<Self, Error> {
+        let first = admin.report().await?;
+        let status = &first.status;
+        let is_cut_off = status.nodes.iter().filter(|node| node.reachable).count() * 2 <= status.nodes.len();
+        let asked = status.nodes.iter().filter(|node| node.node != status.node).map(|node| async move {
+            let ask = async {
+                match admin.report_of(node.node).await {
+                    // An old node cannot ask another, and one that reaches no majority may be the one that
+                    // is cut off.
+                    Err(error) if error.is_unsupported() || is_cut_off => {
+                        admin.report_at(&node.client_address).await
+                    }
+                    answer => answer,
+                }
+            };
+            let report = tokio::time::timeout(VIEW_DEADLINE, ask).await;
+            // A node that does not answer is reported as silent, whatever the reason.
+            report.ok().and_then(Result::ok).filter(|report| report.status.node == node.node)
+        });
+        let others = join_all(asked).await;
+        Ok(Self::of(first, others.into_iter().flatten()))
+    }
+
+    /// Adds what an older node does not know of itself, but the others' reports show.
+    fn complete_older_reports(&mut self) {
+        let groups = self.groups();
+        let is_alone = |node: &u64| self.reports.len() > 2 && !self.is_reached(*node);
+        let cut_off: Vec<u64> = self.reports.keys().copied().filter(is_alone).collect();
+        for (node, report) in self.reports.iter_mut().filter(|(_, report)| report.is_inferred) {
+            if cut_off.contains(node) {
+                report.conditions.insert(0, NodeCondition::of_node(ConditionKind::CutOff));
+            }
+            for row in &report.status.groups {
+                let last_index =
+                    groups.iter().find(|view| view.group == row.group).map_or(0, |view| view.last_index);
+                let is_named = report.conditions.iter().any(|condition| condition.group == Some(row.group));
+                if !is_named && last_index.saturating_sub(row.applied_index) > INFERRED_LAG_ENTRIES_MAX {
+                    report.conditions.push(NodeCondition::of_replica(ConditionKind::CatchingUp, row.group));
+                }
+            }
+        }
+    }
+
+    /// Whether another node reaches this one.
+    fn is_reached(&self, node: u64) -> bool {
+        let others = self.reports.values().filter(|report| report.status.node != node);
+        others.flat_map(|report| &report.status.nodes).any(|seen| seen.node == node && seen.reachable)
+    }
+
     fn group(&self, group: u64, rows: &[(u64, &GroupStatus)]) -> GroupView {
-        let latest_term = rows.iter().map(|(_, row)| row.term).max().unwrap_or(0);
-        let leader_node =
-            rows.iter().filter(|(_, row)| row.term == latest_term).find_map(|(_, row)| row.leader_node);
+        let leader_node = self.confirmed_leader(rows);
         let leader_report = rows.iter().find(|(node, _)| Some(*node) == leader_node);
         let last_index = leader_report.map_or_else(
             || rows.iter().map(|(_, row)| row.last_index).max().unwrap_or(0),
@@ -100,19 +150,46 @@ impl ClusterView {
         );
         let lag = rows.iter().map(|(_, row)| last_index.saturating_sub(row.applied_index)).max().unwrap_or(0);
         let voters = rows.iter().flat_map(|(_, row)| &row.voter_nodes).copied();
-        let mut silent: Vec<u64> = voters.filter(|node| !self.status_by_node.contains_key(node)).collect();
+        let mut silent: Vec<u64> = voters.filter(|node| !self.reports.contains_key(node)).collect();
         silent.sort_unstable();
         silent.dedup();
-        let unhealthy = rows.iter().filter(|(_, row)| row.state != "healthy");
+        let unhealthy = rows.iter().filter_map(|(node, _)| {
+            let mut conditions = self.reports.get(node)?.conditions.iter();
+            let named =
+                conditions.find(|one| one.group == Some(group) || one.kind == ConditionKind::DiskHangs)?;
+            Some((*node, named.text.clone()))
+        });
         GroupView {
             group,
             leader_node,
-            term: latest_term,
+            term: rows.iter().map(|(_, row)| row.term).max().unwrap_or(0),
             last_index,
             lag,
-            unhealthy: unhealthy.map(|(node, row)| (*node, row.state.clone())).collect(),
+            unhealthy: unhealthy.collect(),
             silent,
         }
+    }
+
+    /// A leader counts if it says that it has its quorum. If it says nothing, a majority must name it and
+    /// some node reach it, since followers go on naming a dead leader.
+    fn confirmed_leader(&self, rows: &[(u64, &GroupStatus)]) -> Option<u64> {
+        let is_confirmed = |leader: u64, row: &GroupStatus| match self.reports.get(&leader) {
+            Some(report) => {
+                let lacks_quorum =
+                    |one: &NodeCondition| one.group == Some(row.group) && one.kind == ConditionKind::NoQuorum;
+                rows.iter().any(|(node, own)| *node == leader && own.leader_node == Some(leader))
+                    && !report.conditions.iter().any(lacks_quorum)
+            }
+            None => {
+                let follows = |(node, other): &&(u64, &GroupStatus)| {
+                    other.leader_node == Some(leader) && row.voter_nodes.contains(node)
+                };
+                self.is_reached(leader) && rows.iter().filter(follows).count() * 2 > row.voter_nodes.len()
+            }
+        };
+        let confirmed =
+            rows.iter().filter(|(_, row)| row.leader_node.is_some_and(|leader| is_confirmed(leader, row)));
+        confirmed.max_by_key(|(_, row)| row.term)?.1.leader_node
     }
 }
 

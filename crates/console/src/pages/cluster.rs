@@ -45,15 +45,19 @@ pub async fn show(request: &PageRequest) -> PageResult {
 }
 
 pub fn node_state(cluster: &ClusterView, node: &NodeStatus) -> Markup {
+    let report = cluster.reports.get(&node.node);
+    let is_ready = !report.iter().flat_map(|report| &report.conditions).any(|one| one.kind.ends_readiness());
     match &*node.state {
         _ if cluster.lost_nodes().contains(&node.node) => state(Tone::Bad, "no answer"),
+        "up" if !cluster.reports.contains_key(&node.node) => state(Tone::Warning, "no status"),
+        "up" if !is_ready => state(Tone::Warning, "not ready"),
         "up" => state(Tone::Well, "up"),
         other => state(Tone::Warning, other),
     }
 }
 
 pub fn resources(cluster: &ClusterView, node: u64) -> Option<&NodeResources> {
-    cluster.status_by_node.get(&node)?.resources.as_ref()
+    cluster.reports.get(&node)?.status.resources.as_ref()
 }
 
 pub fn log_share(resources: &NodeResources) -> String {

@@ -3,18 +3,16 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use phalanx_client::{QueueCondition, QueueStats};
+use phalanx_client::{ConditionKind, QueueCondition, QueueStats};
 
-use crate::cluster::{ClusterTrouble, ClusterView, group_name};
+use crate::cluster::{ClusterTrouble, ClusterView, group_names};
 use crate::html::queue_table::tone;
-use crate::html::text::{Visible, counted, listed, messages, messages_wait, minute, percent, rate, span};
+use crate::html::text::{Visible, counted, messages, messages_wait, minute, percent, rate, span};
 use crate::html::widgets::{Tone, banner, button, queue_link};
 use crate::web::error::sentence;
 use crate::web::link::Link;
 use crate::web::request::PageRequest;
 
-/// Log entries that a replica may be behind. Under load it is always some.
-const LAG_ENTRIES_MAX: u64 = 10_000;
 /// A queue that will be full later than this is not said to fill up.
 const FORECAST_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
@@ -37,67 +35,38 @@ impl Finding {
 
 /// The worst first.
 pub fn of_cluster(request: &PageRequest, cluster: &ClusterView) -> Vec<Finding> {
-    let stopped = cluster.stopped_groups();
-    let mut findings: Vec<Finding> = Vec::new();
-    if !stopped.is_empty() {
-        let groups = if stopped.len() == cluster.status.placements.len() {
-            "no shard has a leader".to_owned()
-        } else {
-            let verb = if stopped.len() == 1 { "has" } else { "have" };
-            format!("{} {verb} no leader", listed(stopped.iter().map(|group| group_name(*group))))
-        };
-        findings.push(Finding {
-            tone: Tone::Bad,
-            headline: html! { "Queues are not served: " (groups) "." },
-            details: html! { "A shard goes on as soon as a majority of its nodes is back." },
-            help: ("Look at the cluster", request.link("cluster")),
-        });
-    }
-    let troubles = cluster.troubles(LAG_ENTRIES_MAX);
-    for trouble in &troubles {
-        let node_page = |node: u64| ("What to do", request.link("node").with("node", node));
-        let (mut headline, mut details) = (html! { (Visible(&sentence(&trouble.to_string()))) }, html! {});
-        let help = match *trouble {
-            ClusterTrouble::NoLeader { .. } => continue,
-            ClusterTrouble::NodeSilent { node } => {
-                (headline, details) = (silence(cluster, node), margin(cluster));
-                node_page(node)
-            }
-            ClusterTrouble::ReplicaUnhealthy { group, node, ref state } => {
-                // What is wrong with a node is mostly wrong with all its replicas: one finding says it.
-                let groups = groups_in_state(&troubles, node, state);
-                if groups.first() != Some(&group) {
-                    continue;
-                }
-                headline = html! { "Node " (node) " reports: " (Visible(state)) "." };
-                details = html! { "That is about " (listed(groups.into_iter().map(group_name))) "." };
-                node_page(node)
-            }
-            ClusterTrouble::ClockWrong { node, .. } | ClusterTrouble::DiskNearlyFull { node, .. } => {
-                node_page(node)
-            }
-            ClusterTrouble::ReplicaBehind { .. } => ("Look at the cluster", request.link("cluster")),
-        };
-        let is_bad = trouble.is_critical() || matches!(trouble, ClusterTrouble::DiskNearlyFull { .. });
-        findings.push(Finding {
-            tone: if is_bad { Tone::Bad } else { Tone::Warning },
-            headline,
-            details,
-            help,
-        });
-    }
-    findings.sort_by_key(|finding| std::cmp::Reverse(finding.tone));
-    findings
+    cluster.troubles().iter().map(|trouble| of_trouble(request, cluster, trouble)).collect()
 }
 
-fn groups_in_state(troubles: &[ClusterTrouble], of_node: u64, in_state: &str) -> Vec<u64> {
-    let group = |trouble: &ClusterTrouble| match trouble {
-        ClusterTrouble::ReplicaUnhealthy { group, node, state } if *node == of_node && state == in_state => {
-            Some(*group)
+fn of_trouble(request: &PageRequest, cluster: &ClusterView, trouble: &ClusterTrouble) -> Finding {
+    let (headline, details) = match trouble {
+        ClusterTrouble::NotServed { groups } => {
+            let groups = if groups.len() == cluster.status.placements.len() {
+                "no shard has a leader".to_owned()
+            } else {
+                format!(
+                    "{} {} no leader",
+                    group_names(groups),
+                    if groups.len() == 1 { "has" } else { "have" }
+                )
+            };
+            (
+                html! { "Queues are not served: " (groups) "." },
+                html! { "A shard goes on as soon as a majority of its nodes is back." },
+            )
         }
-        _ => None,
+        ClusterTrouble::NodeSilent { node } => (silence(cluster, *node), margin(cluster)),
+        ClusterTrouble::Reported { node, groups, text, .. } => (
+            html! { "Node " (node) " reports: " (Visible(text)) "." },
+            html! { @if !groups.is_empty() { "That is about " (group_names(groups)) "." } },
+        ),
+        _ => (html! { (Visible(&sentence(&trouble.to_string()))) }, html! {}),
     };
-    troubles.iter().filter_map(group).collect()
+    let help = match trouble.node() {
+        Some(node) => ("What to do", request.link("node").with("node", node)),
+        None => ("Look at the cluster", request.link("cluster")),
+    };
+    Finding { tone: if trouble.is_critical() { Tone::Bad } else { Tone::Warning }, headline, details, help }
 }
 
 pub fn silence(cluster: &ClusterView, node: u64) -> Markup {
@@ -127,16 +96,18 @@ pub fn margin(cluster: &ClusterView) -> Markup {
 
 /// Answers "is anything lost?", and says no more than the reports of the nodes show.
 pub fn reassurance(cluster: &ClusterView) -> &'static str {
-    let mut of_replicas = cluster.troubles(u64::MAX);
-    of_replicas.retain(|trouble| matches!(trouble, ClusterTrouble::ReplicaUnhealthy { .. }));
-    if of_replicas.iter().any(ClusterTrouble::is_critical) {
+    let conditions = || cluster.reports.values().flat_map(|report| &report.conditions);
+    let has = |kind| conditions().any(|condition| condition.kind == kind);
+    if has(ConditionKind::MessagesLost) {
+        "Some messages are damaged in every copy."
+    } else if has(ConditionKind::Diverged) {
         "A replica has other data than its leader."
     } else if !cluster.stopped_groups().is_empty() {
         "What was confirmed is safe as long as the nodes keep their disks."
-    } else if of_replicas.is_empty() {
-        "Nothing is lost, and all shards are served."
-    } else {
+    } else if conditions().any(|condition| condition.is_critical) {
         "Nothing is lost."
+    } else {
+        "Nothing is lost, and all shards are served."
     }
 }
 

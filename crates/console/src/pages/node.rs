@@ -1,7 +1,7 @@
 //! One node: its numbers, and for one that is in trouble, what to do.
 
 use maud::{Markup, html};
-use phalanx_client::{AccessAction, NodeResources, NodeStatus};
+use phalanx_client::{AccessAction, ConditionKind, NodeResources, NodeStatus};
 
 use super::cluster::{log_share, node_buttons, node_state, resources};
 use super::diagnosis;
@@ -25,7 +25,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
             (node_buttons(request, &cluster, node, permissions.lacks(AccessAction::Cluster)))
         }
         div #findings data-live {
-            @for trouble in cluster.troubles(u64::MAX) { (advice(&cluster, id, &trouble)) }
+            @for trouble in cluster.troubles() { (advice(&cluster, id, &trouble)) }
         }
         div #choices data-live { @if cluster.lost_nodes().contains(&id) { (choices(&cluster, id)) } }
         div #numbers data-live { @if let Some(resources) = resources(&cluster, id) { (numbers(resources)) } }
@@ -50,7 +50,10 @@ fn advice(cluster: &ClusterView, id: u64, trouble: &ClusterTrouble) -> Markup {
         ClusterTrouble::DiskNearlyFull { node, .. } if node == id => {
             "It will refuse sends. Give it more space, or let consumers work off the backlog."
         }
-        ClusterTrouble::ReplicaUnhealthy { node, .. } if node == id => "The log of the node says more.",
+        ClusterTrouble::Reported { node, kind: ConditionKind::DiskHangs, .. } if node == id => {
+            "It hands over what it leads. Check its disk, and stop no other node meanwhile."
+        }
+        _ if trouble.node() == Some(id) => "The log of the node says more.",
         _ => return html! {},
     };
     let tone = if trouble.is_critical() { Tone::Bad } else { Tone::Warning };

@@ -5,9 +5,10 @@ use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Error, QueueInfo};
-use phalanx_console::cluster::ClusterView;
+use phalanx_console::cluster::{ClusterView, group_name};
 use serde::Serialize;
 
+use super::verdict::{Severity, Verdict};
 use crate::args::{CheckArgs, CheckCommand, CheckQueueArgs, CommonArgs, OutputFormat};
 use crate::command::connect;
 use crate::output::{self, Failure, Outcome, duration, millis};
@@ -15,24 +16,14 @@ use crate::output::{self, Failure, Outcome, duration, millis};
 /// A change of the clocks is reported for this long.
 const CLOCK_STEP_REPORTED: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Severity. Its number is the exit status.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Severity {
-    Ok = 0,
-    Warning = 1,
-    Critical = 2,
-    Unknown = 3,
-}
-
 /// Exit status when a wrong command line or configuration prevents the check.
 pub const EXIT_CHECK_UNKNOWN: u8 = Severity::Unknown as u8;
 
 /// Result of a check.
 #[derive(Debug, Serialize)]
 pub(super) struct Finding {
-    status: Severity,
-    problems: Vec<Problem>,
+    #[serde(flatten)]
+    verdict: Verdict,
     /// Worth knowing, but not a problem.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
@@ -42,34 +33,19 @@ pub(super) struct Finding {
     metrics: Vec<(&'static str, u64)>,
 }
 
-#[derive(Debug, Serialize)]
-struct Problem {
-    level: Severity,
-    what: String,
-}
-
 impl Finding {
     pub(super) fn new(summary: String, metrics: Vec<(&'static str, u64)>) -> Self {
-        Self { status: Severity::Ok, problems: Vec::new(), notes: Vec::new(), summary, metrics }
+        Self { verdict: Verdict::default(), notes: Vec::new(), summary, metrics }
     }
 
     pub(super) fn add(&mut self, level: Severity, what: String) {
-        self.status = self.status.max(level);
-        self.problems.push(Problem { level, what });
+        self.verdict.add(level, what);
     }
 
     /// The line that is printed: the worst problem first, then the performance data.
     fn line(&self) -> String {
-        let name = match self.status {
-            Severity::Ok => "OK",
-            Severity::Warning => "WARNING",
-            Severity::Critical => "CRITICAL",
-            Severity::Unknown => "UNKNOWN",
-        };
-        let mut problems: Vec<&Problem> = self.problems.iter().collect();
-        problems.sort_by_key(|problem| std::cmp::Reverse(problem.level));
-        let descriptions: Vec<&str> = problems.iter().map(|problem| problem.what.as_str()).collect();
-        let main_text = if descriptions.is_empty() { self.summary.clone() } else { descriptions.join("; ") };
+        let name = self.verdict.status.name();
+        let main_text = self.verdict.problems().unwrap_or_else(|| self.summary.clone());
         let text = [&[main_text], &self.notes[..]].concat().join("; ");
         let mut line = format!("PHALANX {name}: {text}");
         for (index, (name, value)) in self.metrics.iter().enumerate() {
@@ -99,7 +75,7 @@ pub async fn run(args: CheckArgs, common: &CommonArgs) -> Outcome {
     } else {
         output::print_line(&finding.line());
     }
-    match finding.status {
+    match finding.verdict.status {
         Severity::Ok => Ok(()),
         level => Err(Failure::silent(level as u8)),
     }
@@ -135,12 +111,10 @@ fn check_cluster(cluster: &ClusterView, lag_warning: u64) -> Finding {
         ("groups_led", led as u64),
         ("lag_entries", lag),
     ];
-    let mut finding = Finding::new(summary, metrics);
-    for trouble in cluster.troubles(lag_warning) {
-        finding.add(
-            if trouble.is_critical() { Severity::Critical } else { Severity::Warning },
-            trouble.to_string(),
-        );
+    let mut finding = Finding { verdict: Verdict::of(cluster), ..Finding::new(summary, metrics) };
+    for group in groups.iter().filter(|group| group.lag > lag_warning) {
+        let what = format!("{}: a replica is {} entries behind", group_name(group.group), group.lag);
+        finding.add(Severity::Warning, what);
     }
     note_clock_step(cluster, SystemTime::now(), &mut finding);
     finding
@@ -148,7 +122,7 @@ fn check_cluster(cluster: &ClusterView, lag_warning: u64) -> Finding {
 
 /// Reports the last time that the cluster's time of day was changed.
 fn note_clock_step(cluster: &ClusterView, now: SystemTime, finding: &mut Finding) {
-    let last = cluster.status_by_node.values().filter_map(|view| view.clock.step).max();
+    let last = cluster.reports.values().filter_map(|report| report.status.clock.step).max();
     let Some((at, by_ms)) = last else { return };
     let since = now.duration_since(at).unwrap_or_default();
     if since < CLOCK_STEP_REPORTED {
@@ -213,12 +187,12 @@ mod tests {
     #[test]
     fn a_dead_node_is_a_warning_and_a_leaderless_shard_critical() {
         let reach = [true, true, false];
-        let dead =
-            check_cluster(&cluster_view(vec![view(1, reach, vec![group(1, Some(1), 2, 5)])]), u64::MAX);
-        assert_eq!(dead.status, Severity::Warning);
-        let leaderless =
-            check_cluster(&cluster_view(vec![view(1, reach, vec![group(1, None, 2, 5)])]), u64::MAX);
-        assert_eq!(leaderless.status, Severity::Critical);
+        let two_nodes =
+            |leader| cluster_view([1, 2].map(|node| view(node, reach, vec![group(1, leader, 2, 5)])).into());
+        let dead = check_cluster(&two_nodes(Some(1)), u64::MAX);
+        assert_eq!(dead.verdict.status, Severity::Warning);
+        let leaderless = check_cluster(&two_nodes(None), u64::MAX);
+        assert_eq!(leaderless.verdict.status, Severity::Critical);
         assert!(
             leaderless.line().starts_with("PHALANX CRITICAL: shard 1 has no leader"),
             "{}",
@@ -231,7 +205,7 @@ mod tests {
         let hour = Duration::from_secs(3_600);
         let now = SystemTime::UNIX_EPOCH + 1_000 * hour;
         let told = |ahead_ms, ago: Duration| {
-            let mut views: Vec<_> = (1..=2).map(|node| view(node, [true; 3], vec![])).collect();
+            let mut views: Vec<_> = (1..=3).map(|node| view(node, [true; 3], vec![])).collect();
             views[1].clock = ClockStatus { ahead_ms, step: Some((now - ago, -3_600_000)) };
             let cluster = cluster_view(views);
             let mut finding =
@@ -255,9 +229,15 @@ mod tests {
             let (mut status, mut resources) = (view(1, [true; 3], vec![]), NodeResources::default());
             (resources.disk_free_bytes, resources.disk_bytes) = (Some(free_mib << 20), Some(size_mib << 20));
             status.resources = Some(resources);
-            check_cluster(&cluster_view(vec![status]), u64::MAX)
+            check_cluster(
+                &cluster_view(vec![status, view(2, [true; 3], vec![]), view(3, [true; 3], vec![])]),
+                u64::MAX,
+            )
         };
-        assert_eq!([told(1_000, 10_000).status, told(5_000, 1_000_000).status], [Severity::Ok; 2]);
+        assert_eq!(
+            [told(1_000, 10_000).verdict.status, told(5_000, 1_000_000).verdict.status],
+            [Severity::Ok; 2]
+        );
         let line = told(900, 10_000).line();
         let expected = "PHALANX WARNING: the disk of node 1 is nearly full: 900 MiB are free (9 %) |";
         assert!(line.starts_with(expected), "{line}");
@@ -269,9 +249,10 @@ mod tests {
             cluster_view(vec![
                 view(1, [true; 3], vec![group(1, Some(1), 2, 50)]),
                 view(2, [true; 3], vec![group(1, Some(1), 2, 30)]),
+                view(3, [true; 3], vec![group(1, Some(1), 2, 50)]),
             ])
         };
-        assert_eq!(check_cluster(&views(), 20).status, Severity::Ok);
-        assert_eq!(check_cluster(&views(), 19).status, Severity::Warning);
+        assert_eq!(check_cluster(&views(), 20).verdict.status, Severity::Ok);
+        assert_eq!(check_cluster(&views(), 19).verdict.status, Severity::Warning);
     }
 }

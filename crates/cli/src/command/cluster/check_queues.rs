@@ -2,7 +2,8 @@
 
 use phalanx_client::{Admin, Error, QueueFilter, QueueOrder, QueueStatsReader};
 
-use super::check::{Finding, Severity};
+use super::check::Finding;
+use super::verdict::Severity;
 use crate::args::QueueNameArgs;
 use crate::messages::print::escape_text;
 use crate::output::thousands;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use futures::future::join_all;
-use phalanx_client::{Admin, ClusterStatus, NodeResources, NodeStatus};
+use phalanx_client::{ClusterStatus, NodeResources, NodeStatus};
+use phalanx_console::cluster::ClusterView;
 use serde::Serialize;
 
 use crate::messages::print::unix_ms;
@@ -45,13 +45,9 @@ impl From<&NodeResources> for ResourcesJson {
     }
 }
 
-/// Asks the other nodes that `status` reaches. One that is silent or too old has no numbers. Health checks of
-/// containers run this command, so it does not wait for nodes that are known to be silent.
-pub(super) async fn collect(admin: &Admin, status: &ClusterStatus) -> ResourcesByNode {
-    let others = status.nodes.iter().filter(|node| node.reachable && node.node != status.node);
-    let answers = join_all(others.map(|node| admin.status_of(node.node))).await;
-    let statuses = answers.iter().flatten().chain([status]);
-    statuses.filter_map(|status| Some((status.node, status.resources?))).collect()
+/// A node that is silent or too old has no numbers.
+pub(super) fn collect(cluster: &ClusterView) -> ResourcesByNode {
+    cluster.reports.iter().filter_map(|(node, report)| Some((*node, report.status.resources?))).collect()
 }
 
 /// The table of the numbers, and a line for each silent node. Each begins on a new line.

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use phalanx_client::QueueStats;
+use phalanx_proto::health::HEALTHY;
 use ratatui::Frame;
 use ratatui::backend::TestBackend;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -13,6 +14,7 @@ use serde::Serialize;
 
 use super::sample::Sample;
 use crate::args::TopOrder;
+use crate::command::cluster::verdict::{Severity, Verdict};
 use crate::messages::print;
 use crate::output::{duration, millis, thousands};
 
@@ -21,6 +23,8 @@ use crate::output::{duration, millis, thousands};
 pub struct Screen {
     cluster_id: Option<String>,
     version: String,
+    /// As `phalanx check` has it.
+    health: Verdict,
     nodes: Vec<NodeRow>,
     groups: Vec<GroupRow>,
     queues: Vec<QueueRow>,
@@ -94,6 +98,7 @@ impl Screen {
         Self {
             cluster_id: now.cluster.status.cluster_id.map(|id| id.to_string()),
             version: now.cluster.status.version.clone(),
+            health: Verdict::of(&now.cluster),
             nodes: nodes.collect(),
             groups,
             sent_per_s: total(
@@ -114,7 +119,7 @@ impl Screen {
 
     /// Renders the whole screen as text.
     pub fn text(&self, width: u16) -> String {
-        let lines = 6 + self.nodes.len() + self.groups.len() + self.queues.len();
+        let lines = 7 + self.nodes.len() + self.groups.len() + self.queues.len();
         let height = u16::try_from(lines).unwrap_or(u16::MAX);
         let mut terminal =
             ratatui::Terminal::new(TestBackend::new(width, height)).expect("it writes to memory only");
@@ -132,13 +137,18 @@ impl Screen {
         let tall = |rows: usize| Constraint::Length(u16::try_from(rows + 2).unwrap_or(u16::MAX));
         let parts = [
             Constraint::Length(1),
+            Constraint::Length(1),
             tall(self.nodes.len()),
             tall(self.groups.len()),
             Constraint::Min(2),
             Constraint::Length(u16::from(!footer.is_empty())),
         ];
-        let [head, nodes, groups, queues, last] = Layout::vertical(parts).areas(frame.area());
+        let [head, health, nodes, groups, queues, last] = Layout::vertical(parts).areas(frame.area());
         frame.render_widget(Line::styled(self.head(), Style::new().add_modifier(Modifier::BOLD)), head);
+        frame.render_widget(
+            Line::styled(self.health.line(), highlight(self.health.status > Severity::Ok)),
+            health,
+        );
         self.draw_nodes(frame, nodes);
         self.draw_groups(frame, groups);
         self.draw_queues(frame, queues);
@@ -191,7 +201,7 @@ impl Screen {
         };
         let head =
             [("group", 12), ("leader", 7), ("term", 6), ("last index", 14), ("lag", 10), ("state", 50)];
-        let bad = |group: &GroupRow| group.leader_node.is_none() || group.state != "healthy";
+        let bad = |group: &GroupRow| group.state != HEALTHY;
         table(frame, area, &head, self.groups.iter().map(|group| (row(group), bad(group))));
     }
 
@@ -232,8 +242,9 @@ impl GroupRow {
     fn of(view: phalanx_console::cluster::GroupView) -> Self {
         let silent = view.silent.iter().map(|node| format!("node {node} is silent"));
         let unsound = view.unhealthy.iter().map(|(node, state)| format!("node {node} {state}"));
-        let troubles: Vec<String> = unsound.chain(silent).collect();
-        let state = if troubles.is_empty() { "healthy".to_owned() } else { troubles.join(", ") };
+        let stopped = view.leader_node.is_none().then(|| "not served".to_owned());
+        let troubles: Vec<String> = stopped.into_iter().chain(unsound).chain(silent).collect();
+        let state = if troubles.is_empty() { HEALTHY.to_owned() } else { troubles.join(", ") };
         Self {
             group: view.group,
             leader_node: view.leader_node,
@@ -275,6 +286,10 @@ impl QueueRow {
     }
 }
 
+fn highlight(is_bad: bool) -> Style {
+    if is_bad { Style::new().add_modifier(Modifier::REVERSED) } else { Style::new() }
+}
+
 /// Draws a table from column names with widths, and rows. `true` highlights a row.
 fn table(
     frame: &mut Frame<'_>,
@@ -284,8 +299,7 @@ fn table(
 ) {
     let bold = Style::new().add_modifier(Modifier::BOLD | Modifier::UNDERLINED);
     let names = Row::new(head.iter().map(|(name, _)| *name)).style(bold);
-    let style = |bad: bool| if bad { Style::new().add_modifier(Modifier::REVERSED) } else { Style::new() };
-    let rows = rows.map(|(cells, bad)| Row::new(cells).style(style(bad)));
+    let rows = rows.map(|(cells, bad)| Row::new(cells).style(highlight(bad)));
     let widths = head.iter().map(|(_, width)| Constraint::Length(*width));
     frame.render_widget(Table::new(rows, widths).header(names), area);
 }
@@ -340,6 +354,7 @@ mod tests {
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[0].starts_with("phalanx 0.1.0  2 of 3 nodes  2 of 2 groups led  3 queues"), "{text}");
         assert!(text.contains("127.0.0.1:7422                 zone-a           NO"), "{text}");
+        assert_eq!(lines[1], "health: WARNING: node 3 does not answer");
         assert!(text.contains("node 3 is silent"), "{text}");
         let queues: Vec<Vec<&str>> =
             lines[lines.len() - 3..].iter().map(|line| line.split_whitespace().collect()).collect();

@@ -1,0 +1,92 @@
+//! A verdict with its problems, as `check`, `cluster status` and `top` print it.
+
+use phalanx_console::cluster::{ClusterTrouble, ClusterView};
+use serde::Serialize;
+
+/// Severity. Its number is the exit status of `check`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    #[default]
+    Ok = 0,
+    Warning = 1,
+    Critical = 2,
+    Unknown = 3,
+}
+
+impl Severity {
+    /// Its name for people.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "OK",
+            Self::Warning => "WARNING",
+            Self::Critical => "CRITICAL",
+            Self::Unknown => "UNKNOWN",
+        }
+    }
+}
+
+/// Problems, the worst first, and the severity of that one.
+#[derive(Debug, Default, Serialize)]
+pub struct Verdict {
+    pub status: Severity,
+    problems: Vec<Problem>,
+}
+
+#[derive(Debug, Serialize)]
+struct Problem {
+    level: Severity,
+    what: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kind: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node: Option<u64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    groups: Vec<u64>,
+}
+
+impl Verdict {
+    /// The verdict on a cluster.
+    pub fn of(cluster: &ClusterView) -> Self {
+        let mut verdict = Self::default();
+        for trouble in cluster.troubles() {
+            verdict.insert(Problem {
+                level: if trouble.is_critical() { Severity::Critical } else { Severity::Warning },
+                what: one_line(&trouble),
+                kind: Some(trouble.kind()),
+                node: trouble.node(),
+                groups: trouble.groups().to_vec(),
+            });
+        }
+        verdict
+    }
+
+    /// Adds a problem that only this command looks for.
+    pub fn add(&mut self, level: Severity, what: String) {
+        self.insert(Problem { level, what, kind: None, node: None, groups: Vec::new() });
+    }
+
+    /// All problems in one line; `None` if there is none.
+    pub fn problems(&self) -> Option<String> {
+        let texts: Vec<&str> = self.problems.iter().map(|problem| problem.what.as_str()).collect();
+        (!texts.is_empty()).then(|| texts.join("; "))
+    }
+
+    /// Such as `health: WARNING: node 3 does not answer`.
+    pub fn line(&self) -> String {
+        let problems = self.problems().map(|problems| format!(": {problems}")).unwrap_or_default();
+        format!("health: {}{problems}", self.status.name())
+    }
+
+    fn insert(&mut self, problem: Problem) {
+        self.status = self.status.max(problem.level);
+        let place = self.problems.partition_point(|earlier| earlier.level >= problem.level);
+        self.problems.insert(place, problem);
+    }
+}
+
+/// The text of a trouble, which may quote errors and names. A bar would begin the performance data of
+/// `check`.
+pub fn one_line(trouble: &ClusterTrouble) -> String {
+    trouble.to_string().replace(|character: char| character.is_control() || character == '|', " ")
+}
