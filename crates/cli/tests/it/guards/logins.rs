@@ -13,7 +13,6 @@ use tokio::time::timeout;
 use super::{DEADLINE, Fixture, request, wait_until};
 use crate::access::ANN;
 
-const WAIT: Duration = Duration::from_secs(20);
 const SAME_ORIGIN: &str = "sec-fetch-site: same-origin\r\n";
 
 /// Gives `user` this password, and the right to send and receive everywhere or the denial of it.
@@ -30,8 +29,12 @@ async fn put_user(root: &Client, user: &str, password: &str, deny: bool) {
 /// Begins calls that wait for a message of `jobs` or of the topic `news`.
 async fn wait_for_messages(client: Client, calls: &mut JoinSet<Result<(), Error>>) {
     let (receiver, log) = (client.receiver("jobs"), client.log("news"));
-    calls.spawn(async move { receiver.receive(1, WAIT).await.map(drop) });
-    calls.spawn(async move { log.wait(0, WAIT).await.map(drop) });
+    calls.spawn(async move { receiver.receive(1, DEADLINE).await.map(drop) });
+    calls.spawn(async move {
+        // One call waits for 20 s at most.
+        while log.wait(0, DEADLINE).await?.end_offset == 0 {}
+        Ok(())
+    });
     let mut consumer = client.consumer("jobs").open().await.expect("it is allowed");
     calls.spawn(async move { consumer.next().await.expect("it says why it ends").map(drop) });
     // Calls of one connection arrive in order, and this one takes the way through the log that they take.
