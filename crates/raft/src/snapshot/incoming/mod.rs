@@ -3,6 +3,9 @@
 //! All methods may block. Invariants: steps count only in the order that `raft.proto` describes; rows that
 //! failed a check are not used again, so no later attempt fails for the same reason.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::VecDeque;
 
 use bytes::Bytes;
