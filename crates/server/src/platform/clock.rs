@@ -263,15 +263,15 @@ impl MachineClock {
         self.state.lock().in_step
     }
 
-    /// Continues machine time at this time of day, after a start of the whole cluster.
-    pub fn adopt_wall(&self, wall_ms: TimestampMs) {
-        self.adopt(self.wall_clock().machine_ms(wall_ms));
+    /// Continues machine time by the time of day, after a start of the whole cluster. That was `wall_ms` at the
+    /// monotonic time `mono`.
+    pub fn adopt_wall(&self, wall_ms: TimestampMs, mono: Duration) {
+        self.adopt(self.wall_clock().machine_ms(wall_ms), mono);
     }
 
-    /// Puts this replica in step: machine time is at least `time_ms` now. Does nothing if it was in step
-    /// already.
-    pub fn adopt(&self, time_ms: TimestampMs) {
-        let mono = self.clock.monotonic();
+    /// Puts this replica in step: machine time was at least `time_ms` at the monotonic time `mono`, and has gone
+    /// on since. Does nothing if it was in step already.
+    pub fn adopt(&self, time_ms: TimestampMs, mono: Duration) {
         let mut state = self.state.lock();
         if state.in_step {
             return;
@@ -335,6 +335,12 @@ impl MachineClock {
     #[must_use]
     pub fn wall_ms(&self) -> u64 {
         self.clock.wall_ms()
+    }
+
+    /// The node's monotonic clock.
+    #[must_use]
+    pub fn monotonic(&self) -> Duration {
+        self.clock.monotonic()
     }
 
     /// Sets whether the wall clock may slew machine time. It does so only below feature level 3.

@@ -51,9 +51,12 @@ impl TimeOfDay {
         ahead_ms: i64,
         error_ms: u64,
     ) -> Option<ClockStep> {
-        let at_ms = wall_ms.saturating_add_signed(ahead_ms.saturating_neg());
-        let offset_ms = difference_ms(at_ms, monotonic.as_millis().try_into().unwrap_or(u64::MAX));
         let before = *self.offset_ms.borrow();
+        // While nodes start, answers are slow. Their delay must not pass for a difference between the clocks.
+        let is_own_as_good = before.is_none() && ahead_ms.unsigned_abs() <= error_ms;
+        let at_ms =
+            if is_own_as_good { wall_ms } else { wall_ms.saturating_add_signed(ahead_ms.saturating_neg()) };
+        let offset_ms = difference_ms(at_ms, monotonic.as_millis().try_into().unwrap_or(u64::MAX));
         let by_ms = before.map_or(0, |before| offset_ms.saturating_sub(before));
         if before.is_none() || by_ms.unsigned_abs() >= CORRECTION_MIN_MS.saturating_add(error_ms) {
             self.offset_ms.send_replace(Some(offset_ms));
@@ -117,6 +120,15 @@ mod tests {
         assert_eq!(day.update(4_610_500, LATER, 500, 0), Some(step));
         assert_eq!(day.at(LATER), Some(4_610_000));
         assert_eq!(day.status(), WallClockStatus { ahead_ms: 500, last_step: Some(step), step_count: 1 });
+    }
+
+    #[test]
+    fn the_first_comparison_corrects_this_clock_only_by_what_can_be_measured() {
+        for (error_ms, expected_ms) in [(400, 1_000_000), (399, 1_000_400)] {
+            let day = TimeOfDay::default();
+            day.update(1_000_000, LATER, -400, error_ms);
+            assert_eq!(day.at(LATER), Some(expected_ms));
+        }
     }
 
     #[test]

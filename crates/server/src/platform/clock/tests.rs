@@ -31,7 +31,7 @@ impl Clock for FakeClock {
 /// A clock that has been leading since `wall_ms`.
 fn leading(wall_ms: u64) -> (Arc<FakeClock>, MachineClock) {
     let (fake, clock) = following(wall_ms);
-    clock.adopt(wall_ms);
+    clock.adopt(wall_ms, clock.monotonic());
     clock.begin_term();
     (fake, clock)
 }
@@ -114,9 +114,9 @@ fn restarted_replica_takes_the_time_that_is_adopted_and_no_other() {
     let (fake, clock) = following(3_600_000);
     clock.observe(1_000);
     assert!(!clock.is_in_step());
-    clock.adopt(8_000);
+    clock.adopt(8_000, clock.monotonic());
     assert!(clock.is_in_step());
-    clock.adopt(90_000);
+    clock.adopt(90_000, clock.monotonic());
     fake.pass(10);
     clock.begin_term();
     assert_eq!(clock.now_ms(), 8_010);
@@ -126,7 +126,7 @@ fn restarted_replica_takes_the_time_that_is_adopted_and_no_other() {
 fn adopted_time_is_never_before_an_applied_entry() {
     let (_fake, clock) = following(3_600_000);
     clock.observe(5_000);
-    clock.adopt(1_000);
+    clock.adopt(1_000, clock.monotonic());
     assert_eq!(clock.now_ms(), 5_000);
 }
 
@@ -177,7 +177,7 @@ fn at_level_three(wall_ms: u64) -> (Arc<FakeClock>, Arc<TimeOfDay>, MachineClock
     fake.set_wall(wall_ms);
     level.raise_to(LEVEL_IN_BATCHES);
     let clock = MachineClock::new(fake.clone(), Arc::new(level), Arc::clone(&day));
-    clock.adopt_wall(wall_ms);
+    clock.adopt_wall(wall_ms, clock.monotonic());
     clock.begin_term();
     (fake, day, clock)
 }
@@ -210,6 +210,6 @@ fn after_a_start_of_the_whole_cluster_machine_time_goes_on_by_what_has_passed() 
     let (_, clock) = following(5_000_000);
     clock.observe(1_000_000);
     clock.observe_wall(WallClock::new(3_600_000, 1));
-    clock.adopt_wall(4_700_000);
+    clock.adopt_wall(4_700_000, clock.monotonic());
     assert_eq!(clock.now_ms(), 1_100_000);
 }
