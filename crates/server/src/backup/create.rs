@@ -102,7 +102,8 @@ pub(crate) async fn write(
     (cluster, begun_ms): (Id128, u64),
     out: &ChunkSender,
 ) -> Result<(), Status> {
-    let Scope { order, groups, uid_max: uids, salvage } = scope;
+    let Scope { order, mut groups, uid_max: uids, salvage } = scope;
+    groups.sort_by_key(|group| order.shard_rank(*group));
     let (writer, entries) = (Writer::default(), Vec::new());
     let mut backup = Backup { source, writer, out, order, uid_max: uids, salvage, entries };
     let version = env!("CARGO_PKG_VERSION").to_owned();

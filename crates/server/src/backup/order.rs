@@ -5,6 +5,9 @@
 //! an earlier pass over all shards, or an earlier shard in the same pass. One pass is almost always enough. A
 //! target may then have messages that its topic still has; the restore drops these duplicates. The same
 //! applies to queues and their dead-letter targets, unless these form a cycle.
+//!
+//! A gateway's journal holds positions in other topics, such as the offsets that consumers have committed. A
+//! position behind the end of its restored topic would skip new messages, so shards with a journal come first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +28,13 @@ pub(super) struct ReadOrder {
     /// The shard of each queue at the beginning, and the number of the migration that brought it there.
     /// Another shard has rows of a queue, too, while it migrates.
     shards: BTreeMap<QueueUid, (RaftGroupId, u64)>,
+    /// The shards that each pass begins with.
+    journal_shards: BTreeSet<RaftGroupId>,
+}
+
+/// Whether it is a compacted topic in which a gateway keeps its state.
+pub(super) fn is_journal(entry: &QueueEntry) -> bool {
+    entry.is_internal() && entry.settings.compact
 }
 
 /// An edge of the graph of transfers, from a topic to a binding's target, or from a queue to its dead-letter
@@ -87,7 +97,9 @@ impl ReadOrder {
     pub(super) fn of<'a>(entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> Self {
         let shards =
             entries.clone().map(|entry| (entry.uid, (entry.group, entry.last_migration_id))).collect();
-        let mut order = Self { shards, ..Self::default() };
+        let journal_shards =
+            entries.clone().filter(|entry| is_journal(entry)).map(|entry| entry.group).collect();
+        let mut order = Self { shards, journal_shards, ..Self::default() };
         order.assign_passes(&FeedEdge::all(entries));
         order
     }
@@ -97,7 +109,8 @@ impl ReadOrder {
         while edges.iter().any(|edge| !self.is_respected(edge)) {
             for edge in edges {
                 if !self.is_respected(edge) {
-                    let pass = self.pass(edge.from.0) + u32::from(edge.to.1 < edge.from.1);
+                    let leads_back = self.shard_rank(edge.to.1) < self.shard_rank(edge.from.1);
+                    let pass = self.pass(edge.from.0) + u32::from(leads_back);
                     self.passes.insert(edge.to.0, pass);
                 }
             }
@@ -113,7 +126,13 @@ impl ReadOrder {
 
     /// Whether the edge's source is read before its target, or together with it.
     pub(super) fn is_respected(&self, edge: &FeedEdge) -> bool {
-        (self.pass(edge.from.0), edge.from.1) <= (self.pass(edge.to.0), edge.to.1)
+        let rank = |(uid, shard)| (self.pass(uid), self.shard_rank(shard));
+        rank(edge.from) <= rank(edge.to)
+    }
+
+    /// The key by which the shards of a pass are sorted.
+    pub(super) fn shard_rank(&self, shard: RaftGroupId) -> (bool, RaftGroupId) {
+        (!self.journal_shards.contains(&shard), shard)
     }
 
     fn pass(&self, uid: QueueUid) -> u32 {
@@ -218,6 +237,18 @@ mod tests {
     fn one_pass_is_enough_where_bindings_lead_to_the_same_or_a_later_shard() {
         let entries = entries(&[(1, 1), (2, 1), (3, 2), (4, 3)], &[(1, 2), (1, 3), (3, 4)]);
         assert_eq!(order(&entries).pass_count(), 1);
+    }
+
+    #[test]
+    fn the_shard_of_a_journal_is_read_first_and_bindings_are_still_respected() {
+        let mut entries = entries(&[(1, 1), (2, 2), (3, 3), (4, 2)], &[(1, 4), (4, 3)]);
+        entries[1].name = "~gateway.journal".into();
+        entries[1].settings.compact = true;
+        let order = ReadOrder::of(entries.iter());
+        let mut shards = [1, 2, 3];
+        shards.sort_by_key(|shard| order.shard_rank(*shard));
+        assert_eq!(shards, [2, 1, 3]);
+        assert_eq!([1, 2, 3, 4].map(|uid| order.pass(uid)), [0, 0, 1, 1]);
     }
 
     #[test]

@@ -18,12 +18,13 @@ use phalanx_state_machine::command::{
     BeginRestore, CommandKind, NameRestored, QueueKind, Restore, RestoreNext, RestoredRow,
 };
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
-use phalanx_state_machine::limits::RECORDS_LEVEL;
+use phalanx_state_machine::limits::{GATEWAY_PREFIX, RECORDS_LEVEL};
 use phalanx_state_machine::machine::LoadError;
 use phalanx_state_machine::restore::{Translator, restored_shard};
 use phalanx_state_machine::rows::{self, Table};
 use tonic::Status;
 
+use super::order::is_journal;
 use crate::net::frames::FrameStream;
 use crate::replica::CATALOG;
 use crate::routing::catalog_reader;
@@ -264,6 +265,12 @@ impl<'a> RestoreProgress<'a> {
     /// Adds the queues and records to the catalog. From here on the restore completes, even if this node
     /// fails.
     async fn add_to_catalog(&mut self) -> Result<(), Status> {
+        // A running gateway begins to work off its queues as soon as they have names. What they refer to must
+        // have its name by then.
+        self.entries.sort_by_key(|entry| {
+            let is_with_gateway = entry.name.starts_with(GATEWAY_PREFIX);
+            (is_with_gateway, is_with_gateway && entry.source.is_some(), is_journal(entry))
+        });
         let (mut remaining, mut remaining_records) = (&self.entries[..], &self.records[..]);
         // The log takes no entry that is larger than a request may be.
         let bytes_max = CATALOG_COMMAND_BYTES_MAX.min(self.state.config.limits.request_bytes as usize);

@@ -15,12 +15,14 @@ use std::ops::Bound;
 use bytes::Bytes;
 use prost::Message as _;
 
+use super::restore::REPLACING_RESTORE_LEVEL;
 use super::rows::{HeaderRow, RowId};
 use super::{Catalog, names};
 use crate::command::{DeleteRecord, NameRestored, PutRecord};
 use crate::ids::Id128;
 use crate::limits::{
-    COUNTER_END, RECORD_DELETIONS_MAX, RECORD_KEY_BYTES_MAX, RECORD_VALUE_BYTES_MAX, RECORDS_LEVEL,
+    COUNTER_END, GATEWAY_PREFIX, RECORD_DELETIONS_MAX, RECORD_KEY_BYTES_MAX, RECORD_VALUE_BYTES_MAX,
+    RECORDS_LEVEL,
 };
 use crate::machine::LoadError;
 use crate::reply::{Rejection, Reply};
@@ -196,7 +198,7 @@ impl Catalog {
         }
     }
 
-    /// The records of a backup that do not exist here yet. Nodes below the feature level of records do not
+    /// The records of a backup that are to be stored. Nodes below the feature level of records do not
     /// know the fields of the command.
     ///
     /// # Errors
@@ -209,16 +211,21 @@ impl Catalog {
         if command.record_versions_through >= COUNTER_END / 2 {
             return Err(Rejection::Invalid("the records of the backup have absurd versions".to_owned()));
         }
-        let is_new = |row: &&RecordRow| {
-            let known = self.records.find(&row.namespace, &row.kind, &row.key);
-            known.is_none_or(|(_, known)| known.is_deleted)
-        };
-        let new: Vec<RecordRow> = command.records.iter().filter(is_new).cloned().collect();
+        let new: Vec<RecordRow> =
+            command.records.iter().filter(|row| self.takes_restored(row)).cloned().collect();
         for row in &new {
             row.check().map_err(|why| Rejection::Invalid(format!("a record of the backup: {why}")))?;
         }
         self.records.check_room(new.iter(), None)?;
         Ok(new)
+    }
+
+    /// Whether a record of a backup is stored. One that exists stays, unless it is a gateway's: those describe
+    /// queues and topics, so they must come from where these come from.
+    fn takes_restored(&self, row: &RecordRow) -> bool {
+        let may_replace = self.level() >= REPLACING_RESTORE_LEVEL && row.kind.starts_with(GATEWAY_PREFIX);
+        let known = self.record(&row.namespace, &row.kind, &row.key);
+        known.is_none_or(|(_, known)| may_replace && known.value != row.value)
     }
 
     /// Adds records of a backup. Readers that have followed the cluster of the backup have to list them
@@ -229,9 +236,9 @@ impl Catalog {
         }
         self.forget_record_deletions(versions_through);
         for row in new {
-            let known = self.records.find(&row.namespace, &row.kind, &row.key);
-            // Of two with one name, which no backup has, the first one stays.
-            if known.is_none_or(|(_, known)| known.is_deleted) {
+            // No backup has two with one name, but a command may.
+            if self.takes_restored(&row) {
+                let known = self.records.find(&row.namespace, &row.kind, &row.key);
                 let replaced = known.map(|(version, _)| version);
                 self.change_record(replaced, RecordRow { value: Bytes::copy_from_slice(&row.value), ..row });
             }

@@ -1,15 +1,35 @@
 //! Restores, as the catalog sees them: which uids the queues of a backup get, and when they get their names.
+//!
+//! Gateways and nodes create queues for themselves, at any moment. These do not keep a backup out, and where
+//! the backup has the same name, its queue replaces them.
 
 use super::annotations::{ANNOTATIONS_LEVEL, with_own_memory};
 use super::moves::MIGRATION_LEVEL;
 use super::rows::RestoreRange;
 use super::{Catalog, QueueEntry, QueueState};
 use crate::command::{Annotations, BeginRestore, NameRestored};
-use crate::limits::GATEWAY_OPTIONS_LEVEL;
+use crate::ids::QueueUid;
+use crate::limits::{GATEWAY_OPTIONS_LEVEL, GATEWAY_PREFIX, OUTBOX_PREFIX};
 use crate::reply::{Rejection, Reply};
 
 /// Most uids of one restore. Most uids of a backup are those of queues that were deleted long ago.
 const UIDS_MAX: u64 = 1 << 40;
+/// From this feature level on, a backup replaces internal queues and the records of gateways.
+pub(super) const REPLACING_RESTORE_LEVEL: u32 = 9;
+
+impl QueueEntry {
+    /// Whether a gateway or a node has created it for itself.
+    #[must_use]
+    pub fn is_internal(&self) -> bool {
+        self.source.is_none()
+            && (self.name.starts_with(GATEWAY_PREFIX) || self.name.starts_with(OUTBOX_PREFIX))
+    }
+}
+
+/// The name of a replaced queue until its shard has dropped it.
+fn replaced_name(uid: QueueUid) -> String {
+    format!("{GATEWAY_PREFIX}replaced.{uid}")
+}
 
 impl Catalog {
     /// Reserves the uids of a restore. An earlier one that has not ended ends now.
@@ -17,8 +37,9 @@ impl Catalog {
         if self.cluster.is_none() {
             return Err(Rejection::Invalid("the cluster is being founded".into()));
         }
-        if !self.queues.is_empty() {
-            let count = self.queues.len();
+        let may_replace = self.level() >= REPLACING_RESTORE_LEVEL;
+        let count = self.queues().filter(|entry| !(may_replace && entry.is_internal())).count();
+        if count > 0 {
             return Err(Rejection::Invalid(format!(
                 "a backup is restored into an empty cluster, and this one has {count} queues and topics"
             )));
@@ -69,6 +90,7 @@ impl Catalog {
         let new = command.entries.iter().filter(|entry| !self.queues.contains_key(&entry.uid));
         let new: Vec<QueueEntry> = new.map(|entry| self.without_newer_fields(entry)).collect();
         self.check_queue_count(new.len())?;
+        let mut replaced = Vec::new();
         for entry in &new {
             let refused = |why: String| Rejection::Invalid(format!("{:?} of the backup: {why}", entry.name));
             if entry.uid <= range.uids_above || entry.uid > range.uids_through {
@@ -77,11 +99,18 @@ impl Catalog {
             self.check_entry(entry.uid, entry).map_err(refused)?;
             self.check_entry(entry.uid, &self.with_policies(entry.clone()))
                 .map_err(|why| refused(format!("with the policies that are here {why}")))?;
-            if self.lookup(&entry.namespace, &entry.name).is_some() {
-                return Err(refused("its name was taken meanwhile".into()));
+            match self.lookup(&entry.namespace, &entry.name) {
+                Some(known) if self.is_replaceable(known) => replaced.push(known.clone()),
+                Some(_) => return Err(refused("its name was taken meanwhile".into())),
+                None => {}
             }
         }
         let new_records = self.new_records(command)?;
+        for entry in replaced {
+            self.remove_queue(entry.uid);
+            let (name, state) = (replaced_name(entry.uid), QueueState::Deleting.into());
+            self.put_queue(QueueEntry { name, state, ..entry });
+        }
         for entry in new {
             // Of two with one name, which no backup has, the first keeps it.
             if self.lookup(&entry.namespace, &entry.name).is_none() {
@@ -93,6 +122,17 @@ impl Catalog {
             self.set_restore(RestoreRange { done: true, ..range });
         }
         Ok(Reply::Done)
+    }
+
+    /// Whether a queue gives up its name for one of a backup. Subscriptions and owned queues refer to that name,
+    /// and so does a migration.
+    fn is_replaceable(&self, known: &QueueEntry) -> bool {
+        self.level() >= REPLACING_RESTORE_LEVEL
+            && known.is_internal()
+            && self.subscriptions(known).next().is_none()
+            && self.owned_by(known).next().is_none()
+            && !self.migrating.contains(&known.uid)
+            && self.lookup(&known.namespace, &replaced_name(known.uid)).is_none()
     }
 
     /// A row of a backup, without the fields that some node of this cluster may not know.

@@ -11,6 +11,7 @@ mod commitment;
 mod failover;
 mod garbage;
 mod golden;
+mod internal_queues;
 mod large;
 mod letters;
 mod logs;
