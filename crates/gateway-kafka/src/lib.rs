@@ -32,3 +32,4 @@ mod topics;
 
 pub use config::Settings;
 pub use gateway::KafkaGateway;
+pub use topics::TOPIC_ID_ANNOTATION;

@@ -2,17 +2,25 @@
 //!
 //! A gateway takes over by writing the key `owner`, and each later write holds only while that message is the
 //! newest of its key. So a coordinator that was replaced without noticing stores and confirms nothing.
+//!
+//! A restore replaces the whole topic, and the new one may have its `owner` at the same offset. So the writes of
+//! a coordinator are also numbered: a topic that lacks the one before refuses them.
 
 use std::collections::{HashMap, VecDeque};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use phalanx_client::{AppendBatch, Client, Error, IfLatest, Message, TopicLog, TopicSettings};
+use phalanx_client::{
+    AppendBatch, Client, Error, IfLatest, Message, ProducerSequence, TopicLog, TopicSettings,
+};
 use prost::Message as _;
 use tokio::sync::{Notify, watch};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::rows::Row;
+use super::stage::SEQUENCE_MODULUS;
 use crate::codec::ErrorCode;
 use crate::error::is_missing;
 use crate::limits::BATCH_BYTES_MAX;
@@ -25,9 +33,15 @@ const PROBE_KEY: &str = "probe";
 const WRITE_ROWS_MAX: usize = 4096;
 /// What a row takes in a call beside its key and body, at most.
 const ROW_OVERHEAD_BYTES: usize = 32;
+/// How often a coordinator looks whether a restore has brought another journal.
+const RESTORE_POLL: Duration = Duration::from_secs(2);
 
 pub(super) struct Journal {
     log: TopicLog,
+    /// Of the topic. It changes with a restore.
+    pub(super) uid: u64,
+    /// Random. Under this id the writes are numbered.
+    producer_id: u64,
     owner_offset: u64,
     /// Whoever adds rows waits for them, so connections and their requests bound this.
     waiting: Mutex<WaitingRows>,
@@ -44,10 +58,21 @@ struct WaitingRows {
 }
 
 impl Journal {
-    pub(super) async fn exists(own: &Client) -> Result<bool, Error> {
+    /// The uid of the topic; `None`: there is none.
+    pub(super) async fn find(own: &Client) -> Result<Option<u64>, Error> {
         match own.admin().topic_info(TOPIC).await {
-            Err(error) if is_missing(&error) => Ok(false),
-            outcome => outcome.map(|_| true),
+            Err(error) if is_missing(&error) => Ok(None),
+            outcome => outcome.map(|info| Some(info.topic.uid)),
+        }
+    }
+
+    /// Waits until [`Self::find`] no longer finds `known`.
+    pub(super) async fn until_replaced(own: &Client, known: Option<u64>) {
+        loop {
+            sleep(RESTORE_POLL).await;
+            if Self::find(own).await.is_ok_and(|found| found != known) {
+                return;
+            }
         }
     }
 
@@ -58,13 +83,15 @@ impl Journal {
             body_bytes_max: Some(BATCH_BYTES_MAX as u64),
             ..Default::default()
         };
-        match own.admin().create_topic(TOPIC, settings).await {
-            Ok(_) | Err(Error::AlreadyExists { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        let uid = match own.admin().create_topic(TOPIC, settings).await {
+            Err(Error::AlreadyExists { .. }) => own.admin().topic_info(TOPIC).await?.topic.uid,
+            created => created?.uid,
+        };
         let log = own.log(TOPIC);
         let owner = Message::new(own.random_id().to_string()).group(OWNER_KEY);
-        let owner_offset = append(&log, vec![owner], Vec::new()).await?;
+        let producer_id = rand::random();
+        let owner_offset =
+            append(&log, ProducerSequence::new(producer_id, 0, 0), vec![owner], Vec::new()).await?;
         let (mut bodies, mut offset) = (HashMap::new(), 0);
         while offset < owner_offset {
             let page = log.fetch(offset, 0).await?;
@@ -80,7 +107,8 @@ impl Journal {
                 .ok()
         };
         let (waiting, has_work, stored_count, is_closed) = Default::default();
-        let journal = Self { log, owner_offset, waiting, has_work, stored_count, is_closed };
+        let journal =
+            Self { log, uid, producer_id, owner_offset, waiting, has_work, stored_count, is_closed };
         Ok((journal, bodies.into_iter().filter_map(decode).collect()))
     }
 
@@ -123,7 +151,10 @@ impl Journal {
                 continue;
             }
             let fence = IfLatest::new(OWNER_KEY, Some(self.owner_offset));
-            if let Err(error) = append(&self.log, messages, vec![fence]).await {
+            // The message of the owner has the number 0.
+            let first = (*self.stored_count.borrow() + 1) % u64::from(SEQUENCE_MODULUS);
+            let producer = ProducerSequence::new(self.producer_id, 0, first as u32);
+            if let Err(error) = append(&self.log, producer, messages, vec![fence]).await {
                 return error;
             }
             self.stored_count.send_modify(|stored| *stored += count);
@@ -149,8 +180,14 @@ impl Journal {
     }
 }
 
-async fn append(log: &TopicLog, messages: Vec<Message>, if_latest: Vec<IfLatest>) -> Result<u64, Error> {
+async fn append(
+    log: &TopicLog,
+    producer: ProducerSequence,
+    messages: Vec<Message>,
+    if_latest: Vec<IfLatest>,
+) -> Result<u64, Error> {
     let mut batch = AppendBatch::new(messages);
+    batch.producer = Some(producer);
     batch.if_latest = if_latest;
     Ok(log.append(vec![batch]).await?.pop().ok_or(Error::Closed)??.first_offset)
 }

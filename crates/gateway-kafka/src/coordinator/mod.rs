@@ -95,8 +95,11 @@ pub(crate) async fn run(gateway: &GatewayState) {
 }
 
 async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
-    if !Journal::exists(&gateway.own).await? {
-        gateway.coordinator.is_wanted.notified().await;
+    if Journal::find(&gateway.own).await?.is_none() {
+        tokio::select! {
+            () = gateway.coordinator.is_wanted.notified() => {}
+            () = Journal::until_replaced(&gateway.own, None) => {}
+        }
     }
     let (journal, rows) = Journal::take_over(&gateway.own).await?;
     let coordinator = Arc::new(Coordinator { state: Mutex::new(CoordinatorState::from_rows(rows)), journal });
@@ -106,6 +109,7 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
     tracing::info!("this node coordinates the groups and transactions of Kafka's clients");
     tokio::select! {
         error = coordinator.journal.write(gateway.settings.call_bytes_max()) => Err(error),
+        () = Journal::until_replaced(&gateway.own, Some(coordinator.journal.uid)) => Ok(()),
         () = coordinator.keep_time() => Ok(()),
         () = coordinator.finish_transactions(gateway) => Ok(()),
         () = coordinator.report_lag(gateway) => Ok(()),

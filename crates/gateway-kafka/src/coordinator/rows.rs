@@ -116,6 +116,9 @@ pub(super) struct TransactionRow {
     /// The earlier epoch whose producer may ask for the next one: it was not replaced by another producer.
     #[prost(int32, optional, tag = "12")]
     pub(super) resumable_epoch: Option<i32>,
+    /// The uid that the journal had when the producer id was given; 0: not known.
+    #[prost(uint64, tag = "13")]
+    pub(super) journal_uid: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -207,6 +210,7 @@ mod tests {
             offsets: vec![OffsetRow::default()],
             old_stages: vec![text("s")],
             resumable_epoch: Some(0),
+            journal_uid: 0,
         };
         let keys = [GroupRow::key("g"), offset.key(), TransactionRow::key("x")];
         assert_eq!(keys, ["group/g", "offset/g/t/4", "transaction/x"]);
@@ -218,5 +222,7 @@ mod tests {
             \x1a\x1a\x0a\x01x\x10\x02\x18\x03\x20\x04\x28\x02\x30\x06\x38\x07\
             \x40\x08\x48\x09\x52\x00\x5a\x01s\x60\x00";
         assert_eq!(row.encode_to_vec(), stored);
+        assert_eq!(Row::decode(&stored[..]).unwrap(), row);
+        assert_eq!(TransactionRow { journal_uid: 5, ..Default::default() }.encode_to_vec(), b"\x68\x05");
     }
 }

@@ -13,7 +13,7 @@ use ring::digest::{SHA256, digest};
 use super::rows::TransactionRow;
 use crate::api::in_order;
 use crate::codec::ErrorCode;
-use crate::error::Refusal;
+use crate::error::{Refusal, is_missing};
 use crate::gateway::GatewayState;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::partitions::{CheckedBatch, Destination, append_all};
@@ -22,7 +22,7 @@ use crate::topics::KafkaTopic;
 /// Clients' producer ids are not negative, so they never have this bit.
 const CARRIER_BIT: u64 = 1 << 63;
 /// Sequences of records wrap here.
-const SEQUENCE_MODULUS: u32 = 1 << 31;
+pub(super) const SEQUENCE_MODULUS: u32 = 1 << 31;
 
 /// The partition that a staged batch is for.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -78,7 +78,11 @@ pub(super) async fn carry_out(gateway: &GatewayState, row: &TransactionRow) -> R
     let mut sequences: HashMap<StagedFor, u32> = HashMap::new();
     let mut offset = row.stage_start;
     while offset < row.stage_end {
-        let page = stage.fetch(offset, 0).await?;
+        let page = match stage.fetch(offset, 0).await {
+            // A stage is deleted only after its commit. The journal of a backup may be older than that.
+            Err(error) if is_missing(&error) => return Ok(()),
+            page => page?,
+        };
         if page.bounds.first_offset >= row.stage_end || page.bounds.end_offset < offset {
             // An earlier attempt had finished.
             return Ok(());
@@ -132,6 +136,8 @@ async fn carry_to(
         | Some(Refusal { code: ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownProducerId, .. }) => {
             Ok(())
         }
+        // The partition has a later commit of this producer, so it has this one, too.
+        Some(Refusal { code: ErrorCode::InvalidProducerEpoch, .. }) => Ok(()),
         Some(refusal) => Err(refusal),
     }
 }

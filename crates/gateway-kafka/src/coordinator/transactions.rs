@@ -108,8 +108,12 @@ impl Coordinator {
                 return Err(ErrorCode::InvalidProducerEpoch);
             }
             row.next_epoch(claimed);
-            if row.epoch > EPOCH_MAX || row.commit_count > u32::MAX / 2 {
+            // Restored partitions may have commits that the journal has not counted. They would take the next
+            // ones for repetitions.
+            let may_be_restored = row.journal_uid != self.journal.uid;
+            if may_be_restored || row.epoch > EPOCH_MAX || row.commit_count > u32::MAX / 2 {
                 (row.producer_id, row.epoch, row.commit_count) = (new_producer_id(), 0, 0);
+                row.journal_uid = self.journal.uid;
             }
             row.timeout_ms = timeout_ms as u32;
             Ok(row.clone())
@@ -325,6 +329,7 @@ impl Coordinator {
                 id: id.to_owned(),
                 producer_id: new_producer_id(),
                 epoch: -1,
+                journal_uid: self.journal.uid,
                 ..Default::default()
             };
             row.enter(TransactionPhase::Unused);

@@ -17,7 +17,7 @@ use crate::error::{Refusal, is_missing, ok_if_missing};
 use crate::limits::CALLS_PER_REQUEST_MAX;
 
 /// The annotation of a partition that has the id of its topic.
-const ID_ANNOTATION: &str = "kafka.topic-id";
+pub const TOPIC_ID_ANNOTATION: &str = "kafka.topic-id";
 /// Attempts of a change while others change the same topic.
 const ATTEMPTS_MAX: usize = 8;
 
@@ -140,7 +140,7 @@ impl Topics {
 
     async fn make_partition(&self, name: &str, index: i32, row: &TopicRow) -> Result<(), Error> {
         let (admin, log, settings) = (self.own.admin(), partition_name(name, index), row.configs.settings());
-        let annotations = Annotations::from([(ID_ANNOTATION.to_owned(), row.id.to_string().into())]);
+        let annotations = Annotations::from([(TOPIC_ID_ANNOTATION.to_owned(), row.id.to_string().into())]);
         let taken = match admin.create_topic_with(&log, settings.clone(), annotations.clone()).await {
             Err(taken @ Error::AlreadyExists { .. }) => taken,
             outcome => return outcome.map(drop),
@@ -184,8 +184,10 @@ impl Topics {
             Err(error) if is_missing(&error) || matches!(error, Error::Invalid { .. }) => return Ok(None),
             Err(error) => return Err(error),
         };
-        let id =
-            partition.annotations.get(ID_ANNOTATION).and_then(|id| str::from_utf8(id).ok()?.parse().ok());
+        let id = partition
+            .annotations
+            .get(TOPIC_ID_ANNOTATION)
+            .and_then(|id| str::from_utf8(id).ok()?.parse().ok());
         Ok(id.map(|id| (id, partition.uid)))
     }
 

@@ -15,6 +15,7 @@ use phalanx_client::{Client, Error, Record, RecordChange, Topic};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
+pub use self::changes::TOPIC_ID_ANNOTATION;
 use self::configs::TopicConfigs;
 use crate::codec::ErrorCode;
 use crate::error::Refusal;

@@ -6,6 +6,7 @@ mod fetching;
 mod golden;
 mod groups;
 mod producing;
+mod restoring;
 mod support;
 mod topics;
 mod transactions;

@@ -11,15 +11,15 @@ use crate::support::*;
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A producer with the transactional id `x`.
-struct TestProducer {
+pub struct TestProducer {
     client: TestClient,
-    producer_id: i64,
+    pub producer_id: i64,
     epoch: i16,
     sequences: [i32; 2],
 }
 
 impl TestProducer {
-    async fn init(mut client: TestClient) -> Self {
+    pub async fn init(mut client: TestClient) -> Self {
         let timeout_ms = TIMEOUT.as_millis() as i32;
         let request =
             InitProducerIdRequest { transactional_id: Some("x".into()), timeout_ms, ..Default::default() };
@@ -48,7 +48,7 @@ impl TestProducer {
     }
 
     /// Begins a transaction with a record for partition 0 and an offset for the group `g`.
-    async fn stage(&mut self, value: &str, offset: i64) {
+    pub async fn stage(&mut self, value: &str, offset: i64) {
         self.begin().await;
         assert_eq!(self.produce(0, value).await, Ok(-1));
         let partitions = vec![TxnCommitPartition { offset, ..Default::default() }];
@@ -72,7 +72,7 @@ impl TestProducer {
         }
     }
 
-    async fn end(&mut self, commits: bool) -> ErrorCode {
+    pub async fn end(&mut self, commits: bool) -> ErrorCode {
         self.client.call(self.ending(commits)).await.error
     }
 }
