@@ -9,6 +9,7 @@ mod command;
 mod context;
 mod files;
 mod gateway;
+mod gateway_data;
 pub mod messages;
 mod otlp;
 mod output;

@@ -85,6 +85,9 @@ pub enum QueueCommand {
         /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,
+        /// Also if it belongs to a gateway.
+        #[arg(long)]
+        force: bool,
     },
     /// Show messages without taking them: order, delivery counts and leases stay as they are.
     Peek(PeekArgs),
@@ -146,6 +149,9 @@ pub enum QueueCommand {
         /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,
+        /// Also if it belongs to a gateway.
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -325,6 +331,7 @@ pub struct ApplyArgs {
     #[arg(long)]
     pub dry_run: bool,
     /// Delete queues, topics, subscriptions and bindings that the file does not name, with their messages.
+    /// What belongs to gateways stays, and so do the partitions of Kafka.
     #[arg(long)]
     pub prune: bool,
     /// Do not ask for confirmation before deleting.

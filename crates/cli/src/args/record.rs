@@ -69,6 +69,9 @@ pub enum RecordCommand {
         /// Only if the record has this version.
         #[arg(long, value_name = "VERSION")]
         if_version: Option<u64>,
+        /// Also if it belongs to a gateway.
+        #[arg(long)]
+        force: bool,
     },
     /// List records with their versions and sizes.
     List(RecordSelectionArgs),

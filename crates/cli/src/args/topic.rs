@@ -132,6 +132,9 @@ pub enum TopicCommand {
         /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,
+        /// Also if it belongs to a gateway.
+        #[arg(long)]
+        force: bool,
     },
     /// Print the newest message of a key in a compacted topic.
     Latest {
@@ -151,6 +154,9 @@ pub enum TopicCommand {
         /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,
+        /// Also if it belongs to a gateway, or is a partition of Kafka.
+        #[arg(long)]
+        force: bool,
     },
 }
 

@@ -15,6 +15,7 @@ use crate::args::{ApplyArgs, CommonArgs, OutputFormat};
 use crate::command::connect;
 use crate::command::queue::confirm;
 use crate::files;
+use crate::gateway_data::is_internal;
 use crate::output::progress;
 use crate::output::{self, Failure, Outcome, show};
 use crate::resources::{
@@ -34,6 +35,7 @@ struct PlanJson<'a> {
     steps: Vec<StepJson<'a>>,
     unchanged: usize,
     unnamed: &'a [String],
+    of_gateways: &'a [String],
 }
 
 #[derive(Serialize)]
@@ -224,6 +226,9 @@ fn text(plan: &Plan) -> String {
     if !plan.unnamed.is_empty() {
         let _ = write!(out, ", {} not named and kept (--prune deletes them)", plan.unnamed.len());
     }
+    if !plan.of_gateways.is_empty() {
+        let _ = write!(out, ", {} of gateways kept", plan.of_gateways.len());
+    }
     out
 }
 
@@ -242,6 +247,7 @@ fn json<'a>(plan: &'a Plan, client: &'a Client, dry_run: bool) -> PlanJson<'a> {
         steps: plan.steps.iter().map(step).collect(),
         unchanged: plan.unchanged,
         unnamed: &plan.unnamed,
+        of_gateways: &plan.of_gateways,
     }
 }
 
@@ -249,6 +255,8 @@ fn json<'a>(plan: &'a Plan, client: &'a Client, dry_run: bool) -> PlanJson<'a> {
 pub async fn export(common: &CommonArgs) -> Outcome {
     let client = connect(common).await?;
     let (mut file, versions) = ResourceFile::of(&client.admin(), client.namespace()).await?;
+    // Gateways create their topics when they need them. Their queues stay: other queues name them.
+    file.topics.retain(|topic| !is_internal(&topic.name));
     for topic in &mut file.topics {
         // Such a file could not be applied.
         topic.bindings.retain(|one| {

@@ -11,6 +11,7 @@ use crate::args::{
     CommonArgs, OutputFormat, RecordCommand, RecordPutArgs, RecordSelectionArgs, RecordWatchArgs,
 };
 use crate::command::connect;
+use crate::gateway_data::check_not_internal;
 use crate::messages::print::{escape_text, text_or_base64};
 use crate::output::{self, Failure, Outcome, show, table, thousands};
 
@@ -25,7 +26,8 @@ pub async fn run(command: RecordCommand, common: &CommonArgs) -> Outcome {
             print_value(&record.ok_or_else(none)?, common.output)
         }
         RecordCommand::Put(args) => put(args, common).await,
-        RecordCommand::Delete { kind, key, if_version } => {
+        RecordCommand::Delete { kind, key, if_version, force } => {
+            check_not_internal("the kind", &kind, force)?;
             connect(common).await?.records().delete(&kind, &key, if_version).await?;
             show(common.output, &json!({ "kind": kind, "deleted": key }), || {
                 format!("record {key} of kind {kind} is deleted")

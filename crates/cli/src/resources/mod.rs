@@ -14,6 +14,7 @@ use phalanx_client::{Admin, Annotations, Error};
 use serde::{Deserialize, Serialize};
 
 use crate::annotations::DeclaredAnnotations;
+use crate::gateway_data::{is_internal, is_partition};
 pub use queue::DeclaredQueue;
 pub use topic::{DeclaredBinding, DeclaredTopic};
 
@@ -126,6 +127,17 @@ impl Resource {
         declared.map(|DeclaredAnnotations(annotations)| annotations.clone())
     }
 
+    /// Whether a gateway has created it, and would not notice that it is gone.
+    fn belongs_to_gateway(&self) -> bool {
+        match self {
+            Self::Queue(queue) => is_internal(&queue.name),
+            Self::Topic(topic) => {
+                is_internal(&topic.name) || self.annotations().as_ref().is_some_and(is_partition)
+            }
+            Self::Subscription(..) | Self::Binding(..) => false,
+        }
+    }
+
     /// The same resource without a dead-letter target.
     pub fn without_dead_letter(&self) -> Self {
         let mut resource = self.clone();
@@ -194,9 +206,8 @@ impl ResourceFile {
         let mut versions = Versions::default();
         let stays = |name: &str| !name.starts_with(TEMPORARY_PREFIX);
         // Other queues name the lasting queues of gateways as their dead-letter targets.
-        let is_transit = |queue: &phalanx_client::Queue| {
-            queue.name.starts_with(phalanx_gateway::RESERVED_PREFIX) && queue.settings.expires.is_none()
-        };
+        let is_transit =
+            |queue: &phalanx_client::Queue| is_internal(&queue.name) && queue.settings.expires.is_none();
         for queue in admin
             .list_queues()
             .await?
@@ -310,6 +321,8 @@ pub struct Plan {
     pub unchanged: usize,
     /// Resources that the file does not name, and that stay because pruning was not requested.
     pub unnamed: Vec<String>,
+    /// Resources that the file does not name, and that stay in any case because they belong to gateways.
+    pub of_gateways: Vec<String>,
 }
 
 /// Compares a file with the cluster.
@@ -322,6 +335,10 @@ pub fn plan(
     versions: &Versions,
     prune: bool,
 ) -> Result<Plan, String> {
+    if prune && file.queues.is_empty() && file.topics.is_empty() {
+        // That is what a failed `export > FILE` leaves.
+        return Err("it declares no queue and no topic, so --prune would delete all of them".to_owned());
+    }
     let key = |thing: &Resource| (thing.kind(), thing.name());
     let mut known: BTreeMap<(ResourceKind, String), Resource> =
         current.resources().into_iter().map(|thing| (key(&thing), thing)).collect();
@@ -362,6 +379,8 @@ pub fn plan(
             plan.steps.push(ResourceChange::Update { wanted, if_version, differences });
         }
     }
+    let of_gateways = known.extract_if(.., |_, thing| thing.belongs_to_gateway());
+    plan.of_gateways.extend(of_gateways.map(|((_, name), _)| name));
     if prune {
         plan.steps.extend(known.into_values().rev().map(ResourceChange::Delete));
     } else {

@@ -143,8 +143,9 @@ fn what_others_refer_to_is_made_first_and_goes_last() {
     assert_eq!(names(&made), ["archive", "orders", "audit", "orders/eu", "orders/all", "orders/archive"]);
     let again = super::plan(&wanted, &wanted, &Versions::default(), true).unwrap();
     assert_eq!(again, Plan { unchanged: 6, ..Plan::default() });
-    let gone = super::plan(&ResourceFile::default(), &wanted, &Versions::default(), true).unwrap();
-    assert_eq!(names(&gone), ["orders/archive", "orders/eu", "orders/all", "orders", "audit", "archive"]);
+    let other = file("[[queue]]\nname = 'new'");
+    let gone = names(&super::plan(&other, &wanted, &Versions::default(), true).unwrap());
+    assert_eq!(gone, ["new", "orders/archive", "orders/eu", "orders/all", "orders", "audit", "archive"]);
     let text = toml::to_string(&wanted).unwrap();
     assert_eq!(file(&text), wanted, "{text}");
 }

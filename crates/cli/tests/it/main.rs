@@ -12,6 +12,7 @@ mod canaries;
 mod commands;
 mod conformance;
 mod full_disk;
+mod gateway_data;
 mod golden;
 mod guards;
 mod health;

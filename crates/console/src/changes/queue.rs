@@ -2,16 +2,18 @@
 
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, QueueInfo};
+use phalanx_gateway::RESERVED_PREFIX;
 
 use super::{Confirmation, Done, check_name_field, name_field, seen_field};
 use crate::html::text::{counted, messages, size, thousands};
 use crate::html::widgets::name;
 use crate::queue_facts::{message_count, subscription_names};
-use crate::web::error::PageResult;
+use crate::web::error::{PageError, PageResult};
 use crate::web::permissions::Permissions;
 use crate::web::request::PageRequest;
 
 pub async fn ask_purge(request: &PageRequest) -> PageResult<Confirmation> {
+    check_not_internal(request, "purge").await?;
     let queue = request.name();
     let (info, permissions) =
         tokio::join!(request.admin.queue_info(queue), Permissions::read(request, queue));
@@ -32,6 +34,7 @@ pub async fn ask_purge(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn purge(request: &PageRequest) -> PageResult<Done> {
+    check_not_internal(request, "purge").await?;
     let (queue, uid) = (request.name(), confirmed_uid(request).await?);
     let removed = request.admin.only_uid(uid).purge_queue(queue).await?;
     let notice = html! { "The purge of " (name(queue)) " has removed " (messages(removed)) "." };
@@ -39,6 +42,7 @@ pub async fn purge(request: &PageRequest) -> PageResult<Done> {
 }
 
 pub async fn ask_delete(request: &PageRequest) -> PageResult<Confirmation> {
+    check_not_internal(request, "delete").await?;
     let queue = request.name();
     let (command, owner) = match subscription_names(request).await? {
         Some((topic, name)) => (request.command("subscription delete").argument(topic).argument(name), topic),
@@ -68,6 +72,7 @@ pub async fn ask_delete(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn delete(request: &PageRequest) -> PageResult<Done> {
+    check_not_internal(request, "delete").await?;
     let (queue, admin) = (request.name(), request.admin.only_uid(confirmed_uid(request).await?));
     match subscription_names(request).await? {
         Some((topic, name)) => admin.delete_subscription(topic, name).await?,
@@ -125,6 +130,18 @@ pub async fn move_to_shard(request: &PageRequest) -> PageResult<Done> {
     request.console.jobs.start_call(request, "Changing the shard of", call)?;
     // The page of the queue would wait until it has moved.
     Ok(Done { notice: None, next: request.link("activity") })
+}
+
+/// Refuses to destroy the state of a gateway. `verb` names the command that can be forced to.
+async fn check_not_internal(request: &PageRequest, verb: &str) -> PageResult<()> {
+    let queue = request.name();
+    if !queue.starts_with(RESERVED_PREFIX) || subscription_names(request).await?.is_some() {
+        return Ok(());
+    }
+    Err(PageError::Input(format!(
+        "{queue} belongs to a gateway, whose clients depend on it. To {verb} it all the same, use phalanx queue \
+         {verb} with --force."
+    )))
 }
 
 /// Names what goes, and asks for the name if that is anything.

@@ -206,3 +206,17 @@ async fn a_rule_is_removed_only_from_the_version_that_was_shown() {
     let ann = visitor.client.admin().access_list().await.unwrap().remove(0);
     assert!(ann.has_password && ann.rules.len() == 1);
 }
+
+#[tokio::test]
+async fn the_queue_of_a_gateway_is_neither_purged_nor_deleted() {
+    let (visitor, queue) = (Visitor::start().await, "~gateway.amqp.dead-letters.1");
+    visitor.queue(queue, QueueSettings::default(), [Message::new("in transit")]).await;
+    let uid = visitor.client.admin().queue_info(queue).await.unwrap().queue.uid.to_string();
+    for change in ["purge-queue", "delete-queue"] {
+        let address = format!("{change}?name={queue}");
+        let posted = visitor.post(&address, &[("uid", &uid), ("confirm", queue)]).await;
+        posted.assert_says(StatusCode::BAD_REQUEST, "belongs to a gateway");
+        visitor.get(&address).await.assert_says(StatusCode::BAD_REQUEST, "--force");
+    }
+    assert_eq!(visitor.count(queue).await, 1);
+}

@@ -19,6 +19,7 @@ use serde::Serialize;
 use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{CommonArgs, OutputFormat, QueueCommand};
 use crate::command::connect;
+use crate::gateway_data::check_not_internal;
 use crate::messages::print;
 use crate::output::{self, Failure, Outcome, duration, messages, millis, pairs, show, table, thousands};
 use crate::settings::{self, SettingsJson, apply_to_queue};
@@ -108,7 +109,8 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
                 format!("queue {} has settings version {}", queue.name, queue.version)
             })
         }
-        QueueCommand::Delete { name, yes } => {
+        QueueCommand::Delete { name, yes, force } => {
+            check_not_internal("queue", &name, force)?;
             confirm(yes, &format!("Delete queue {name} with all its messages?"))?;
             admin.delete_queue(&name).await?;
             show(common.output, &serde_json::json!({ "deleted": name }), || {
@@ -126,7 +128,8 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
         QueueCommand::Move { sift, to, back: _, parked } => {
             selection_job::move_messages(&admin, &sift, to, parked, common.output).await
         }
-        QueueCommand::Purge { name, keep_in_flight, forget_deduplication_ids, yes } => {
+        QueueCommand::Purge { name, keep_in_flight, forget_deduplication_ids, yes, force } => {
+            check_not_internal("queue", &name, force)?;
             confirm(yes, &format!("Remove all messages of queue {name}?"))?;
             let mut options = PurgeOptions::default();
             options.keep_in_flight = keep_in_flight;

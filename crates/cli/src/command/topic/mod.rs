@@ -14,6 +14,7 @@ use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{CommonArgs, OutputFormat, SubscriptionCommand, TopicCommand, TopicSettingsArgs};
 use crate::command::queue::confirm;
 use crate::command::{connect, with_create_hint};
+use crate::gateway_data::{check_not_internal, check_not_partition};
 use crate::messages::print;
 use crate::output::{Failure, Outcome, duration, millis, pairs, show, table, thousands};
 use crate::settings::{SettingsJson, apply_to_subscription, span_or};
@@ -111,14 +112,17 @@ pub async fn topic(command: TopicCommand, common: &CommonArgs) -> Outcome {
         TopicCommand::Offsets { name, since } => {
             offsets::offsets(&client.log(name), since, common.output).await
         }
-        TopicCommand::Trim { name, before, yes } => {
+        TopicCommand::Trim { name, before, yes, force } => {
+            check_not_internal("topic", &name, force)?;
             confirm(yes, &format!("Drop the records of topic {name} before offset {before}?"))?;
             offsets::trim(&client.log(name), before, common.output).await
         }
         TopicCommand::Latest { name, group, headers } => {
             offsets::latest(&client.log(name), group, headers, common.output).await
         }
-        TopicCommand::Delete { name, yes } => {
+        TopicCommand::Delete { name, yes, force } => {
+            check_not_internal("topic", &name, force)?;
+            check_not_partition(&admin, &name, force).await?;
             confirm(yes, &format!("Delete topic {name} with all its subscriptions and their messages?"))?;
             admin.delete_topic(&name).await?;
             show(common.output, &serde_json::json!({ "deleted": name }), || {
