@@ -99,6 +99,12 @@ pub(crate) fn row_end(replica: u64, generation: u32, key: &[u8]) -> Vec<u8> {
     full
 }
 
+/// The key of the row that a stored key belongs to, whatever its replica is.
+pub(crate) fn row_key(stored: &[u8]) -> Option<Vec<u8>> {
+    let replica = u64::from_be_bytes(*stored.get(1..)?.first_chunk()?);
+    parse_row(replica, stored).map(|(_, key, _)| key)
+}
+
 /// Generation, key and piece number of a row's stored key; `None` if it is no row of `replica`.
 pub(crate) fn parse_row(replica: u64, stored: &[u8]) -> Option<(u32, Vec<u8>, u16)> {
     let (prefix, rest) = stored.split_at_checked(PREFIX_BYTES)?;

@@ -89,6 +89,12 @@ pub trait Engine: Send + Sync + 'static {
         let _ = file_bytes;
     }
 
+    /// Tells by their keys which rows are seldom written again. From now on these go to the value log even if they
+    /// are small, and [`Engine::rewrite_step`] moves those there that the engine's own files have.
+    fn set_cold_rows(&self, is_cold: fn(&[u8]) -> bool) {
+        let _ = is_cold;
+    }
+
     /// Reserves `bytes` of disk space, so that checkpoints continue when other files have filled the disk.
     /// Call it regularly: it refills a reserve that was used, once there is space. Returns `true` when the
     /// reserve is full, or when this store does not support one.

@@ -1,7 +1,8 @@
 //! Gives the space of values back that the tree no longer points to.
 //!
 //! A queue is consumed in order, so most files lose all their values and are removed as they are. Where a few
-//! values stay in many files, a sweep through the tree appends these again.
+//! values stay in many files, a sweep through the tree appends these again. Once after each start, another
+//! pass moves the values to the log that earlier versions have left in the tree.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -11,11 +12,15 @@ use super::pointer::ValuePointer;
 use super::{ValueLogEngine, WriteState};
 use crate::Error;
 use crate::checkpoint::engine::Engine as _;
+use crate::checkpoint::frame;
 use crate::checkpoint::rows::{SCAN_BYTES, SCAN_PAIRS};
 use crate::keyspace;
 
 /// No sweep begins with less garbage than this many files hold.
 const GARBAGE_FILES_MIN: u64 = 2;
+/// There may be one byte of garbage for this many live ones. With pages of which a quarter may be settled, the files
+/// then take at most twice the size of the messages.
+const LIVE_BYTES_PER_GARBAGE_BYTE: u64 = 2;
 /// One sweep moves at most what this many files hold. The space comes back only at its end.
 const SWEEP_FILES_MAX: u64 = 8;
 /// Pairs of the tree that one step looks at, and the bytes that it moves.
@@ -31,15 +36,17 @@ pub(super) struct Sweep {
 }
 
 impl Sweep {
-    /// A sweep if there is more garbage than live values. It then frees more than it writes.
+    /// A sweep if there is too much garbage. It then frees at least half as much as it writes.
     fn plan(files: &ValueFiles, file_bytes: u64, has_space_for: impl Fn(u64) -> bool) -> Option<Self> {
         let garbage = |usage: FileUsage| usage.bytes.saturating_sub(usage.live_bytes);
         let movable = || files.closed().filter(|(_, usage)| !usage.is_stuck);
         let garbage_bytes: u64 = movable().map(|(_, usage)| garbage(usage)).sum();
-        if garbage_bytes <= files.live_bytes().max(GARBAGE_FILES_MIN * file_bytes) {
+        let allowed = |live_bytes| live_bytes / LIVE_BYTES_PER_GARBAGE_BYTE;
+        if garbage_bytes <= allowed(files.live_bytes()).max(GARBAGE_FILES_MIN * file_bytes) {
             return None;
         }
-        let mut sparse: Vec<_> = movable().filter(|(_, usage)| usage.live_bytes <= garbage(*usage)).collect();
+        let mut sparse: Vec<_> =
+            movable().filter(|(_, usage)| allowed(usage.live_bytes) <= garbage(*usage)).collect();
         sparse.sort_by_key(|(_, usage)| usage.live_bytes);
         let mut moved_bytes = 0;
         let fitting = sparse.into_iter().take_while(|(_, usage)| {
@@ -91,6 +98,31 @@ impl ValueLogEngine {
             sweep.sparse_files.into_iter().for_each(|number| writes.files.mark_stuck(number));
         }
         Ok(true)
+    }
+
+    /// Moves the next values that belong in the log out of the tree. Returns whether there is more to look at.
+    pub(super) fn move_out_of_tree(&self) -> Result<bool, Error> {
+        let Some(file_bytes) = self.file_bytes_max().filter(|_| self.is_cold.get().is_some()) else {
+            return Ok(false);
+        };
+        let mut writes = self.writes.lock();
+        let Some(from) = &writes.unchecked_from else { return Ok(false) };
+        // The tree gives the space back only later, and checkpoints come first.
+        if !self.disk.has_space_for(2 * SWEEP_FILES_MAX * file_bytes) {
+            return Ok(false);
+        }
+        let pairs = self.tree.scan(from, keyspace::ALL_KEYS.1, STEP_PAIRS, STEP_BYTES)?;
+        let next_key = pairs.last().map(|(key, _)| [&key[..], &[0]].concat());
+        // A pointer would vouch for a damaged value.
+        let misplaced = pairs
+            .into_iter()
+            .filter(|(key, stored)| self.belongs_in_log(key, stored) && frame::decode(key, stored).is_ok());
+        let moved: Vec<_> = misplaced.map(|(key, stored)| (key, Some(stored))).collect();
+        if !moved.is_empty() {
+            self.write_locked(&mut writes, moved)?;
+        }
+        writes.unchecked_from = next_key;
+        Ok(writes.unchecked_from.is_some())
     }
 
     /// Returns `false` at the end of the tree.

@@ -19,8 +19,8 @@ pub use sim::{SimStore, ValueLogCounts};
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -34,14 +34,16 @@ use super::engine::{Engine, ValueHead};
 use super::rewriting_engine::{OpenStore, RewritingEngine};
 use super::rows::{Batch, batch_bytes};
 use super::store_maintenance::{for_each_pair, quarantine};
-use crate::Error;
 use crate::fail_point::FailPoint;
+use crate::{Error, keyspace};
 
 /// The size at which a node closes a file of the value log, bytes.
 pub const VALUE_FILE_BYTES: u64 = 16 * 1024 * 1024;
 const VALUES_DIR: &str = "values";
 /// Smaller values stay in the tree, bytes. They are mostly rows that change often.
 const VALUE_BYTES_MIN: usize = 2 * 1024;
+/// The same for rows that are seldom written again. The tree takes many times the size of what it holds.
+const COLD_VALUE_BYTES_MIN: usize = 128;
 /// Pairs that a scan takes of the tree at a time. How many it needs shows only as their values are read.
 const SCAN_STEP_PAIRS: usize = 64;
 /// Free space that the tree needs to write pointers, bytes.
@@ -68,6 +70,8 @@ pub(super) struct ValueLogEngine {
     file_bytes_max: AtomicU64,
     /// The size of all files. Metrics read it, and must not wait for a write.
     log_bytes: AtomicU64,
+    /// See [`Engine::set_cold_rows`].
+    is_cold: OnceLock<fn(&[u8]) -> bool>,
     writes: Mutex<WriteState>,
     /// Shared from finding a pointer until its value is read.
     reads: RwLock<()>,
@@ -78,6 +82,8 @@ struct WriteState {
     /// Keys, small values and pointers.
     tree_bytes: u64,
     sweep: Option<Sweep>,
+    /// From this key on, the tree may have values that an earlier process did not put into the log.
+    unchecked_from: Option<Vec<u8>>,
 }
 
 impl ValueLogEngine {
@@ -114,7 +120,13 @@ impl ValueLogEngine {
             limits,
             file_bytes_max: AtomicU64::new(0),
             log_bytes: AtomicU64::new(files.bytes()),
-            writes: Mutex::new(WriteState { files, tree_bytes, sweep: None }),
+            is_cold: OnceLock::new(),
+            writes: Mutex::new(WriteState {
+                files,
+                tree_bytes,
+                sweep: None,
+                unchecked_from: Some(keyspace::ALL_KEYS.0.to_vec()),
+            }),
             reads: RwLock::new(()),
         })
     }
@@ -125,6 +137,12 @@ impl ValueLogEngine {
 
     fn file_bytes_max(&self) -> Option<u64> {
         Some(self.file_bytes_max.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
+    }
+
+    fn belongs_in_log(&self, key: &[u8], value: &Bytes) -> bool {
+        let is_cold = || Some(self.is_cold.get()?(&keyspace::row_key(key)?));
+        self.limits.is_large(value)
+            || (COLD_VALUE_BYTES_MIN..VALUE_BYTES_MIN).contains(&value.len()) && is_cold() == Some(true)
     }
 
     fn write_locked(&self, writes: &mut WriteState, batch: Batch) -> Result<(), Error> {
@@ -140,14 +158,16 @@ impl ValueLogEngine {
                 replaced_bytes += pair_bytes(key, &stored);
             }
         }
-        let is_large = |value: &Bytes| self.limits.is_large(value);
-        if self.file_bytes_max().is_some() && changes.values().flatten().any(is_large) {
+        let values = changes.iter_mut().filter_map(|(key, value)| Some((key, value.as_mut()?)));
+        let for_log: Vec<_> = values.filter(|(key, value)| self.belongs_in_log(key, value)).collect();
+        if self.file_bytes_max().is_some() && !for_log.is_empty() {
             // Space that the values take is lost if the tree then finds none, and acknowledgements need it.
-            if !self.disk.has_space_for(TREE_HEADROOM_BYTES + 2 * batch_bytes) {
+            if self.disk.has_space_for(TREE_HEADROOM_BYTES + 2 * batch_bytes) {
+                append_values(files, for_log)?;
+                self.log_bytes.store(files.bytes(), Ordering::Relaxed);
+            } else if for_log.iter().any(|(_, value)| self.limits.is_large(value)) {
                 return Err(Error::DiskFull { path: self.dir.clone() });
             }
-            append_large(files, &mut changes, self.limits)?;
-            self.log_bytes.store(files.bytes(), Ordering::Relaxed);
         }
         let added = changes.iter().filter_map(|(key, stored)| Some(pair_bytes(key, stored.as_ref()?)));
         let added_bytes: u64 = added.sum();
@@ -170,12 +190,10 @@ impl ValueLogLimits {
     }
 }
 
-/// Appends the large values to the log, and puts their pointers in their place.
-fn append_large(files: &mut ValueFiles, changes: &mut Changes, limits: ValueLogLimits) -> Result<(), Error> {
-    let values = changes.iter_mut().filter_map(|(key, value)| Some((key, value.as_mut()?)));
-    let large: Vec<_> = values.filter(|(_, value)| limits.is_large(value)).collect();
-    let pointers = files.append(&large.iter().map(|(_, value)| &**value).collect::<Vec<_>>())?;
-    for ((key, value), pointer) in large.into_iter().zip(pointers) {
+/// Appends values to the log, and puts their pointers in their place.
+fn append_values(files: &mut ValueFiles, pairs: Vec<(&Vec<u8>, &mut Bytes)>) -> Result<(), Error> {
+    let pointers = files.append(&pairs.iter().map(|(_, value)| &**value).collect::<Vec<_>>())?;
+    for ((key, value), pointer) in pairs.into_iter().zip(pointers) {
         *value = pointer.encode(key);
     }
     Ok(())
@@ -247,6 +265,10 @@ impl Engine for ValueLogEngine {
         self.file_bytes_max.store(file_bytes.min(self.limits.file_bytes_max), Ordering::Relaxed);
     }
 
+    fn set_cold_rows(&self, is_cold: fn(&[u8]) -> bool) {
+        self.is_cold.get_or_init(|| is_cold);
+    }
+
     fn reserve_space(&self, bytes: u64) -> Result<bool, Error> {
         self.tree.reserve_space(bytes)
     }
@@ -260,7 +282,7 @@ impl Engine for ValueLogEngine {
     }
 
     fn rewrite_step(&self, live_bytes: u64) -> Result<bool, Error> {
-        if self.remove_dead_files()? || self.sweep_step()? {
+        if self.remove_dead_files()? || self.sweep_step()? || self.move_out_of_tree()? {
             return Ok(true);
         }
         let tree_bytes = self.writes.lock().tree_bytes;

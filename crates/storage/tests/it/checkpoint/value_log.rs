@@ -103,10 +103,46 @@ fn a_few_values_in_many_files_are_moved_together_while_they_are_read() {
         tidy(&*engine);
         is_tidy.store(true, Ordering::Relaxed);
     });
-    let bytes: u64 = files(dir.path()).iter().map(|path| fs::metadata(path).unwrap().len()).sum();
+    let bytes = log_bytes(dir.path());
     assert!(bytes < 31 * PAGE_BYTES, "{bytes} bytes for 30 pages");
     drop((checkpoint, engine));
     assert!(all_rows(&ReplicaCheckpoint::open(open(dir.path()), 1, 31).unwrap()) == expected);
+}
+
+fn log_bytes(dir: &Path) -> u64 {
+    files(dir).iter().map(|path| fs::metadata(path).unwrap().len()).sum()
+}
+
+#[test]
+fn files_take_at_most_one_and_a_half_times_their_live_values() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    let checkpoint = ReplicaCheckpoint::open(Arc::clone(&engine), 1, 0).unwrap();
+    fill(&checkpoint, 30);
+    remove(&checkpoint, (0..300).filter(|number| number % PAGES_PER_FILE < 4));
+    tidy(&*engine);
+    assert!(log_bytes(dir.path()) <= 181 * PAGE_BYTES * 3 / 2, "{} bytes", log_bytes(dir.path()));
+    assert_eq!(all_rows(&checkpoint).len(), 180);
+}
+
+#[test]
+fn small_cold_rows_go_to_the_log_and_so_do_those_that_an_earlier_version_left_in_the_tree() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open_sled(dir.path()).unwrap();
+    let checkpoint = ReplicaCheckpoint::open(Arc::clone(&engine), 1, 0).unwrap();
+    let rows = vec![put("cold 1", [1; 500]), put("hot 1", [2; 1_900]), put("large", [3; 3_000])];
+    checkpoint.commit(fields(1), rows, vec![]).unwrap();
+    engine.enable_value_log(PAGE_BYTES);
+    engine.set_cold_rows(|key| key.starts_with(b"cold"));
+    tidy(&*engine);
+    assert!((3_500..=4_096).contains(&log_bytes(dir.path())), "{} bytes", log_bytes(dir.path()));
+    checkpoint.commit(fields(2), vec![put("cold 2", [4; 500]), put("hot 2", [5; 1_900])], vec![]).unwrap();
+    let log = fs::read(&files(dir.path())[0]).unwrap();
+    let is_in_log = |byte| log.windows(500).any(|bytes| bytes == [byte; 500]);
+    assert_eq!([1, 2, 3, 4, 5].map(is_in_log), [true, false, true, true, false]);
+    let expected = all_rows(&checkpoint);
+    drop((checkpoint, engine));
+    assert_eq!(all_rows(&ReplicaCheckpoint::open(open(dir.path()), 1, 2).unwrap()), expected);
 }
 
 #[test]
