@@ -18,7 +18,7 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking;
-use crate::checkpoint::{replica_maintenance, store_gc};
+use crate::checkpoint::{page_compaction, replica_maintenance, store_gc};
 use crate::context::{GroupSpec, NodeContext, RaftOptions};
 use crate::error::OpenError;
 use crate::group::Group;
@@ -201,6 +201,7 @@ impl Groups {
         let mut watching = self.has_node_tasks.lock();
         if !std::mem::replace(&mut *watching, true) {
             tokio::spawn(failover::watch_peers(Arc::clone(self), self.stop.clone()));
+            tokio::spawn(page_compaction::run(Arc::clone(self), self.stop.clone()));
             tokio::spawn(store_gc::run(Arc::clone(&self.context), self.stop.clone()));
             tokio::spawn(watchdog::run(Arc::clone(self), self.stop.clone()));
         }

@@ -147,6 +147,8 @@ pub const VALUE_LOG_LEVEL: u32 = 7;
 pub const MANY_QUEUES_LEVEL: u32 = 8;
 /// Feature level from which on a page can say that a body is lost, and its message is parked as damaged.
 pub const LOST_BODIES_LEVEL: u32 = 9;
+/// Feature level from which on nodes write sparse pages again, and keep small pages in the value log.
+pub const PAGE_COMPACTION_LEVEL: u32 = 9;
 /// Most batches of one append. Together they have the limits of one send.
 pub const APPEND_BATCHES_MAX: usize = 1_024;
 /// Most conditions on newest messages in all batches of one append.

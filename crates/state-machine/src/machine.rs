@@ -31,6 +31,7 @@ mod queries;
 pub mod queue_migration;
 mod queues;
 mod restore;
+mod sparse_pages;
 mod transact;
 
 pub use crate::queue::{BodyCheck, LogView, OffsetMessage};
@@ -42,6 +43,7 @@ pub use interface::{
 };
 pub use loader::MachineLoader;
 pub use pages::StoredPage;
+pub use sparse_pages::SparsePageSearch;
 
 /// The replicated state of one Raft group.
 #[derive(Debug)]

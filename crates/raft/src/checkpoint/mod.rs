@@ -2,6 +2,7 @@
 
 pub mod checkpoint_backlog;
 pub mod log_holds;
+pub mod page_compaction;
 pub mod payload_budget;
 pub mod read_back;
 pub mod reader;

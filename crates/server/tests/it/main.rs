@@ -44,6 +44,7 @@ mod requests;
 mod schedules;
 mod search;
 mod selection_jobs;
+mod sparse_pages;
 mod stats;
 mod streams;
 mod support;

@@ -45,6 +45,7 @@ pub(crate) use persist::load::QueueLoader;
 pub(crate) use store::bookkeeping::Counts;
 pub(crate) use store::group_state::GroupStateUpdates;
 pub use store::messages::BodyCheck;
+pub(crate) use store::messages::{SPARSE_DIVISOR, SearchStep};
 pub(crate) use topic::binding::{check_transfer, into_resident_transfer};
 pub use topic::log_view::{LogView, OffsetMessage};
 pub(crate) use topic::{Routes, parse_conditions};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::ids::Sequence;
 use crate::machine::StoredPage;
-use crate::queue::{BodyCheck, Queue};
+use crate::queue::{BodyCheck, Queue, SearchStep};
 use crate::reply::Payload;
 use crate::rows::{self, PageRow};
 
@@ -34,6 +34,22 @@ impl Queue {
             key: rows::page_key(self.row_uid(), first),
             live: sequences.filter_map(|sequence| self.body_check(sequence)).collect(),
         })
+    }
+
+    /// Adds the pages from the chunk `from` on that may be sparse. Returns the chunk to go on with.
+    pub(crate) fn search_sparse_pages(
+        &mut self,
+        from: u64,
+        step: &mut SearchStep,
+        pages: &mut Vec<StoredPage>,
+    ) -> Option<u64> {
+        if self.topic_uid().is_some() {
+            return None;
+        }
+        let mut firsts = Vec::new();
+        let next = self.messages.search_sparse_pages(from, step, |first| firsts.push(first));
+        pages.extend(firsts.into_iter().filter_map(|first| self.page_at(first)));
+        next
     }
 
     pub(crate) fn body_check(&self, sequence: Sequence) -> Option<BodyCheck> {

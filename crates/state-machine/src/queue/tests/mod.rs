@@ -1,6 +1,7 @@
 //! What a queue promises, one scenario for each promise.
 
 mod scenario;
+mod sparse_pages;
 
 mod auto_ack;
 mod checkpoint;

@@ -34,6 +34,7 @@ mod rank;
 mod record_spans;
 mod rows;
 mod slot;
+mod sparse_pages;
 mod table;
 
 use bytes::Bytes;
@@ -60,6 +61,7 @@ pub use page_rewrite::BodyCheck;
 pub(in crate::queue) use parked::Parked;
 pub(in crate::queue) use rank::Rank;
 pub(in crate::queue) use slot::{Slot, SlotState};
+pub(crate) use sparse_pages::{SPARSE_DIVISOR, SearchStep};
 
 /// Which messages are delivered in order. Fixed when the queue is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

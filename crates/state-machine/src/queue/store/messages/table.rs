@@ -14,6 +14,7 @@ use super::fair_queue::Rounds;
 use super::payloads::Payloads;
 use super::rank::Rank;
 use super::slot::Slot;
+use super::sparse_pages::SearchMark;
 use crate::ids::{Sequence, TimestampMs};
 use crate::queue::collections::run::Run;
 use crate::queue::collections::seq_map::{
@@ -38,6 +39,7 @@ pub(super) struct PageMeta {
     pub(super) dirty: u64,
     /// In `MessageTable::dirty_chunks`.
     pub(super) in_dirty_chunks: bool,
+    pub(super) search_mark: SearchMark,
     pub(super) payloads: Payloads,
 }
 
