@@ -33,8 +33,8 @@ pub async fn check_not_partition(admin: &Admin, name: &str, is_forced: bool) -> 
     let Some((topic, partition)) = name.rsplit_once('~').filter(|_| !is_forced) else { return Ok(()) };
     match admin.topic_info(name).await {
         Ok(info) if is_partition(&info.topic.annotations) => Err(Failure::new(format!(
-            "topic {name} is partition {partition} of the Kafka topic {topic}, whose clients would wait for it \
-             in vain: delete {topic} with a client of Kafka, or add --force to go on"
+            "topic {name} is partition {partition} of the Kafka topic {topic}, whose clients would wait \
+             for it in vain: delete {topic} with a client of Kafka, or add --force to go on"
         ))),
         // The deletion reports that in its own words.
         Ok(_) | Err(Error::QueueNotFound { .. }) => Ok(()),

@@ -139,8 +139,8 @@ async fn check_not_internal(request: &PageRequest, verb: &str) -> PageResult<()>
         return Ok(());
     }
     Err(PageError::Input(format!(
-        "{queue} belongs to a gateway, whose clients depend on it. To {verb} it all the same, use phalanx queue \
-         {verb} with --force."
+        "{queue} belongs to a gateway, whose clients depend on it. To {verb} it all the same, use \
+         phalanx queue {verb} with --force."
     )))
 }
 

@@ -3,8 +3,8 @@
 //! A gateway takes over by writing the key `owner`, and each later write holds only while that message is the
 //! newest of its key. So a coordinator that was replaced without noticing stores and confirms nothing.
 //!
-//! A restore replaces the whole topic, and the new one may have its `owner` at the same offset. So the writes of
-//! a coordinator are also numbered: a topic that lacks the one before refuses them.
+//! A restore replaces the whole topic, and the new one may have its `owner` at the same offset. So the writes
+//! of a coordinator are also numbered: a topic that lacks the one before refuses them.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Writes pages again without their settled messages, so that a few messages that stay do not keep the space
 //! of all their neighbours (docs/adr/0051).
 //!
-//! Each replica does that by itself, leader or not. One task of the node visits them in turn, so the rate does
-//! not grow with their number.
+//! Each replica does that by itself, leader or not. One task of the node visits them in turn, so the rate
+//! does not grow with their number.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,8 +23,8 @@ use crate::runtime::until_tick_after;
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
 /// Pause after a step that has read pages, or has used up its budget.
 const STEP_PAUSE: Duration = Duration::from_millis(100);
-/// Queues and chunks of 64 messages that one step looks at while it holds the machine. It reads about 256 pages
-/// at most, which are 2 MiB.
+/// Queues and chunks of 64 messages that one step looks at while it holds the machine. It reads about 256
+/// pages at most, which are 2 MiB.
 const STEP_BUDGET: usize = 2_048;
 /// A checkpoint is written when rows of this size wait in memory, bytes.
 const WAITING_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -76,8 +76,8 @@ async fn compact(group: &Group) -> bool {
     is_complete && !search.has_seen_change()
 }
 
-/// New rows take space before the old ones give theirs back, and a copy that is being sent has to keep the old
-/// ones.
+/// New rows take space before the old ones give theirs back, and a copy that is being sent has to keep the
+/// old ones.
 fn may_write(group: &Group) -> bool {
     !group.stop.is_cancelled()
         && !group.context.engine.is_short_of_space()

@@ -7,7 +7,8 @@
 //! applies to queues and their dead-letter targets, unless these form a cycle.
 //!
 //! A gateway's journal holds positions in other topics, such as the offsets that consumers have committed. A
-//! position behind the end of its restored topic would skip new messages, so shards with a journal come first.
+//! position behind the end of its restored topic would skip new messages, so shards with a journal come
+//! first.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -263,14 +263,14 @@ impl MachineClock {
         self.state.lock().in_step
     }
 
-    /// Continues machine time by the time of day, after a start of the whole cluster. That was `wall_ms` at the
-    /// monotonic time `mono`.
+    /// Continues machine time by the time of day, after a start of the whole cluster. That was `wall_ms` at
+    /// the monotonic time `mono`.
     pub fn adopt_wall(&self, wall_ms: TimestampMs, mono: Duration) {
         self.adopt(self.wall_clock().machine_ms(wall_ms), mono);
     }
 
-    /// Puts this replica in step: machine time was at least `time_ms` at the monotonic time `mono`, and has gone
-    /// on since. Does nothing if it was in step already.
+    /// Puts this replica in step: machine time was at least `time_ms` at the monotonic time `mono`, and has
+    /// gone on since. Does nothing if it was in step already.
     pub fn adopt(&self, time_ms: TimestampMs, mono: Duration) {
         let mut state = self.state.lock();
         if state.in_step {

@@ -8,8 +8,8 @@
 //! goes on by the time that has passed on the median of their wall clocks. Of an even number, the median is
 //! the lower of the two in the middle: a clock that is ahead must not decide.
 //!
-//! Every time that was read goes with the monotonic time at which it was true. Waiting for a peer or for the log
-//! must not count as a difference between clocks: that would move the time of day of all stored messages.
+//! Every time that was read goes with the monotonic time at which it was true. Waiting for a peer or for the
+//! log must not count as a difference between clocks: that would move the time of day of all stored messages.
 
 #[cfg(test)]
 mod tests;

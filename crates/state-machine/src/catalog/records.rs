@@ -220,8 +220,8 @@ impl Catalog {
         Ok(new)
     }
 
-    /// Whether a record of a backup is stored. One that exists stays, unless it is a gateway's: those describe
-    /// queues and topics, so they must come from where these come from.
+    /// Whether a record of a backup is stored. One that exists stays, unless it is a gateway's: those
+    /// describe queues and topics, so they must come from where these come from.
     fn takes_restored(&self, row: &RecordRow) -> bool {
         let may_replace = self.level() >= REPLACING_RESTORE_LEVEL && row.kind.starts_with(GATEWAY_PREFIX);
         let known = self.record(&row.namespace, &row.kind, &row.key);

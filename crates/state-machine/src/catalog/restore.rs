@@ -124,8 +124,8 @@ impl Catalog {
         Ok(Reply::Done)
     }
 
-    /// Whether a queue gives up its name for one of a backup. Subscriptions and owned queues refer to that name,
-    /// and so does a migration.
+    /// Whether a queue gives up its name for one of a backup. Subscriptions and owned queues refer to that
+    /// name, and so does a migration.
     fn is_replaceable(&self, known: &QueueEntry) -> bool {
         self.level() >= REPLACING_RESTORE_LEVEL
             && known.is_internal()

@@ -21,8 +21,8 @@ pub struct SparsePageSearch {
 }
 
 impl SparsePageSearch {
-    /// The next pages that may be sparse, from at most `budget` queues and chunks of 64 messages; `None` at the
-    /// end. It names about one page for 8 of the budget, at most.
+    /// The next pages that may be sparse, from at most `budget` queues and chunks of 64 messages; `None` at
+    /// the end. It names about one page for 8 of the budget, at most.
     pub fn step(&mut self, machine: &mut Machine, budget: usize) -> Option<Vec<StoredPage>> {
         if self.is_done {
             return None;

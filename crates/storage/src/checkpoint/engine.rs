@@ -89,8 +89,8 @@ pub trait Engine: Send + Sync + 'static {
         let _ = file_bytes;
     }
 
-    /// Tells by their keys which rows are seldom written again. From now on these go to the value log even if they
-    /// are small, and [`Engine::rewrite_step`] moves those there that the engine's own files have.
+    /// Tells by their keys which rows are seldom written again. From now on these go to the value log even if
+    /// they are small, and [`Engine::rewrite_step`] moves those there that the engine's own files have.
     fn set_cold_rows(&self, is_cold: fn(&[u8]) -> bool) {
         let _ = is_cold;
     }

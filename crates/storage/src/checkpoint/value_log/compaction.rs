@@ -18,8 +18,8 @@ use crate::keyspace;
 
 /// No sweep begins with less garbage than this many files hold.
 const GARBAGE_FILES_MIN: u64 = 2;
-/// There may be one byte of garbage for this many live ones. With pages of which a quarter may be settled, the files
-/// then take at most twice the size of the messages.
+/// There may be one byte of garbage for this many live ones. With pages of which a quarter may be settled,
+/// the files then take at most twice the size of the messages.
 const LIVE_BYTES_PER_GARBAGE_BYTE: u64 = 2;
 /// One sweep moves at most what this many files hold. The space comes back only at its end.
 const SWEEP_FILES_MAX: u64 = 8;
@@ -100,7 +100,8 @@ impl ValueLogEngine {
         Ok(true)
     }
 
-    /// Moves the next values that belong in the log out of the tree. Returns whether there is more to look at.
+    /// Moves the next values that belong in the log out of the tree. Returns whether there is more to look
+    /// at.
     pub(super) fn move_out_of_tree(&self) -> Result<bool, Error> {
         let Some(file_bytes) = self.file_bytes_max().filter(|_| self.is_cold.get().is_some()) else {
             return Ok(false);

@@ -1,7 +1,7 @@
 //! Finds the pages whose rows may hold many settled messages.
 //!
-//! Sending and settling note nothing for this. A search compares each chunk with what the search before saw of
-//! it, and names its pages once it has stopped changing: most pages that lose messages soon lose all.
+//! Sending and settling note nothing for this. A search compares each chunk with what the search before saw
+//! of it, and names its pages once it has stopped changing: most pages that lose messages soon lose all.
 
 use super::Messages;
 use super::rows::page_mask;
@@ -36,8 +36,8 @@ pub(crate) struct SearchStep {
 const PAGE_COST: usize = 8;
 
 impl Messages {
-    /// Goes on with a search at the chunk `from`, and calls `name` with the first sequence of each page that may
-    /// be sparse. Returns the chunk at which the budget was used up.
+    /// Goes on with a search at the chunk `from`, and calls `name` with the first sequence of each page that
+    /// may be sparse. Returns the chunk at which the budget was used up.
     pub(in crate::queue) fn search_sparse_pages(
         &mut self,
         from: u64,
