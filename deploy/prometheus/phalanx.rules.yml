@@ -64,6 +64,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has damaged messages of which no good copy exists"
 
+      - alert: PhalanxDamageUnrepaired
+        expr: phalanx_conditions{kind="unrepaired"} > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged checkpoint, and no other replica can give a copy"
+
+      - alert: PhalanxDamageFound
+        expr: increase(phalanx_damage_found_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged data: check its disk"
+
       - alert: PhalanxReplicaDamaged
         expr: phalanx_conditions{kind="damaged"} > 0
         for: 30s

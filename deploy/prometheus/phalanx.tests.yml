@@ -72,6 +72,20 @@ tests:
           - exp_labels: {severity: warning, job: phalanx, instance: a, kind: disk_hangs}
             exp_annotations: {summary: "a: its disk hangs"}
 
+  - name: damage is reported for an hour, although it was repaired at once
+    interval: 1m
+    input_series:
+      - series: 'phalanx_damage_found_total{job="phalanx", instance="a"}'
+        values: "0x4 1x80"
+    alert_rule_test:
+      - eval_time: 50m
+        alertname: PhalanxDamageFound
+        exp_alerts:
+          - exp_labels: {severity: warning, job: phalanx, instance: a}
+            exp_annotations: {summary: "a has found damaged data: check its disk"}
+      - eval_time: 70m
+        alertname: PhalanxDamageFound
+
   # As deploy/helm names them: one release name in two namespaces.
   - name: the health of one cluster does not hide what another one lacks
     interval: 15s

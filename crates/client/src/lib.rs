@@ -105,6 +105,7 @@ pub use admin::{
     History, HistorySample, QueueCondition, QueueFilter, QueueOrder, QueueStats, QueueStatsPage,
     QueueStatsQuery, QueueStatsReader, QueueTotals,
 };
+pub use admin::{ScrubFinding, ScrubStatus, UnreadableMessage};
 pub use builder::ClientBuilder;
 pub use channel::ChannelSettings;
 pub use client::Client;

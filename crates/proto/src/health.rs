@@ -49,6 +49,8 @@ pub enum ConditionKind {
     CatchingUp,
     /// The replica is damaged, and is being repaired from its peers.
     Damaged,
+    /// The replica is damaged, and no peer can refill it now. It serves what it can.
+    Unrepaired,
     /// The state of the replica is not its leader's.
     Diverged,
     /// The group has messages of which no good copy exists.
@@ -77,6 +79,7 @@ impl ConditionKind {
         Self::ReplicaSilent,
         Self::CatchingUp,
         Self::Damaged,
+        Self::Unrepaired,
         Self::Diverged,
         Self::MessagesLost,
         Self::NoSpace,
@@ -101,6 +104,7 @@ impl ConditionKind {
             Self::ReplicaSilent => "replica_silent",
             Self::CatchingUp => "catching_up",
             Self::Damaged => "damaged",
+            Self::Unrepaired => "unrepaired",
             Self::Diverged => "diverged",
             Self::MessagesLost => "messages_lost",
             Self::NoSpace => "no_space",
@@ -111,7 +115,7 @@ impl ConditionKind {
     /// Whether clients suffer from it, or data is wrong. Otherwise it is a warning: other nodes stand in.
     #[must_use]
     pub fn is_critical(self) -> bool {
-        matches!(self, Self::Diverged | Self::MessagesLost | Self::NoSpace)
+        matches!(self, Self::Unrepaired | Self::Diverged | Self::MessagesLost | Self::NoSpace)
     }
 
     /// Whether the node is not ready meanwhile: its groups could not rely on it if another node stopped.
@@ -168,6 +172,7 @@ impl ConditionKind {
             Self::ReplicaSilent => "its Raft task does not answer",
             Self::CatchingUp => "catching up",
             Self::Damaged => "damaged, and being repaired",
+            Self::Unrepaired => "damaged, and no other node can refill it now",
             Self::Diverged => "differs from its leader",
             Self::MessagesLost => "has damaged messages of which no good copy exists",
             Self::NoSpace => "refuses messages: no majority has disk space",

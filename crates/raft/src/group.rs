@@ -36,6 +36,7 @@ use crate::membership::leadership::Leadership;
 use crate::progress::LastHeartbeat;
 use crate::proposal::{ProposalBudget, ProposalHandle, RETRY_AFTER};
 use crate::snapshot::part_stream;
+use crate::transport::connections::Connections;
 use crate::types::{LeaderTerm, PeerNode, Raft, Types};
 
 /// Pause before the next attempt to read a checkpoint that has too many readers.
@@ -49,14 +50,18 @@ pub struct Group {
     spec: GroupSpec,
     options: RaftOptions,
     pub(crate) context: Arc<NodeContext>,
+    pub(crate) connections: Arc<Connections>,
     raft: Raft,
     store: MachineStore,
     leadership: watch::Receiver<Leadership>,
     budget: ProposalBudget,
     /// Number of snapshots that have begun to arrive; the newest one counts.
     newest_receive: Arc<AtomicU64>,
-    /// Held while payloads are read back: the next reader may find what it wants in the cache.
-    pub(crate) read_back_lock: tokio::sync::Mutex<()>,
+    /// Held while payloads are read back: the next reader may find what it wants in the cache. After a
+    /// run of pages has failed, it says until when single pages are read.
+    pub(crate) read_back_lock: tokio::sync::Mutex<Option<Instant>>,
+    /// See [`Group::mark_for_refill`].
+    pub(crate) is_marked_for_refill: AtomicBool,
     pub(crate) stop: CancellationToken,
     /// The Raft task of this replica does not answer.
     pub(crate) is_silent: AtomicBool,
@@ -126,6 +131,7 @@ impl Group {
     pub(crate) fn new(
         spec: GroupSpec,
         context: Arc<NodeContext>,
+        connections: Arc<Connections>,
         raft: Raft,
         store: MachineStore,
         leadership: watch::Receiver<Leadership>,
@@ -140,12 +146,14 @@ impl Group {
             spec,
             options,
             context,
+            connections,
             raft,
             store,
             leadership,
             budget,
             newest_receive: receiving,
             read_back_lock: reading_back,
+            is_marked_for_refill: AtomicBool::new(false),
             stop,
             is_silent,
             last_heartbeat: parking_lot::Mutex::default(),
@@ -314,7 +322,7 @@ impl Group {
     /// Writes a checkpoint of everything applied so far, unless there is one already.
     ///
     /// # Errors
-    /// When the store fails; the process is about to stop then.
+    /// When the store is damaged, or fails; in the second case the process is about to stop.
     pub fn checkpoint_now(&self) -> BoxFuture<'_, Result<(), phalanx_storage::Error>> {
         Box::pin(crate::checkpoint::replica_maintenance::checkpoint(self, false))
     }

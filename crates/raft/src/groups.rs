@@ -158,6 +158,7 @@ impl Groups {
             group: spec.group,
             replica: spec.replica,
             chunk_timeout: options.snapshot_chunk_timeout,
+            unreadable: log.unreadable_entry(),
         };
         let config = config_of(options, spec.group).map_err(|error| refused(error.to_string()))?;
         let built = Raft::build(spec.replica, Arc::new(config), network, log, store.clone()).await;
@@ -173,7 +174,8 @@ impl Groups {
         let (current, leadership) = watch::channel(Leadership::default());
         self.track_leadership(&spec, raft.clone(), current, stop.clone());
         store.set_leadership(leadership.clone());
-        Ok(Arc::new(Group::new(spec, Arc::clone(context), raft, store, leadership, stop)))
+        let connections = Arc::clone(&self.connections);
+        Ok(Arc::new(Group::new(spec, Arc::clone(context), connections, raft, store, leadership, stop)))
     }
 
     /// Keeps the leadership of a group up to date, and stops the process if Raft ends with an error.
@@ -241,11 +243,12 @@ impl Groups {
         self.stop.clone().cancelled_owned()
     }
 
-    /// Shuts one group down. Its data is kept.
+    /// Shuts one group down. Its data is kept, and can be opened again.
     pub fn close(&self, group: RaftGroupId) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let Some(closed) = self.open.write().remove(&group) else { return };
             shut_down(&closed).await;
+            closed.store().checkpoint().close().await;
         })
     }
 

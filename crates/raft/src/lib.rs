@@ -9,6 +9,7 @@ mod blocking;
 pub mod checkpoint;
 mod codec;
 mod context;
+pub mod damage;
 mod error;
 mod failover;
 #[doc(hidden)]
@@ -31,7 +32,7 @@ mod types;
 mod watchdog;
 
 pub use checkpoint::payload_budget::PayloadBudget;
-pub use checkpoint::read_back::ReadBackError;
+pub use checkpoint::read_back::{ReadBack, ReadBackError};
 pub use codec::ENTRY_BYTES_MAX;
 pub use context::{
     ConnectionPurpose, Dialer, EffectSink, Executor, FatalError, GroupSpec, NodeContext, RaftOptions,

@@ -8,8 +8,9 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::Stream;
@@ -28,6 +29,30 @@ const RETRY: Duration = Duration::from_millis(5);
 /// Bytes of entries read at a time when applying.
 const APPLY_BYTES: usize = 4 * 1024 * 1024;
 
+/// Pause after entries for a follower turned out to be damaged, so that they are not read in a hot loop.
+const DAMAGED_PAUSE: Duration = Duration::from_millis(250);
+
+/// Where the entries begin that a follower needs and that cannot be read.
+///
+/// The log gets rid of them by a purge, and the follower then gets a copy. But openraft purges nothing that
+/// an open stream of appends still needs, so the transport ends a stream that is stuck there.
+#[derive(Clone, Default)]
+pub(crate) struct UnreadableEntry(Arc<AtomicU64>);
+
+impl UnreadableEntry {
+    /// Stored as the index plus one, because a log may begin at 0.
+    fn set(&self, index: Option<u64>) {
+        self.0.store(index.map_or(0, |index| index + 1), Ordering::Relaxed);
+    }
+
+    pub(crate) fn is(&self, index: u64) -> bool {
+        self.0.load(Ordering::Relaxed) == index + 1
+    }
+}
+
+/// How the log is read from the disk.
+type ReadLog = fn(&Wal, u64, Range<u64>, usize) -> Result<Vec<LogEntry>, phalanx_storage::Error>;
+
 /// See the module. Clones share the log.
 #[derive(Clone)]
 pub(crate) struct LogStore {
@@ -36,6 +61,7 @@ pub(crate) struct LogStore {
     group: u64,
     replica: u64,
     append_bytes_max: usize,
+    unreadable: UnreadableEntry,
     on_fatal: Arc<dyn Fn(FatalError) + Send + Sync>,
 }
 
@@ -52,7 +78,19 @@ impl LogStore {
         append_bytes_max: usize,
         on_fatal: Arc<dyn Fn(FatalError) + Send + Sync>,
     ) -> Self {
-        Self { wal, executor, group, replica, append_bytes_max, on_fatal }
+        Self {
+            wal,
+            executor,
+            group,
+            replica,
+            append_bytes_max,
+            unreadable: UnreadableEntry::default(),
+            on_fatal,
+        }
+    }
+
+    pub(crate) fn unreadable_entry(&self) -> UnreadableEntry {
+        self.unreadable.clone()
     }
 
     /// A callback for an operation that nobody waits for: it only reports a failure.
@@ -96,6 +134,15 @@ impl LogStore {
         range: impl RangeBounds<u64>,
         bytes_max: usize,
     ) -> io::Result<Vec<Entry>> {
+        self.read_by(Wal::read, range, bytes_max).await
+    }
+
+    async fn read_by(
+        &self,
+        read_log: ReadLog,
+        range: impl RangeBounds<u64>,
+        bytes_max: usize,
+    ) -> io::Result<Vec<Entry>> {
         loop {
             let (start, end) = self.held_range(&range);
             if start >= end {
@@ -105,7 +152,7 @@ impl LogStore {
                 Some(entries) => Ok(entries),
                 None => {
                     let (wal, group) = (Arc::clone(&self.wal), self.group);
-                    let job = move || wal.read(group, start..end, bytes_max);
+                    let job = move || read_log(&wal, group, start..end, bytes_max);
                     blocking::run(&self.executor, job).await.map_err(io::Error::other)?
                 }
             };
@@ -117,6 +164,12 @@ impl LogStore {
                         || self.wal.term_of(self.group, index).is_some() =>
                 {
                     continue;
+                }
+                // Only a read for a peer says this.
+                Err(phalanx_storage::Error::Corrupt { .. }) => {
+                    tokio::time::sleep(DAMAGED_PAUSE).await;
+                    self.unreadable.set(Some(start));
+                    return Ok(Vec::new());
                 }
                 Err(error) => return Err(io_error(error)),
             };
@@ -164,7 +217,7 @@ impl RaftLogReader<Types> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let entries = self.read(start..end, self.append_bytes_max).await?;
+        let entries = self.read_by(Wal::read_for_peer, start..end, self.append_bytes_max).await?;
         // Entries purged meanwhile are missing at the front. The follower's log would refuse entries after a
         // gap, and its process would stop.
         let begins_there = entries.first().is_none_or(|first| first.log_id.index == start);
@@ -252,6 +305,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
+        self.unreadable.set(None);
         self.wal.truncate_after(
             self.group,
             last_log_id.as_ref().map(position),

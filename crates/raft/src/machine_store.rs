@@ -150,30 +150,45 @@ impl MachineStore {
     async fn write_changes(&self, force: bool) -> Result<Option<ManifestFields>, phalanx_storage::Error> {
         let take = |durable: Option<&ManifestFields>| {
             let mut state = self.inner.state.write();
-            let applied = state.applied?;
-            let (term, index) = crate::types::position(&applied);
-            if !force && durable.is_some_and(|durable| durable.index == index) {
+            if !force && durable.map(|durable| durable.index) == state.applied.map(|id| id.index) {
                 return None;
             }
-            self.inner.backlog.begin_checkpoint();
-            // Taking the changes counts each changed queue again, so the digest comes after it.
-            let changes = state.machine.take_changes();
-            let fields = ManifestFields {
-                term,
-                index,
-                membership: encode_membership(&state.membership),
-                machine_time_ms: state.machine.now_ms(),
-                digest: state.machine.digest(),
-            };
-            Some(CheckpointBatch { fields, changes })
+            self.take_batch(&mut state)
         };
-        let done = || {
-            // A follower drops payloads from memory. If it becomes the leader, it reads them back.
-            let spill = self.is_follower();
-            self.with_machine(|machine| machine.checkpoint_done(spill));
-            self.inner.backlog.finish_checkpoint();
+        self.inner.checkpoint.write_checkpoint(take, || self.confirm_batch()).await
+    }
+
+    /// Writes all rows of the catalog from memory. The caller must not drop this future.
+    pub(crate) async fn write_catalog_anew(&self) -> Result<(), phalanx_storage::Error> {
+        let take = || {
+            let mut state = self.inner.state.write();
+            assert!(state.machine.mark_catalog_changed(), "only the catalog has all its rows in memory");
+            self.take_batch(&mut state)
         };
-        self.inner.checkpoint.write_checkpoint(take, done).await
+        self.inner.checkpoint.write_anew(take, || self.confirm_batch()).await
+    }
+
+    /// `None` before the first entry.
+    fn take_batch(&self, state: &mut State) -> Option<CheckpointBatch> {
+        let (term, index) = crate::types::position(&state.applied?);
+        self.inner.backlog.begin_checkpoint();
+        // Taking the changes counts each changed queue again, so the digest comes after it.
+        let changes = state.machine.take_changes();
+        let fields = ManifestFields {
+            term,
+            index,
+            membership: encode_membership(&state.membership),
+            machine_time_ms: state.machine.now_ms(),
+            digest: state.machine.digest(),
+        };
+        Some(CheckpointBatch { fields, changes })
+    }
+
+    fn confirm_batch(&self) {
+        // A follower drops payloads from memory. If it becomes the leader, it reads them back.
+        let spill = self.is_follower();
+        self.with_machine(|machine| machine.checkpoint_done(spill));
+        self.inner.backlog.finish_checkpoint();
     }
 
     pub(crate) fn apply_one(&self, entry: crate::types::Entry) -> io::Result<Replies> {
@@ -253,7 +268,11 @@ impl RaftSnapshotBuilder<Types> for MachineStore {
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         if !self.inner.is_checkpoint_new.swap(false, Ordering::AcqRel) {
-            self.write_checkpoint(false).await.map_err(io::Error::other)?;
+            let written = self.write_checkpoint(false).await;
+            // An error would end the group. A damaged replica goes on until it is repaired.
+            if self.inner.checkpoint.breakage().is_none() {
+                written.map_err(io::Error::other)?;
+            }
         }
         if let Some(snapshot) = self.current_snapshot()? {
             return Ok(snapshot);

@@ -244,6 +244,12 @@ pub fn is_same_table(key: &[u8], other: &[u8]) -> bool {
     table(key).is_some() && table(key) == table(other)
 }
 
+/// For the key of a page: a key above those of all pages of its queue, and below its next table.
+#[must_use]
+pub fn key_behind_pages(key: &[u8]) -> Option<Bytes> {
+    parse_page_key(key).map(|(uid, _)| page_key(uid, Sequence::MAX))
+}
+
 /// The uid in the key of a queue's row; `None` for any other key. It is the queue's own unless
 /// [`QueueRow::uid`] names another.
 #[must_use]

@@ -202,6 +202,12 @@ pub(crate) fn is_no_descriptor(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
+/// True when the disk or the file system says that it cannot read these bytes.
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    // File systems with checksums use all three.
+    matches!(error.raw_os_error(), Some(libc::EIO | libc::EBADMSG | libc::EUCLEAN))
+}
+
 /// True when the disk is full, or when the owner of the files has used up their quota.
 pub(crate) fn is_no_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)

@@ -70,6 +70,17 @@ pub enum ClusterCommand {
     /// Enable the features of a newer version, once all nodes run it. After that no node can return to the
     /// old version.
     Upgrade,
+    /// Show how far each node has checked its stored data, and what damage it has found and repaired.
+    ///
+    /// The exit status is 1 if a node does not answer, damage waits for its repair, or messages cannot be read.
+    Scrub {
+        /// Have all nodes check everything now, instead of at their next regular time.
+        #[arg(long)]
+        start: bool,
+        /// Wait until that check has ended, and what it found is repaired.
+        #[arg(long, requires = "start")]
+        wait: bool,
+    },
     /// Make a backup of the remaining disks of a cluster that has lost too many to serve again. Restore it
     /// into a new cluster with `backup restore`.
     ///

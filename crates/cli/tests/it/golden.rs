@@ -57,6 +57,7 @@ async fn golden_json_keeps_every_field() {
     note("cluster status", "cluster status");
     note("cluster move-queue", "cluster move-queue orders 2");
     note("cluster upgrade", "cluster upgrade");
+    note("cluster scrub", "cluster scrub");
     note("access check", "access check manage orders");
     note("audit", "audit orders");
     note("check", "check queue orders");

@@ -11,6 +11,7 @@ mod backup;
 mod canaries;
 mod commands;
 mod conformance;
+mod damage;
 mod full_disk;
 mod gateway_data;
 mod golden;

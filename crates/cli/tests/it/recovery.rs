@@ -179,7 +179,7 @@ async fn wiped_node_is_refused_and_two_wiped_nodes_found_no_new_cluster() {
 }
 
 /// All files below `dir`, sorted.
-fn files_below(dir: &Path) -> Vec<PathBuf> {
+pub fn files_below(dir: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir).expect("a directory of a node") {
         let entry = entry.expect("an entry of it");

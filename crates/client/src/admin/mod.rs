@@ -20,6 +20,7 @@ mod purge;
 mod replace;
 mod resource_kind;
 mod schedules;
+mod scrub;
 mod selection_job;
 mod settings;
 mod stats;
@@ -46,6 +47,7 @@ pub use policies::{AppliedPolicy, Policy};
 pub use purge::PurgeOptions;
 pub use resource_kind::ResourceKind;
 pub use schedules::{Schedule, ScheduleInfo};
+pub use scrub::{ScrubFinding, ScrubStatus, UnreadableMessage};
 pub use selection_job::{Selection, SelectionAction, SelectionJob, SelectionProgress};
 pub use settings::{Overflow, QueueSettings, SubscriptionSettings, TopicSettings};
 pub use stats::{

@@ -5,7 +5,7 @@ use phalanx_proto::v1;
 use tonic::Response;
 use tonic_types::StatusExt as _;
 
-use super::{Admin, ClusterStatus};
+use super::{Admin, ClusterStatus, ScrubStatus};
 use crate::call::{Call, Idempotency};
 use crate::client::cluster_client;
 use crate::error::Error;
@@ -21,6 +21,8 @@ pub struct NodeReport {
     /// The conditions were inferred from the status, and may be incomplete: the node runs an older version,
     /// or the one that asked it does.
     pub is_inferred: bool,
+    /// Its scrubber and its repairs; `None`: it runs an older version.
+    pub scrub: Option<ScrubStatus>,
 }
 
 impl NodeReport {
@@ -36,12 +38,13 @@ impl NodeReport {
             status.groups.iter().filter_map(|row| NodeCondition::of_state(row.group, &row.state));
         let mut conditions: Vec<_> = of_clock.into_iter().chain(of_disk).chain(of_replicas).collect();
         conditions.dedup();
-        Self { status, conditions, is_inferred: true }
+        Self { status, conditions, is_inferred: true, scrub: None }
     }
 
     fn from_wire(mut answer: v1::StatusResponse) -> Self {
         let health = answer.health.take();
-        let mut report = Self::inferred_from(ClusterStatus::from_wire(answer));
+        let scrub = answer.scrub.take().map(ScrubStatus::from_wire);
+        let mut report = Self { scrub, ..Self::inferred_from(ClusterStatus::from_wire(answer)) };
         if let Some(health) = health {
             report.conditions = health.conditions.into_iter().map(NodeCondition::from_wire).collect();
             report.is_inferred = false;

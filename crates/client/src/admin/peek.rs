@@ -194,6 +194,8 @@ pub enum ParkedReason {
     DeadLetterCycle,
     /// The server gave no reason, or one that this version of the client does not know.
     Other,
+    /// No replica could read its body when it was to be delivered.
+    Damaged,
 }
 
 /// The consumer of a message or an ordering group.
@@ -313,6 +315,7 @@ impl Peeked {
             v1::ParkedReason::Deferred => ParkedReason::Deferred,
             v1::ParkedReason::TargetDeleted => ParkedReason::TargetDeleted,
             v1::ParkedReason::DeadLetterCycle => ParkedReason::DeadLetterCycle,
+            v1::ParkedReason::Damaged => ParkedReason::Damaged,
             v1::ParkedReason::Unspecified => ParkedReason::Other,
         });
         let message = Message::from_wire(peeked.message.unwrap_or_default());

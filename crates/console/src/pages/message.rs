@@ -186,6 +186,7 @@ pub fn reason(peeked: &Peeked) -> String {
         (_, Some(ParkedReason::Deferred)) => "parked: deferred".to_owned(),
         (_, Some(ParkedReason::TargetDeleted)) => "parked: target deleted".to_owned(),
         (_, Some(ParkedReason::DeadLetterCycle)) => "parked: dead-letter cycle".to_owned(),
+        (_, Some(ParkedReason::Damaged)) => "parked: its body is damaged".to_owned(),
         (PeekState::Parked, _) => "parked".to_owned(),
         (PeekState::Other, _) => "unknown".to_owned(),
     }

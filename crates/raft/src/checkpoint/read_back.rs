@@ -7,12 +7,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId, Sequence};
 use phalanx_state_machine::machine::Machine;
 use phalanx_state_machine::rows;
+use tokio::time::Instant;
 
 use crate::group::Group;
 
@@ -31,7 +33,19 @@ const PAYLOAD_OVERHEAD_BYTES: usize = 64;
 /// Pages that a node caches, over all its groups, bytes.
 const CACHED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// The checkpoint store failed. The leases expire, and the messages are delivered again.
+/// After a run of pages has failed, single pages are read for this long: only one of them may be damaged.
+const RUNS_PAUSE: Duration = Duration::from_secs(1);
+
+/// What the checkpoint had of some payloads.
+#[derive(Clone, Debug, Default)]
+pub struct ReadBack {
+    /// Those that were read.
+    pub found: BTreeMap<Sequence, Bytes>,
+    /// Messages whose page could not be read, or lacks them: see [`Group::recover_payloads`].
+    pub failed: Vec<Sequence>,
+}
+
+/// The checkpoint store failed for another reason than damage, and no other replica stood in.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("read messages of queue {uid} back: {why}")]
 pub struct ReadBackError {
@@ -106,37 +120,35 @@ impl PageCache {
 }
 
 impl Group {
-    /// Reads payloads back that only the checkpoint holds. Those of messages that are gone, since they were
-    /// settled or purged or their queue was deleted, may be missing.
-    ///
-    /// # Errors
-    /// See [`ReadBackError`].
-    pub fn payloads(
-        &self,
-        uid: QueueUid,
-        mut sequences: Vec<Sequence>,
-    ) -> BoxFuture<'_, Result<BTreeMap<Sequence, Bytes>, ReadBackError>> {
+    /// Reads payloads back that only the checkpoint holds. Messages that are gone, since they were settled or
+    /// purged or their queue was deleted, are left out.
+    pub fn payloads(&self, uid: QueueUid, mut sequences: Vec<Sequence>) -> BoxFuture<'_, ReadBack> {
         Box::pin(async move {
-            let mut found = BTreeMap::new();
+            let mut read = ReadBack::default();
             for _ in 0..ATTEMPTS_MAX {
                 let (mut page, mut missing_key) = (Page::default(), None);
+                read.failed.clear();
                 for (sequence, key) in self.page_keys(uid, &sequences) {
                     if !page.contains_key(&sequence) && missing_key.as_ref() != Some(&key) {
-                        let read = self.load_page((self.id(), key.clone()), sequence).await;
-                        page = read.map_err(|why| ReadBackError { uid, why })?;
+                        let loaded = self.load_page((self.id(), key.clone()), sequence).await;
+                        let report = |why: &String| {
+                            tracing::debug!(group_id = self.id(), uid, why, "read-back failed")
+                        };
+                        page = loaded.inspect_err(report).unwrap_or_default();
                     }
                     if let Some(payload) = page.get(&sequence) {
-                        found.insert(sequence, payload.clone());
+                        read.found.insert(sequence, payload.clone());
                     } else {
+                        read.failed.push(sequence);
                         missing_key = Some(key);
                     }
                 }
-                sequences.retain(|sequence| !found.contains_key(sequence));
-                if sequences.is_empty() {
+                if read.failed.is_empty() {
                     break;
                 }
+                sequences.clone_from(&read.failed);
             }
-            Ok(found)
+            read
         })
     }
 
@@ -158,29 +170,41 @@ impl Group {
         if let Some(page) = cached().filter(has_it) {
             return Ok(page);
         }
-        let _guard = self.read_back_lock.lock().await;
+        let mut runs_paused_until = self.read_back_lock.lock().await;
         if let Some(page) = cached().filter(has_it) {
             return Ok(page);
         }
         // Asked before the read: a checkpoint that is written meanwhile may bring the page just after the
         // read missed it.
         let awaits_checkpoint = self.read(Machine::awaits_checkpoint);
-        let mut page = self.read_pages(&page_key, sequence).await?;
+        let may_read_run = runs_paused_until.is_none_or(|until| until <= Instant::now());
+        let mut page = match self.read_pages(&page_key, sequence, may_read_run).await {
+            Err(_) if may_read_run => {
+                *runs_paused_until = Some(Instant::now() + RUNS_PAUSE);
+                self.read_pages(&page_key, sequence, false).await?
+            }
+            page => page?,
+        };
         if page.is_none() && awaits_checkpoint {
             self.checkpoint_now().await.map_err(|error| error.to_string())?;
-            page = self.read_pages(&page_key, sequence).await?;
+            page = self.read_pages(&page_key, sequence, may_read_run).await?;
         }
         Ok(page.unwrap_or_default())
     }
 
-    /// Reads the page under `page_key` and caches it. If the backlog is being read in order, it reads the
+    /// Reads the page under `page_key` and caches it. If the backlog is being read in order, it may read the
     /// next pages too.
-    async fn read_pages(&self, page_key: &PageKey, sequence: Sequence) -> Result<Option<Page>, String> {
+    async fn read_pages(
+        &self,
+        page_key: &PageKey,
+        sequence: Sequence,
+        may_read_run: bool,
+    ) -> Result<Option<Page>, String> {
         let (group, first) = page_key;
         let checkpoint = self.store().checkpoint();
         let run_bytes = {
             let cache = self.context.payload_budget.read_back_cache.lock();
-            cache.is_read_in_order(page_key, sequence).then(|| cache.run_bytes(page_key))
+            (may_read_run && cache.is_read_in_order(page_key, sequence)).then(|| cache.run_bytes(page_key))
         };
         let found = if let Some(bytes) = run_bytes {
             checkpoint.rows_from(first.clone(), bytes).await

@@ -38,7 +38,12 @@ pub(crate) async fn run(group: Arc<Group>) {
         let is_pinning = pinned_index(&group).is_some();
         if is_pinning || is_due(&group, last_checkpoint) {
             last_checkpoint = Instant::now();
-            if let Err(error) = checkpoint(&group, is_pinning).await {
+            // After damage, checkpoints go on when the replica is repaired.
+            if let Err(error) = checkpoint(&group, is_pinning).await
+                && !matches!(error, phalanx_storage::Error::Corrupt { .. })
+                && group.store().checkpoint().breakage().is_none()
+                && !group.stop.is_cancelled()
+            {
                 tracing::error!(group_id = group.id(), %error, "checkpoints have ended");
                 return;
             }
@@ -49,17 +54,21 @@ pub(crate) async fn run(group: Arc<Group>) {
         }
         group.store().checkpoint().copies().expire(applied);
         spill(&group);
-        if let Err(error) = group.store().checkpoint().collect_garbage().await {
+        if group.store().checkpoint().breakage().is_none()
+            && let Err(error) = group.store().checkpoint().collect_garbage().await
+        {
             tracing::warn!(group_id = group.id(), %error, "garbage of old checkpoints stays for now");
         }
     }
 }
 
-/// The entry up to which this group must be purged to free the log's oldest segment, if the group needs that
-/// segment.
+/// The entry up to which this group must be purged to free the log's oldest segment or a damaged one, if the
+/// group needs that segment.
 fn pinned_index(group: &Group) -> Option<u64> {
-    let pressure = group.context.wal.pressure()?;
-    pressure.pinned_by.into_iter().find(|(pinning, _)| *pinning == group.id()).map(|(_, index)| index)
+    let wal = &group.context.wal;
+    let pinned_by = wal.pressure().map(|pressure| pressure.pinned_by).unwrap_or_default();
+    let oldest = pinned_by.into_iter().find(|(pinning, _)| *pinning == group.id()).map(|(_, index)| index);
+    oldest.or_else(|| wal.retire_through(group.id()))
 }
 
 fn is_due(group: &Group, last: Instant) -> bool {

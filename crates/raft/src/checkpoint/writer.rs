@@ -1,7 +1,7 @@
 //! The durable checkpoint of one replica: writes, reads and installs, and how they exclude each other.
 //!
-//! Invariants: changes taken from the machine become durable as one batch, or the process stops; a checkpoint
-//! of the old machine is never written after a received snapshot was installed.
+//! Invariants: changes taken from the machine become durable as one batch, or no later checkpoint builds on
+//! them; a checkpoint of the old machine is never written after a received snapshot was installed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use phalanx_state_machine::machine::{Changes, LoadError, Machine, MachineKind};
-use phalanx_storage::checkpoint::{CheckpointInstall, ManifestFields, ReplicaCheckpoint};
+use phalanx_storage::checkpoint::{CheckpointInstall, Manifest, ManifestFields, ReplicaCheckpoint};
 use phalanx_storage::fail_point::FailPoint;
 use phalanx_storage::wal::{DurableCallback, Wal};
 
@@ -22,6 +22,11 @@ use crate::snapshot::copies::Copies;
 const FULL_PAUSE: Duration = Duration::from_millis(500);
 /// Rows deleted in one slice of garbage collection: each slice keeps the engine busy for a few milliseconds.
 const GARBAGE_ROWS: usize = 5_000;
+/// Rows of the catalog that are written at a time when all are written anew.
+const INSTALL_ROWS: usize = 1_000;
+
+/// The operation that the error of a closed store names.
+const CLOSED: &str = "use a closed checkpoint";
 
 /// See the module.
 pub(crate) struct CheckpointStore {
@@ -36,6 +41,10 @@ pub(crate) struct CheckpointStore {
     write_lock: tokio::sync::Mutex<()>,
     durable: Mutex<DurableCheckpoints>,
     copies: Copies,
+    /// Why no checkpoint can be added to the stored rows: damage has cost changes that the machine forgot.
+    breakage: Mutex<Option<phalanx_storage::Error>>,
+    /// Each job holds a share of it. `false`: the replica is closed, and another one may use its rows.
+    is_open: Arc<tokio::sync::RwLock<bool>>,
     on_fatal: Arc<dyn Fn(FatalError) + Send + Sync>,
     waits_for_space: bool,
 }
@@ -84,6 +93,8 @@ impl CheckpointStore {
             payload_budget: shared.payload_budget,
             write_lock: tokio::sync::Mutex::new(()),
             durable: Mutex::new(DurableCheckpoints { current, previous: None }),
+            breakage: Mutex::new(None),
+            is_open: Arc::new(tokio::sync::RwLock::new(true)),
             on_fatal: shared.on_fatal,
             waits_for_space: shared.waits_for_space,
         })
@@ -108,25 +119,60 @@ impl CheckpointStore {
         &self.copies
     }
 
-    pub(super) async fn run_job<T: Send + 'static>(
+    /// The rows, for calls that do not touch the store.
+    pub(crate) fn rows(&self) -> &ReplicaCheckpoint {
+        &self.rows
+    }
+
+    /// Why no more checkpoints are written, if that is so.
+    pub(crate) fn breakage(&self) -> Option<phalanx_storage::Error> {
+        self.breakage.lock().clone()
+    }
+
+    /// Writes no more checkpoints, until all rows are replaced. Returns when none is being written.
+    pub(crate) async fn suspend(&self, why: phalanx_storage::Error) {
+        let _gate = self.write_lock.lock().await;
+        self.breakage.lock().get_or_insert(why);
+    }
+
+    /// Waits for the jobs that run, and refuses later ones.
+    pub(crate) async fn close(&self) {
+        *self.is_open.write().await = false;
+    }
+
+    pub(crate) async fn run_job<T: Send + 'static>(
         &self,
         job: impl FnOnce(&ReplicaCheckpoint) -> Result<T, phalanx_storage::Error> + Send + 'static,
     ) -> Result<T, phalanx_storage::Error> {
         let rows = Arc::clone(&self.rows);
-        let outcome = blocking::run(&self.executor, move || job(&rows)).await;
+        let is_open = Arc::clone(&self.is_open).read_owned().await;
+        if !*is_open {
+            return Err(phalanx_storage::Error::Engine {
+                operation: CLOSED,
+                why: "the replica was closed".to_owned(),
+            });
+        }
+        let job = move || {
+            // The job goes on if its caller stops waiting.
+            let _running = is_open;
+            job(&rows)
+        };
+        let outcome = blocking::run(&self.executor, job).await;
         outcome.unwrap_or_else(|failed| {
             Err(phalanx_storage::Error::Engine { operation: "checkpoint", why: failed.to_string() })
         })
     }
 
     /// Writes the changes that `take` returns as a checkpoint, and calls `done` before the next ones are
-    /// taken. If they would be lost by a failure, the process stops. The caller must not drop this future.
+    /// taken. If they are lost to damage, no more checkpoints are written; after any other failure, the
+    /// process stops. The caller must not drop this future.
     pub(crate) async fn write_checkpoint(
         &self,
         take: impl FnOnce(Option<&ManifestFields>) -> Option<CheckpointBatch> + Send,
         done: impl FnOnce() + Send,
     ) -> Result<Option<ManifestFields>, phalanx_storage::Error> {
         let _gate = self.write_lock.lock().await;
+        self.breakage().map_or(Ok(()), Err)?;
         let durable = self.durable();
         let Some(CheckpointBatch { fields, changes }) = take(durable.as_ref()) else { return Ok(None) };
         let rows: Vec<(Bytes, Option<Bytes>)> =
@@ -148,13 +194,53 @@ impl CheckpointStore {
                     }
                     tokio::time::sleep(FULL_PAUSE).await;
                 }
+                // From here on, the machine no longer knows that these rows were changed.
+                Err(error @ phalanx_storage::Error::Corrupt { .. }) => {
+                    tracing::error!(group_id = self.group, %error, "no checkpoint is written until the replica is repaired");
+                    *self.breakage.lock() = Some(error.clone());
+                    return Err(error);
+                }
                 Err(error) => {
-                    // The machine no longer knows that these rows were changed.
                     self.report_fatal("checkpoint", &error);
                     return Err(error);
                 }
             }
         }
+    }
+
+    /// Replaces all rows by those that `take` returns, in a generation of their own. Until that has
+    /// succeeded, no other checkpoint is written. The caller must not drop this future.
+    pub(crate) async fn write_anew(
+        &self,
+        take: impl FnOnce() -> Option<CheckpointBatch> + Send,
+        done: impl FnOnce() + Send,
+    ) -> Result<(), phalanx_storage::Error> {
+        let _gate = self.write_lock.lock().await;
+        if let Some(CheckpointBatch { fields, changes }) = take() {
+            let written = self.install_rows(fields, changes).await;
+            let manifest = written.inspect_err(|error| match error.is_fatal() {
+                true => self.report_fatal("write a checkpoint anew", error),
+                false => *self.breakage.lock() = Some(error.clone()),
+            })?;
+            self.record_durable(manifest.fields, manifest.batch);
+            done();
+        }
+        *self.breakage.lock() = None;
+        Ok(())
+    }
+
+    async fn install_rows(
+        &self,
+        fields: ManifestFields,
+        changes: Changes,
+    ) -> Result<Manifest, phalanx_storage::Error> {
+        let rows: Vec<(Bytes, Bytes)> =
+            changes.rows.into_iter().filter_map(|row| Some((row.key, row.value?))).collect();
+        let mut install = self.begin_install().await?;
+        for chunk in rows.chunks(INSTALL_ROWS) {
+            install = self.put_rows(install, chunk.to_vec()).await?;
+        }
+        self.run_job(move |_| install.finish(fields, rows.len() as u64)).await
     }
 
     fn record_durable(&self, fields: ManifestFields, batch: u64) {
@@ -178,8 +264,11 @@ impl CheckpointStore {
         self.wal.hit_fail_point(point)
     }
 
-    /// Stops the process.
+    /// Stops the process, unless the error only says that the replica was closed.
     pub(crate) fn report_fatal(&self, what: &str, error: &phalanx_storage::Error) {
+        if matches!(error, phalanx_storage::Error::Engine { operation: CLOSED, .. }) {
+            return;
+        }
         (self.on_fatal)(FatalError { group: Some(self.group), why: format!("{what}: {error}") });
     }
 
@@ -245,6 +334,7 @@ impl CheckpointStore {
         match self.run_job(move |_| install.finish(fields, row_count)).await {
             Ok(manifest) => {
                 swap();
+                *self.breakage.lock() = None;
                 self.record_durable(manifest.fields, manifest.batch);
                 Ok(())
             }

@@ -241,7 +241,7 @@ async fn read_entries(copies: &Copies, after: u64, through: u64) -> Result<Vec<L
         return Ok(entries);
     }
     let wal = Arc::clone(&copies.wal);
-    let read = blocking::run(&copies.executor, move || wal.read(group, indexes, bytes_max)).await;
+    let read = blocking::run(&copies.executor, move || wal.read_for_peer(group, indexes, bytes_max)).await;
     read.map_err(unreadable)?.map_err(|error| match error {
         phalanx_storage::Error::NotFound { .. } => TransferError::Overtaken,
         error => unreadable(error),

@@ -27,6 +27,7 @@ use tonic::{Code, Status};
 use super::connections::{Connections, PeerConnection};
 use super::multiplex::receiver::Answers;
 use super::wire::{self, RpcRoute};
+use crate::log_store::UnreadableEntry;
 use crate::snapshot::{SnapshotHandle, copy_calls};
 use crate::types::{PeerNode, Snapshot, Types, Vote};
 
@@ -52,6 +53,7 @@ pub(crate) struct ClientFactory {
     pub group: u64,
     pub replica: u64,
     pub chunk_timeout: Duration,
+    pub unreadable: UnreadableEntry,
 }
 
 /// The client for one replica.
@@ -62,6 +64,7 @@ pub(crate) struct Client {
     address: String,
     route: RpcRoute,
     chunk_timeout: Duration,
+    unreadable: UnreadableEntry,
     /// The client is for heartbeats, which share the control connection with those of other groups.
     is_for_heartbeats: bool,
 }
@@ -74,6 +77,7 @@ impl ClientFactory {
             address: node.address.clone(),
             route: RpcRoute { cluster: self.cluster, group: self.group, from: self.replica, to: target },
             chunk_timeout: self.chunk_timeout,
+            unreadable: self.unreadable.clone(),
             is_for_heartbeats: heartbeats,
         }
     }
@@ -172,6 +176,16 @@ impl Client {
         let Some(first) = input.next().await else {
             return Ok(Box::pin(futures::stream::empty()));
         };
+        let unreadable = self.unreadable.clone();
+        let is_stuck = move |request: &AppendEntriesRequest<Types>| {
+            request.entries.is_empty() && unreadable.is(request.prev_log_id.map_or(0, |id| id.index + 1))
+        };
+        // Only an error makes openraft decide anew between entries and a copy. A stream that ends is opened
+        // again, and fails here.
+        if is_stuck(&first) {
+            return Err(RPCError::Unreachable(Unreachable::from_string("its next entry is damaged here")));
+        }
+        let input = input.take_while(move |request| std::future::ready(!is_stuck(request)));
         let later = super::commit_coalescing::coalesce(self.route.group, input);
         let input = futures::stream::iter([first]).chain(later);
         let unanswered = Arc::new(AtomicUsize::new(0));

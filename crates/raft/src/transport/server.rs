@@ -343,6 +343,15 @@ impl Raft for PeerService {
         Ok(Response::new(ReceiverStream::new(answers).boxed()))
     }
 
+    async fn read_payloads(
+        &self,
+        request: Request<v1::ReadPayloadsRequest>,
+    ) -> Result<Response<v1::ReadPayloadsResponse>, Status> {
+        let request = request.into_inner();
+        let group = self.replica(RpcRoute::decode(request.peer.as_ref())?)?;
+        group.payloads_for_peer(request.uid, request.sequences).await.map(Response::new).map_err(stopped)
+    }
+
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         self.check_cluster(&request.into_inner().cluster_id)?;
         let hello = futures::stream::once(std::future::ready(Ok(v1::WatchResponse {})));

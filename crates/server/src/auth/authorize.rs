@@ -262,6 +262,9 @@ pub const TRANSFER_LEADER: Rule =
 pub const REBALANCE: Rule = Rule::new("/phalanx.v1.Cluster/Rebalance", Action::Manage, TargetKind::Cluster);
 /// `Cluster.MoveQueue`.
 pub const MOVE_QUEUE: Rule = Rule::new("/phalanx.v1.Cluster/MoveQueue", Action::Manage, TargetKind::Cluster);
+/// `Cluster.StartScrub`.
+pub const START_SCRUB: Rule =
+    Rule::new("/phalanx.v1.Cluster/StartScrub", Action::Manage, TargetKind::Cluster);
 /// `Cluster.Upgrade`.
 pub const UPGRADE: Rule = Rule::new("/phalanx.v1.Cluster/Upgrade", Action::Manage, TargetKind::Cluster);
 
@@ -355,6 +358,7 @@ pub const RULES: &[Rule] = &[
     REBALANCE,
     MOVE_QUEUE,
     UPGRADE,
+    START_SCRUB,
     PUT_ACCESS,
     DELETE_ACCESS,
     LIST_ACCESS,

@@ -82,6 +82,8 @@ pub const KEYS: &[Key] = &[
     key("wal.segment_bytes", ValueKind::Number),
     key("wal.budget_bytes", ValueKind::Number),
     key("checkpoint.engine", ValueKind::Text),
+    key("scrub.bytes_per_second", ValueKind::Number),
+    key("scrub.interval_seconds", ValueKind::Number),
     key("limits.request_bytes", ValueKind::Number),
     key("limits.request_memory_bytes", ValueKind::Number),
     key("limits.payload_memory_bytes", ValueKind::Number),

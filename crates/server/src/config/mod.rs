@@ -9,6 +9,7 @@ mod gateways;
 mod kafka;
 mod keys;
 mod rules;
+mod scrub;
 
 use std::path::PathBuf;
 
@@ -19,6 +20,7 @@ pub use gateways::{AmqpSection, GatewaySection, SqsSection};
 pub use kafka::KafkaSection;
 pub use keys::{KEYS, Key, ValueKind, environment_names};
 pub use rules::{ConfigError, split_address};
+pub use scrub::ScrubSection;
 
 /// Largest gRPC message between nodes, bytes: a whole log entry with room for its frame.
 pub const GRPC_MESSAGE_BYTES_MAX: usize = 24 * 1024 * 1024;
@@ -61,6 +63,8 @@ pub struct NodeConfig {
     pub wal: WalSection,
     /// `[checkpoint]`.
     pub checkpoint: CheckpointSection,
+    /// `[scrub]`.
+    pub scrub: ScrubSection,
     /// `[limits]`.
     pub limits: Limits,
     /// `[metrics]`.

@@ -80,6 +80,7 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), ConfigError> {
     gateways::check(config)?;
     check_peers(config)?;
     check_cluster(config)?;
+    check_scrub(config)?;
     check_sizes(config)
 }
 
@@ -234,6 +235,18 @@ fn check_cluster(config: &NodeConfig) -> Result<(), ConfigError> {
     let joins = config.peers.is_empty() && config.seeds().next().is_some();
     require(replicas <= nodes || joins, "cluster.replicas", || {
         format!("cluster.replicas is {replicas}, but there are only {nodes} nodes in peers")
+    })
+}
+
+fn check_scrub(config: &NodeConfig) -> Result<(), ConfigError> {
+    use super::scrub::{BYTES_PER_SECOND_MIN, INTERVAL_SECONDS_MAX};
+    let rate = config.scrub.bytes_per_second;
+    require(rate >= BYTES_PER_SECOND_MIN, "scrub.bytes_per_second", || {
+        format!("scrub.bytes_per_second is {rate}, must be at least {BYTES_PER_SECOND_MIN}")
+    })?;
+    let interval = config.scrub.interval_seconds;
+    require(interval <= INTERVAL_SECONDS_MAX, "scrub.interval_seconds", || {
+        format!("scrub.interval_seconds is {interval}, must be 0 to {INTERVAL_SECONDS_MAX}")
     })
 }
 

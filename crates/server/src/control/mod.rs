@@ -5,3 +5,4 @@ pub mod placement;
 pub mod queue_migration;
 pub mod replace_replica;
 pub mod replica_manager;
+pub mod replica_tasks;

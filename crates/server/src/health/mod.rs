@@ -102,8 +102,9 @@ impl NodeHealth {
             lag.observe(progress.applied, progress.leader_committed.filter(|_| is_led), pause);
             history.lags.insert(replica.group.replica(), lag);
             // Such a replica may write no checkpoints, however well the disk works.
-            let is_excused =
-                replica.group.is_silent() || self.reported.has(replica.id(), ConditionKind::Damaged);
+            let is_excused = replica.group.is_silent()
+                || replica.group.checkpoint_breakage().is_some()
+                || self.reported.has(replica.id(), ConditionKind::Damaged);
             sample.is_checkpoint_due |= progress.applied > progress.checkpoint && !is_excused;
             sample.checkpoint_sum = sample.checkpoint_sum.wrapping_add(progress.checkpoint);
         }

@@ -191,6 +191,14 @@ impl IdentityRecord {
         Ok(Some(record))
     }
 
+    /// Whether both files hold this record.
+    #[must_use]
+    pub fn is_stored(&self, disk: &dyn Disk, dir: &Path) -> bool {
+        let holds_it =
+            |name| matches!(read_file(disk, dir, name), Ok(FileContent::Valid(stored)) if stored == *self);
+        holds_it(FILE) && holds_it(COPY)
+    }
+
     /// Writes each file again that is missing, damaged or different; durable on return.
     ///
     /// # Errors

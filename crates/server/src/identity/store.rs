@@ -107,6 +107,23 @@ impl IdentityStore {
         Ok(Arc::new(Self { disk, dir, members, wal, record: Mutex::new(record), plan_lock: Mutex::new(()) }))
     }
 
+    /// Writes the identity's files again unless both are sound. Returns whether it has. Blocks.
+    ///
+    /// # Errors
+    /// When the disk failed.
+    pub fn repair_files(&self) -> Result<bool, IdentityError> {
+        // Without the lock at first: other nodes' questions need it, and the disk may be slow.
+        let record = self.record.lock().clone();
+        if record.is_stored(self.disk.as_ref(), &self.dir) {
+            return Ok(false);
+        }
+        let record = self.record.lock();
+        if record.is_stored(self.disk.as_ref(), &self.dir) {
+            return Ok(false);
+        }
+        record.save(self.disk.as_ref(), &self.dir).map(|()| true)
+    }
+
     /// Id of this node.
     #[must_use]
     pub fn node(&self) -> NodeId {

@@ -15,6 +15,7 @@ mod gateways;
 mod health_monitor;
 pub mod peer_service;
 pub mod platform;
+mod repair;
 mod runtime;
 pub mod shutdown;
 

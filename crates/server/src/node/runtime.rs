@@ -14,7 +14,7 @@ use tonic::service::Routes;
 
 use super::bootstrap::Bootstrapper;
 use super::peer_service::NodeService;
-use super::{OnFatal, StartError, access_rules, clock_skew, disk_pressure, health_monitor};
+use super::{OnFatal, StartError, access_rules, clock_skew, disk_pressure, health_monitor, repair};
 use crate::admin_http::metrics::Metrics;
 use crate::admin_http::{self, Health};
 use crate::api;
@@ -23,11 +23,10 @@ use crate::auth::authorize::Authorizer;
 use crate::auth::caller::Listener;
 use crate::config::{Limits, NodeConfig};
 use crate::control::replica_manager::{self, HostedReplica, OpenReplicaError, ReplicaManager};
-use crate::control::{catalog_reconciler, placement};
+use crate::control::{catalog_reconciler, placement, replica_tasks};
 use crate::health::NodeHealth;
 use crate::identity::Identity;
 use crate::identity::store::IdentityStore;
-use crate::leader_tasks::{outbox, queue_tasks};
 use crate::net::listener::{self, ClientRoutes, LateRoutes, LocalCalls, ShutdownSignals};
 use crate::net::peers::Peers;
 use crate::net::transport::BoundListener;
@@ -37,7 +36,7 @@ use crate::platform::threads::CommitterHandle;
 use crate::replica::Replica;
 use crate::replica::dispatch::Dispatcher;
 use crate::replica::effects::EffectRouter;
-use crate::replica::leader_loop;
+use crate::replica::scrub_report::ScrubReport;
 use crate::replica::traces::Traces;
 use crate::routing::node_state::NodeState;
 use crate::routing::resources::{self, ResourceMonitor};
@@ -133,6 +132,8 @@ impl NodeRuntime {
         placement::catalog_watch::update_peers(&state, &manager);
         let _ = late_state.set(Arc::clone(&state));
         let _ = late_routes.api.set(api::routes(&state, Listener::Peer));
+        let disk = Arc::clone(&platform.disk);
+        self.tasks.spawn(repair::run(Arc::clone(&state), Arc::clone(&manager), disk, Arc::clone(&on_fatal)));
         let local_calls = self.start_services(client, &state, &manager, on_fatal).await;
         Ok((state, local_calls))
     }
@@ -209,7 +210,7 @@ impl NodeRuntime {
         self.tasks.spawn(async move {
             refused(probing.peers.probe(placement::catalog_watch::hello_request(&probing)).await)
         });
-        self.run_group_tasks(state, state.catalog());
+        self.tasks.spawn(replica_tasks::run(Arc::clone(state), Arc::clone(state.catalog())));
         self.open_other_groups(state, manager, &on_fatal);
         self.tasks.spawn(placement::catalog_watch::run(Arc::clone(state), Arc::clone(manager)));
         self.tasks.spawn(placement::reconcile::run(Arc::clone(state)));
@@ -229,13 +230,6 @@ impl NodeRuntime {
         );
         self.reporter.set_service_status("", tonic_health::ServingStatus::NotServing).await;
         listener::with_reflection(api::routes(state, Listener::Client).add_service(health))
-    }
-
-    fn run_group_tasks(&mut self, state: &Arc<NodeState>, replica: &Arc<Replica>) {
-        self.tasks.spawn(queue_tasks::run(Arc::clone(state), Arc::clone(replica)));
-        self.tasks.spawn(outbox::run(Arc::clone(state), Arc::clone(replica)));
-        let (shard, dispatcher) = (Arc::clone(replica), Arc::clone(&state.dispatcher));
-        self.tasks.spawn(leader_loop::run(shard, dispatcher, state.stop.clone()));
     }
 
     /// Opens the other groups at the same time. The node cannot be ready before all have applied what was
@@ -259,13 +253,7 @@ impl NodeRuntime {
                 match opened {
                     Ok(Some((shard, committed_at_start))) => {
                         opened_replicas.push((Arc::clone(&shard), committed_at_start));
-                        drives.spawn(queue_tasks::run(Arc::clone(&state), Arc::clone(&shard)));
-                        drives.spawn(outbox::run(Arc::clone(&state), Arc::clone(&shard)));
-                        drives.spawn(leader_loop::run(
-                            shard,
-                            Arc::clone(&state.dispatcher),
-                            state.stop.clone(),
-                        ));
+                        drives.spawn(replica_tasks::run(Arc::clone(&state), shard));
                     }
                     Ok(None) => {}
                     Err(error) => tracing::error!(%error, "opening a replica failed"),
@@ -366,6 +354,7 @@ async fn open_catalog(
             reported,
         ),
         disk_monitor,
+        scrub: ScrubReport::new(Arc::clone(&platform.clock)),
         resources,
         peers: Arc::clone(&manager.peers),
         config,

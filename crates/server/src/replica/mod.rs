@@ -7,6 +7,7 @@ pub mod effects;
 pub mod leader_loop;
 pub mod payloads;
 pub mod reported_conditions;
+pub mod scrub_report;
 pub mod traces;
 
 use std::future::Future;

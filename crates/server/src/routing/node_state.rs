@@ -25,6 +25,7 @@ use crate::platform::clock::Clock;
 use crate::platform::disk_monitor::DiskMonitor;
 use crate::replica::Replica;
 use crate::replica::dispatch::Dispatcher;
+use crate::replica::scrub_report::ScrubReport;
 use crate::routing::resources::ResourceMonitor;
 use crate::stats::NodeStats;
 use crate::status;
@@ -41,6 +42,8 @@ pub struct NodeState {
     pub disk_monitor: Arc<DiskMonitor>,
     /// Decides what is wrong with the node.
     pub health: NodeHealth,
+    /// What the scrubber has read, and what damage was found.
+    pub scrub: ScrubReport,
     /// What the node uses of its machine.
     pub resources: ResourceMonitor,
     /// The node's clocks.

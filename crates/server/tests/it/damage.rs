@@ -1,5 +1,6 @@
 //! A node with a damaged log replaces the affected replicas by new ones.
 
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use phalanx_proto::v1::{CreateQueueRequest, GetQueueRequest, StatusRequest};
@@ -27,10 +28,12 @@ fn record_batches(wal: &Path) -> Vec<(PathBuf, usize)> {
     found
 }
 
-fn flip_bit(path: &Path, at: usize) {
-    let mut bytes = std::fs::read(path).unwrap();
-    bytes[at] ^= 1;
-    std::fs::write(path, bytes).unwrap();
+/// In place, so that a running node can go on writing the file.
+pub fn flip_bit(path: &Path, at: usize) {
+    let file = std::fs::File::options().read(true).write(true).open(path).unwrap();
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, at as u64).unwrap();
+    file.write_all_at(&[byte[0] ^ 1], at as u64).unwrap();
 }
 
 async fn create(cluster: &TestCluster, at: u64, name: &str) {
@@ -39,7 +42,7 @@ async fn create(cluster: &TestCluster, at: u64, name: &str) {
 }
 
 /// Waits until all replicas of every group vote, and have applied the same entries with the same digest.
-async fn agree(cluster: &TestCluster) {
+pub async fn agree(cluster: &TestCluster) {
     for group in 0..=3 {
         eventually("all replicas vote and have the same digest", async || {
             let mut seen = Vec::new();

@@ -194,18 +194,15 @@ async fn a_leader_whose_checkpoint_store_hangs_says_so_hands_over_and_still_forw
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_replica_hands_over_until_it_is_repaired_and_lost_messages_are_critical() {
+async fn a_damaged_replica_hands_over_until_it_is_repaired() {
     let (mut cluster, client) = led_by_one(|platform| platform).await;
     let reported = Arc::clone(&cluster.node(ILL).state().health.reported);
     reported.report(2, ConditionKind::Damaged, "a row");
-    reported.report(3, ConditionKind::MessagesLost, "message 7");
     others_lead(&cluster, &[2]).await;
     readiness(&cluster, ILL, "not ready: group 2: damaged, and being repaired: a row").await;
     leadership_is_refused(&cluster, 2).await;
     let damaged = condition(&client, ConditionKind::Damaged).await;
     assert_eq!((damaged.group, damaged.is_critical), (Some(2), false));
-    let lost = condition(&client, ConditionKind::MessagesLost).await;
-    assert_eq!((lost.group, lost.is_critical), (Some(3), true));
 
     reported.clear(2, ConditionKind::Damaged);
     readiness(&cluster, ILL, "ready").await;

@@ -38,6 +38,7 @@ mod peek;
 mod queues;
 mod records;
 mod reflection;
+mod repair;
 mod replace;
 mod replay;
 mod requests;

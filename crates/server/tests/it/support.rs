@@ -301,6 +301,11 @@ impl TestCluster {
         Node::start(config, Platform { engine, ..self.platform(1) })
     }
 
+    /// Replaces the checkpoint store of a node, for its next start.
+    pub fn set_engine(&mut self, id: u64, engine: Arc<dyn Engine>) {
+        self.nodes.get_mut(&id).unwrap().engine = engine;
+    }
+
     /// A node's checkpoint store.
     pub fn engine(&self, id: u64) -> Arc<dyn Engine> {
         Arc::clone(&self.nodes[&id].engine)

@@ -1,7 +1,7 @@
 //! What a checkpoint needs of a key-value store.
 
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
@@ -21,6 +21,17 @@ impl From<Bytes> for ValueHead {
     fn from(value: Bytes) -> Self {
         Self { bytes: value.len(), start: value }
     }
+}
+
+/// What a store knows of its own damage.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoreCondition {
+    /// Why the engine cannot read its own files. No replica can rely on the store then.
+    pub damage: Option<String>,
+    /// What [`Engine::renew_tree`] asked for has not ended.
+    pub is_renewing: bool,
+    /// How often the value log has met a damaged value that it wanted to move. It cannot tell whose it is.
+    pub damaged_values: u64,
 }
 
 /// An ordered key-value store. Safe to share; blocking.
@@ -120,6 +131,30 @@ pub trait Engine: Send + Sync + 'static {
     fn rewrite_step(&self, live_bytes: u64) -> Result<bool, Error> {
         let _ = live_bytes;
         Ok(false)
+    }
+
+    /// What is known to be damaged. Does not touch the disk.
+    fn condition(&self) -> StoreCondition {
+        StoreCondition::default()
+    }
+
+    /// Has the next reads of the value log come from the disk, not from the page cache.
+    fn drop_cache(&self) {}
+
+    /// Has [`Engine::rewrite_step`] copy the engine's own files into new ones, if there is space. Engines
+    /// cannot check their files while they run, and their caches hide damage. A copy takes each row from the
+    /// cache or from a verified read, so afterwards any damage is gone or known. Returns their size, bytes.
+    fn renew_tree(&self) -> u64 {
+        0
+    }
+
+    /// Renames all files of the store, and goes on with an empty one. Returns where the engine's are now.
+    /// Nobody may write a checkpoint that builds on the old store afterwards.
+    ///
+    /// # Errors
+    /// When no new store can be made. The old one stays in use then.
+    fn set_aside(&self) -> Result<PathBuf, Error> {
+        Err(Error::Engine { operation: "set the store aside", why: "it has no files".to_owned() })
     }
 
     /// Called at each fail point. A simulated store may end the process there, see [`crate::fail_point`].

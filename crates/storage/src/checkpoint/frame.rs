@@ -55,6 +55,11 @@ pub(super) fn decode(key: &[u8], framed: &Bytes) -> Result<(u16, Bytes), Error> 
     Ok((pieces, payload))
 }
 
+/// What follows the head of a framed value, unverified; `None` if it is shorter than a head.
+pub(super) fn unverified_payload(framed: &Bytes) -> Option<Bytes> {
+    (framed.len() >= HEAD_BYTES).then(|| framed.slice(HEAD_BYTES..))
+}
+
 /// Number of pieces of a framed value, which is verified if all of it is there.
 pub(super) fn decode_head(key: &[u8], head: &ValueHead) -> Result<u16, Error> {
     match head.start.get(..HEAD_BYTES) {

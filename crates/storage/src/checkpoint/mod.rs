@@ -4,9 +4,10 @@
 //! The engine is not trusted. Each row carries a checksum over its key and value. Each batch carries a
 //! manifest with the number of rows, their digest and the digest of the state machine. The log keeps the
 //! newest batch number. If any check fails, the checkpoint of that replica is rejected
-//! ([`crate::Error::Corrupt`]). Damaged data is never repaired in place, nor deleted because it does not
-//! parse.
+//! ([`crate::Error::Corrupt`]). A row that fails later is noted for whoever repairs it. Nothing is
+//! deleted because it does not parse.
 
+mod damage;
 mod engine;
 mod frame;
 pub(crate) mod fuzzing;
@@ -29,7 +30,8 @@ mod stream;
 mod value_log;
 mod verified_rows;
 
-pub use engine::{Engine, ValueHead};
+pub use damage::{RowRemains, ScrubbedRows};
+pub use engine::{Engine, StoreCondition, ValueHead};
 pub use garbage::collect_destroyed;
 pub use install::CheckpointInstall;
 pub use manifest::{Manifest, ManifestFields};

@@ -26,7 +26,7 @@ use super::verified_rows::VerifiedRows;
 /// One replica's rows in an engine that it shares with others.
 #[derive(Clone)]
 pub struct ReplicaCheckpoint {
-    inner: Arc<ReplicaRows>,
+    pub(super) inner: Arc<ReplicaRows>,
 }
 
 impl ReplicaCheckpoint {
@@ -99,6 +99,7 @@ impl ReplicaCheckpoint {
                 pinned: Mutex::default(),
                 manifest: RwLock::new(manifest),
                 garbage: Mutex::new(garbage),
+                damaged: Mutex::default(),
             }),
         })
     }
@@ -109,7 +110,7 @@ impl ReplicaCheckpoint {
         self.inner.manifest.read().clone()
     }
 
-    fn generation(&self) -> Option<u32> {
+    pub(super) fn generation(&self) -> Option<u32> {
         self.inner.manifest.read().as_ref().map(|manifest| manifest.generation)
     }
 

@@ -19,9 +19,10 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::Error;
 use crate::disk::{drop_page_cache, open_waiting, sync_failed};
+use crate::error::is_unreadable;
 use crate::keyspace;
 
-use super::engine::Engine;
+use super::engine::{Engine, StoreCondition};
 use super::rows::Batch;
 use super::space_reserve::SpaceReserve;
 use super::store_maintenance::quarantine;
@@ -51,6 +52,7 @@ pub(super) struct RewritingEngine {
     reserve: Arc<SpaceReserve>,
     current: RwLock<Arc<dyn Engine>>,
     writes: Mutex<WriteState>,
+    condition: Mutex<StoreCondition>,
 }
 
 struct WriteState {
@@ -184,6 +186,7 @@ impl RewritingEngine {
                 last_rewrite_live_bytes: 0,
                 rewrite: None,
             }),
+            condition: Mutex::default(),
         })
     }
 
@@ -198,6 +201,66 @@ impl RewritingEngine {
 
     fn current(&self) -> Arc<dyn Engine> {
         Arc::clone(&self.current.read())
+    }
+
+    /// Calls the store in use, and remembers if it says that it is damaged.
+    fn call<T>(&self, call: impl FnOnce(&dyn Engine) -> Result<T, Error>) -> Result<T, Error> {
+        let store = self.current();
+        call(&*store).inspect_err(|error| {
+            let is_damage = match error {
+                Error::Corrupt { .. } => true,
+                Error::Io { operation: "scan", source, .. } => is_unreadable(source),
+                _ => false,
+            };
+            // A call that began before the store was replaced says nothing about the new one.
+            if is_damage && Arc::ptr_eq(&store, &self.current.read()) {
+                self.condition.lock().damage.get_or_insert_with(|| error.to_string());
+            }
+        })
+    }
+
+    /// Whether the store is so much larger than its live rows that a rewrite pays.
+    fn is_oversized(&self, writes: &WriteState, live_bytes: u64) -> bool {
+        // If most rows have been deleted since, the last rewrite says nothing about what a new one could
+        // achieve.
+        let above_bytes =
+            if live_bytes >= writes.last_rewrite_live_bytes / 2 { writes.rewrite_above_bytes } else { 0 };
+        let bound = live_bytes.saturating_mul(SPACE_FACTOR_MAX).max(above_bytes);
+        self.disk_bytes() > bound.max(self.rewrite_bytes_min)
+    }
+
+    /// Does the next part of a rewrite, or begins one. Returns whether it goes on.
+    fn advance_rewrite(
+        &self,
+        writes: &mut WriteState,
+        live_bytes: u64,
+        is_asked: bool,
+    ) -> Result<bool, Error> {
+        let Some(mut rewrite) = writes.rewrite.take() else {
+            if !is_asked && !self.is_oversized(writes, live_bytes) {
+                return Ok(false);
+            }
+            // On a full disk, a rewrite frees the space of acknowledged messages, if the reserve suffices for
+            // the rows that are left. One that frees nothing leaves the reserve alone.
+            let needed_bytes = live_bytes.saturating_mul(2).saturating_add(NEW_STORE_BYTES);
+            let may_use_reserve = self.is_oversized(writes, live_bytes);
+            if !self.reserve.has_space_for(needed_bytes) || (self.is_short_of_space() && !may_use_reserve) {
+                return Ok(false);
+            }
+            self.begin_rewrite(writes, live_bytes)?;
+            return Ok(true);
+        };
+        match rewrite.copy_rows(self) {
+            Ok(false) => {
+                writes.rewrite = Some(rewrite);
+                Ok(true)
+            }
+            Ok(true) => self.finish_rewrite(writes, rewrite, live_bytes).map(|()| false),
+            Err(error) => {
+                self.abandon_rewrite(rewrite, &error);
+                Err(error)
+            }
+        }
     }
 
     fn begin_rewrite(&self, writes: &mut WriteState, live_bytes: u64) -> Result<(), Error> {
@@ -262,7 +325,7 @@ impl Engine for RewritingEngine {
     fn write(&self, batch: Batch) -> Result<(), Error> {
         let mut writes = self.writes.lock();
         let part = writes.rewrite.as_ref().map(|rewrite| rewrite.copied_part(&batch));
-        self.current().write(batch)?;
+        self.call(|store| store.write(batch))?;
         if let (Some(part), Some(rewrite)) = (part, writes.rewrite.take()) {
             match if part.is_empty() { Ok(()) } else { rewrite.store.write(part) } {
                 Ok(()) => writes.rewrite = Some(rewrite),
@@ -273,11 +336,11 @@ impl Engine for RewritingEngine {
     }
 
     fn flush(&self) -> Result<(), Error> {
-        self.current().flush()
+        self.call(|store| store.flush())
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.current().get(key)
+        self.call(|store| store.get(key))
     }
 
     fn scan(
@@ -287,7 +350,7 @@ impl Engine for RewritingEngine {
         rows_max: usize,
         bytes_max: usize,
     ) -> Result<Vec<(Vec<u8>, Bytes)>, Error> {
-        self.current().scan(start, end, rows_max, bytes_max)
+        self.call(|store| store.scan(start, end, rows_max, bytes_max))
     }
 
     fn disk_bytes(&self) -> u64 {
@@ -304,35 +367,39 @@ impl Engine for RewritingEngine {
 
     fn rewrite_step(&self, live_bytes: u64) -> Result<bool, Error> {
         let mut writes = self.writes.lock();
-        let Some(mut rewrite) = writes.rewrite.take() else {
-            let disk_bytes = self.disk_bytes();
-            // If most rows have been deleted since, the last rewrite says nothing about what a new one could
-            // achieve.
-            let above_bytes =
-                if live_bytes >= writes.last_rewrite_live_bytes / 2 { writes.rewrite_above_bytes } else { 0 };
-            let bound = live_bytes.saturating_mul(SPACE_FACTOR_MAX).max(above_bytes);
-            if disk_bytes <= bound.max(self.rewrite_bytes_min) {
-                return Ok(false);
-            }
-            // On a full disk, a rewrite frees the space of acknowledged messages, if the reserve suffices for
-            // the rows that are left.
-            if !self.reserve.has_space_for(live_bytes.saturating_mul(2).saturating_add(NEW_STORE_BYTES)) {
-                return Ok(false);
-            }
-            self.begin_rewrite(&mut writes, live_bytes)?;
-            return Ok(true);
-        };
-        match rewrite.copy_rows(&*self.current()) {
-            Ok(false) => {
-                writes.rewrite = Some(rewrite);
-                Ok(true)
-            }
-            Ok(true) => self.finish_rewrite(&mut writes, rewrite, live_bytes).map(|()| false),
-            Err(error) => {
-                self.abandon_rewrite(rewrite, &error);
-                Err(error)
-            }
+        let is_asked = self.condition.lock().is_renewing;
+        let goes_on = self.advance_rewrite(&mut writes, live_bytes, is_asked);
+        if is_asked && !matches!(goes_on, Ok(true)) {
+            self.condition.lock().is_renewing = false;
         }
+        goes_on
+    }
+
+    fn condition(&self) -> StoreCondition {
+        self.condition.lock().clone()
+    }
+
+    fn renew_tree(&self) -> u64 {
+        self.condition.lock().is_renewing = true;
+        self.disk_bytes()
+    }
+
+    fn set_aside(&self) -> Result<PathBuf, Error> {
+        let mut writes = self.writes.lock();
+        drop(writes.rewrite.take());
+        let number = writes.number + 1;
+        remove_store(&self.dir, number)?;
+        let store = create_store(&self.dir, &self.open, &self.reserve, number)?;
+        mark_complete(&self.dir, number)?;
+        let old = std::mem::replace(&mut *self.current.write(), store);
+        let old_dir = store_dir(&self.dir, writes.number);
+        *writes = WriteState { number, rewrite_above_bytes: 0, last_rewrite_live_bytes: 0, rewrite: None };
+        *self.condition.lock() = StoreCondition::default();
+        drop(old);
+        Ok(quarantine(&old_dir).unwrap_or_else(|error| {
+            tracing::warn!(%error, "a damaged checkpoint store keeps its name, and the next start removes it");
+            old_dir
+        }))
     }
 }
 

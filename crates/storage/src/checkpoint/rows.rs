@@ -2,6 +2,7 @@
 //!
 //! Invariant: what a manifest counts (rows, bytes, digest) changes with each pair that goes into a batch.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -43,6 +44,8 @@ pub(super) struct ReplicaRows {
     pub(super) pinned: Mutex<Pins>,
     pub(super) manifest: RwLock<Option<Manifest>>,
     pub(super) garbage: Mutex<Garbage>,
+    /// Keys of rows in use that have failed a check, until somebody takes them to repair them.
+    pub(super) damaged: Mutex<BTreeSet<Bytes>>,
 }
 
 /// Rows that a scan has read, with their totals.
@@ -119,7 +122,7 @@ impl ReplicaRows {
     /// Reads and verifies one of the later pieces of a row. Returns it with its frame, and without.
     fn read_piece(&self, stored_key: &[u8], piece: u16, pieces: u16) -> Result<(Bytes, Bytes), Error> {
         let framed = self.engine.get(stored_key)?.ok_or_else(|| missing_piece(stored_key, piece, pieces))?;
-        let (claimed, payload) = frame::decode(stored_key, &framed)?;
+        let (claimed, payload) = self.verify(stored_key, &framed)?;
         check_piece_count(stored_key, claimed, pieces)?;
         Ok((framed, payload))
     }
@@ -136,7 +139,7 @@ impl ReplicaRows {
     pub(super) fn row(&self, generation: u32, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let stored_key = |piece| keyspace::row(self.replica, generation, key, piece);
         let Some(framed) = self.engine.get(&stored_key(0))? else { return Ok(None) };
-        let (pieces, first) = frame::decode(&stored_key(0), &framed)?;
+        let (pieces, first) = self.verify(&stored_key(0), &framed)?;
         let mut payloads = vec![first];
         for piece in 1..pieces {
             payloads.push(self.read_piece(&stored_key(piece), piece, pieces)?.1);
@@ -173,7 +176,7 @@ impl ReplicaRows {
         for (stored_key, framed) in found {
             let (_, key, piece) = keyspace::parse_row(self.replica, &stored_key)
                 .ok_or_else(|| damaged_row(&stored_key, "it is not the key of a row"))?;
-            let (pieces, payload) = frame::decode(&stored_key, &framed)?;
+            let (pieces, payload) = self.verify(&stored_key, &framed)?;
             step.totals.add(&stored_key, &framed);
             let mut row = match partial.take() {
                 Some(row) if row.key == key => row,

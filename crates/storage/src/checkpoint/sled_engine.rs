@@ -335,7 +335,11 @@ impl Engine for SledEngine {
 
     fn flush(&self) -> Result<(), Error> {
         let failed = |why: String| Error::SyncFailed { why };
-        self.guard("flush", |db| db.flush()).map_err(|error| failed(error.to_string()))?;
+        self.guard("flush", |db| db.flush()).map_err(|error| match error {
+            // sled could not read a page. The store is given up, so nothing depends on what it has written.
+            Error::Corrupt { .. } => error,
+            _ => failed(error.to_string()),
+        })?;
         // sled's background flusher writes too, and what failed there is lost as well.
         self.file.sync_data().map_err(|error| failed(format!("{}: {error}", self.dir.display())))?;
         if sled_barrier::failure_count() != self.earlier_sync_failures {

@@ -78,6 +78,8 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Makes all that was written to this file before, and its length, durable. An error is
     /// [`Error::SyncFailed`].
     fn sync_data(&self) -> Result<(), Error>;
+    /// Has the next reads come from the disk, as far as they can.
+    fn drop_cache(&self) {}
     /// Length, bytes.
     fn len(&self) -> Result<u64, Error>;
     /// True if the file holds nothing.

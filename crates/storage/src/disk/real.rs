@@ -164,6 +164,12 @@ impl DiskFile for RealFile {
         self.file.sync_data().map_err(|e| sync_failed("fdatasync", &self.path, &e))
     }
 
+    fn drop_cache(&self) {
+        if let Err(error) = drop_page_cache(&self.file) {
+            tracing::debug!(path = %self.path.display(), %error, "a file stays in the page cache");
+        }
+    }
+
     fn len(&self) -> Result<u64, Error> {
         self.file.metadata().map(|m| m.len()).map_err(|e| Error::io("stat", &self.path, e))
     }

@@ -174,22 +174,29 @@ pub(crate) enum BatchRecord<'a> {
 /// The records of the batch whose header was read at `offset` of `segment`. At most one `Unreadable`, as the
 /// last one.
 pub(crate) fn records<'a>(segment: &'a [u8], offset: u64, header: &BatchHeader) -> Records<'a> {
+    records_in_part(segment, 0, offset, header)
+}
+
+/// As [`records`], in the part of a segment that begins at `base`.
+fn records_in_part<'a>(segment: &'a [u8], base: u64, offset: u64, header: &BatchHeader) -> Records<'a> {
     let end = offset + HEADER_BYTES as u64 + u64::from(header.content_bytes);
     Records {
         segment,
+        base,
         seed: CrcSeed::new(header.incarnation),
         offset: offset + HEADER_BYTES as u64,
         end,
         records_left: header.record_count,
         crc: 0,
         expected_crc: header.records_crc,
-        is_cut_off: end > segment.len() as u64,
+        is_cut_off: end > base + segment.len() as u64,
         is_done: false,
     }
 }
 
 pub(crate) struct Records<'a> {
     segment: &'a [u8],
+    base: u64,
     seed: CrcSeed,
     offset: u64,
     end: u64,
@@ -216,7 +223,7 @@ impl<'a> Iterator for Records<'a> {
             let whole = !self.is_cut_off && self.offset == self.end && self.crc == self.expected_crc;
             return if whole { None } else { Some(unreadable) };
         }
-        let bytes = &self.segment[offset as usize..self.end as usize];
+        let bytes = &self.segment[(offset - self.base) as usize..(self.end - self.base) as usize];
         let (item, crc, body_bytes) = match record::decode(bytes, self.seed, offset) {
             Decoded::Sound { header, body, crc } => {
                 (BatchRecord::Sound { offset, header, body }, crc, body.len())
@@ -242,7 +249,12 @@ impl<'a> Iterator for Records<'a> {
 
 /// True if every record of the batch is sound.
 pub(crate) fn is_whole(segment: &[u8], offset: u64, header: &BatchHeader) -> bool {
-    records(segment, offset, header).all(|item| matches!(item, BatchRecord::Sound { .. }))
+    is_whole_in_part(segment, 0, offset, header)
+}
+
+/// As [`is_whole`], in the part of a segment that begins at `base`.
+pub(crate) fn is_whole_in_part(part: &[u8], base: u64, offset: u64, header: &BatchHeader) -> bool {
+    records_in_part(part, base, offset, header).all(|item| matches!(item, BatchRecord::Sound { .. }))
 }
 
 /// Incarnation, number, offset and content bytes of every sound batch header in a segment, ascending. For

@@ -111,7 +111,7 @@ impl Wal {
     }
 
     /// Puts the next segment into use.
-    fn rotate(&self, committer: &mut Committer, reserve: usize) -> Result<(), Error> {
+    pub(super) fn rotate(&self, committer: &mut Committer, reserve: usize) -> Result<(), Error> {
         let slot = self.take_slot(committer, reserve)?;
         let incarnation = committer.begin_head();
         committer.finish_head(slot, incarnation);

@@ -173,6 +173,12 @@ impl LogState {
         }
     }
 
+    /// Each group with entries in the segments up to that incarnation, and the last of these entries.
+    pub(crate) fn last_entries_through(&self, incarnation: u64) -> BTreeMap<u64, u64> {
+        let segments = self.segments.iter().take_while(|segment| segment.incarnation <= incarnation);
+        segments.flat_map(|segment| &segment.ranges).map(|(group, (_, last))| (*group, *last)).collect()
+    }
+
     /// Each group in the oldest segment that is needed, and the index up to which it must be purged. The
     /// segment that is being written counts only `with_newest`.
     pub(crate) fn pinned_by(&self, with_newest: bool) -> Vec<(u64, u64)> {

@@ -25,6 +25,8 @@ mod options;
 mod read;
 mod record;
 mod recovery;
+mod retire;
+mod scrub;
 mod shared;
 mod slots;
 mod types;
@@ -32,6 +34,7 @@ mod types;
 #[doc(hidden)]
 pub use batch::find_batches;
 pub use options::WalOptions;
+pub use scrub::LogScrub;
 pub use types::{
     DurableCallback, GroupState, LogEntry, LogPosition, LogPressure, QuarantineReport, WalStats,
 };
@@ -169,7 +172,18 @@ impl Wal {
     /// before the first entry) and at the end of the log. [`Error::NotFound`] if the first one was purged or
     /// never written.
     pub fn read(&self, group: u64, range: Range<u64>, bytes_max: usize) -> Result<Vec<LogEntry>, Error> {
-        read::read(&self.shared, group, range, bytes_max)
+        read::read(&self.shared, group, range, bytes_max, read::Reader::Group)
+    }
+
+    /// As [`Wal::read`], for another replica, which can do with a copy instead. So a committed entry that is
+    /// damaged does not quarantine its group: the error is [`Error::Corrupt`], and its segment is retired.
+    pub fn read_for_peer(
+        &self,
+        group: u64,
+        range: Range<u64>,
+        bytes_max: usize,
+    ) -> Result<Vec<LogEntry>, Error> {
+        read::read(&self.shared, group, range, bytes_max, read::Reader::Peer)
     }
 
     /// As [`Wal::read`], but never waits for the disk. `None`: an entry is not in memory, or the read

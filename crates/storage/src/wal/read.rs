@@ -10,7 +10,7 @@ use super::record::{self, CrcSeed, Decoded, RecordKind};
 use super::shared::Shared;
 use super::types::LogEntry;
 use crate::disk::DiskFile;
-use crate::error::Error;
+use crate::error::{Error, is_unreadable};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::ops::Range;
@@ -20,6 +20,15 @@ use std::sync::Arc;
 const SPAN_BYTES_MAX: u64 = 1024 * 1024;
 /// Largest gap between two wanted records that is read with them instead of skipped, bytes.
 const GAP_BYTES_MAX: u64 = 16 * 1024;
+
+/// Who needs the entries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reader {
+    /// The group on this node, which cannot go on without them.
+    Group,
+    /// Another replica.
+    Peer,
+}
 
 /// One entry of the result: with its body, or with its location.
 enum LocatedEntry {
@@ -40,6 +49,7 @@ pub(super) fn read(
     group: u64,
     range: Range<u64>,
     bytes_max: usize,
+    reader: Reader,
 ) -> Result<Vec<LogEntry>, Error> {
     let (found, spans) = {
         let mut shared = shared.lock();
@@ -63,7 +73,7 @@ pub(super) fn read(
                 *left -= 1;
                 match extract(bytes, span, group, index, &entry) {
                     Some(entry) => entries.push(entry),
-                    None => return Err(quarantine_if_damaged(shared, group, index, &entry)),
+                    None => return Err(report_if_damaged(shared, group, index, &entry, reader)),
                 }
             }
         }
@@ -145,7 +155,11 @@ fn spans(shared: &Shared, group: u64, found: &[LocatedEntry]) -> Result<Vec<(Spa
 
 fn fetch(span: &Span) -> Result<Bytes, Error> {
     let mut bytes = vec![0; (span.end - span.start) as usize];
-    let count = span.file.read_at(span.start, &mut bytes)?;
+    let count = match span.file.read_at(span.start, &mut bytes) {
+        // The records then fail their checks, as any other damage does.
+        Err(Error::Io { source, .. }) if is_unreadable(&source) => 0,
+        read => read?,
+    };
     bytes.truncate(count);
     Ok(bytes.into())
 }
@@ -166,14 +180,33 @@ fn extract(bytes: &Bytes, span: &Span, group: u64, index: u64, entry: &IndexedEn
     }
 }
 
-/// The record failed its check: quarantines the group if the entry is still at that location.
-fn quarantine_if_damaged(shared: &Mutex<Shared>, group: u64, index: u64, entry: &IndexedEntry) -> Error {
+/// The record failed its check. If the entry is still at that location, this quarantines the group, or has
+/// the segment retired.
+fn report_if_damaged(
+    shared: &Mutex<Shared>,
+    group: u64,
+    index: u64,
+    entry: &IndexedEntry,
+    reader: Reader,
+) -> Error {
     let mut shared = shared.lock();
     if let Err(error) = shared.check_alive() {
         return error;
     }
     match shared.groups.get_mut(&group) {
         Some(log) if log.get(index).is_some_and(|now| now.location == entry.location) => {
+            let is_committed = log.committed.is_some_and(|(_, committed)| index <= committed);
+            if let EntryLocation::Stored { slot, .. } = entry.location
+                && reader == Reader::Peer
+                && is_committed
+            {
+                let incarnation = shared.incarnations[slot as usize];
+                return shared.note_damaged(
+                    slot,
+                    incarnation,
+                    format!("entry {index} of group {group} fails its check"),
+                );
+            }
             let why = format!("entry {index} is damaged on disk");
             tracing::error!(group_id = group, index, "the log holds a damaged entry");
             log.quarantined = Some(why.clone());

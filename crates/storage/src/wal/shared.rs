@@ -6,6 +6,7 @@
 use super::head::NodeQuarantine;
 use super::index::{EntryLocation, GroupLog};
 use super::options::WalOptions;
+use super::retire::DamagedSegment;
 use super::slots::Files;
 use super::types::{DurableCallback, LogEntry, LogPosition, LogPressure, WalStats};
 use crate::error::Error;
@@ -67,6 +68,10 @@ pub(super) struct Shared {
     pub(super) free_bytes: u64,
     pub(super) failure: Option<Error>,
     pub(super) pressure: Option<LogPressure>,
+    /// Damaged segments that have not been retired yet, by incarnation.
+    pub(super) damaged: BTreeMap<u64, DamagedSegment>,
+    /// For each group with entries in or before these, the index up to which it must be purged.
+    pub(super) retire_through: BTreeMap<u64, u64>,
     pub(super) stats: WalStats,
     pub(super) wake: Option<Arc<dyn Fn() + Send + Sync>>,
     last_append_id: u64,
@@ -90,6 +95,8 @@ impl Shared {
             free_bytes: u64::MAX,
             failure: None,
             pressure: None,
+            damaged: BTreeMap::new(),
+            retire_through: BTreeMap::new(),
             stats: WalStats::default(),
             wake: None,
             last_append_id: 0,

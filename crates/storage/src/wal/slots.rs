@@ -187,6 +187,15 @@ impl Slots {
         self.inventory.save(&*self.disk, &self.dir)
     }
 
+    /// Saves the inventory unless its file is as it should be. Returns whether it was not.
+    pub(crate) fn repair_inventory(&self, names: &[String]) -> Result<bool, Error> {
+        let stored = Inventory::load(&*self.disk, &self.dir, names);
+        if stored.is_ok_and(|stored| stored.as_ref() == Some(&self.inventory)) {
+            return Ok(false);
+        }
+        self.save_inventory().map(|()| true)
+    }
+
     /// Takes damaged files out of service: renamed, never written again.
     pub(crate) fn quarantine(&mut self, slots: &[u32]) -> Result<(), Error> {
         for slot in slots {

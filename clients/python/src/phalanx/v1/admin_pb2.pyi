@@ -41,6 +41,7 @@ class ParkedReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PARKED_REASON_DEFERRED: _ClassVar[ParkedReason]
     PARKED_REASON_TARGET_DELETED: _ClassVar[ParkedReason]
     PARKED_REASON_DEAD_LETTER_CYCLE: _ClassVar[ParkedReason]
+    PARKED_REASON_DAMAGED: _ClassVar[ParkedReason]
 
 class PeekedState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -83,6 +84,7 @@ PARKED_REASON_MAX_DELIVERIES: ParkedReason
 PARKED_REASON_DEFERRED: ParkedReason
 PARKED_REASON_TARGET_DELETED: ParkedReason
 PARKED_REASON_DEAD_LETTER_CYCLE: ParkedReason
+PARKED_REASON_DAMAGED: ParkedReason
 PEEKED_STATE_UNSPECIFIED: PeekedState
 PEEKED_STATE_READY: PeekedState
 PEEKED_STATE_DELAYED: PeekedState
@@ -1287,7 +1289,7 @@ class StatusRequest(_message.Message):
     def __init__(self, node: _Optional[int] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "node", "version", "nodes", "groups", "placements", "rebalancing", "feature_level", "clock", "resources", "health")
+    __slots__ = ("cluster_id", "node", "version", "nodes", "groups", "placements", "rebalancing", "feature_level", "clock", "resources", "health", "scrub")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -1299,6 +1301,7 @@ class StatusResponse(_message.Message):
     CLOCK_FIELD_NUMBER: _ClassVar[int]
     RESOURCES_FIELD_NUMBER: _ClassVar[int]
     HEALTH_FIELD_NUMBER: _ClassVar[int]
+    SCRUB_FIELD_NUMBER: _ClassVar[int]
     cluster_id: bytes
     node: int
     version: str
@@ -1310,7 +1313,8 @@ class StatusResponse(_message.Message):
     clock: ClockStatus
     resources: NodeResources
     health: NodeHealth
-    def __init__(self, cluster_id: _Optional[bytes] = ..., node: _Optional[int] = ..., version: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupStatus, _Mapping]]] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., rebalancing: bool = ..., feature_level: _Optional[int] = ..., clock: _Optional[_Union[ClockStatus, _Mapping]] = ..., resources: _Optional[_Union[NodeResources, _Mapping]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ...) -> None: ...
+    scrub: ScrubStatus
+    def __init__(self, cluster_id: _Optional[bytes] = ..., node: _Optional[int] = ..., version: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupStatus, _Mapping]]] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., rebalancing: bool = ..., feature_level: _Optional[int] = ..., clock: _Optional[_Union[ClockStatus, _Mapping]] = ..., resources: _Optional[_Union[NodeResources, _Mapping]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., scrub: _Optional[_Union[ScrubStatus, _Mapping]] = ...) -> None: ...
 
 class NodeHealth(_message.Message):
     __slots__ = ("conditions",)
@@ -1521,3 +1525,63 @@ class NodeAddress(_message.Message):
     node: int
     client_address: str
     def __init__(self, node: _Optional[int] = ..., client_address: _Optional[str] = ...) -> None: ...
+
+class StartScrubRequest(_message.Message):
+    __slots__ = ("node",)
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    node: int
+    def __init__(self, node: _Optional[int] = ...) -> None: ...
+
+class StartScrubResponse(_message.Message):
+    __slots__ = ("pass_number",)
+    PASS_NUMBER_FIELD_NUMBER: _ClassVar[int]
+    pass_number: int
+    def __init__(self, pass_number: _Optional[int] = ...) -> None: ...
+
+class ScrubStatus(_message.Message):
+    __slots__ = ("passes", "is_running", "read_bytes", "total_bytes", "finished_ms", "found", "repaired", "pending", "findings", "unreadable_count", "unreadable")
+    PASSES_FIELD_NUMBER: _ClassVar[int]
+    IS_RUNNING_FIELD_NUMBER: _ClassVar[int]
+    READ_BYTES_FIELD_NUMBER: _ClassVar[int]
+    TOTAL_BYTES_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_MS_FIELD_NUMBER: _ClassVar[int]
+    FOUND_FIELD_NUMBER: _ClassVar[int]
+    REPAIRED_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FIELD_NUMBER: _ClassVar[int]
+    FINDINGS_FIELD_NUMBER: _ClassVar[int]
+    UNREADABLE_COUNT_FIELD_NUMBER: _ClassVar[int]
+    UNREADABLE_FIELD_NUMBER: _ClassVar[int]
+    passes: int
+    is_running: bool
+    read_bytes: int
+    total_bytes: int
+    finished_ms: int
+    found: int
+    repaired: int
+    pending: int
+    findings: _containers.RepeatedCompositeFieldContainer[ScrubFinding]
+    unreadable_count: int
+    unreadable: _containers.RepeatedCompositeFieldContainer[UnreadableMessage]
+    def __init__(self, passes: _Optional[int] = ..., is_running: bool = ..., read_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., finished_ms: _Optional[int] = ..., found: _Optional[int] = ..., repaired: _Optional[int] = ..., pending: _Optional[int] = ..., findings: _Optional[_Iterable[_Union[ScrubFinding, _Mapping]]] = ..., unreadable_count: _Optional[int] = ..., unreadable: _Optional[_Iterable[_Union[UnreadableMessage, _Mapping]]] = ...) -> None: ...
+
+class ScrubFinding(_message.Message):
+    __slots__ = ("time_ms", "group", "text")
+    TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    time_ms: int
+    group: int
+    text: str
+    def __init__(self, time_ms: _Optional[int] = ..., group: _Optional[int] = ..., text: _Optional[str] = ...) -> None: ...
+
+class UnreadableMessage(_message.Message):
+    __slots__ = ("namespace", "queue", "sequence", "is_lost")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    IS_LOST_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    queue: str
+    sequence: int
+    is_lost: bool
+    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., sequence: _Optional[int] = ..., is_lost: bool = ...) -> None: ...

@@ -7,6 +7,7 @@ pub mod backup;
 pub mod check;
 mod check_queues;
 mod resources;
+mod scrub;
 mod status;
 pub mod verdict;
 
@@ -88,6 +89,7 @@ pub async fn run(command: ClusterCommand, common: &CommonArgs) -> Outcome {
             let moved = serde_json::json!({ "moved": name, "shard": shard });
             show(common.output, &moved, || format!("{name} is on shard {shard}"))
         }
+        ClusterCommand::Scrub { start, wait } => scrub::run(&admin, start, wait, common).await,
         ClusterCommand::Upgrade => upgrade(&admin, common).await,
         // Handled above, because it needs no cluster.
         ClusterCommand::Recover(_) => Ok(()),

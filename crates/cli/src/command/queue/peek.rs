@@ -187,6 +187,7 @@ fn parked_text(reason: ParkedReason) -> Option<&'static str> {
         ParkedReason::Deferred => Some("deferred"),
         ParkedReason::TargetDeleted => Some("target-deleted"),
         ParkedReason::DeadLetterCycle => Some("dead-letter-cycle"),
+        ParkedReason::Damaged => Some("damaged"),
         _ => None,
     }
 }

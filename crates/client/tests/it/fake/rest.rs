@@ -232,6 +232,13 @@ impl ClusterService for Node {
         Err(Status::unimplemented("it has no versions"))
     }
 
+    async fn start_scrub(
+        &self,
+        _: Request<v1::StartScrubRequest>,
+    ) -> Result<Response<v1::StartScrubResponse>, Status> {
+        Err(Status::unimplemented("it stores nothing"))
+    }
+
     async fn rebalance(
         &self,
         _: Request<v1::RebalanceRequest>,

@@ -52,6 +52,7 @@ impl Metrics {
             let conditions = state.health.conditions(&replicas);
             node(&mut page, &state);
             condition_counts(&mut page, &conditions);
+            scrub(&mut page, &state);
             clients(&mut page, &state);
             if let Some(budget) = &self.descriptors {
                 descriptors::add(&mut page, budget);
@@ -108,6 +109,22 @@ fn condition_counts(page: &mut MetricsPage, conditions: &[NodeCondition]) {
         let count = conditions.iter().filter(|condition| condition.kind == *kind).count();
         counts.add(&[("kind", kind.name()), ("severity", severity)], count);
     }
+}
+
+fn scrub(page: &mut MetricsPage, state: &NodeState) {
+    let status = state.scrub.status();
+    page.counter("phalanx_scrub_passes_total", "Passes of the scrubber that have ended.")
+        .add(&[], status.passes);
+    page.counter("phalanx_scrub_read_bytes_total", "What the scrubber has read.")
+        .add(&[], state.scrub.read_bytes_total());
+    page.counter("phalanx_damage_found_total", "Rows and files that were found damaged.")
+        .add(&[], status.found);
+    page.counter("phalanx_damage_repaired_total", "Damaged rows and files that were repaired.")
+        .add(&[], status.repaired);
+    page.gauge("phalanx_damage_pending", "Damaged rows and files that wait for their repair.")
+        .add(&[], status.pending);
+    page.gauge("phalanx_messages_unreadable", "Messages that no replica can read.")
+        .add(&[], status.unreadable_count);
 }
 
 fn clients(page: &mut MetricsPage, state: &NodeState) {

@@ -190,6 +190,7 @@ fn describe_others(asked: &dyn Any, entry: &mut AuditEntry) {
             let change = asked.change().as_str_name().trim_start_matches("NODE_CHANGE_").to_lowercase();
             say(format!("{change} node {}", asked.node));
         },
+        StartScrubRequest => say(format!("node {}", asked.node)),
         TransferLeaderRequest => say(format!("group {} to node {}", asked.group, asked.node)),
         MoveQueueRequest => say(format!("to shard {}", asked.shard)),
     });

@@ -1,4 +1,4 @@
-//! Passes a read on to one certain node, for what only that node knows.
+//! Passes a call that may be repeated on to one certain node, for what only that node knows or does.
 
 use std::time::Duration;
 
@@ -17,6 +17,24 @@ use crate::status::{self, Reason};
 const ANSWER_DEADLINE: Duration = Duration::from_millis(2_500);
 /// The same if it did not. It is asked all the same, because it may just have come back.
 const SILENT_DEADLINE: Duration = Duration::from_millis(500);
+
+/// Whether a request that names a node is for another one than this; 0 is this one.
+///
+/// # Errors
+/// When there is no such node, or the request was meant to have reached it already.
+pub(super) fn is_for_other<Q>(call: &AdminCall<'_, Q>, node: NodeId) -> Result<bool, Status> {
+    let own = call.state.node();
+    if node == 0 || node == own {
+        return Ok(false);
+    }
+    if call.caller.is_forwarded {
+        return Err(status::unavailable(format!("node {own} has the address of node {node}")));
+    }
+    if call.state.peers.get(node).is_none() {
+        return Err(status::invalid("node", format!("the cluster has no node {node}")));
+    }
+    Ok(true)
+}
 
 /// The answer of another node to the same request of the same caller.
 ///

@@ -34,16 +34,7 @@ impl Cluster for AdminApi {
     ) -> Result<Response<v1::StatusResponse>, Status> {
         let call = self.admit(request, &authorize::STATUS, |_| RequestTarget::Cluster)?;
         let (state, node) = (call.state, call.request.node);
-        if node != 0 && node != state.node() {
-            if call.caller.is_forwarded {
-                return Err(status::unavailable(format!(
-                    "node {} has the address of node {node}",
-                    state.node()
-                )));
-            }
-            if state.peers.get(node).is_none() {
-                return Err(status::invalid("node", format!("the cluster has no node {node}")));
-            }
+        if ask_node::is_for_other(&call, node)? {
             return ask_node::ask(&call, &authorize::STATUS, node).await.map(Response::new);
         }
         // This may wait for other nodes, so it comes before what must be fresh.
@@ -60,10 +51,23 @@ impl Cluster for AdminApi {
             feature_level: members::feature_level(state),
             clock: Some(clock_to_proto(state.catalog().clock.time_of_day().status())),
             resources: Some(resources::report(state)),
+            scrub: Some(state.scrub.status()),
             health: Some(v1::NodeHealth {
                 conditions: conditions.into_iter().map(NodeCondition::into_wire).collect(),
             }),
         }))
+    }
+
+    async fn start_scrub(
+        &self,
+        request: Request<v1::StartScrubRequest>,
+    ) -> Result<Response<v1::StartScrubResponse>, Status> {
+        let call = self.admit(request, &authorize::START_SCRUB, |_| RequestTarget::Cluster)?;
+        let node = call.request.node;
+        if ask_node::is_for_other(&call, node)? {
+            return ask_node::ask(&call, &authorize::START_SCRUB, node).await.map(Response::new);
+        }
+        Ok(Response::new(v1::StartScrubResponse { pass_number: call.state.scrub.request_pass() }))
     }
 
     async fn topology(

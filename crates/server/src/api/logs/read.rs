@@ -13,7 +13,7 @@ use super::{bounds_to_proto, with_log};
 use crate::api::messages::at_most;
 use crate::api::messages::limits::{FETCH_BYTES_DEFAULT, FETCH_BYTES_MAX, GROUP_BYTES_MAX, LATEST_KEYS_MAX};
 use crate::api::retry::time_left;
-use crate::replica::payloads::read_payloads;
+use crate::replica::payloads::{Purpose, is_stand_in, read_payloads};
 use crate::routing::catalog_reader::linearize;
 use crate::routing::router::LocalQueue;
 use crate::status;
@@ -51,6 +51,8 @@ pub(super) async fn fetch(
     let missing = sequences.into_iter().zip(&found).filter(|(_, message)| message.is_none());
     let missing: Vec<Sequence> = missing.map(|(sequence, _)| sequence).collect();
     let mut messages: Vec<_> = found.into_iter().flatten().collect();
+    // Readers of a log expect gaps, but not a record that nobody wrote.
+    messages.retain(|fetched| !fetched.message.as_ref().is_some_and(is_stand_in));
     if !missing.is_empty() {
         // They were removed while they were read, and the reader must see that the log begins later now. If
         // one is still there, the reader must not skip it.
@@ -141,7 +143,7 @@ async fn with_payloads(
             )
         },
     );
-    let found = read_payloads(&local.replica.group, local.uid, wanted.collect()).await?;
+    let found = read_payloads(&local.replica.group, local.uid, wanted.collect(), Purpose::Consume).await?;
     let complete = |(_, message, fetched): (_, Option<Bytes>, _)| {
         message.is_some().then_some(v1::FetchedMessage { message, ..fetched })
     };

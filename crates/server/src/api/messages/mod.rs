@@ -1,5 +1,6 @@
 //! `phalanx.v1.Messages`: sending, receiving, settling. One file for each RPC; here is what they share.
 
+mod damaged_bodies;
 pub mod limits;
 
 mod at_leader;

@@ -162,7 +162,7 @@ async fn serve(
         }
         if repeated || !deliveries.is_empty() {
             drop(waiter); // lets the next waiter look for messages while this one reads bodies
-            let mut deliveries = deliveries_to_proto(&local, deliveries).await?;
+            let mut deliveries = deliveries_to_proto(&local, params.consumer, deliveries).await?;
             let wall = local.replica.clock.wall_clock();
             deliveries.iter_mut().for_each(|one| one.deadline_ms = wall.wall_ms(one.deadline_ms));
             if params.auto_ack {

@@ -20,11 +20,10 @@ use tokio::task::JoinSet;
 
 use crate::control::replace_replica;
 use crate::control::replica_manager::{HostedReplica, OpenReplicaError, ReplicaManager};
+use crate::control::replica_tasks;
 use crate::convert::id_bytes;
 use crate::identity::{PlanNode, ReplicaRecord};
-use crate::leader_tasks::{outbox, queue_tasks};
 use crate::replica::CATALOG;
-use crate::replica::leader_loop;
 use crate::routing::node_state::NodeState;
 
 /// Pause before a failed step is tried again.
@@ -185,37 +184,30 @@ async fn open(
     tracing::info!(group_id = group, replica, "a replica is moved here");
     let opened = replica_manager.open(&HostedReplica { group, replica, committed_at_start: 0 }).await?;
     state.replicas.write().insert(group, Arc::clone(&opened));
-    tasks.spawn(queue_tasks::run(Arc::clone(state), Arc::clone(&opened)));
-    tasks.spawn(outbox::run(Arc::clone(state), Arc::clone(&opened)));
-    tasks.spawn(leader_loop::run(opened, Arc::clone(&state.dispatcher), state.stop.clone()));
+    tasks.spawn(replica_tasks::run(Arc::clone(state), opened));
     while tasks.try_join_next().is_some() {}
     Ok(())
 }
 
-/// Closes a replica that is no longer a member, and deletes its data. `false` while it is still being opened.
+/// Closes a replica that is no longer a member, and deletes its data. `false` while it is being opened.
 async fn close_and_remove(
     state: &NodeState,
     replica_manager: &ReplicaManager,
     replica_record: ReplicaRecord,
 ) -> Result<bool, OpenReplicaError> {
     let group = replica_record.group;
-    if state.replica(group).is_none() {
-        return Ok(false);
-    }
+    let Some(closed) = replica_tasks::take(state, group) else { return Ok(false) };
     tracing::info!(
         group_id = group,
         replica = replica_record.replica,
         "a replica has been moved elsewhere and is removed here"
     );
-    replica_manager.identity_store.set_replica_record(ReplicaRecord {
-        has_log: true,
-        is_removed: true,
-        ..replica_record
-    })?;
-    let Some(closed) = state.replicas.write().remove(&group) else { return Ok(false) };
-    replica_manager.groups.close(group).await;
-    closed.stop.cancel();
-    replica_manager.effect_router.forget(group);
+    let removed = ReplicaRecord { has_log: true, is_removed: true, ..replica_record };
+    if let Err(error) = replica_manager.identity_store.set_replica_record(removed) {
+        state.replicas.write().insert(group, closed);
+        return Err(error.into());
+    }
+    replica_tasks::close(replica_manager, &closed).await;
     let replica = Arc::downgrade(&closed.group);
     drop(closed);
     let let_go = async {
@@ -226,7 +218,7 @@ async fn close_and_remove(
     if tokio::time::timeout(RELEASE_TIMEOUT, let_go).await.is_err() {
         tracing::warn!(group_id = group, "something still holds a replica that has left");
     }
-    delete_data(replica_manager, ReplicaRecord { has_log: true, is_removed: true, ..replica_record }).await?;
+    delete_data(replica_manager, removed).await?;
     Ok(true)
 }
 

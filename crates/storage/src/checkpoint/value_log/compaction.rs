@@ -145,6 +145,7 @@ impl ValueLogEngine {
                     outcome => {
                         let path = file_path(&self.dir, pointer.file);
                         tracing::error!(path = %path.display(), error = ?outcome.err(), "a value is damaged");
+                        self.damaged_values.fetch_add(1, Ordering::Relaxed);
                         sweep.sparse_files.remove(&pointer.file);
                         writes.files.mark_stuck(pointer.file);
                     }

@@ -46,6 +46,8 @@ pub(super) trait AppendFile: Send {
 pub(super) trait ReadFile {
     /// Fills `buffer` from `offset` on, or fails with [`ErrorKind::UnexpectedEof`].
     fn fill(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
+    /// Has the next reads come from the disk.
+    fn drop_cache(&self) {}
 }
 
 /// Writes with direct I/O, and takes space from the reserve when the disk is full.
@@ -133,5 +135,11 @@ impl AppendFile for RealAppendFile {
 impl ReadFile for File {
     fn fill(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         self.read_exact_at(buffer, offset)
+    }
+
+    fn drop_cache(&self) {
+        if let Err(error) = drop_page_cache(self) {
+            tracing::debug!(%error, "a file of the value log stays in the page cache");
+        }
     }
 }

@@ -135,6 +135,12 @@ impl ValueFiles {
         self.usage.remove(&number);
     }
 
+    /// Goes on without any file. Their numbers are not used again: a removal may be under way.
+    pub(super) fn forget_all(&mut self) {
+        self.usage.clear();
+        self.active = None;
+    }
+
     pub(super) fn mark_stuck(&mut self, number: u64) {
         self.usage.entry(number).and_modify(|usage| usage.is_stuck = true);
     }

@@ -30,7 +30,7 @@ use self::disk::{RealValueDisk, ValueDisk};
 use self::files::ValueFiles;
 use self::pointer::{ValuePointer, head_of};
 use self::reader::ValueReader;
-use super::engine::{Engine, ValueHead};
+use super::engine::{Engine, StoreCondition, ValueHead};
 use super::rewriting_engine::{OpenStore, RewritingEngine};
 use super::rows::{Batch, batch_bytes};
 use super::store_maintenance::{for_each_pair, quarantine};
@@ -72,6 +72,8 @@ pub(super) struct ValueLogEngine {
     log_bytes: AtomicU64,
     /// See [`Engine::set_cold_rows`].
     is_cold: OnceLock<fn(&[u8]) -> bool>,
+    /// See [`StoreCondition::damaged_values`].
+    damaged_values: AtomicU64,
     writes: Mutex<WriteState>,
     /// Shared from finding a pointer until its value is read.
     reads: RwLock<()>,
@@ -127,6 +129,7 @@ impl ValueLogEngine {
                 sweep: None,
                 unchecked_from: Some(keyspace::ALL_KEYS.0.to_vec()),
             }),
+            damaged_values: AtomicU64::new(0),
             reads: RwLock::new(()),
         })
     }
@@ -275,6 +278,41 @@ impl Engine for ValueLogEngine {
 
     fn is_short_of_space(&self) -> bool {
         self.tree.is_short_of_space()
+    }
+
+    fn condition(&self) -> StoreCondition {
+        StoreCondition {
+            damaged_values: self.damaged_values.load(Ordering::Relaxed),
+            ..self.tree.condition()
+        }
+    }
+
+    fn drop_cache(&self) {
+        // A file that cannot be opened is found by the reads that follow.
+        for (name, _) in self.disk.list(&self.dir).unwrap_or_default() {
+            if let Ok(file) = self.disk.open(&self.dir.join(name)) {
+                file.drop_cache();
+            }
+        }
+    }
+
+    fn renew_tree(&self) -> u64 {
+        self.tree.renew_tree()
+    }
+
+    fn set_aside(&self) -> Result<PathBuf, Error> {
+        let mut writes = self.writes.lock();
+        let _no_reads = self.reads.write();
+        let path = self.tree.set_aside()?;
+        writes.files.forget_all();
+        writes.tree_bytes = 0;
+        writes.sweep = None;
+        self.log_bytes.store(0, Ordering::Relaxed);
+        // Only a real tree can be set aside, so these files are real, too.
+        if let Some(Err(error)) = self.dir.exists().then(|| quarantine(&self.dir)) {
+            tracing::warn!(%error, "the values of a damaged store stay, and the next start removes them");
+        }
+        Ok(path)
     }
 
     fn hit_fail_point(&self, point: FailPoint) -> Result<(), Error> {

@@ -9,6 +9,7 @@ use super::disk::{ReadFile, ValueDisk};
 use super::files::file_path;
 use super::pointer::ValuePointer;
 use crate::Error;
+use crate::error::is_unreadable;
 
 /// For one call. It keeps only the last file open: a large store has more files than a process may open.
 pub(super) struct ValueReader<'a> {
@@ -27,12 +28,14 @@ impl<'a> ValueReader<'a> {
         ValuePointer::decode(key, &stored).map_or(Ok(stored), |pointer| self.read(pointer))
     }
 
-    /// A value that is missing reads as empty, which fails the checks of its row. So only its replica is
-    /// rejected, and the rows of that can still be found and deleted.
+    /// A value that is missing, or that the disk cannot read, reads as empty, which fails the checks of its
+    /// row. So only that row counts as damaged, and it can still be found, replaced and deleted.
     pub(super) fn read(&mut self, pointer: ValuePointer) -> Result<Bytes, Error> {
         self.read_exact(pointer).or_else(|error| {
             let path = file_path(self.dir, pointer.file);
-            if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) {
+            if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof)
+                && !is_unreadable(&error)
+            {
                 return Err(Error::io("read", &path, error));
             }
             tracing::debug!(path = %path.display(), pointer.offset, %error, "a value is missing");

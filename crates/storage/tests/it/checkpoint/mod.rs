@@ -1,6 +1,7 @@
 //! What a replica's checkpoint promises, tested on every engine.
 
 mod copy;
+mod damage;
 mod engine;
 mod full_disk;
 mod garbage;

@@ -7,6 +7,7 @@ mod golden;
 mod move_forward;
 mod recycled;
 mod rot;
+mod scrub;
 mod threads;
 
 mod driver;

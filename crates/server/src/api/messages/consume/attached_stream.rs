@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{Command, CommandKind, SetWindow};
-use phalanx_state_machine::ids::Token;
+use phalanx_state_machine::ids::{Id128, Token};
 use phalanx_state_machine::limits::resolve;
 use phalanx_state_machine::reply::{Delivery, Payload, Reply, ReturnReason};
 use tokio_util::sync::CancellationToken;
@@ -272,7 +272,7 @@ impl<'a> AttachedStream<'a> {
         let later = self.pending_events.split_off(fits);
         let now = std::mem::replace(&mut self.pending_events, later);
         let must_wait = now.iter().any(|event| spilled(event) > 0);
-        let run = read_bodies(local, now);
+        let run = read_bodies(local, self.attach_request.consumer, now);
         if must_wait {
             self.reading_back = Some(Box::pin(run));
             return;
@@ -327,7 +327,11 @@ async fn wait_read_back(
 
 /// Reads the bodies of events, in order. Ended leases come after the deliveries, because a lease is delivered
 /// before it ends.
-async fn read_bodies(local: &LocalQueue, events: Vec<StreamEvent>) -> Result<ReadyEvents, Status> {
+async fn read_bodies(
+    local: &LocalQueue,
+    consumer: Id128,
+    events: Vec<StreamEvent>,
+) -> Result<ReadyEvents, Status> {
     let mut deliveries: Vec<Delivery> = Vec::with_capacity(events.len());
     let mut ended = Vec::new();
     for event in events {
@@ -336,6 +340,6 @@ async fn read_bodies(local: &LocalQueue, events: Vec<StreamEvent>) -> Result<Rea
             StreamEvent::LeaseEnded { token, reason } => ended.push((token, reason)),
         }
     }
-    let deliveries = deliveries_to_proto(local, deliveries).await?;
+    let deliveries = deliveries_to_proto(local, consumer, deliveries).await?;
     Ok(ReadyEvents { deliveries, ended })
 }

@@ -1,0 +1,365 @@
+//! Bits that flip under running nodes: nothing is lost while a good copy exists, and no node restarts.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::net::TcpStream;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::TryStreamExt as _;
+use phalanx_client::{Client, Consumer, ParkedReason, Peek, QueueSettings, TopicSettings};
+use phalanx_testkit::{ClusterOptions, LocalCluster};
+use serde_json::Value;
+
+use crate::commands::Shell;
+use crate::load::DEADLINE;
+use crate::recovery::files_below;
+
+/// Seven of them fill a page, and those of one queue are more than a leader keeps in memory.
+const BODY_BYTES: usize = 1_100;
+const MESSAGES: usize = 1_200;
+/// The message whose body is damaged, from 0.
+const VICTIM: usize = 100;
+const POLL_PAUSE: Duration = Duration::from_millis(100);
+const CONFIG: &str = "[wal]\nsegment_bytes = 1048576\nbudget_bytes = 16777216\n\
+    [limits]\nrequest_bytes = 196608\npayload_memory_bytes = 1048576\n\
+    [scrub]\ninterval_seconds = 0\nbytes_per_second = 1073741824\n";
+
+struct Rig {
+    cluster: LocalCluster,
+    client: Client,
+    shell: Shell,
+    _dir: tempfile::TempDir,
+}
+
+impl Rig {
+    async fn start(nodes: usize) -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut options = ClusterOptions::new(env!("CARGO_BIN_EXE_phalanx"), dir.path());
+        options.nodes = nodes;
+        options.shards = 1;
+        options.config = CONFIG.to_owned();
+        let cluster = LocalCluster::start(&options).await.expect("a cluster");
+        let client = Client::connect(cluster.addresses()).await.expect("the cluster is there");
+        let shell =
+            Shell { servers: cluster.addresses().join(","), contexts: dir.path().join("contexts.toml") };
+        Self { cluster, client, shell, _dir: dir }
+    }
+
+    async fn create(&self, queue: &str, strict: bool) {
+        let settings = QueueSettings { strict, max_deliveries: Some(1), ..QueueSettings::default() };
+        self.client.admin().create_queue(queue, settings).await.expect("a new queue");
+        self.fill(queue).await;
+    }
+
+    async fn create_topic(&self, topic: &str) {
+        let settings = TopicSettings { retain: Some(Duration::from_secs(3600)), ..TopicSettings::default() };
+        self.client.admin().create_topic(topic, settings).await.expect("a new topic");
+        self.fill(topic).await;
+    }
+
+    async fn fill(&self, queue: &str) {
+        for first in (0..MESSAGES).step_by(100) {
+            let bodies = (first..first + 100).map(|number| body(queue, number));
+            self.client.send(queue, bodies).await.expect("they are sent");
+        }
+    }
+
+    /// The file of a node's value log that has these bytes, and where. Waits for the checkpoint.
+    async fn find_value(&mut self, node: u64, bytes: &[u8]) -> (PathBuf, usize) {
+        let dir = self.cluster.node(node).data_dir().join("checkpoint/sled/values");
+        let begin = Instant::now();
+        loop {
+            for file in if dir.exists() { files_below(&dir) } else { Vec::new() } {
+                let contents = fs::read(&file).unwrap_or_default();
+                if let Some(at) = contents.windows(bytes.len()).position(|window| window == bytes) {
+                    return (file, at);
+                }
+            }
+            assert!(begin.elapsed() < DEADLINE, "node {node} has not stored it");
+            tokio::time::sleep(POLL_PAUSE).await;
+        }
+    }
+
+    async fn damage_body(&mut self, node: u64, queue: &str, number: usize) {
+        let (file, at) = self.find_value(node, label(queue, number).as_bytes()).await;
+        flip_bit(&file, at + BODY_BYTES / 2);
+    }
+
+    /// Has a node lead the shard that has followed so far, and so has no bodies in memory.
+    async fn lead_from_disk(&mut self, queue: &str) -> u64 {
+        let leader = self.client.admin().queue_info(queue).await.expect("it is there").leader_node;
+        let follower = leader % 3 + 1;
+        self.find_value(follower, label(queue, MESSAGES - 50).as_bytes()).await;
+        self.client.admin().transfer_leader(1, follower).await.expect("it leads");
+        follower
+    }
+
+    /// Has all nodes scrub, and returns the exit status and the report.
+    fn scrub(&self) -> (i32, Value) {
+        let (status, out) = self.shell.run("cluster scrub --start --wait -o json").status_and_output();
+        (status, serde_json::from_str(&out).unwrap_or_else(|error| panic!("{error}: {out}")))
+    }
+
+    /// A start reads everything, so a node that says nothing then has a good copy.
+    async fn assert_all_copies_are_good(&mut self) {
+        for node in self.cluster.nodes() {
+            assert!(node.exited().is_none(), "node {} has ended", node.id());
+            node.kill().await.expect("it was running");
+        }
+        for node in self.cluster.nodes() {
+            fs::write(node.log_path(), "").expect("its log");
+            node.spawn().expect("it starts");
+        }
+        self.cluster.wait_ready(DEADLINE).await.expect("they come back");
+        for node in self.cluster.nodes() {
+            let log = fs::read_to_string(node.log_path()).expect("its log");
+            assert!(!log.contains("damaged") && !log.contains("quarantined"), "node {}: {log}", node.id());
+        }
+    }
+}
+
+fn label(queue: &str, number: usize) -> String {
+    format!("<{queue} {number:06}>")
+}
+
+fn body(queue: &str, number: usize) -> Bytes {
+    format!("{:.<BODY_BYTES$}", label(queue, number)).into()
+}
+
+/// In place, as a disk would.
+fn flip_bit(path: &Path, at: usize) {
+    let file = File::options().read(true).write(true).open(path).expect("a stored file");
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, at as u64).expect("it is that long");
+    file.write_all_at(&[byte[0] ^ 1], at as u64).expect("the test may write");
+}
+
+/// Takes these messages, in order and each at its first attempt.
+async fn consume(mut consumer: Consumer, queue: &str, numbers: impl Iterator<Item = usize>) {
+    let mut last_ack = None;
+    for number in numbers {
+        let next = tokio::time::timeout(DEADLINE, consumer.next()).await;
+        let delivery =
+            next.unwrap_or_else(|_| panic!("{queue}: no message {number}")).expect("open").expect("one");
+        assert!(
+            *delivery.body() == body(queue, number),
+            "{queue}: {} came for {number}",
+            delivery.sequence() - 1
+        );
+        assert_eq!(delivery.attempt(), 1, "{queue}: message {number}");
+        last_ack = Some(delivery.ack());
+    }
+    last_ack.expect("there were messages").await.expect("it is acknowledged");
+    consumer.close().await.expect("a clean end");
+}
+
+/// All bodies of a topic, read by offset as the gateway for Kafka does.
+async fn fetch_all(client: &Client, topic: &str) -> Vec<Bytes> {
+    let mut bodies = Vec::new();
+    let mut offset = 0;
+    while offset < MESSAGES as u64 {
+        let page = client.log(topic).fetch(offset, 64 * 1024).await.expect("it is fetched");
+        bodies.extend(page.messages.into_iter().map(|fetched| fetched.message.body));
+        offset = page.next_offset;
+    }
+    bodies
+}
+
+fn resident_bytes(admin_port: u16) -> u64 {
+    let mut stream = TcpStream::connect(("127.0.0.1", admin_port)).expect("the node listens");
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").expect("it reads");
+    let page = std::io::read_to_string(stream).expect("it answers");
+    let value = page.lines().find_map(|line| line.strip_prefix("phalanx_payload_memory_bytes "));
+    value.and_then(|value| value.parse().ok()).expect("the metric is there")
+}
+
+fn findings(report: &Value, node: u64) -> String {
+    report["nodes"][node as usize - 1]["findings"].to_string()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn j7_a_body_that_the_leader_cannot_read_costs_no_attempt_and_no_message_in_any_delivery_mode() {
+    let _beside_others = crate::MACHINE_LOCK.read().await;
+    let mut rig = Rig::start(3).await;
+    rig.create_topic("log").await;
+    for queue in ["plain", "auto", "strict"] {
+        rig.create(queue, queue == "strict").await;
+    }
+    let leader = rig.lead_from_disk("strict").await;
+    for queue in ["plain", "auto", "strict", "log"] {
+        // The same message on two nodes, and its neighbour on the third: no node has a good page.
+        rig.damage_body(leader, queue, VICTIM).await;
+        rig.damage_body(leader % 3 + 1, queue, VICTIM).await;
+        rig.damage_body((leader + 1) % 3 + 1, queue, VICTIM + 1).await;
+    }
+    let client = &rig.client;
+    let open = async |queue: &str| client.consumer(queue).open().await.expect("it opens");
+    let auto = client.consumer("auto").auto_ack().open().await.expect("it opens");
+    let ((), (), (), fetched) = tokio::join!(
+        consume(open("plain").await, "plain", 0..MESSAGES),
+        consume(auto, "auto", 0..MESSAGES),
+        consume(open("strict").await, "strict", 0..2 * VICTIM),
+        fetch_all(client, "log"),
+    );
+    assert!(fetched.into_iter().eq((0..MESSAGES).map(|number| body("log", number))));
+    for queue in ["plain", "auto", "strict"] {
+        assert_eq!(client.admin().queue_info(queue).await.expect("it is there").parked, 0, "{queue}");
+    }
+    let (status, report) = rig.scrub();
+    assert_eq!(status, 0, "{report}");
+    for node in 1..=3 {
+        assert!(findings(&report, node).contains("log: damaged pages"), "{report}");
+    }
+    rig.assert_all_copies_are_good().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn j7_a_flipped_bit_in_each_kind_of_file_is_repaired_on_leader_and_follower_without_a_restart() {
+    let _beside_others = crate::MACHINE_LOCK.read().await;
+    let mut rig = Rig::start(3).await;
+    rig.create("jobs", false).await;
+    // Large rows that are no pages: one of the shard, one of the catalog.
+    let large = |name: &str| format!("{:.<4000}", label(name, 0));
+    rig.shell
+        .run(&format!("schedule create jobs yearly --cron @yearly {}", large("schedule").replace(' ', "-")))
+        .ok();
+    rig.shell.run(&format!("record put kind key {}", large("record").replace(' ', "-"))).ok();
+    let leader = rig.lead_from_disk("jobs").await;
+    for node in [leader, leader % 3 + 1] {
+        for name in ["schedule", "record"] {
+            let text = label(name, 0).replace(' ', "-");
+            rig.find_value(node, text.as_bytes()).await;
+            // Earlier versions of the row may still be there.
+            for file in files_below(&rig.cluster.node(node).data_dir().join("checkpoint/sled/values")) {
+                let contents = fs::read(&file).expect("a value file");
+                let found =
+                    contents.windows(text.len()).enumerate().filter(|(_, window)| *window == text.as_bytes());
+                found.for_each(|(at, _)| flip_bit(&file, at + 1_000));
+            }
+        }
+        rig.damage_body(node, "jobs", VICTIM).await;
+        for file in files_below(&rig.cluster.node(node).data_dir()) {
+            let name = file.file_name().expect("a file").to_string_lossy().into_owned();
+            match name.as_str() {
+                "identity" | "inventory" | "conf" => flip_bit(&file, 10),
+                "db" => flip_bit(&file, 100),
+                // The first record of a segment's head.
+                _ if name.ends_with(".seg") => flip_bit(&file, 60),
+                _ => {}
+            }
+        }
+    }
+    // A refill closes the replica, and with it the part of the pass that was left.
+    rig.scrub();
+    let (status, report) = rig.scrub();
+    assert_eq!(status, 0, "{report}");
+    for node in [leader, leader % 3 + 1] {
+        let log = fs::read_to_string(rig.cluster.node(node).log_path()).expect("its log");
+        for told in [
+            "identity",
+            "inventory",
+            "the log goes on without it",
+            "jobs: damaged pages",
+            "refilled from a peer",
+        ] {
+            assert!(log.contains(told), "node {node} has not told {told:?}: {log}");
+        }
+    }
+    let consumer = rig.client.consumer("jobs").open().await.expect("it opens");
+    consume(consumer, "jobs", 0..2 * VICTIM).await;
+    rig.assert_all_copies_are_good().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn j7_a_backup_that_meets_damage_has_it_repaired_and_a_lost_value_file_comes_back() {
+    let _beside_others = crate::MACHINE_LOCK.read().await;
+    let mut rig = Rig::start(3).await;
+    rig.create("jobs", false).await;
+    let leader = rig.lead_from_disk("jobs").await;
+    rig.damage_body(leader, "jobs", VICTIM).await;
+    let backup = rig.client.admin().create_backup().await.expect("it begins");
+    let backup: Vec<Bytes> = backup.try_collect().await.expect("it is complete");
+    assert!(backup.iter().map(Bytes::len).sum::<usize>() > MESSAGES * BODY_BYTES);
+
+    let follower = leader % 3 + 1;
+    let (file, _) = rig.find_value(follower, label("jobs", VICTIM).as_bytes()).await;
+    // A process appends only to files that it has made, so this one stays as it is left.
+    rig.cluster.node(follower).stop(DEADLINE).await.expect("it stops");
+    rig.cluster.node(follower).spawn().expect("it starts");
+    rig.cluster.wait_ready(DEADLINE).await.expect("it comes back");
+    fs::remove_file(file).expect("it was there");
+    let (status, report) = rig.scrub();
+    assert_eq!(status, 0, "{report}");
+    assert!(findings(&report, follower).contains("jobs: damaged pages"), "{report}");
+    rig.assert_all_copies_are_good().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn j7_with_no_good_copy_the_damaged_message_is_named_and_the_rest_is_served_also_after_a_restart() {
+    let _beside_others = crate::MACHINE_LOCK.read().await;
+    let mut rig = Rig::start(1).await;
+    rig.create_topic("log").await;
+    rig.create("auto", false).await;
+    rig.create("strict", true).await;
+    // It pushes the others out of memory, which goes queue by queue.
+    rig.create("filler", false).await;
+    rig.fill("filler").await;
+    rig.find_value(1, label("filler", MESSAGES - 50).as_bytes()).await;
+    let begin = Instant::now();
+    while resident_bytes(rig.cluster.node(1).ports().admin) > 1024 * 1024 {
+        assert!(begin.elapsed() < DEADLINE, "the bodies stay in memory");
+        tokio::time::sleep(POLL_PAUSE).await;
+    }
+    for queue in ["log", "auto", "strict"] {
+        rig.damage_body(1, queue, VICTIM).await;
+    }
+    let others = |end| (0..end).filter(|number| *number != VICTIM);
+    let strict = rig.client.consumer("strict").open().await.expect("it opens");
+    consume(strict, "strict", others(2 * VICTIM)).await;
+    let auto = rig.client.consumer("auto").auto_ack().open().await.expect("it opens");
+    consume(auto, "auto", others(MESSAGES)).await;
+
+    for _ in 0..2 {
+        let (status, report) = rig.scrub();
+        let named = report["nodes"][0]["unreadable"].as_array().expect("a list").iter();
+        let named: Vec<String> =
+            named.map(|one| format!("{} {} {}", one["queue"], one["sequence"], one["lost"])).collect();
+        assert_eq!(named, ["\"log\" 101 true", "\"auto\" 101 true", "\"strict\" 101 true"], "{report}");
+        let check = rig.shell.run("check");
+        assert!(status == 1 && check.status == 2 && check.out.contains("no good copy"), "{}", check.out);
+        let parked = rig
+            .client
+            .admin()
+            .peek("strict", Peek { parked: true, ..Peek::default() })
+            .await
+            .expect("a page");
+        let [parked] = &parked.messages[..] else { panic!("{parked:?}") };
+        assert_eq!((parked.sequence, parked.attempts, parked.parked), (101, 0, Some(ParkedReason::Damaged)));
+        assert!(
+            fetch_all(&rig.client, "log")
+                .await
+                .into_iter()
+                .eq(others(MESSAGES).map(|number| body("log", number)))
+        );
+        rig.cluster.node(1).kill().await.expect("it was running");
+        rig.cluster.node(1).spawn().expect("it starts");
+        rig.cluster.wait_ready(DEADLINE).await.expect("it opens what is left");
+    }
+    let remains = files_below(&rig.cluster.node(1).data_dir().join("damaged"));
+    let label = label("log", VICTIM);
+    let has_it =
+        |file| fs::read(file).expect("a file").windows(label.len()).any(|window| window == label.as_bytes());
+    assert!(remains.len() == 3 && remains.iter().any(has_it), "{remains:?}");
+    for queue in ["auto", "strict"] {
+        rig.shell.run(&format!("queue delete-messages {queue} 101")).ok();
+    }
+    rig.shell.run("topic trim log --before 101 --yes").ok();
+    let begin = Instant::now();
+    while rig.scrub().0 != 0 {
+        assert!(begin.elapsed() < DEADLINE, "{}", rig.scrub().1);
+    }
+    rig.shell.run("check").ok();
+}

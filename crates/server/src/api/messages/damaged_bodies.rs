@@ -1,0 +1,120 @@
+//! Deliveries whose body this replica cannot read.
+//!
+//! The consumer waits while the body is fetched from another replica, so order is kept. Its leases are
+//! extended meanwhile: if they ended, that would count as an attempt, or lose an auto-acknowledged message. A
+//! message whose body nobody has is parked.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use phalanx_raft::damage::BodyLoss;
+use phalanx_state_machine::command::{SettleAction, SettleItem, TokenRange};
+use phalanx_state_machine::ids::{Id128, Sequence, Token};
+use phalanx_state_machine::limits::LOST_BODIES_LEVEL;
+use phalanx_state_machine::machine::Machine;
+use phalanx_state_machine::reply::{Delivery, Reply, SettleOutcome, SettleResult};
+use tokio::time::Instant;
+use tonic::Status;
+
+use crate::replica::payloads::SpilledPayloads;
+use crate::routing::router::LocalQueue;
+use crate::status;
+
+/// How long deliveries wait for a replica that may have a body, but does not answer.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+/// Pause before it is asked again.
+const ASK_PAUSE: Duration = Duration::from_millis(200);
+/// Shortest pause between two extensions, however short the leases are.
+const EXTEND_PAUSE_MIN: Duration = Duration::from_millis(20);
+/// Leases are extended when this part of the time that they have left has passed.
+const EXTEND_DIVISOR: u64 = 3;
+
+/// Completes `read` from other replicas, and parks the messages for which that fails. Updates the deadlines
+/// of `deliveries`.
+///
+/// # Errors
+/// `UNAVAILABLE` when this replica fails for another reason than damage, or no longer leads.
+pub(super) async fn recover_or_park(
+    local: &LocalQueue,
+    consumer: Id128,
+    deliveries: &mut [Delivery],
+    read: &mut SpilledPayloads,
+) -> Result<(), Status> {
+    let missing = tokio::select! {
+        biased;
+        missing = recover(local, read) => missing?,
+        Err(error) = keep_leases(local, consumer, deliveries) => return Err(error),
+    };
+    let damaged = deliveries.iter().filter(|delivery| missing.contains_key(&delivery.sequence));
+    let tokens: Vec<TokenRange> =
+        damaged.map(|one| TokenRange { first: one.token, last: one.token }).collect();
+    if tokens.is_empty() {
+        return Ok(());
+    }
+    let sequences: Vec<&Sequence> = missing.keys().collect();
+    tracing::error!(
+        group_id = local.replica.id(),
+        uid = local.uid,
+        ?sequences,
+        "no replica can read these messages: they are parked"
+    );
+    // Older replicas know only one way to park a message that has attempts left.
+    let knows_damage = local.replica.group.read(Machine::level) >= LOST_BODIES_LEVEL;
+    let action = if knows_damage { SettleAction::ParkDamaged } else { SettleAction::Defer };
+    settle(local, consumer, action, tokens).await.map(drop)
+}
+
+/// Returns the payloads that stay missing.
+async fn recover(
+    local: &LocalQueue,
+    read: &mut SpilledPayloads,
+) -> Result<BTreeMap<Sequence, BodyLoss>, Status> {
+    let until = Instant::now() + WAIT_MAX;
+    loop {
+        let missing = read.recover(&local.replica.group, local.uid).await?;
+        if missing.values().all(|loss| *loss >= BodyLoss::Unreadable) || Instant::now() >= until {
+            return Ok(missing);
+        }
+        tokio::time::sleep(ASK_PAUSE).await;
+    }
+}
+
+/// Extends the leases of these deliveries, and of later ones that wait behind them, until it is dropped.
+async fn keep_leases(
+    local: &LocalQueue,
+    consumer: Id128,
+    deliveries: &mut [Delivery],
+) -> Result<Infallible, Status> {
+    let first = deliveries.iter().map(|delivery| delivery.token).min().unwrap_or(Token::MAX);
+    let mut deadline_ms = deliveries.iter().map(|delivery| delivery.deadline_ms).min();
+    loop {
+        let Some(due_ms) = deadline_ms else { return std::future::pending().await };
+        let left_ms = due_ms.saturating_sub(local.replica.clock.now_ms());
+        tokio::time::sleep(Duration::from_millis(left_ms / EXTEND_DIVISOR).max(EXTEND_PAUSE_MIN)).await;
+        let undelivered = vec![TokenRange { first, last: Token::MAX }];
+        let outcomes = settle(local, consumer, SettleAction::Extend, undelivered).await?;
+        let extended = outcomes.into_iter().filter_map(|SettleOutcome { token, result }| match result {
+            SettleResult::Extended(deadline_ms) => Some((token, deadline_ms)),
+            _ => None,
+        });
+        let extended: BTreeMap<Token, u64> = extended.collect();
+        for delivery in deliveries.iter_mut() {
+            delivery.deadline_ms = extended.get(&delivery.token).copied().unwrap_or(delivery.deadline_ms);
+        }
+        deadline_ms = extended.into_values().min();
+    }
+}
+
+async fn settle(
+    local: &LocalQueue,
+    consumer: Id128,
+    action: SettleAction,
+    tokens: Vec<TokenRange>,
+) -> Result<Vec<SettleOutcome>, Status> {
+    let item = SettleItem { action: action.into(), tokens, ..SettleItem::default() };
+    match local.replica.batcher.submit(super::settle::command(local.uid, consumer, vec![item])).await? {
+        Reply::Settled { outcomes } => Ok(outcomes),
+        other => Err(status::unexpected_reply(other)),
+    }
+}

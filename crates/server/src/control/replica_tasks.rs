@@ -1,0 +1,36 @@
+//! Puts an open replica to work, and takes it out of work again.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use phalanx_state_machine::ids::RaftGroupId;
+use tokio::task::JoinSet;
+
+use crate::control::replica_manager::ReplicaManager;
+use crate::leader_tasks::{outbox, queue_tasks};
+use crate::replica::{Replica, leader_loop};
+use crate::routing::node_state::NodeState;
+
+/// Runs the tasks of a replica until it is closed, or the node stops. They end if this is dropped.
+pub fn run(state: Arc<NodeState>, replica: Arc<Replica>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut tasks = JoinSet::new();
+        tasks.spawn(queue_tasks::run(Arc::clone(&state), Arc::clone(&replica)));
+        tasks.spawn(outbox::run(Arc::clone(&state), Arc::clone(&replica)));
+        tasks.spawn(leader_loop::run(replica, Arc::clone(&state.dispatcher), state.stop.clone()));
+        while tasks.join_next().await.is_some() {}
+    })
+}
+
+/// Takes a replica from those that calls can reach. Only the one who gets it may [`close`] it.
+#[must_use]
+pub fn take(state: &NodeState, group: RaftGroupId) -> Option<Arc<Replica>> {
+    state.replicas.write().remove(&group)
+}
+
+/// Shuts down a replica that was taken. Its data is kept.
+pub async fn close(manager: &ReplicaManager, replica: &Replica) {
+    manager.groups.close(replica.id()).await;
+    replica.stop.cancel();
+    manager.effect_router.forget(replica.id());
+}

@@ -1,0 +1,125 @@
+//! Finds and repairs damage while the node runs (docs/adr/0047).
+//!
+//! Readers only note what they cannot read; the scrubber is the reader of all that nobody else reads. One
+//! task takes these notes, and chooses the smallest repair that will do: it writes a page again, retires a
+//! segment of the log, refills a replica, or replaces the whole checkpoint store.
+
+mod refill;
+mod rows;
+mod scrubber;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use phalanx_state_machine::ids::ReplicaId;
+use phalanx_storage::disk::Disk;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::OnFatal;
+use crate::control::replica_manager::ReplicaManager;
+use crate::replica::scrub_report::UNREADABLE_NAMED_MAX;
+use crate::routing::node_state::NodeState;
+use rows::DamagedRows;
+
+/// Time between two looks at what readers have noted.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Runs until the node stops.
+pub(super) fn run(
+    state: Arc<NodeState>,
+    manager: Arc<ReplicaManager>,
+    disk: Arc<dyn Disk>,
+    on_fatal: OnFatal,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (rounds, rounds_seen) = watch::channel(0);
+        let repairer = Repairer {
+            state: Arc::clone(&state),
+            manager: Arc::clone(&manager),
+            disk,
+            on_fatal,
+            rows: BTreeMap::new(),
+            told: BTreeSet::new(),
+            segments: Vec::new(),
+            damaged_values: 0,
+            reopened: JoinSet::new(),
+        };
+        let work = async { tokio::join!(scrubber::run(&state, &manager, rounds_seen), repairer.run(rounds)) };
+        state.stop.run_until_cancelled(work).await;
+    })
+}
+
+struct Repairer {
+    state: Arc<NodeState>,
+    manager: Arc<ReplicaManager>,
+    disk: Arc<dyn Disk>,
+    on_fatal: OnFatal,
+    /// Of the open replicas that have any.
+    rows: BTreeMap<ReplicaId, DamagedRows>,
+    /// Groups whose need of a refill is among the findings, until they are repaired.
+    told: BTreeSet<u64>,
+    /// The damaged segments of the log that have been counted.
+    segments: Vec<String>,
+    /// The count of the store that was seen last.
+    damaged_values: u64,
+    /// Replicas that were closed for a refill, and their tasks afterwards.
+    reopened: JoinSet<()>,
+}
+
+impl Repairer {
+    /// `rounds` counts the rounds that have ended.
+    async fn run(mut self, rounds: watch::Sender<u64>) {
+        loop {
+            self.retire_segments().await;
+            let mut needy = Vec::new();
+            let mut rows = std::mem::take(&mut self.rows);
+            for replica in self.state.replicas() {
+                let mut damaged = rows.remove(&replica.group.replica()).unwrap_or_default();
+                damaged.repair(&self.state, &replica, &self.disk).await;
+                let why = replica.group.checkpoint_breakage().or_else(|| damaged.refill_reason());
+                self.rows.extend((!damaged.is_empty()).then(|| (replica.group.replica(), damaged)));
+                needy.push((replica, why));
+            }
+            let store = self.state.groups.store_condition();
+            if std::mem::replace(&mut self.damaged_values, store.damaged_values) < store.damaged_values {
+                self.state.scrub.request_pass();
+            }
+            self.refill_where_needed(needy, store.damage).await;
+            self.report();
+            while self.reopened.try_join_next().is_some() {}
+            rounds.send_modify(|count| *count += 1);
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn retire_segments(&mut self) {
+        let damaged = self.manager.wal.damaged_segments();
+        let new_count = damaged.iter().filter(|segment| !self.segments.contains(segment)).count();
+        self.state.scrub.count_found(new_count as u64);
+        self.segments = damaged;
+        if self.segments.is_empty() {
+            return;
+        }
+        match self.state.groups.on_disk(|wal, _| wal.retire_step()).await {
+            Ok(retired) => {
+                self.segments.retain(|segment| !retired.contains(segment));
+                for what in retired {
+                    self.state.scrub.repaired(None, 1, format!("{what}; the log goes on without it"));
+                }
+            }
+            // If the log has failed, its committer reports that.
+            Err(error) => tracing::debug!(%error, "a damaged segment stays in the log for now"),
+        }
+    }
+
+    fn report(&self) {
+        let pending_rows: usize = self.rows.values().map(DamagedRows::pending_count).sum();
+        let pending = pending_rows + self.segments.len() + self.told.len();
+        let unreadable = || self.rows.values().flat_map(DamagedRows::unreadable);
+        let named = unreadable().take(UNREADABLE_NAMED_MAX).map(rows::Unreadable::into_proto).collect();
+        self.state.scrub.set_unrepaired(pending as u64, unreadable().count() as u64, named);
+    }
+}

@@ -1,0 +1,151 @@
+//! Reads all that a node has stored, at a bounded rate, so that damage is found while good copies exist.
+//!
+//! It repairs only files that are written again from memory. For all else, reading is enough: the reads note
+//! what they find.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_raft::damage::ScrubCursor;
+use phalanx_storage::Error;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::control::replica_manager::ReplicaManager;
+use crate::replica::Replica;
+use crate::routing::node_state::NodeState;
+
+/// Longest pause before the first pass. The start has just read everything.
+const FIRST_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// What one step reads, bytes. It takes a thread of the executor for about a millisecond.
+const STEP_BYTES: usize = 256 * 1024;
+/// A step counts for at least this many bytes: small rows take more time than their size says.
+const STEP_BYTES_MIN: u64 = 32 * 1024;
+/// What regular passes may write on average to renew the engine's files, bytes per second.
+const RENEWAL_BYTES_PER_SECOND: u64 = 64 * 1024;
+/// Time between two checks whether the engine's files have been renewed.
+const RENEWAL_POLL: Duration = Duration::from_millis(100);
+
+struct Scrubber<'a> {
+    state: &'a NodeState,
+    manager: &'a ReplicaManager,
+    /// Counts the rounds of the repair.
+    repair_rounds: watch::Receiver<u64>,
+    /// Regular passes leave the engine's files alone until then.
+    next_renewal: Instant,
+}
+
+/// Runs for ever.
+pub(super) async fn run(state: &NodeState, manager: &ReplicaManager, repair_rounds: watch::Receiver<u64>) {
+    let mut scrubber = Scrubber { state, manager, repair_rounds, next_renewal: Instant::now() };
+    let interval =
+        Some(Duration::from_secs(state.config.scrub.interval_seconds)).filter(|pause| !pause.is_zero());
+    let mut pause = interval.map(|interval| interval.min(FIRST_PAUSE_MAX));
+    loop {
+        let is_requested = state.scrub.begin_pass(pause).await;
+        scrubber.pass(is_requested).await;
+        state.scrub.end_pass();
+        pause = interval;
+    }
+}
+
+impl Scrubber<'_> {
+    async fn pass(&mut self, is_requested: bool) {
+        let groups: Vec<u64> = self.state.replicas().iter().map(|replica| replica.id()).collect();
+        self.report("the identity and the log", self.check_files_and_log().await);
+        let dropped = self.state.groups.on_disk(|_, engine| {
+            engine.drop_cache();
+            Ok(())
+        });
+        self.report("the value log", dropped.await);
+        for group in groups {
+            // One that is closed meanwhile is read when it is opened again.
+            let Some(replica) = self.state.replica(group) else { continue };
+            let checked = self.check_rows(&replica).await;
+            if !replica.stop.is_cancelled() {
+                self.report(&format!("the checkpoint of group {group}"), checked);
+            }
+        }
+        if (is_requested || Instant::now() >= self.next_renewal) && !self.state.disk_monitor.is_low() {
+            let renewed = self.renew_tree().await;
+            self.report("the checkpoint engine's files", renewed);
+        }
+        // So that the status of a pass that has ended tells what it has found.
+        self.wait_for_repair().await;
+    }
+
+    /// Damage is told by whoever repairs it. Any other failure means that data went unchecked.
+    fn report(&self, what: &str, outcome: Result<(), Error>) {
+        match outcome {
+            Err(Error::Corrupt { .. }) if self.state.groups.store_condition().damage.is_some() => {}
+            Err(error) => self.state.scrub.tell(None, format!("{what} could not be checked: {error}")),
+            Ok(()) => {}
+        }
+    }
+
+    async fn check_files_and_log(&self) -> Result<(), Error> {
+        let identity_store = Arc::clone(&self.manager.identity_store);
+        let checked = self.state.groups.on_disk(move |wal, _| {
+            let mut repairs = wal.check_files()?;
+            let was_damaged = identity_store.repair_files();
+            let failed = |error| Error::Engine { operation: "repair the identity", why: format!("{error}") };
+            if was_damaged.map_err(failed)? {
+                repairs.push("a file of the identity was damaged, and was written again".to_owned());
+            }
+            Ok((repairs, wal.begin_scrub()))
+        });
+        let (repairs, mut scrub) = checked.await?;
+        for text in repairs {
+            self.state.scrub.count_found(1);
+            self.state.scrub.repaired(None, 1, text);
+        }
+        let row_bytes: u64 = self.state.replicas().iter().map(|replica| replica.group.stored_bytes()).sum();
+        self.state.scrub.set_total_bytes(scrub.bytes_left() + row_bytes);
+        while scrub.bytes_left() > 0 {
+            let step = self
+                .state
+                .groups
+                .on_disk(move |wal, _| wal.scrub_step(&mut scrub, STEP_BYTES).map(|bytes| (scrub, bytes)));
+            let bytes;
+            (scrub, bytes) = step.await?;
+            self.pace(bytes).await;
+        }
+        Ok(())
+    }
+
+    async fn check_rows(&mut self, replica: &Replica) -> Result<(), Error> {
+        let mut cursor = ScrubCursor::default();
+        while let Some(bytes) = replica.group.scrub_step(&mut cursor, STEP_BYTES).await? {
+            self.pace(bytes).await;
+            if replica.group.has_damaged_rows() {
+                self.wait_for_repair().await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn renew_tree(&mut self) -> Result<(), Error> {
+        let bytes = self.state.groups.on_disk(|_, engine| Ok(engine.renew_tree())).await?;
+        self.next_renewal = Instant::now() + Duration::from_secs(bytes / RENEWAL_BYTES_PER_SECOND);
+        loop {
+            let condition = self.state.groups.store_condition();
+            if !condition.is_renewing || condition.damage.is_some() {
+                return Ok(());
+            }
+            tokio::time::sleep(RENEWAL_POLL).await;
+        }
+    }
+
+    /// Waits for a round of the repair that begins after this call.
+    async fn wait_for_repair(&mut self) {
+        let wanted = *self.repair_rounds.borrow() + 2;
+        // The repair ends only together with the scrubber.
+        let _ = self.repair_rounds.wait_for(|rounds| *rounds >= wanted).await;
+    }
+
+    async fn pace(&self, bytes: u64) {
+        self.state.scrub.count_read(bytes);
+        let seconds = bytes.max(STEP_BYTES_MIN) as f64 / self.state.config.scrub.bytes_per_second as f64;
+        tokio::time::sleep(Duration::from_secs_f64(seconds)).await;
+    }
+}

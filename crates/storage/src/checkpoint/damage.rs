@@ -1,0 +1,151 @@
+//! Damaged rows of a checkpoint that is in use: looking for them, remembering them, and reading what is left.
+//!
+//! Every read notes the row at which it fails, so that whoever finds damage need not report it. A noted row
+//! is only a suspect: it may have been deleted or replaced since.
+
+use bytes::Bytes;
+
+use super::frame;
+use super::replica::ReplicaCheckpoint;
+use super::rows::{ReplicaRows, SCAN_PAIRS};
+use crate::Error;
+use crate::keyspace;
+
+/// Damaged rows that a replica remembers. The scrubber finds further ones again.
+const NOTED_ROWS_MAX: usize = 4 * SCAN_PAIRS;
+
+/// One step through the rows of a checkpoint.
+#[derive(Debug, Default)]
+pub struct ScrubbedRows {
+    /// Those that passed their checks. The others were noted.
+    pub sound: Vec<(Bytes, Bytes)>,
+    /// The last key that was looked at; `None` at the end.
+    pub last_key: Option<Bytes>,
+    /// The size of all that were looked at, bytes.
+    pub bytes: u64,
+}
+
+/// What the store still has of a row, unverified.
+#[derive(Clone, Debug, Default)]
+pub struct RowRemains {
+    /// Its pieces, one after the other.
+    pub bytes: Bytes,
+    /// The disk returned all of them. Otherwise a file is missing or cannot be read, and may come back.
+    pub is_complete: bool,
+}
+
+impl ReplicaRows {
+    /// As [`frame::decode`], and notes the row if that fails.
+    pub(super) fn verify(&self, stored_key: &[u8], framed: &Bytes) -> Result<(u16, Bytes), Error> {
+        frame::decode(stored_key, framed).inspect_err(|_| {
+            let in_use = self.manifest.read().as_ref().map(|manifest| manifest.generation);
+            if let Some((generation, key, _)) = keyspace::parse_row(self.replica, stored_key)
+                && Some(generation) == in_use
+            {
+                self.note_damaged(key.into());
+            }
+        })
+    }
+
+    fn note_damaged(&self, key: Bytes) {
+        let mut damaged = self.damaged.lock();
+        if damaged.len() < NOTED_ROWS_MAX {
+            damaged.insert(key);
+        }
+    }
+}
+
+impl ReplicaCheckpoint {
+    /// Notes a row that is wrong in a way that only its reader can tell.
+    pub fn note_damaged(&self, key: &[u8]) {
+        self.inner.note_damaged(Bytes::copy_from_slice(key));
+    }
+
+    /// Forgets that a row was noted.
+    pub fn forget_damaged(&self, key: &[u8]) {
+        self.inner.damaged.lock().remove(key);
+    }
+
+    /// Whether rows were noted since [`Self::take_damaged`]. Does not touch the store.
+    #[must_use]
+    pub fn has_damaged(&self) -> bool {
+        !self.inner.damaged.lock().is_empty()
+    }
+
+    /// The keys that were noted since the last call. Does not touch the store.
+    #[must_use]
+    pub fn take_damaged(&self) -> Vec<Bytes> {
+        std::mem::take(&mut *self.inner.damaged.lock()).into_iter().collect()
+    }
+
+    /// Reads about `bytes_max` of the rows with keys above `after`, and notes the damaged ones. Unless there
+    /// are any, it keeps neither commits nor other readers waiting.
+    ///
+    /// # Errors
+    /// When the engine cannot even list the rows.
+    pub fn scrub(&self, after: Option<&[u8]>, bytes_max: usize) -> Result<ScrubbedRows, Error> {
+        let Some(generation) = self.generation() else { return Ok(ScrubbedRows::default()) };
+        match self.inner.rows(generation, after, bytes_max) {
+            Ok(step) => Ok(ScrubbedRows {
+                last_key: step.rows.last().map(|(key, _)| key.clone()),
+                bytes: step.totals.row_bytes,
+                sound: step.rows,
+            }),
+            // That may also be half of a commit, which `get` waits for.
+            Err(Error::Corrupt { .. }) => self.scrub_one_by_one(generation, after, bytes_max),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn scrub_one_by_one(
+        &self,
+        generation: u32,
+        after: Option<&[u8]>,
+        bytes_max: usize,
+    ) -> Result<ScrubbedRows, Error> {
+        let replica = self.inner.replica;
+        let start = match after {
+            Some(key) => keyspace::row_end(replica, generation, key),
+            None => keyspace::generation_start(replica, generation),
+        };
+        let end = keyspace::generation_end(replica, generation);
+        let mut step = ScrubbedRows::default();
+        for (stored_key, head) in self.inner.engine.scan_heads(&start, &end, SCAN_PAIRS, bytes_max.max(1))? {
+            let (_, key, _) = keyspace::parse_row(replica, &stored_key)
+                .ok_or_else(|| super::rows::damaged_row(&stored_key, "it is not the key of a row"))?;
+            let key = Bytes::from(key);
+            let is_new_row = step.last_key.as_ref() != Some(&key);
+            if is_new_row && step.bytes >= bytes_max.max(1) as u64 {
+                break;
+            }
+            step.bytes += head.bytes as u64;
+            if is_new_row {
+                match self.get(&key) {
+                    Ok(row) => step.sound.extend(row.map(|row| (key.clone(), row))),
+                    Err(Error::Corrupt { .. }) => self.note_damaged(&key),
+                    Err(error) => return Err(error),
+                }
+                step.last_key = Some(key);
+            }
+        }
+        Ok(step)
+    }
+
+    /// What is left of a row, whatever its checksums say.
+    ///
+    /// # Errors
+    /// When the engine cannot find its pieces.
+    pub fn remains(&self, key: &[u8]) -> Result<RowRemains, Error> {
+        let _no_writes = self.inner.pinned.lock();
+        let Some(generation) = self.generation() else { return Ok(RowRemains::default()) };
+        let start = keyspace::row_start(self.inner.replica, generation, key);
+        let end = keyspace::row_end(self.inner.replica, generation, key);
+        let pieces = self.inner.engine.scan(&start, &end, usize::from(u16::MAX), usize::MAX)?;
+        let payloads: Vec<Bytes> =
+            pieces.iter().filter_map(|(_, framed)| frame::unverified_payload(framed)).collect();
+        Ok(RowRemains {
+            is_complete: !pieces.is_empty() && payloads.len() == pieces.len(),
+            bytes: payloads.concat().into(),
+        })
+    }
+}
