@@ -31,10 +31,7 @@ VARIABLES = {"$__interval": "1s", "$__rate_interval": "10s", "$job": "phalanx"}
 def install() -> None:
     if shutil.which("prometheus") and shutil.which("promtool"):
         return
-    command = "apt-get update -qq && apt-get install -y -qq --no-install-recommends prometheus"
-    environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
-    if subprocess.run(command, shell=True, env=environment, stdout=sys.stderr).returncode != 0:
-        print("Prometheus is needed and cannot be installed", file=sys.stderr)
+    if subprocess.run([ROOT / ".ci/debian-packages", "prometheus"]).returncode != 0:
         sys.exit(2)
 
 
@@ -49,7 +46,8 @@ def is_free(port: int) -> bool:
 
 def free_ports() -> tuple[int, int]:
     """The first client port for three nodes, and one for Prometheus. Below those of outgoing connections."""
-    for first in range(20_000, 32_000, 500):
+    low, high = map(int, os.environ.get("FREE_PORT_RANGE", "20000-31999").split("-"))
+    for first in range(low, high, 500):
         wanted = [first + SPACING * kind + node for kind in range(3) for node in range(NODES)] + [first + 300]
         if all(map(is_free, wanted)):
             return first, wanted[-1]

@@ -21,8 +21,8 @@ LOG = "[wal]\nsegment_bytes = 16777216\nbudget_bytes = 134217728\n[limits]\nrequ
 
 
 #: Below the range from which systems take ports for outgoing connections, which could otherwise take one
-#: before the node binds it.
-PORTS = range(10_000, 30_000)
+#: before the node binds it. Tests that run side by side get ranges of their own.
+PORT_FIRST, PORT_LAST = map(int, os.environ.get("FREE_PORT_RANGE", "10000-29999").split("-"))
 
 
 def _free_ports(count: int) -> List[int]:
@@ -30,7 +30,7 @@ def _free_ports(count: int) -> List[int]:
     while len(ports) < count:
         with socket.socket() as one:
             try:
-                one.bind(("127.0.0.1", random.choice(PORTS)))
+                one.bind(("127.0.0.1", random.randint(PORT_FIRST, PORT_LAST)))
             except OSError:
                 continue
             if one.getsockname()[1] not in ports:

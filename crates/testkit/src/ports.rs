@@ -6,6 +6,7 @@
 
 use std::io::{Error as IoError, ErrorKind};
 use std::net::TcpListener;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::Error;
@@ -39,6 +40,9 @@ const FREE_PORT_END_DEFAULT: u32 = 32_768;
 /// connections, and the default range must do.
 const FREE_MIN: u32 = 1_000;
 const OUTGOING_RANGE: &str = "/proc/sys/net/ipv4/ip_local_port_range";
+/// Names the ports to choose from, as `FIRST-LAST`. The port of a node that is down looks free, so programs
+/// that run side by side need ranges of their own.
+const RANGE_VARIABLE: &str = "FREE_PORT_RANGE";
 
 /// Number of free ports that this process has requested.
 static REQUESTED_COUNT: AtomicU32 = AtomicU32::new(0);
@@ -49,22 +53,34 @@ static REQUESTED_COUNT: AtomicU32 = AtomicU32::new(0);
 /// # Errors
 /// If no port is free, or listening is not allowed.
 pub fn hold_free_port() -> Result<TcpListener, IoError> {
-    let outgoing = std::fs::read_to_string(OUTGOING_RANGE).unwrap_or_default();
-    let end = outgoing.split_whitespace().next().and_then(|first| first.parse::<u16>().ok()).map(u32::from);
-    let count =
-        end.filter(|end| *end >= FREE_PORT_MIN + FREE_MIN).unwrap_or(FREE_PORT_END_DEFAULT) - FREE_PORT_MIN;
+    let range = requested_range().unwrap_or_else(range_below_outgoing);
+    let count = range.end - range.start;
     for _ in 0..count {
         // Processes start at distant ports, and a process tries every port before it repeats one.
         let place = std::process::id()
             .wrapping_mul(7_919)
             .wrapping_add(REQUESTED_COUNT.fetch_add(1, Ordering::Relaxed));
-        let port = (FREE_PORT_MIN + place % count) as u16;
+        let port = (range.start + place % count) as u16;
         match TcpListener::bind(("127.0.0.1", port)) {
             Err(error) if error.kind() == ErrorKind::AddrInUse => {}
             held => return held,
         }
     }
     Err(ErrorKind::AddrInUse.into())
+}
+
+fn requested_range() -> Option<Range<u32>> {
+    let text = std::env::var(RANGE_VARIABLE).ok()?;
+    let (first, last) = text.split_once('-')?;
+    let first = u32::from(first.parse::<u16>().ok()?);
+    let last = u32::from(last.parse::<u16>().ok()?);
+    (first <= last).then_some(first..last + 1)
+}
+
+fn range_below_outgoing() -> Range<u32> {
+    let outgoing = std::fs::read_to_string(OUTGOING_RANGE).unwrap_or_default();
+    let end = outgoing.split_whitespace().next().and_then(|first| first.parse::<u16>().ok()).map(u32::from);
+    FREE_PORT_MIN..end.filter(|end| *end >= FREE_PORT_MIN + FREE_MIN).unwrap_or(FREE_PORT_END_DEFAULT)
 }
 
 /// Distance from a node's client port to its peer port, and from that to its admin port.

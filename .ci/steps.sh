@@ -1,0 +1,92 @@
+# The steps of .ci/run, one function for each: step_NAME. A step that cannot run here returns 2.
+
+target=${CARGO_TARGET_DIR:-target}
+phalanx=$target/release/phalanx
+# Built with the tests: in one build with the release binary it would give that other dependencies than
+# `cargo run` has.
+jepsen=$target/debug/jepsen
+# Lints have a folder of their own. Cargo locks it, and steps that build would otherwise wait for them.
+lint_target=$target/lint
+EXAMPLES=(order-processing notifications iot-ingest exactly-once)
+# Compilers get only the processor time that tests leave. Most steps wait for the release build, so it comes
+# before the rest.
+RELEASE_NICENESS=10
+IDLE_NICENESS=19
+
+# run_cargo NICENESS FOLDER ARGUMENTS...: runs cargo, which builds into FOLDER. Cargo takes a kept dependency
+# for current without reading it, so one that was damaged between two runs would fail every later run. If the
+# compiler cannot load one, all are built again.
+run_cargo() {
+  local command=(nice -n "$1" cargo "${@:3}")
+  local errors=$logs/cargo-$BASHPID
+  local status
+  { "${command[@]}" 2>&1 >&3 | tee "$errors" >&2; status=${PIPESTATUS[0]}; } 3>&1
+  if [ "$status" -ne 0 ] && [ -n "${cache:-}" ] && grep -Eq '^error\[E(046[0-4]|0786)\]' "$errors"; then
+    echo "a kept dependency cannot be loaded: building without the cache"
+    rm -rf "${2:?}"/{.fingerprint,build,deps}
+    "${command[@]}"
+    return
+  fi
+  return "$status"
+}
+
+step_test-build() { run_cargo 0 "$target/debug" test --workspace --locked --no-run; }
+step_tests() { cargo test --workspace --locked; }
+
+# The tests have built it: debug assertions and overflow checks are on.
+step_simulation() {
+  local sweep=(nice -n "$IDLE_NICENESS" "$target/debug/phalanx-sim" sweep --check-determinism 2)
+  "${sweep[@]}" --seeds 12 && "${sweep[@]}" --transport message --seeds 80
+}
+
+step_format() { cargo fmt --all --check; }
+step_licences() { .ci/licences; }
+step_python-lint() { .ci/python-lint; }
+
+step_clippy() {
+  run_cargo "$IDLE_NICENESS" "$lint_target/debug" \
+    clippy --workspace --all-targets --locked --target-dir "$lint_target" -- -D warnings
+}
+
+step_documentation() {
+  RUSTDOCFLAGS="-D warnings" run_cargo "$IDLE_NICENESS" "$lint_target/debug" \
+    doc --workspace --locked --no-deps --quiet --target-dir "$lint_target"
+}
+
+step_release-build() {
+  run_cargo "$RELEASE_NICENESS" "$target/release" \
+    build --release --locked -p phalanx-cli -p phalanx-budget "${EXAMPLES[@]/#/--package=}"
+}
+
+# One of the tests, on the binary that users get.
+step_no-canaries() {
+  PHALANX_BINARY=$(realpath "$phalanx") \
+    cargo test --workspace --locked --test it -- --exact canaries::no_planted_bug_is_in_the_binary
+}
+
+step_budgets() { nice -n "$IDLE_NICENESS" .ci/budgets; }
+step_faults() { "$jepsen" smoke --binary "$phalanx"; }
+step_rolling-upgrade() { .ci/rolling-upgrade "$phalanx" "$jepsen"; }
+step_guides() { .ci/shell-blocks README.md docs/operating/security.md docs/guide/*.md; }
+
+step_rust-examples() {
+  local example
+  for example in "${EXAMPLES[@]}"; do
+    "$target/release/$example" || return
+  done
+}
+
+step_python-client() { .ci/python-client "$phalanx"; }
+step_python-example() { .ci/python-example "$phalanx"; }
+step_typescript-example() { .ci/typescript-example "$phalanx"; }
+step_go-example() { .ci/go-example "$phalanx"; }
+step_sqs() { .ci/gateway-sqs "$phalanx"; }
+step_rabbitmq() { .ci/gateway-amqp "$phalanx"; }
+step_kafka() { .ci/gateway-kafka "$phalanx"; }
+step_console() { .ci/console "$phalanx"; }
+step_monitoring() { .ci/monitoring "$phalanx"; }
+step_deployment() { .ci/deployment "$phalanx"; }
+step_object-store() { .ci/object-store "$phalanx"; }
+# Only the training: the two builds around it would take another 45 minutes.
+step_pgo-training() { deploy/pgo/train "$phalanx" 1; }
+step_image() { .ci/debian-packages debootstrap iproute2 && deploy/docker/try-image "$phalanx"; }
