@@ -1,8 +1,8 @@
 //! Canaries: bugs that are planted on purpose, each in one line of the product, to prove that the simulation
-//! finds them.
+//! and the tests with real processes find them.
 //!
-//! They exist only in builds with `--cfg phalanx_test`, which `phalanx-sim canaries` makes in addition to the
-//! normal ones. There, one of them is planted by name when the process starts. In every other build
+//! They exist only in builds with `--cfg phalanx_test`, which `phalanx-sim canaries` and `jepsen canaries`
+//! make. There, one of them is planted by name when the process starts. In every other build
 //! [`Canary::is_planted`] is the constant `false`, and the binary does not contain the names: a test of
 //! `phalanx-cli` checks that. This crate depends on no other, so that all others can use it.
 #![deny(missing_docs)]
@@ -37,11 +37,23 @@ pub enum Canary {
     FanOutSkips,
     /// The target of a binding does not remember which messages it has already received.
     InboxForgets,
+    /// A value is not synced before its pointer is written.
+    ValueNotSynced,
+    /// A node that runs does not repair the damaged rows that it finds.
+    DamageIgnored,
+    /// A node does not act on what is wrong with it, so it goes on leading while its disk hangs.
+    HungDiskLeads,
+    /// Connections take file descriptors past the budget.
+    DescriptorsUnbounded,
+    /// A copy is one whole snapshot, and the entries after it wait in the log of the leader.
+    CopyWithoutLog,
+    /// The status of a node leaves out what is wrong with it.
+    ConditionsWithheld,
 }
 
 impl Canary {
     /// Every canary.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 17] = [
         Self::AckBeforeFsync,
         Self::DedupNotInSnapshot,
         Self::LeaseByWallClock,
@@ -53,6 +65,12 @@ impl Canary {
         Self::UidConfusion,
         Self::FanOutSkips,
         Self::InboxForgets,
+        Self::ValueNotSynced,
+        Self::DamageIgnored,
+        Self::HungDiskLeads,
+        Self::DescriptorsUnbounded,
+        Self::CopyWithoutLog,
+        Self::ConditionsWithheld,
     ];
 
     /// Its name. Only for tests: if product code used it, the binary would contain it.
@@ -70,7 +88,26 @@ impl Canary {
             Self::UidConfusion => "uid-confusion",
             Self::FanOutSkips => "fan-out-skips",
             Self::InboxForgets => "inbox-forgets",
+            Self::ValueNotSynced => "value-not-synced",
+            Self::DamageIgnored => "damage-ignored",
+            Self::HungDiskLeads => "hung-disk-leads",
+            Self::DescriptorsUnbounded => "descriptors-unbounded",
+            Self::CopyWithoutLog => "copy-without-log",
+            Self::ConditionsWithheld => "conditions-withheld",
         }
+    }
+
+    /// Whether only a fault that the simulation does not have shows this bug. `jepsen canaries` looks for it.
+    #[must_use]
+    pub const fn needs_real_processes(self) -> bool {
+        matches!(
+            self,
+            Self::DamageIgnored
+                | Self::HungDiskLeads
+                | Self::DescriptorsUnbounded
+                | Self::CopyWithoutLog
+                | Self::ConditionsWithheld
+        )
     }
 
     /// Whether this bug is in force.

@@ -1,5 +1,6 @@
 //! A node that is ill heals while it runs and clients go on: it repairs damage, hands its leaderships over
-//! when its disk hangs, and catches up. The nemesis watches each of these, and notes how it ended.
+//! when its disk hangs, keeps descriptors for its files, and catches up. The nemesis watches each of these,
+//! and notes how it ended.
 
 use super::Finding;
 use crate::history::{Function, Index, Kind};
@@ -11,18 +12,21 @@ pub enum Cure {
     Repair,
     /// Other nodes lead all groups.
     HandOver,
+    /// Connections leave it file descriptors for its own files.
+    Headroom,
     /// All replicas are healthy, and keep up with their leaders.
     CatchUp,
 }
 
 impl Cure {
-    const ALL: [Self; 3] = [Self::Repair, Self::HandOver, Self::CatchUp];
+    const ALL: [Self; 4] = [Self::Repair, Self::HandOver, Self::Headroom, Self::CatchUp];
 
     /// Its name in histories.
     pub fn name(self) -> &'static str {
         match self {
             Self::Repair => "repair",
             Self::HandOver => "hand-over",
+            Self::Headroom => "headroom",
             Self::CatchUp => "catch-up",
         }
     }
@@ -32,6 +36,7 @@ impl Cure {
         match self {
             Self::Repair => "repair-ms",
             Self::HandOver => "hand-over-ms",
+            Self::Headroom => "headroom-ms",
             Self::CatchUp => "catch-up-ms",
         }
     }

@@ -147,6 +147,12 @@ impl Node {
         Ok(pid)
     }
 
+    /// How many files and sockets its process has open; 0 without a process.
+    pub fn open_descriptors(&self) -> usize {
+        let pid = self.child.as_ref().and_then(Child::id);
+        pid.and_then(|pid| fs::read_dir(format!("/proc/{pid}/fd")).ok()).map_or(0, Iterator::count)
+    }
+
     fn signal(&self, signal: Signal) -> io::Result<()> {
         let pid = self.child.as_ref().and_then(Child::id).and_then(|pid| Pid::from_raw(pid as i32));
         match pid {

@@ -43,6 +43,12 @@ fn workload_and_faults(canary: Canary) -> (&'static str, &'static str) {
         Canary::StaleReads => ("reads", "isolated-leader,halves,pause"),
         Canary::UidConfusion => ("lives", "kill"),
         Canary::InboxForgets => ("fan-out", "kill,isolated-leader,pause"),
+        Canary::ValueNotSynced => ("backlog", "power-cut-all"),
+        Canary::DamageIgnored => ("backlog", "rot-value"),
+        Canary::HungDiskLeads => ("backlog", "hung-disk"),
+        Canary::DescriptorsUnbounded => ("backlog", "descriptors"),
+        Canary::CopyWithoutLog => ("archive", "slow-copy"),
+        Canary::ConditionsWithheld => ("health", "hung-disk"),
     }
 }
 
@@ -87,7 +93,9 @@ fn caught_by(results: &Edn) -> String {
 
 /// Makes the build, and runs each canary until a checker catches it.
 pub fn canaries(only: &[String], place: &ClusterOptions) -> Result<Verdict, String> {
-    let place = ClusterOptions { binary: build()?, ..place.clone() };
+    // The build has only the server, so the normal program runs `check`.
+    let cli = place.cli.clone().unwrap_or_else(|| place.binary.clone());
+    let place = ClusterOptions { binary: build()?, cli: Some(cli), ..place.clone() };
     let dir = place.out.clone().unwrap_or_else(|| results_dir("canaries"));
     let mut worst = Verdict::Valid;
     interrupt::listen()?;

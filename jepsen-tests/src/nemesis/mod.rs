@@ -4,7 +4,7 @@ mod ailment;
 mod plan;
 mod strike;
 
-pub use ailment::DESCRIPTORS_MAX;
+pub use ailment::{DESCRIPTORS_MAX, SLOW_COPY_LOG_BYTES};
 pub use plan::{Plan, Strike};
 pub use strike::Nemesis;
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::Settings;
 use crate::cluster::{Cluster, ClusterConfig, Node};
 use crate::machine::{ControlledMachines, Machines};
-use crate::nemesis::{DESCRIPTORS_MAX, Fault, Needs};
+use crate::nemesis::{DESCRIPTORS_MAX, Fault, Needs, SLOW_COPY_LOG_BYTES};
 use crate::net::{self, Namespaces, Network, Proxies};
 
 /// Number of shards: few, so that each has work.
@@ -18,7 +18,7 @@ const QUICK_SCRUB: [(&str, u64); 2] =
 /// Settings with which the log lasts 10 s of the workload `archive`, and a copy of that takes over 24 s.
 const SLOW_COPY: [(&str, u64); 4] = [
     ("PHALANX_WAL_SEGMENT_BYTES", 1 << 20),
-    ("PHALANX_WAL_BUDGET_BYTES", 5 << 20),
+    ("PHALANX_WAL_BUDGET_BYTES", SLOW_COPY_LOG_BYTES),
     ("PHALANX_LIMITS_REQUEST_BYTES", 128 << 10),
     ("PHALANX_LIMITS_COPY_BYTES_PER_SECOND", 1 << 20),
 ];

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::stream::StreamExt as _;
 use futures::{FutureExt as _, Stream};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use phalanx_canary::Canary;
 use phalanx_proto::raft::v1;
 use phalanx_proto::raft::v1::copy_step::Step;
 use phalanx_proto::raft::v1::heartbeat_response::Outcome;
@@ -256,6 +257,9 @@ impl Raft for PeerService {
         &self,
         request: Request<Streaming<v1::CopyStep>>,
     ) -> Result<Response<Self::PushCopyStream>, Status> {
+        if Canary::CopyWithoutLog.is_planted() {
+            return Err(Status::unimplemented("as in an older node"));
+        }
         let mut steps = request.into_inner();
         let Some(Step::Begin(begin)) = first_message(&mut steps).await?.and_then(|first| first.step) else {
             return Err(WireError::Missing("begin").into());

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Context;
 
 use futures::{StreamExt as _, stream};
+use phalanx_canary::Canary;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOwned};
@@ -197,7 +198,7 @@ impl DescriptorBudget {
                 let mut accepted = incoming.next().await?;
                 if let Ok(connection) = &mut accepted {
                     connection.descriptor = admission.admit().await;
-                    if connection.descriptor.is_none() {
+                    if connection.descriptor.is_none() && !Canary::DescriptorsUnbounded.is_planted() {
                         continue;
                     }
                 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use phalanx_canary::Canary;
 use phalanx_proto::health::{ConditionKind, NodeCondition};
 use tokio::sync::Notify;
 use tonic_health::ServingStatus;
@@ -40,7 +41,7 @@ async fn watch(state: &NodeState, probes: &Health, reporter: &HealthReporter, mu
     let mut pause = Duration::ZERO;
     loop {
         state.health.observe(&state.replicas(), probes.is_log_stalled(), pause);
-        let conditions = state.conditions();
+        let conditions = if Canary::HungDiskLeads.is_planted() { Vec::new() } else { state.conditions() };
         let hang = conditions.iter().find(|condition| condition.kind == ConditionKind::DiskHangs).cloned();
         match &hang {
             _ if hang == last_hang => {}

@@ -56,7 +56,8 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
     let only = options.value("--only")?;
     let json = options.flag("--json");
     options.end()?;
-    let canaries = only.map_or(Ok(Canary::ALL.to_vec()), |name| find(name).map(|canary| vec![canary]))?;
+    let all = Canary::ALL.into_iter().filter(|canary| !canary.needs_real_processes()).collect();
+    let canaries = only.map_or(Ok(all), |name| find(name).map(|canary| vec![canary]))?;
     let program = canary_build::build()?;
     let runner = CanaryRunner { program: &program, from, seeds_max, jobs, bar: bar() };
     let rows = runner.all(&canaries);

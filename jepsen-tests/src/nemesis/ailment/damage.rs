@@ -67,7 +67,7 @@ impl Nemesis {
     }
 
     /// The messages that a queue has confirmed, oldest first.
-    fn confirmed(&self, queue: &str) -> Vec<u64> {
+    pub(super) fn confirmed(&self, queue: &str) -> Vec<u64> {
         let events = self.recorder.events().into_iter();
         let sends = events.filter(|event| event.f == Function::Enqueue && event.kind == Kind::Ok);
         sends

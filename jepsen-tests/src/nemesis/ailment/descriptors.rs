@@ -12,6 +12,8 @@ use crate::net::PORTS;
 
 /// The soft and hard limit of open files of every node, in a run with this fault.
 pub const DESCRIPTORS_MAX: usize = 1_024;
+/// Descriptors that a node must have left at all times. It may survive without any, but writes no checkpoint.
+const HEADROOM_MIN: usize = 16;
 /// Connections to each port that are kept open.
 const CONNECTIONS: usize = DESCRIPTORS_MAX + 100;
 /// Connections to each port that are opened at a time: fewer than a listener's backlog.
@@ -30,9 +32,24 @@ impl Nemesis {
         let host = self.cluster.network().listen_host(victim);
         let [client, _, admin] = PORTS;
         let hold = |port| hold_connections(format!("{host}:{port}"));
-        let (opened, _) = tokio::join!(hold(client), hold(admin));
-        if opened < DESCRIPTORS_MAX / 2 {
-            self.note_untested(Cure::CatchUp, &format!("only {opened} connections could be opened"));
+        let begin = Instant::now();
+        let node = self.cluster.node(victim);
+        let count_files = async {
+            let mut most = 0;
+            while begin.elapsed() < HOLD_TIME {
+                most = most.max(node.open_descriptors());
+                tokio::time::sleep(STEP_TIME).await;
+            }
+            most
+        };
+        let (opened, _, most) = tokio::join!(hold(client), hold(admin), count_files);
+        if most + HEADROOM_MIN > DESCRIPTORS_MAX {
+            let why = format!("{most} of {DESCRIPTORS_MAX} descriptors were in use");
+            self.note_cure(Cure::Headroom, victim, begin, Some(why));
+        } else if opened < DESCRIPTORS_MAX {
+            self.note_untested(Cure::Headroom, &format!("only {opened} connections could be opened"));
+        } else {
+            self.note_cure(Cure::Headroom, victim, begin, None);
         }
         Ok(())
     }

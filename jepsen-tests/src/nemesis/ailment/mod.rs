@@ -19,7 +19,10 @@ use crate::check::self_healing::Cure;
 use crate::history::{Facts, Function, Kind};
 use crate::machine::FileKind;
 use crate::survey;
+use crate::workload::backlog::{MOVING, MOVING_BODY_BYTES};
 
+/// The budget of the log in a run with [`Fault::SlowCopy`], bytes.
+pub const SLOW_COPY_LOG_BYTES: u64 = 5 << 20;
 /// Pause between two looks at whether a cure has happened.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A replica keeps up if it has applied what its leader had applied this much earlier.
@@ -57,11 +60,7 @@ impl Nemesis {
             Fault::RotIdentity => self.rot(victim, FileKind::Identity, random).await?,
             Fault::HungDisk => self.hang_disk(victim).await?,
             Fault::Descriptors => self.use_up_descriptors(victim).await?,
-            Fault::SlowCopy => {
-                self.lose_disk(victim).await?;
-                self.replace_lost_disks().await?;
-                return self.await_catch_up(victim, COPY_DEADLINE).await;
-            }
+            Fault::SlowCopy => return self.replace_under_load(victim).await,
             Fault::Outage => self.stop_majority(victims, is_first_of_two).await?,
             other => return Err(io::Error::other(format!("{} is no ailment", other.name()))),
         }
@@ -101,6 +100,21 @@ impl Nemesis {
         // The node must not get its leaderships back while its disk hangs.
         tokio::time::sleep(LONG_FAULT.saturating_sub(begin.elapsed())).await;
         self.await_cure(Cure::HandOver, victim, LAG_MAX * 3, has_handed_over).await
+    }
+
+    async fn replace_under_load(&mut self, victim: u64) -> io::Result<()> {
+        let confirmed = |nemesis: &Self| MOVING.iter().map(|(queue, _)| nemesis.confirmed(queue).len()).sum();
+        self.lose_disk(victim).await?;
+        self.replace_lost_disks().await?;
+        let before: usize = confirmed(self);
+        self.await_catch_up(victim, COPY_DEADLINE).await?;
+        let written_bytes = ((confirmed(self) - before) * MOVING_BODY_BYTES) as u64;
+        if written_bytes < SLOW_COPY_LOG_BYTES {
+            let why =
+                format!("clients wrote only {written_bytes} bytes during the copy, which the log holds");
+            self.note_untested(Cure::CatchUp, &why);
+        }
+        Ok(())
     }
 
     /// Dead nodes refuse connections, and frozen ones leave them unanswered.
@@ -143,6 +157,11 @@ impl Nemesis {
                 outcome => break outcome.err(),
             }
         };
+        self.note_cure(cure, victim, begin, missing);
+        Ok(())
+    }
+
+    fn note_cure(&self, cure: Cure, victim: u64, begin: Instant, missing: Option<String>) {
         let kind = if missing.is_none() { Kind::Ok } else { Kind::Fail };
         let facts = Facts {
             node: Some(victim),
@@ -152,7 +171,6 @@ impl Nemesis {
             ..Facts::default()
         };
         self.recorder.note(Function::Cure, kind, facts);
-        Ok(())
     }
 
     fn note_untested(&self, cure: Cure, why: &str) {

@@ -9,6 +9,7 @@ mod ask_node;
 mod audit;
 mod replicas;
 
+use phalanx_canary::Canary;
 use phalanx_proto::health::NodeCondition;
 use phalanx_proto::v1;
 use phalanx_proto::v1::cluster_server::Cluster;
@@ -39,7 +40,8 @@ impl Cluster for AdminApi {
         }
         // This may wait for other nodes, so it comes before what must be fresh.
         let placements = members::placements(state).await;
-        let conditions = state.conditions();
+        let conditions =
+            if Canary::ConditionsWithheld.is_planted() { Vec::new() } else { state.conditions() };
         Ok(Response::new(v1::StatusResponse {
             cluster_id: convert::id_bytes(state.cluster()),
             node: state.node(),

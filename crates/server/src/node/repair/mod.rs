@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use phalanx_canary::Canary;
 use phalanx_state_machine::ids::ReplicaId;
 use phalanx_storage::disk::Disk;
 use tokio::sync::watch;
@@ -78,7 +79,9 @@ impl Repairer {
             let mut rows = std::mem::take(&mut self.rows);
             for replica in self.state.replicas() {
                 let mut damaged = rows.remove(&replica.group.replica()).unwrap_or_default();
-                damaged.repair(&self.state, &replica, &self.disk).await;
+                if !Canary::DamageIgnored.is_planted() {
+                    damaged.repair(&self.state, &replica, &self.disk).await;
+                }
                 let why = replica.group.checkpoint_breakage().or_else(|| damaged.refill_reason());
                 self.rows.extend((!damaged.is_empty()).then(|| (replica.group.replica(), damaged)));
                 needy.push((replica, why));

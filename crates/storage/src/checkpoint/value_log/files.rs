@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use phalanx_canary::Canary;
 
 use super::disk::{AppendFile, BLOCK_BYTES, ValueDisk};
 use super::pointer::ValuePointer;
@@ -87,7 +88,9 @@ impl ValueFiles {
             pointers.push(ValuePointer { file: number, offset, bytes: value.len() as u32, start });
             offset += value.len() as u64;
         }
-        file.sync()?;
+        if !Canary::ValueNotSynced.is_planted() {
+            file.sync()?;
+        }
         Ok(pointers)
     }
 
