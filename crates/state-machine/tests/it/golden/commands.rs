@@ -93,6 +93,9 @@ fn name(kind: &CommandKind) -> &'static str {
         CommandKind::Settle(settle) if settle.items.iter().any(|item| item.group_state.is_some()) => {
             "settle-state"
         }
+        CommandKind::Settle(settle) if settle.items[0].action() == SettleAction::ParkDamaged => {
+            "settle-damaged"
+        }
         CommandKind::Settle(_) => "settle",
         CommandKind::Seek(seek) => match seek.position.kind {
             None | Some(TopicPositionKind::Earliest(_)) => "seek-earliest",
@@ -163,7 +166,7 @@ fn name(kind: &CommandKind) -> &'static str {
 }
 
 /// Number of samples: one for each kind of command, and further ones for fields that were added later.
-const KINDS: usize = 100;
+const KINDS: usize = 101;
 
 fn samples() -> Vec<CommandKind> {
     let mut all = shard_samples();
@@ -364,6 +367,11 @@ fn shard_samples() -> Vec<CommandKind> {
                 item(SettleAction::Reject, 3),
                 item(SettleAction::Extend, 4),
             ],
+        }),
+        CommandKind::Settle(Settle {
+            uid: 3,
+            consumer: id(4),
+            items: vec![item(SettleAction::ParkDamaged, 5)],
         }),
         CommandKind::CheckDigest(CheckDigest { index: 99, digest: 0x0102_0304_0506_0708 }),
     ]

@@ -42,6 +42,7 @@ pub fn names() -> Vec<String> {
         "state-fair",
         "state-past",
         "state-suspect",
+        "state-damaged",
         "queue-fair",
         "queue-slow-start",
         "results-transaction",
@@ -352,6 +353,12 @@ fn golden_rows_of_messages_whose_consumer_was_lost() {
         ..MessageStateRow::default()
     };
     check("row-state-suspect", &PageStateRow { messages: vec![suspect], ..PageStateRow::default() });
+    let damaged = MessageStateRow {
+        parked: true,
+        park_reason: ParkReason::Damaged.into(),
+        ..MessageStateRow::default()
+    };
+    check("row-state-damaged", &PageStateRow { messages: vec![damaged], ..PageStateRow::default() });
     check("row-queue-slow-start", &QueueRow { slow_start: 81, ..QueueRow::default() });
 }
 
