@@ -192,7 +192,20 @@ fn samples() -> Vec<CommandKind> {
     ]);
     all.extend(restore_samples());
     all.extend(move_samples());
+    all.push(damage_sample());
     all
+}
+
+fn damage_sample() -> CommandKind {
+    let item = SettleItem {
+        action: SettleAction::ParkDamaged.into(),
+        tokens: vec![TokenRange { first: 5, last: 15 }, TokenRange { first: 105, last: 115 }],
+        up_to: 305,
+        delay_ms: 1_500,
+        lease_ms: 2_500,
+        ..SettleItem::default()
+    };
+    CommandKind::Settle(Settle { uid: 3, consumer: id(4), items: vec![item] })
 }
 
 fn restore_samples() -> Vec<CommandKind> {
@@ -367,11 +380,6 @@ fn shard_samples() -> Vec<CommandKind> {
                 item(SettleAction::Reject, 3),
                 item(SettleAction::Extend, 4),
             ],
-        }),
-        CommandKind::Settle(Settle {
-            uid: 3,
-            consumer: id(4),
-            items: vec![item(SettleAction::ParkDamaged, 5)],
         }),
         CommandKind::CheckDigest(CheckDigest { index: 99, digest: 0x0102_0304_0506_0708 }),
     ]
