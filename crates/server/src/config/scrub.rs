@@ -19,6 +19,6 @@ pub struct ScrubSection {
 
 impl Default for ScrubSection {
     fn default() -> Self {
-        Self { bytes_per_second: 8 * 1024 * 1024, interval_seconds: 600 }
+        Self { bytes_per_second: 4 * 1024 * 1024, interval_seconds: 600 }
     }
 }
