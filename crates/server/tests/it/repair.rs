@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx_client::{Client, ConditionKind, ParkedReason, Peek, QueueSettings};
+use phalanx_client::{Client, ConditionKind, ParkedReason, Peek, PeekState, QueueSettings};
 use phalanx_storage::Error;
 use phalanx_storage::checkpoint::{Engine, StoreCondition, open_sled};
 
@@ -163,8 +163,8 @@ fn damage_page(engine: &dyn Engine, text: &str) {
     engine.write(vec![(key, Some(damaged.into()))]).unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn j7_while_the_only_good_copy_is_down_leases_are_kept_and_its_message_is_parked_without_an_attempt() {
+/// A queue of three messages, of which one is good only on the node that is returned. That one is down.
+async fn only_good_copy_down(text: &str) -> (TestCluster, Client, u64) {
     let mut cluster = TestCluster::started(3).await;
     let client = client(&cluster).await;
     // Shorter than the wait for a node that may have the body.
@@ -176,8 +176,33 @@ async fn j7_while_the_only_good_copy_is_down_leases_are_kept_and_its_message_is_
     client.admin().transfer_leader(shard, followers[0]).await.unwrap();
     cluster.stop(leader).await;
     for node in followers {
-        damage_page(&*cluster.engine(node), "message 0001");
+        damage_page(&*cluster.engine(node), text);
     }
+    (cluster, client, leader)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn j7_a_receive_that_waits_for_a_body_leaves_the_other_leases_of_its_consumer_alone() {
+    const HOUR: Duration = Duration::from_secs(3600);
+    let (_cluster, client, _) = only_good_copy_down("message 0000").await;
+    let receiver = client.receiver("jobs");
+    let take_next = async {
+        let is_waiting = async || (client.admin().queue_info("jobs").await.ok()?.ready == 2).then_some(());
+        eventually("the damaged message is leased", is_waiting).await;
+        let delivery = receiver.receive(1, Duration::ZERO).await.unwrap().pop().expect("the second message");
+        delivery.extend(Some(HOUR)).await.unwrap();
+        delivery
+    };
+    let (waited, held) = tokio::join!(receiver.receive(1, Duration::ZERO), take_next);
+    assert!(waited.unwrap().is_empty());
+    let peek = Peek { sequences: vec![held.sequence()], ..Peek::default() };
+    let state = client.admin().peek("jobs", peek).await.unwrap().messages.remove(0).state;
+    assert!(matches!(state, PeekState::Leased { left, .. } if left > HOUR / 2), "{state:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn j7_while_the_only_good_copy_is_down_leases_are_kept_and_its_message_is_parked_without_an_attempt() {
+    let (mut cluster, client, good_node) = only_good_copy_down("message 0001").await;
     let mut consumer = client.consumer("jobs").open().await.unwrap();
     for expected in ["message 0000", "message 0002"] {
         let delivery = consumer.next().await.unwrap().unwrap();
@@ -186,10 +211,12 @@ async fn j7_while_the_only_good_copy_is_down_leases_are_kept_and_its_message_is_
         delivery.ack().await.unwrap();
     }
     consumer.close().await.unwrap();
-    eventually("it is named", async || has_condition(&cluster, followers[0], ConditionKind::MessagesLost))
-        .await;
+    eventually("it is named", async || {
+        has_condition(&cluster, good_node % 3 + 1, ConditionKind::MessagesLost)
+    })
+    .await;
 
-    cluster.start_some(&[leader]).await;
+    cluster.start_some(&[good_node]).await;
     let parked = eventually("it can be read again", async || {
         client.admin().peek("jobs", Peek { parked: true, ..Peek::default() }).await.ok()?.messages.pop()
     })

@@ -30,6 +30,34 @@ const EXTEND_PAUSE_MIN: Duration = Duration::from_millis(20);
 /// Leases are extended when this part of the time that they have left has passed.
 const EXTEND_DIVISOR: u64 = 3;
 
+/// The consumer that deliveries go to, and how.
+#[derive(Clone, Copy)]
+pub enum Recipient {
+    /// By its stream, in which later deliveries wait behind these.
+    Stream(Id128),
+    /// By one `Receive`. Its other calls go on meanwhile, and it may have extended their leases.
+    Receive(Id128),
+}
+
+impl Recipient {
+    fn consumer(self) -> Id128 {
+        let (Self::Stream(consumer) | Self::Receive(consumer)) = self;
+        consumer
+    }
+
+    /// The leases that the consumer does not know of while `deliveries` wait. An extension would shorten one
+    /// that it has extended itself.
+    fn undelivered(self, deliveries: &[Delivery]) -> Vec<TokenRange> {
+        let tokens = deliveries.iter().map(|delivery| delivery.token);
+        match self {
+            Self::Stream(_) => {
+                Vec::from_iter(tokens.min().map(|first| TokenRange { first, last: Token::MAX }))
+            }
+            Self::Receive(_) => tokens.map(|token| TokenRange { first: token, last: token }).collect(),
+        }
+    }
+}
+
 /// Completes `read` from other replicas, and parks the messages for which that fails. Updates the deadlines
 /// of `deliveries`.
 ///
@@ -37,14 +65,14 @@ const EXTEND_DIVISOR: u64 = 3;
 /// `UNAVAILABLE` when this replica fails for another reason than damage, or no longer leads.
 pub(super) async fn recover_or_park(
     local: &LocalQueue,
-    consumer: Id128,
+    recipient: Recipient,
     deliveries: &mut [Delivery],
     read: &mut SpilledPayloads,
 ) -> Result<(), Status> {
     let missing = tokio::select! {
         biased;
         missing = recover(local, read) => missing?,
-        Err(error) = keep_leases(local, consumer, deliveries) => return Err(error),
+        Err(error) = keep_leases(local, recipient, deliveries) => return Err(error),
     };
     let damaged = deliveries.iter().filter(|delivery| missing.contains_key(&delivery.sequence));
     let tokens: Vec<TokenRange> =
@@ -62,7 +90,7 @@ pub(super) async fn recover_or_park(
     // Older replicas know only one way to park a message that has attempts left.
     let knows_damage = local.replica.group.read(Machine::level) >= LOST_BODIES_LEVEL;
     let action = if knows_damage { SettleAction::ParkDamaged } else { SettleAction::Defer };
-    settle(local, consumer, action, tokens).await.map(drop)
+    settle(local, recipient.consumer(), action, tokens).await.map(drop)
 }
 
 /// Returns the payloads that stay missing.
@@ -83,17 +111,16 @@ async fn recover(
 /// Extends the leases of these deliveries, and of later ones that wait behind them, until it is dropped.
 async fn keep_leases(
     local: &LocalQueue,
-    consumer: Id128,
+    recipient: Recipient,
     deliveries: &mut [Delivery],
 ) -> Result<Infallible, Status> {
-    let first = deliveries.iter().map(|delivery| delivery.token).min().unwrap_or(Token::MAX);
     let mut deadline_ms = deliveries.iter().map(|delivery| delivery.deadline_ms).min();
     loop {
         let Some(due_ms) = deadline_ms else { return std::future::pending().await };
         let left_ms = due_ms.saturating_sub(local.replica.clock.now_ms());
         tokio::time::sleep(Duration::from_millis(left_ms / EXTEND_DIVISOR).max(EXTEND_PAUSE_MIN)).await;
-        let undelivered = vec![TokenRange { first, last: Token::MAX }];
-        let outcomes = settle(local, consumer, SettleAction::Extend, undelivered).await?;
+        let undelivered = recipient.undelivered(deliveries);
+        let outcomes = settle(local, recipient.consumer(), SettleAction::Extend, undelivered).await?;
         let extended = outcomes.into_iter().filter_map(|SettleOutcome { token, result }| match result {
             SettleResult::Extended(deadline_ms) => Some((token, deadline_ms)),
             _ => None,

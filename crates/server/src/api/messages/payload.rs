@@ -17,7 +17,7 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tonic::Status;
 
-use super::damaged_bodies;
+use super::damaged_bodies::{self, Recipient};
 use super::limits::{
     ATTRIBUTE_BYTES_MAX, BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, DEDUPLICATION_ID_BYTES_MAX, GROUP_BYTES_MAX,
     HEADER_NAME_BYTES_MAX, HEADERS_BYTES_MAX, HEADERS_MAX, ROUTING_KEY_BYTES_MAX,
@@ -226,14 +226,14 @@ fn dedup_hash(id: &str) -> Option<Id128> {
 /// `UNAVAILABLE` when the checkpoint could not be read. The leases remain, and the client asks again.
 pub async fn deliveries_to_proto(
     local: &LocalQueue,
-    consumer: Id128,
+    recipient: Recipient,
     mut deliveries: Vec<Delivery>,
 ) -> Result<Vec<v1::Delivery>, Status> {
     let spilled = deliveries.iter().filter(|one| one.payload.is_spilled()).map(|one| one.sequence).collect();
     let mut read = SpilledPayloads::read(&local.replica.group, local.uid, spilled).await;
     if read.is_incomplete() {
         // Boxed: this is rare, and its state would make the future of every delivery larger.
-        Box::pin(damaged_bodies::recover_or_park(local, consumer, &mut deliveries, &mut read)).await?;
+        Box::pin(damaged_bodies::recover_or_park(local, recipient, &mut deliveries, &mut read)).await?;
     }
     let (now_ms, wall) = (local.replica.clock.now_ms(), local.replica.clock.wall_clock());
     let converted = deliveries.into_iter().filter_map(|delivery| {

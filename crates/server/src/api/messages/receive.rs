@@ -16,6 +16,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
+use super::damaged_bodies::Recipient;
 use super::limits::{
     LEASE_MS_MAX, RECEIVE_ANSWER_MARGIN, RECEIVE_BYTES_MAX, RECEIVE_MESSAGES_MAX, RECEIVE_WAIT_MAX,
 };
@@ -162,7 +163,8 @@ async fn serve(
         }
         if repeated || !deliveries.is_empty() {
             drop(waiter); // lets the next waiter look for messages while this one reads bodies
-            let mut deliveries = deliveries_to_proto(&local, params.consumer, deliveries).await?;
+            let mut deliveries =
+                deliveries_to_proto(&local, Recipient::Receive(params.consumer), deliveries).await?;
             let wall = local.replica.clock.wall_clock();
             deliveries.iter_mut().for_each(|one| one.deadline_ms = wall.wall_ms(one.deadline_ms));
             if params.auto_ack {

@@ -15,6 +15,7 @@ use super::frame_buffer::FrameBuffer;
 use super::in_flight::InFlightTokens;
 use super::session::{ConsumeSession, Sender, SessionEnd, detach_command};
 use super::{AttachRequest, Window, items_from_proto, outcomes_to_proto, settle_command};
+use crate::api::messages::damaged_bodies::Recipient;
 use crate::api::messages::limits::FRAME_DELIVERIES_MAX;
 use crate::api::messages::{Pipeline, deliveries_to_proto};
 use crate::auth::access::{Allowance, Holder, InFlightReservation};
@@ -340,6 +341,6 @@ async fn read_bodies(
             StreamEvent::LeaseEnded { token, reason } => ended.push((token, reason)),
         }
     }
-    let deliveries = deliveries_to_proto(local, consumer, deliveries).await?;
+    let deliveries = deliveries_to_proto(local, Recipient::Stream(consumer), deliveries).await?;
     Ok(ReadyEvents { deliveries, ended })
 }
