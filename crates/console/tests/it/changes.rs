@@ -209,7 +209,8 @@ async fn a_rule_is_removed_only_from_the_version_that_was_shown() {
 
 #[tokio::test]
 async fn the_queue_of_a_gateway_is_neither_purged_nor_deleted() {
-    let (visitor, queue) = (Visitor::start().await, "~gateway.amqp.dead-letters.1");
+    let visitor = Visitor::start().await;
+    let queue = "~gateway.amqp.dead-letters.1";
     visitor.queue(queue, QueueSettings::default(), [Message::new("in transit")]).await;
     let uid = visitor.client.admin().queue_info(queue).await.unwrap().queue.uid.to_string();
     for change in ["purge-queue", "delete-queue"] {

@@ -53,7 +53,9 @@ pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
 
 /// Searches a replica once, and writes its sparse pages again. Returns whether nothing is left to do.
 async fn compact(group: &Group) -> bool {
-    let (mut search, mut waiting_bytes, mut is_complete) = (SparsePageSearch::default(), 0, false);
+    let mut search = SparsePageSearch::default();
+    let mut waiting_bytes = 0;
+    let mut is_complete = false;
     while may_write(group) {
         let Some(pages) = group.store().with_machine(|machine| search.step(machine, STEP_BUDGET)) else {
             is_complete = true;

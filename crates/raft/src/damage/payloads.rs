@@ -48,7 +48,7 @@ pub struct RecoveredPayloads {
 
 /// A search for payloads.
 #[derive(Default)]
-struct Search {
+struct PayloadSearch {
     found: BTreeMap<Sequence, Bytes>,
     /// Each with the key of its page.
     wanted: BTreeMap<Sequence, (BodyCheck, Bytes)>,
@@ -56,7 +56,7 @@ struct Search {
     given_up: Vec<Sequence>,
 }
 
-impl Search {
+impl PayloadSearch {
     /// Takes what is in memory, and leaves out messages that are gone.
     fn new(machine: &Machine, uid: QueueUid, sequences: &[Sequence]) -> Self {
         let mut search = Self::default();
@@ -118,7 +118,7 @@ impl Group {
         sequences: Vec<Sequence>,
     ) -> BoxFuture<'_, Result<RecoveredPayloads, ReadBackError>> {
         Box::pin(async move {
-            let search = self.read(|machine| Search::new(machine, uid, &sequences));
+            let search = self.read(|machine| PayloadSearch::new(machine, uid, &sequences));
             self.note_pages(&search);
             self.search_everywhere(uid, search).await
         })
@@ -130,18 +130,18 @@ impl Group {
         uid: QueueUid,
         sequences: Vec<Sequence>,
     ) -> Result<RecoveredPayloads, ReadBackError> {
-        let search = self.read(|machine| Search::new(machine, uid, &sequences));
+        let search = self.read(|machine| PayloadSearch::new(machine, uid, &sequences));
         self.search_everywhere(uid, search).await
     }
 
-    fn note_pages(&self, search: &Search) {
+    fn note_pages(&self, search: &PayloadSearch) {
         search.wanted.values().for_each(|(_, key)| self.store().checkpoint().rows().note_damaged(key));
     }
 
     async fn search_everywhere(
         &self,
         uid: QueueUid,
-        mut search: Search,
+        mut search: PayloadSearch,
     ) -> Result<RecoveredPayloads, ReadBackError> {
         // Peers first: their answer takes less time than searching a page.
         let mut losses = self.search_peers(uid, &mut search).await;
@@ -160,7 +160,7 @@ impl Group {
     }
 
     /// Returns how sure it is that no peer has the payloads that are still wanted.
-    async fn search_peers(&self, uid: QueueUid, search: &mut Search) -> BTreeMap<Sequence, BodyLoss> {
+    async fn search_peers(&self, uid: QueueUid, search: &mut PayloadSearch) -> BTreeMap<Sequence, BodyLoss> {
         let sequences = search.sequences();
         let mut losses: BTreeMap<_, _> =
             sequences.iter().map(|sequence| (*sequence, BodyLoss::Unreadable)).collect();
@@ -183,7 +183,11 @@ impl Group {
         losses
     }
 
-    async fn salvage(&self, uid: QueueUid, mut search: Search) -> Result<Search, ReadBackError> {
+    async fn salvage(
+        &self,
+        uid: QueueUid,
+        mut search: PayloadSearch,
+    ) -> Result<PayloadSearch, ReadBackError> {
         if search.wanted.is_empty() {
             return Ok(search);
         }
@@ -204,7 +208,7 @@ impl Group {
                 bytes += machine.body_check(uid, *sequence).map_or(0, |check| check.bytes as usize);
                 bytes <= ENTRY_BYTES_MAX
             });
-            Search::new(machine, uid, &sequences)
+            PayloadSearch::new(machine, uid, &sequences)
         });
         let read = self.payloads(uid, search.sequences()).await;
         read.found.into_iter().for_each(|(sequence, payload)| search.offer(sequence, payload));

@@ -11,8 +11,8 @@ use crate::group::Group;
 /// How far a pass through a checkpoint is.
 ///
 /// A queue may grow faster than it is read, and the pass would follow it for ever. So the pages of one queue
-/// may take no more bytes than the whole checkpoint had when the pass came to them. Newer pages have higher keys,
-/// and are left to the next pass.
+/// may take no more bytes than the whole checkpoint had when the pass came to them. Newer pages have higher
+/// keys, and are left to the next pass.
 #[derive(Debug, Default)]
 pub struct ScrubCursor {
     /// The last key that was read, or a key behind the pages of a queue.

@@ -29,7 +29,7 @@ use tonic::Status;
 
 use crate::leader_tasks::dead_letter_headers::{self, DeliveryTimes, SourcePosition};
 use crate::replica::Replica;
-use crate::replica::payloads::{Purpose, read_payloads};
+use crate::replica::payloads::{ReadPurpose, read_payloads};
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{reply_result, run_on_leader};
 use crate::status::{self, Reason};
@@ -300,7 +300,7 @@ async fn read_page(
     let wanted = page.messages.into_iter().map(|next| (next.sequence, next.payload.clone(), next)).collect();
     let (mut messages, mut undeliverable, wall) = (Vec::new(), Vec::new(), replica.clock.wall_clock());
     for (_, payload, next) in
-        read_payloads(&replica.group, page.payload_uid, wanted, Purpose::Consume).await?
+        read_payloads(&replica.group, page.payload_uid, wanted, ReadPurpose::Consume).await?
     {
         // If a payload is gone, the message has been transferred meanwhile, and so have all before it.
         let payload = payload.ok_or_else(|| status::unavailable("the messages were transferred"))?;

@@ -20,7 +20,7 @@ use tonic::Status;
 
 use crate::leader_tasks::cron::CronSchedule;
 use crate::net::forward::{self, CallKind};
-use crate::replica::payloads::{Purpose, read_messages};
+use crate::replica::payloads::{ReadPurpose, read_messages};
 use crate::replica::{CATALOG, Replica};
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::run_on_leader;
@@ -118,7 +118,7 @@ async fn match_past_messages(replica: &Replica, task: &ReplayTask) -> Result<Rep
     let conditions = task.conditions().map_err(status::internal)?;
     let wanted = seen.into_iter().map(|seen| (seen.sequence, seen.payload, seen.sequence)).collect();
     let mut chunks: BTreeMap<u64, u64> = BTreeMap::new();
-    for (message, sequence) in read_messages(&replica.group, topic, wanted, Purpose::Consume).await? {
+    for (message, sequence) in read_messages(&replica.group, topic, wanted, ReadPurpose::Consume).await? {
         let headers = message.headers.into_iter().collect();
         if conditions.matches(&message.routing_key, &headers) {
             *chunks.entry(sequence / 64).or_default() |= 1 << (sequence % 64);

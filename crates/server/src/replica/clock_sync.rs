@@ -60,7 +60,7 @@ trait TimeSources {
 
 /// The clocks of a peer, which it has read between two monotonic times of this node.
 #[derive(Clone, Copy, Debug)]
-struct Answer {
+struct ClockAnswer {
     time: TimeResponse,
     asked_at: Duration,
     received_at: Duration,
@@ -159,17 +159,18 @@ async fn ask_peers(clock: &MachineClock, sources: &impl TimeSources) -> (GroupTi
     let asked = others.iter().map(|node| async move {
         let asked_at = clock.monotonic();
         let time = sources.ask_time(*node).await?;
-        Some(Answer { time, asked_at, received_at: clock.monotonic() })
+        Some(ClockAnswer { time, asked_at, received_at: clock.monotonic() })
     });
     let answers = join_all(asked).await.into_iter().flatten();
-    let (own_wall_ms, now) = (clock.wall_ms(), clock.monotonic());
+    let own_wall_ms = clock.wall_ms();
+    let now = clock.monotonic();
     (evaluate_answers(answers, own_wall_ms, now, others.len() + 1), now)
 }
 
 /// Evaluates the answers to a replica that is not in step, in a group of `replicas`. `own_wall_ms` is this
 /// node's wall clock at the monotonic time `now`.
 fn evaluate_answers(
-    answers: impl Iterator<Item = Answer>,
+    answers: impl Iterator<Item = ClockAnswer>,
     own_wall_ms: u64,
     now: Duration,
     replicas: usize,
@@ -178,7 +179,7 @@ fn evaluate_answers(
         |time_ms: u64, since: Duration| time_ms.saturating_add(now.saturating_sub(since).as_millis() as u64);
     let mut wall_clocks_ms = vec![own_wall_ms];
     let mut known = None;
-    for Answer { time, asked_at, received_at } in answers {
+    for ClockAnswer { time, asked_at, received_at } in answers {
         if time.in_step {
             // The lower bound: a time that is ahead would end leases early.
             known = known.max(Some(advanced(time.machine_time_ms, received_at)));

@@ -31,7 +31,7 @@ pub fn is_stand_in(payload: &Bytes) -> bool {
 
 /// What a reader does with the messages, which decides when a stand-in will do for a damaged one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
+pub enum ReadPurpose {
     /// It shows or selects them. A stand-in will do whenever no replica can read the body.
     Look,
     /// It passes them on, or moves past them. A stand-in will do only for a body that was given up: a disk
@@ -48,7 +48,7 @@ pub async fn read_messages<T>(
     group: &Group,
     uid: QueueUid,
     wanted: Vec<(Sequence, Payload, T)>,
-    purpose: Purpose,
+    purpose: ReadPurpose,
 ) -> Result<Vec<(v1::Message, T)>, Status> {
     let found = read_payloads(group, uid, wanted, purpose).await?;
     let there = found.into_iter().filter_map(|(sequence, payload, of)| Some((sequence, payload?, of)));
@@ -63,12 +63,12 @@ pub async fn read_payloads<T>(
     group: &Group,
     uid: QueueUid,
     wanted: Vec<(Sequence, Payload, T)>,
-    purpose: Purpose,
+    purpose: ReadPurpose,
 ) -> Result<Vec<(Sequence, Option<Bytes>, T)>, Status> {
     let spilled =
         wanted.iter().filter_map(|(sequence, payload, _)| payload.is_spilled().then_some(*sequence));
     let mut read = SpilledPayloads::read(group, uid, spilled.collect()).await;
-    let loss_min = if purpose == Purpose::Look { BodyLoss::Unreadable } else { BodyLoss::Lost };
+    let loss_min = if purpose == ReadPurpose::Look { BodyLoss::Unreadable } else { BodyLoss::Lost };
     for (sequence, loss) in read.recover(group, uid).await? {
         if loss < loss_min {
             return Err(status::unavailable(format!("no replica can read message {sequence} now")));

@@ -18,12 +18,12 @@ pub const UNREADABLE_NAMED_MAX: usize = 100;
 /// See the module.
 pub struct ScrubReport {
     clock: Arc<dyn Clock>,
-    state: Mutex<State>,
+    state: Mutex<ScrubState>,
     request_made: Notify,
 }
 
 #[derive(Default)]
-struct State {
+struct ScrubState {
     status: v1::ScrubStatus,
     is_requested: bool,
     read_bytes_total: u64,

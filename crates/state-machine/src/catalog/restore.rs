@@ -108,7 +108,8 @@ impl Catalog {
         let new_records = self.new_records(command)?;
         for entry in replaced {
             self.remove_queue(entry.uid);
-            let (name, state) = (replaced_name(entry.uid), QueueState::Deleting.into());
+            let name = replaced_name(entry.uid);
+            let state = QueueState::Deleting.into();
             self.put_queue(QueueEntry { name, state, ..entry });
         }
         for entry in new {

@@ -74,7 +74,8 @@ fn below_its_feature_level_a_restore_is_refused_as_older_replicas_refuse_it() {
 #[test]
 fn a_backup_replaces_the_records_of_gateways_and_no_others() {
     for (level, expected) in [(LEVEL, ["backup", "here"]), (8, ["here", "here"])] {
-        let (mut driver, kinds) = (cluster(level, &[]), ["~gateway.topics", "own"]);
+        let mut driver = cluster(level, &[]);
+        let kinds = ["~gateway.topics", "own"];
         let mut named = begin(&mut driver, &[]);
         for kind in kinds {
             let put = PutRecord {

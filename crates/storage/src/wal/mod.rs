@@ -172,7 +172,7 @@ impl Wal {
     /// before the first entry) and at the end of the log. [`Error::NotFound`] if the first one was purged or
     /// never written.
     pub fn read(&self, group: u64, range: Range<u64>, bytes_max: usize) -> Result<Vec<LogEntry>, Error> {
-        read::read(&self.shared, group, range, bytes_max, read::Reader::Group)
+        read::read(&self.shared, group, range, bytes_max, read::LogReader::Group)
     }
 
     /// As [`Wal::read`], for another replica, which can do with a copy instead. So a committed entry that is
@@ -183,7 +183,7 @@ impl Wal {
         range: Range<u64>,
         bytes_max: usize,
     ) -> Result<Vec<LogEntry>, Error> {
-        read::read(&self.shared, group, range, bytes_max, read::Reader::Peer)
+        read::read(&self.shared, group, range, bytes_max, read::LogReader::Peer)
     }
 
     /// As [`Wal::read`], but never waits for the disk. `None`: an entry is not in memory, or the read

@@ -23,7 +23,7 @@ const GAP_BYTES_MAX: u64 = 16 * 1024;
 
 /// Who needs the entries.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reader {
+pub(super) enum LogReader {
     /// The group on this node, which cannot go on without them.
     Group,
     /// Another replica.
@@ -49,7 +49,7 @@ pub(super) fn read(
     group: u64,
     range: Range<u64>,
     bytes_max: usize,
-    reader: Reader,
+    reader: LogReader,
 ) -> Result<Vec<LogEntry>, Error> {
     let (found, spans) = {
         let mut shared = shared.lock();
@@ -187,7 +187,7 @@ fn report_if_damaged(
     group: u64,
     index: u64,
     entry: &IndexedEntry,
-    reader: Reader,
+    reader: LogReader,
 ) -> Error {
     let mut shared = shared.lock();
     if let Err(error) = shared.check_alive() {
@@ -197,7 +197,7 @@ fn report_if_damaged(
         Some(log) if log.get(index).is_some_and(|now| now.location == entry.location) => {
             let is_committed = log.committed.is_some_and(|(_, committed)| index <= committed);
             if let EntryLocation::Stored { slot, .. } = entry.location
-                && reader == Reader::Peer
+                && reader == LogReader::Peer
                 && is_committed
             {
                 let incarnation = shared.incarnations[slot as usize];

@@ -13,7 +13,7 @@ use super::{bounds_to_proto, with_log};
 use crate::api::messages::at_most;
 use crate::api::messages::limits::{FETCH_BYTES_DEFAULT, FETCH_BYTES_MAX, GROUP_BYTES_MAX, LATEST_KEYS_MAX};
 use crate::api::retry::time_left;
-use crate::replica::payloads::{Purpose, is_stand_in, read_payloads};
+use crate::replica::payloads::{ReadPurpose, is_stand_in, read_payloads};
 use crate::routing::catalog_reader::linearize;
 use crate::routing::router::LocalQueue;
 use crate::status;
@@ -143,7 +143,8 @@ async fn with_payloads(
             )
         },
     );
-    let found = read_payloads(&local.replica.group, local.uid, wanted.collect(), Purpose::Consume).await?;
+    let found =
+        read_payloads(&local.replica.group, local.uid, wanted.collect(), ReadPurpose::Consume).await?;
     let complete = |(_, message, fetched): (_, Option<Bytes>, _)| {
         message.is_some().then_some(v1::FetchedMessage { message, ..fetched })
     };

@@ -15,7 +15,7 @@ use crate::api::messages::limits::{
 };
 use crate::convert;
 use crate::replica::Replica;
-use crate::replica::payloads::{Purpose, read_messages};
+use crate::replica::payloads::{ReadPurpose, read_messages};
 use crate::status;
 
 /// A page of messages. Bodies that are not in memory are read back. Messages that were settled meanwhile are
@@ -104,7 +104,7 @@ async fn peek_delayed(
         page.next.map_or(String::new(), |(due_ms, sequence)| format!("{due_ms:x}-{sequence:x}"));
     let now = replica.clock.now();
     let wanted = page.messages.into_iter().map(|seen| (seen.sequence, seen.payload.clone(), seen)).collect();
-    let found = read_messages(&replica.group, uid, wanted, Purpose::Look).await?;
+    let found = read_messages(&replica.group, uid, wanted, ReadPurpose::Look).await?;
     let looked_at = Some(found.len() as u64);
     let cut = |(message, seen)| cut_body(peeked_to_proto(seen, message, now), request.body_bytes_max);
     Ok(v1::PeekResponse {
@@ -149,7 +149,7 @@ pub(in crate::api) async fn read_log(
     let (page, first_sequence, end) = found.ok_or_else(queue_gone)?;
     let more = page.next.is_some();
     let wanted = page.messages.into_iter().map(|seen| (seen.sequence, seen.payload.clone(), seen)).collect();
-    let found = read_messages(&replica.group, uid, wanted, Purpose::Look).await?;
+    let found = read_messages(&replica.group, uid, wanted, ReadPurpose::Look).await?;
     let wall = replica.clock.wall_clock();
     let message = |(message, seen): (v1::Message, PeekedMessage)| v1::LogMessage {
         sequence: seen.sequence,

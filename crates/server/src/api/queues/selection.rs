@@ -12,7 +12,7 @@ use tonic::Status;
 use super::peek::queue_gone;
 use crate::api::messages::limits::{PEEK_BYTES_MAX, PEEK_MESSAGES_MAX};
 use crate::replica::Replica;
-use crate::replica::payloads::{Purpose, read_messages};
+use crate::replica::payloads::{ReadPurpose, read_messages};
 use crate::status;
 
 /// The conditions that a message must meet.
@@ -102,7 +102,7 @@ impl<'a> Matcher<'a> {
             page.messages.into_iter().filter(|seen| self.is_in_time_range(wall.wall_ms(seen.enqueued_ms)));
         let messages = if with_payloads {
             let wanted = in_time_range.map(|seen| (seen.sequence, seen.payload.clone(), seen)).collect();
-            let mut found = read_messages(&replica.group, uid, wanted, Purpose::Look).await?;
+            let mut found = read_messages(&replica.group, uid, wanted, ReadPurpose::Look).await?;
             let part = Finder::new(&self.selection.body_contains);
             found.retain(|(message, _)| self.matches(message) && part.find(&message.body).is_some());
             found

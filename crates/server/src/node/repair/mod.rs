@@ -122,7 +122,8 @@ impl Repairer {
         let pending_rows: usize = self.rows.values().map(DamagedRows::pending_count).sum();
         let pending = pending_rows + self.segments.len() + self.told.len();
         let unreadable = || self.rows.values().flat_map(DamagedRows::unreadable);
-        let named = unreadable().take(UNREADABLE_NAMED_MAX).map(rows::Unreadable::into_proto).collect();
+        let named =
+            unreadable().take(UNREADABLE_NAMED_MAX).map(rows::UnreadableMessage::into_proto).collect();
         self.state.scrub.set_unrepaired(pending as u64, unreadable().count() as u64, named);
     }
 }

@@ -68,13 +68,13 @@ struct QueueName {
 }
 
 /// A message that no replica can read.
-pub(super) struct Unreadable<'a> {
+pub(super) struct UnreadableMessage<'a> {
     queue: &'a QueueName,
     sequence: Sequence,
     loss: BodyLoss,
 }
 
-impl Unreadable<'_> {
+impl UnreadableMessage<'_> {
     pub(super) fn into_proto(self) -> v1::UnreadableMessage {
         v1::UnreadableMessage {
             namespace: self.queue.namespace.clone(),
@@ -97,13 +97,13 @@ impl DamagedRows {
     }
 
     /// The messages that are known to be unreadable.
-    pub(super) fn unreadable(&self) -> impl Iterator<Item = Unreadable<'_>> {
+    pub(super) fn unreadable(&self) -> impl Iterator<Item = UnreadableMessage<'_>> {
         let pages = self.by_key.values().filter_map(|row| match &row.damage {
             RowDamage::Page(page) if page.is_told => Some(page),
             _ => None,
         });
         pages.flat_map(|page| {
-            page.missing.iter().map(|(sequence, loss)| Unreadable {
+            page.missing.iter().map(|(sequence, loss)| UnreadableMessage {
                 queue: &page.name,
                 sequence: *sequence,
                 loss: *loss,
@@ -154,7 +154,7 @@ impl DamagedRows {
         disk: &Arc<dyn Disk>,
         due: &mut std::vec::IntoIter<Bytes>,
     ) {
-        let mut batch = Batch::default();
+        let mut batch = RepairBatch::default();
         while batch.bytes < BATCH_BYTES_MAX
             && let Some(key) = due.next()
         {
@@ -215,14 +215,14 @@ impl DamagedRows {
 
 /// Pages that the next checkpoint writes again.
 #[derive(Default)]
-struct Batch {
+struct RepairBatch {
     page_count: usize,
     bytes: u64,
     /// The first sequences of those that are whole again, by their queue.
     rebuilt: BTreeMap<QueueName, Vec<Sequence>>,
 }
 
-impl Batch {
+impl RepairBatch {
     fn add(&mut self, page: &StoredPage) {
         self.page_count += 1;
         self.bytes += page.live.iter().map(|check| u64::from(check.bytes)).sum::<u64>();
@@ -250,7 +250,7 @@ async fn keep_page(
     disk: &Arc<dyn Disk>,
     row: &DamagedRow,
     mut incomplete: IncompletePage,
-    batch: &mut Batch,
+    batch: &mut RepairBatch,
 ) -> RowDamage {
     let name = name_of(replica, incomplete.page.uid);
     let kept = save_remains(state, replica, disk, &incomplete).await;

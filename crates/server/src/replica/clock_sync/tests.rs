@@ -17,8 +17,11 @@ fn fresh(wall_ms: u64) -> TimeResponse {
 }
 
 fn verdict(answers: &[TimeResponse], own_wall_ms: u64, replicas: usize) -> GroupTime {
-    let at_once =
-        |time: &TimeResponse| Answer { time: *time, asked_at: Duration::ZERO, received_at: Duration::ZERO };
+    let at_once = |time: &TimeResponse| ClockAnswer {
+        time: *time,
+        asked_at: Duration::ZERO,
+        received_at: Duration::ZERO,
+    };
     evaluate_answers(answers.iter().map(at_once), own_wall_ms, Duration::ZERO, replicas)
 }
 
@@ -81,7 +84,8 @@ impl TimeSources for SlowGroup<'_> {
 /// By how much the first entry after a start moves the times of stored messages, ms.
 async fn moved_ms(peers: &[Peer], replay: Duration) -> i64 {
     let group = SlowGroup { clock: Arc::default(), peers, replay };
-    let (level, day) = (Arc::new(FeatureLevel::default()), Arc::new(TimeOfDay::default()));
+    let level = Arc::new(FeatureLevel::default());
+    let day = Arc::new(TimeOfDay::default());
     level.raise_to(LEVEL_IN_BATCHES);
     day.update(group.clock.wall_ms(), group.clock.monotonic(), 0, 0);
     let clock = MachineClock::new(group.clock.clone(), level, day);
@@ -94,7 +98,8 @@ async fn moved_ms(peers: &[Peer], replay: Duration) -> i64 {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_start_does_not_move_the_times_of_stored_messages() {
-    let (quick, slow) = (Peer::Started(Duration::ZERO), Peer::Started(SLOW));
+    let quick = Peer::Started(Duration::ZERO);
+    let slow = Peer::Started(SLOW);
     let starts: [(&[Peer], Duration); 5] = [
         (&[], SLOW),
         (&[quick, quick], SLOW),

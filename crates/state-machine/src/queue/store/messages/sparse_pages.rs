@@ -75,7 +75,8 @@ impl Messages {
 /// The sizes of settled messages are only in the row, so this goes by the most that a page may have.
 fn may_be_sparse(chunk: &PackedChunk<Slot, PageMeta>, start: u64, is_first_chunk: bool) -> bool {
     let page = page_mask(chunk.meta.page_starts, start) & chunk.meta.durable;
-    let (live, settled) = (page & chunk.live(), page & !chunk.live());
+    let live = page & chunk.live();
+    let settled = page & !chunk.live();
     if live == 0 || settled == 0 {
         return false;
     }
