@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use phalanx_client::Client;
-use phalanx_testkit::{ClusterOptions, LocalCluster};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 use tempfile::TempDir;
 
 pub use workers::Workers;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use phalanx_testkit::{NodePorts, Ports};
+use phalanx_local_cluster::{NodePorts, Ports};
 use tokio::process::Command;
 
 use super::peer::{self, Peer};

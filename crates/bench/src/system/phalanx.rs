@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use phalanx_testkit::{ClusterOptions, LocalCluster, Ports};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster, Ports};
 use tokio::process::Command;
 
 use super::{RunPaths, System};
@@ -20,8 +20,8 @@ pub struct PhalanxCluster {
     addresses: Vec<String>,
 }
 
-impl From<phalanx_testkit::Error> for Error {
-    fn from(error: phalanx_testkit::Error) -> Self {
+impl From<phalanx_local_cluster::Error> for Error {
+    fn from(error: phalanx_local_cluster::Error) -> Self {
         Self::failed("phalanx", error)
     }
 }

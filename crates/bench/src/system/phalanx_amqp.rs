@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use phalanx_testkit::Ports;
+use phalanx_local_cluster::Ports;
 
 use super::{PhalanxCluster, RunPaths, System};
 use crate::target::{RabbitMq, Target as _};

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use phalanx_testkit::Ports;
+use phalanx_local_cluster::Ports;
 use tokio::process::Command;
 
 use super::peer::{self, Peer};

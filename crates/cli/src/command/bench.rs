@@ -10,7 +10,7 @@ use phalanx_bench::machine::{ResourceMonitor, ResourceUsage};
 use phalanx_bench::report::Quantiles;
 use phalanx_bench::target::{Phalanx, Target as _};
 use phalanx_client::Client;
-use phalanx_testkit::{LocalCluster, Ports};
+use phalanx_local_cluster::{LocalCluster, Ports};
 use serde::Serialize;
 
 use crate::args::{BenchArgs, CommonArgs, OutputFormat, Workload};

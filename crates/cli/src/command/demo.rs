@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use phalanx_client::{Client, Consumer, Message, Producer, QueueSettings};
-use phalanx_testkit::{LocalCluster, Ports};
+use phalanx_local_cluster::{LocalCluster, Ports};
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use phalanx_testkit::{ClusterOptions, LocalCluster, Ports};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster, Ports};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::DevArgs;
@@ -16,8 +16,8 @@ const QUEUE_METRICS: &str = "[metrics]\nqueues_max = 100\n";
 /// Pause between two checks whether the nodes still run.
 const WATCH_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
 
-impl From<phalanx_testkit::Error> for Failure {
-    fn from(error: phalanx_testkit::Error) -> Self {
+impl From<phalanx_local_cluster::Error> for Failure {
+    fn from(error: phalanx_local_cluster::Error) -> Self {
         Self::new(error.to_string())
     }
 }

@@ -5,7 +5,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use phalanx_testkit::{ClusterOptions, LocalCluster};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 use serde_json::{Value, json};
 
 use crate::commands::{CommandResult, Shell};

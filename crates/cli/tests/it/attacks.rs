@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use phalanx_client::{Client, Overflow, QueueSettings};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 use phalanx_proto::v1::PeekRequest;
-use phalanx_testkit::{ClusterOptions, LocalCluster};
 use prost::Message as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use phalanx_client::{Client, Conditions, Id, Message, QueueSettings, SubscriptionSettings, TopicSettings};
-use phalanx_testkit::{ClusterOptions, LocalCluster};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 use tokio::task::JoinSet;
 
 const ORDERS: &str = "orders";

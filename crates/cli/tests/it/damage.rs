@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use phalanx_client::{Client, Consumer, ParkedReason, Peek, QueueSettings, TopicSettings};
-use phalanx_testkit::{ClusterOptions, LocalCluster};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 use serde_json::Value;
 
 use crate::commands::Shell;

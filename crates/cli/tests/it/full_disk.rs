@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use phalanx_client::{Client, Error, QueueSettings};
-use phalanx_testkit::{ClusterOptions, LocalCluster, SmallDisk};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster, SmallDisk};
 
 use crate::load::DEADLINE;
 

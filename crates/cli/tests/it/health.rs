@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use phalanx_testkit::{Error, hold_free_port};
+use phalanx_local_cluster::{Error, hold_free_port};
 use tokio::net::TcpListener;
 
 use crate::commands::start;

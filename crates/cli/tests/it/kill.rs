@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use phalanx_client::Client;
-use phalanx_testkit::{ClusterOptions, LocalCluster};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 
 use crate::load::{DEADLINE, Load, QUEUE, number_from};
 

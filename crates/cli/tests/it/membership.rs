@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use phalanx_client::{Client, ClusterStatus};
-use phalanx_testkit::{ClusterOptions, LocalCluster};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 use tokio::process::Command;
 
 use crate::load::{DEADLINE, Load};

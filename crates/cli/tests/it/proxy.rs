@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use phalanx_client::{Client, QueueSettings};
-use phalanx_testkit::{ClusterOptions, LocalCluster};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use phalanx_testkit::{LocalCluster, hold_free_port};
+use phalanx_local_cluster::{LocalCluster, hold_free_port};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -90,7 +90,7 @@ fn wait_until(condition: impl Fn() -> bool) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn passwords_access_keys_and_tokens_log_in() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (issuer, keys) = (phalanx_testkit::signer::Signer::new("one"), dir.path().join("keys.json"));
+    let (issuer, keys) = (phalanx_local_cluster::signer::Signer::new("one"), dir.path().join("keys.json"));
     std::fs::write(&keys, issuer.keys()).expect("a file");
     let mut gateway = Gateway::start(dir.path(), &format!("token_keys = '{}'", keys.display())).await;
     gateway.expect(AS_ROOT, &format!(r#"201 PUT users/ann {{"password":"{ANN}"}}"#));

@@ -6,7 +6,7 @@ use std::process::Output;
 use std::time::Duration;
 
 use phalanx_client::{Client, Conditions, QueueSettings, TopicSettings};
-use phalanx_testkit::{ClusterOptions, LocalCluster};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 
 use crate::backup::{ok, phalanx};
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use phalanx_client::{Client, QueueSettings};
-use phalanx_testkit::{ClusterOptions, LocalCluster};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 
 const QUEUE: &str = "orders";
 /// Size of a message body that fills the log quickly, bytes.

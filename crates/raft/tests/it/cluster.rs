@@ -148,7 +148,7 @@ impl Cluster {
         let control = runtime();
         let node = |id: u64| {
             // Bound once to learn a free port; every start of the node binds it again.
-            let listener = phalanx_testkit::hold_free_port().expect("a port");
+            let listener = phalanx_local_cluster::hold_free_port().expect("a port");
             let watched = Arc::new(WatchedEngine::default());
             Node {
                 id,

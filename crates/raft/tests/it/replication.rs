@@ -206,7 +206,7 @@ fn node_that_comes_back_under_another_address_is_replicated_to_by_the_leader_tha
     cluster.agree(1);
     let term = cluster.status(leader, 1).term;
     cluster.kill(moved);
-    let listener = phalanx_testkit::hold_free_port().expect("a port");
+    let listener = phalanx_local_cluster::hold_free_port().expect("a port");
     cluster.node_mut(moved).address = listener.local_addr().expect("an address").to_string();
     drop(listener);
     cluster.boot(moved);

@@ -11,9 +11,9 @@ use http::HeaderValue;
 use phalanx_client::{
     Access, AccessAction, AccessNames, AccessRule, Client, Error, QueueSettings, Quota, TopicSettings,
 };
+use phalanx_local_cluster::signer::Signer;
 use phalanx_proto::v1;
 use phalanx_proto::v1::messages_client::MessagesClient;
-use phalanx_testkit::signer::Signer;
 
 use crate::message_calls::{id, receive_request, settle_item, settle_request, tokens};
 use crate::support::{TestCluster, eventually};

@@ -40,7 +40,7 @@ struct ReservedPorts(Mutex<BTreeMap<String, std::net::TcpListener>>);
 
 impl ReservedPorts {
     fn reserve(&self) -> String {
-        let listener = phalanx_testkit::hold_free_port().unwrap();
+        let listener = phalanx_local_cluster::hold_free_port().unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap().to_string();
         self.0.lock().insert(address.clone(), listener);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use phalanx_client::{Client, Delivery, Error, Message, Sent, Settlement};
-use phalanx_testkit::LocalCluster;
+use phalanx_local_cluster::LocalCluster;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

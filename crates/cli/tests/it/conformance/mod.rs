@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use phalanx_client::Client;
-use phalanx_testkit::{ClusterOptions, LocalCluster};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 use scenario::Scenario;
 
 const SCENARIOS: &str = include_str!("../../../../../clients/conformance/scenarios.toml");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use phalanx_client::{Client, Consumer, Delivery, Error, Id, Receiver, Sent};
-use phalanx_testkit::LocalCluster;
+use phalanx_local_cluster::LocalCluster;
 
 use super::load;
 use super::step::{Expected, Info, Send, Settings, Step};

@@ -13,7 +13,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use phalanx_client::{Client, QueueSettings};
-use phalanx_testkit::{LocalCluster, hold_free_port};
+use phalanx_local_cluster::{LocalCluster, hold_free_port};
 use tempfile::TempDir;
 
 use crate::access::{ROOT, options};

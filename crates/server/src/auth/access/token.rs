@@ -281,7 +281,7 @@ impl SignatureVerifier {
 mod tests {
     use base64::Engine as _;
     use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-    use phalanx_testkit::signer::{Signer, unsigned};
+    use phalanx_local_cluster::signer::{Signer, unsigned};
     use serde_json::{Value, json};
 
     use super::*;

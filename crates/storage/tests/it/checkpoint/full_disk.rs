@@ -4,9 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use phalanx_local_cluster::SmallDisk;
 use phalanx_storage::Error;
 use phalanx_storage::checkpoint::{Engine, ReplicaCheckpoint, maintain, open_redb, open_sled};
-use phalanx_testkit::SmallDisk;
 
 use super::{all_rows, delete, fields, put, with_value_log};
 

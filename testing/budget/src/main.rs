@@ -31,7 +31,7 @@ enum Command {
     /// Count all operations; fail if one costs over a tenth more than its baseline.
     Check {
         /// The baseline.
-        #[arg(long, default_value = "crates/budget/baseline.tsv")]
+        #[arg(long, default_value = "testing/budget/baseline.tsv")]
         baseline: PathBuf,
         /// Write the counts to the baseline instead of judging them.
         #[arg(long)]

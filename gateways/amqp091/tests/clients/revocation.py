@@ -9,7 +9,7 @@ from pathlib import Path
 import pika
 from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker, ConnectionClosedByBroker
 
-sys.path.append(str(Path(__file__).resolve().parents[3] / "gateway/tests/clients"))
+sys.path.append(str(Path(__file__).resolve().parents[3] / "kit/tests/clients"))
 from secured import PASSWORD, Login, SecuredNodes, started, wait_until  # noqa: E402
 
 

@@ -236,11 +236,11 @@ pub fn client_request() -> Vec<Vec<u8>> {
 
 pub fn sqs_request() -> Vec<Vec<u8>> {
     vec![
-        include_bytes!("../../gateway-sqs/tests/golden/boto3-2023-send-batch.http").to_vec(),
-        include_bytes!("../../gateway-sqs/tests/golden/boto3-publish.http").to_vec(),
-        include_bytes!("../../gateway-sqs/tests/golden/boto3-send.http").to_vec(),
-        include_bytes!("../../gateway-sqs/tests/golden/javascript-send-batch.http").to_vec(),
-        include_bytes!("../../gateway-sqs/tests/golden/presigned-receive.http").to_vec(),
+        include_bytes!("../../../gateways/sqs/tests/golden/boto3-2023-send-batch.http").to_vec(),
+        include_bytes!("../../../gateways/sqs/tests/golden/boto3-publish.http").to_vec(),
+        include_bytes!("../../../gateways/sqs/tests/golden/boto3-send.http").to_vec(),
+        include_bytes!("../../../gateways/sqs/tests/golden/javascript-send-batch.http").to_vec(),
+        include_bytes!("../../../gateways/sqs/tests/golden/presigned-receive.http").to_vec(),
     ]
 }
 

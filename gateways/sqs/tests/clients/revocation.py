@@ -10,7 +10,7 @@ from pathlib import Path
 from botocore.exceptions import ClientError
 from nodes import connect
 
-sys.path.append(str(Path(__file__).resolve().parents[3] / "gateway/tests/clients"))
+sys.path.append(str(Path(__file__).resolve().parents[3] / "kit/tests/clients"))
 from secured import Login, SecuredNodes, started, wait_until  # noqa: E402
 
 

@@ -12,7 +12,7 @@ from confluent_kafka import Consumer, KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from features import only, produce
 
-sys.path.append(str(Path(__file__).resolve().parents[3] / "gateway/tests/clients"))
+sys.path.append(str(Path(__file__).resolve().parents[3] / "kit/tests/clients"))
 from secured import ADMINISTRATOR, PASSWORD, Login, SecuredNodes, started, wait_until  # noqa: E402
 
 
