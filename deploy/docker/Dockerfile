@@ -4,11 +4,14 @@
 # a shell is not needed:             docker build --build-arg BASE_IMAGE=... -f deploy/docker/Dockerfile -t phalanx .
 #
 # A faster binary, a longer build:   docker build --build-arg PGO=true -f deploy/docker/Dockerfile -t phalanx .
+#
+# Its commit in `--version`:         docker build --build-arg PHALANX_BUILD=$(git rev-parse --short=8 HEAD) ...
 ARG BUILD_IMAGE=rust:1.95-slim-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
 
 FROM ${BUILD_IMAGE} AS build
 ARG PGO=false
+ARG PHALANX_BUILD
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \

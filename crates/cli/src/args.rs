@@ -47,7 +47,7 @@ const EXIT_STATUS_HELP: &str = "Exit status: 0 done, 1 failed, 2 wrong command l
 
 /// A replicated message queue: nothing acknowledged is ever lost, order is exact.
 #[derive(Debug, Parser)]
-#[command(name = "phalanx", version, max_term_width = 100, disable_help_subcommand = true, after_help = EXIT_STATUS_HELP)]
+#[command(name = "phalanx", version = crate::VERSION, max_term_width = 100, disable_help_subcommand = true, after_help = EXIT_STATUS_HELP)]
 pub struct Cli {
     /// The command to run.
     #[command(subcommand)]

@@ -2,8 +2,8 @@
 //! with `--force`.
 
 use phalanx_client::{Admin, Annotations, Error};
-use phalanx_gateway::RESERVED_PREFIX;
-use phalanx_gateway_kafka::TOPIC_ID_ANNOTATION;
+use phalanx_gateway::{PART_MARK, Part, RESERVED_PREFIX};
+use phalanx_host::PROTOCOLS;
 
 use crate::output::{Failure, Outcome};
 
@@ -12,9 +12,9 @@ pub fn is_internal(name: &str) -> bool {
     name.starts_with(RESERVED_PREFIX)
 }
 
-/// Whether a topic with these annotations is a partition of a topic of Kafka.
-pub fn is_partition(annotations: &Annotations) -> bool {
-    annotations.contains_key(TOPIC_ID_ANNOTATION)
+/// Whether a topic is only a part of something that clients of a gateway made.
+pub fn is_part(topic: &str, annotations: &Annotations) -> bool {
+    PROTOCOLS.part_of(topic, annotations).is_some()
 }
 
 /// Refuses to destroy the state of a gateway. `noun` says what has this name.
@@ -28,16 +28,23 @@ pub fn check_not_internal(noun: &str, name: &str, is_forced: bool) -> Outcome {
     )))
 }
 
-/// Refuses to take one partition out of a topic of Kafka.
-pub async fn check_not_partition(admin: &Admin, name: &str, is_forced: bool) -> Outcome {
-    let Some((topic, partition)) = name.rsplit_once('~').filter(|_| !is_forced) else { return Ok(()) };
-    match admin.topic_info(name).await {
-        Ok(info) if is_partition(&info.topic.annotations) => Err(Failure::new(format!(
-            "topic {name} is partition {partition} of the Kafka topic {topic}, whose clients would wait \
-             for it in vain: delete {topic} with a client of Kafka, or add --force to go on"
-        ))),
-        // The deletion reports that in its own words.
-        Ok(_) | Err(Error::QueueNotFound { .. }) => Ok(()),
-        Err(error) => Err(error.into()),
+/// Refuses to take one part out of something that clients of a gateway made.
+pub async fn check_not_part(admin: &Admin, name: &str, is_forced: bool) -> Outcome {
+    // Other topics are deleted without a look at them, which needs their shard and the right to observe.
+    if is_forced || !name.contains(PART_MARK) {
+        return Ok(());
     }
+    let annotations = match admin.topic_info(name).await {
+        Ok(info) => info.topic.annotations,
+        // The deletion reports that in its own words.
+        Err(Error::QueueNotFound { .. }) => return Ok(()),
+        Err(error) => return Err(error.into()),
+    };
+    let Some((system, Part { part, whole_kind, whole_name })) = PROTOCOLS.part_of(name, &annotations) else {
+        return Ok(());
+    };
+    Err(Failure::new(format!(
+        "topic {name} is {part} of the {system} {whole_kind} {whole_name}, whose clients would wait for it \
+         in vain: delete {whole_name} with a client of {system}, or add --force to go on"
+    )))
 }

@@ -8,10 +8,8 @@ mod args;
 mod command;
 mod context;
 mod files;
-mod gateway;
 mod gateway_data;
 pub mod messages;
-mod otlp;
 mod output;
 mod resources;
 mod settings;
@@ -20,15 +18,13 @@ mod usage;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser as _};
+use phalanx_allocator as _;
 
 use crate::args::{Cli, Command};
 use crate::output::{EXIT_FAILED, Failure, Outcome};
 
-/// Each message costs a node about a dozen allocations, and many of them are freed by another thread
-/// (docs/adr/0022).
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
+/// The version with what tells its builds apart; see `build.rs`.
+const VERSION: &str = env!("PHALANX_VERSION");
 /// tokio reads its number of worker threads from this variable.
 const WORKERS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 

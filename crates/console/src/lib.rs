@@ -27,9 +27,10 @@ mod web;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::{Request, Response};
-use phalanx_gateway::IncomingClients;
 use phalanx_gateway::http::{HttpLimits, ResponseBody};
+use phalanx_gateway::{IncomingClients, Protocols};
 use tokio_util::sync::CancellationToken;
 
 use crate::jobs::Jobs;
@@ -55,6 +56,8 @@ pub struct ConsoleOptions {
     pub context: String,
     /// The address that those commands name if there is no context.
     pub server: String,
+    /// The gateways, which say how their objects are shown.
+    pub protocols: Protocols,
 }
 
 /// The console of one cluster. Clones share sessions and jobs.
@@ -78,17 +81,17 @@ impl Console {
     }
 
     /// Serves browsers until the shutdown.
-    pub async fn serve(self, incoming: IncomingClients) {
+    pub fn serve(self, incoming: IncomingClients) -> BoxFuture<'static, ()> {
         let shutdown = self.0.shutdown.clone();
         let service = move |request| {
             let console = self.clone();
             async move { console.respond(request).await.map(ResponseBody::from) }
         };
-        phalanx_gateway::http::serve(incoming, service, LIMITS, shutdown).await;
+        Box::pin(phalanx_gateway::http::serve(incoming, service, LIMITS, shutdown))
     }
 
     /// Answers one request.
-    pub fn respond(&self, request: Request<Bytes>) -> futures::future::BoxFuture<'_, Response<Bytes>> {
+    pub fn respond(&self, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
         Box::pin(web::respond(&self.0, request))
     }
 }

@@ -13,17 +13,8 @@ use phalanx_state_machine::machine::Conditions;
 use prost::Message as _;
 
 use crate::api::{accept_encoded, check_messages, items_from_proto, new_messages};
-use crate::config;
 use crate::identity::{self, ClusterPlan, IdentityRecord, PlanGroup, PlanNode, ReplicaRecord};
 use crate::leader_tasks::cron::CronSchedule;
-
-/// A configuration file that is accepted satisfies every rule.
-pub fn config_file(data: &[u8]) -> bool {
-    let Ok(text) = std::str::from_utf8(data) else { return false };
-    let Ok(config) = config::load(text, []) else { return false };
-    config.validate().unwrap_or_else(|why| panic!("accepted against the rules: {why}"));
-    true
-}
 
 /// A client request, of a kind that the first byte selects: a batch, frames of a producer, settles, or the
 /// texts of a subscription and a schedule. Accepted messages can be decoded again by their receiver.

@@ -15,4 +15,4 @@ configMapGenerator:
     files: [phalanx.toml]
 images:
   - name: phalanx
-    newTag: 0.1.0
+    newTag: 0.2.0

@@ -1,28 +1,44 @@
-//! Settings of the gateway.
+//! `[gateway.amqp]`, and what the gateway learns from its node.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Settings of the gateway.
-#[derive(Clone, Debug)]
+use phalanx_gateway::config::{ConfigError, comma_separated, require, require_namespace, require_within};
+use serde::{Deserialize, Serialize};
+
+/// Most `connections`.
+const CONNECTIONS_MAX: i128 = 1_000_000;
+/// Least `memory_bytes`: room for a few of the largest messages.
+const MEMORY_BYTES_MIN: usize = 64 << 20;
+
+/// Settings of the gateway. Those that serde skips are no keys.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(default)]
 #[non_exhaustive]
 pub struct Settings {
     /// The product that clients are told. Celery chooses by it and by `version` how it limits prefetching:
     /// with anything but RabbitMQ 3, tasks with a countdown block their worker.
+    #[serde(skip)]
     pub product: String,
     /// The version that clients are told.
     pub version: String,
     /// The name of the cluster that clients are told.
+    #[serde(skip)]
     pub cluster_name: String,
     /// The name of this node in the management API.
+    #[serde(skip)]
     pub node_name: String,
     /// What the management API lists as listeners, with protocols as RabbitMQ names them.
+    #[serde(skip)]
     pub listeners: Vec<(&'static str, SocketAddr)>,
     /// Virtual hosts that exist without being created, beside `/`.
+    #[serde(with = "comma_separated")]
     pub virtual_hosts: Vec<String>,
     /// The heartbeat interval that clients are offered, in whole seconds. Each client decides.
+    #[serde(skip)]
     pub heartbeat: Duration,
     /// Open connections. Further ones are closed at once.
+    #[serde(rename = "connections")]
     pub connections_max: usize,
     /// Published messages that are not stored yet, bytes. Beyond it, publishers are slowed down. Messages
     /// that are still arriving, open transactions and direct replies may take as much again. Deliveries
@@ -46,8 +62,56 @@ impl Default for Settings {
     }
 }
 
+impl Settings {
+    pub(crate) fn check(&self) -> Result<(), ConfigError> {
+        for name in &self.virtual_hosts {
+            require_namespace("gateway.amqp.virtual_hosts", name)?;
+        }
+        let version = &self.version;
+        let numbers: Result<Vec<u16>, _> = version.split('.').map(str::parse).collect();
+        require(numbers.is_ok_and(|numbers| numbers.len() == 3), "gateway.amqp.version", || {
+            format!("gateway.amqp.version is {version:?}, must be like 3.13.7")
+        })?;
+        require_within("gateway.amqp.connections", self.connections_max as i128, 1..=CONNECTIONS_MAX)?;
+        let bytes = self.memory_bytes;
+        require(bytes >= MEMORY_BYTES_MIN, "gateway.amqp.memory_bytes", || {
+            format!("gateway.amqp.memory_bytes is {bytes}, must be at least {MEMORY_BYTES_MIN}")
+        })
+    }
+}
+
 /// The name of a node in the management API.
-#[must_use]
-pub fn node_name(id: u64) -> String {
+pub(crate) fn node_name(id: u64) -> String {
     format!("phalanx@node-{id}")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn read(section: Value) -> Settings {
+        serde_json::from_value(section).unwrap()
+    }
+
+    #[test]
+    fn virtual_hosts_are_separated_by_commas() {
+        let settings = read(json!({ "virtual_hosts": "shop, /billing," }));
+        assert_eq!(settings.virtual_hosts, ["shop", "/billing"]);
+        assert_eq!(settings.check(), Ok(()));
+    }
+
+    #[test]
+    fn each_wrong_key_fails_its_own_rule() {
+        for (key, value) in [
+            ("virtual_hosts", json!("a\tb")),
+            ("version", json!("four")),
+            ("connections", json!(0)),
+            ("memory_bytes", json!(1000)),
+        ] {
+            let error = read(json!({ key: value })).check().unwrap_err();
+            assert_eq!(error.rule, format!("gateway.amqp.{key}"));
+        }
+    }
 }

@@ -28,9 +28,10 @@ mod message;
 mod metrics;
 mod publish;
 mod registry;
+mod start;
 mod topology;
 
-pub use config::{Settings, node_name};
+pub use config::Settings;
 pub use error::{ReplyCode, ReplyError};
 pub use gateway::AmqpGateway;
 pub use management::{ImportProblem, ImportReport, import_definitions};

@@ -1,43 +1,76 @@
-//! Settings of the gateway.
+//! `[gateway.kafka]`, and what the gateway learns from its node.
 
 use std::time::Duration;
 
+use phalanx_gateway::config::{
+    ConfigError, NodeSettings, is_unspecified, milliseconds, require, require_namespace, require_within,
+    split_address,
+};
+use serde::{Deserialize, Serialize};
+
 use crate::limits::MIB;
 
-/// Settings of the gateway.
-#[derive(Clone, Debug)]
+/// Longest advertised host, bytes. With an id and a port it must fit the name of a consumer.
+const HOST_BYTES_MAX: usize = 235;
+/// Most `partitions`.
+const PARTITIONS_MAX: i128 = 10_000;
+/// Longest `initial_rebalance_delay_ms`.
+const INITIAL_REBALANCE_DELAY_MS_MAX: i128 = 300_000;
+/// Most `connections`.
+const CONNECTIONS_MAX: i128 = 1_000_000;
+/// Least `memory_bytes`: room for two of the largest requests.
+const MEMORY_BYTES_MIN: i128 = 64 << 20;
+
+/// Settings of the gateway. Those that serde skips are no keys: they are set at the start.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(default)]
 #[non_exhaustive]
 pub struct Settings {
+    /// The address of the listener. Empty: off.
+    pub listen: String,
+    /// Where clients reach this very gateway. Empty: at `listen`.
+    pub advertise: String,
     /// The id of the broker that this gateway is for clients: that of its node.
+    #[serde(skip)]
     pub broker_id: i32,
     /// The host at which clients reach this very gateway.
+    #[serde(skip)]
     pub host: String,
     /// The port at which they do.
+    #[serde(skip)]
     pub port: u16,
     /// The cluster has no other gateway for Kafka, so this one does not look for any.
+    #[serde(skip)]
     pub is_alone: bool,
     /// The id of the cluster that clients are told.
+    #[serde(skip)]
     pub cluster_id: String,
     /// The namespace of all topics.
     pub namespace: String,
     /// Whether a topic is created when a client asks for it.
+    #[serde(rename = "auto_create_topics")]
     pub creates_topics: bool,
     /// Partitions of a topic whose creator names no number.
     pub partitions: i32,
     /// How long a group without members waits for further ones after the first has joined.
+    #[serde(rename = "initial_rebalance_delay_ms", with = "milliseconds")]
     pub initial_rebalance_delay: Duration,
     /// Open connections. Further ones are closed at once.
+    #[serde(rename = "connections")]
     pub connections_max: usize,
     /// Requests that are not answered yet, bytes. Beyond it, connections are not read. Responses to fetches
     /// and opened batches may each take half as much again.
     pub memory_bytes: usize,
     /// The largest request that the nodes take, bytes.
+    #[serde(skip)]
     pub request_bytes_max: usize,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         Self {
+            listen: String::new(),
+            advertise: String::new(),
             broker_id: 1,
             host: "127.0.0.1".to_owned(),
             port: 9092,
@@ -58,5 +91,78 @@ impl Settings {
     /// Batches, or rows of the coordinator, share a call up to this many bytes.
     pub(crate) fn call_bytes_max(&self) -> usize {
         (self.request_bytes_max / 2).min(4 * MIB)
+    }
+
+    /// The host and the port that clients are told: `advertise`, or else `listen`. If that names all
+    /// interfaces, the host is the one that the node's own clients are told.
+    pub(crate) fn advertised(&self, node: &NodeSettings) -> Option<(String, u16)> {
+        let address = if self.advertise.is_empty() { &self.listen } else { &self.advertise };
+        let (host, port) = split_address(address)?;
+        let host = if is_unspecified(host) { &node.client_host } else { host };
+        Some((host.to_owned(), port))
+    }
+
+    pub(crate) fn check(&self, node: &NodeSettings) -> Result<(), ConfigError> {
+        let advertise = &self.advertise;
+        let is_reachable =
+            split_address(advertise).is_some_and(|(host, port)| !is_unspecified(host) && port != 0);
+        require(advertise.is_empty() || is_reachable, "advertise.address", || {
+            format!("gateway.kafka.advertise = {advertise:?} is not a host:port that others can reach")
+        })?;
+        let host_bytes = self.advertised(node).map_or(0, |(host, _)| host.len());
+        require(host_bytes <= HOST_BYTES_MAX, "gateway.kafka.advertise", || {
+            format!("the host that Kafka's clients are told has {host_bytes} bytes, at most {HOST_BYTES_MAX}")
+        })?;
+        require_namespace("gateway.kafka.namespace", &self.namespace)?;
+        require_within("gateway.kafka.partitions", self.partitions.into(), 1..=PARTITIONS_MAX)?;
+        require_within(
+            "gateway.kafka.initial_rebalance_delay_ms",
+            self.initial_rebalance_delay.as_millis() as i128,
+            0..=INITIAL_REBALANCE_DELAY_MS_MAX,
+        )?;
+        require_within("gateway.kafka.connections", self.connections_max as i128, 1..=CONNECTIONS_MAX)?;
+        require_within(
+            "gateway.kafka.memory_bytes",
+            self.memory_bytes as i128,
+            MEMORY_BYTES_MIN..=u32::MAX.into(),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn read(section: Value) -> Settings {
+        serde_json::from_value(section).unwrap()
+    }
+
+    #[test]
+    fn clients_are_told_an_address_that_they_can_reach() {
+        let mut node = NodeSettings::default();
+        node.client_host = "node-1".to_owned();
+        let told = |section| read(section).advertised(&node);
+        assert_eq!(told(json!({})), None);
+        assert_eq!(told(json!({ "listen": "127.0.0.2:9092" })), Some(("127.0.0.2".to_owned(), 9092)));
+        assert_eq!(told(json!({ "listen": "0.0.0.0:9092" })), Some(("node-1".to_owned(), 9092)));
+        let behind_proxy = json!({ "listen": "127.0.0.1:9092", "advertise": "outside:1" });
+        assert_eq!(told(behind_proxy), Some(("outside".to_owned(), 1)));
+    }
+
+    #[test]
+    fn each_wrong_key_fails_its_own_rule() {
+        for (key, value, rule) in [
+            ("advertise", json!("0.0.0.0:9092"), "advertise.address"),
+            ("advertise", json!(format!("{}:1", "h".repeat(236))), "gateway.kafka.advertise"),
+            ("namespace", json!(""), "gateway.kafka.namespace"),
+            ("partitions", json!(0), "gateway.kafka.partitions"),
+            ("initial_rebalance_delay_ms", json!(300_001), "gateway.kafka.initial_rebalance_delay_ms"),
+            ("connections", json!(0), "gateway.kafka.connections"),
+            ("memory_bytes", json!(1000), "gateway.kafka.memory_bytes"),
+        ] {
+            assert_eq!(read(json!({ key: value })).check(&NodeSettings::default()).unwrap_err().rule, rule);
+        }
     }
 }

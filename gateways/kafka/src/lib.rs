@@ -28,8 +28,8 @@ mod limits;
 mod memory;
 mod metrics;
 mod partitions;
+mod start;
 mod topics;
 
 pub use config::Settings;
 pub use gateway::KafkaGateway;
-pub use topics::TOPIC_ID_ANNOTATION;

@@ -1,15 +1,22 @@
-//! Settings of the gateway.
+//! `[gateway.sqs]`, and what the gateway learns from its node.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use http::Uri;
+use phalanx_gateway::config::{ConfigError, NodeSettings, require, require_namespace, split_list};
+use serde::{Deserialize, Serialize};
 
 /// The account of the namespace `default`.
 pub const DEFAULT_ACCOUNT: &str = "000000000000";
 /// Digits of an account.
 const ACCOUNT_DIGITS: usize = 12;
 
-/// Settings of the gateway.
-#[derive(Clone, Debug)]
+/// Settings of the gateway. Those that serde skips are no keys: they are set at the start.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(default)]
 pub struct Settings {
+    /// The address of the listener. Empty: off.
+    pub listen: String,
     /// The region in ARNs. Clients may name any.
     pub region: String,
     /// Begins the URLs of queues, such as `https://queues.example.org`. Empty: the address that the client
@@ -18,14 +25,17 @@ pub struct Settings {
     /// Which account stands for which namespace.
     pub accounts: Accounts,
     /// Whether clients connect with TLS.
+    #[serde(skip)]
     pub is_tls: bool,
     /// Makes the message ids of this cluster differ from those of others. Each cluster has its own, forever.
+    #[serde(skip)]
     pub id_salt: u64,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         Self {
+            listen: String::new(),
             region: "us-east-1".to_owned(),
             public_url: String::new(),
             accounts: Accounts::default(),
@@ -35,36 +45,105 @@ impl Default for Settings {
     }
 }
 
-/// Accounts, each of which stands for a namespace.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Accounts(BTreeMap<String, String>);
+impl Settings {
+    pub(crate) fn check(&self, node: &NodeSettings) -> Result<(), ConfigError> {
+        let can_sign = !node.is_access_enabled || node.has_access_keys;
+        require(self.listen.is_empty() || can_sign, "access.key_secret", || {
+            "access.enabled and gateway.sqs.listen are set, but no client could sign its requests: set \
+             access.key_secret"
+                .to_owned()
+        })?;
+        let region = &self.region;
+        let is_allowed =
+            |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-';
+        require(!region.is_empty() && region.chars().all(is_allowed), "gateway.sqs.region", || {
+            format!("gateway.sqs.region is {region:?}, must be like us-east-1")
+        })?;
+        let url = &self.public_url;
+        require(url.is_empty() || is_origin(url), "gateway.sqs.public_url", || {
+            format!(
+                "gateway.sqs.public_url is {url:?}, must be like https://queues.example.org, without a path \
+                 or a slash at its end"
+            )
+        })?;
+        self.accounts.check()
+    }
+}
+
+/// Whether this is a scheme and a host, with a port or without.
+fn is_origin(url: &str) -> bool {
+    let Ok(uri) = url.parse::<Uri>() else { return false };
+    matches!(uri.scheme_str(), Some("http" | "https"))
+        && uri.host().is_some_and(|host| !host.is_empty())
+        && uri.path_and_query().is_none_or(|rest| rest == "/")
+        && !url.ends_with('/')
+}
+
+/// Accounts, each of which stands for a namespace: `123456789012=shop,...`. `000000000000` is `default`,
+/// unless it is among them.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(from = "String", into = "String")]
+pub struct Accounts {
+    /// As it was written, so that a mistake fails the rule of this key and not the shape of the file.
+    text: String,
+    namespaces: BTreeMap<String, String>,
+}
 
 impl Default for Accounts {
     fn default() -> Self {
-        Self(BTreeMap::from([(DEFAULT_ACCOUNT.to_owned(), "default".to_owned())]))
+        Self::from(String::new())
+    }
+}
+
+impl From<String> for Accounts {
+    fn from(text: String) -> Self {
+        let all = [(DEFAULT_ACCOUNT, "default")].into_iter().chain(pairs(&text));
+        let mut namespaces = BTreeMap::new();
+        for (account, namespace) in all {
+            namespaces.insert(account.to_owned(), namespace.to_owned());
+        }
+        Self { text, namespaces }
+    }
+}
+
+impl From<Accounts> for String {
+    fn from(accounts: Accounts) -> Self {
+        accounts.text
     }
 }
 
 impl Accounts {
-    /// Each account with its namespace. `000000000000` is `default`, unless it is among them.
-    pub fn new<'a>(accounts: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
-        let mut all = Self::default();
-        all.0.extend(
-            accounts.into_iter().map(|(account, namespace)| (account.to_owned(), namespace.to_owned())),
-        );
-        all
-    }
-
     /// The namespace of an account.
     #[must_use]
     pub fn namespace(&self, account: &str) -> Option<&str> {
-        self.0.get(account).map(String::as_str)
+        self.namespaces.get(account).map(String::as_str)
     }
 
     /// The namespaces that have an account.
     pub(crate) fn namespaces(&self) -> BTreeSet<&str> {
-        self.0.values().map(String::as_str).collect()
+        self.namespaces.values().map(String::as_str).collect()
     }
+
+    fn check(&self) -> Result<(), ConfigError> {
+        const KEY: &str = "gateway.sqs.accounts";
+        let mut known = BTreeSet::new();
+        for (account, namespace) in pairs(&self.text) {
+            require(is_account(account), KEY, || {
+                format!("{KEY} has {account:?}, must be {ACCOUNT_DIGITS} digits, as in 123456789012=shop")
+            })?;
+            require_namespace(KEY, namespace)?;
+            require(known.insert(account), KEY, || format!("{KEY} has {account} twice"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Each account with its namespace. One without a `=` has an empty namespace.
+fn pairs(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    split_list(text).map(|pair| {
+        let (account, namespace) = pair.split_once('=').unwrap_or((pair, ""));
+        (account.trim(), namespace.trim())
+    })
 }
 
 /// Whether the text has the form of an account.
@@ -77,12 +156,51 @@ pub fn is_account(text: &str) -> bool {
 mod tests {
     use super::*;
 
+    fn accounts(text: &str) -> Accounts {
+        Accounts::from(text.to_owned())
+    }
+
+    fn failed_rule(settings: Settings) -> Option<&'static str> {
+        settings.check(&NodeSettings::default()).err().map(|error| error.rule)
+    }
+
     #[test]
     fn the_default_namespace_has_an_account_unless_it_is_given_away() {
-        let accounts = Accounts::new([("123456789012", "shop")]);
-        assert_eq!(accounts.namespace("123456789012"), Some("shop"));
-        assert_eq!(accounts.namespace(DEFAULT_ACCOUNT), Some("default"));
-        assert_eq!(accounts.namespace("111111111111"), None);
-        assert_eq!(Accounts::new([(DEFAULT_ACCOUNT, "lab")]).namespace(DEFAULT_ACCOUNT), Some("lab"));
+        let listed = accounts("123456789012 = shop, 210987654321=default,");
+        assert_eq!(listed.check(), Ok(()));
+        assert_eq!(listed.namespace("123456789012"), Some("shop"));
+        assert_eq!(listed.namespace("210987654321"), Some("default"));
+        assert_eq!(listed.namespace(DEFAULT_ACCOUNT), Some("default"));
+        assert_eq!(listed.namespace("111111111111"), None);
+        assert_eq!(accounts("000000000000=lab").namespace(DEFAULT_ACCOUNT), Some("lab"));
+    }
+
+    #[test]
+    fn each_wrong_key_fails_its_own_rule() {
+        let with_url =
+            |url: &str| failed_rule(Settings { public_url: url.to_owned(), ..Settings::default() });
+        for url in ["queues.example.org", "ftp://a", "https://", "https://a/", "https://a/b", "https://a?b"] {
+            assert_eq!(with_url(url), Some("gateway.sqs.public_url"), "{url}");
+        }
+        assert_eq!(with_url("https://queues.example.org:8443"), None);
+        for text in
+            ["1234-5678-9012=shop", "123456789012", "123456789012=a,123456789012=b", "shop=123456789012"]
+        {
+            let settings = Settings { accounts: accounts(text), ..Settings::default() };
+            assert_eq!(failed_rule(settings), Some("gateway.sqs.accounts"), "{text}");
+        }
+        let without_region = Settings { region: String::new(), ..Settings::default() };
+        assert_eq!(failed_rule(without_region), Some("gateway.sqs.region"));
+    }
+
+    #[test]
+    fn with_access_rules_a_listener_needs_access_keys() {
+        let on = Settings { listen: "127.0.0.1:9324".to_owned(), ..Settings::default() };
+        let mut node = NodeSettings::default();
+        node.is_access_enabled = true;
+        assert_eq!(Settings::default().check(&node), Ok(()));
+        assert_eq!(on.check(&node).unwrap_err().rule, "access.key_secret");
+        node.has_access_keys = true;
+        assert_eq!(on.check(&node), Ok(()));
     }
 }

@@ -28,6 +28,7 @@ mod metrics;
 mod move_runner;
 pub mod queue;
 mod sns;
+mod start;
 pub mod wire;
 
 pub use config::{Accounts, Settings};

@@ -79,11 +79,7 @@ pub const TARGETS: &[FuzzTarget] = &[
         run: phalanx_raft::fuzzing::snapshot_part,
         corpus: corpus::snapshot_part,
     },
-    FuzzTarget {
-        name: "config_file",
-        run: phalanx_server::fuzzing::config_file,
-        corpus: corpus::config_file,
-    },
+    FuzzTarget { name: "config_file", run: phalanx_host::fuzzing::config_file, corpus: corpus::config_file },
     FuzzTarget {
         name: "identity_file",
         run: phalanx_server::fuzzing::identity_file,

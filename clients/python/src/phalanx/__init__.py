@@ -105,7 +105,7 @@ from phalanx.topic_types import (
     TopicSettings,
 )
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"
 
 __all__ = [
     "AppendBatch", "Appended", "AppendMessage", "FetchedMessage", "FetchPage", "FoundOffset", "LogBounds", "ProducerSequence", "TopicLog",

@@ -14,10 +14,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::target::Target;
+use crate::target::{Phalanx, Target};
 use crate::{Error, limits};
 use check::{ReceivedMessages, SentMessages, Violations};
 
@@ -215,6 +216,19 @@ impl Load {
     /// When one cannot be opened.
     pub async fn start<T: Target>(target: &T, queues: &[String], plan: LoadPlan) -> Result<Self, Error> {
         Self::start_after(target, queues, plan, Vec::new()).await
+    }
+
+    /// Starts a load on Phalanx and waits for its result. It is not generic, and boxed, so that the load is
+    /// compiled in this crate with its optimisation, whoever calls it (docs/adr/0026).
+    ///
+    /// # Errors
+    /// When a producer or consumer cannot be opened, or fails.
+    pub fn run<'a>(
+        target: &'a Phalanx,
+        queues: &'a [String],
+        plan: LoadPlan,
+    ) -> BoxFuture<'a, Result<LoadResult, Error>> {
+        Box::pin(async move { Self::start(target, queues, plan).await?.finish().await })
     }
 
     /// Like [`start`](Self::start), but the queues already hold messages of an earlier load, which must be

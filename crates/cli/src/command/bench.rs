@@ -111,10 +111,7 @@ async fn measure(
         target.create_queue(queue).await?;
     }
     let monitor = pids.map(ResourceMonitor::start);
-    let loaded = match Load::start(&target, &queues, plan.clone()).await {
-        Ok(load) => load.finish().await,
-        Err(error) => Err(error),
-    };
+    let loaded = Load::run(&target, &queues, plan.clone()).await;
     let usage = monitor.map(|mut watch| watch.finish());
     for queue in &queues {
         target.delete_queue(queue).await?;

@@ -3,14 +3,14 @@
 use std::net::SocketAddr;
 
 use phalanx_console::{ConsoleOptions, SignIn};
+use phalanx_host::console::bind_default;
+use phalanx_host::{Binder, Services};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::{CommonArgs, ConsoleArgs, OutputFormat};
 use crate::command::connect;
 use crate::context::ClusterConnection;
-use crate::gateway::console::{bind_default, instance};
-use crate::gateway::{Binder, RunningGateways};
 use crate::output::{self, Failure, Outcome, note};
 
 /// Runs `phalanx console`.
@@ -25,14 +25,17 @@ pub async fn run(args: ConsoleArgs, common: &CommonArgs) -> Outcome {
         }
         None => bind_default(&binder).await?,
     };
-    let (destination, client) = (ClusterConnection::of(common)?, connect(common).await?);
+    let destination = ClusterConnection::of(common)?;
+    let client = connect(common).await?;
     let mut options = ConsoleOptions::default();
     options.context = destination.context.unwrap_or_default();
     let first_server = destination.servers.first().filter(|_| options.context.is_empty());
     options.cluster_name = args.name.or(first_server.cloned()).unwrap_or_else(|| options.context.clone());
     options.server = first_server.cloned().unwrap_or_default();
-    options.instance = instance(&bound.address);
-    let (address, is_json) = (bound.address.clone(), common.output == OutputFormat::Json);
+    // The consoles on one machine share their cookies, and differ only in their ports.
+    options.instance = bound.address.rsplit(':').next().unwrap_or_default().to_owned();
+    let address = bound.address.clone();
+    let is_json = common.output == OutputFormat::Json;
     let announce = move |key: &str| {
         let url = format!("http://{address}/sign-in?key={key}");
         output::print_line(&if is_json { json!({ "url": url }).to_string() } else { url });
@@ -41,7 +44,7 @@ pub async fn run(args: ConsoleArgs, common: &CommonArgs) -> Outcome {
         "Open this address. It works once, and then the next one is printed. Ctrl-C stops the console \
          and its jobs.",
     );
-    let running = RunningGateways::default();
+    let running = Services::default();
     running.serve_console(options, SignIn::OneTimeKey(client, Box::new(announce)), bound);
     tokio::select! {
         _ = interrupt.recv() => {}

@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
+use phalanx_host::Binder;
+use phalanx_host::dev::{self, DevServices};
 use phalanx_local_cluster::{ClusterOptions, LocalCluster, Ports};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::DevArgs;
-use crate::gateway;
 use crate::output::{Failure, Outcome, note};
 
 /// Log settings of a development node: five segments, so that three nodes on one machine need little disk.
@@ -54,21 +55,21 @@ pub fn options(dir: &Path, ports: Ports) -> Result<ClusterOptions, Failure> {
 
 /// Runs `phalanx dev`.
 pub async fn run(args: DevArgs) -> Outcome {
-    let binder = gateway::Binder::of_process()?;
+    let binder = Binder::of_process()?;
     let data = DataDir::new(args.data.as_deref())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     note("starting three nodes ...");
     let mut options = options(data.path(), Ports::From(args.port))?;
     options.config.push_str(QUEUE_METRICS);
-    options.config.push_str(gateway::dev::LIMITS_CONFIG);
+    options.config.push_str(dev::LIMITS_CONFIG);
     let mut cluster = tokio::select! {
         started = LocalCluster::start(&options) => started?,
         _ = interrupt.recv() => return Ok(()),
         _ = terminate.recv() => return Ok(()),
     };
-    let (gateways, hints) = gateway::dev::start(&binder, &cluster.addresses()).await?;
-    introduce(&mut cluster, &args, data.path(), &hints);
+    let served = dev::start(&binder, &cluster.addresses()).await?;
+    introduce(&mut cluster, &args, data.path(), &hints(&served));
     let mut reported = Vec::new();
     loop {
         tokio::select! {
@@ -78,9 +79,24 @@ pub async fn run(args: DevArgs) -> Outcome {
         }
     }
     note("stopping ...");
-    gateways.stop().await;
+    served.services.stop().await;
     cluster.stop().await?;
     Ok(())
+}
+
+/// What browsers and the clients of other systems need to connect. Reports the ports that are taken.
+fn hints(served: &DevServices) -> String {
+    let mut lines = String::new();
+    for port in &served.ports {
+        match &port.hint {
+            Ok(hint) => lines += &format!("  {:<15} {hint}\n", port.title),
+            Err(error) => note(&format!("no gateway for {}: {}: {error}", port.title, port.address)),
+        }
+    }
+    if !lines.is_empty() {
+        lines = format!("Programs for other systems work, too:\n\n{lines}\n");
+    }
+    format!("The console is at http://{}/\n\n{lines}", served.console_address)
 }
 
 /// `hints`: what clients of other systems need to connect.

@@ -11,7 +11,7 @@ use crate::args::OutputFormat;
 use crate::output::{Failure, millis};
 
 /// Adds a message to a page, with a newline: its bare body, a JSON line that begins with `fields`, or what
-/// `text` writes for people. A batch that a client of Kafka has produced is added record by record.
+/// `text` writes for people. A message into which a gateway has packed records is added record by record.
 pub fn write(
     page: &mut Vec<u8>,
     message: &Message,
@@ -19,7 +19,7 @@ pub fn write(
     fields: impl Fn() -> Map<String, Value>,
     text: impl Fn(&mut Vec<u8>, &Message),
 ) -> Result<(), Failure> {
-    match phalanx_kafka_records::unpack(message) {
+    match phalanx_host::PROTOCOLS.unpack(message) {
         Some(mut records) => records.try_for_each(|record| write_one(page, &record, output, &fields, &text)),
         None => write_one(page, message, output, fields, text),
     }

@@ -57,6 +57,15 @@ impl From<phalanx_bench::Error> for Failure {
     }
 }
 
+impl From<phalanx_host::Error> for Failure {
+    fn from(error: phalanx_host::Error) -> Self {
+        match error {
+            phalanx_host::Error::Usage(message) => Self::usage(message),
+            other => Self::new(other.to_string()),
+        }
+    }
+}
+
 impl From<phalanx_client::Error> for Failure {
     fn from(error: phalanx_client::Error) -> Self {
         let exit_code = if error.is_outcome_unknown() { EXIT_UNKNOWN } else { EXIT_FAILED };

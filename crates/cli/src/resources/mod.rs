@@ -14,7 +14,7 @@ use phalanx_client::{Admin, Annotations, Error};
 use serde::{Deserialize, Serialize};
 
 use crate::annotations::DeclaredAnnotations;
-use crate::gateway_data::{is_internal, is_partition};
+use crate::gateway_data::{is_internal, is_part};
 pub use queue::DeclaredQueue;
 pub use topic::{DeclaredBinding, DeclaredTopic};
 
@@ -132,7 +132,8 @@ impl Resource {
         match self {
             Self::Queue(queue) => is_internal(&queue.name),
             Self::Topic(topic) => {
-                is_internal(&topic.name) || self.annotations().as_ref().is_some_and(is_partition)
+                is_internal(&topic.name)
+                    || self.annotations().is_some_and(|annotations| is_part(&topic.name, &annotations))
             }
             Self::Subscription(..) | Self::Binding(..) => false,
         }

@@ -76,3 +76,18 @@ async fn a_restarted_node_is_ready_only_when_its_peers_reach_it_and_the_next_may
     shell.run("send orders needs-node-3").ok();
     assert_eq!(shell.json("queue info orders")["ready"], 2);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_names_the_build_of_every_node_as_the_binary_does() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (_cluster, shell) = start(dir.path(), 3).await;
+    let printed = shell.run("--version").ok();
+    let version = printed.trim().strip_prefix("phalanx ").expect("the name comes first");
+    let build = version.strip_prefix(concat!(env!("CARGO_PKG_VERSION"), "+"));
+    assert!(build.is_some_and(|build| !build.is_empty()), "{printed}");
+    let status = shell.run("cluster status --wait -o json").ok();
+    let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
+    let nodes = status["nodes"].as_array().expect("a list");
+    let versions: Vec<_> = nodes.iter().chain([&status]).map(|node| node["version"].as_str()).collect();
+    assert_eq!(versions, [Some(version); 4]);
+}

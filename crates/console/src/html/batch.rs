@@ -1,8 +1,8 @@
-//! A message that is a whole batch of Kafka's records.
+//! A message that is a whole batch of records, as a gateway has packed them.
 
 use maud::{Markup, html};
 use phalanx_client::Message;
-use phalanx_kafka_records::{packed_count, unpack};
+use phalanx_gateway::Protocols;
 
 use super::text::{counted, excerpt, thousands};
 use super::widgets::{columns, empty, offset_links, pager, table};
@@ -13,16 +13,16 @@ const KEY_CHARS_MAX: usize = 60;
 const VALUE_CHARS_MAX: usize = 1_000;
 
 /// The beginning of a body for a list. A batch is not opened for that: a list may have many.
-pub fn body_excerpt(message: &Message, chars_max: usize) -> String {
-    match packed_count(message) {
-        Some(count) => format!("A batch of {} from Kafka", counted(count.into(), "record")),
+pub fn body_excerpt(protocols: Protocols, message: &Message, chars_max: usize) -> String {
+    match protocols.packed_count(message) {
+        Some((system, count)) => format!("A batch of {} from {system}", counted(count.into(), "record")),
         None => excerpt(&message.body, chars_max),
     }
 }
 
 /// A page of the records, from the position `first` on. It needs the whole body.
-pub fn records(message: &Message, first: usize, here: &Link) -> Markup {
-    let Some((count, records)) = packed_count(message).zip(unpack(message)) else {
+pub fn records(protocols: Protocols, message: &Message, first: usize, here: &Link) -> Markup {
+    let Some(((_, count), records)) = protocols.packed_count(message).zip(protocols.unpack(message)) else {
         return empty("The body is not a valid batch.", None);
     };
     let rows = html! {

@@ -4,7 +4,6 @@ use maud::{Markup, html};
 use phalanx_client::{
     AccessAction, Message, ParkedReason, PastDelivery, Peek, PeekState, Peeked, QueueInfo, ReturnReason,
 };
-use phalanx_kafka_records::packed_count;
 
 use super::groups::holder_text;
 use crate::changes::send::{EDITABLE_BYTES_MAX, is_editable};
@@ -94,7 +93,8 @@ pub async fn panel(
         let end = part_offset(request)?.saturating_add(TEXT_PART_BYTES);
         let mut peeked =
             read_message(request, request.name(), sequence, Some(end.max(EDITABLE_BYTES_MAX + 1))).await?;
-        if packed_count(&peeked.message).is_some() && peeked.body_len > peeked.message.body.len() as u64 {
+        let is_packed = request.protocols().packed_count(&peeked.message).is_some();
+        if is_packed && peeked.body_len > peeked.message.body.len() as u64 {
             peeked = read_message(request, request.name(), sequence, None).await?;
         }
         let is_at_rest = matches!(peeked.state, PeekState::Ready | PeekState::Parked);
@@ -130,7 +130,7 @@ pub fn render(request: &PageRequest, shown: &ShownMessage<'_>) -> PageResult<Mar
     let first_part = &message.body[..message.body.len().min(TEXT_PART_BYTES)];
     let is_json = shown.body_len == first_part.len() as u64 && body::is_json(first_part);
     let suits = |tab| match tab {
-        MessageTab::Records => packed_count(message).is_some(),
+        MessageTab::Records => request.protocols().packed_count(message).is_some(),
         MessageTab::Json => is_json,
         _ => true,
     };
@@ -162,7 +162,9 @@ pub fn render(request: &PageRequest, shown: &ShownMessage<'_>) -> PageResult<Mar
             }
             (tabs("View", offered))
             @match tab {
-                MessageTab::Records => (batch::records(message, part_offset(request)?, &request.here())),
+                MessageTab::Records => {
+                    (batch::records(request.protocols(), message, part_offset(request)?, &request.here()))
+                }
                 MessageTab::Json => (body::json(first_part, request.params.text("body"))),
                 MessageTab::Text | MessageTab::Hex => (body_part(request, shown, tab)?),
                 MessageTab::Headers => (headers(message)),

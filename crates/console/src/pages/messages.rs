@@ -216,7 +216,7 @@ fn list(
         }
         th { "Sequence" } th { "Sent" } th { "State" } th { "Body" }
     };
-    let rows = html! { @for peeked in &result.rows { (row(&here, peeked, Some(peeked.sequence) == open)) } };
+    let rows = html! { @for peeked in &result.rows { (row(request, &here, peeked, Some(peeked.sequence) == open)) } };
     html! {
         form #selection.card action="start-job" {
             (hidden_fields(&search.add_to_link(request.link_to("start-job", request.name()))))
@@ -254,7 +254,7 @@ fn actions(
     }
 }
 
-fn row(here: &Link, peeked: &Peeked, is_open: bool) -> Markup {
+fn row(request: &PageRequest, here: &Link, peeked: &Peeked, is_open: bool) -> Markup {
     let sequence = peeked.sequence;
     html! {
         tr.open[is_open] {
@@ -262,7 +262,7 @@ fn row(here: &Link, peeked: &Peeked, is_open: bool) -> Markup {
             td { a href=(here.clone().with("open", sequence)) { (thousands(sequence)) } }
             td { (time(peeked.enqueued)) }
             td { (reason(peeked)) }
-            td { (body_excerpt(&peeked.message, EXCERPT_CHARS)) }
+            td { (body_excerpt(request.protocols(), &peeked.message, EXCERPT_CHARS)) }
         }
     }
 }

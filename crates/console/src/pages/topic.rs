@@ -180,7 +180,7 @@ fn log_card(request: &PageRequest, from: u64, page: &LogPage) -> Markup {
                 td { a href=(at(from).with("open", entry.sequence)) { (thousands(entry.sequence)) } }
                 td { (time(entry.published)) }
                 td { (excerpt(entry.message.routing_key.as_bytes(), EXCERPT_CHARS / 3)) }
-                td { (body_excerpt(&entry.message, EXCERPT_CHARS)) }
+                td { (body_excerpt(request.protocols(), &entry.message, EXCERPT_CHARS)) }
             }
         }
     };

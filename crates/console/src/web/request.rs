@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Admin, Client, Error, QueueStatsPage, QueueStatsQuery};
+use phalanx_gateway::Protocols;
 
 use super::error::{PageError, PageResult};
 use super::link::Link;
@@ -42,6 +43,10 @@ impl PageRequest {
         };
         let (console, admin, page) = (Arc::clone(console), client.admin(), page.to_owned());
         Self { console, viewer, client, admin, page, params, is_post, now: SystemTime::now() }
+    }
+
+    pub fn protocols(&self) -> Protocols {
+        self.console.options.protocols
     }
 
     pub fn namespace(&self) -> &str {

@@ -7,9 +7,13 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use parking_lot::Mutex;
 use phalanx_client::{Client, Message, QueueSettings};
 use phalanx_console::{Console, ConsoleOptions, SignIn};
+use phalanx_gateway::{Protocol, Protocols};
+use phalanx_gateway_kafka::KafkaGateway;
 use phalanx_memory::MemoryBroker;
 use regex::bytes::RegexBuilder;
 use tokio_util::sync::CancellationToken;
+
+const PROTOCOLS: Protocols = Protocols(&[Protocol::of::<KafkaGateway>()]);
 
 pub const HOST: (&str, &str) = ("host", "localhost:7720");
 pub const SAME_ORIGIN: (&str, &str) = ("sec-fetch-site", "same-origin");
@@ -35,8 +39,9 @@ impl Visitor {
     pub async fn with(sign_in: impl FnOnce(Client) -> SignIn) -> Self {
         let broker = MemoryBroker::start().await.unwrap();
         let client = broker.client().await.unwrap();
-        let console =
-            Console::new(ConsoleOptions::default(), sign_in(client.clone()), CancellationToken::new());
+        let mut options = ConsoleOptions::default();
+        options.protocols = PROTOCOLS;
+        let console = Console::new(options, sign_in(client.clone()), CancellationToken::new());
         Self { client, console, cookie: Mutex::default(), _broker: broker }
     }
 

@@ -17,19 +17,19 @@ pub enum ValueKind {
 
 /// One key of the configuration.
 #[derive(Clone, Copy, Debug)]
-pub struct Key {
+pub struct Key<'a> {
     /// As in the file, with dots.
-    pub name: &'static str,
+    pub name: &'a str,
     /// Type of its value.
     pub kind: ValueKind,
 }
 
-const fn key(name: &'static str, kind: ValueKind) -> Key {
+const fn key(name: &str, kind: ValueKind) -> Key<'_> {
     Key { name, kind }
 }
 
-/// All keys.
-pub const KEYS: &[Key] = &[
+/// All keys of the node itself.
+pub const KEYS: &[Key<'static>] = &[
     key("insecure", ValueKind::Boolean),
     key("node.id", ValueKind::Number),
     key("node.data_dir", ValueKind::Text),
@@ -56,24 +56,6 @@ pub const KEYS: &[Key] = &[
     key("access.key_secret", ValueKind::Text),
     key("audit.file", ValueKind::Text),
     key("audit.browse", ValueKind::Boolean),
-    key("gateway.sqs.listen", ValueKind::Text),
-    key("gateway.sqs.region", ValueKind::Text),
-    key("gateway.sqs.public_url", ValueKind::Text),
-    key("gateway.sqs.accounts", ValueKind::Text),
-    key("gateway.amqp.listen", ValueKind::Text),
-    key("gateway.amqp.management_listen", ValueKind::Text),
-    key("gateway.amqp.virtual_hosts", ValueKind::Text),
-    key("gateway.amqp.version", ValueKind::Text),
-    key("gateway.amqp.connections", ValueKind::Number),
-    key("gateway.amqp.memory_bytes", ValueKind::Number),
-    key("gateway.kafka.listen", ValueKind::Text),
-    key("gateway.kafka.advertise", ValueKind::Text),
-    key("gateway.kafka.namespace", ValueKind::Text),
-    key("gateway.kafka.auto_create_topics", ValueKind::Boolean),
-    key("gateway.kafka.partitions", ValueKind::Number),
-    key("gateway.kafka.initial_rebalance_delay_ms", ValueKind::Number),
-    key("gateway.kafka.connections", ValueKind::Number),
-    key("gateway.kafka.memory_bytes", ValueKind::Number),
     key("peers", ValueKind::Peers),
     key("cluster.shards", ValueKind::Number),
     key("cluster.replicas", ValueKind::Number),
@@ -107,16 +89,18 @@ pub fn environment_names(key: &str) -> [String; 2] {
 /// no key of it is an error: it is a typing mistake. Other `PHALANX_` variables belong to other commands.
 pub(super) fn overlay(
     table: &mut toml::Table,
-    environment: impl IntoIterator<Item = (String, String)>,
+    environment: Vec<(String, String)>,
+    keys: &[Key<'_>],
 ) -> Result<(), ConfigError> {
     let mut variables: Vec<_> =
         environment.into_iter().filter(|(name, _)| name.starts_with("PHALANX_")).collect();
     variables.sort();
     for (name, text) in variables {
-        if let Some(key) = KEYS.iter().find(|key| environment_names(key.name).contains(&name)) {
+        if let Some(key) = keys.iter().find(|key| environment_names(key.name).contains(&name)) {
             let value = parse_value(key, &name, &text)?;
             set(table, key.name, value)?;
-        } else if sections().any(|section| name.starts_with(&format!("PHALANX_{}_", section.to_uppercase())))
+        } else if sections(keys)
+            .any(|section| name.starts_with(&format!("PHALANX_{}_", section.to_uppercase())))
         {
             return Err(ConfigError::new(
                 "environment.known",
@@ -127,11 +111,11 @@ pub(super) fn overlay(
     Ok(())
 }
 
-fn sections() -> impl Iterator<Item = &'static str> {
-    KEYS.iter().filter_map(|key| key.name.split_once('.').map(|(section, _)| section))
+fn sections<'a>(keys: &'a [Key<'a>]) -> impl Iterator<Item = &'a str> {
+    keys.iter().filter_map(|key| key.name.split_once('.').map(|(section, _)| section))
 }
 
-fn parse_value(key: &Key, name: &str, text: &str) -> Result<toml::Value, ConfigError> {
+fn parse_value(key: &Key<'_>, name: &str, text: &str) -> Result<toml::Value, ConfigError> {
     let wrong = |expected: &str| {
         ConfigError::new("environment.type", format!("{name} = {text:?}: {expected} was expected"))
     };

@@ -5,8 +5,6 @@
 //! [`NodeConfig`] that came out of [`load`] satisfies every rule of `rules`.
 
 mod console;
-mod gateways;
-mod kafka;
 mod keys;
 mod rules;
 mod scrub;
@@ -16,8 +14,6 @@ use std::path::PathBuf;
 use serde::Deserialize;
 
 pub use console::ConsoleSection;
-pub use gateways::{AmqpSection, GatewaySection, SqsSection};
-pub use kafka::KafkaSection;
 pub use keys::{KEYS, Key, ValueKind, environment_names};
 pub use rules::{ConfigError, split_address};
 pub use scrub::ScrubSection;
@@ -53,8 +49,8 @@ pub struct NodeConfig {
     pub access: AccessSection,
     /// `[audit]`.
     pub audit: AuditSection,
-    /// `[gateway.sqs]` and the like: listeners for clients of other protocols.
-    pub gateway: GatewaySection,
+    /// `[gateway.NAME]`: sections of other protocols. The node does not read them; its host does.
+    pub gateway: toml::Table,
     /// `[[peers]]`: every node of the cluster, this one included. Empty: a cluster of one.
     pub peers: Vec<PeerConfig>,
     /// `[cluster]`: read at the first start of a cluster only.
@@ -71,6 +67,24 @@ pub struct NodeConfig {
     pub metrics: MetricsSection,
     /// `[traces]`.
     pub traces: TracesSection,
+    /// No section: the program that starts the node sets it.
+    #[serde(skip)]
+    pub host: HostInfo,
+}
+
+/// What a node must know of the program that runs it.
+#[derive(Clone, Debug)]
+pub struct HostInfo {
+    /// The version that operators are shown, with whatever tells its builds apart.
+    pub version: String,
+    /// Listeners that the program may open for gateways. Each has file descriptors kept for it.
+    pub gateway_listeners: u64,
+}
+
+impl Default for HostInfo {
+    fn default() -> Self {
+        Self { version: env!("CARGO_PKG_VERSION").to_owned(), gateway_listeners: 0 }
+    }
 }
 
 /// `[node]`.
@@ -390,6 +404,14 @@ impl NodeConfig {
         }
     }
 
+    /// Checks the address of a listener that the node's host opens.
+    ///
+    /// # Errors
+    /// It is malformed, or can be reached from elsewhere without TLS although `insecure` is not set.
+    pub fn check_listener(&self, key: &str, address: &str) -> Result<(), ConfigError> {
+        rules::check_listener(self, key, address)
+    }
+
     /// Checks every rule; [`load`] has done so.
     ///
     /// # Errors
@@ -407,9 +429,30 @@ pub fn load(
     toml_text: &str,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<NodeConfig, ConfigError> {
+    load_with_keys(toml_text, environment, &[])
+}
+
+/// Like [`load`]. Variables may also set `gateway_keys`, which are in [`NodeConfig::gateway`] then.
+///
+/// # Errors
+/// What could not be read, or the rule that failed.
+pub fn load_with_keys(
+    toml_text: &str,
+    environment: impl IntoIterator<Item = (String, String)>,
+    gateway_keys: &[Key<'_>],
+) -> Result<NodeConfig, ConfigError> {
+    read(toml_text, environment.into_iter().collect(), &[KEYS, gateway_keys].concat())
+}
+
+/// Not generic, so that the deserializers of all sections are compiled once (docs/adr/0026).
+fn read(
+    toml_text: &str,
+    environment: Vec<(String, String)>,
+    keys: &[Key<'_>],
+) -> Result<NodeConfig, ConfigError> {
     let mut table: toml::Table =
         toml_text.parse().map_err(|error: toml::de::Error| ConfigError::file(&error))?;
-    keys::overlay(&mut table, environment)?;
+    keys::overlay(&mut table, environment, keys)?;
     let config: NodeConfig = table.try_into().map_err(|error: toml::de::Error| ConfigError::file(&error))?;
     config.validate()?;
     Ok(config)

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::IpAddr;
 
-use super::{GRPC_MESSAGE_BYTES_MAX, NODES_MAX, NodeConfig, SHARDS_MAX, console, gateways};
+use super::{GRPC_MESSAGE_BYTES_MAX, NODES_MAX, NodeConfig, SHARDS_MAX, console};
 
 /// Largest `node.id`.
 const NODE_ID_MAX: u64 = 65_535;
@@ -77,7 +77,6 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), ConfigError> {
     check_access(config)?;
     check_listeners(config)?;
     console::check(config)?;
-    gateways::check(config)?;
     check_peers(config)?;
     check_cluster(config)?;
     check_scrub(config)?;
@@ -167,7 +166,7 @@ pub(super) fn is_loopback(host: &str) -> bool {
 }
 
 /// Checks that an address can be given to others.
-pub(super) fn check_advertised(key: &str, address: &str) -> Result<(), ConfigError> {
+fn check_advertised(key: &str, address: &str) -> Result<(), ConfigError> {
     let parsed = split_address(address);
     let (host, port) = parsed.ok_or_else(|| {
         ConfigError::new("advertise.address", format!("{key} = {address:?} is not host:port"))

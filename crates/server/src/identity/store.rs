@@ -302,8 +302,7 @@ impl IdentityStore {
             recorded_store_id: recorded.map(id_bytes).unwrap_or_default(),
             refusal: String::new(),
             level: LEVEL,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            // The caller adds how the node is.
+            // The caller adds the version, and how the node is.
             ..HelloResponse::default()
         }
     }

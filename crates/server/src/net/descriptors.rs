@@ -29,14 +29,13 @@ const NODE_SHARE_MIN: u64 = 64;
 const NODE_SHARE_MAX: u64 = 1024;
 /// With fewer descriptors for clients, a process refuses to start.
 const CLIENTS_MIN: u64 = 128;
-/// Listeners for clients: gRPC, SQS, AMQP, its management API, Kafka, and the console.
-const CLIENT_LISTENERS_MAX: u64 = 6;
-/// Each of them has this fraction of the clients' descriptors for itself, so that a flood at one port does
-/// not close the others ...
+/// Listeners for clients beside those of gateways: gRPC and the console.
+const OWN_CLIENT_LISTENERS: u64 = 2;
+/// Each listener for clients has this fraction of their descriptors for itself, so that a flood at one port
+/// does not close the others ...
 const LISTENER_RESERVE_DIVISOR: u64 = 16;
 /// ... but no more descriptors than this.
 const LISTENER_RESERVE_MAX: u64 = 256;
-const _: () = assert!(CLIENT_LISTENERS_MAX < LISTENER_RESERVE_DIVISOR);
 /// A higher limit of the process, or none, counts as this one.
 const LIMIT_MAX: u64 = 1 << 24;
 
@@ -86,6 +85,7 @@ pub struct DescriptorBudget {
     /// The descriptors of each share that no listener has for itself.
     pools: [Arc<Semaphore>; 3],
     listener_reserve: u64,
+    client_listeners: u64,
 }
 
 /// The descriptor of one connection. Dropping it gives it back.
@@ -114,23 +114,31 @@ struct Admission {
 
 impl DescriptorBudget {
     /// Raises the limit of this process to its hard limit, and divides it. `log_descriptors` are kept for the
-    /// segments of a log.
+    /// segments of a log, and a reserve for each of `gateway_listeners`.
     ///
     /// # Errors
     /// See [`TooFewDescriptors`].
-    pub fn of_process(log_descriptors: u64) -> Result<Arc<Self>, TooFewDescriptors> {
+    pub fn of_process(log_descriptors: u64, gateway_listeners: u64) -> Result<Arc<Self>, TooFewDescriptors> {
         let maximum = getrlimit(Resource::Nofile).maximum;
         if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
             tracing::warn!(%error, "the limit of open files was not raised");
         }
-        Self::new(getrlimit(Resource::Nofile).current.unwrap_or(LIMIT_MAX), log_descriptors)
+        Self::new(
+            getrlimit(Resource::Nofile).current.unwrap_or(LIMIT_MAX),
+            log_descriptors,
+            gateway_listeners,
+        )
     }
 
     /// Divides `limit` descriptors.
     ///
     /// # Errors
     /// See [`TooFewDescriptors`].
-    pub fn new(limit: u64, log_descriptors: u64) -> Result<Arc<Self>, TooFewDescriptors> {
+    pub fn new(
+        limit: u64,
+        log_descriptors: u64,
+        gateway_listeners: u64,
+    ) -> Result<Arc<Self>, TooFewDescriptors> {
         let limit = limit.min(LIMIT_MAX);
         let node_share = |limit: u64| (limit / NODE_SHARE_DIVISOR).clamp(NODE_SHARE_MIN, NODE_SHARE_MAX);
         let kept = |limit| PROCESS_DESCRIPTORS + log_descriptors + 3 * node_share(limit);
@@ -140,8 +148,11 @@ impl DescriptorBudget {
             return Err(TooFewDescriptors { limit, needed });
         }
         let clients = limit - kept(limit);
-        let listener_reserve = (clients / LISTENER_RESERVE_DIVISOR).min(LISTENER_RESERVE_MAX);
-        let common = clients - CLIENT_LISTENERS_MAX * listener_reserve;
+        let client_listeners = OWN_CLIENT_LISTENERS + gateway_listeners;
+        // However many listeners there are, half of the descriptors go to whichever needs them.
+        let divisor = LISTENER_RESERVE_DIVISOR.max(2 * client_listeners);
+        let listener_reserve = (clients / divisor).min(LISTENER_RESERVE_MAX);
+        let common = clients - client_listeners * listener_reserve;
         let node_share = node_share(limit);
         let usage = |(name, budget)| {
             let (used, refused, log_limit) = Default::default();
@@ -152,6 +163,7 @@ impl DescriptorBudget {
             shares: [("clients", clients), ("peers", node_share), ("admin", node_share)].map(usage),
             pools: [common, node_share, node_share].map(|count| Arc::new(Semaphore::new(count as usize))),
             listener_reserve,
+            client_listeners,
         }))
     }
 
@@ -170,7 +182,7 @@ impl DescriptorBudget {
     pub fn log(&self, connections_wanted: u64) {
         let limit = self.limit;
         let [clients, peers, admin] = self.shares.each_ref().map(|share| share.budget);
-        let per_listener = clients - (CLIENT_LISTENERS_MAX - 1) * self.listener_reserve;
+        let per_listener = clients - (self.client_listeners - 1) * self.listener_reserve;
         tracing::info!(limit, clients, per_listener, peers, admin, "file descriptors for connections");
         if per_listener < connections_wanted {
             tracing::warn!(

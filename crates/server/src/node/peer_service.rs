@@ -33,13 +33,18 @@ use crate::status::{self, Reason};
 pub struct NodeService {
     identity_store: Arc<IdentityStore>,
     state: Arc<OnceLock<Arc<NodeState>>>,
+    version: String,
 }
 
 impl NodeService {
     /// `state` is filled when the groups are open.
     #[must_use]
-    pub fn new(identity_store: Arc<IdentityStore>, state: Arc<OnceLock<Arc<NodeState>>>) -> Self {
-        Self { identity_store, state }
+    pub fn new(
+        identity_store: Arc<IdentityStore>,
+        state: Arc<OnceLock<Arc<NodeState>>>,
+        version: String,
+    ) -> Self {
+        Self { identity_store, state, version }
     }
 
     fn state(&self) -> Result<&Arc<NodeState>, Status> {
@@ -72,6 +77,7 @@ impl Node for NodeService {
 
     async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloResponse>, Status> {
         let mut answer = self.identity_store.hello(request.get_ref());
+        answer.version.clone_from(&self.version);
         answer.is_opening = self.state.get().is_none();
         answer.disk_is_low = self.state.get().is_some_and(|state| state.disk_monitor.is_low());
         if let Some(state) = self.state.get().filter(|_| answer.cluster_id == request.get_ref().cluster_id) {

@@ -99,7 +99,7 @@ impl Platform {
     ) -> Result<Self, PlatformError> {
         // The log may grow to twice its budget, and opens each segment twice.
         let log_descriptors = 4 * (config.wal.budget_bytes / config.wal.segment_bytes.max(1));
-        let descriptors = DescriptorBudget::of_process(log_descriptors)?;
+        let descriptors = DescriptorBudget::of_process(log_descriptors, config.host.gateway_listeners)?;
         descriptors.log(config.limits.connections);
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let dir = config.node.data_dir.join("checkpoint");

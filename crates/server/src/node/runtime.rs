@@ -81,7 +81,11 @@ impl NodeRuntime {
         let (started, log_writes) = (platform.clock.monotonic(), self.committer.write_times());
         let resources = ResourceMonitor::new(started, log_writes, platform.resident_bytes);
         let (late_state, late_routes) = (Arc::new(OnceLock::new()), LateRoutes::default());
-        let service = NodeService::new(Arc::clone(&identity_store), Arc::clone(&late_state));
+        let service = NodeService::new(
+            Arc::clone(&identity_store),
+            Arc::clone(&late_state),
+            config.host.version.clone(),
+        );
         let metrics = Metrics {
             health: Arc::clone(&self.health),
             log_writes: self.committer.write_times(),

@@ -209,7 +209,7 @@ impl TestCluster {
             dialer: (self.wrap_dialer)(dialer(tls.as_ref())),
             tls,
             listen: Arc::clone(&self.reserved_ports) as Arc<dyn Listen>,
-            descriptors: Some(DescriptorBudget::new(65_536, 0).unwrap()),
+            descriptors: Some(DescriptorBudget::new(65_536, 0, 1).unwrap()),
             access: AccessControl::load(&config.access, Arc::clone(&executor))
                 .expect("the password can be used"),
             executor,

@@ -177,10 +177,10 @@ async fn a_gateway_speaks_tls_with_clients_of_every_age() {
         let (dir, ca) = (tempfile::tempdir().unwrap(), Ca::new());
         let mut cluster = cluster_with_tls(1, dir.path(), &ca, client_certificates);
         cluster.start_all().await;
-        let bound = cluster.node(1).bind_gateway("gateway.sqs.listen", "127.0.0.1:0").await.unwrap();
-        let taken = cluster.node(1).bind_gateway("gateway.sqs.listen", &bound.address).await;
+        let bound = cluster.node(1).bind_gateway("gateway.line.listen", "127.0.0.1:0").await.unwrap();
+        let taken = cluster.node(1).bind_gateway("gateway.line.listen", &bound.address).await;
         let error = taken.map(drop).expect_err("the port is taken").to_string();
-        assert!(error.contains("gateway.sqs.listen") && error.contains(&bound.address), "{error}");
+        assert!(error.contains("gateway.line.listen") && error.contains(&bound.address), "{error}");
         let mut incoming = bound.incoming;
         for version in [&TLS12, &TLS13] {
             let roots = [CertificateDer::from_pem_slice(ca.pem.as_bytes()).unwrap()];

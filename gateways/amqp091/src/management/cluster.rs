@@ -99,7 +99,7 @@ async fn overview(call: &Call<'_>) -> Result<Value> {
 
 async fn nodes(call: &Call<'_>) -> Result<Vec<Value>> {
     let nodes = call.admin().status().await?.nodes.into_iter().map(|node| {
-        let name = crate::node_name(node.node);
+        let name = crate::config::node_name(node.node);
         // A gateway knows only that it blocks publishers, not for want of what.
         let has_alarm = name == call.node_name() && blocks_publishers(call);
         json!({

@@ -104,7 +104,7 @@ fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
     let state = json!({
         "exclusive": declared.connection.is_some(),
         "state": "running",
-        "node": crate::node_name(info.leader_node),
+        "node": crate::config::node_name(info.leader_node),
         "consumers": QueueStatus::of(info).consumers,
         "message_bytes": info.bytes,
         "messages_parked": info.parked,

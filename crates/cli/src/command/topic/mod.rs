@@ -14,7 +14,7 @@ use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{CommonArgs, OutputFormat, SubscriptionCommand, TopicCommand, TopicSettingsArgs};
 use crate::command::queue::confirm;
 use crate::command::{connect, with_create_hint};
-use crate::gateway_data::{check_not_internal, check_not_partition};
+use crate::gateway_data::{check_not_internal, check_not_part};
 use crate::messages::print;
 use crate::output::{Failure, Outcome, duration, millis, pairs, show, table, thousands};
 use crate::settings::{SettingsJson, apply_to_subscription, span_or};
@@ -122,7 +122,7 @@ pub async fn topic(command: TopicCommand, common: &CommonArgs) -> Outcome {
         }
         TopicCommand::Delete { name, yes, force } => {
             check_not_internal("topic", &name, force)?;
-            check_not_partition(&admin, &name, force).await?;
+            check_not_part(&admin, &name, force).await?;
             confirm(yes, &format!("Delete topic {name} with all its subscriptions and their messages?"))?;
             admin.delete_topic(&name).await?;
             show(common.output, &serde_json::json!({ "deleted": name }), || {

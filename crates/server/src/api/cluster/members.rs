@@ -53,7 +53,7 @@ pub(in crate::api) fn nodes(state: &NodeState) -> Vec<v1::NodeStatus> {
             state: member_state.to_owned(),
             replicas,
             disk: id_bytes(peer.store),
-            version: if node == state.node() { env!("CARGO_PKG_VERSION").to_owned() } else { peer.version() },
+            version: if node == state.node() { state.config.host.version.clone() } else { peer.version() },
             silent_since_ms: silent_since_ms.unwrap_or(0),
             repair_at_ms: silent_since_ms
                 .and_then(|since_ms| repair_at_ms(state, node, since_ms))

@@ -45,7 +45,7 @@ impl Cluster for AdminApi {
         Ok(Response::new(v1::StatusResponse {
             cluster_id: convert::id_bytes(state.cluster()),
             node: state.node(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: state.config.host.version.clone(),
             nodes: members::nodes(state),
             groups: replicas::statuses(state, &conditions),
             placements,

@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn queues_of_gateways_are_for_gateways_and_administrators() {
         let table = table(vec![rule(false, AccessRule::ALL, "shop", EVERYTHING)], vec![]);
-        let reserved = on("shop", "~gateway.amqp.dead.1");
+        let reserved = on("shop", "~gateway.line.state");
         for action in [Action::Send, Action::Receive, Action::Browse, Action::Manage] {
             assert!(!table.allows("user:ann", action, &reserved));
             assert!(table.allows(GATEWAY, action, &reserved) && table.allows("cert:ops", action, &reserved));

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use http::StatusCode;
 use parking_lot::Mutex;
@@ -71,7 +72,16 @@ impl fmt::Display for ImportProblem {
 ///
 /// # Errors
 /// Why the document is no such file, or why the cluster did not answer.
-pub async fn import_definitions(
+pub fn import_definitions<'a>(
+    client: Client,
+    document: &'a [u8],
+    virtual_host: Option<&'a str>,
+) -> BoxFuture<'a, Result<ImportReport, String>> {
+    // Boxed, so that the topology is not compiled again in the command line (docs/adr/0026).
+    Box::pin(import_document(client, document, virtual_host))
+}
+
+async fn import_document(
     client: Client,
     document: &[u8],
     virtual_host: Option<&str>,

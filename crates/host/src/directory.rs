@@ -8,13 +8,13 @@ use phalanx_server::auth::authorize::{Action, Target};
 use phalanx_server::{AccessKeys, GatewayAccess, Login, RunningNode};
 use tokio::sync::watch;
 
-pub(super) struct NodeDirectory {
+pub(crate) struct NodeDirectory {
     keys: AccessKeys,
     access: GatewayAccess,
 }
 
 impl NodeDirectory {
-    pub(super) fn of(node: &RunningNode) -> Self {
+    pub(crate) fn of(node: &RunningNode) -> Self {
         Self { keys: node.access_keys(), access: node.gateway_access() }
     }
 }

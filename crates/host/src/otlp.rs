@@ -16,7 +16,7 @@ use phalanx_server::config::NodeConfig;
 use phalanx_server::replica::traces::{self, SettleResult, Span, SpanSink};
 use tonic::transport::ClientTlsConfig;
 
-use crate::output::Failure;
+use crate::Error;
 
 /// Time that the last spans have to reach the collector when the node stops.
 const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(2);
@@ -27,14 +27,14 @@ const NAME_VARIABLE: &str = "OTEL_SERVICE_NAME";
 
 /// Sends spans in batches. Spans that the collector does not accept in time are dropped, and the node's log
 /// says so.
-pub struct OtlpExporter {
+pub(crate) struct OtlpExporter {
     provider: SdkTracerProvider,
     tracer: SdkTracer,
 }
 
 impl OtlpExporter {
     /// Starts the export to the configured collector, if there is one.
-    pub fn start(config: &NodeConfig) -> Result<Option<Arc<Self>>, Failure> {
+    pub(crate) fn start(config: &NodeConfig) -> Result<Option<Arc<Self>>, Error> {
         let endpoint = config.traces.endpoint.as_str();
         if endpoint.is_empty() {
             // Platforms set this variable for everything that runs on them, mostly for another protocol.
@@ -50,7 +50,7 @@ impl OtlpExporter {
         }
         let exporter = exporter.build();
         let exporter =
-            exporter.map_err(|error| Failure::new(format!("traces.endpoint = {endpoint:?}: {error}")))?;
+            exporter.map_err(|error| Error::of(&format!("traces.endpoint = {endpoint:?}"), error))?;
         let provider = SdkTracerProvider::builder()
             .with_batch_exporter(exporter)
             .with_resource(resource(config))
@@ -59,7 +59,7 @@ impl OtlpExporter {
     }
 
     /// Sends the remaining spans.
-    pub async fn finish(self: Arc<Self>) {
+    pub(crate) async fn finish(self: Arc<Self>) {
         let sent =
             tokio::task::spawn_blocking(move || self.provider.shutdown_with_timeout(SHUTDOWN_DEADLINE)).await;
         if let Ok(Err(error)) = sent {

@@ -1,32 +1,34 @@
 //! The web console in this process. Like a gateway, it is a client of the API with a listener of its own.
 
 use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use phalanx_console::{Console, ConsoleOptions, SignIn};
-use phalanx_gateway::Callers;
+use phalanx_gateway::{Callers, Listener};
 use phalanx_server::RunningNode;
-use phalanx_server::config::{ConsoleSection, NodeConfig};
-use phalanx_server::net::transport::BoundListener;
+use phalanx_server::config::ConsoleSection;
 
-use super::directory::NodeDirectory;
-use super::{Binder, Listener, RunningGateways};
-use crate::output::Failure;
+use crate::directory::NodeDirectory;
+use crate::node::local_client;
+use crate::services::listener;
+use crate::{Binder, Error, PROTOCOLS, Services};
 
-impl RunningGateways {
-    /// Serves the console until the gateways stop.
-    pub fn serve_console(&self, options: ConsoleOptions, sign_in: SignIn, bound: BoundListener) {
-        let incoming = Listener::new(bound, options.is_tls).clients;
-        self.tasks.spawn(Console::new(options, sign_in, self.shutdown.clone()).serve(incoming));
+impl Services {
+    /// Serves the console until the services stop.
+    pub fn serve_console(&self, mut options: ConsoleOptions, sign_in: SignIn, listener: Listener) {
+        options.is_tls = listener.is_tls;
+        options.protocols = PROTOCOLS;
+        self.tasks.spawn(Console::new(options, sign_in, self.shutdown.clone()).serve(listener.clients));
     }
 
     /// Serves the console of a node, unless it is off. `is_supervised`: another program has started the node
     /// with the others of its cluster, which would all take the default port.
-    pub async fn serve_console_of(
+    pub(crate) async fn serve_console_of(
         &self,
         node: &RunningNode,
-        config: &NodeConfig,
         is_supervised: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), Error> {
+        let config = &node.state().config;
         let section = &config.console;
         let Some(address) = &section.listen else { return Ok(()) };
         // Where only holders of certificates get in, a default must not let others in.
@@ -36,14 +38,14 @@ impl RunningGateways {
         let bound = match node.bind_console(address, section).await {
             Ok(bound) => bound,
             Err(error) if section.is_listen_explicit => {
-                return Err(Failure::new(format!("console: {error}")));
+                return Err(Error::of("console", error));
             }
             Err(error) => {
                 tracing::warn!(%error, "this node serves no console: give it a console.listen of its own");
                 return Ok(());
             }
         };
-        let client = super::node::client(node)?;
+        let client = local_client(node)?;
         let sign_in = if config.access.enabled {
             SignIn::Accounts(Callers::new(client, NodeDirectory::of(node)))
         } else {
@@ -58,23 +60,22 @@ impl RunningGateways {
         options
             .server
             .clone_from(addresses.find(|address| !address.is_empty()).unwrap_or(&config.client.listen));
-        options.is_tls = section.has_tls();
-        tracing::info!(address = bound.address, tls = options.is_tls, "the console is served");
-        self.serve_console(options, sign_in, bound);
+        tracing::info!(address = bound.address, tls = section.has_tls(), "the console is served");
+        self.serve_console(options, sign_in, listener(bound, section.has_tls()));
         Ok(())
     }
 }
 
 /// Binds the customary address, or any free port on loopback if that is taken.
-pub async fn bind_default(binder: &Binder) -> io::Result<BoundListener> {
-    let customary = ConsoleSection::default().listen.unwrap_or_default();
-    match binder.bind(customary).await {
-        Ok(bound) => Ok(bound),
-        Err(_) => binder.bind("127.0.0.1:0").await,
+///
+/// # Errors
+/// No port is free.
+pub async fn bind_default(binder: &Binder) -> io::Result<Listener> {
+    let customary = ConsoleSection::default().listen.and_then(|address| address.parse().ok());
+    if let Some(address) = customary
+        && let Ok(listener) = binder.bind(address).await
+    {
+        return Ok(listener);
     }
-}
-
-/// Tells the consoles on one machine apart by their ports.
-pub fn instance(address: &str) -> String {
-    address.rsplit(':').next().unwrap_or_default().to_owned()
+    binder.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await
 }

@@ -1,0 +1,117 @@
+//! The configuration of a node together with that of its gateways.
+
+use phalanx_gateway::config::NodeSettings;
+use phalanx_gateway::{ListenerSpec, Protocol, Starter};
+use phalanx_server::config::{self, ConfigError, Key, NodeConfig, ValueKind, split_address};
+use toml::{Table, Value};
+
+use crate::PROTOCOLS;
+
+/// A configuration that satisfies all rules, those of the gateways included.
+pub struct Config {
+    pub(crate) node: NodeConfig,
+    /// Those that have an address.
+    pub(crate) gateways: Vec<ConfiguredGateway>,
+}
+
+/// A gateway that is ready to be started.
+pub(crate) struct ConfiguredGateway {
+    pub(crate) protocol: &'static Protocol,
+    /// The listeners that are on, with their addresses.
+    pub(crate) addresses: Vec<(&'static ListenerSpec, String)>,
+    pub(crate) start: Starter,
+}
+
+impl Config {
+    /// Reads the text of a TOML file, puts the `PHALANX_` variables over it, and checks the result.
+    ///
+    /// # Errors
+    /// What could not be read, or the rule that failed.
+    pub fn load(toml_text: &str, environment: Vec<(String, String)>) -> Result<Self, ConfigError> {
+        let named = Self::gateway_keys();
+        let keys: Vec<Key<'_>> = named.iter().map(|(name, kind)| Key { name, kind: *kind }).collect();
+        let mut node = config::load_with_keys(toml_text, environment, &keys)?;
+        node.host.gateway_listeners = listener_count();
+        let is_known = |name: &String| PROTOCOLS.0.iter().any(|protocol| protocol.name == name);
+        if let Some(unknown) = node.gateway.keys().find(|name| !is_known(name)) {
+            let known: Vec<&str> = PROTOCOLS.0.iter().map(|protocol| protocol.name).collect();
+            return Err(shape(format!(
+                "gateway.{unknown} is unknown: the gateways are {}",
+                known.join(", ")
+            )));
+        }
+        let mut gateways = Vec::new();
+        for protocol in PROTOCOLS.0 {
+            let gateway = configure(protocol, &node)?;
+            if !gateway.addresses.is_empty() {
+                gateways.push(gateway);
+            }
+        }
+        Ok(Self { node, gateways })
+    }
+
+    /// The keys of all gateways, with the types of their values.
+    #[must_use]
+    pub fn gateway_keys() -> Vec<(String, ValueKind)> {
+        let mut keys = Vec::new();
+        for protocol in PROTOCOLS.0 {
+            for (field, default) in protocol.defaults() {
+                let kind = match default {
+                    Value::Integer(_) => ValueKind::Number,
+                    Value::Boolean(_) => ValueKind::Boolean,
+                    _ => ValueKind::Text,
+                };
+                keys.push((format!("gateway.{}.{field}", protocol.name), kind));
+            }
+        }
+        keys
+    }
+
+    /// The listeners of gateways that are on: the key and the address of each.
+    pub fn listeners(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let all = self.gateways.iter().flat_map(|gateway| &gateway.addresses);
+        all.map(|(listener, address)| (listener.key, address.as_str()))
+    }
+}
+
+/// The listeners of all gateways, on or off.
+pub(crate) fn listener_count() -> u64 {
+    PROTOCOLS.0.iter().map(|protocol| protocol.listeners.len() as u64).sum()
+}
+
+/// What gateways are told of a node.
+pub(crate) fn node_settings(config: &NodeConfig) -> NodeSettings {
+    let client_address = config.client_address();
+    let mut settings = NodeSettings::default();
+    settings.id = config.node.id;
+    settings.client_host = split_address(&client_address).map_or("", |(host, _)| host).to_owned();
+    settings.request_bytes_max = config.limits.request_bytes as usize;
+    settings.is_access_enabled = config.access.enabled;
+    settings.has_access_keys = !config.access.key_secret.as_os_str().is_empty();
+    settings
+}
+
+fn configure(protocol: &'static Protocol, node: &NodeConfig) -> Result<ConfiguredGateway, ConfigError> {
+    let section = match node.gateway.get(protocol.name) {
+        None => Table::new(),
+        Some(Value::Table(section)) => section.clone(),
+        Some(_) => return Err(shape(format!("gateway.{} must be a section", protocol.name))),
+    };
+    let mut addresses = Vec::new();
+    for listener in protocol.listeners {
+        // A value that is no text is refused below.
+        let address = section.get(listener.field()).and_then(Value::as_str).unwrap_or_default();
+        if !address.is_empty() {
+            node.check_listener(listener.key, address)?;
+            addresses.push((listener, address.to_owned()));
+        }
+    }
+    let start = protocol
+        .configure(section, &node_settings(node))
+        .map_err(|error| ConfigError { rule: error.rule, message: error.message })?;
+    Ok(ConfiguredGateway { protocol, addresses, start })
+}
+
+fn shape(message: String) -> ConfigError {
+    ConfigError { rule: "file.shape", message }
+}

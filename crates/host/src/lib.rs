@@ -1,0 +1,33 @@
+//! Starts a node with its gateways and its console, or those alone for `phalanx dev` and `phalanx console`.
+//!
+//! This is the one crate that knows both the server and the gateways, and [`PROTOCOLS`] is the one place that
+//! names them. It knows no arguments of commands, and prints no results.
+//!
+//! Public functions return boxed futures: what they call is compiled here, with full optimisation, and not in
+//! the command line (docs/adr/0026).
+#![deny(missing_docs)]
+
+mod config;
+pub mod console;
+pub mod dev;
+mod directory;
+mod error;
+#[doc(hidden)]
+pub mod fuzzing;
+mod logging;
+pub mod node;
+mod otlp;
+mod services;
+
+use phalanx_gateway::{Protocol, Protocols};
+
+pub use config::Config;
+pub use error::Error;
+pub use services::{Binder, Services};
+
+/// The gateways of the binary, in the order in which `phalanx dev` lists them.
+pub const PROTOCOLS: Protocols = Protocols(&[
+    Protocol::of::<phalanx_gateway_sqs::SqsGateway>(),
+    Protocol::of::<phalanx_gateway_kafka::KafkaGateway>(),
+    Protocol::of::<phalanx_gateway_amqp091::AmqpGateway>(),
+]);

@@ -1,0 +1,48 @@
+//! The node's log goes to standard error, and the audit log to its own file if one is configured.
+
+use std::fs::{File, OpenOptions};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use phalanx_server::auth::audit;
+use phalanx_server::config::AuditSection;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::{Layer as _, SubscriberExt as _};
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{EnvFilter, fmt};
+
+use crate::Error;
+
+/// Log levels unless `PHALANX_LOG` sets them.
+const DEFAULT_LOG: &str = "info,openraft=error,sled=warn,h2=warn,hyper=warn,tower=warn,opentelemetry=warn";
+
+/// Sets up both logs for the whole process.
+pub(crate) fn init(is_json: bool, audit: &AuditSection) -> Result<(), Error> {
+    let filter = std::env::var("PHALANX_LOG").unwrap_or_else(|_| DEFAULT_LOG.to_owned());
+    let mut filter = EnvFilter::try_new(&filter)
+        .map_err(|error| Error::Usage(format!("PHALANX_LOG={filter}: {error}")))?;
+    let file = open_audit(&audit.file)?;
+    if file.is_some() {
+        let without_audit = format!("{}=off", audit::TARGET).parse();
+        filter = filter.add_directive(without_audit.map_err(|error| Error::of("audit", error))?);
+    }
+    let lines = fmt::layer().with_writer(std::io::stderr);
+    let lines = if is_json { lines.json().boxed() } else { lines.with_ansi(false).boxed() };
+    let audit = file.map(|file| {
+        let lines = fmt::layer().json().flatten_event(true).with_target(false).with_level(false);
+        let only = Targets::new().with_target(audit::TARGET, tracing::Level::INFO);
+        lines.with_writer(Arc::new(file)).with_filter(only)
+    });
+    tracing_subscriber::registry().with(lines.with_filter(filter)).with(audit).init();
+    Ok(())
+}
+
+/// Opens the audit log for appending only, so that no entry is ever overwritten.
+fn open_audit(path: &Path) -> Result<Option<File>, Error> {
+    if path.as_os_str().is_empty() {
+        return Ok(None);
+    }
+    let opened = OpenOptions::new().create(true).append(true).mode(0o600).open(path);
+    opened.map(Some).map_err(|error| Error::of(&format!("audit.file = {:?}", path.display()), error))
+}

@@ -1,0 +1,155 @@
+//! The life of a node's process. Its gateways call the node's API in this process, in the name of their
+//! clients, so access rules, quotas and the audit log apply to them.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use phalanx_client::{Channel, Client, Id};
+use phalanx_gateway::{Callers, Transport};
+use phalanx_server::node::platform::Platform;
+use phalanx_server::replica::traces::SpanSink;
+use phalanx_server::{Node, RunningNode};
+use tokio::io::AsyncReadExt as _;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use crate::config::{ConfiguredGateway, node_settings};
+use crate::directory::NodeDirectory;
+use crate::otlp::OtlpExporter;
+use crate::services::{Surroundings, channel_settings, listener};
+use crate::{Config, Error, Services, logging};
+
+/// Calls without a socket need no address, but a client wants one.
+const ADDRESS: &str = "http://localhost";
+/// The caller who gave no name.
+const ANONYMOUS: &str = "anonymous";
+
+/// How the process of a node behaves, beside its configuration.
+pub struct ProcessOptions {
+    /// The version that operators are shown.
+    pub version: &'static str,
+    /// Whether the log is written as JSON lines.
+    pub is_log_json: bool,
+    /// Another program has started the node with the others of its cluster. The node stops when its standard
+    /// input closes.
+    pub is_supervised: bool,
+    /// Ends the process at once, with this reason. A graceful shutdown could acknowledge what is not on disk.
+    pub exit: fn(&str) -> !,
+}
+
+/// Runs a node until the process is told to stop.
+///
+/// # Errors
+/// The node, a gateway or the console did not start.
+pub fn run(config: Config, options: ProcessOptions) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(run_until_stopped(config, options))
+}
+
+async fn run_until_stopped(config: Config, options: ProcessOptions) -> Result<(), Error> {
+    let Config { node: mut config, gateways } = config;
+    options.version.clone_into(&mut config.host.version);
+    logging::init(options.is_log_json, &config.audit)?;
+    let mut stop = StopRequests::listen(options.is_supervised)?;
+    let traces = OtlpExporter::start(&config)?;
+    let on_fatal = move |why: String| {
+        tracing::error!(why, "the node stops at once");
+        (options.exit)(&why)
+    };
+    let mut platform =
+        Platform::production(&config, Arc::new(on_fatal)).map_err(|error| Error::with_causes(&error))?;
+    platform.span_sink = traces.clone().map(|traces| traces as Arc<dyn SpanSink>);
+    let node = tokio::select! {
+        started = Node::start(config, platform) => started.map_err(|error| Error::with_causes(&error))?,
+        _ = stop.next() => return Ok(()),
+    };
+    let services = Services::default();
+    start_gateways(&services, &node, gateways).await?;
+    services.serve_console_of(&node, options.is_supervised).await?;
+
+    let why = stop.next().await;
+    tracing::info!(why, "stopping: leaderships are handed over");
+    // First, since their open requests need the node.
+    services.stop().await;
+    node.shutdown().await;
+    if let Some(traces) = traces {
+        traces.finish().await;
+    }
+    tracing::info!("stopped");
+    Ok(())
+}
+
+async fn start_gateways(
+    services: &Services,
+    node: &RunningNode,
+    gateways: Vec<ConfiguredGateway>,
+) -> Result<(), Error> {
+    let metrics = services.metrics.clone();
+    node.set_gateway_metrics(move || metrics.text());
+    let config = &node.state().config;
+    let cluster = node.state().identity.plan.cluster;
+    let surroundings = Surroundings {
+        node: node_settings(config),
+        cluster_id: Id::from_u128(u128::from(cluster.hi) << 64 | u128::from(cluster.lo)),
+    };
+    for gateway in gateways {
+        let mut listeners = Vec::new();
+        for (spec, address) in &gateway.addresses {
+            let bound = match spec.transport {
+                Transport::Http => node.bind_gateway(spec.key, address).await,
+                _ => node.bind_gateway_with_certificates(spec.key, address).await,
+            };
+            let bound =
+                bound.map_err(|error| Error::of(&format!("gateway.{}", gateway.protocol.name), error))?;
+            tracing::info!(address = bound.address, "clients of {} are served", spec.title);
+            listeners.push((spec.key, listener(bound, config.tls.is_enabled())));
+        }
+        // A client for each, so that one gateway cannot use up the calls of another.
+        let callers = Callers::new(local_client(node)?, NodeDirectory::of(node));
+        services.start_gateway(gateway.start, listeners, callers, &surroundings);
+    }
+    Ok(())
+}
+
+/// A client that calls the node in this process. The node forwards to the leader.
+pub(crate) fn local_client(node: &RunningNode) -> Result<Client, Error> {
+    let api = node.local_api();
+    let builder = Client::builder()
+        .addresses([ADDRESS])
+        .channel(channel_settings())
+        .go_to_leader(false)
+        .connector(move |_| Channel::over(api.clone()))
+        .token(|| ANONYMOUS.to_owned());
+    builder.build().map_err(|error| Error::of("gateways", error))
+}
+
+/// The ways in which the process is told to stop.
+struct StopRequests {
+    interrupt: Signal,
+    terminate: Signal,
+    watches_stdin: bool,
+}
+
+impl StopRequests {
+    fn listen(watches_stdin: bool) -> Result<Self, Error> {
+        let listen = |kind| signal(kind).map_err(|error| Error::of("signals", error));
+        Ok(Self {
+            interrupt: listen(SignalKind::interrupt())?,
+            terminate: listen(SignalKind::terminate())?,
+            watches_stdin,
+        })
+    }
+
+    /// Waits for one, and says which.
+    async fn next(&mut self) -> &'static str {
+        tokio::select! {
+            _ = self.interrupt.recv() => "interrupted",
+            _ = self.terminate.recv() => "terminated",
+            () = stdin_closed(), if self.watches_stdin => "standard input closed",
+        }
+    }
+}
+
+async fn stdin_closed() {
+    let mut stdin = tokio::io::stdin();
+    let mut buffer = [0; 64];
+    while stdin.read(&mut buffer).await.is_ok_and(|read| read > 0) {}
+}

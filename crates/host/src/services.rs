@@ -1,0 +1,100 @@
+//! The gateways and the console of this process, and their listeners.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, TryStreamExt as _};
+use phalanx_client::{ChannelSettings, Id};
+use phalanx_gateway::config::NodeSettings;
+use phalanx_gateway::metrics::Metrics;
+use phalanx_gateway::{Accepted, Callers, GatewayContext, Listener, Peer, Starter};
+use phalanx_server::net::descriptors::{DescriptorBudget, Share};
+use phalanx_server::net::tcp;
+use phalanx_server::net::transport::BoundListener;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::Error;
+
+/// Calls that a gateway may make at once, waiting receives included.
+const CALLS_MAX: usize = 16_384;
+
+/// The gateways and the console of this process.
+#[derive(Default)]
+pub struct Services {
+    pub(crate) shutdown: CancellationToken,
+    pub(crate) tasks: TaskTracker,
+    pub(crate) metrics: Metrics,
+}
+
+/// What a gateway is told of where it runs.
+pub(crate) struct Surroundings {
+    pub(crate) node: NodeSettings,
+    pub(crate) cluster_id: Id,
+}
+
+impl Services {
+    /// Accepts no new connections, and waits for open requests.
+    pub async fn stop(self) {
+        self.shutdown.cancel();
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+
+    pub(crate) fn start_gateway(
+        &self,
+        start: Starter,
+        listeners: Vec<(&'static str, Listener)>,
+        callers: Callers,
+        surroundings: &Surroundings,
+    ) {
+        self.tasks.spawn(start(GatewayContext {
+            listeners,
+            callers,
+            metrics: self.metrics.clone(),
+            shutdown: self.shutdown.clone(),
+            node: surroundings.node.clone(),
+            cluster_id: surroundings.cluster_id,
+        }));
+    }
+}
+
+/// The settings of a client through which all calls of a gateway go.
+pub(crate) fn channel_settings() -> ChannelSettings {
+    let mut channel = ChannelSettings::default();
+    channel.calls_per_connection = CALLS_MAX;
+    channel
+}
+
+/// A listener of the server as gateways know it.
+pub(crate) fn listener(bound: BoundListener, is_tls: bool) -> Listener {
+    let clients = bound.incoming.map_ok(move |socket| {
+        let peer = Peer { address: socket.address, is_tls, certificate_name: socket.certificate_name() };
+        Accepted { socket: Box::new(socket), peer }
+    });
+    Listener { address: bound.address, is_tls, clients: clients.boxed() }
+}
+
+/// Opens the listeners of a process that is no node, within one budget of file descriptors.
+pub struct Binder(Arc<DescriptorBudget>);
+
+impl Binder {
+    /// Raises the process's limit of open files.
+    ///
+    /// # Errors
+    /// That limit is too low.
+    pub fn of_process() -> Result<Self, Error> {
+        let budget = DescriptorBudget::of_process(0, crate::config::listener_count());
+        budget.map(Self).map_err(|error| Error::with_causes(&error))
+    }
+
+    /// Opens a listener without TLS.
+    ///
+    /// # Errors
+    /// The address cannot be bound.
+    pub fn bind(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Listener>> {
+        Box::pin(async move { Ok(listener(self.0.guard(tcp::bind(address).await?, Share::Clients), false)) })
+    }
+}

@@ -1,0 +1,57 @@
+//! How a node or `phalanx dev` configures and starts this gateway.
+
+use futures::future::{BoxFuture, OptionFuture};
+use futures::{StreamExt as _, stream};
+use phalanx_gateway::config::{ConfigError, NodeSettings};
+use phalanx_gateway::{Gateway, GatewayContext, ListenerSpec, Transport};
+
+use crate::config::node_name;
+use crate::{AmqpGateway, Settings};
+
+const AMQP: ListenerSpec = ListenerSpec {
+    key: "gateway.amqp.listen",
+    transport: Transport::Tcp,
+    title: "RabbitMQ",
+    dev_port: 5672,
+    dev_hint: "amqp://guest:guest@{address}/",
+};
+const MANAGEMENT: ListenerSpec = ListenerSpec {
+    key: "gateway.amqp.management_listen",
+    transport: Transport::Http,
+    title: "RabbitMQ's API",
+    dev_port: 15672,
+    dev_hint: "http://guest:guest@{address}/api/overview",
+};
+
+impl Gateway for AmqpGateway {
+    const NAME: &'static str = "amqp";
+    const SYSTEM: &'static str = "RabbitMQ";
+    const LISTENERS: &'static [ListenerSpec] = &[AMQP, MANAGEMENT];
+    type Config = Settings;
+
+    fn check(settings: &Settings, _: &NodeSettings) -> Result<(), ConfigError> {
+        settings.check()
+    }
+
+    fn start(mut settings: Settings, mut context: GatewayContext) -> BoxFuture<'static, ()> {
+        let amqp = context.take_listener(AMQP.key);
+        let management = context.take_listener(MANAGEMENT.key);
+        settings.node_name = node_name(context.node.id);
+        for (listener, plain, encrypted) in [(&amqp, "amqp", "amqp/ssl"), (&management, "http", "https")] {
+            if let Some(listener) = listener
+                && let Ok(address) = listener.address.parse()
+            {
+                settings.listeners.push((if listener.is_tls { encrypted } else { plain }, address));
+            }
+        }
+        let shutdown = context.shutdown;
+        let gateway = Self::new(settings, context.callers, &context.metrics, shutdown.clone());
+        let management =
+            management.map(|listener| gateway.clone().serve_management(listener.clients, shutdown));
+        // Even without a listener, `serve` ends the gateway's background work at the shutdown.
+        let clients = amqp.map_or_else(|| stream::pending().boxed(), |listener| listener.clients);
+        Box::pin(async move {
+            tokio::join!(OptionFuture::from(management), gateway.serve(clients));
+        })
+    }
+}

@@ -1,0 +1,131 @@
+//! What a protocol implements to be served by nodes and by `phalanx dev`.
+
+use futures::future::BoxFuture;
+use phalanx_client::{Annotations, Id, Message};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio_util::sync::CancellationToken;
+
+use crate::config::{ConfigError, NodeSettings};
+use crate::metrics::Metrics;
+use crate::{Callers, IncomingClients};
+
+/// The name of a topic that is a [`Part`] has this character.
+pub const PART_MARK: char = '~';
+
+/// A gateway for the clients of another system. docs/your-first-change.md builds one step by step.
+pub trait Gateway {
+    /// Its section of the configuration is `[gateway.NAME]`.
+    const NAME: &'static str;
+    /// The other system, as people call it in a sentence.
+    const SYSTEM: &'static str;
+    /// Where clients connect, the main port first. The gateway is started if any of them has an address.
+    const LISTENERS: &'static [ListenerSpec];
+
+    /// The keys of its section, beside those of the listeners. Each field that serde writes of the default is
+    /// a key with an environment variable, and must be a text, a whole number or a boolean. Derive
+    /// `Deserialize` with `#[serde(default)]`.
+    type Config: Default + Serialize + DeserializeOwned + Send + 'static;
+
+    /// Checks the configuration before anything is opened, also if the gateway is off.
+    ///
+    /// # Errors
+    /// The first rule that fails.
+    fn check(_config: &Self::Config, _node: &NodeSettings) -> Result<(), ConfigError> {
+        Ok(())
+    }
+
+    /// Serves until [`GatewayContext::shutdown`], and then finishes what is open. The future is boxed, so
+    /// that its code is compiled in the gateway's own crate (docs/adr/0026).
+    fn start(config: Self::Config, context: GatewayContext) -> BoxFuture<'static, ()>;
+
+    /// What a topic is to the gateway's clients, if it is only a part of what they made. Commands do not
+    /// delete such a part by accident. Its name must have a [`PART_MARK`].
+    fn part_of(_topic: &str, _annotations: &Annotations) -> Option<Part> {
+        None
+    }
+
+    /// How many records a message holds, if the gateway has packed several into it. The beginning of the
+    /// body must suffice: lists ask this of every message.
+    fn packed_count(_message: &Message) -> Option<u32> {
+        None
+    }
+
+    /// The records of such a message, for people. `None`: it is not packed, or not valid.
+    fn unpack(_message: &Message) -> Option<Records> {
+        None
+    }
+}
+
+/// The records of a packed message, each as a message of its own.
+pub type Records = Box<dyn Iterator<Item = Message>>;
+
+/// A topic of Phalanx as a part of something that clients of a gateway made.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// What the part is, such as `partition 3`.
+    pub part: String,
+    /// What the whole is in its system, such as `topic`.
+    pub whole_kind: &'static str,
+    /// The name of the whole.
+    pub whole_name: String,
+}
+
+/// One port of a gateway.
+#[derive(Clone, Copy, Debug)]
+pub struct ListenerSpec {
+    /// The key of the configuration that has its address, such as `gateway.NAME.listen`. Empty there: off.
+    pub key: &'static str,
+    /// What runs on it.
+    pub transport: Transport,
+    /// What people call it.
+    pub title: &'static str,
+    /// The port on which `phalanx dev` serves it: the one that its clients try by default.
+    pub dev_port: u16,
+    /// What a program needs to connect, for `phalanx dev` to print. `{address}` stands for host and port.
+    pub dev_hint: &'static str,
+}
+
+/// What runs on a port. With `[tls]`, both run inside TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Transport {
+    /// HTTP/1.1.
+    Http,
+    /// A protocol of its own, whose clients may log in by a certificate.
+    Tcp,
+}
+
+/// A port that is open.
+pub struct Listener {
+    /// The address that it is bound to.
+    pub address: String,
+    /// Whether clients connect with TLS.
+    pub is_tls: bool,
+    /// Their connections.
+    pub clients: IncomingClients,
+}
+
+/// All that a gateway gets from the process that runs it.
+pub struct GatewayContext {
+    /// The open ports, each with its [`ListenerSpec::key`].
+    pub listeners: Vec<(&'static str, Listener)>,
+    /// Clients of the cluster, in the name of whoever calls.
+    pub callers: Callers,
+    /// What the gateway adds here is shown on the node's `/metrics`.
+    pub metrics: Metrics,
+    /// Cancelled when the process stops.
+    pub shutdown: CancellationToken,
+    /// The node that the gateway runs in.
+    pub node: NodeSettings,
+    /// The id of the cluster. It never changes.
+    pub cluster_id: Id,
+}
+
+impl GatewayContext {
+    /// Takes the port with this key. `None`: it is off.
+    pub fn take_listener(&mut self, key: &str) -> Option<Listener> {
+        let position = self.listeners.iter().position(|(open, _)| *open == key)?;
+        Some(self.listeners.remove(position).1)
+    }
+}

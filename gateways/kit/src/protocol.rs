@@ -1,0 +1,132 @@
+//! Gateways without their types, for whoever handles all of them alike: the host, the command line and the
+//! console.
+
+use std::fmt;
+
+use futures::future::BoxFuture;
+use phalanx_client::{Annotations, Message};
+use toml::{Table, Value};
+
+use crate::config::{ConfigError, NodeSettings};
+use crate::gateway::{Gateway, GatewayContext, ListenerSpec, Part, Records};
+
+/// The rule of a file whose keys or types are wrong.
+const SHAPE_RULE: &str = "file.shape";
+
+/// Starts a gateway whose configuration has been checked.
+pub type Starter = Box<dyn FnOnce(GatewayContext) -> BoxFuture<'static, ()> + Send>;
+
+/// One [`Gateway`].
+#[derive(Clone, Copy)]
+pub struct Protocol {
+    /// See [`Gateway::NAME`].
+    pub name: &'static str,
+    /// See [`Gateway::SYSTEM`].
+    pub system: &'static str,
+    /// See [`Gateway::LISTENERS`].
+    pub listeners: &'static [ListenerSpec],
+    defaults: fn() -> Table,
+    configure: fn(Table, &NodeSettings) -> Result<Starter, ConfigError>,
+    part_of: fn(&str, &Annotations) -> Option<Part>,
+    packed_count: fn(&Message) -> Option<u32>,
+    unpack: fn(&Message) -> Option<Records>,
+}
+
+impl Protocol {
+    /// The protocol of this gateway.
+    #[must_use]
+    pub const fn of<G: Gateway>() -> Self {
+        Self {
+            name: G::NAME,
+            system: G::SYSTEM,
+            listeners: G::LISTENERS,
+            defaults: defaults::<G>,
+            configure: configure::<G>,
+            part_of: G::part_of,
+            packed_count: G::packed_count,
+            unpack: G::unpack,
+        }
+    }
+
+    /// All keys of its section, with their defaults.
+    #[must_use]
+    pub fn defaults(&self) -> Table {
+        let mut defaults = (self.defaults)();
+        for listener in self.listeners {
+            defaults.insert(listener.field().to_owned(), Value::String(String::new()));
+        }
+        defaults
+    }
+
+    /// Reads and checks its section.
+    ///
+    /// # Errors
+    /// A key is unknown or has a value of another type, or a rule of the gateway fails.
+    pub fn configure(&self, section: Table, node: &NodeSettings) -> Result<Starter, ConfigError> {
+        let defaults = self.defaults();
+        for (field, value) in &section {
+            let key = format!("gateway.{}.{field}", self.name);
+            let Some(default) = defaults.get(field) else {
+                let known: Vec<&str> = defaults.keys().map(String::as_str).collect();
+                let message = format!("{key} is unknown: the section has {}", known.join(", "));
+                return Err(ConfigError::new(SHAPE_RULE, message));
+            };
+            if !default.same_type(value) {
+                let message =
+                    format!("{key} must be of the type {}, not {}", default.type_str(), value.type_str());
+                return Err(ConfigError::new(SHAPE_RULE, message));
+            }
+        }
+        (self.configure)(section, node)
+    }
+}
+
+impl fmt::Debug for Protocol {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+impl ListenerSpec {
+    /// Its key within the gateway's section.
+    #[must_use]
+    pub fn field(&self) -> &'static str {
+        self.key.rsplit_once('.').map_or(self.key, |(_, field)| field)
+    }
+}
+
+fn defaults<G: Gateway>() -> Table {
+    Table::try_from(G::Config::default()).expect("a gateway's configuration is a struct of plain values")
+}
+
+fn configure<G: Gateway>(section: Table, node: &NodeSettings) -> Result<Starter, ConfigError> {
+    let config: G::Config = section
+        .try_into()
+        .map_err(|error| ConfigError::new(SHAPE_RULE, format!("[gateway.{}]: {error}", G::NAME)))?;
+    G::check(&config, node)?;
+    Ok(Box::new(move |context| G::start(config, context)))
+}
+
+/// The protocols of a binary. Each question is answered by the first that knows the object.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Protocols(pub &'static [Protocol]);
+
+impl Protocols {
+    /// See [`Gateway::part_of`]. The text is [`Gateway::SYSTEM`].
+    #[must_use]
+    pub fn part_of(self, topic: &str, annotations: &Annotations) -> Option<(&'static str, Part)> {
+        self.0.iter().find_map(|protocol| Some((protocol.system, (protocol.part_of)(topic, annotations)?)))
+    }
+
+    /// See [`Gateway::packed_count`]. The text is [`Gateway::SYSTEM`].
+    #[must_use]
+    pub fn packed_count(self, message: &Message) -> Option<(&'static str, u32)> {
+        self.0.iter().find_map(|protocol| Some((protocol.system, (protocol.packed_count)(message)?)))
+    }
+
+    /// See [`Gateway::unpack`].
+    #[must_use]
+    pub fn unpack(self, message: &Message) -> Option<Records> {
+        self.0.iter().find_map(|protocol| (protocol.unpack)(message))
+    }
+}
