@@ -7,17 +7,34 @@
 //! - [`http`] serves protocols that use HTTP/1.1, within limits.
 //! - [`metrics`] collects what the node shows of its gateways on `/metrics`.
 //!
+//! A gateway keeps nothing that must last, and many gateways work on one cluster. These parts help with that:
+//!
+//! | If a gateway must | It uses | As in |
+//! |---|---|---|
+//! | know an object for each message, without a read each time | [`LookupCache`] | the settings of a queue |
+//! | have all its records in memory, or hear of their changes | [`RecordMirror`] | rules for routing |
+//! | send in order, and in batches, to any number of targets | [`KeyedBatcher`] | publishing |
+//! | do a job on one node only, until another takes over | [`Election`] | coordinating clients |
+//!
 //! This crate knows the public API and no protocol. It does not know the server: the binary connects both.
 #![deny(missing_docs)]
 
 mod access;
 mod caller;
+mod election;
 pub mod http;
+mod keyed_batcher;
 mod listener;
 mod log_limit;
+mod lookup_cache;
 pub mod metrics;
+mod record_mirror;
 
 pub use access::{Caller, Credentials, LoginError, LoginOrigin, Resource};
 pub use caller::{AccessKey, Callers, Directory, OpenDirectory, RESERVED_PREFIX};
+pub use election::{Election, Standings};
+pub use keyed_batcher::{KeyedBatcher, Lane};
 pub use listener::{Accepted, IncomingClients, Peer, Socket, accept};
 pub use log_limit::LogLimit;
+pub use lookup_cache::{LookupCache, Retention};
+pub use record_mirror::{RecordMirror, RecordTable, SyncTimeout};

@@ -1,7 +1,6 @@
 //! One call: who makes it, and what it is about.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use phalanx_client::{Client, Error, Id};
 use ring::digest::{Context, SHA256};
@@ -11,7 +10,6 @@ use tokio_util::sync::CancellationToken;
 use crate::client_errors::NO_QUEUE;
 use crate::gateway::State;
 use crate::message::id::message_id;
-use crate::queue::cache::AGE_MAX;
 use crate::queue::{Arn, StoredQueue, name};
 use crate::wire::Input;
 use crate::wire::errors::{ApiError, QUEUE_DOES_NOT_EXIST};
@@ -133,12 +131,12 @@ impl Call {
 
     /// What sends and receives need to know of a queue.
     pub(crate) async fn find_queue(&self, address: &QueueAddress) -> Result<Arc<StoredQueue>, ApiError> {
-        Ok(self.state.cache.find(&address.client, self.caller.as_deref(), &address.name, AGE_MAX).await?)
+        Ok(self.state.cache.find(&address.client, self.caller.as_deref(), &address.name).await?)
     }
 
     /// The queue that has the name now.
     pub(crate) async fn current_queue(&self, address: &QueueAddress) -> Result<Arc<StoredQueue>, Error> {
-        self.state.cache.find(&address.client, self.caller.as_deref(), &address.name, Duration::ZERO).await
+        self.state.cache.find_current(&address.client, self.caller.as_deref(), &address.name).await
     }
 
     /// The uid of the queue that has just stored or delivered a message. Another node may have replaced the

@@ -3,6 +3,10 @@
 //! Each active task has a record with its [`MoveOrder`]. The node that runs the task rewrites the record
 //! every second; another one claims a record that has stopped changing. Both use compare and set, so a node
 //! that was replaced stops at its next note. Until then two nodes may move: each message still moves once.
+//!
+//! This is no [`Election`](phalanx_gateway::Election). Nodes of version 0.1 claim every record that has not
+//! changed for [`ADOPT_INTERVAL`], so only rewriting it keeps them away. The records are polled, because a
+//! record counts as unchanged only between two reads that the catalog has answered.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,15 +1,13 @@
 //! Published messages as queues get them. Phalanx stores the body as it was published. Unless the
 //! subscription is raw, a receive puts it into a JSON object, as SNS does.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::DateTime;
-use parking_lot::Mutex;
 use phalanx_client::ReceivedMessage;
+use phalanx_gateway::{LookupCache, Retention};
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
 use super::{read_attributes, subscriptions, topic_of_arn};
 use crate::call::{Call, QueueAddress};
@@ -21,7 +19,7 @@ use crate::wire::without_empty;
 
 /// How long the attributes of a subscription are known.
 const AGE_MAX: Duration = Duration::from_secs(5);
-/// Subscriptions that are known. Beyond that, all are forgotten.
+/// Subscriptions that are known.
 const SUBSCRIPTIONS_MAX: usize = 10_000;
 
 /// What a receive needs to know of a subscription.
@@ -34,35 +32,29 @@ struct Subscription {
 /// Namespace, ARN of the topic, and queue.
 type Key = [String; 3];
 
+type Found = Result<Arc<Subscription>, ApiError>;
+
 /// Subscriptions that were read a short time ago.
-#[derive(Debug, Default)]
-pub(crate) struct SubscriptionCache(Mutex<HashMap<Key, (Instant, Arc<Subscription>)>>);
+#[derive(Debug)]
+pub(crate) struct SubscriptionCache(LookupCache<Key, Found>);
 
 impl SubscriptionCache {
     /// Forgets everything, after a change.
     pub(super) fn forget(&self) {
-        self.0.lock().clear();
+        self.0.forget_where(|_| true);
     }
 
-    async fn find(
-        &self,
-        call: &Call,
-        address: &QueueAddress,
-        topic: &str,
-        queue: &str,
-    ) -> Result<Arc<Subscription>, ApiError> {
+    async fn find(&self, call: &Call, address: &QueueAddress, topic: &str, queue: &str) -> Found {
         let key = [address.client.namespace(), topic, queue].map(str::to_owned);
-        let known = self.0.lock().get(&key).filter(|(read_at, _)| read_at.elapsed() < AGE_MAX).cloned();
-        if let Some((_, known)) = known {
-            return Ok(known);
-        }
-        let read = Arc::new(read(call, address, topic, queue).await?.unwrap_or_default());
-        let mut all = self.0.lock();
-        if all.len() >= SUBSCRIPTIONS_MAX {
-            all.clear();
-        }
-        all.insert(key, (Instant::now(), Arc::clone(&read)));
-        Ok(read)
+        let read = || async { Ok(Arc::new(read(call, address, topic, queue).await?.unwrap_or_default())) };
+        self.0.get(&key, read).await
+    }
+}
+
+impl Default for SubscriptionCache {
+    fn default() -> Self {
+        let retention = |found: &Found| if found.is_ok() { Retention::Keep } else { Retention::Discard };
+        Self(LookupCache::new(SUBSCRIPTIONS_MAX, AGE_MAX, retention))
     }
 }
 

@@ -1,0 +1,185 @@
+//! One gateway does a job, and another takes over when that one is gone.
+//!
+//! The candidates are the consumers of a queue with a single active consumer, so the cluster decides. The
+//! queue and the names of its consumers are all that gateways share: keep both the same between versions.
+
+#[cfg(test)]
+mod tests;
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use phalanx_client::{Client, Consumer, Error, QueueInfo, QueueSettings};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// Pause before a candidate whose consumer has ended stands again.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// Pause between two reads of the candidates.
+const POLL_PAUSE: Duration = Duration::from_millis(400);
+/// A candidate is gone after so many polls without it. All consumers attach again after a change of leader.
+const POLLS_UNTIL_GONE: u32 = 3;
+/// A gateway that cannot read the queue for this long knows no winner.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// A candidate keeps its rank for this long while it reconnects, so a change of leader does not move the job.
+const RESUME: Duration = Duration::from_secs(10);
+/// Longest wait of the shutdown for the others to be told.
+const RESIGN_WAIT: Duration = Duration::from_secs(3);
+
+/// The choice of one gateway for a job. There are two ways to stand:
+///
+/// - [`Self::work`], if the job is to process the messages of the queue. Only the winner gets them.
+/// - [`Self::campaign`] for any other job. The queue stays empty, and each candidate is told who has won.
+#[derive(Clone, Debug)]
+pub struct Election {
+    client: Client,
+    queue: String,
+}
+
+/// An election as one candidate sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Standings {
+    /// The names of all candidates. The first is this one's, even if the cluster does not know it.
+    pub candidates: Vec<String>,
+    /// `None`: there is none, or this gateway is cut off from the cluster.
+    pub winner: Option<String>,
+}
+
+/// Standings that ignore short absences.
+struct SteadyStandings {
+    known: Standings,
+    /// Polls in a row that have missed a candidate or the winner.
+    miss_count: u32,
+}
+
+impl Election {
+    /// The election among all who name this queue, in the namespace of the client.
+    #[must_use]
+    pub fn new(client: Client, queue: impl Into<String>) -> Self {
+        Self { client, queue: queue.into() }
+    }
+
+    /// Creates the queue with these settings and a single active consumer, unless it exists.
+    ///
+    /// # Errors
+    /// Those of creating a queue.
+    pub async fn create_queue(&self, settings: QueueSettings) -> Result<(), Error> {
+        let settings = QueueSettings { single_active: true, ..settings };
+        match self.client.admin().create_queue(&self.queue, settings).await {
+            // An operator may have changed its settings.
+            Ok(_) | Err(Error::AlreadyExists { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Runs `job` with a consumer that gets messages only while this gateway is the winner. When the job
+    /// ends, the gateway stands again with a new consumer. Never returns.
+    ///
+    /// It waits for [`Self::create_queue`], so that a queue which was deleted on purpose stays deleted.
+    pub async fn work<F, E>(&self, window: u32, mut job: impl FnMut(Consumer) -> F)
+    where
+        F: Future<Output = Result<(), E>>,
+        E: Display,
+    {
+        loop {
+            match self.client.consumer(&self.queue).window(window).open().await {
+                Ok(consumer) => {
+                    if let Err(error) = job(consumer).await {
+                        tracing::debug!(%error, queue = self.queue, "a gateway's job was interrupted");
+                    }
+                }
+                Err(error) => tracing::debug!(%error, queue = self.queue, "a gateway cannot stand for a job"),
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Stands under this name, and reports each change of the standings. At the shutdown it resigns, so that
+    /// another candidate takes over at once. It creates the queue whenever there is none.
+    ///
+    /// For some seconds, two candidates may take themselves for the winner: the job must fence its writes.
+    pub async fn campaign(&self, name: &str, shutdown: &CancellationToken, report: impl FnMut(&Standings)) {
+        let mut registration = None;
+        let stand = async {
+            let mut has_warned = false;
+            loop {
+                let error = self.stay_registered(name, &mut registration).await;
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(%error, queue = self.queue, "a gateway keeps trying to register");
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+        };
+        shutdown.run_until_cancelled(futures::future::join(stand, self.poll(name, report))).await;
+        if let Some(consumer) = registration {
+            // Otherwise the cluster notices it by itself.
+            let _ = timeout(RESIGN_WAIT, consumer.close()).await;
+        }
+    }
+
+    async fn stay_registered(&self, name: &str, registration: &mut Option<Consumer>) -> Error {
+        let settings = QueueSettings { resume: Some(RESUME), ..QueueSettings::default() };
+        if let Err(error) = self.create_queue(settings).await {
+            return error;
+        }
+        match self.client.consumer(&self.queue).name(name).window(1).open().await {
+            Ok(consumer) => {
+                registration.insert(consumer).next().await.and_then(Result::err).unwrap_or(Error::Closed)
+            }
+            Err(error) => error,
+        }
+    }
+
+    async fn poll(&self, name: &str, mut report: impl FnMut(&Standings)) {
+        let admin = self.client.admin();
+        let mut standings = SteadyStandings { known: Standings::alone(name), miss_count: 0 };
+        loop {
+            let has_changed = match timeout(SILENCE_MAX, admin.queue_info(&self.queue)).await {
+                Ok(Ok(info)) => standings.observe(Standings::read(name, &info)),
+                Ok(Err(_)) => false,
+                // This node may be cut off, and the others may have another winner by now.
+                Err(_) => standings.known.winner.take().is_some(),
+            };
+            if has_changed {
+                report(&standings.known);
+            }
+            sleep(POLL_PAUSE).await;
+        }
+    }
+}
+
+impl Standings {
+    fn alone(own_name: &str) -> Self {
+        Self { candidates: vec![own_name.to_owned()], winner: None }
+    }
+
+    fn read(own_name: &str, info: &QueueInfo) -> Self {
+        let mut standings = Self::alone(own_name);
+        for consumer in info.consumers.iter().filter(|consumer| consumer.attached) {
+            if !consumer.stands_by {
+                standings.winner = Some(consumer.name.clone());
+            }
+            if !standings.candidates.contains(&consumer.name) {
+                standings.candidates.push(consumer.name.clone());
+            }
+        }
+        standings
+    }
+}
+
+impl SteadyStandings {
+    /// Takes the outcome of a poll. Returns whether the known standings have changed.
+    fn observe(&mut self, seen: Standings) -> bool {
+        let misses_candidate = self.known.candidates.iter().any(|name| !seen.candidates.contains(name));
+        let misses_winner = self.known.winner.is_some() && self.known.winner != seen.winner;
+        if misses_candidate || misses_winner {
+            self.miss_count += 1;
+            if self.miss_count < POLLS_UNTIL_GONE {
+                return false;
+            }
+        }
+        self.miss_count = 0;
+        std::mem::replace(&mut self.known, seen) != self.known
+    }
+}

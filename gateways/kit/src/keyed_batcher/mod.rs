@@ -1,0 +1,146 @@
+//! One call in flight for each target: what arrives during a call goes with the next.
+//!
+//! Invariant: a key with waiting items has exactly one [`Lane`], which takes them in the order in which they
+//! were pushed. An idle key costs nothing.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::hash::{BuildHasher as _, Hash, RandomState};
+use std::sync::Arc;
+
+use hashbrown::HashTable;
+use parking_lot::{Mutex, MutexGuard};
+
+/// The items that wait for each key. Clones share them.
+///
+/// It sets no limit. Each item must hold its part of a limited memory, which then bounds items and tasks.
+///
+/// ```
+/// # let batcher = phalanx_gateway::KeyedBatcher::default();
+/// let mut lane = batcher.push("orders", 1).expect("the key was idle");
+/// assert!(batcher.push("orders", 2).is_none());
+/// // As a rule in a task of its own, which makes one call for each batch.
+/// while let Some(batch) = lane.next_batch(|waiting| waiting.len()) {
+///     assert_eq!(batch, [1, 2]);
+/// }
+/// ```
+pub struct KeyedBatcher<K, T> {
+    stripes: Arc<[Mutex<Stripe<K, T>>]>,
+    hasher: RandomState,
+}
+
+/// The right, and the duty, to take the items of one key. Dropping it early drops those that wait.
+pub struct Lane<K: Eq, T> {
+    batcher: KeyedBatcher<K, T>,
+    key: K,
+    hash: u64,
+    /// The key may have another lane by now.
+    has_ended: bool,
+}
+
+/// Not a `HashMap`, so that one hash of a key finds both its stripe and its entry.
+type Stripe<K, T> = HashTable<Waiting<K, T>>;
+
+struct Waiting<K, T> {
+    key: K,
+    items: VecDeque<T>,
+}
+
+impl<K, T> KeyedBatcher<K, T> {
+    /// For a batcher that many threads use: the keys are spread over this many locks, at least one.
+    #[must_use]
+    pub fn with_stripes(count: usize) -> Self {
+        let stripes = (0..count.max(1)).map(|_| Mutex::default()).collect();
+        Self { stripes, hasher: RandomState::new() }
+    }
+
+    fn stripe(&self, hash: u64) -> MutexGuard<'_, Stripe<K, T>> {
+        // The table itself uses the lowest and the highest bits.
+        self.stripes[(hash >> 32) as usize % self.stripes.len()].lock()
+    }
+}
+
+impl<K: Hash + Eq + Clone, T> KeyedBatcher<K, T> {
+    /// Puts an item in line. If the key was idle, the caller gets its lane and must drain it.
+    #[must_use = "the item is dropped with the lane"]
+    pub fn push(&self, key: K, item: T) -> Option<Lane<K, T>> {
+        let hash = self.hasher.hash_one(&key);
+        let mut stripe = self.stripe(hash);
+        if let Some(waiting) = stripe.find_mut(hash, |waiting| waiting.key == key) {
+            waiting.items.push_back(item);
+            return None;
+        }
+        let waiting = Waiting { key: key.clone(), items: VecDeque::from([item]) };
+        stripe.insert_unique(hash, waiting, |waiting| self.hasher.hash_one(&waiting.key));
+        Some(Lane { batcher: self.clone(), key, hash, has_ended: false })
+    }
+}
+
+impl<K, T> Default for KeyedBatcher<K, T> {
+    fn default() -> Self {
+        Self::with_stripes(1)
+    }
+}
+
+impl<K, T> Clone for KeyedBatcher<K, T> {
+    fn clone(&self) -> Self {
+        Self { stripes: Arc::clone(&self.stripes), hasher: self.hasher.clone() }
+    }
+}
+
+impl<K, T> fmt::Debug for KeyedBatcher<K, T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeyedBatcher").finish_non_exhaustive()
+    }
+}
+
+impl<K: Eq, T> Lane<K, T> {
+    /// The key whose items these are.
+    pub fn key(&self) -> &K {
+        &self.key
+    }
+
+    /// Takes the oldest items: as many as `count` says, and at least one. `count` runs under a lock.
+    ///
+    /// `None` ends the lane, and the next item of the key gets a new one. So call this only when the last
+    /// batch is finished.
+    pub fn next_batch(&mut self, count: impl FnOnce(&VecDeque<T>) -> usize) -> Option<Vec<T>> {
+        if self.has_ended {
+            return None;
+        }
+        let mut stripe = self.batcher.stripe(self.hash);
+        let mut entry = stripe.find_entry(self.hash, |waiting| waiting.key == self.key).ok()?;
+        let items = &mut entry.get_mut().items;
+        if items.is_empty() {
+            entry.remove();
+            self.has_ended = true;
+            return None;
+        }
+        let count = count(items).clamp(1, items.len());
+        Some(items.drain(..count).collect())
+    }
+}
+
+/// A task that panics or is aborted must not leave its key without a lane for ever.
+impl<K: Eq, T> Drop for Lane<K, T> {
+    fn drop(&mut self) {
+        if self.has_ended {
+            return;
+        }
+        let mut stripe = self.batcher.stripe(self.hash);
+        let entry = stripe.find_entry(self.hash, |waiting| waiting.key == self.key);
+        let abandoned = entry.ok().map(|entry| entry.remove().0);
+        // Dropping an item runs code of the caller, which must not hold this lock.
+        drop(stripe);
+        drop(abandoned);
+    }
+}
+
+impl<K: Eq + fmt::Debug, T> fmt::Debug for Lane<K, T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Lane").field("key", &self.key).finish_non_exhaustive()
+    }
+}
