@@ -1,28 +1,26 @@
 //! Which gateways there are, and which of them coordinates.
 //!
-//! Each gateway is a consumer of one empty queue, and its name there is `ID HOST PORT`. The queue has a
-//! single active consumer: the coordinator. Gateways may disagree for a moment, so the coordinator fences its
-//! writes.
+//! Each gateway stands in one [`Election`] under the name `ID HOST PORT`, and the winner is the coordinator.
+//! Gateways may disagree for a moment, so the coordinator fences its writes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use phalanx_client::{Client, Consumer, Error, QueueInfo, QueueSettings};
+use phalanx_client::Client;
+use phalanx_gateway::{Election, Standings};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Settings;
 
+/// The queue of the election. Gateways of all versions must agree on it.
 const QUEUE: &str = "~gateway.kafka.brokers";
-const POLL: Duration = Duration::from_millis(400);
-/// A broker is gone after so many polls without it. All consumers attach again after a change of leader.
-const POLLS_UNTIL_GONE: u32 = 3;
-/// A gateway that cannot read the queue for this long knows no coordinator.
-const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// Longest wait of a request for the first view, and of the shutdown for the others to be told.
+/// Pause between two reads of the shards' leaders.
+const LEADERS_PAUSE: Duration = Duration::from_millis(400);
+/// Longest wait of a request for the first view.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,80 +84,36 @@ impl Brokers {
         if self.is_alone {
             return;
         }
-        let mut registration = None;
-        let keep = async {
-            let mut has_warned = false;
-            loop {
-                let error = self.stay_registered(own, &mut registration).await;
-                if !std::mem::replace(&mut has_warned, true) {
-                    tracing::warn!(%error, "the gateway for Kafka is not registered, and keeps trying");
-                }
-                sleep(POLL).await;
-            }
-        };
-        shutdown.run_until_cancelled(futures::future::join(keep, self.poll(own))).await;
-        if let Some(consumer) = registration {
-            let _ = timeout(WAIT_MAX, consumer.close()).await;
-        }
-    }
-
-    async fn stay_registered(&self, own: &Client, registration: &mut Option<Consumer>) -> Error {
-        // A consumer keeps its rank while it reconnects, so a change of leader does not move the coordinator.
-        let resume = Some(Duration::from_secs(10));
-        let settings = QueueSettings { single_active: true, resume, ..QueueSettings::default() };
-        match own.admin().create_queue(QUEUE, settings).await {
-            Ok(_) | Err(Error::AlreadyExists { .. }) => {}
-            Err(error) => return error,
-        }
+        let election = Election::new(own.clone(), QUEUE);
         let Broker { id, host, port } = &self.this;
-        match own.consumer(QUEUE).name(format!("{id} {host} {port}")).window(1).open().await {
-            Ok(consumer) => {
-                registration.insert(consumer).next().await.and_then(Result::err).unwrap_or(Error::Closed)
-            }
-            Err(error) => error,
-        }
+        let name = format!("{id} {host} {port}");
+        let publish = |standings: &Standings| drop(self.view.send_replace(self.view_of(standings).into()));
+        tokio::join!(
+            election.campaign(&name, shutdown, publish),
+            shutdown.run_until_cancelled(self.follow_leaders(own)),
+        );
     }
 
-    async fn poll(&self, own: &Client) {
-        let (admin, mut doubts) = (own.admin(), 0);
+    async fn follow_leaders(&self, own: &Client) {
         loop {
-            let info = timeout(SILENCE_MAX, admin.queue_info(QUEUE)).await;
-            if info.is_err() {
-                // This node may be cut off, and the others may have another coordinator by now.
-                self.view.send_modify(|view| Arc::make_mut(view).coordinator = None);
-            }
-            if let Ok(Ok(info)) = info {
-                let (seen, known) = (self.read_view(&info), Arc::clone(&self.view.borrow()));
-                let has_lost = known.brokers.iter().any(|broker| !seen.brokers.contains(broker))
-                    || known.coordinator.is_some() && known.coordinator != seen.coordinator;
-                doubts = if has_lost { doubts + 1 } else { 0 };
-                if seen != *known && (!has_lost || doubts >= POLLS_UNTIL_GONE) {
-                    doubts = 0;
-                    self.view.send_replace(seen.into());
-                }
-            }
-            if let Ok(status) = admin.status().await {
+            if let Ok(status) = own.admin().status().await {
                 let leaders =
                     status.groups.iter().filter_map(|group| Some((group.group, group.leader_node?)));
                 *self.leaders.lock() = leaders.collect();
             }
-            sleep(POLL).await;
+            sleep(LEADERS_PAUSE).await;
         }
     }
 
-    fn read_view(&self, info: &QueueInfo) -> BrokerView {
-        let mut view = BrokerView { brokers: vec![self.this.clone()], coordinator: None };
-        for consumer in info.consumers.iter().filter(|consumer| consumer.attached) {
-            let Some(broker) = parse_name(&consumer.name) else { continue };
-            if !consumer.stands_by {
-                view.coordinator = Some(broker.clone());
-            }
-            if view.brokers.iter().all(|known| known.id != broker.id) {
-                view.brokers.push(broker);
+    fn view_of(&self, standings: &Standings) -> BrokerView {
+        let mut brokers = vec![self.this.clone()];
+        for broker in standings.candidates.iter().filter_map(|name| parse_name(name)) {
+            if brokers.iter().all(|known| known.id != broker.id) {
+                brokers.push(broker);
             }
         }
-        view.brokers.sort_unstable();
-        view
+        brokers.sort_unstable();
+        BrokerView { brokers, coordinator: standings.winner.as_deref().and_then(parse_name) }
     }
 }
 

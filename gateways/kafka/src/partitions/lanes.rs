@@ -3,12 +3,12 @@
 //!
 //! A waiting batch holds memory of its request, so the pool of requests bounds batches and tasks.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use phalanx_client::Client;
+use phalanx_gateway::{KeyedBatcher, Lane};
 use tokio::sync::oneshot;
 
 use super::resumption::RefusedBatches;
@@ -17,15 +17,24 @@ use crate::error::Refusal;
 use crate::gateway::GatewayState;
 use crate::memory::Reservation;
 
-/// A partition's log, and the stage in front of it.
-type LaneKey = (String, Option<String>);
-type Waiter = (oneshot::Sender<Result<u64, Refusal>>, Arc<Reservation>);
-type Lane = Vec<(CheckedBatch, Waiter)>;
-
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(crate) struct AppendLanes {
-    lanes: Arc<Mutex<HashMap<LaneKey, Lane>>>,
+    waiting: KeyedBatcher<LaneKey, (CheckedBatch, Waiter)>,
     refused: Arc<Mutex<RefusedBatches>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct LaneKey {
+    /// The log of the partition.
+    log: String,
+    /// The stage in front of it.
+    stage: Option<String>,
+}
+
+/// The request that a batch came with.
+struct Waiter {
+    done: oneshot::Sender<Result<u64, Refusal>>,
+    _memory: Arc<Reservation>,
 }
 
 impl AppendLanes {
@@ -38,44 +47,35 @@ impl AppendLanes {
         memory: Arc<Reservation>,
     ) -> oneshot::Receiver<Result<u64, Refusal>> {
         let (done, outcome) = oneshot::channel();
-        let waiting = (batch, (done, memory));
-        match self.lanes.lock().entry((to.topic.log_name(to.partition), to.stage.clone())) {
-            Entry::Occupied(mut lane) => lane.get_mut().push(waiting),
-            Entry::Vacant(lane) => {
-                let key = lane.key().clone();
-                lane.insert(vec![waiting]);
-                tokio::spawn(self.clone().drain(Arc::clone(gateway), client.clone(), to, key));
-            }
+        let key = LaneKey { log: to.topic.log_name(to.partition), stage: to.stage.clone() };
+        if let Some(lane) = self.waiting.push(key, (batch, Waiter { done, _memory: memory })) {
+            tokio::spawn(drain(lane, Arc::clone(gateway), client.clone(), to, Arc::clone(&self.refused)));
         }
         outcome
     }
+}
 
-    async fn drain(self, gateway: Arc<GatewayState>, client: Client, to: Destination, key: LaneKey) {
-        while let Some(waiting) = self.take(&key) {
-            let (mut batches, waiters): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
-            batches[0].resumes_producer = self.refused.lock().is_oldest(&key.0, batches[0].producer);
-            let outcomes = append_all(&gateway, &client, &to, &batches).await;
-            for ((one, (done, _memory)), mut outcome) in batches.iter().zip(waiters).zip(outcomes) {
-                if let Some(producer) = one.producer.filter(|_| to.stage.is_none()) {
-                    self.refused.lock().note(&key.0, producer, &mut outcome);
-                }
-                if outcome.is_ok() {
-                    gateway.metrics.produced_records.inc_by(one.batch.count().into());
-                    gateway.metrics.produced_bytes.inc_by(one.batch.bytes().len() as u64);
-                }
-                let _ = done.send(outcome);
+async fn drain(
+    mut lane: Lane<LaneKey, (CheckedBatch, Waiter)>,
+    gateway: Arc<GatewayState>,
+    client: Client,
+    to: Destination,
+    refused: Arc<Mutex<RefusedBatches>>,
+) {
+    while let Some(waiting) = lane.next_batch(VecDeque::len) {
+        let log = &lane.key().log;
+        let (mut batches, waiters): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
+        batches[0].resumes_producer = refused.lock().is_oldest(log, batches[0].producer);
+        let outcomes = append_all(&gateway, &client, &to, &batches).await;
+        for ((one, waiter), mut outcome) in batches.iter().zip(waiters).zip(outcomes) {
+            if let Some(producer) = one.producer.filter(|_| to.stage.is_none()) {
+                refused.lock().note(log, producer, &mut outcome);
             }
+            if outcome.is_ok() {
+                gateway.metrics.produced_records.inc_by(one.batch.count().into());
+                gateway.metrics.produced_bytes.inc_by(one.batch.bytes().len() as u64);
+            }
+            let _ = waiter.done.send(outcome);
         }
-    }
-
-    /// Removes the lane if nothing waits in it.
-    fn take(&self, key: &LaneKey) -> Option<Lane> {
-        let mut lanes = self.lanes.lock();
-        let waiting = std::mem::take(lanes.get_mut(key)?);
-        if waiting.is_empty() {
-            lanes.remove(key);
-            return None;
-        }
-        Some(waiting)
     }
 }

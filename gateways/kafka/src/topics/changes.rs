@@ -74,7 +74,7 @@ impl Topics {
             let Some((row, version)) = self.read_row(name).await? else {
                 self.read(name).await?;
                 self.own.admin().delete_topic(name).await?;
-                self.forget(name);
+                self.cache.forget(name);
                 return Ok(());
             };
             let row = TopicRow { deleting: true, ..row };
@@ -195,7 +195,7 @@ impl Topics {
     async fn put_row(&self, name: &str, row: &TopicRow, version: u64) -> Result<Option<u64>, Error> {
         let value = serde_json::to_vec(row).expect("a row has only texts and numbers");
         let outcome = self.own.records().put(KIND, name, value, Some(version)).await;
-        self.forget(name);
+        self.cache.forget(name);
         match outcome {
             Err(Error::VersionMismatch { .. }) => Ok(None),
             outcome => outcome.map(Some),

@@ -3,18 +3,19 @@
 //! A topic of Kafka is a record in the catalog, and a topic `NAME~P` of Phalanx for each partition. A topic
 //! of Phalanx whose name Kafka allows is a topic with one partition.
 
+mod cache;
 mod changes;
 pub(crate) mod configs;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
-use phalanx_client::{Client, Error, Record, RecordChange, Topic};
+use phalanx_client::{Client, Error, Record, Topic};
+use phalanx_gateway::RecordMirror;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
 
+use self::cache::TopicCache;
 pub use self::changes::TOPIC_ID_ANNOTATION;
 use self::configs::TopicConfigs;
 use crate::codec::ErrorCode;
@@ -25,10 +26,6 @@ use crate::gateway::unix_ms;
 const KIND: &str = "~gateway.kafka.topic";
 /// With `~` and a partition it still is a name in Phalanx.
 const NAME_BYTES_MAX: usize = 249;
-/// How long what was read is used. Changes of records end that sooner.
-const CACHE_AGE_MAX: Duration = Duration::from_secs(10);
-/// What is older is used after all if the catalog does not answer within this time.
-const REFRESH_WAIT: Duration = Duration::from_millis(500);
 
 /// The value of a topic's record, as JSON. A stored format: fields are only added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,17 +59,11 @@ pub(crate) struct KafkaTopic {
 
 pub(crate) struct Topics {
     own: Client,
-    cache: Mutex<TopicCache>,
+    cache: TopicCache,
+    /// Drops topics from the cache when their records change.
+    mirror: RecordMirror<TopicCache>,
     /// Held while a change that another call has begun is finished.
     settling: tokio::sync::Mutex<()>,
-}
-
-#[derive(Default)]
-struct TopicCache {
-    topics: HashMap<String, (Instant, Arc<KafkaTopic>)>,
-    /// Rises with each change, so that a read which began before it is not kept.
-    generation: u64,
-    shards: Option<(Instant, Arc<HashMap<String, u64>>)>,
 }
 
 impl KafkaTopic {
@@ -120,28 +111,14 @@ impl KafkaTopic {
 
 impl Topics {
     pub(crate) fn new(own: Client) -> Self {
-        Self { own, cache: Mutex::default(), settling: tokio::sync::Mutex::default() }
+        let cache = TopicCache::new();
+        let mirror = RecordMirror::new(own.records(), KIND, cache.clone());
+        Self { own, cache, mirror, settling: tokio::sync::Mutex::default() }
     }
 
     /// A topic as it was a moment ago. That it does not exist is never taken from the cache.
     pub(crate) async fn get(&self, name: &str) -> Result<Arc<KafkaTopic>, Refusal> {
-        let cached = self.cache.lock().topics.get_mut(name).map(|(read_at, topic)| {
-            // One caller reads it again, and the others go on meanwhile.
-            let is_old = read_at.elapsed() >= CACHE_AGE_MAX;
-            if is_old {
-                *read_at = Instant::now();
-            }
-            (is_old, Arc::clone(topic))
-        });
-        match cached {
-            None => self.read(name).await,
-            Some((false, topic)) => Ok(topic),
-            Some((true, topic)) => match timeout(REFRESH_WAIT, self.read(name)).await {
-                Ok(Err(refusal)) if refusal.code == ErrorCode::UnknownTopicOrPartition => Err(refusal),
-                Ok(Ok(current)) => Ok(current),
-                _ => Ok(topic),
-            },
-        }
+        self.cache.topic(name, || self.read_uncached(name)).await
     }
 
     /// A topic that has this partition.
@@ -152,8 +129,11 @@ impl Topics {
 
     /// A topic as it is now.
     pub(crate) async fn read(&self, name: &str) -> Result<Arc<KafkaTopic>, Refusal> {
+        self.cache.current_topic(name, || self.read_uncached(name)).await
+    }
+
+    async fn read_uncached(&self, name: &str) -> Result<Arc<KafkaTopic>, Refusal> {
         check_name(name)?;
-        let generation = self.cache.lock().generation;
         let topic = match self.read_row(name).await? {
             Some((row, _)) if row.deleting => None,
             Some((row, _)) => Some(KafkaTopic::from_row(name, row)),
@@ -163,18 +143,9 @@ impl Topics {
                 Err(_) => None,
             },
         };
-        let mut cache = self.cache.lock();
-        let Some(topic) = topic.map(Arc::new) else {
-            cache.topics.remove(name);
-            return Err(Refusal::new(
-                ErrorCode::UnknownTopicOrPartition,
-                format!("there is no topic {name}"),
-            ));
-        };
-        if cache.generation == generation && !topic.is_changing {
-            cache.topics.insert(name.to_owned(), (Instant::now(), Arc::clone(&topic)));
-        }
-        Ok(topic)
+        let unknown =
+            || Refusal::new(ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}"));
+        topic.map(Arc::new).ok_or_else(unknown)
     }
 
     /// All topics, by name.
@@ -195,35 +166,16 @@ impl Topics {
 
     /// The shard of each log, as far as it is known. Only a hint depends on it.
     pub(crate) async fn shards(&self) -> Arc<HashMap<String, u64>> {
-        let cached = self.cache.lock().shards.clone();
-        if cached.as_ref().is_none_or(|(read_at, _)| read_at.elapsed() >= CACHE_AGE_MAX)
-            && let Ok(Ok(topics)) = timeout(REFRESH_WAIT, self.own.admin().list_topics()).await
-        {
-            let shards = Arc::new(topics.into_iter().map(|topic| (topic.name, topic.shard)).collect());
-            self.cache.lock().shards = Some((Instant::now(), Arc::clone(&shards)));
-            return shards;
-        }
-        cached.map(|(_, shards)| shards).unwrap_or_default()
+        let read = || async {
+            let topics = self.own.admin().list_topics().await.ok()?;
+            Some(Arc::new(topics.into_iter().map(|topic| (topic.name, topic.shard)).collect()))
+        };
+        self.cache.shards(read).await.unwrap_or_default()
     }
 
-    /// Drops topics from the cache when their records change. Never returns.
+    /// Keeps the cache in step with the records. Never returns.
     pub(crate) async fn follow(&self) {
-        loop {
-            let mut watch = self.own.records().watch(KIND, "");
-            while let Some(Ok(change)) = watch.next().await {
-                if let RecordChange::Put(Record { key, .. }) | RecordChange::Deleted { key, .. } = change {
-                    self.forget(&key);
-                }
-            }
-            sleep(REFRESH_WAIT).await;
-        }
-    }
-
-    fn forget(&self, name: &str) {
-        let mut cache = self.cache.lock();
-        cache.topics.remove(name);
-        cache.generation += 1;
-        cache.shards = None;
+        self.mirror.follow().await;
     }
 
     /// The row and its version.

@@ -1,0 +1,91 @@
+//! What was read of topics. Producers and consumers go on with it while the catalog has no leader.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_client::Record;
+use phalanx_gateway::{LookupCache, RecordTable, Retention};
+use tokio::time::timeout;
+
+use super::KafkaTopic;
+use crate::codec::ErrorCode;
+use crate::error::Refusal;
+
+/// Topics that are known.
+const TOPICS_MAX: usize = 100_000;
+/// How long what was read is used. Changes of records end that sooner.
+const AGE_MAX: Duration = Duration::from_secs(10);
+/// What is older is used after all if the catalog does not answer within this time.
+const REFRESH_WAIT: Duration = Duration::from_millis(500);
+
+/// Clones share what is known.
+#[derive(Clone)]
+pub(super) struct TopicCache {
+    topics: Arc<LookupCache<String, Found>>,
+    shards: Arc<LookupCache<(), Shards>>,
+}
+
+type Found = Result<Arc<KafkaTopic>, Refusal>;
+/// The shard of each log. `None`: they cannot be read.
+type Shards = Option<Arc<HashMap<String, u64>>>;
+
+impl TopicCache {
+    pub(super) fn new() -> Self {
+        let of_topic = |found: &Found| match found {
+            // Its partitions may not be as its record says yet.
+            Ok(topic) if topic.is_changing => Retention::Discard,
+            Ok(_) => Retention::Keep,
+            Err(refusal) if refusal.code == ErrorCode::UnknownTopicOrPartition => Retention::Discard,
+            Err(_) => Retention::KeepEarlier,
+        };
+        let of_shards =
+            |shards: &Shards| if shards.is_some() { Retention::Keep } else { Retention::KeepEarlier };
+        Self {
+            topics: Arc::new(LookupCache::new(TOPICS_MAX, AGE_MAX, of_topic)),
+            shards: Arc::new(LookupCache::new(1, AGE_MAX, of_shards)),
+        }
+    }
+
+    pub(super) async fn topic<F: Future<Output = Found>>(
+        &self,
+        name: &str,
+        read: impl FnOnce() -> F,
+    ) -> Found {
+        self.topics.get_or_stale(name, REFRESH_WAIT, read).await
+    }
+
+    pub(super) async fn current_topic<F: Future<Output = Found>>(
+        &self,
+        name: &str,
+        read: impl FnOnce() -> F,
+    ) -> Found {
+        self.topics.get_fresh(name, read).await
+    }
+
+    /// They are only a hint, so nobody waits long for them, even if none are known.
+    pub(super) async fn shards<F: Future<Output = Shards>>(&self, read: impl FnOnce() -> F) -> Shards {
+        let read = || async { timeout(REFRESH_WAIT, read()).await.ok()? };
+        self.shards.get_or_stale(&(), REFRESH_WAIT, read).await
+    }
+
+    pub(super) fn forget(&self, name: &str) {
+        self.topics.forget(name);
+        self.shards.forget(&());
+    }
+}
+
+/// A topic may have no record, so the cache cannot be a copy of the records. Their changes only end entries.
+impl RecordTable for TopicCache {
+    fn empty(&self) -> Self {
+        self.clone()
+    }
+
+    fn put(&mut self, record: Record) {
+        self.forget(&record.key);
+    }
+
+    fn remove(&mut self, key: &str) {
+        self.forget(key);
+    }
+}
