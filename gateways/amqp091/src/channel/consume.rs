@@ -118,7 +118,7 @@ impl Channel {
     pub(super) fn refusal(&self, queue: &str, error: Error) -> ReplyError {
         let session = &self.connection.session;
         match error {
-            Error::QueueNotFound { .. } | Error::QueueGone { .. } => session.queue_not_found(queue),
+            Error::QueueNotFound { .. } | Error::QueueGone { .. } => session.queues().not_found(queue),
             Error::Exclusive { .. } => {
                 let text = format!("queue '{queue}' in vhost '{}' in exclusive use", session.vhost());
                 ReplyError::new(ReplyCode::AccessRefused, text)
@@ -137,7 +137,7 @@ impl Channel {
         // Publishes are not waited for: a consumer must be able to make room while they are blocked.
         self.receivers.flush().await;
         self.consumers.flush().await;
-        let status = self.connection.session.check_queue(&queue).await?;
+        let status = self.connection.session.queues().check(&queue).await?;
         if !self.consumers.restart_exclusive(&queue, method, self.prefetch) {
             let prefetch = (self.prefetch, self.consumers.shared_prefetch());
             let opened = QueueConsumer::open(&self.connection, method, status, prefetch, priority).await;

@@ -181,7 +181,7 @@ impl QueueConsumer {
             tracing::debug!(queue = &*self.queue, %error, "a consumer was not closed cleanly");
         }
         if self.auto_delete {
-            self.connection.session.consumer_ended(&self.queue).await;
+            self.connection.session.queues().consumer_ended(&self.queue).await;
         }
     }
 }

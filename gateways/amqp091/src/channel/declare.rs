@@ -20,17 +20,20 @@ impl Channel {
         match method {
             Method::ExchangeDeclare(declare) => self.declare_exchange(&declare).await?,
             Method::ExchangeDelete(delete) => {
-                session.delete_exchange(&delete.exchange, delete.if_unused).await?;
+                session.exchanges().delete(&delete.exchange, delete.if_unused).await?;
                 self.answer(delete.no_wait, ExchangeDeleteOk {});
             }
             Method::ExchangeBind(bind) => {
                 let destination = Destination::Exchange(bind.destination);
-                session.bind(&bind.source, destination, &bind.routing_key, &bind.arguments).await?;
+                session.bindings().add(&bind.source, destination, &bind.routing_key, &bind.arguments).await?;
                 self.answer(bind.no_wait, ExchangeBindOk {});
             }
             Method::ExchangeUnbind(unbind) => {
                 let destination = Destination::Exchange(unbind.destination);
-                session.unbind(&unbind.source, destination, &unbind.routing_key, &unbind.arguments).await?;
+                session
+                    .bindings()
+                    .remove(&unbind.source, destination, &unbind.routing_key, &unbind.arguments)
+                    .await?;
                 self.answer(unbind.no_wait, ExchangeUnbindOk {});
             }
             Method::QueueDeclare(declare) => {
@@ -40,21 +43,22 @@ impl Channel {
             }
             Method::QueueBind(bind) => {
                 let (destination, key) = self.binding(bind.queue, bind.routing_key)?;
-                session.bind(&bind.exchange, destination, &key, &bind.arguments).await?;
+                session.bindings().add(&bind.exchange, destination, &key, &bind.arguments).await?;
                 self.answer(bind.no_wait, QueueBindOk {});
             }
             Method::QueueUnbind(unbind) => {
                 let (destination, key) = self.binding(unbind.queue, unbind.routing_key)?;
-                session.unbind(&unbind.exchange, destination, &key, &unbind.arguments).await?;
+                session.bindings().remove(&unbind.exchange, destination, &key, &unbind.arguments).await?;
                 self.send(QueueUnbindOk {});
             }
             Method::QueuePurge(purge) => {
-                let message_count = session.purge_queue(&self.queue_name(purge.queue)?).await?;
+                let message_count = session.queues().purge(&self.queue_name(purge.queue)?).await?;
                 self.answer(purge.no_wait, QueuePurgeOk { message_count });
             }
             Method::QueueDelete(delete) => {
                 let queue = self.queue_name(delete.queue)?;
-                let message_count = session.delete_queue(&queue, delete.if_unused, delete.if_empty).await?;
+                let message_count =
+                    session.queues().delete(&queue, delete.if_unused, delete.if_empty).await?;
                 self.answer(delete.no_wait, QueueDeleteOk { message_count });
             }
             other => {
@@ -85,10 +89,10 @@ impl Channel {
         let ExchangeDeclare { ref kind, durable, auto_delete, internal, ref arguments, .. } = *method;
         let session = &self.connection.session;
         if method.passive {
-            session.check_exchange(&method.exchange).await?;
+            session.exchanges().check(&method.exchange).await?;
         } else {
             let declaration = ExchangeDeclaration { kind, durable, auto_delete, internal, arguments };
-            session.declare_exchange(&method.exchange, declaration).await?;
+            session.exchanges().declare(&method.exchange, declaration).await?;
         }
         self.answer(method.no_wait, ExchangeDeclareOk {});
         Ok(())
@@ -104,13 +108,14 @@ impl Channel {
                 None => queue == REPLY_TO,
             };
             let declared = QueueDeclareOk { queue: queue.clone(), message_count: 0, consumer_count: 1 };
-            return if exists { Ok(declared) } else { Err(session.queue_not_found(queue)) };
+            return if exists { Ok(declared) } else { Err(session.queues().not_found(queue)) };
         }
         let status = if method.passive {
-            session.check_queue(&self.queue_name(queue.clone())?).await?
+            session.queues().check(&self.queue_name(queue.clone())?).await?
         } else {
             session
-                .declare_queue(queue, QueueDeclaration { durable, exclusive, auto_delete, arguments })
+                .queues()
+                .declare(queue, QueueDeclaration { durable, exclusive, auto_delete, arguments })
                 .await?
         };
         Ok(QueueDeclareOk {

@@ -75,7 +75,7 @@ impl Channel {
             return Ok(());
         }
         let session = &self.connection.session;
-        let status = session.cached_queue(&queue).await?;
+        let status = session.queues().check_cached(&queue).await?;
         let receiver = self.receivers.receiver(session.client(), &queue, method.no_ack);
         let (receiver, received) = (receiver.id(), receiver.receive(1, Duration::ZERO).await);
         let Some(mut delivery) = received.map_err(|error| self.refusal(&queue, error))?.pop() else {

@@ -54,7 +54,10 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
         ("DELETE", Some(_)) => {
             let (session, binding) = found.pop().ok_or_else(ApiError::not_found)?;
             let table = arguments::to_table(&binding.arguments);
-            session.unbind(&binding.source, binding.destination, &binding.routing_key, &table).await?;
+            session
+                .bindings()
+                .remove(&binding.source, binding.destination, &binding.routing_key, &table)
+                .await?;
             Ok(Reply::NoContent)
         }
         _ => Err(ApiError::unsupported()),
@@ -77,7 +80,7 @@ pub(super) async fn bind(
 ) -> Result<Binding> {
     let (routing_key, table) =
         (fields.text("routing_key")?.unwrap_or_default().to_owned(), fields.table("arguments")?);
-    session.bind(source, destination.clone(), &routing_key, &table).await?;
+    session.bindings().add(source, destination.clone(), &routing_key, &table).await?;
     Ok(Binding {
         source: source.to_owned(),
         destination,
@@ -105,7 +108,7 @@ fn describe((session, binding): &(&Session, Binding)) -> Value {
 
 /// All bindings, with that of each queue to the default exchange.
 async fn with_implicit(session: &Session) -> Result<Vec<Binding>> {
-    let (queues, declared) = (session.queues().await?, session.bindings().await?);
+    let (queues, declared) = (session.queues().list().await?, session.bindings().list().await?);
     let implicit = queues.into_iter().map(|queue| {
         let (source, arguments, queue_created_ms) = Default::default();
         Binding {

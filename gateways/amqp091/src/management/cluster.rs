@@ -66,7 +66,7 @@ async fn overview(call: &Call<'_>) -> Result<Value> {
     let (mut all_queues, mut exchange_count) = (Vec::new(), 0);
     for session in call.sessions(None).await? {
         all_queues.extend(queues::read_all(&session).await?);
-        exchange_count += session.exchanges().await?.len();
+        exchange_count += session.exchanges().list().await?.len();
     }
     let (settings, figures, connections) =
         (call.gateway.settings(), call.rates.figures(&all_queues), connections::visible(call));

@@ -14,21 +14,23 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
         ("GET", [] | [_], _) => {
             let mut items = Vec::new();
             for session in &sessions {
-                items.extend(session.exchanges().await?.iter().map(|exchange| describe(session, exchange)));
+                items.extend(
+                    session.exchanges().list().await?.iter().map(|exchange| describe(session, exchange)),
+                );
             }
             Ok(Reply::list(items))
         }
         ("GET", [_, name], [session]) => {
-            Ok(Reply::Json(describe(session, &session.exchange(name_in_path(name)).await?)))
+            Ok(Reply::Json(describe(session, &session.exchanges().get(name_in_path(name)).await?)))
         }
         ("PUT", [_, name], [session]) => {
-            let is_new = session.exchange(name).await.is_err();
+            let is_new = session.exchanges().get(name).await.is_err();
             declare(session, name_in_path(name), &call.fields()?).await?;
             Ok(Reply::stored(is_new))
         }
         ("DELETE", [_, name], [session]) => {
-            session.check_exchange(name_in_path(name)).await?;
-            session.delete_exchange(name, call.flag("if-unused")).await?;
+            session.exchanges().check(name_in_path(name)).await?;
+            session.exchanges().delete(name, call.flag("if-unused")).await?;
             Ok(Reply::NoContent)
         }
         _ => Err(ApiError::unsupported()),
@@ -48,7 +50,7 @@ pub(super) async fn declare(session: &Session, name: &str, fields: &Fields) -> R
         internal: fields.flag("internal")?.unwrap_or(false),
         arguments: &fields.table("arguments")?,
     };
-    Ok(session.declare_exchange(name, declaration).await?)
+    Ok(session.exchanges().declare(name, declaration).await?)
 }
 
 /// The members that a file of definitions has.
@@ -57,6 +59,6 @@ pub(super) fn definition(session: &Session, exchange: &Exchange) -> Value {
 }
 
 fn describe(session: &Session, exchange: &Exchange) -> Value {
-    let policy = session.policy_name(&exchange.name, PolicyTarget::Exchange, false);
+    let policy = session.policies().name_for(&exchange.name, PolicyTarget::Exchange, false);
     merged(definition(session, exchange), json!({ "policy": policy }))
 }

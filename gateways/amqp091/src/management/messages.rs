@@ -70,7 +70,7 @@ async fn get(session: &Session, queue: &str, fields: &Fields) -> Result<Reply> {
     let count = fields.number("count")?.unwrap_or(1).min(GET_MESSAGES_MAX);
     let (truncate, is_base64) =
         (fields.number("truncate")?.unwrap_or(usize::MAX), fields.text("encoding")? == Some("base64"));
-    let ready_count = session.check_queue(queue).await?.messages;
+    let ready_count = session.queues().check(queue).await?.messages;
     if count == 0 {
         return Ok(Reply::list([]));
     }

@@ -16,14 +16,14 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str], is_operator: bool) ->
         ("GET", [] | [_], _) => Ok(Reply::list(found)),
         ("GET", [_, _], _) => Reply::first(found),
         ("PUT", [_, name], [session]) => {
-            let is_new = session.put_policy(read(name, &call.fields()?, is_operator)?).await?;
-            session.apply_policies().await?;
+            let is_new = session.policies().put(read(name, &call.fields()?, is_operator)?).await?;
+            session.policies().apply().await?;
             Ok(Reply::stored(is_new))
         }
         ("DELETE", [_, name], [session]) => {
             Reply::first(found)?;
-            session.delete_policy(name, is_operator).await?;
-            session.apply_policies().await?;
+            session.policies().delete(name, is_operator).await?;
+            session.policies().apply().await?;
             Ok(Reply::NoContent)
         }
         _ => Err(ApiError::unsupported()),
@@ -45,7 +45,7 @@ pub(super) async fn list(sessions: &[Session], is_operator: bool) -> Result<Vec<
     let mut items = Vec::new();
     for session in sessions {
         let policies =
-            session.policies().await?.into_iter().filter(|policy| policy.is_operator == is_operator);
+            session.policies().list().await?.into_iter().filter(|policy| policy.is_operator == is_operator);
         items.extend(policies.map(|policy| {
             json!({
                 "vhost": session.vhost(), "name": policy.name, "pattern": policy.pattern,

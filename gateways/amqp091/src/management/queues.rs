@@ -29,10 +29,10 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
             Ok(Reply::Json(described))
         }
         ("DELETE", [], _) => {
-            session.delete_queue(name, call.flag("if-unused"), call.flag("if-empty")).await?;
+            session.queues().delete(name, call.flag("if-unused"), call.flag("if-empty")).await?;
             Ok(Reply::NoContent)
         }
-        ("DELETE", ["contents"], _) => Ok(session.purge_queue(name).await.map(|_| Reply::NoContent)?),
+        ("DELETE", ["contents"], _) => Ok(session.queues().purge(name).await.map(|_| Reply::NoContent)?),
         _ => Err(ApiError::unsupported()),
     }
 }
@@ -63,12 +63,12 @@ pub(super) async fn declare(session: &Session, name: &str, fields: &Fields) -> R
         exclusive: false,
         arguments: &arguments,
     };
-    Ok(session.declare_queue(name, declaration).await.map(drop)?)
+    Ok(session.queues().declare(name, declaration).await.map(drop)?)
 }
 
 /// The queues that the caller may see, with their counts.
 pub(super) async fn read_all(session: &Session) -> Result<Vec<QueueInfo>> {
-    let reads = stream::iter(session.queues().await?).map(|queue| find(session, queue.name));
+    let reads = stream::iter(session.queues().list().await?).map(|queue| find(session, queue.name));
     let found: Vec<_> = reads.buffered(PARALLEL_CALLS).try_collect().await?;
     Ok(found.into_iter().flatten().collect())
 }
@@ -98,8 +98,9 @@ pub(super) fn definition(session: &Session, name: &str, declared: &DeclaredQueue
 fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
     let (name, declared) = (&info.queue.name, declaration_of(&info.queue));
     let target = PolicyTarget::Queue { is_quorum: declared.is_quorum };
-    let policy =
-        |is_operator| session.policy_name(name, target, is_operator).filter(|_| !declared.policy.is_empty());
+    let policy = |is_operator| {
+        session.policies().name_for(name, target, is_operator).filter(|_| !declared.policy.is_empty())
+    };
     let figures = call.rates.figures(std::slice::from_ref(info));
     let state = json!({
         "exclusive": declared.connection.is_some(),

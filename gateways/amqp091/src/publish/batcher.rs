@@ -5,14 +5,13 @@
 //! producer's stream would have to be opened for each reply queue, and would stay with a queue that was
 //! deleted and declared again.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::hash::{BuildHasher as _, RandomState};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
 use phalanx_client::limits::BATCH_MESSAGES_MAX;
 use phalanx_client::{Client, Error, Message};
+use phalanx_gateway::KeyedBatcher;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -45,6 +44,7 @@ impl Publisher {
     }
 }
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 struct BatchKey {
     publisher: Arc<str>,
     queue: Arc<str>,
@@ -63,13 +63,8 @@ impl Unsent {
     }
 }
 
-/// By queue and publisher. Each entry has a task that sends its messages, and removes it when there are no
-/// more.
-type Stripe = HashMap<Arc<str>, BTreeMap<Arc<str>, VecDeque<Unsent>>>;
-
 pub(crate) struct Batcher {
-    stripes: [Mutex<Stripe>; STRIPES],
-    hasher: RandomState,
+    waiting: KeyedBatcher<BatchKey, Unsent>,
     sending_bytes: Semaphore,
     shutdown: CancellationToken,
 }
@@ -77,7 +72,7 @@ pub(crate) struct Batcher {
 impl Batcher {
     pub(crate) fn new(shutdown: CancellationToken) -> Self {
         let sending_bytes = Semaphore::new(SENDING_BYTES_MAX);
-        Self { stripes: Default::default(), hasher: RandomState::new(), sending_bytes, shutdown }
+        Self { waiting: KeyedBatcher::with_stripes(STRIPES), sending_bytes, shutdown }
     }
 
     /// Sends a message to a queue, and reports the outcome to the publication.
@@ -87,46 +82,15 @@ impl Batcher {
         target: Target,
         publication: &Arc<Publication>,
     ) {
-        let mut stripe = self.stripe(&target.queue);
-        // Keys are only cloned for a new entry: this runs for each message.
-        let publishers = stripe.get_mut(&*target.queue);
-        if let Some(waiting) = publishers.and_then(|all| all.get_mut(&*publisher.key)) {
-            return waiting.push_back(Unsent::new(publication, target));
-        }
         let key = BatchKey { publisher: Arc::clone(&publisher.key), queue: Arc::clone(&target.queue) };
-        let waiting = VecDeque::from([Unsent::new(publication, target)]);
-        stripe.entry(Arc::clone(&key.queue)).or_default().insert(Arc::clone(&key.publisher), waiting);
-        drop(stripe);
-        let (batcher, client) = (Arc::clone(self), publisher.client.clone());
+        let Some(mut lane) = self.waiting.push(key, Unsent::new(publication, target)) else { return };
+        let batcher = Arc::clone(self);
+        let client = publisher.client.clone();
         tokio::spawn(async move {
-            while let Some(batch) = batcher.next_batch(&key) {
-                batcher.store(&client, &key.queue, &batch).await;
+            while let Some(batch) = lane.next_batch(fitting_count) {
+                batcher.store(&client, &lane.key().queue, &batch).await;
             }
         });
-    }
-
-    fn stripe(&self, queue: &str) -> MutexGuard<'_, Stripe> {
-        self.stripes[self.hasher.hash_one(queue) as usize % STRIPES].lock()
-    }
-
-    fn next_batch(&self, key: &BatchKey) -> Option<Vec<Unsent>> {
-        let mut stripe = self.stripe(&key.queue);
-        let publishers = stripe.get_mut(&key.queue)?;
-        let waiting = publishers.get_mut(&key.publisher)?;
-        if waiting.is_empty() {
-            publishers.remove(&key.publisher);
-            if publishers.is_empty() {
-                stripe.remove(&key.queue);
-            }
-            return None;
-        }
-        let mut bytes = 0;
-        let fitting = waiting.iter().take(BATCH_MESSAGES_MAX).take_while(|unsent| {
-            bytes += unsent.bytes;
-            bytes <= BATCH_BYTES
-        });
-        let count = fitting.count().max(1);
-        Some(waiting.drain(..count).collect())
     }
 
     /// A queue refuses a batch as a whole. Halving it finds the message that is the cause.
@@ -165,7 +129,8 @@ impl Batcher {
     async fn send(&self, client: &Client, queue: &str, batch: &[Unsent]) -> Result<(), Error> {
         let request_id = client.random_id();
         let bytes: usize = batch.iter().map(|unsent| unsent.bytes).sum();
-        let (mut unknown_since, mut gone_count) = (None::<(Instant, Error)>, 0);
+        let mut unknown_since: Option<(Instant, Error)> = None;
+        let mut gone_count = 0;
         loop {
             let permit = self.sending_bytes.acquire_many(bytes.max(SENDING_BYTES_MIN) as u32).await;
             if let Some((_, error)) = unknown_since.take_if(|(since, _)| since.elapsed() > REPEAT_MAX) {
@@ -192,6 +157,16 @@ impl Batcher {
             tokio::time::sleep(pause).await;
         }
     }
+}
+
+/// How many of the oldest messages fit one batch.
+fn fitting_count(waiting: &VecDeque<Unsent>) -> usize {
+    let mut bytes = 0;
+    let fitting = waiting.iter().take(BATCH_MESSAGES_MAX).take_while(|unsent| {
+        bytes += unsent.bytes;
+        bytes <= BATCH_BYTES
+    });
+    fitting.count()
 }
 
 /// Whether a message is larger than all that a queue may hold. That is no mistake of its publisher.

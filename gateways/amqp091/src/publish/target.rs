@@ -31,17 +31,19 @@ impl Target {
     ) -> Result<Vec<Self>, ReplyError> {
         let copy_keys = message.take_copy_keys()?;
         let headers = || message.properties.headers.clone().unwrap_or_default();
-        let route =
-            session.route(&message.exchange, &message.routing_key, headers, &copy_keys, received_at).await?;
+        let route = session
+            .exchanges()
+            .route(&message.exchange, &message.routing_key, headers, &copy_keys, received_at)
+            .await?;
         route.mark_delayed(&mut message.properties);
         let deduplication_id = message.deduplication_id();
         let mut targets = Vec::with_capacity(route.queues.len());
         for (position, queue) in route.queues.iter().enumerate() {
             let mut target = Self { delay: route.delay(position), ..Self::new(Arc::clone(queue)) };
             if let Some(wanted @ 1..) = message.properties.priority {
-                target.priority = Box::pin(session.priority(queue, wanted)).await;
+                target.priority = Box::pin(session.queues().priority(queue, wanted)).await;
             }
-            if !deduplication_id.is_empty() && Box::pin(session.deduplicates(queue)).await? {
+            if !deduplication_id.is_empty() && Box::pin(session.queues().deduplicates(queue)).await? {
                 target.deduplication_id.clone_from(&deduplication_id);
             }
             targets.push(target);

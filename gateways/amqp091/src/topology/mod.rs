@@ -1,23 +1,29 @@
 //! Virtual hosts, exchanges, bindings, declared queues and policies, and where a message goes.
 //!
-//! A virtual host is a namespace. Its exchanges, bindings and policies are [`records`], of which each gateway
-//! has a copy ([`mirror`]). A connection uses them through its [`Session`], which checks the access rules.
+//! A virtual host is a namespace. Each job in it has a folder, with a part of the [`VirtualHost`] that acts
+//! in the gateway's own name. A connection gets its side of each job from its [`Session`]. That side checks
+//! the access rules first.
+//!
+//! | Folder | Job | In the gateway's name | In a caller's name |
+//! |---|---|---|---|
+//! | `records/` | what is stored, and this gateway's copy | `RecordStore` | |
+//! | `queues/` | declared and exclusive queues | `QueueStore`, `ExclusiveOwners` | `Queues` |
+//! | `routing/` | which queues a message goes to | `Router` | `Exchanges`, `Bindings` |
+//! | `dead_letters/` | dead-letter exchanges | `DeadLetterRoutes`, `Forwarder` | |
+//! | `policies/` | arguments for many queues at once | `PolicyApplier` | `Policies` |
+//! | `sweep/` | removing what was left behind | `Sweeper` | |
 
 pub(crate) mod arguments;
-mod bindings;
 mod dead_letters;
 mod errors;
-mod exchanges;
 mod host;
-mod mirror;
 mod pattern;
 mod policies;
-mod queue;
+mod queues;
 pub(crate) mod records;
 mod routing;
 mod session;
 mod sweep;
-mod table;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +31,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use phalanx_client::AccessAction;
 use phalanx_gateway::{Caller, Callers, Resource};
@@ -34,13 +41,13 @@ use tokio_util::task::TaskTracker;
 use crate::error::{ReplyCode, ReplyError};
 pub(crate) use errors::is_queue_missing;
 use errors::{Result, precondition_failed};
-pub(crate) use exchanges::ExchangeDeclaration;
 use host::VirtualHost;
 pub(crate) use pattern::NamePattern;
 pub(crate) use policies::PolicyTarget;
-pub(crate) use queue::{DeclaredQueue, LEASE_MAX, QueueDeclaration, QueueStatus};
+pub(crate) use queues::{DeclaredQueue, LEASE_MAX, QueueDeclaration, QueueStatus};
 pub(crate) use records::Destination;
 use records::{Entry, HostSettings};
+pub(crate) use routing::ExchangeDeclaration;
 pub(crate) use session::Session;
 
 /// The virtual host that always exists. It has the records of the others.
@@ -49,8 +56,6 @@ pub(crate) const ROOT: &str = "/";
 const ROOT_NAMESPACE: &str = "default";
 /// Each virtual host takes one of the 1,000 watches of records that a node allows.
 const HOSTS_MAX: usize = 512;
-/// Pause before background work is tried again.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// Time for background work to end in order.
 const STOP_WAIT: Duration = Duration::from_secs(2);
 /// Calls at once of work that concerns many queues or records.
@@ -97,13 +102,14 @@ impl Topology {
 
     /// Lets a caller into a virtual host.
     pub(crate) async fn open(&self, caller: &Caller, name: &str) -> Result<Session> {
-        let (root, name) = (&self.0.root, host_name(name));
+        let root = &self.0.root;
+        let name = host_name(name);
         if !self.allows(caller, AccessAction::Observe, name, Some("amqp/connection.open")) {
             let text = format!("access to vhost '{name}' refused for user '{}'", caller.user);
             return Err(ReplyError::new(ReplyCode::NotAllowed, text));
         }
-        root.mirror.sync().await?;
-        let settings = root.mirror.read().hosts.get(name).cloned();
+        root.records.sync().await?;
+        let settings = root.records.read().hosts.get(name).cloned();
         let settings = settings.or_else(|| self.is_permanent(name).then(HostSettings::default));
         let settings = settings
             .ok_or_else(|| ReplyError::new(ReplyCode::NotAllowed, format!("vhost {name} not found")))?;
@@ -112,7 +118,7 @@ impl Topology {
 
     /// The virtual hosts that a caller may use.
     pub(crate) async fn hosts(&self, caller: &Caller) -> Result<BTreeMap<String, HostSettings>> {
-        self.0.root.mirror.sync().await?;
+        self.0.root.records.sync().await?;
         let mut hosts = self.known_hosts();
         hosts.retain(|name, _| self.allows(caller, AccessAction::Observe, name, None));
         Ok(hosts)
@@ -120,10 +126,11 @@ impl Topology {
 
     /// Creates or changes a virtual host. Returns whether it is new.
     pub(crate) async fn put_host(&self, caller: &Caller, name: &str, settings: HostSettings) -> Result<bool> {
-        let (root, name) = (&self.0.root, host_name(name));
+        let root = &self.0.root;
+        let name = host_name(name);
         self.check_manages(caller, name, "amqp/vhost.put")?;
         errors::check_name("vhost", name)?;
-        root.mirror.sync().await?;
+        root.records.sync().await?;
         let known = self.known_hosts();
         let is_new = !known.contains_key(name);
         if is_new && known.len() >= HOSTS_MAX {
@@ -131,7 +138,7 @@ impl Topology {
                 "cannot create vhost '{name}': vhost limit of {HOSTS_MAX} is reached"
             )));
         }
-        root.put(&Entry::Host { name: name.to_owned(), settings }, None).await?;
+        root.records.put(&Entry::Host { name: name.to_owned(), settings }, None).await?;
         Ok(is_new)
     }
 
@@ -144,7 +151,7 @@ impl Topology {
         }
         // The record goes last, so that a deletion that was interrupted can be repeated.
         session.host.delete_contents().await?;
-        self.0.root.delete(&records::host_key(name), None).await?;
+        self.0.root.records.delete(&records::host_key(name), None).await?;
         Ok(())
     }
 
@@ -173,7 +180,7 @@ impl Topology {
     }
 
     fn known_hosts(&self) -> BTreeMap<String, HostSettings> {
-        let mut hosts = self.0.root.mirror.read().hosts.clone();
+        let mut hosts = self.0.root.records.read().hosts.clone();
         for name in self.0.configured.iter().cloned().chain([ROOT.to_owned()]) {
             hosts.entry(name).or_default();
         }
@@ -192,7 +199,7 @@ impl Topology {
 
     /// Dead letters must be routed even while no client uses their virtual host.
     async fn maintain(self, shutdown: CancellationToken) {
-        let mut changes = self.0.root.mirror.changes();
+        let mut changes = self.0.root.records.changes();
         loop {
             let known = {
                 let mut open = self.0.open.lock();
@@ -217,4 +224,9 @@ pub(crate) fn namespace_of(host: &str) -> &str {
 /// The virtual host that a client means by this name.
 fn host_name(name: &str) -> &str {
     if name.is_empty() || name == ROOT_NAMESPACE { ROOT } else { name }
+}
+
+/// Makes a call for each item, several at once, until one fails.
+async fn for_each<T, F: Future<Output = Result<()>>>(items: Vec<T>, call: impl FnMut(T) -> F) -> Result<()> {
+    stream::iter(items).map(call).buffer_unordered(PARALLEL_CALLS).try_collect().await
 }

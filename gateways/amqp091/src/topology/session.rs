@@ -11,8 +11,10 @@ use phalanx_gateway::{Caller, Resource};
 
 use super::errors::{ObjectName, Result, access_refused};
 use super::host::VirtualHost;
-use super::queue::ExclusiveOwner;
+use super::policies::Policies;
+use super::queues::{ExclusiveOwner, Queues};
 use super::records::HostSettings;
+use super::routing::{Bindings, Exchanges};
 
 /// What one connection, or one request to the management API, may do. Clones are the same session.
 #[derive(Clone)]
@@ -37,8 +39,24 @@ impl Deref for Session {
 impl Session {
     pub(super) fn new(host: Arc<VirtualHost>, caller: Caller, settings: HostSettings) -> Self {
         let client = host.callers.client_of(&caller).in_namespace(host.client.namespace());
-        let owner = ExclusiveOwner::new(Arc::clone(&host));
+        let owner = ExclusiveOwner::new(Arc::clone(&host.owners));
         Self(Arc::new(SessionState { host, caller, settings, owner, client }))
+    }
+
+    pub(crate) fn queues(&self) -> Queues<'_> {
+        Queues::new(self)
+    }
+
+    pub(crate) fn exchanges(&self) -> Exchanges<'_> {
+        Exchanges::new(self)
+    }
+
+    pub(crate) fn bindings(&self) -> Bindings<'_> {
+        Bindings::new(self)
+    }
+
+    pub(crate) fn policies(&self) -> Policies<'_> {
+        Policies::new(self)
     }
 
     /// Acts in the caller's name.
@@ -67,7 +85,8 @@ impl Session {
 
     /// Resolves when the caller has no right left in the virtual host.
     pub(crate) async fn locked_out(&self) {
-        let (callers, host) = (&self.host.callers, Resource::Namespace(self.client.namespace()));
+        let callers = &self.host.callers;
+        let host = Resource::Namespace(self.client.namespace());
         callers.wait_for_denial(|| callers.allows(&self.caller, AccessAction::Observe, host, None)).await;
     }
 
@@ -87,7 +106,8 @@ impl Session {
         if self.host.callers.allows(&self.caller, action, resource, Some(operation)) {
             return Ok(());
         }
-        let (permission, user) = (permission_name(action), &self.caller.user);
+        let permission = permission_name(action);
+        let user = &self.caller.user;
         Err(access_refused(format!("{permission} access to {object} refused for user '{user}'")))
     }
 
@@ -97,7 +117,9 @@ impl Session {
         if self.host.callers.allows(&self.caller, action, resource, Some(operation)) {
             return Ok(());
         }
-        let (permission, host, user) = (permission_name(action), self.vhost(), &self.caller.user);
+        let permission = permission_name(action);
+        let host = self.vhost();
+        let user = &self.caller.user;
         Err(access_refused(format!("{permission} access to all of vhost '{host}' refused for user '{user}'")))
     }
 

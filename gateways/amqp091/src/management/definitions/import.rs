@@ -146,7 +146,7 @@ impl<'a> Import<'a> {
         }
         let sessions = std::mem::take(&mut *self.sessions.lock());
         for session in sessions.into_values() {
-            session.apply_policies().await?;
+            session.policies().apply().await?;
         }
         Ok(report)
     }
@@ -228,7 +228,7 @@ impl<'a> Import<'a> {
     async fn import_policy(&self, item: &Fields, fields: &Fields, is_operator: bool) -> ItemOutcome {
         let policy = policies::read(item.required("name")?, fields, is_operator)?;
         let ignored: Vec<_> = policy.ignored_keys().cloned().collect();
-        self.session(item).await?.put_policy(policy).await?;
+        self.session(item).await?.policies().put(policy).await?;
         Ok((!ignored.is_empty()).then(|| format!("without effect: {}", ignored.join(", "))))
     }
 

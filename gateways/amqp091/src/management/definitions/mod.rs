@@ -94,7 +94,7 @@ impl ExportedObjects {
     async fn add(&mut self, session: &Session) -> Result<()> {
         let is_declarable = |name: &str| !name.is_empty() && !name.starts_with("amq.");
         let mut exported = std::collections::HashSet::new();
-        for queue in session.queues().await? {
+        for queue in session.queues().list().await? {
             let mut declared = queues::declaration_of(&queue);
             if declared.connection.is_none() && is_declarable(&queue.name) {
                 declared.arguments.insert("x-queue-type".to_owned(), declared.type_name().into());
@@ -102,12 +102,12 @@ impl ExportedObjects {
                 exported.insert(queue.name);
             }
         }
-        for exchange in session.exchanges().await? {
+        for exchange in session.exchanges().list().await? {
             if is_declarable(&exchange.name) {
                 self.exchanges.push(exchanges::definition(session, &exchange));
             }
         }
-        for binding in session.bindings().await? {
+        for binding in session.bindings().list().await? {
             if !matches!(&binding.destination, Destination::Queue(name) if !exported.contains(name)) {
                 self.bindings.push(bindings::definition(session, &binding));
             }

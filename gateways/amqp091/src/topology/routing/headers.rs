@@ -25,7 +25,7 @@ pub(super) fn matches(binding: &Arguments, headers: &FieldTable) -> bool {
     if mode.starts_with("any") { conditions.any(holds) } else { conditions.all(holds) }
 }
 
-pub(in crate::topology) fn check_match_argument(binding: &Arguments) -> Result<()> {
+pub(super) fn check_match_argument(binding: &Arguments) -> Result<()> {
     match binding.get(MATCH) {
         Some(mode) if !matches!(mode.as_str(), Some("all" | "any" | "all-with-x" | "any-with-x")) => {
             Err(precondition_failed(format!(

@@ -68,15 +68,15 @@ async fn each_target_gets_one_copy_although_one_was_full_and_the_source_was_repl
         fixture.client.send("full", ["first"]).await.unwrap();
         fixture.client.send("source", ["dead"]).await.unwrap();
         fixture.next("source").await.unwrap().reject().await.unwrap();
-        fixture.one.delete_queue("source", false, false).await.unwrap();
+        fixture.one.queues().delete("source", false, false).await.unwrap();
         fixture.queue("source", json!({"x-dead-letter-exchange": "another"})).await;
-        fixture.one.delete_queue("source", false, false).await.unwrap();
+        fixture.one.queues().delete("source", false, false).await.unwrap();
         sleep(SWEPT).await;
         fixture.next("full").await.unwrap().ack().await.unwrap();
         sleep(2 * SWEPT).await;
         assert_eq!(fixture.next("full").await.unwrap().body(), "dead");
         for name in &others {
-            assert_eq!(fixture.one.check_queue(name).await.unwrap().messages, 1);
+            assert_eq!(fixture.one.queues().check(name).await.unwrap().messages, 1);
         }
         assert_eq!(fixture.record_count().await, count + 1, "only the bindings are left");
     }

@@ -48,24 +48,33 @@ impl Fixture {
         let (auto_delete, arguments) = (name.starts_with("auto"), &table(&arguments));
         let declaration =
             ExchangeDeclaration { kind, durable: true, auto_delete, internal: false, arguments };
-        self.one.declare_exchange(name, declaration).await.unwrap();
+        self.one.exchanges().declare(name, declaration).await.unwrap();
     }
 
     async fn bind(&self, source: &str, queue: &str, key: &str) {
-        self.one.bind(source, Destination::Queue(queue.into()), key, &FieldTable::default()).await.unwrap();
+        self.one
+            .bindings()
+            .add(source, Destination::Queue(queue.into()), key, &FieldTable::default())
+            .await
+            .unwrap();
     }
 
     async fn link(&self, source: &str, exchange: &str, key: &str) {
         self.one
-            .bind(source, Destination::Exchange(exchange.into()), key, &FieldTable::default())
+            .bindings()
+            .add(source, Destination::Exchange(exchange.into()), key, &FieldTable::default())
             .await
             .unwrap();
     }
 
     /// The queues that the second gateway finds.
     async fn targets(&self, exchange: &str, key: &str) -> String {
-        let mut route =
-            self.other.route(exchange, key, FieldTable::default, &[], Instant::now()).await.unwrap();
+        let mut route = self
+            .other
+            .exchanges()
+            .route(exchange, key, FieldTable::default, &[], Instant::now())
+            .await
+            .unwrap();
         route.queues.sort();
         route.queues.join(" ")
     }
@@ -83,10 +92,8 @@ async fn declare(session: &Session, name: &str, flags: &str, arguments: Value) -
     let [durable, exclusive, auto_delete] =
         ["durable", "exclusive", "auto-delete"].map(|flag| flags.contains(flag));
     session
-        .declare_queue(
-            name,
-            QueueDeclaration { durable, exclusive, auto_delete, arguments: &table(&arguments) },
-        )
+        .queues()
+        .declare(name, QueueDeclaration { durable, exclusive, auto_delete, arguments: &table(&arguments) })
         .await
 }
 

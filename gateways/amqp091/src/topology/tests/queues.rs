@@ -38,7 +38,7 @@ async fn an_exclusive_queue_is_locked_until_its_session_or_its_gateway_ends() {
     take(&fixture.one).await.unwrap();
     assert_eq!(take(&fixture.other).await, Err(ReplyCode::ResourceLocked));
     assert_eq!(
-        fixture.other.delete_queue("q", false, false).await.unwrap_err().code,
+        fixture.other.queues().delete("q", false, false).await.unwrap_err().code,
         ReplyCode::ResourceLocked
     );
     fixture.one.close().await;
@@ -47,7 +47,7 @@ async fn an_exclusive_queue_is_locked_until_its_session_or_its_gateway_ends() {
     // This session is dropped without being closed.
     take(&fixture.gateways[0].open(&Caller::default(), ROOT).await.unwrap()).await.unwrap();
     sleep(SWEPT).await;
-    assert!(fixture.one.queues().await.unwrap().is_empty());
+    assert!(fixture.one.queues().list().await.unwrap().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -69,7 +69,7 @@ async fn an_auto_delete_queue_can_be_declared_anew_right_after_its_last_consumer
         assert_eq!(fixture.targets("amq.fanout", "").await, "");
         fixture.bind("amq.fanout", "q", "").await;
         fixture.client.consumer("q").open().await.unwrap().close().await.unwrap();
-        assert_eq!(fixture.other.check_queue("q").await.unwrap_err().code, ReplyCode::NotFound);
+        assert_eq!(fixture.other.queues().check("q").await.unwrap_err().code, ReplyCode::NotFound);
     }
 }
 
@@ -82,5 +82,5 @@ async fn a_declaration_keeps_a_queue_from_expiring() {
         sleep(Duration::from_secs(3)).await;
     }
     sleep(Duration::from_secs(3)).await;
-    assert!(fixture.one.check_queue("q").await.is_err());
+    assert!(fixture.one.queues().check("q").await.is_err());
 }

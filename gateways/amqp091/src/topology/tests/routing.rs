@@ -14,7 +14,8 @@ async fn a_binding_counts_on_every_gateway_once_it_is_answered() {
         assert_eq!(fixture.targets("amq.direct", key).await, "q");
         fixture
             .one
-            .unbind("amq.direct", Destination::Queue("q".into()), key, &FieldTable::default())
+            .bindings()
+            .remove("amq.direct", Destination::Queue("q".into()), key, &FieldTable::default())
             .await
             .unwrap();
         assert_eq!(fixture.targets("amq.direct", key).await, "");
@@ -29,7 +30,14 @@ async fn a_gateway_without_the_catalog_does_not_route_by_its_old_copy() {
     assert_eq!(fixture.targets("amq.fanout", "").await, "q");
     fixture.broker.crash().await;
     sleep(Duration::from_millis(20)).await;
-    assert!(fixture.other.route("amq.fanout", "", FieldTable::default, &[], Instant::now()).await.is_err());
+    assert!(
+        fixture
+            .other
+            .exchanges()
+            .route("amq.fanout", "", FieldTable::default, &[], Instant::now())
+            .await
+            .is_err()
+    );
     fixture.broker.restart().await.unwrap();
     assert_eq!(fixture.targets("amq.fanout", "").await, "q");
 }
@@ -48,7 +56,7 @@ async fn a_queue_gets_one_copy_through_cycles_and_alternate_exchanges() {
     assert_eq!(fixture.targets("first", "order.eu").await, "a b");
     assert_eq!(fixture.targets("first", "bill.eu").await, "a");
     assert_eq!(fixture.targets("first", "bill.us").await, "rest");
-    fixture.one.delete_exchange("second", false).await.unwrap();
+    fixture.one.exchanges().delete("second", false).await.unwrap();
     fixture.exchange("second", "fanout", json!({})).await;
     assert_eq!(fixture.targets("first", "order.us").await, "rest");
     assert_eq!(fixture.targets("second", "").await, "");
@@ -78,7 +86,12 @@ async fn only_queues_behind_a_delaying_exchange_wait() {
         fixture.bind(source, queue, "k").await;
     }
     let headers = || table(&json!({"x-delay": "1500"}));
-    let route = fixture.other.route("amq.fanout", "", headers, &["k".into()], Instant::now()).await.unwrap();
+    let route = fixture
+        .other
+        .exchanges()
+        .route("amq.fanout", "", headers, &["k".into()], Instant::now())
+        .await
+        .unwrap();
     assert_eq!(route.queues.join(" "), "now then");
     assert_eq!((route.delay(0), route.delay(1)), (None, Some(Duration::from_millis(1_500))));
 }

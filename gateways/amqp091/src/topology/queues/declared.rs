@@ -124,12 +124,11 @@ impl DeclaredQueue {
             .arguments
             .get("x-single-active-consumer")
             .is_some_and(|value| value == true || value == "true");
-        let (lease, resume) = (Some(LEASE_MAX), Some(RESUME));
         self.with_limits(
             name,
             QueueSettings {
-                lease,
-                resume,
+                lease: Some(LEASE_MAX),
+                resume: Some(RESUME),
                 auto_delete: self.auto_delete,
                 single_active,
                 ..QueueSettings::default()
@@ -140,7 +139,8 @@ impl DeclaredQueue {
     /// Replaces those of the settings that policies can change.
     pub(in crate::topology) fn with_limits(&self, name: &str, settings: QueueSettings) -> QueueSettings {
         let dead_letter = self.dead_letter_exchange().map(|_| transit_queue(transit_index(name)));
-        let (length, bytes) = (self.limit("max-length"), self.limit("max-length-bytes"));
+        let length = self.limit("max-length");
+        let bytes = self.limit("max-length-bytes");
         let drops_head =
             length.or(bytes).is_some() && self.text("overflow").is_none_or(|mode| mode == "drop-head");
         let bytes_max = bytes.unwrap_or(BYTES_MAX).clamp(1, BYTES_MAX);

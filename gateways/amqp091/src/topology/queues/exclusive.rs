@@ -8,21 +8,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use phalanx_client::{Consumer, Queue, QueueSettings};
+use phalanx_client::{Client, Consumer, Queue, QueueSettings};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::declared::RESUME;
-use super::{DeclaredQueue, Lookup};
-use crate::topology::errors::Result;
-use crate::topology::host::{VirtualHost, for_each};
+use super::{DeclaredQueue, Lookup, QueueStore};
+use crate::topology::errors::{ObjectName, Result};
+use crate::topology::for_each;
 use crate::topology::records::KIND;
 
 /// Ends a keep-alive queue whose gateway died before it began to consume.
 const KEEP_ALIVE_EXPIRES: Duration = Duration::from_secs(60);
 
 /// The sessions of this gateway that have exclusive queues in a virtual host.
-#[derive(Default)]
 pub(in crate::topology) struct ExclusiveOwners {
+    client: Client,
+    queues: Arc<QueueStore>,
+    tasks: TaskTracker,
+    /// The virtual host is closed.
+    closed: CancellationToken,
     /// Name of the keep-alive queue, once one is needed.
     keep_alive: tokio::sync::Mutex<Option<String>>,
     /// [`ExclusiveOwner::lost`] by id.
@@ -31,7 +36,7 @@ pub(in crate::topology) struct ExclusiveOwners {
 
 /// The exclusive queues of one session.
 pub(in crate::topology) struct ExclusiveOwner {
-    host: Arc<VirtualHost>,
+    owners: Arc<ExclusiveOwners>,
     pub(super) id: String,
     queues: Mutex<BTreeSet<String>>,
     /// The cluster has deleted the queues, or the virtual host is closed.
@@ -39,19 +44,20 @@ pub(in crate::topology) struct ExclusiveOwner {
 }
 
 impl ExclusiveOwner {
-    pub(in crate::topology) fn new(host: Arc<VirtualHost>) -> Self {
-        let (id, lost) = (host.client.random_id().to_string(), host.closed.child_token());
-        Self { host, id, queues: Mutex::default(), lost }
+    pub(in crate::topology) fn new(owners: Arc<ExclusiveOwners>) -> Self {
+        let id = owners.client.random_id().to_string();
+        let lost = owners.closed.child_token();
+        Self { owners, id, queues: Mutex::default(), lost }
     }
 
     /// To be called before the queue is created. Returns the keep-alive queue that must own it.
     pub(super) async fn add(&self, queue: &str) -> Result<String> {
-        let mut keep_alive = self.host.owners.keep_alive.lock().await;
+        let mut keep_alive = self.owners.keep_alive.lock().await;
         let name = match &*keep_alive {
             Some(name) => name.clone(),
-            None => keep_alive.insert(self.host.start_keep_alive().await?).clone(),
+            None => keep_alive.insert(self.owners.start_keep_alive().await?).clone(),
         };
-        self.host.owners.sessions.lock().insert(self.id.clone(), self.lost.clone());
+        self.owners.sessions.lock().insert(self.id.clone(), self.lost.clone());
         self.queues.lock().insert(queue.to_owned());
         Ok(name)
     }
@@ -60,16 +66,20 @@ impl ExclusiveOwner {
         self.queues.lock().remove(queue);
     }
 
-    pub(super) fn check_may_use(&self, name: &str, declared: Option<&DeclaredQueue>) -> Result<()> {
+    pub(super) fn check_may_use(
+        &self,
+        queue: ObjectName<'_>,
+        declared: Option<&DeclaredQueue>,
+    ) -> Result<()> {
         match declared.and_then(|declared| declared.connection.as_ref()) {
-            Some(connection) if *connection != self.id => Err(self.host.queue(name).locked()),
+            Some(connection) if *connection != self.id => Err(queue.locked()),
             _ => Ok(()),
         }
     }
 
     pub(in crate::topology) async fn delete_queues(&self) {
         let queues = std::mem::take(&mut *self.queues.lock()).into_iter().collect();
-        let delete = |name: String| async move { self.host.delete_exclusive(&name, &self.id).await };
+        let delete = |name: String| async move { self.owners.delete_exclusive(&name, &self.id).await };
         if let Err(error) = for_each(queues, delete).await {
             tracing::info!(%error, "exclusive queues of a closed connection are left to the sweep");
         }
@@ -78,24 +88,33 @@ impl ExclusiveOwner {
 
 impl Drop for ExclusiveOwner {
     fn drop(&mut self) {
-        self.host.owners.sessions.lock().remove(&self.id);
+        self.owners.sessions.lock().remove(&self.id);
     }
 }
 
-impl VirtualHost {
+impl ExclusiveOwners {
+    pub(in crate::topology) fn new(
+        client: Client,
+        queues: Arc<QueueStore>,
+        tasks: TaskTracker,
+        closed: CancellationToken,
+    ) -> Self {
+        Self { client, queues, tasks, closed, keep_alive: Default::default(), sessions: Mutex::default() }
+    }
+
     /// Whether the gateway that has this exclusive queue is not connected to the cluster.
     pub(super) async fn is_gateway_away(&self, queue: &Queue) -> Result<bool> {
-        let keep_alive = self.queue_info(&queue.owner).await?;
+        let keep_alive = self.queues.info(&queue.owner).await?;
         Ok(keep_alive.is_none_or(|info| !info.consumers.iter().any(|consumer| consumer.attached)))
     }
 
     /// Deletes those of the queues that belonged to sessions of this gateway which have ended.
     pub(in crate::topology) async fn delete_abandoned_queues(&self, queues: &[Queue]) -> Result<()> {
-        let Some(keep_alive) = self.owners.keep_alive.lock().await.clone() else { return Ok(()) };
+        let Some(keep_alive) = self.keep_alive.lock().await.clone() else { return Ok(()) };
         for queue in queues {
             if queue.owner == keep_alive
                 && let Some(session) = DeclaredQueue::of(queue).and_then(|declared| declared.connection)
-                && !self.owners.sessions.lock().contains_key(&session)
+                && !self.sessions.lock().contains_key(&session)
             {
                 self.delete_exclusive(&queue.name, &session).await?;
             }
@@ -105,11 +124,11 @@ impl VirtualHost {
 
     /// The name may belong to somebody else's queue by now.
     async fn delete_exclusive(&self, name: &str, session: &str) -> Result<()> {
-        if let Lookup::Found(info) = self.look_up_and_tidy(name).await?
+        if let Lookup::Found(info) = self.queues.look_up_and_tidy(name).await?
             && DeclaredQueue::of(&info.queue)
                 .is_some_and(|declared| declared.connection.as_deref() == Some(session))
         {
-            self.delete_queue(name).await?;
+            self.queues.delete(name).await?;
         }
         Ok(())
     }
@@ -134,9 +153,9 @@ impl VirtualHost {
     async fn keep_alive(self: Arc<Self>, mut consumer: Consumer) {
         while let Some(Some(Ok(_))) = self.closed.run_until_cancelled(consumer.next()).await {}
         {
-            let mut keep_alive = self.owners.keep_alive.lock().await;
+            let mut keep_alive = self.keep_alive.lock().await;
             *keep_alive = None;
-            self.owners.sessions.lock().drain().for_each(|(_, lost)| lost.cancel());
+            self.sessions.lock().drain().for_each(|(_, lost)| lost.cancel());
         }
         if let Err(error) = consumer.close().await {
             tracing::debug!(%error, "the keep-alive queue is gone, or ends by itself");

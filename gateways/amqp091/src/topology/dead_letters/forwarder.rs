@@ -5,19 +5,20 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use phalanx_client::{AccessAction, Delivery, Message};
-use phalanx_gateway::{Caller, Resource};
+use phalanx_client::{AccessAction, Consumer, Delivery, Message};
+use phalanx_gateway::{Caller, Election, Resource};
 
 use super::history::{Death, TRAIL_HEADER};
 use crate::error::ReplyError;
 use crate::message::AmqpMessage;
+use crate::topology::PARALLEL_CALLS;
 use crate::topology::errors::{Result, access_refused, is_queue_missing, precondition_failed};
 use crate::topology::host::VirtualHost;
 use crate::topology::records::DeadLetterRoute;
-use crate::topology::{PARALLEL_CALLS, RETRY_PAUSE};
 
 /// Attempts before a dead letter is parked. The pauses grow by a second, and together they are shorter than
 /// the five minutes for which queues remember ids.
@@ -32,13 +33,14 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 /// A dead letter for each of its targets.
 type Copies = Vec<(Arc<str>, Message)>;
 
-struct Router {
-    host: Arc<VirtualHost>,
-    transit_queue: String,
+/// Forwards dead letters for as long as one consumer of their transit queue lasts.
+pub(super) struct Forwarder<'a> {
+    host: &'a VirtualHost,
+    transit_queue: &'a str,
     batch: Batch,
-    /// Letters up to this sequence were in a transaction that failed. They go one by one, so that one with a
-    /// full target does not hold up the others.
-    failed_through: Option<u64>,
+    /// Letters before this sequence were in a transaction that failed. They go one by one, so that one with a
+    /// full target does not hold up the others. It outlasts the consumer.
+    failed_before: &'a AtomicU64,
 }
 
 #[derive(Default)]
@@ -46,18 +48,6 @@ struct Batch {
     letters: Vec<(Delivery, Copies)>,
     queues: HashSet<Arc<str>>,
     bytes: usize,
-}
-
-/// Never returns.
-pub(super) async fn run(host: Arc<VirtualHost>, transit_queue: String) {
-    let mut router = Router { host, transit_queue, batch: Batch::default(), failed_through: None };
-    loop {
-        if let Err(error) = router.consume().await {
-            tracing::debug!(%error, queue = router.transit_queue, "routing of dead letters was interrupted");
-        }
-        router.batch = Batch::default();
-        tokio::time::sleep(RETRY_PAUSE).await;
-    }
 }
 
 impl Batch {
@@ -74,12 +64,26 @@ impl Batch {
     }
 }
 
-impl Router {
-    async fn consume(&mut self) -> Result<()> {
-        let consumer = self.host.client.consumer(&self.transit_queue).window(2 * BATCH_LETTERS_MAX as u32);
-        let mut chunks = consumer.open().await?.ready_chunks(BATCH_LETTERS_MAX);
+impl Forwarder<'_> {
+    /// Forwards whenever this gateway is the one that the transit queue delivers to. Never returns.
+    pub(super) async fn run(host: Arc<VirtualHost>, transit_queue: String) {
+        let failed_before = AtomicU64::new(0);
+        let job = |consumer| {
+            let forwarder = Forwarder {
+                host: &host,
+                transit_queue: &transit_queue,
+                batch: Batch::default(),
+                failed_before: &failed_before,
+            };
+            forwarder.consume(consumer)
+        };
+        Election::new(host.client.clone(), &transit_queue).work(2 * BATCH_LETTERS_MAX as u32, job).await;
+    }
+
+    async fn consume(mut self, consumer: Consumer) -> Result<()> {
+        let mut chunks = consumer.ready_chunks(BATCH_LETTERS_MAX);
         while let Some(deliveries) = chunks.next().await {
-            self.host.mirror.sync().await?;
+            self.host.records.sync().await?;
             let mut missing = HashSet::new();
             for delivery in deliveries {
                 let delivery = delivery?;
@@ -102,8 +106,12 @@ impl Router {
         missing: &mut HashSet<Arc<str>>,
     ) -> Result<(Copies, Option<ReplyError>)> {
         let death = Death::of(stored).ok_or_else(|| precondition_failed("the message is no dead letter"))?;
-        let rule =
-            self.host.mirror.read().dead_letter_route(&death.queue).map(|newest| death.route(newest).clone());
+        let rule = self
+            .host
+            .records
+            .read()
+            .dead_letter_route(&death.queue)
+            .map(|newest| death.route(newest).clone());
         let rule = rule.ok_or_else(|| {
             precondition_failed(format!("queue '{}' has no dead-letter exchange", death.queue))
         })?;
@@ -117,16 +125,17 @@ impl Router {
             letter.properties.headers.get_or_insert_default().remove("CC");
         }
         let headers = || letter.properties.headers.clone().unwrap_or_default();
-        let route = self.host.route(&rule.exchange, &letter.routing_key, &copy_keys, headers).await?;
+        let route = self.host.router.route(&rule.exchange, &letter.routing_key, &copy_keys, headers).await?;
         route.mark_delayed(&mut letter.properties);
         let message =
             letter.into_message()?.header(TRAIL_HEADER, death.trail.clone()).group(stored.group.clone());
-        let (mut copies, mut refusal) = (Vec::new(), None);
+        let mut copies = Vec::new();
+        let mut refusal = None;
         for (position, name) in route.queues.iter().enumerate() {
             if death.is_cycle(name) || missing.contains(name) {
                 continue;
             }
-            let Some(queue) = self.host.cached_queue(name).await? else {
+            let Some(queue) = self.host.queues.cached(name).await? else {
                 missing.insert(Arc::clone(name));
                 continue;
             };
@@ -162,7 +171,8 @@ impl Router {
     }
 
     async fn forward(&mut self, delivery: Delivery, copies: Copies) {
-        let has_failed = delivery.attempt() > 1 || Some(delivery.sequence()) <= self.failed_through;
+        let has_failed =
+            delivery.attempt() > 1 || delivery.sequence() < self.failed_before.load(Ordering::Relaxed);
         if has_failed || !self.batch.has_room(&copies) {
             self.commit().await;
         }
@@ -174,7 +184,8 @@ impl Router {
 
     /// Sends to every target that takes its copy. With a `refusal`, the dead letter is kept in any case.
     async fn send_each(&self, delivery: Delivery, copies: Copies, refusal: Option<ReplyError>) {
-        let (client, id) = (&self.host.client, &format!("{}/{}", self.transit_queue, delivery.sequence()));
+        let client = &self.host.client;
+        let id = &format!("{}/{}", self.transit_queue, delivery.sequence());
         let send = |(queue, message): (Arc<str>, Message)| async move {
             match client.send(queue, [message.deduplication_id(id)]).await {
                 Err(error) if !is_queue_missing(&error) => Err(error.into()),
@@ -188,7 +199,7 @@ impl Router {
 
     async fn commit(&mut self) {
         let letters = std::mem::take(&mut self.batch).letters;
-        let last = letters.iter().map(|(delivery, _)| delivery.sequence()).max();
+        let end = letters.iter().map(|(delivery, _)| delivery.sequence() + 1).max().unwrap_or(0);
         let mut transaction = self.host.client.transaction();
         for (delivery, copies) in letters {
             transaction = copies
@@ -197,7 +208,7 @@ impl Router {
         }
         if let Err(error) = transaction.commit().await {
             tracing::debug!(%error, "dead letters are routed again, one by one");
-            self.failed_through = self.failed_through.max(last);
+            self.failed_before.fetch_max(end, Ordering::Relaxed);
         }
     }
 
@@ -206,7 +217,8 @@ impl Router {
         let Err(error) = outcome else { return drop(delivery.ack()) };
         let attempt = delivery.attempt();
         if attempt == 1 || attempt == ATTEMPTS_MAX {
-            let (vhost, queue) = (&self.host.name, &self.transit_queue);
+            let vhost = &self.host.name;
+            let queue = self.transit_queue;
             tracing::warn!(%error, vhost, queue, attempt, "a dead letter cannot be routed, and is kept");
         }
         drop(delivery.nack(Duration::from_secs(attempt.into())));

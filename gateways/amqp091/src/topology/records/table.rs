@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use super::arguments::Arguments;
-use super::dead_letters::transit_index;
-use super::policies::Policies;
-use super::records::{self, Binding, DeadLetterRoute, Destination, Entry, Exchange, HostSettings};
-use super::routing::BindingIndex;
+use phalanx_client::Record;
+use phalanx_gateway::RecordTable;
+
+use super::{Binding, DeadLetterRoute, Destination, Entry, Exchange, HostSettings, dead_letter_key};
+use crate::topology::arguments::Arguments;
+use crate::topology::dead_letters::transit_index;
+use crate::topology::policies::PolicySet;
+use crate::topology::routing::BindingIndex;
 
 /// Names and types of the exchanges that every virtual host has.
 const PREDECLARED: [(&str, &str); 7] = [
@@ -21,23 +24,23 @@ const PREDECLARED: [(&str, &str); 7] = [
 ];
 
 /// A record as it was read.
-pub(super) struct StoredEntry {
-    pub(super) version: u64,
-    pub(super) entry: Entry,
+pub(in crate::topology) struct StoredEntry {
+    pub(in crate::topology) version: u64,
+    pub(in crate::topology) entry: Entry,
 }
 
 #[derive(Default)]
-pub(super) struct Table {
+pub(in crate::topology) struct Table {
     /// All records by their keys. The other fields follow from these.
-    pub(super) entries: HashMap<String, Arc<StoredEntry>>,
-    pub(super) hosts: BTreeMap<String, HostSettings>,
-    pub(super) exchanges: HashMap<String, Exchange>,
-    pub(super) by_source: HashMap<String, BindingIndex>,
+    pub(in crate::topology) entries: HashMap<String, Arc<StoredEntry>>,
+    pub(in crate::topology) hosts: BTreeMap<String, HostSettings>,
+    pub(in crate::topology) exchanges: HashMap<String, Exchange>,
+    pub(in crate::topology) by_source: HashMap<String, BindingIndex>,
     /// Keys of the bindings that lead to each destination.
     by_destination: HashMap<Destination, HashSet<String>>,
-    pub(super) policies: Policies,
+    pub(in crate::topology) policies: PolicySet,
     /// The transit queues that dead letters may have gone to.
-    pub(super) transit_indexes: HashSet<u8>,
+    pub(in crate::topology) transit_indexes: HashSet<u8>,
 }
 
 impl Table {
@@ -57,7 +60,7 @@ impl Table {
         Self { exchanges: exchanges.into(), ..Self::default() }
     }
 
-    pub(super) fn insert(&mut self, key: String, version: u64, entry: Entry) {
+    fn insert(&mut self, key: String, version: u64, entry: Entry) {
         self.remove(&key);
         match entry.clone() {
             Entry::Host { name, settings } => drop(self.hosts.insert(name, settings)),
@@ -70,17 +73,6 @@ impl Table {
             Entry::DeadLetterRoute(route) => drop(self.transit_indexes.insert(transit_index(&route.queue))),
         }
         self.entries.insert(key, Arc::new(StoredEntry { version, entry }));
-    }
-
-    pub(super) fn remove(&mut self, key: &str) {
-        let Some(stored) = self.entries.remove(key) else { return };
-        match &stored.entry {
-            Entry::Host { name, .. } => drop(self.hosts.remove(name)),
-            Entry::Exchange(exchange) => drop(self.exchanges.remove(&exchange.name)),
-            Entry::Binding(binding) => self.remove_binding(key, binding),
-            Entry::Policy(policy) => self.policies.remove(policy),
-            Entry::DeadLetterRoute(_) => {}
-        }
     }
 
     fn remove_binding(&mut self, key: &str, binding: &Binding) {
@@ -98,23 +90,47 @@ impl Table {
         }
     }
 
-    pub(super) fn bindings_to(&self, destination: &Destination) -> Vec<Arc<StoredEntry>> {
+    pub(in crate::topology) fn bindings_to(&self, destination: &Destination) -> Vec<Arc<StoredEntry>> {
         let keys = self.by_destination.get(destination).into_iter().flatten();
         keys.filter_map(|key| self.entries.get(key).cloned()).collect()
     }
 
     /// The bindings from and to an exchange.
-    pub(super) fn bindings_of_exchange(&self, name: &str) -> Vec<Arc<StoredEntry>> {
+    pub(in crate::topology) fn bindings_of_exchange(&self, name: &str) -> Vec<Arc<StoredEntry>> {
         let keys = self.by_source.get(name).into_iter().flat_map(BindingIndex::keys);
         let mut bindings = self.bindings_to(&Destination::Exchange(name.to_owned()));
         bindings.extend(keys.filter_map(|key| self.entries.get(key).cloned()));
         bindings
     }
 
-    pub(super) fn dead_letter_route(&self, queue: &str) -> Option<&DeadLetterRoute> {
-        match &self.entries.get(&records::dead_letter_key(queue))?.entry {
+    pub(in crate::topology) fn dead_letter_route(&self, queue: &str) -> Option<&DeadLetterRoute> {
+        match &self.entries.get(&dead_letter_key(queue))?.entry {
             Entry::DeadLetterRoute(route) => Some(route),
             _ => None,
+        }
+    }
+}
+
+impl RecordTable for Table {
+    fn empty(&self) -> Self {
+        Self::predeclared()
+    }
+
+    fn put(&mut self, record: Record) {
+        match serde_json::from_slice(&record.value) {
+            Ok(entry) => self.insert(record.key, record.version, entry),
+            Err(error) => tracing::warn!(%error, key = record.key, "a record is not understood"),
+        }
+    }
+
+    fn remove(&mut self, key: &str) {
+        let Some(stored) = self.entries.remove(key) else { return };
+        match &stored.entry {
+            Entry::Host { name, .. } => drop(self.hosts.remove(name)),
+            Entry::Exchange(exchange) => drop(self.exchanges.remove(&exchange.name)),
+            Entry::Binding(binding) => self.remove_binding(key, binding),
+            Entry::Policy(policy) => self.policies.remove(policy),
+            Entry::DeadLetterRoute(_) => {}
         }
     }
 }

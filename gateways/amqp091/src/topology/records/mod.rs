@@ -1,4 +1,9 @@
 //! What the gateway stores in the records of a namespace, as JSON. Fields are only ever added.
+//!
+//! [`RecordStore`] reads and changes the records, and has this gateway's copy of them: the [`Table`].
+
+mod store;
+mod table;
 
 use std::time::UNIX_EPOCH;
 
@@ -10,6 +15,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::arguments::Arguments;
+pub(super) use store::RecordStore;
+pub(super) use table::{StoredEntry, Table};
 
 /// The kind of all these records. By its prefix, ordinary callers cannot change them.
 pub(super) const KIND: &str = "~gateway.amqp";
@@ -143,7 +150,7 @@ mod tests {
 
     #[test]
     fn stored_records_stay_readable_under_their_keys() {
-        for line in include_str!("../../tests/golden/records.txt").lines() {
+        for line in include_str!("../../../tests/golden/records.txt").lines() {
             let (key, value) = line.split_once(' ').unwrap();
             assert_eq!(serde_json::from_str::<Entry>(value).unwrap().key(), key);
         }

@@ -7,11 +7,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use phalanx_client::{AccessAction, Annotations, Error, Queue, QueueInfo};
 use tokio::time::Instant;
 
-use super::{DeclaredQueue, Lookup, QueueStatus, is_client_queue};
+use super::{DeclaredQueue, Lookup, QueueStatus, Queues, is_client_queue};
 use crate::codec::FieldTable;
 use crate::error::{ReplyCode, ReplyError};
+use crate::topology::arguments;
 use crate::topology::errors::{Result, access_refused};
-use crate::topology::{Session, arguments};
 
 const DECLARE: &str = "amqp/queue.declare";
 /// Longest wait for a name that is about to become free.
@@ -30,36 +30,33 @@ pub(crate) struct QueueDeclaration<'a> {
     pub(crate) arguments: &'a FieldTable,
 }
 
-impl Session {
+impl Queues<'_> {
     /// Creates a queue, or checks that the one with this name is equivalent. An empty name gets a random one.
-    pub(crate) async fn declare_queue(
-        &self,
-        name: &str,
-        declaration: QueueDeclaration<'_>,
-    ) -> Result<QueueStatus> {
+    pub(crate) async fn declare(self, name: &str, declaration: QueueDeclaration<'_>) -> Result<QueueStatus> {
+        let host = &self.session.host;
         let wanted = self.wanted_queue(declaration);
         if name.is_empty() {
             let name = format!(
                 "amq.gen-{}",
-                URL_SAFE_NO_PAD.encode(self.client().random_id().to_u128().to_be_bytes())
+                URL_SAFE_NO_PAD.encode(self.session.client().random_id().to_u128().to_be_bytes())
             );
-            wanted.check_valid(self.host.queue(&name))?;
-            return self.create_queue(&name, wanted).await?.ok_or_else(|| self.host.queue(&name).locked());
+            wanted.check_valid(host.queue(&name))?;
+            return self.create_queue(&name, wanted).await?.ok_or_else(|| host.queue(&name).locked());
         }
-        let object = self.host.queue(name);
-        if !self.may_see(name) {
-            self.authorize(AccessAction::Manage, object, DECLARE)?;
+        let object = host.queue(name);
+        if !self.session.may_see(name) {
+            self.session.authorize(AccessAction::Manage, object, DECLARE)?;
         }
         wanted.check_valid(object)?;
         let began_at = Instant::now();
         while began_at.elapsed() < NAME_WAIT {
-            let status = match self.host.look_up_and_tidy(name).await? {
+            let status = match host.queues.look_up_and_tidy(name).await? {
                 Lookup::Found(info) => self.redeclare_queue(&info, &wanted, began_at).await?,
                 Lookup::Expired => None,
                 Lookup::Missing => {
                     object.check_new()?;
                     // No gateway may still route by the bindings of an earlier queue of this name.
-                    self.host.mirror.wait_until_effective().await;
+                    host.records.wait_until_effective().await;
                     self.create_queue(name, wanted.clone()).await?
                 }
             };
@@ -71,31 +68,32 @@ impl Session {
         Err(ReplyError::new(ReplyCode::InternalError, format!("{object} is still being deleted")))
     }
 
-    fn wanted_queue(&self, declaration: QueueDeclaration<'_>) -> DeclaredQueue {
+    fn wanted_queue(self, declaration: QueueDeclaration<'_>) -> DeclaredQueue {
         let QueueDeclaration { durable, exclusive, auto_delete, arguments } = declaration;
         let arguments = arguments::from_table(arguments);
         let is_quorum = match arguments::text(&arguments, "x-queue-type") {
             Some(kind) => kind == "quorum",
-            None => self.settings.is_quorum_default && durable && !exclusive && !auto_delete,
+            None => self.session.settings.is_quorum_default && durable && !exclusive && !auto_delete,
         };
-        let connection = exclusive.then(|| self.owner.id.clone());
+        let connection = exclusive.then(|| self.session.owner.id.clone());
         DeclaredQueue { durable, auto_delete, is_quorum, connection, arguments, ..DeclaredQueue::default() }
     }
 
     /// `None`: the queue belongs to a connection that may have ended.
     async fn redeclare_queue(
-        &self,
+        self,
         info: &QueueInfo,
         wanted: &DeclaredQueue,
         began_at: Instant,
     ) -> Result<Option<QueueStatus>> {
-        let object = self.host.queue(&info.queue.name);
+        let object = self.session.host.queue(&info.queue.name);
         let current = DeclaredQueue::of(&info.queue);
         let connection = current.as_ref().and_then(|current| current.connection.as_ref());
         if connection != wanted.connection.as_ref() {
             let may_be_freed = connection.is_some()
                 && wanted.connection.is_some()
-                && (began_at.elapsed() < RECONNECT_WAIT || self.host.is_gateway_away(&info.queue).await?);
+                && (began_at.elapsed() < RECONNECT_WAIT
+                    || self.session.host.owners.is_gateway_away(&info.queue).await?);
             return if may_be_freed { Ok(None) } else { Err(object.locked()) };
         }
         // A queue of another protocol has no declaration to compare with.
@@ -107,52 +105,56 @@ impl Session {
     }
 
     /// `None`: the name is taken by now, or not free yet.
-    async fn create_queue(&self, name: &str, mut declared: DeclaredQueue) -> Result<Option<QueueStatus>> {
-        let (host, admin) = (&self.host, self.host.client.admin());
+    async fn create_queue(self, name: &str, mut declared: DeclaredQueue) -> Result<Option<QueueStatus>> {
+        let host = &self.session.host;
+        let admin = host.client.admin();
         if !is_client_queue(name) {
             return Err(access_refused(format!("queue name '{name}' has a prefix that Phalanx reserves")));
         }
         self.authorize_creation(name, &declared)?;
-        host.mirror.sync_for(Instant::now()).await?;
-        declared.policy = host.mirror.read().policies.definition(name, declared.is_quorum);
-        let (settings, annotations) = (declared.settings(name), declared.annotate(Annotations::new()));
-        host.create_transit_queue(&settings).await?;
+        host.records.sync_for(Instant::now()).await?;
+        declared.policy = host.records.read().policies.definition(name, declared.is_quorum);
+        let settings = declared.settings(name);
+        let annotations = declared.annotate(Annotations::new());
+        host.dead_letter_routes.create_transit_queue(&settings).await?;
         let created = if declared.connection.is_some() {
-            admin.create_owned_queue(name, &self.owner.add(name).await?, settings, annotations).await
+            admin.create_owned_queue(name, &self.session.owner.add(name).await?, settings, annotations).await
         } else {
             admin.create_queue_with(name, settings, annotations).await
         };
         let queue = match created {
             Err(Error::AlreadyExists { .. }) => return Ok(None),
             // If the queue was created all the same, the sweep deletes it after this session.
-            other => other.inspect_err(|_| self.owner.forget(name))?,
+            other => other.inspect_err(|_| self.session.owner.forget(name))?,
         };
         self.complete_queue(&queue, declared).await?;
         Ok(Some(QueueStatus::of_new(&queue)))
     }
 
     /// Stores where dead letters go. If a gateway dies before that, its client declares the queue again.
-    async fn complete_queue(&self, queue: &Queue, mut declared: DeclaredQueue) -> Result<()> {
-        if queue.settings.dead_letter.is_none() || self.host.stored_dead_letter_route(queue).is_some() {
+    async fn complete_queue(self, queue: &Queue, mut declared: DeclaredQueue) -> Result<()> {
+        let host = &self.session.host;
+        if queue.settings.dead_letter.is_none() || host.dead_letter_routes.find(queue).is_some() {
             return Ok(());
         }
         self.authorize_creation(&queue.name, &declared)?;
         // Whoever manages a queue can write its annotation, so the policy in there proves nothing.
-        declared.policy = self.host.mirror.read().policies.definition(&queue.name, declared.is_quorum);
-        let declared_by = self.caller.name.clone().filter(|_| declared.own_dead_letter_exchange().is_some());
-        self.host.put_dead_letter_route(queue, &declared, declared_by).await
+        declared.policy = host.records.read().policies.definition(&queue.name, declared.is_quorum);
+        let declared_by =
+            self.session.caller.name.clone().filter(|_| declared.own_dead_letter_exchange().is_some());
+        host.dead_letter_routes.put(queue, &declared, declared_by).await
     }
 
     /// A dead-letter exchange takes messages out of the queue, and publishes them.
-    fn authorize_creation(&self, name: &str, declared: &DeclaredQueue) -> Result<()> {
-        let host = &self.host;
-        self.authorize(AccessAction::Manage, host.queue(name), DECLARE)?;
+    fn authorize_creation(self, name: &str, declared: &DeclaredQueue) -> Result<()> {
+        let host = &self.session.host;
+        self.session.authorize(AccessAction::Manage, host.queue(name), DECLARE)?;
         let Some(exchange) = declared.own_dead_letter_exchange() else { return Ok(()) };
-        self.authorize(AccessAction::Receive, host.queue(name), DECLARE)?;
+        self.session.authorize(AccessAction::Receive, host.queue(name), DECLARE)?;
         match (exchange, declared.dead_letter_key()) {
             ("", None) => Ok(()),
-            ("", Some(queue)) => self.authorize(AccessAction::Send, host.queue(queue), DECLARE),
-            _ => self.authorize(AccessAction::Send, host.exchange(exchange), DECLARE),
+            ("", Some(queue)) => self.session.authorize(AccessAction::Send, host.queue(queue), DECLARE),
+            _ => self.session.authorize(AccessAction::Send, host.exchange(exchange), DECLARE),
         }
     }
 }

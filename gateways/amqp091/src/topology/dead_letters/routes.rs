@@ -1,0 +1,108 @@
+//! Stores where the dead letters of each queue go.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_client::{Client, Queue, QueueSettings};
+use phalanx_gateway::Election;
+
+use super::forwarder::ATTEMPTS_MAX;
+use super::{transit_index, transit_queue};
+use crate::topology::errors::Result;
+use crate::topology::queues::{DeclaredQueue, QueueStore};
+use crate::topology::records::{DeadLetterRoute, Entry, RecordStore, created_ms};
+
+/// Deleted queues of one name whose waiting dead letters keep their own route.
+const EARLIER_ROUTES_MAX: usize = 8;
+/// Size of a transit queue, bytes. Further dead letters wait in the queues that they come from.
+const TRANSIT_BYTES_MAX: u64 = 1 << 30;
+
+pub(in crate::topology) struct DeadLetterRoutes {
+    client: Client,
+    records: Arc<RecordStore>,
+    queues: Arc<QueueStore>,
+}
+
+impl DeadLetterRoutes {
+    pub(in crate::topology) fn new(
+        client: Client,
+        records: Arc<RecordStore>,
+        queues: Arc<QueueStore>,
+    ) -> Self {
+        Self { client, records, queues }
+    }
+
+    /// Creates the transit queue that a queue with these settings needs, if any.
+    pub(in crate::topology) async fn create_transit_queue(&self, source: &QueueSettings) -> Result<()> {
+        let Some(name) = &source.dead_letter else { return Ok(()) };
+        let settings = QueueSettings {
+            bytes_max: Some(TRANSIT_BYTES_MAX),
+            max_deliveries: Some(ATTEMPTS_MAX),
+            lease: None,
+            resume: None,
+            ..DeclaredQueue::default().settings(name)
+        };
+        Ok(Election::new(self.client.clone(), name).create_queue(settings).await?)
+    }
+
+    /// The route of this queue, and not of an earlier one of its name.
+    pub(in crate::topology) fn find(&self, queue: &Queue) -> Option<DeadLetterRoute> {
+        let table = self.records.read();
+        table
+            .dead_letter_route(&queue.name)
+            .filter(|route| route.queue_created_ms == created_ms(queue))
+            .cloned()
+    }
+
+    pub(in crate::topology) async fn put(
+        &self,
+        queue: &Queue,
+        declared: &DeclaredQueue,
+        declared_by: Option<String>,
+    ) -> Result<()> {
+        let Some(exchange) = declared.dead_letter_exchange() else { return Ok(()) };
+        let mut earlier = Vec::new();
+        if let Some(mut stored) = self.records.read().dead_letter_route(&queue.name).cloned() {
+            earlier = std::mem::take(&mut stored.earlier);
+            if stored.queue_created_ms != created_ms(queue) {
+                earlier.insert(0, stored);
+                earlier.truncate(EARLIER_ROUTES_MAX);
+            }
+        }
+        let route = DeadLetterRoute {
+            queue: queue.name.clone(),
+            queue_created_ms: created_ms(queue),
+            exchange: exchange.to_owned(),
+            routing_key: declared.dead_letter_key().map(str::to_owned),
+            declared_by,
+            queue_uid: queue.uid,
+            earlier,
+        };
+        self.records.put(&Entry::DeadLetterRoute(route), None).await.map(drop)
+    }
+
+    /// Follows a change of policies. Nothing is taken from the queue's arguments, which are in an annotation
+    /// that callers can write.
+    pub(in crate::topology) async fn update(&self, queue: &Queue, declared: &DeclaredQueue) -> Result<()> {
+        if declared.own_dead_letter_exchange().is_none() {
+            return self.put(queue, declared, None).await;
+        }
+        if !declared.arguments.contains_key("x-dead-letter-routing-key")
+            && let Some(route) = self.find(queue)
+        {
+            let routing_key = declared.dead_letter_key().map(str::to_owned);
+            self.records.put(&Entry::DeadLetterRoute(DeadLetterRoute { routing_key, ..route }), None).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether dead letters may be left of a queue that has been gone for this long.
+    pub(in crate::topology) async fn may_have_dead_letters(
+        &self,
+        queue: &str,
+        gone_for: Duration,
+    ) -> Result<bool> {
+        let transit = self.queues.info(&transit_queue(transit_index(queue))).await?;
+        Ok(transit.is_some_and(|info| info.parked > 0 || info.oldest_age.is_some_and(|age| age >= gone_for)))
+    }
+}

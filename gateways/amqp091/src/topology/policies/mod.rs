@@ -1,0 +1,100 @@
+//! RabbitMQ's policies: arguments for all queues or exchanges whose names match a regular expression.
+//!
+//! They are not policies of Phalanx, which have other patterns and are combined by other rules.
+
+mod applier;
+mod set;
+
+use phalanx_client::AccessAction;
+use phalanx_gateway::Resource;
+
+use super::Session;
+use super::errors::{Result, access_refused, check_name, precondition_failed};
+use super::records::{Entry, Policy, policy_key};
+pub(super) use applier::PolicyApplier;
+pub(super) use set::PolicySet;
+pub(crate) use set::PolicyTarget;
+use set::ROUTING_KEYS;
+
+/// Policies of one virtual host.
+const POLICIES_MAX: usize = 1_024;
+
+/// The policies of a virtual host, for the caller of a session.
+#[derive(Clone, Copy)]
+pub(crate) struct Policies<'a> {
+    session: &'a Session,
+}
+
+impl<'a> Policies<'a> {
+    pub(super) fn new(session: &'a Session) -> Self {
+        Self { session }
+    }
+
+    pub(crate) async fn list(self) -> Result<Vec<Policy>> {
+        self.session.host.records.sync().await?;
+        Ok(self.session.host.records.read().policies.iter().cloned().collect())
+    }
+
+    /// The name of the policy that applies to a queue or an exchange.
+    pub(crate) fn name_for(self, name: &str, target: PolicyTarget, is_operator: bool) -> Option<String> {
+        let table = self.session.host.records.read();
+        table.policies.find(name, target, is_operator).map(|policy| policy.name.clone())
+    }
+
+    /// Creates or replaces a policy. Returns whether it is new. [`Self::apply`] must follow.
+    pub(crate) async fn put(self, policy: Policy) -> Result<bool> {
+        const OPERATION: &str = "amqp/policy.put";
+        self.authorize_policy(policy.is_operator, OPERATION)?;
+        if ROUTING_KEYS.iter().any(|key| policy.definition.contains_key(*key)) {
+            self.session.authorize_all(AccessAction::Receive, OPERATION)?;
+            self.session.authorize_all(AccessAction::Send, OPERATION)?;
+        }
+        let reaches_any_queue = policy.definition.get("dead-letter-exchange").is_some_and(|name| name == "")
+            && !policy.definition.contains_key("dead-letter-routing-key");
+        if reaches_any_queue {
+            return Err(precondition_failed(
+                "the default exchange needs a dead-letter-routing-key, or publishers could reach any queue",
+            ));
+        }
+        check_name("policy", &policy.name)?;
+        policy.check().map_err(|why| precondition_failed(format!("Validation failed: {why}")))?;
+        let entry = Entry::Policy(policy);
+        let records = &self.session.host.records;
+        records.sync().await?;
+        let is_new = !records.read().entries.contains_key(&entry.key());
+        if is_new && records.read().policies.iter().len() >= POLICIES_MAX {
+            return Err(precondition_failed(format!("a vhost has at most {POLICIES_MAX} policies")));
+        }
+        records.put(&entry, None).await?;
+        Ok(is_new)
+    }
+
+    /// [`Self::apply`] must follow.
+    pub(crate) async fn delete(self, name: &str, is_operator: bool) -> Result<()> {
+        self.authorize_policy(is_operator, "amqp/policy.delete")?;
+        self.session.host.records.delete(&policy_key(name, is_operator), None).await.map(drop)
+    }
+
+    /// Operator policies limit those who manage a virtual host.
+    fn authorize_policy(self, is_operator: bool, operation: &'static str) -> Result<()> {
+        if is_operator
+            && !self.session.host.callers.allows(
+                &self.session.caller,
+                AccessAction::Manage,
+                Resource::Cluster,
+                Some(operation),
+            )
+        {
+            return Err(access_refused("operator policies are for administrators of the cluster"));
+        }
+        self.session.authorize_all(AccessAction::Manage, operation)
+    }
+
+    /// Puts changed policies into effect now, instead of with the next sweep.
+    pub(crate) async fn apply(self) -> Result<()> {
+        let host = &self.session.host;
+        host.policy_applier.apply(host.client.admin().list_queues().await?).await?;
+        host.records.wait_until_effective().await;
+        Ok(())
+    }
+}

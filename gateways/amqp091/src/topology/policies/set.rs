@@ -1,0 +1,120 @@
+//! Which policies are valid, and which of them apply to a name. Pure.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::topology::NamePattern;
+use crate::topology::arguments::Arguments;
+use crate::topology::queues::check_argument;
+use crate::topology::records::Policy;
+use crate::topology::routing::ALTERNATE_EXCHANGE;
+
+/// Keys that send messages elsewhere.
+pub(super) const ROUTING_KEYS: [&str; 3] =
+    [ALTERNATE_EXCHANGE, "dead-letter-exchange", "dead-letter-routing-key"];
+/// The other keys that take effect.
+const LIMIT_KEYS: [&str; 6] =
+    ["message-ttl", "expires", "max-length", "max-length-bytes", "overflow", "delivery-limit"];
+/// Beginnings of keys on replication and storage, which are the same for all queues here.
+const NEEDLESS_KEYS: [&str; 6] =
+    ["ha-", "queue-", "max-in-memory-", "target-group-size", "initial-cluster-size", "dead-letter-strategy"];
+/// Beginnings of keys that RabbitMQ knows, and that have no effect here.
+const IGNORED_KEYS: [&str; 4] = ["federation-", "consumer-timeout", "max-age", "stream-"];
+const APPLY_TO: [&str; 6] = ["all", "exchanges", "queues", "classic_queues", "quorum_queues", "streams"];
+
+/// What a policy is looked up for.
+#[derive(Clone, Copy)]
+pub(crate) enum PolicyTarget {
+    Exchange,
+    Queue { is_quorum: bool },
+}
+
+/// The policies of a virtual host, highest priority first.
+#[derive(Default)]
+pub(in crate::topology) struct PolicySet(BTreeMap<(Reverse<i64>, String, bool), (Policy, NamePattern)>);
+
+impl Policy {
+    /// The keys of its definition that ask for something which the gateway does not do.
+    pub(crate) fn ignored_keys(&self) -> impl Iterator<Item = &String> {
+        self.definition.keys().filter(|key| IGNORED_KEYS.iter().any(|start| key.starts_with(start)))
+    }
+
+    fn rank(&self) -> (Reverse<i64>, String, bool) {
+        (Reverse(self.priority), self.name.clone(), self.is_operator)
+    }
+
+    fn applies_to(&self, target: PolicyTarget) -> bool {
+        matches!(
+            (self.apply_to.as_str(), target),
+            ("all", _)
+                | ("exchanges", PolicyTarget::Exchange)
+                | ("queues", PolicyTarget::Queue { .. })
+                | ("classic_queues", PolicyTarget::Queue { is_quorum: false })
+                | ("quorum_queues", PolicyTarget::Queue { is_quorum: true })
+        )
+    }
+
+    pub(super) fn check(&self) -> Result<(), String> {
+        NamePattern::new(&self.pattern)?;
+        if !APPLY_TO.contains(&self.apply_to.as_str()) {
+            return Err(format!(
+                "apply-to '{}' unrecognised; should be one of {}",
+                self.apply_to,
+                APPLY_TO.join(", ")
+            ));
+        }
+        for (key, value) in &self.definition {
+            if ROUTING_KEYS.iter().chain(&LIMIT_KEYS).any(|known| known == key) {
+                check_argument(key, value).map_err(|why| format!("{value} is not a valid {key}: {why}"))?;
+            } else if !NEEDLESS_KEYS.iter().chain(&IGNORED_KEYS).any(|start| key.starts_with(start)) {
+                return Err(format!("'{key}' is not a recognised policy setting"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl PolicySet {
+    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = &Policy> {
+        self.0.values().map(|(policy, _)| policy)
+    }
+
+    pub(in crate::topology) fn insert(&mut self, policy: Policy) {
+        // The pattern was checked before it was stored.
+        if let Ok(pattern) = NamePattern::new(&policy.pattern) {
+            self.0.insert(policy.rank(), (policy, pattern));
+        }
+    }
+
+    pub(in crate::topology) fn remove(&mut self, policy: &Policy) {
+        self.0.remove(&policy.rank());
+    }
+
+    /// The one policy, or the one operator policy, that applies.
+    pub(super) fn find(&self, name: &str, target: PolicyTarget, is_operator: bool) -> Option<&Policy> {
+        self.0.values().find_map(|(policy, pattern)| {
+            let fits = policy.is_operator == is_operator && policy.applies_to(target);
+            (fits && pattern.matches(name)).then_some(policy)
+        })
+    }
+
+    /// Every publish asks this, so no pattern is tried unless some policy has the key.
+    pub(in crate::topology) fn alternate_exchange(&self, exchange: &str) -> Option<&str> {
+        self.0.values().find(|(policy, _)| policy.definition.contains_key(ALTERNATE_EXCHANGE))?;
+        self.find(exchange, PolicyTarget::Exchange, false)?.definition.get(ALTERNATE_EXCHANGE)?.as_str()
+    }
+
+    /// What policy and operator policy say together. Of two limits, the lower counts.
+    pub(in crate::topology) fn definition(&self, queue: &str, is_quorum: bool) -> Arguments {
+        let policies =
+            [false, true].map(|is_operator| self.find(queue, PolicyTarget::Queue { is_quorum }, is_operator));
+        let mut definition = Arguments::new();
+        for (key, value) in policies.into_iter().flatten().flat_map(|policy| &policy.definition) {
+            let limit = definition.get(key).and_then(|earlier| earlier.as_u64());
+            if limit.is_none_or(|limit| value.as_u64().is_some_and(|other| other < limit)) {
+                definition.insert(key.clone(), value.clone());
+            }
+        }
+        definition
+    }
+}

@@ -1,0 +1,157 @@
+//! A queue of AMQP is a queue of Phalanx with an annotation. [`Queues`] has what a caller may do with them.
+
+mod declare;
+mod declared;
+mod exclusive;
+mod store;
+
+use std::sync::Arc;
+
+use phalanx_client::{AccessAction, PurgeOptions, Queue, QueueInfo};
+use phalanx_gateway::RESERVED_PREFIX;
+
+use super::Session;
+use super::errors::{Result, is_valid_name, precondition_failed};
+use crate::error::ReplyError;
+pub(crate) use declare::QueueDeclaration;
+pub(super) use declared::check_argument;
+pub(crate) use declared::{DeclaredQueue, LEASE_MAX};
+pub(super) use exclusive::{ExclusiveOwner, ExclusiveOwners};
+use store::Lookup;
+pub(super) use store::QueueStore;
+
+const LOOK_UP: &str = "amqp/queue.get";
+
+/// What a channel needs to know of a queue.
+#[derive(Clone, Debug)]
+pub(crate) struct QueueStatus {
+    pub(crate) name: String,
+    /// Messages that a consumer could get now.
+    pub(crate) messages: u32,
+    pub(crate) consumers: u32,
+    pub(crate) is_quorum: bool,
+    pub(crate) auto_delete: bool,
+}
+
+impl QueueStatus {
+    pub(crate) fn of(info: &QueueInfo) -> Self {
+        let consumers = info.consumers.iter().filter(|consumer| consumer.attached).count() as u32;
+        Self {
+            messages: info.ready.saturating_sub(info.delayed) as u32,
+            consumers,
+            ..Self::of_new(&info.queue)
+        }
+    }
+
+    fn of_new(queue: &Queue) -> Self {
+        let is_quorum = DeclaredQueue::of(queue).is_some_and(|declared| declared.is_quorum);
+        Self {
+            name: queue.name.clone(),
+            messages: 0,
+            consumers: 0,
+            is_quorum,
+            auto_delete: queue.settings.auto_delete,
+        }
+    }
+}
+
+/// Whether a queue of this name could be one for clients. They do not see those of gateways and transactions.
+pub(super) fn is_client_queue(name: &str) -> bool {
+    is_valid_name(name) && !name.starts_with(RESERVED_PREFIX) && !name.starts_with("~outbox.")
+}
+
+/// The queues of a virtual host, for the caller of a session.
+#[derive(Clone, Copy)]
+pub(crate) struct Queues<'a> {
+    session: &'a Session,
+}
+
+impl<'a> Queues<'a> {
+    pub(super) fn new(session: &'a Session) -> Self {
+        Self { session }
+    }
+
+    /// Checks that a queue exists and is not exclusive to another connection.
+    pub(crate) async fn check(self, name: &str) -> Result<QueueStatus> {
+        Ok(QueueStatus::of(&*self.usable(name).await?))
+    }
+
+    /// The queues that the caller may see, by name.
+    pub(crate) async fn list(self) -> Result<Vec<Queue>> {
+        let mut queues = self.session.client().admin().list_queues().await?;
+        queues.retain(|queue| is_client_queue(&queue.name));
+        Ok(queues)
+    }
+
+    /// Removes the messages that no consumer holds. Returns how many.
+    pub(crate) async fn purge(self, name: &str) -> Result<u32> {
+        self.usable(name).await?;
+        let mut options = PurgeOptions::default();
+        options.keep_in_flight = true;
+        Ok(self.session.client().admin().purge_queue_with(name, options).await? as u32)
+    }
+
+    /// Deletes a queue with its bindings, if it exists. Returns how many messages waited in it.
+    pub(crate) async fn delete(self, name: &str, if_unused: bool, if_empty: bool) -> Result<u32> {
+        let object = self.session.host.queue(name);
+        self.session.authorize(AccessAction::Manage, object, "amqp/queue.delete")?;
+        let Some(info) = self.find_usable(name).await? else { return Ok(0) };
+        let status = QueueStatus::of(&info);
+        if if_empty && info.ready + info.parked + info.leaving > 0 {
+            return Err(precondition_failed(format!("{object} not empty")));
+        }
+        if if_unused && status.consumers > 0 {
+            return Err(precondition_failed(format!("{object} in use")));
+        }
+        self.session.host.queues.delete(name).await?;
+        self.session.owner.forget(name);
+        Ok(status.messages)
+    }
+
+    /// Removes the bindings of an auto-delete queue if that was its last consumer.
+    pub(crate) async fn consumer_ended(self, queue: &str) {
+        match self.session.host.queues.look_up_and_tidy(queue).await {
+            Ok(Lookup::Found(_)) => {}
+            Ok(Lookup::Expired | Lookup::Missing) => self.session.owner.forget(queue),
+            Err(error) => tracing::debug!(%error, queue, "bindings are left to the sweep"),
+        }
+    }
+
+    pub(crate) fn not_found(self, name: &str) -> ReplyError {
+        self.session.host.queue(name).not_found()
+    }
+
+    /// Like [`Self::check`], but the answer may be a second old.
+    pub(crate) async fn check_cached(self, name: &str) -> Result<QueueStatus> {
+        let object = self.session.host.queue(name);
+        self.session.authorize(AccessAction::Observe, object, LOOK_UP)?;
+        let queue = self.session.host.queues.cached(name).await?.ok_or_else(|| self.not_found(name))?;
+        self.session.owner.check_may_use(object, queue.declared.as_ref())?;
+        Ok(queue.status.clone())
+    }
+
+    /// Whether a queue was declared to drop repeated messages.
+    pub(crate) async fn deduplicates(self, queue: &str) -> Result<bool> {
+        let queue = self.session.host.queues.cached(queue).await?;
+        let argument = || queue.as_ref()?.declared.as_ref()?.arguments.get("x-message-deduplication");
+        Ok(argument().is_some_and(|value| *value == true || *value == "true"))
+    }
+
+    /// The priority that a message has in a queue. If the queue cannot be read, the send reports why.
+    pub(crate) async fn priority(self, queue: &str, wanted: u8) -> u8 {
+        let queue = self.session.host.queues.cached(queue).await.ok().flatten();
+        queue.map_or(0, |queue| wanted.min(queue.priority_max()))
+    }
+
+    pub(super) async fn usable(self, name: &str) -> Result<Arc<QueueInfo>> {
+        self.find_usable(name).await?.ok_or_else(|| self.not_found(name))
+    }
+
+    pub(super) async fn find_usable(self, name: &str) -> Result<Option<Arc<QueueInfo>>> {
+        let object = self.session.host.queue(name);
+        self.session.authorize(AccessAction::Observe, object, LOOK_UP)?;
+        let Lookup::Found(info) = self.session.host.queues.look_up(name).await? else { return Ok(None) };
+        self.session.owner.check_may_use(object, DeclaredQueue::of(&info.queue).as_ref())?;
+        Ok(Some(info))
+    }
+}

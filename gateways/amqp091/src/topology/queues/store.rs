@@ -1,0 +1,133 @@
+//! Looks up and deletes queues in the gateway's own name, together with their bindings.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_client::{Client, QueueInfo};
+use phalanx_gateway::{LookupCache, Retention};
+
+use super::{DeclaredQueue, QueueStatus, is_client_queue};
+use crate::limits::PRIORITY_MAX;
+use crate::topology::errors::{Result, is_queue_missing};
+use crate::topology::records::{Destination, RecordStore, StoredEntry};
+
+/// How long a lookup is used for work that is done for each message.
+const AGE_MAX: Duration = Duration::from_secs(1);
+/// Queues that are remembered.
+const QUEUES_MAX: usize = 16_384;
+
+pub(in crate::topology) struct QueueStore {
+    client: Client,
+    records: Arc<RecordStore>,
+    /// An info lists all consumers of its queue, so none is kept. When thousands of clients declare a queue
+    /// and attach, a read for each would take quadratic time.
+    infos: LookupCache<String, Result<Option<Arc<QueueInfo>>>>,
+    cache: LookupCache<String, Result<Option<Arc<CachedQueue>>>>,
+}
+
+/// What work for each message needs to know of a queue.
+pub(in crate::topology) struct CachedQueue {
+    pub(super) status: QueueStatus,
+    pub(super) declared: Option<DeclaredQueue>,
+}
+
+/// What has a queue's name.
+pub(super) enum Lookup {
+    Found(Arc<QueueInfo>),
+    /// A queue that has expired, and whose name will soon be free.
+    Expired,
+    Missing,
+}
+
+impl CachedQueue {
+    /// Queues of other protocols have all priorities.
+    pub(in crate::topology) fn priority_max(&self) -> u8 {
+        self.declared.as_ref().map_or(PRIORITY_MAX, DeclaredQueue::priority_max)
+    }
+}
+
+impl QueueStore {
+    pub(in crate::topology) fn new(client: Client, records: Arc<RecordStore>) -> Self {
+        // An absence is not kept: a message for a new queue must not be dropped.
+        let retention =
+            |found: &_| if matches!(found, Ok(Some(_))) { Retention::Keep } else { Retention::Discard };
+        let cache = LookupCache::new(QUEUES_MAX, AGE_MAX, retention).counting_age_from_response();
+        Self { client, records, infos: LookupCache::without_entries(), cache }
+    }
+
+    /// The queue as it was up to [`AGE_MAX`] ago. That it does not exist is never taken from the cache.
+    pub(in crate::topology) async fn cached(&self, name: &str) -> Result<Option<Arc<CachedQueue>>> {
+        let read = || async {
+            let info = if is_client_queue(name) { self.info(name).await? } else { None };
+            let Some(info) = info else { return Ok(None) };
+            let status = QueueStatus::of(&info);
+            Ok(Some(Arc::new(CachedQueue { status, declared: DeclaredQueue::of(&info.queue) })))
+        };
+        self.cache.get(name, read).await
+    }
+
+    /// Deletes a queue with its bindings, if it exists.
+    pub(in crate::topology) async fn delete(&self, name: &str) -> Result<()> {
+        let bindings = self.bindings_to_queue(name).await?;
+        match self.client.admin().delete_queue(name).await {
+            Err(error) if !is_queue_missing(&error) => return Err(error.into()),
+            _ => self.cache.forget(name),
+        }
+        self.records.remove_entries(bindings).await
+    }
+
+    /// Whether none of the queues exists. Removes the bindings of those that it finds gone.
+    pub(in crate::topology) async fn tidy_if_all_gone(&self, queues: &[Arc<str>]) -> Result<bool> {
+        for queue in queues {
+            if self.cached(queue).await?.is_some() {
+                return Ok(false);
+            }
+            self.look_up_and_tidy(queue).await?;
+        }
+        Ok(true)
+    }
+
+    /// The queue as it is now. Does not count as a use of it.
+    pub(in crate::topology) async fn info(&self, name: &str) -> Result<Option<Arc<QueueInfo>>> {
+        let read = || async {
+            match self.client.admin().queue_info(name).await {
+                Ok(info) => Ok(Some(Arc::new(info))),
+                Err(error) if is_queue_missing(&error) => Ok(None),
+                Err(error) => Err(error.into()),
+            }
+        };
+        self.infos.get_fresh(name, read).await
+    }
+
+    /// Counts as a use of a queue with `x-expires`, as a declaration does in RabbitMQ.
+    pub(super) async fn look_up(&self, name: &str) -> Result<Lookup> {
+        self.cache.forget(name);
+        let info = if is_client_queue(name) { self.info(name).await? } else { None };
+        let Some(info) = info else { return Ok(Lookup::Missing) };
+        let can_expire = info.queue.settings.auto_delete || info.queue.settings.expires.is_some();
+        if can_expire && !info.consumers.iter().any(|consumer| consumer.attached) {
+            // No message has this sequence, so the receive takes none. An expired queue refuses it.
+            let received = self.client.receiver(name).receive_parked(&[u64::MAX]).await;
+            if received.is_err_and(|error| is_queue_missing(&error)) {
+                return Ok(Lookup::Expired);
+            }
+        }
+        Ok(Lookup::Found(info))
+    }
+
+    /// If the queue is gone, also removes its bindings, so that the next queue of its name has none.
+    pub(super) async fn look_up_and_tidy(&self, name: &str) -> Result<Lookup> {
+        // Bindings that were read before the queue was missed cannot be those of a new one.
+        let bindings = self.bindings_to_queue(name).await?;
+        let lookup = self.look_up(name).await?;
+        if !matches!(lookup, Lookup::Found(_)) {
+            self.records.remove_entries(bindings).await?;
+        }
+        Ok(lookup)
+    }
+
+    async fn bindings_to_queue(&self, name: &str) -> Result<Vec<Arc<StoredEntry>>> {
+        self.records.sync().await?;
+        Ok(self.records.read().bindings_to(&Destination::Queue(name.to_owned())))
+    }
+}

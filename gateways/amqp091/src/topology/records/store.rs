@@ -1,0 +1,134 @@
+//! The records of a virtual host, and this gateway's copy of them.
+//!
+//! Invariant: a message is routed with every change that was answered before the message arrived, through
+//! whichever gateway. A copy routes only messages that arrived at most [`STALENESS_MAX`] after it was last
+//! known to be complete, and a change is answered only when it is that old.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::RwLockReadGuard;
+use phalanx_client::{Error, Records};
+use phalanx_gateway::{RecordMirror, SyncTimeout};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::{Destination, Entry, KIND, StoredEntry, Table, exchange_key};
+use crate::error::{ReplyCode, ReplyError};
+use crate::topology::errors::Result;
+use crate::topology::for_each;
+
+/// See the invariant. Gateways of all versions must agree on it.
+const STALENESS_MAX: Duration = Duration::from_millis(20);
+
+/// Reads and changes records in the gateway's own name.
+pub(in crate::topology) struct RecordStore {
+    records: Records,
+    mirror: RecordMirror<Table>,
+}
+
+impl RecordStore {
+    pub(in crate::topology) fn new(records: Records) -> Self {
+        Self { mirror: RecordMirror::new(records.clone(), KIND, Table::predeclared()), records }
+    }
+
+    /// Keeps the table up to date. Never returns.
+    pub(in crate::topology) async fn follow(self: Arc<Self>) {
+        self.mirror.follow().await;
+    }
+
+    pub(in crate::topology) fn read(&self) -> RwLockReadGuard<'_, Table> {
+        self.mirror.read()
+    }
+
+    pub(in crate::topology) fn changes(&self) -> watch::Receiver<Instant> {
+        self.mirror.changes()
+    }
+
+    /// Waits until the table has all changes that were made before this call.
+    pub(in crate::topology) async fn sync(&self) -> Result<()> {
+        self.mirror.sync().await.map_err(unreadable)
+    }
+
+    /// Waits until the table may route a message that arrived at this time.
+    pub(in crate::topology) async fn sync_for(&self, arrived_at: Instant) -> Result<()> {
+        self.mirror.sync_for(arrived_at, STALENESS_MAX).await.map_err(unreadable)
+    }
+
+    /// Waits until all gateways route with the changes that this table has.
+    pub(in crate::topology) async fn wait_until_effective(&self) {
+        self.mirror.wait_until_effective(STALENESS_MAX).await;
+    }
+
+    /// Stores a record. `false`: somebody else changed it first. Either way the table has the outcome.
+    pub(in crate::topology) async fn put(&self, entry: &Entry, if_version: Option<u64>) -> Result<bool> {
+        let value = serde_json::to_vec(entry).expect("all keys of an entry are text");
+        let outcome = self.records.put(KIND, &entry.key(), value, if_version).await;
+        self.finish_change(outcome.map(drop)).await
+    }
+
+    /// Deletes a record. Otherwise as [`Self::put`].
+    pub(in crate::topology) async fn delete(&self, key: &str, if_version: Option<u64>) -> Result<bool> {
+        self.finish_change(self.records.delete(KIND, key, if_version).await).await
+    }
+
+    async fn finish_change(&self, outcome: Result<(), Error>) -> Result<bool> {
+        let is_done = match outcome {
+            Ok(()) => true,
+            Err(Error::VersionMismatch { .. }) => false,
+            Err(error) => return Err(error.into()),
+        };
+        self.sync().await?;
+        Ok(is_done)
+    }
+
+    /// Deletes records unless they have changed, and the auto-delete exchanges that lose their last binding.
+    pub(in crate::topology) async fn remove_entries(&self, mut entries: Vec<Arc<StoredEntry>>) -> Result<()> {
+        while !entries.is_empty() {
+            let source_of = |stored: &Arc<StoredEntry>| match &stored.entry {
+                Entry::Binding(binding) => Some(binding.source.clone()),
+                _ => None,
+            };
+            let sources: BTreeSet<String> = entries.iter().filter_map(source_of).collect();
+            for_each(std::mem::take(&mut entries), |stored| async move {
+                self.delete(&stored.entry.key(), Some(stored.version)).await.map(drop)
+            })
+            .await?;
+            for source in sources {
+                if let Some(version) = self.abandoned_version(&source)
+                    && self.delete(&exchange_key(&source), Some(version)).await?
+                {
+                    entries.extend(self.read().bindings_to(&Destination::Exchange(source)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The version of an auto-delete exchange that has no bindings.
+    fn abandoned_version(&self, exchange: &str) -> Option<u64> {
+        let table = self.read();
+        let is_abandoned =
+            table.exchanges.get(exchange)?.auto_delete && !table.by_source.contains_key(exchange);
+        is_abandoned.then_some(table.entries.get(&exchange_key(exchange))?.version)
+    }
+
+    /// Removes the bindings from and to an exchange, unless it exists.
+    pub(in crate::topology) async fn remove_bindings_of_deleted(&self, exchange: &str) -> Result<()> {
+        let bindings = {
+            let table = self.read();
+            if table.exchanges.contains_key(exchange) {
+                Vec::new()
+            } else {
+                table.bindings_of_exchange(exchange)
+            }
+        };
+        self.remove_entries(bindings).await
+    }
+}
+
+fn unreadable(_: SyncTimeout) -> ReplyError {
+    let text = "this node cannot read exchanges and bindings from the cluster: its log says why";
+    ReplyError::new(ReplyCode::InternalError, text)
+}

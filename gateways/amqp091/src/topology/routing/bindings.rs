@@ -1,0 +1,126 @@
+//! Binding and unbinding.
+
+use phalanx_client::AccessAction;
+
+use super::Matching;
+use super::headers::check_match_argument;
+use crate::codec::{FieldTable, SHORT_STRING_BYTES_MAX};
+use crate::topology::errors::{Result, precondition_failed};
+use crate::topology::records::{Binding, Destination, Entry, created_ms};
+use crate::topology::sweep::Inventory;
+use crate::topology::{Session, arguments};
+
+/// The bindings of a virtual host, for the caller of a session.
+#[derive(Clone, Copy)]
+pub(crate) struct Bindings<'a> {
+    session: &'a Session,
+}
+
+impl<'a> Bindings<'a> {
+    pub(in crate::topology) fn new(session: &'a Session) -> Self {
+        Self { session }
+    }
+
+    /// Adds a binding, unless it exists. When this returns, all gateways route with it.
+    pub(crate) async fn add(
+        self,
+        source: &str,
+        destination: Destination,
+        key: &str,
+        arguments: &FieldTable,
+    ) -> Result<()> {
+        let records = &self.session.host.records;
+        let mut binding = self.authorized_binding(source, destination, key, arguments, "amqp/bind")?;
+        let exchange = self.session.exchanges().get(source).await?;
+        match &binding.destination {
+            Destination::Queue(name) => {
+                binding.queue_created_ms = created_ms(&self.session.queues().usable(name).await?.queue)
+            }
+            Destination::Exchange(name) => self.session.exchanges().check(name).await?,
+        }
+        if Matching::of(&exchange) == Some(Matching::Headers) {
+            check_match_argument(&binding.arguments)?;
+        }
+        let entry = Entry::Binding(binding);
+        loop {
+            let stored = records.read().entries.get(&entry.key()).cloned();
+            if stored.as_ref().is_some_and(|stored| stored.entry == entry) {
+                break;
+            }
+            if records.put(&entry, stored.map(|stored| stored.version)).await? {
+                if exchange.auto_delete {
+                    // A new version stops, or undoes, a deletion by a gateway that saw no binding.
+                    records.put(&Entry::Exchange(exchange), None).await?;
+                }
+                break;
+            }
+        }
+        records.wait_until_effective().await;
+        Ok(())
+    }
+
+    /// Removes a binding, if it exists.
+    pub(crate) async fn remove(
+        self,
+        source: &str,
+        destination: Destination,
+        key: &str,
+        arguments: &FieldTable,
+    ) -> Result<()> {
+        let binding = self.authorized_binding(source, destination, key, arguments, "amqp/unbind")?;
+        if let Destination::Queue(name) = &binding.destination {
+            self.session.queues().find_usable(name).await?;
+        }
+        let records = &self.session.host.records;
+        records.sync().await?;
+        let stored = records.read().entries.get(&binding.key()).cloned();
+        records.remove_entries(stored.into_iter().collect()).await?;
+        records.wait_until_effective().await;
+        Ok(())
+    }
+
+    /// The bindings of which the caller may see both ends.
+    pub(crate) async fn list(self) -> Result<Vec<Binding>> {
+        let mut bindings: Vec<_> =
+            Inventory::read(&self.session.host).await?.live_bindings().cloned().collect();
+        bindings.retain(|binding| {
+            let (Destination::Queue(name) | Destination::Exchange(name)) = &binding.destination;
+            self.session.may_see(&binding.source) && self.session.may_see(name)
+        });
+        bindings.sort_by_cached_key(|binding| {
+            (binding.source.clone(), binding.routing_key.clone(), binding.id())
+        });
+        Ok(bindings)
+    }
+
+    /// A binding reads from its source, and decides what its destination gets.
+    fn authorized_binding(
+        self,
+        source: &str,
+        destination: Destination,
+        key: &str,
+        arguments: &FieldTable,
+        operation: &'static str,
+    ) -> Result<Binding> {
+        let target = match &destination {
+            Destination::Queue(name) => self.session.host.queue(name),
+            Destination::Exchange(name) => self.session.exchanges().named(name)?,
+        };
+        self.session.authorize(AccessAction::Receive, self.session.exchanges().named(source)?, operation)?;
+        self.session.authorize(AccessAction::Send, target, operation)?;
+        self.session.authorize(AccessAction::Manage, target, operation)?;
+        if key.len() > SHORT_STRING_BYTES_MAX {
+            return Err(precondition_failed(format!(
+                "a routing key has at most {SHORT_STRING_BYTES_MAX} bytes"
+            )));
+        }
+        let arguments = arguments::from_table(arguments);
+        Ok(Binding {
+            source: source.to_owned(),
+            destination,
+            routing_key: key.to_owned(),
+            arguments,
+            queue_created_ms: 0,
+        })
+    }
+}

@@ -1,0 +1,185 @@
+//! Declaring and deleting exchanges, and publishing to them.
+
+use phalanx_client::AccessAction;
+use tokio::time::Instant;
+
+use super::router::Route;
+use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, DELAYED_TYPE, Matching};
+use crate::codec::FieldTable;
+use crate::topology::errors::{ObjectName, Result, access_refused, precondition_failed};
+use crate::topology::records::{Entry, Exchange, exchange_key};
+use crate::topology::sweep::Inventory;
+use crate::topology::{Session, arguments};
+
+const DECLARE: &str = "amqp/exchange.declare";
+const PUBLISH: &str = "amqp/basic.publish";
+
+/// What `exchange.declare` asks for.
+#[derive(Clone, Copy)]
+pub(crate) struct ExchangeDeclaration<'a> {
+    pub(crate) kind: &'a str,
+    pub(crate) durable: bool,
+    pub(crate) auto_delete: bool,
+    pub(crate) internal: bool,
+    pub(crate) arguments: &'a FieldTable,
+}
+
+/// The exchanges of a virtual host, for the caller of a session.
+#[derive(Clone, Copy)]
+pub(crate) struct Exchanges<'a> {
+    session: &'a Session,
+}
+
+impl<'a> Exchanges<'a> {
+    pub(in crate::topology) fn new(session: &'a Session) -> Self {
+        Self { session }
+    }
+
+    /// Routes a message that arrived at `received_at`, and checks that the caller may send it there.
+    /// `extra_keys` are those of `CC` and `BCC`.
+    pub(crate) async fn route(
+        self,
+        exchange: &str,
+        key: &str,
+        headers: impl FnOnce() -> FieldTable,
+        extra_keys: &[String],
+        received_at: Instant,
+    ) -> Result<Route> {
+        let host = &self.session.host;
+        let object = host.exchange(exchange);
+        if !exchange.is_empty() {
+            self.session.authorize(AccessAction::Send, object, PUBLISH)?;
+            host.records.sync_for(received_at).await?;
+            let is_internal = || host.records.read().exchanges.get(exchange).map(|found| found.internal);
+            // Declarations do not wait for other gateways, so an unknown exchange may be new.
+            if is_internal().is_none() {
+                host.records.sync().await?;
+            }
+            if is_internal().ok_or_else(|| object.not_found())? {
+                return Err(access_refused(format!("cannot publish to internal {object}")));
+            }
+        }
+        let route = host.router.route(exchange, key, extra_keys, headers).await?;
+        for queue in &route.queues {
+            self.session.authorize(AccessAction::Send, host.queue(queue), PUBLISH)?;
+        }
+        Ok(route)
+    }
+
+    /// Creates an exchange, or checks that the one with this name is equivalent.
+    pub(crate) async fn declare(self, name: &str, declaration: ExchangeDeclaration<'_>) -> Result<()> {
+        let host = &self.session.host;
+        let object = self.named(name)?;
+        let ExchangeDeclaration { kind, durable, auto_delete, internal, arguments } = declaration;
+        let arguments = arguments::from_table(arguments);
+        let wanted = Exchange {
+            name: name.to_owned(),
+            kind: kind.to_owned(),
+            durable,
+            auto_delete,
+            internal,
+            arguments,
+        };
+        check_valid(object, &wanted)?;
+        host.records.sync().await?;
+        if self.session.may_see(name)
+            && let Some(current) = host.records.read().exchanges.get(name)
+        {
+            return check_equivalent(object, &wanted, current);
+        }
+        self.session.authorize(AccessAction::Manage, object, DECLARE)?;
+        object.check_new()?;
+        if let Some(alternate) = arguments::text(&wanted.arguments, ALTERNATE_EXCHANGE) {
+            self.session.authorize(AccessAction::Receive, object, DECLARE)?;
+            self.session.authorize(AccessAction::Send, host.exchange(alternate), DECLARE)?;
+        }
+        host.records.remove_bindings_of_deleted(name).await?;
+        host.records.put(&Entry::Exchange(wanted.clone()), Some(0)).await?;
+        // Another client may have been first.
+        host.records
+            .read()
+            .exchanges
+            .get(name)
+            .map_or(Ok(()), |current| check_equivalent(object, &wanted, current))
+    }
+
+    /// Checks that an exchange exists.
+    pub(crate) async fn check(self, name: &str) -> Result<()> {
+        self.named(name)?;
+        self.get(name).await.map(drop)
+    }
+
+    pub(crate) async fn get(self, name: &str) -> Result<Exchange> {
+        let object = self.session.host.exchange(name);
+        self.session.authorize(AccessAction::Observe, object, DECLARE)?;
+        self.session.host.records.sync().await?;
+        self.session.host.records.read().exchanges.get(name).cloned().ok_or_else(|| object.not_found())
+    }
+
+    /// The exchanges that the caller may see, by name.
+    pub(crate) async fn list(self) -> Result<Vec<Exchange>> {
+        self.session.host.records.sync().await?;
+        let mut exchanges: Vec<_> = self.session.host.records.read().exchanges.values().cloned().collect();
+        exchanges.retain(|exchange| self.session.may_see(&exchange.name));
+        exchanges.sort_by(|left, right| left.name.cmp(&right.name));
+        Ok(exchanges)
+    }
+
+    /// Deletes an exchange with its bindings, if it exists.
+    pub(crate) async fn delete(self, name: &str, if_unused: bool) -> Result<()> {
+        let host = &self.session.host;
+        let object = self.named(name)?;
+        if name.starts_with("amq.") {
+            return Err(access_refused(format!("deletion of system {object} not allowed")));
+        }
+        self.session.authorize(AccessAction::Manage, object, "amqp/exchange.delete")?;
+        if if_unused && Inventory::read(host).await?.live_bindings().any(|binding| binding.source == name) {
+            return Err(precondition_failed(format!("{object} in use")));
+        }
+        host.records.delete(&exchange_key(name), None).await?;
+        host.records.remove_bindings_of_deleted(name).await?;
+        host.records.wait_until_effective().await;
+        Ok(())
+    }
+
+    /// An exchange other than the default one.
+    pub(super) fn named(self, name: &'a str) -> Result<ObjectName<'a>> {
+        if name.is_empty() {
+            return Err(access_refused("operation not permitted on the default exchange"));
+        }
+        Ok(self.session.host.exchange(name))
+    }
+}
+
+fn check_valid(object: ObjectName<'_>, exchange: &Exchange) -> Result<()> {
+    if Matching::of(exchange).is_none() {
+        return Err(precondition_failed(match exchange.kind.as_str() {
+            DELAYED_KIND => format!("Invalid argument, '{DELAYED_TYPE}' must be an existing exchange type"),
+            kind => format!("unknown exchange type '{kind}'"),
+        }));
+    }
+    match exchange
+        .arguments
+        .get(ALTERNATE_EXCHANGE)
+        .filter(|value| !value.is_string())
+        .map(arguments::type_name)
+    {
+        Some(kind) => Err(precondition_failed(format!(
+            "invalid type '{kind}' for arg '{ALTERNATE_EXCHANGE}' in {object}"
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn check_equivalent(object: ObjectName<'_>, received: &Exchange, current: &Exchange) -> Result<()> {
+    object.check_same("type", &received.kind, &current.kind)?;
+    object.check_same("durable", received.durable, current.durable)?;
+    object.check_same("auto_delete", received.auto_delete, current.auto_delete)?;
+    object.check_same("internal", received.internal, current.internal)?;
+    arguments::check_same(
+        object,
+        &[ALTERNATE_EXCHANGE, DELAYED_TYPE],
+        &received.arguments,
+        &current.arguments,
+    )
+}

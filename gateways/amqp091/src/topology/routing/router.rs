@@ -1,0 +1,167 @@
+//! Follows the bindings from an exchange to the queues.
+
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, Matching, headers, index};
+use crate::codec::{FieldTable, Properties};
+use crate::topology::arguments;
+use crate::topology::errors::{Result, precondition_failed};
+use crate::topology::queues::{QueueStore, is_client_queue};
+use crate::topology::records::{Exchange, RecordStore, Table};
+
+/// Routing keys in `CC` and `BCC`. Each costs a lookup in every exchange on the way.
+const COPY_KEYS_MAX: usize = 1_024;
+
+/// Routes by this gateway's copy of the records. Its caller sees to it that the copy is new enough.
+pub(in crate::topology) struct Router {
+    records: Arc<RecordStore>,
+    queues: Arc<QueueStore>,
+}
+
+/// Where a message goes.
+#[derive(Debug, Default)]
+pub(crate) struct Route {
+    /// Each queue once. Some may not exist.
+    pub(crate) queues: Vec<Arc<str>>,
+    /// The delay for the queues that are reached only through a delaying exchange.
+    delay: Option<Duration>,
+    /// The queues before this position get the message at once.
+    undelayed_count: usize,
+    /// A binding kept the message from an alternate exchange.
+    skips_alternate: bool,
+}
+
+impl Route {
+    /// Negates `x-delay` if it took effect, as RabbitMQ's plugin does, so that it never takes effect again.
+    pub(crate) fn mark_delayed(&self, properties: &mut Properties) {
+        if let (Some(delay), Some(headers)) = (self.delay, &mut properties.headers) {
+            headers.set("x-delay", -i64::try_from(delay.as_millis()).unwrap_or(i64::MAX));
+        }
+    }
+
+    /// The delay for the queue at this position.
+    pub(crate) fn delay(&self, position: usize) -> Option<Duration> {
+        self.delay.filter(|_| position >= self.undelayed_count)
+    }
+}
+
+impl Router {
+    pub(in crate::topology) fn new(records: Arc<RecordStore>, queues: Arc<QueueStore>) -> Self {
+        Self { records, queues }
+    }
+
+    /// Routes by the table. Bindings of queues that are gone, and not swept yet, must not keep a message from
+    /// its alternate exchange, so they are removed here.
+    pub(in crate::topology) async fn route(
+        &self,
+        exchange: &str,
+        key: &str,
+        extra_keys: &[String],
+        headers: impl FnOnce() -> FieldTable,
+    ) -> Result<Route> {
+        if extra_keys.len() > COPY_KEYS_MAX {
+            return Err(precondition_failed(format!("'CC' and 'BCC' have more than {COPY_KEYS_MAX} keys")));
+        }
+        let headers = LazyCell::new(headers);
+        let route = follow_all(&self.records.read(), exchange, key, extra_keys, &headers);
+        // Boxed, because every publish carries this future.
+        if route.skips_alternate && Box::pin(self.queues.tidy_if_all_gone(&route.queues)).await? {
+            return Ok(follow_all(&self.records.read(), exchange, key, extra_keys, &headers));
+        }
+        Ok(route)
+    }
+}
+
+/// Follows the bindings from an exchange. Each exchange is visited once, so cycles do no harm.
+fn follow_all(
+    table: &Table,
+    exchange: &str,
+    key: &str,
+    extra_keys: &[String],
+    headers: &LazyCell<FieldTable, impl FnOnce() -> FieldTable>,
+) -> Route {
+    let keys = std::iter::once(key).chain(extra_keys.iter().map(String::as_str));
+    let mut route = Route::default();
+    let mut pending = Vec::new();
+    let mut delaying = Vec::new();
+    let mut visited = BTreeSet::new();
+    let mut next = Some(exchange);
+    while let Some(name) = next {
+        if name.is_empty() {
+            route.queues.extend(keys.clone().filter(|key| is_client_queue(key)).map(Arc::from));
+        } else if let Some(found) = table.exchanges.get(name) {
+            if found.kind == DELAYED_KIND && route.delay.is_none() && headers::delay(headers).is_some() {
+                delaying.push(name);
+            } else {
+                follow(table, found, keys.clone(), headers, &mut route, &mut |other| {
+                    if other != exchange && visited.insert(other) {
+                        pending.push(other);
+                    }
+                });
+            }
+        }
+        // Delaying exchanges come last, so that a queue with a way past them gets the message at once.
+        if pending.is_empty() && !delaying.is_empty() {
+            remove_repeats(&mut route.queues);
+            route.delay = headers::delay(headers);
+            route.undelayed_count = route.queues.len();
+            pending.append(&mut delaying);
+        }
+        next = pending.pop();
+    }
+    remove_repeats(&mut route.queues);
+    route
+}
+
+/// Finds the queues and exchanges to which one exchange passes a message.
+fn follow<'a, 'k>(
+    table: &'a Table,
+    exchange: &'a Exchange,
+    keys: impl Iterator<Item = &'k str>,
+    headers: &LazyCell<FieldTable, impl FnOnce() -> FieldTable>,
+    route: &mut Route,
+    visit_exchange: &mut impl FnMut(&'a str),
+) {
+    let mut matched = BTreeSet::new();
+    let mut visit = |target: &'a index::Target| {
+        if !matched.insert((target.is_queue, &target.name)) {
+            return;
+        }
+        if target.is_queue {
+            route.queues.push(Arc::clone(&target.name))
+        } else {
+            visit_exchange(&target.name)
+        }
+    };
+    if let (Some(index), Some(matching)) = (table.by_source.get(&exchange.name), Matching::of(exchange)) {
+        match matching {
+            Matching::Direct => keys.flat_map(|key| index.equal_to(key)).for_each(visit),
+            Matching::Topic => keys.for_each(|key| index.visit_matching(key, &mut visit)),
+            Matching::Fanout => index.all().for_each(visit),
+            Matching::Headers => {
+                index.all().filter(|target| headers::matches(&target.arguments, headers)).for_each(visit)
+            }
+        }
+    }
+    match alternate_of(table, exchange) {
+        Some(_) if !matched.is_empty() => route.skips_alternate = true,
+        Some(alternate) => visit_exchange(alternate),
+        None => {}
+    }
+}
+
+fn alternate_of<'a>(table: &'a Table, exchange: &'a Exchange) -> Option<&'a str> {
+    arguments::text(&exchange.arguments, ALTERNATE_EXCHANGE)
+        .or_else(|| table.policies.alternate_exchange(&exchange.name))
+}
+
+/// Keeps the first of equal names.
+fn remove_repeats(queues: &mut Vec<Arc<str>>) {
+    if queues.len() > 1 {
+        let mut seen = BTreeSet::new();
+        queues.retain(|queue| seen.insert(Arc::clone(queue)));
+    }
+}

@@ -1,0 +1,67 @@
+//! Finishes what a gateway did not see or could not complete. Queues expire, other protocols delete them, and
+//! gateways die between two steps. Every gateway sweeps; each step names the version that it changes.
+
+mod inventory;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::errors::Result;
+use super::host::VirtualHost;
+use super::records::Entry;
+pub(super) use inventory::Inventory;
+
+/// Pause between two sweeps.
+const SWEEP_PAUSE: Duration = Duration::from_secs(15);
+/// A sweep lists all queues, so where there are many, the pause is this long for each.
+const PAUSE_PER_QUEUE: Duration = Duration::from_micros(500);
+
+pub(super) struct Sweeper {
+    host: Arc<VirtualHost>,
+    /// Versions of the records that the last sweep found without their queue or exchange.
+    orphan_versions: HashSet<u64>,
+}
+
+impl Sweeper {
+    pub(super) fn new(host: Arc<VirtualHost>) -> Self {
+        Self { host, orphan_versions: HashSet::new() }
+    }
+
+    /// Never returns.
+    pub(super) async fn run(mut self) {
+        let mut pause = SWEEP_PAUSE;
+        loop {
+            tokio::time::sleep(pause).await;
+            match self.sweep().await {
+                Ok(queue_count) => pause = (PAUSE_PER_QUEUE * queue_count as u32).max(SWEEP_PAUSE),
+                Err(error) => {
+                    let vhost = &self.host.name;
+                    tracing::info!(%error, vhost, "the sweep of a virtual host will be repeated");
+                }
+            }
+        }
+    }
+
+    /// Removes only what the last sweep found, too: a restore brings records and queues in several steps.
+    /// Returns the number of queues.
+    async fn sweep(&mut self) -> Result<usize> {
+        let host = &self.host;
+        let Inventory { queues, mut orphans, .. } = Inventory::read(host).await?;
+        let found_now = orphans.iter().map(|stored| stored.version).collect();
+        let found_before = std::mem::replace(&mut self.orphan_versions, found_now);
+        orphans.retain(|stored| found_before.contains(&stored.version));
+        let mut removable = Vec::new();
+        for stored in orphans {
+            match &stored.entry {
+                Entry::DeadLetterRoute(route)
+                    if host.dead_letter_routes.may_have_dead_letters(&route.queue, SWEEP_PAUSE).await? => {}
+                _ => removable.push(stored),
+            }
+        }
+        host.records.remove_entries(removable).await?;
+        host.owners.delete_abandoned_queues(&queues).await?;
+        let queue_count = queues.len();
+        host.policy_applier.apply(queues).await.map(|()| queue_count)
+    }
+}
