@@ -267,6 +267,22 @@ impl Error {
         matches!(self, Self::Other { reason, .. } if reason == "UNSUPPORTED" || reason == "UNIMPLEMENTED")
     }
 
+    /// Whether the call works only after the cluster's [upgrade](crate::Admin::upgrade), or on newer nodes.
+    /// Nothing was done. Beside what [is unsupported](Self::is_unsupported), this covers settings and options
+    /// that are refused as [`Error::Invalid`] below their feature level.
+    #[must_use]
+    pub fn needs_feature_level(&self) -> bool {
+        // Released nodes give these refusals no reason of their own, so only their words tell them apart.
+        self.is_unsupported()
+            || matches!(self, Self::Invalid { message } if message.contains("feature level"))
+    }
+
+    /// Whether the queue, topic or subscription does not exist, or was deleted meanwhile.
+    #[must_use]
+    pub fn is_queue_missing(&self) -> bool {
+        matches!(self, Self::QueueNotFound { .. } | Self::QueueGone { .. })
+    }
+
     /// Whether a batch of [`TopicLog::append`](crate::TopicLog::append) was refused because its producer has
     /// appended with a higher epoch.
     #[must_use]
@@ -295,10 +311,7 @@ impl Error {
 
     /// Whether every later message of the same producer would fail with this error too.
     pub(crate) fn ends_producer(&self) -> bool {
-        matches!(
-            self,
-            Self::Closed | Self::QueueGone { .. } | Self::QueueNotFound { .. } | Self::Denied { .. }
-        )
+        self.is_queue_missing() || matches!(self, Self::Closed | Self::Denied { .. })
     }
 
     /// The same error without a claim about whether it happened, and without the advice that rests on that

@@ -13,6 +13,7 @@
 //! - [`Receiver`]: receives with unary calls instead of a stream. [`Client::send`] sends with one.
 //! - For gateways and other programs that serve the users of others: [`Client::with_token`] calls in another
 //!   caller's name, and [`Client::receive_as`] and [`Client::settle_as`] need no handle in between.
+//! - [`headers`]: the names that nodes and gateways reserve, such as those of a dead letter.
 //! - [`blocking`]: producers, consumers and the administration of queues for programs without async.
 //! - [`Admin`]: administration of queues and of the cluster.
 //! - [`Records`]: small values that programs share, with a stream of their changes.
@@ -60,6 +61,7 @@ mod connections;
 mod connector;
 mod consumer;
 mod error;
+pub mod headers;
 mod id;
 mod leader_probe;
 pub mod limits;
@@ -76,6 +78,7 @@ mod settle;
 mod stall;
 mod status;
 mod stream;
+mod time;
 mod topic_log;
 mod trace;
 mod transaction;
@@ -124,6 +127,7 @@ pub use records::{Record, RecordChange, RecordPage, RecordWatch, Records};
 pub use reject_details::RejectDetails;
 pub use request::Requester;
 pub use settle::{SettleItem, SettleOutcome};
+pub use time::unix_ms;
 pub use topic_log::{
     AppendBatch, AppendMessage, Appended, FetchPage, FetchedMessage, FoundOffset, IfLatest, LogBounds,
     ProducerSequence, TopicLog,

@@ -85,6 +85,14 @@ pub const BATCH_MESSAGES_MAX: usize = 1_024;
 pub const BATCH_BYTES_MAX: usize = 20 * 1024 * 1024;
 /// Size of one message, bytes: the largest body that a queue may allow, plus headers and fields.
 pub const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024 + 128 * 1024;
+/// Headers of one message.
+pub const HEADERS_MAX: usize = 128;
+/// Name of a header, bytes.
+pub const HEADER_NAME_BYTES_MAX: usize = 255;
+/// Names and values of all headers of one message, bytes.
+pub const HEADERS_BYTES_MAX: usize = 64 * 1024;
+/// Ordering key of a message, bytes.
+pub const GROUP_BYTES_MAX: usize = 1_024;
 
 /// Messages that a consumer may have in flight, including those that wait in the client.
 pub const CONSUMER_WINDOW_MESSAGES: u32 = 256;

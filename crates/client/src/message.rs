@@ -184,7 +184,7 @@ impl Message {
             traceparent: self.traceparent,
             routing_key: self.routing_key,
             delay_ms: self.delay.map(to_millis),
-            deliver_at_ms: self.deliver_at.map_or(0, unix_ms),
+            deliver_at_ms: self.deliver_at.map_or(0, nonzero_unix_ms),
             ttl_ms: self.ttl.map_or(0, |ttl| to_millis(ttl).max(1)),
             priority: self.priority,
             checksum: None,
@@ -283,8 +283,8 @@ pub(crate) fn millis_or_default(time: Option<Duration>) -> u64 {
 }
 
 /// Milliseconds since 1970. Earlier times become 1, because 0 means that no time is set.
-pub(crate) fn unix_ms(time: SystemTime) -> u64 {
-    time.duration_since(SystemTime::UNIX_EPOCH).map_or(1, to_millis).max(1)
+pub(crate) fn nonzero_unix_ms(time: SystemTime) -> u64 {
+    crate::unix_ms(time).max(1)
 }
 
 /// The result for one message that is on disk on a majority of the replicas.

@@ -4,11 +4,10 @@ use bytes::Bytes;
 use phalanx_proto::v1;
 
 use crate::error::Error;
+use crate::limits::HEADER_NAME_BYTES_MAX;
 
 /// Most headers of one reject.
 const HEADERS_MAX: usize = 16;
-/// Longest name of a header, bytes.
-const HEADER_NAME_BYTES_MAX: usize = 255;
 /// Cause, and names and values of the headers, bytes.
 const BYTES_MAX: usize = 4_096;
 

@@ -12,11 +12,12 @@ use crate::client::{Client, Shared, messages_client};
 use crate::error::Error;
 use crate::id::Id;
 use crate::limits;
-use crate::message::{millis_or_default, to_millis, unix_ms};
+use crate::message::{millis_or_default, to_millis};
 use crate::metrics::SettleKind;
 use crate::reject_details::RejectDetails;
 use crate::router::QueueKey;
 use crate::trace;
+use crate::unix_ms;
 
 /// What happens to a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

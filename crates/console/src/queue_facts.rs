@@ -2,12 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
+use phalanx_client::headers::dead_letter;
 use phalanx_client::{Error, Message, MessageState, QueueInfo, ResourceKind};
 
 use crate::web::request::PageRequest;
-
-/// The headers that nodes give a dead letter all begin with this.
-pub const DEAD_LETTER_HEADER: &str = "phalanx-dead-letter-";
 
 /// The topic and the own name of the subscription that the request is about; `None`: it is none.
 pub async fn subscription_names(request: &PageRequest) -> Result<Option<(&str, &str)>, Error> {
@@ -50,18 +48,18 @@ impl DeadLetterOrigin {
     /// `None`: the message is no dead letter.
     pub fn of(message: &Message) -> Option<Self> {
         let header = |name: &str| {
-            let value = message.headers.get(&format!("{DEAD_LETTER_HEADER}{name}"));
+            let value = message.headers.get(name);
             value.map(|value| String::from_utf8_lossy(value).into_owned())
         };
-        let at = header("time-ms").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
+        let at = header(dead_letter::TIME_MS).and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
         Some(Self {
-            queue: header("queue")?,
-            reason: header("reason").unwrap_or_default(),
-            cause: header("cause").unwrap_or_default(),
-            attempts: header("attempts").unwrap_or_default(),
-            consumer: header("consumer").unwrap_or_default(),
+            queue: header(dead_letter::QUEUE)?,
+            reason: header(dead_letter::REASON).unwrap_or_default(),
+            cause: header(dead_letter::CAUSE).unwrap_or_default(),
+            attempts: header(dead_letter::ATTEMPTS).unwrap_or_default(),
+            consumer: header(dead_letter::CONSUMER).unwrap_or_default(),
             at: at.and_then(|since_epoch| SystemTime::UNIX_EPOCH.checked_add(since_epoch)),
-            history: header("history").unwrap_or_default(),
+            history: header(dead_letter::HISTORY).unwrap_or_default(),
         })
     }
 }

@@ -1,14 +1,13 @@
 //! Text and JSON forms of messages. `json_message` reads the JSON form.
 
-use std::time::SystemTime;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+pub use phalanx_client::unix_ms;
 use phalanx_client::{Delivery, Message};
 use serde_json::{Map, Value, json};
 
 use crate::args::OutputFormat;
-use crate::output::{Failure, millis};
+use crate::output::Failure;
 
 /// Adds a message to a page, with a newline: its bare body, a JSON line that begins with `fields`, or what
 /// `text` writes for people. A batch that a client of Kafka has produced is added record by record.
@@ -97,11 +96,6 @@ pub fn escape_text(bytes: &[u8]) -> String {
         }
     }
     out
-}
-
-/// Milliseconds since 1970.
-pub fn unix_ms(time: SystemTime) -> u64 {
-    time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, millis)
 }
 
 fn delivery_fields(delivery: &Delivery) -> Map<String, Value> {

@@ -10,7 +10,7 @@ use super::{Admin, MessageState};
 use crate::call::Idempotency;
 use crate::client::queues_client;
 use crate::error::Error;
-use crate::message::unix_ms;
+use crate::message::nonzero_unix_ms;
 use crate::router::QueueKey;
 
 /// Messages that one call may scan.
@@ -57,8 +57,8 @@ impl Selection {
             sequences: self.sequences.clone(),
             filter: self.filter.clone(),
             body_prefix: self.body_prefix.clone(),
-            sent_from_ms: self.sent_from.map_or(0, unix_ms),
-            sent_until_ms: self.sent_until.map_or(0, unix_ms),
+            sent_from_ms: self.sent_from.map_or(0, nonzero_unix_ms),
+            sent_until_ms: self.sent_until.map_or(0, nonzero_unix_ms),
             body_contains: self.body_contains.clone(),
             state: self.state.map_or(0, |state| state.to_wire().into()),
         };

@@ -10,7 +10,7 @@ use super::{Confirmation, Done, seen_field, text_area, text_field};
 use crate::html::text::{excerpt, thousands};
 use crate::html::widgets::name;
 use crate::pages::message::read_message;
-use crate::queue_facts::{DEAD_LETTER_HEADER, DeadLetterOrigin};
+use crate::queue_facts::DeadLetterOrigin;
 use crate::web::error::{PageError, PageResult};
 use crate::web::permissions::Permissions;
 use crate::web::request::PageRequest;
@@ -109,7 +109,7 @@ pub async fn edit(request: &PageRequest) -> PageResult<Done> {
     let sequence = request.params.required_number("open")?;
     let (mut message, old_body) = editable(request, sequence).await?;
     message.body = Bytes::from(typed_body(request, old_body.contains('\r')));
-    message.headers.retain(|name, _| !name.starts_with(DEAD_LETTER_HEADER));
+    message.headers.retain(|name, _| !phalanx_client::headers::is_of_dead_letter(name));
     // With its old id the target could take it for a duplicate, and with its old delay it would wait again.
     let message = Message { deduplication_id: String::new(), delay: None, deliver_at: None, ..message };
     let admin = request.admin.only_uid(request.params.required_number("uid")?);

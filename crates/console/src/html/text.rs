@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 
 use maud::{Markup, Render, html};
+pub use phalanx_client::unix_ms;
 pub use phalanx_values::format::{messages, millis, thousands};
 
 /// What stands in a cell that has no value.
@@ -107,10 +108,6 @@ pub fn span_or_none(duration: Option<Duration>) -> String {
 
 pub fn since(then: SystemTime, now: SystemTime) -> Duration {
     now.duration_since(then).unwrap_or_default()
-}
-
-pub fn unix_ms(time: SystemTime) -> u64 {
-    millis(since(SystemTime::UNIX_EPOCH, time))
 }
 
 /// `2026-12-25T03:12:07Z`. Times that a user chose may be beyond what that form can say.

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
 use maud::{Markup, html};
+use phalanx_client::headers::dead_letter::{QUEUE, REASON};
 use phalanx_client::{
     AccessAction, Peek, QueueFilter, QueueOrder, QueueStats, QueueStatsPage, QueueStatsQuery,
 };
@@ -15,7 +16,7 @@ use super::message::read_message;
 use crate::html::queue_table;
 use crate::html::text::{counted, excerpt, messages, minute, thousands};
 use crate::html::widgets::{button, card, columns, empty, offset_links, pager, queue_link, table};
-use crate::queue_facts::{DEAD_LETTER_HEADER, DeadLetterOrigin};
+use crate::queue_facts::DeadLetterOrigin;
 use crate::web::error::PageResult;
 use crate::web::permissions::Permissions;
 use crate::web::reply::Page;
@@ -206,11 +207,10 @@ fn groups(request: &PageRequest, queue: &str, count: &DeadLetterCount, permissio
 
 /// The filter over headers that finds a group.
 fn filter(origin: Option<&DeadLetterOrigin>) -> String {
-    let equals =
-        |header: &str, text: &str| format!("{DEAD_LETTER_HEADER}{header} = '{}'", text.replace('\'', "''"));
+    let equals = |header: &str, text: &str| format!("{header} = '{}'", text.replace('\'', "''"));
     origin.map_or_else(
-        || format!("not exists({DEAD_LETTER_HEADER}queue)"),
-        |origin| format!("{} and {}", equals("queue", &origin.queue), equals("reason", &origin.reason)),
+        || format!("not exists({QUEUE})"),
+        |origin| format!("{} and {}", equals(QUEUE, &origin.queue), equals(REASON, &origin.reason)),
     )
 }
 

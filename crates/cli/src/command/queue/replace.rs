@@ -1,13 +1,10 @@
 //! `phalanx queue replace`: gives a message another body and sends it on, in one transaction.
 
-use phalanx_client::{Admin, Message, Peek};
+use phalanx_client::{Admin, Message, Peek, headers};
 use serde_json::json;
 
 use crate::args::{OutputFormat, ReplaceArgs};
 use crate::output::{Failure, Outcome, show};
-
-/// The names of all dead-letter headers begin with this.
-const DEAD_LETTER_PREFIX: &str = "phalanx-dead-letter-";
 
 /// Runs `phalanx queue replace`.
 pub async fn run(admin: &Admin, args: ReplaceArgs, output: OutputFormat) -> Outcome {
@@ -17,7 +14,7 @@ pub async fn run(admin: &Admin, args: ReplaceArgs, output: OutputFormat) -> Outc
         return Err(Failure::new(format!("queue {name} has no message {sequence}")));
     };
     let mut message = Message { body: body.into(), ..old.message };
-    message.headers.retain(|header, _| !header.starts_with(DEAD_LETTER_PREFIX));
+    message.headers.retain(|header, _| !headers::is_of_dead_letter(header));
     admin.replace_message(&name, sequence, &to, message).await?;
     show(output, &json!({ "queue": name, "replaced": sequence, "to": to }), || {
         format!("message {sequence} of queue {name} is replaced by a new one in {to}")

@@ -1,0 +1,199 @@
+//! The registry of reserved headers, and the rule for who may write them.
+//!
+//! Nodes and gateways keep what they know about a message in its headers: why it is a dead letter, who sent
+//! it, the types of its attributes. These headers are *private*. All others are a user's.
+//!
+//! **Only its owner writes a private header.** A gateway stores each header of its clients under
+//! [`stored_name`], which escapes reserved names, and shows its clients [`user_headers`], which has them
+//! under their own names again and leaves out all private ones.
+//!
+//! The API stores headers as they are given, so that programs can copy messages without losing anything. So
+//! whoever reads a private header must not rely on its form.
+//!
+//! ```
+//! use phalanx_client::{Message, headers};
+//!
+//! let message = Message::new("three anvils")
+//!     .header(headers::dead_letter::REASON, "expired")
+//!     .header(headers::stored_name("phalanx-dead-letter-reason"), "what a user wrote");
+//! let shown: Vec<_> = headers::user_headers(&message).collect();
+//! assert_eq!(shown, [("phalanx-dead-letter-reason", &"what a user wrote".into())]);
+//! ```
+//!
+//! Every name here is a stored format.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+
+use crate::Message;
+
+/// Stands before the stored name of a user's header whose own name is reserved. It is the same for all
+/// protocols, and has this spelling because messages and filters of the first gateway have it.
+pub const ESCAPE_PREFIX: &str = "sqs-attribute-";
+
+/// The headers that belong to one writer.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Reservation {
+    /// Its module here, such as `dead_letter`.
+    pub owner: &'static str,
+    /// Gateways escape the names that begin with one of these.
+    pub prefixes: &'static [&'static str],
+    /// The private headers.
+    pub names: &'static [&'static str],
+}
+
+/// Makes a module of constants for each entry, and the list of all entries.
+macro_rules! registry {
+    ($(
+        $(#[$owner_doc:meta])*
+        $owner:ident reserves [$($prefix:literal),+] { $($(#[$doc:meta])* $constant:ident = $name:literal,)+ }
+    )+) => {
+        $(
+            $(#[$owner_doc])*
+            pub mod $owner {
+                $($(#[$doc])* pub const $constant: &str = $name;)+
+            }
+        )+
+
+        /// All reserved headers.
+        pub const REGISTRY: &[Reservation] = &[$(
+            Reservation { owner: stringify!($owner), prefixes: &[$($prefix),+], names: &[$($name),+] }
+        ),+];
+    };
+}
+
+// A new protocol reserves `phalanx-NAME-`. Older gateways already escape such names, so that their clients
+// cannot write them during a rolling upgrade.
+registry! {
+    /// What nodes say about a dead letter.
+    dead_letter reserves ["phalanx-"] {
+        /// The queue that it left last.
+        QUEUE = "phalanx-dead-letter-queue",
+        /// `rejected`, `max-deliveries`, `expired` or `overflow`.
+        REASON = "phalanx-dead-letter-reason",
+        /// When it left that queue, ms since 1970.
+        TIME_MS = "phalanx-dead-letter-time-ms",
+        /// Its deliveries in that queue.
+        ATTEMPTS = "phalanx-dead-letter-attempts",
+        /// What the consumer said that rejected it.
+        CAUSE = "phalanx-dead-letter-cause",
+        /// The name of the consumer that rejected it, or had its last delivery.
+        CONSUMER = "phalanx-dead-letter-consumer",
+        /// The uid of the queue that it was sent to, its sequence there, and the time in ms since 1970.
+        ORIGIN = "phalanx-dead-letter-origin",
+        /// A line for each queue that it has left, oldest first: time, reason, attempts, queue.
+        HISTORY = "phalanx-dead-letter-history",
+    }
+
+    /// What the gateway for Amazon SQS and SNS keeps.
+    sqs reserves ["sqs-", "sns-"] {
+        /// Types of the attributes that are no plain texts: a JSON object.
+        TYPES = "sqs-types",
+        /// `AWSTraceHeader`.
+        TRACE = "sqs-trace",
+        /// Who sent the message.
+        SENDER = "sqs-sender",
+        /// The message group in a standard queue. The queue delivers round robin over its values.
+        TENANT = "sqs-tenant",
+        /// The deduplication id, if the message has a hash of it and the group.
+        DEDUPLICATION_ID = "sqs-deduplication-id",
+        /// ARN of the topic that the message was published to.
+        TOPIC = "sns-topic",
+        /// Id that the publisher was given.
+        TOPIC_MESSAGE_ID = "sns-message-id",
+        /// Subject of a published message.
+        SUBJECT = "sns-subject",
+    }
+
+    /// What the gateway for AMQP 0-9-1 keeps.
+    amqp091 reserves ["amqp-properties", "amqp-exchange", "phalanx-amqp-"] {
+        /// The properties as they were published.
+        PROPERTIES = "amqp-properties",
+        /// The exchange that the message was published to.
+        EXCHANGE = "amqp-exchange",
+        /// The queues that a dead letter left since a client last published or rejected it, one a line.
+        TRAIL = "phalanx-amqp-trail",
+    }
+
+    /// What the gateway for Apache Kafka keeps.
+    kafka reserves ["~kafka"] {
+        /// What a record has and a message cannot say, such as nulls and the order of headers.
+        EXTRAS = "~kafka",
+    }
+}
+
+/// Whether a node or a gateway owns the header with this name.
+#[must_use]
+pub fn is_private(name: &str) -> bool {
+    is_reserved(name) && REGISTRY.iter().any(|reservation| reservation.names.contains(&name))
+}
+
+/// Whether this is one of the headers that nodes give a [dead letter](dead_letter).
+#[must_use]
+pub fn is_of_dead_letter(name: &str) -> bool {
+    name.starts_with("phalanx-dead-letter-")
+}
+
+/// The name under which a user's header is stored. Unless it is reserved, that is its own, so that filters
+/// find it. An escaped name may be longer than [the limit](crate::limits::HEADER_NAME_BYTES_MAX).
+#[must_use]
+pub fn stored_name(name: &str) -> Cow<'_, str> {
+    if is_reserved(name) { format!("{ESCAPE_PREFIX}{name}").into() } else { name.into() }
+}
+
+/// The headers that users gave a message, under the names that they gave. No name comes twice.
+pub fn user_headers(message: &Message) -> impl Iterator<Item = (&str, &Bytes)> {
+    // Through the API, a message can get a name both as it is and escaped.
+    let is_free = |name: &&str| is_private(name) || !message.headers.contains_key(*name);
+    message.headers.iter().filter(|(stored, _)| !is_private(stored)).map(move |(stored, value)| {
+        let unescaped = stored.strip_prefix(ESCAPE_PREFIX).filter(|name| is_reserved(name));
+        (unescaped.filter(is_free).unwrap_or(stored), value)
+    })
+}
+
+fn is_reserved(name: &str) -> bool {
+    REGISTRY.iter().flat_map(|reservation| reservation.prefixes).any(|prefix| name.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shown(stored: &[&str]) -> Vec<String> {
+        let message = stored.iter().fold(Message::default(), |message, name| message.header(*name, ""));
+        user_headers(&message).map(|(name, _)| name.to_owned()).collect()
+    }
+
+    #[test]
+    fn a_user_cannot_write_a_private_header_but_keeps_its_name() {
+        for reservation in REGISTRY {
+            for name in reservation.names {
+                assert!(reservation.prefixes.iter().any(|prefix| name.starts_with(prefix)), "{name}");
+                assert!(is_private(name) && !is_private(&stored_name(name)), "{name}");
+                assert_eq!(shown(&[name, &stored_name(name)]), [*name]);
+            }
+        }
+    }
+
+    #[test]
+    fn stored_names_stay_the_same() {
+        for (name, stored) in [
+            ("color", "color"),
+            ("amqp-message-id", "amqp-message-id"),
+            ("phalanx-x", "sqs-attribute-phalanx-x"),
+            ("sqs-attribute-a", "sqs-attribute-sqs-attribute-a"),
+        ] {
+            assert_eq!(stored_name(name), stored);
+            assert_eq!(shown(&[stored]), [name]);
+        }
+    }
+
+    #[test]
+    fn headers_that_were_stored_without_the_escape_are_shown_and_hide_no_other() {
+        for stored in [["a", "sqs-attribute-a"], ["sns-x", "sqs-attribute-sns-x"]] {
+            assert_eq!(shown(&stored), stored);
+        }
+    }
+}
