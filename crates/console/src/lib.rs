@@ -29,7 +29,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Request, Response};
 use phalanx_gateway::IncomingClients;
-use phalanx_gateway::http::{HttpLimits, ResponseBody};
+use phalanx_gateway::http::{Guard, HttpLimits, ResponseBody};
 use tokio_util::sync::CancellationToken;
 
 use crate::jobs::Jobs;
@@ -80,15 +80,23 @@ impl Console {
     /// Serves browsers until the shutdown.
     pub async fn serve(self, incoming: IncomingClients) {
         let shutdown = self.0.shutdown.clone();
+        let guard = self.guard();
         let service = move |request| {
             let console = self.clone();
-            async move { console.respond(request).await.map(ResponseBody::from) }
+            async move { web::respond(&console.0, request).await.map(ResponseBody::from) }
         };
-        phalanx_gateway::http::serve(incoming, service, LIMITS, shutdown).await;
+        phalanx_gateway::http::serve(incoming, service, guard, LIMITS, shutdown).await;
     }
 
-    /// Answers one request.
+    /// Answers one request as [`Self::serve`] does.
     pub fn respond(&self, request: Request<Bytes>) -> futures::future::BoxFuture<'_, Response<Bytes>> {
-        Box::pin(web::respond(&self.0, request))
+        match self.guard().refuse(&request) {
+            Some(refusal) => Box::pin(std::future::ready(refusal)),
+            None => Box::pin(web::respond(&self.0, request)),
+        }
+    }
+
+    fn guard(&self) -> Guard {
+        web::guard::new(self.0.sessions.is_open())
     }
 }

@@ -4,12 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use phalanx_gateway::metrics::Metrics;
-use phalanx_gateway::{Callers, IncomingClients};
+use phalanx_gateway::{Callers, IncomingClients, MemoryPool};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Settings;
-use crate::connection::{self, MemoryPool};
+use crate::connection;
 use crate::metrics::AmqpMetrics;
 use crate::publish::{Batcher, DirectReplies};
 use crate::registry::Registry;
@@ -49,10 +49,10 @@ impl AmqpGateway {
             registry: Registry::default(),
             batcher: Arc::new(Batcher::new(shutdown.clone())),
             replies: DirectReplies::new(callers.own(), shutdown.clone()),
-            arriving_memory: MemoryPool::new(&metrics.arriving_bytes, settings.memory_bytes / 2),
-            publish_memory: MemoryPool::new(&metrics.publish_bytes, settings.memory_bytes),
-            retained_memory: MemoryPool::new(&metrics.retained_bytes, settings.memory_bytes / 2),
-            delivery_memory: MemoryPool::new(&metrics.delivery_bytes, settings.memory_bytes),
+            arriving_memory: MemoryPool::new(settings.memory_bytes / 2, Some(metrics.arriving_bytes.clone())),
+            publish_memory: MemoryPool::new(settings.memory_bytes, Some(metrics.publish_bytes.clone())),
+            retained_memory: MemoryPool::new(settings.memory_bytes / 2, Some(metrics.retained_bytes.clone())),
+            delivery_memory: MemoryPool::new(settings.memory_bytes, Some(metrics.delivery_bytes.clone())),
             settings,
             callers,
             metrics,

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use phalanx_client::limits::{HEADERS_BYTES_MAX, HEADERS_MAX};
+
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
@@ -32,10 +34,11 @@ pub(crate) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Body of a message, bytes: the most that a queue can allow, and the default of RabbitMQ 4.
 pub(crate) const BODY_BYTES_MAX: usize = 16 * MIB;
-/// Properties of a message with its headers, bytes. All headers of a stored message have at most 64 KiB.
-pub(crate) const PROPERTIES_BYTES_MAX: usize = 63 * KIB;
-/// Headers that are also stored as text. A stored message has at most 128.
+/// Properties of a message with its headers, bytes. The rest is for the gateway's other headers.
+pub(crate) const PROPERTIES_BYTES_MAX: usize = HEADERS_BYTES_MAX - KIB;
+/// Headers that are also stored as text.
 pub(crate) const READABLE_HEADERS_MAX: usize = 100;
+const _: () = assert!(READABLE_HEADERS_MAX < HEADERS_MAX);
 /// Highest priority of a stored message.
 pub(crate) const PRIORITY_MAX: u8 = 31;
 /// Longest `expiration`, ms: ten years, as in RabbitMQ.

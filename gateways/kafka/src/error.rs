@@ -65,10 +65,10 @@ impl From<Error> for Refusal {
 }
 
 pub(crate) fn is_missing(error: &Error) -> bool {
-    matches!(error, Error::QueueNotFound { .. } | Error::QueueGone { .. })
+    error.is_queue_missing()
 }
 
 /// For deletions: what is not there needs none.
 pub(crate) fn ok_if_missing(outcome: Result<(), Error>) -> Result<(), Error> {
-    outcome.or_else(|error| if is_missing(&error) { Ok(()) } else { Err(error) })
+    outcome.or_else(|error| if error.is_queue_missing() { Ok(()) } else { Err(error) })
 }

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::SystemTime;
 
 use phalanx_client::Client;
+pub(crate) use phalanx_client::unix_ms;
 use phalanx_gateway::metrics::Metrics;
-use phalanx_gateway::{Callers, IncomingClients};
+use phalanx_gateway::{Callers, IncomingClients, MemoryPool};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -15,7 +15,6 @@ use crate::brokers::Brokers;
 use crate::config::Settings;
 use crate::connection;
 use crate::coordinator::{self, CoordinatorSlot};
-use crate::memory::MemoryPool;
 use crate::metrics::KafkaMetrics;
 use crate::partitions::{BatchOpener, LogEnds};
 use crate::topics::Topics;
@@ -47,7 +46,8 @@ impl KafkaGateway {
     pub fn new(settings: Settings, callers: Callers, metrics: &Metrics, shutdown: CancellationToken) -> Self {
         let metrics = KafkaMetrics::register(metrics);
         let own = callers.own().in_namespace(&settings.namespace);
-        let pool = |name, bytes| MemoryPool::new(bytes, metrics.memory_bytes.with_label_values(&[name]));
+        let pool =
+            |name, bytes| MemoryPool::new(bytes, Some(metrics.memory_bytes.with_label_values(&[name])));
         Self(Arc::new(GatewayState {
             brokers: Brokers::new(&settings),
             topics: Topics::new(own.clone()),
@@ -87,9 +87,4 @@ impl fmt::Debug for KafkaGateway {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("KafkaGateway").field("settings", &self.0.settings).finish_non_exhaustive()
     }
-}
-
-/// Milliseconds since 1970.
-pub(crate) fn unix_ms(time: SystemTime) -> u64 {
-    time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

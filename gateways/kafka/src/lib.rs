@@ -25,7 +25,6 @@ mod error;
 pub mod fuzzing;
 mod gateway;
 mod limits;
-mod memory;
 mod metrics;
 mod partitions;
 mod topics;

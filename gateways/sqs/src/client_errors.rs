@@ -13,7 +13,7 @@ pub(crate) const NO_QUEUE: &str = "The specified queue does not exist.";
 
 /// Whether the cluster has refused a call because it is below the feature level that the call needs.
 pub(crate) fn needs_upgrade(error: &Error) -> bool {
-    matches!(error, Error::Invalid { message } if message.contains("feature level"))
+    error.needs_feature_level()
 }
 
 impl From<Error> for ApiError {

@@ -8,7 +8,7 @@ use http::header::{CONTENT_TYPE, HOST};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use phalanx_client::Client;
-use phalanx_gateway::http::{HttpLimits, ResponseBody};
+use phalanx_gateway::http::{Guard, HttpLimits, Login, Refusal, ResponseBody, Surface};
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::{Callers, IncomingClients};
 use tokio::sync::Semaphore;
@@ -22,7 +22,7 @@ use crate::config::{DEFAULT_ACCOUNT, Settings, is_account};
 use crate::message::id::uuid;
 use crate::metrics::SqsMetrics;
 use crate::queue::cache::QueueCache;
-use crate::wire::errors::{ApiError, QUEUE_DOES_NOT_EXIST, UNKNOWN_OPERATION};
+use crate::wire::errors::{ACCESS_DENIED, ApiError, QUEUE_DOES_NOT_EXIST, UNKNOWN_OPERATION};
 use crate::wire::request::{Protocol, read_request};
 use crate::wire::xml::Dialect;
 use crate::wire::{Input, json, without_empty, xml};
@@ -81,6 +81,7 @@ impl SqsGateway {
             body_bytes: limits::BODY_BYTES_MAX,
             memory_bytes: limits::REQUEST_MEMORY_BYTES,
         };
+        let guard = Guard::new(Surface::SignedApi, Login::of(&self.0.callers), refuse);
         let shutdown = self.0.shutdown.clone();
         let adopting = move_runner::adopt_abandoned(Arc::clone(&self.0));
         let service = move |request| {
@@ -88,12 +89,12 @@ impl SqsGateway {
             async move { gateway.answer(request).await }
         };
         tokio::select! {
-            () = phalanx_gateway::http::serve(incoming, service, http_limits, shutdown) => {}
+            () = phalanx_gateway::http::serve(incoming, service, guard, http_limits, shutdown) => {}
             () = adopting => {}
         }
     }
 
-    /// Answers one request.
+    /// Answers one request that the listener's guard has let pass.
     pub async fn answer(&self, request: Request<Bytes>) -> Response<ResponseBody> {
         let started_at = Instant::now();
         let request_id = uuid(self.0.callers.anonymous().random_id().to_u128());
@@ -215,6 +216,15 @@ fn respond(
         let status = StatusCode::from_u16(error.error.status);
         *response.status_mut() = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     }
+    response
+}
+
+/// The body of such a request is not read, so its protocol is not known.
+fn refuse(refusal: Refusal) -> Response<Bytes> {
+    let text = xml::error(Dialect::Sqs, &ACCESS_DENIED.with(refusal.reason()), &uuid(0));
+    let mut response = Response::new(Bytes::from(text));
+    *response.status_mut() = StatusCode::FORBIDDEN;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(xml::CONTENT_TYPE));
     response
 }
 

@@ -2,7 +2,7 @@
 
 pub mod assets;
 pub mod error;
-mod guard;
+pub mod guard;
 pub mod link;
 pub mod notices;
 pub mod params;
@@ -17,7 +17,7 @@ pub mod viewer;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{Method, Request, Response};
+use http::{Method, Request, Response, StatusCode};
 
 use crate::ConsoleState;
 use crate::html::frame::{self, FrameData};
@@ -32,8 +32,8 @@ pub async fn respond(console: &Arc<ConsoleState>, request: Request<Bytes>) -> Re
 }
 
 async fn route(console: &Arc<ConsoleState>, request: &Request<Bytes>) -> Response<Bytes> {
-    if let Err((status, why)) = guard::check(request, console.sessions.is_open()) {
-        return reply::plain_text(status, why);
+    if !matches!(*request.method(), Method::GET | Method::HEAD | Method::POST) {
+        return reply::plain_text(StatusCode::METHOD_NOT_ALLOWED, "The console takes only GET and POST.");
     }
     // Only the last part of the path counts, so a proxy may put any prefix in front of it.
     let page = request.uri().path().rsplit('/').next().unwrap_or_default();

@@ -13,6 +13,7 @@ use crate::codec::FieldTable;
 use crate::codec::method::{
     BasicCancel, BasicCancelOk, BasicConsume, BasicConsumeOk, BasicDeliver, BasicQos, BasicQosOk,
 };
+use crate::connection::Account;
 use crate::error::{ReplyCode, ReplyError};
 use crate::limits::{CONSUMER_ARGUMENTS_BYTES_MAX, CONSUMERS_TOTAL_MAX};
 use crate::message::AmqpMessage;
@@ -118,7 +119,7 @@ impl Channel {
     pub(super) fn refusal(&self, queue: &str, error: Error) -> ReplyError {
         let session = &self.connection.session;
         match error {
-            Error::QueueNotFound { .. } | Error::QueueGone { .. } => session.queue_not_found(queue),
+            _ if error.is_queue_missing() => session.queue_not_found(queue),
             Error::Exclusive { .. } => {
                 let text = format!("queue '{queue}' in vhost '{}' in exclusive use", session.vhost());
                 ReplyError::new(ReplyCode::AccessRefused, text)
@@ -157,7 +158,7 @@ impl Channel {
             return Err(precondition_failed("reply consumer already set"));
         }
         let gateway = &self.connection.gateway;
-        let inbox = gateway.replies.open_inbox(gateway.retained_memory.account()).await?;
+        let inbox = gateway.replies.open_inbox(Account::new(&gateway.retained_memory)).await?;
         self.reply_consumer = Some((method.consumer_tag.clone(), inbox));
         Ok(())
     }
@@ -165,7 +166,7 @@ impl Channel {
     /// Tells the client that a queue has ended its consumer.
     fn report_cancelled(&mut self, consumer_tag: String, error: Error) -> Result<(), ReplyError> {
         self.edit_listing(|entry| _ = entry.consumers.remove(&consumer_tag));
-        if !matches!(error, Error::QueueGone { .. } | Error::QueueNotFound { .. }) {
+        if !error.is_queue_missing() {
             self.current_method = BasicConsume::ID;
             return Err(error.into());
         }

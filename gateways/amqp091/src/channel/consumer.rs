@@ -99,7 +99,7 @@ impl QueueConsumer {
             no_ack: method.no_ack,
             is_quorum: queue.is_quorum,
             state: ConsumerState::Active,
-            waiting: ReadAhead::new(connection.gateway.delivery_memory.usage()),
+            waiting: ReadAhead::new(connection.gateway.delivery_memory.empty_reservation()),
             unacked_count: 0,
             unacked_bytes: 0,
             last_settlement: None,

@@ -3,19 +3,18 @@
 use std::collections::VecDeque;
 
 use phalanx_client::Delivery;
-
-use crate::connection::PoolUsage;
+use phalanx_gateway::Reservation;
 
 /// What a delivery counts beside its message, bytes.
 const DELIVERY_OVERHEAD_BYTES: usize = size_of::<Delivery>();
 
 pub(super) struct ReadAhead {
     deliveries: VecDeque<Delivery>,
-    memory: PoolUsage,
+    memory: Reservation,
 }
 
 impl ReadAhead {
-    pub(super) fn new(memory: PoolUsage) -> Self {
+    pub(super) fn new(memory: Reservation) -> Self {
         Self { deliveries: VecDeque::new(), memory }
     }
 
@@ -24,7 +23,7 @@ impl ReadAhead {
     }
 
     pub(super) fn push(&mut self, delivery: Delivery) {
-        self.memory.set(self.memory.bytes() + counted_bytes(&delivery));
+        self.memory.grow(counted_bytes(&delivery));
         self.deliveries.push_back(delivery);
     }
 
@@ -41,13 +40,13 @@ impl ReadAhead {
 
     /// All deliveries, the oldest first.
     pub(super) fn take_all(&mut self) -> VecDeque<Delivery> {
-        self.memory.set(0);
+        self.memory.shrink_to(0);
         std::mem::take(&mut self.deliveries)
     }
 
     fn pop_if(&mut self, condition: impl FnOnce(&mut Delivery) -> bool) -> Option<Delivery> {
         let delivery = self.deliveries.pop_front_if(condition)?;
-        self.memory.set(self.memory.bytes() - counted_bytes(&delivery));
+        self.memory.shrink_to(self.memory.bytes() - counted_bytes(&delivery));
         Some(delivery)
     }
 }

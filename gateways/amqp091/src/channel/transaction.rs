@@ -70,7 +70,7 @@ impl Channel {
         if self.confirms.is_selected() {
             return Err(precondition_failed("cannot switch from confirm to tx mode"));
         }
-        let account = self.connection.gateway.retained_memory.account();
+        let account = Account::new(&self.connection.gateway.retained_memory);
         self.transaction.get_or_insert(Transaction { publishes: Vec::new(), settles: Vec::new(), account });
         self.confirms.is_transactional = true;
         self.send(TxSelectOk {});
@@ -101,7 +101,8 @@ impl Channel {
         }
         for result in join_all(settlements).await {
             match result {
-                Ok(()) | Err(Error::QueueGone { .. } | Error::QueueNotFound { .. }) => {}
+                Ok(()) => {}
+                Err(error) if error.is_queue_missing() => {}
                 Err(error) => return Err(precondition_failed(format!("partial tx completion: {error}"))),
             }
         }
@@ -135,7 +136,7 @@ impl Channel {
         let lookups: Vec<_> = queues.iter().map(|queue| admin.queue_info(queue)).collect();
         match try_join_all(lookups).await {
             Ok(infos) => Ok(infos.iter().all(|info| info.queue.shard == infos[0].queue.shard)),
-            Err(Error::QueueNotFound { .. } | Error::QueueGone { .. } | Error::Invalid { .. }) => Ok(false),
+            Err(error) if error.is_queue_missing() || matches!(error, Error::Invalid { .. }) => Ok(false),
             Err(error) => Err(error.into()),
         }
     }

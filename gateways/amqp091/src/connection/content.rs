@@ -42,8 +42,8 @@ impl Assembler {
     pub(super) fn new(gateway: &GatewayState) -> Self {
         Self {
             partial: BTreeMap::new(),
-            admitted: gateway.arriving_memory.account(),
-            interleaved: gateway.retained_memory.account(),
+            admitted: Account::new(&gateway.arriving_memory),
+            interleaved: Account::new(&gateway.retained_memory),
         }
     }
 

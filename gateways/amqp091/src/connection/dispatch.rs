@@ -40,8 +40,8 @@ impl Dispatcher {
             channels: BTreeMap::new(),
             tasks: JoinSet::new(),
             assembler: Assembler::new(&connection.gateway),
-            methods: connection.gateway.publish_memory.account(),
-            publishes: connection.gateway.publish_memory.account(),
+            methods: Account::new(&connection.gateway.publish_memory),
+            publishes: Account::new(&connection.gateway.publish_memory),
             received_at: Instant::now(),
             connection,
         }

@@ -1,6 +1,6 @@
 //! The mechanisms PLAIN, AMQPLAIN and EXTERNAL.
 
-use phalanx_gateway::{Caller, Callers, Credentials, LoginError, LoginOrigin, Peer};
+use phalanx_gateway::{Caller, Callers, Credentials, LoginError, LoginOrigin, Peer, sasl};
 
 use crate::codec::FieldTable;
 use crate::codec::method::ConnectionStartOk;
@@ -18,7 +18,7 @@ pub(super) async fn log_in(
 ) -> Result<Caller, ReplyError> {
     let table;
     let credentials = match start.mechanism.as_str() {
-        "PLAIN" => read_plain(&start.response),
+        "PLAIN" => sasl::read_plain(&start.response),
         "AMQPLAIN" => {
             table = FieldTable::decode_entries(start.response.clone()).unwrap_or_default();
             let text = |name| table.get(name)?.as_str();
@@ -67,10 +67,4 @@ pub(super) async fn renew(
 
 fn origin(peer: &Peer) -> LoginOrigin {
     LoginOrigin { protocol: "amqp", address: peer.address }
-}
-
-/// RFC 4616. The identity to act as, which some clients put first, is ignored as by RabbitMQ.
-fn read_plain(response: &[u8]) -> Option<Credentials<'_>> {
-    let (_, login) = str::from_utf8(response).ok()?.split_once('\0')?;
-    login.split_once('\0').map(|(user, password)| Credentials::Password { user, password })
 }

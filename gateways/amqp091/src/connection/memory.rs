@@ -1,26 +1,13 @@
-//! Counts the memory for what clients have sent, and for deliveries that wait for them. A connection that has
-//! sent too much is not read.
+//! Each connection's share of the gateway's memory. A connection that has sent too much is not read.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
-use phalanx_gateway::metrics::IntGauge;
+use phalanx_gateway::{MemoryPool, Reservation};
 use tokio::sync::Notify;
-use tokio::time::Instant;
 
 use super::Connection;
 use crate::limits::{BLOCKED_AFTER, CONNECTION_BYTES_MAX, CONNECTION_BYTES_MIN, RETAINED_BYTES_MAX};
-
-/// How often a connection that waits looks whether other connections have freed memory.
-const POOL_POLL: Duration = Duration::from_millis(50);
-
-/// Memory that all connections share.
-#[derive(Clone)]
-pub(crate) struct MemoryPool {
-    used_bytes: IntGauge,
-    bytes_max: usize,
-}
 
 /// One holder's share of a pool.
 pub(crate) struct Account {
@@ -29,43 +16,19 @@ pub(crate) struct Account {
     freed: Notify,
 }
 
-/// Bytes that count until this is dropped.
+/// Bytes that count in an account and in its pool until this is dropped.
 pub(crate) struct Charge {
     account: Arc<Account>,
-    bytes: usize,
-}
-
-/// Bytes that one owner has in a pool, for memory that nobody waits for. They count until this is dropped.
-pub(crate) struct PoolUsage {
-    pool: MemoryPool,
-    bytes: usize,
-}
-
-impl MemoryPool {
-    pub(crate) fn new(used_bytes: &IntGauge, bytes_max: usize) -> Self {
-        Self { used_bytes: used_bytes.clone(), bytes_max }
-    }
-
-    pub(crate) fn account(&self) -> Arc<Account> {
-        Arc::new(Account { pool: self.clone(), used_bytes: AtomicUsize::new(0), freed: Notify::new() })
-    }
-
-    pub(crate) fn usage(&self) -> PoolUsage {
-        PoolUsage { pool: self.clone(), bytes: 0 }
-    }
-
-    pub(crate) fn is_half_full(&self) -> bool {
-        self.used_bytes.get() as usize >= self.bytes_max / 2
-    }
-
-    pub(crate) fn is_full(&self) -> bool {
-        self.used_bytes.get() as usize >= self.bytes_max
-    }
+    reservation: Reservation,
 }
 
 impl Account {
+    pub(crate) fn new(pool: &MemoryPool) -> Arc<Self> {
+        Arc::new(Self { pool: pool.clone(), used_bytes: AtomicUsize::new(0), freed: Notify::new() })
+    }
+
     pub(crate) fn charge(self: &Arc<Self>, bytes: usize) -> Charge {
-        let mut charge = Charge { account: Arc::clone(self), bytes: 0 };
+        let mut charge = Charge { account: Arc::clone(self), reservation: self.pool.empty_reservation() };
         charge.add(bytes);
         charge
     }
@@ -77,12 +40,22 @@ impl Account {
 
     /// Waits until a connection may take `bytes` more, and reports it as blocked if that takes long.
     pub(super) async fn wait_for_room(&self, bytes: usize, connection: &Arc<Connection>) {
-        let (mut since, mut blocked) = (None, None);
-        while !self.has_room(bytes, CONNECTION_BYTES_MAX) {
-            if since.get_or_insert_with(Instant::now).elapsed() >= BLOCKED_AFTER {
-                blocked.get_or_insert_with(|| connection.block());
+        if self.has_room(bytes, CONNECTION_BYTES_MAX) {
+            return;
+        }
+        // Boxed, so that the future of a connection does not have this size while there is room.
+        let mut room = Box::pin(async {
+            while !self.has_room(bytes, CONNECTION_BYTES_MAX) {
+                let used = self.used_bytes.load(Ordering::Relaxed);
+                tokio::select! {
+                    () = self.freed.notified() => {}
+                    () = self.pool.wait_below(self.pool_level(used)), if used < CONNECTION_BYTES_MAX => {}
+                }
             }
-            let _ = tokio::time::timeout(POOL_POLL, self.freed.notified()).await;
+        });
+        if tokio::time::timeout(BLOCKED_AFTER, &mut room).await.is_err() {
+            let _blocked = connection.block();
+            room.await;
         }
     }
 
@@ -93,50 +66,31 @@ impl Account {
     /// The last message may exceed the limits, so that one of any size gets through.
     fn has_room(&self, bytes: usize, bytes_max: usize) -> bool {
         let used = self.used_bytes.load(Ordering::Relaxed);
-        // The last eighth is for holders that have nothing. Busy ones would take all that becomes free.
-        let pool_max = if used == 0 { self.pool.bytes_max } else { self.pool.bytes_max / 8 * 7 };
         used + bytes <= CONNECTION_BYTES_MIN
-            || (used < bytes_max && (self.pool.used_bytes.get() as usize) < pool_max)
+            || (used < bytes_max && self.pool.used_bytes() < self.pool_level(used))
+    }
+
+    /// A holder that has `used` bytes may take more while the pool is below this level, bytes.
+    fn pool_level(&self, used: usize) -> usize {
+        // The last eighth is for holders that have nothing. Busy ones would take all that becomes free.
+        if used == 0 { self.pool.bytes_max() } else { self.pool.bytes_max() / 8 * 7 }
     }
 }
 
 impl Charge {
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.reservation.bytes()
     }
 
     pub(crate) fn add(&mut self, bytes: usize) {
-        self.bytes += bytes;
         self.account.used_bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.account.pool.used_bytes.add(bytes as i64);
+        self.reservation.grow(bytes);
     }
 }
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        self.account.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-        self.account.pool.used_bytes.sub(self.bytes as i64);
+        self.account.used_bytes.fetch_sub(self.bytes(), Ordering::Relaxed);
         self.account.freed.notify_one();
-    }
-}
-
-impl PoolUsage {
-    pub(crate) fn pool(&self) -> &MemoryPool {
-        &self.pool
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    pub(crate) fn set(&mut self, bytes: usize) {
-        self.pool.used_bytes.add(bytes as i64 - self.bytes as i64);
-        self.bytes = bytes;
-    }
-}
-
-impl Drop for PoolUsage {
-    fn drop(&mut self) {
-        self.set(0);
     }
 }

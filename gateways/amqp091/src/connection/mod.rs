@@ -39,7 +39,7 @@ use crate::registry::ConnectionEntry;
 use crate::topology::Session;
 use dispatch::Dispatcher;
 use input::Input;
-pub(crate) use memory::{Account, Charge, MemoryPool, PoolUsage};
+pub(crate) use memory::{Account, Charge};
 use output::Output;
 
 /// What the channels of a connection share.

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
+use phalanx_gateway::{MemoryPool, Reservation};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::memory::{MemoryPool, PoolUsage};
 use crate::codec::{self, Frame, Method, Payload, Properties};
 use crate::error::{ReplyCode, ReplyError};
 use crate::limits::{ANSWER_BYTES_MAX, ANSWER_STALL_MAX, OUTPUT_BYTES_MAX, OUTPUT_BYTES_MIN};
@@ -26,7 +26,7 @@ pub(crate) struct Output {
 struct State {
     buffer: BytesMut,
     /// The buffer, and the bytes that are being written.
-    memory: PoolUsage,
+    memory: Reservation,
     /// The part of the buffer that is no deliveries.
     answer_bytes: usize,
     /// Size of the last write, as a guess for the next. An idle connection keeps no buffer.
@@ -41,7 +41,7 @@ impl Output {
     pub(super) fn new(frame_max: usize, pool: &MemoryPool, revoked: &CancellationToken) -> Self {
         let state = State {
             buffer: BytesMut::new(),
-            memory: pool.usage(),
+            memory: pool.empty_reservation(),
             answer_bytes: 0,
             last_bytes: 0,
             has_stopped_deliveries: false,
@@ -173,7 +173,7 @@ impl Output {
         write(&mut state.buffer);
         let State { buffer, memory, answer_bytes, .. } = &mut *state;
         let added = buffer.len() - before;
-        memory.set(memory.bytes() + added);
+        memory.grow(added);
         if is_answer {
             *answer_bytes += added;
         }
@@ -197,6 +197,6 @@ impl Output {
 impl State {
     /// A write has ended.
     fn count_buffer_only(&mut self) {
-        self.memory.set(self.buffer.len());
+        self.memory.resize(self.buffer.len());
     }
 }

@@ -1,15 +1,12 @@
 //! A request whose caller has logged in.
 
 use std::collections::HashMap;
-use std::net::Ipv4Addr;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, HOST, ORIGIN};
 use http::{Request, StatusCode};
 use phalanx_client::{AccessAction, Admin};
-use phalanx_gateway::{Caller, Credentials, LoginError, LoginOrigin, Resource};
+use phalanx_gateway::http::credentials;
+use phalanx_gateway::{Caller, LoginError, LoginOrigin, Resource};
 
 use super::ManagementApi;
 use super::fields::{Fields, count_values};
@@ -33,25 +30,14 @@ pub(super) struct Call<'a> {
 
 impl<'a> Call<'a> {
     pub(super) async fn log_in(api: &'a ManagementApi, request: &'a Request<Bytes>) -> Result<Self> {
-        // A browser that remembers the password would also send it with a form of any web site.
-        if request.headers().contains_key(ORIGIN) && !request.method().is_safe() {
-            return Err(ApiError::bad_request(
-                "web pages may not change anything: the request has an Origin",
-            ));
-        }
-        if is_rebound(&api.gateway, request) {
-            return Err(ApiError::bad_request(
-                "without access rules, address this listener as localhost or by IP",
-            ));
-        }
         let refused = || ApiError::new(StatusCode::UNAUTHORIZED, "Login failed");
         let callers = api.gateway.callers();
         let origin = LoginOrigin::of_request("amqp-management", request.extensions());
-        let Some((user, password)) = credentials(request) else {
+        let Some(shown) = credentials(request.headers()) else {
             callers.record_failed_login(None, origin);
             return Err(refused());
         };
-        let login = callers.log_in(Credentials::Password { user: &user, password: &password }, origin);
+        let login = callers.log_in(shown.as_credentials(), origin);
         let caller = login.await.map_err(|error| match error {
             LoginError::Refused(_) => refused(),
             LoginError::Unavailable(why) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why),
@@ -120,23 +106,4 @@ impl<'a> Call<'a> {
     pub(super) fn node_name(&self) -> &str {
         &self.gateway.settings().node_name
     }
-}
-
-/// Whether a web site may have pointed its own name at a listener that only loopback protects.
-fn is_rebound(gateway: &AmqpGateway, request: &Request<Bytes>) -> bool {
-    let mut listeners = gateway.settings().listeners.iter();
-    let is_unprotected = !gateway.callers().directory().is_proof_required()
-        && listeners.any(|(protocol, address)| *protocol == "http" && address.ip().is_loopback());
-    let host = request.headers().get(HOST).and_then(|host| host.to_str().ok()?.split(':').next());
-    is_unprotected && host.is_some_and(|name| name.contains('.') && name.parse::<Ipv4Addr>().is_err())
-}
-
-/// User and password. A token is a password without a user.
-fn credentials(request: &Request<Bytes>) -> Option<(String, String)> {
-    let (scheme, value) = request.headers().get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    if scheme.eq_ignore_ascii_case("bearer") {
-        return Some((String::new(), value.trim().to_owned()));
-    }
-    let pair = STANDARD.decode(value.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
-    str::from_utf8(&pair).ok()?.split_once(':').map(|(user, password)| (user.into(), password.into()))
 }

@@ -1,7 +1,6 @@
 //! `/api/connections`, `/api/channels` and `/api/consumers`: those of the node that answers.
 
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use http::StatusCode;
 use phalanx_client::AccessAction;
@@ -84,8 +83,7 @@ fn channel_origin(call: &Call<'_>, connection: &ConnectionEntry, number: u16) ->
 
 fn describe(call: &Call<'_>, connection: &ConnectionEntry) -> Value {
     let properties = arguments::from_table(&connection.client_properties);
-    let connected_ms =
-        connection.connected_at.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+    let connected_ms = phalanx_client::unix_ms(connection.connected_at);
     let details = json!({
         "type": "network", "protocol": "AMQP 0-9-1", "ssl": connection.peer.is_tls,
         "state": if connection.is_blocked() { "blocked" } else { "running" },

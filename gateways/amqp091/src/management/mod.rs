@@ -28,7 +28,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use percent_encoding::percent_decode_str;
 use phalanx_gateway::IncomingClients;
-use phalanx_gateway::http::{HttpLimits, ResponseBody};
+use phalanx_gateway::http::{Guard, HttpLimits, Login, ResponseBody, Surface};
 use tokio_util::sync::CancellationToken;
 
 use crate::AmqpGateway;
@@ -49,12 +49,26 @@ struct ManagementApi {
 impl AmqpGateway {
     /// Serves the management API until `shutdown`, and then finishes the open requests.
     pub async fn serve_management(self, incoming: IncomingClients, shutdown: CancellationToken) {
+        let guard = self.management_guard();
         let api = Arc::new(ManagementApi { gateway: self, rates: Rates::default() });
         let service = move |request| {
             let api = Arc::clone(&api);
             async move { api.respond(request).await.map(ResponseBody::from) }
         };
-        phalanx_gateway::http::serve(incoming, service, LIMITS, shutdown).await;
+        phalanx_gateway::http::serve(incoming, service, guard, LIMITS, shutdown).await;
+    }
+
+    fn management_guard(&self) -> Guard {
+        let mut listeners = self.settings().listeners.iter();
+        let is_on_loopback =
+            listeners.any(|(protocol, address)| *protocol == "http" && address.ip().is_loopback());
+        let login = match Login::of(self.callers()) {
+            Login::None if is_on_loopback => Login::NoneOnLoopback,
+            login => login,
+        };
+        Guard::new(Surface::RestApi, login, |refusal| {
+            Reply::from(ApiError::bad_request(refusal.reason())).into_response()
+        })
     }
 }
 

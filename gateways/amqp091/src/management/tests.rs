@@ -19,8 +19,7 @@ impl Fixture {
     async fn start() -> Self {
         let broker = MemoryBroker::start().await.unwrap();
         let callers = Callers::new(broker.client().await.unwrap(), OpenDirectory);
-        let settings =
-            Settings { listeners: vec![("http", ([127, 0, 0, 1], 0).into())], ..Settings::default() };
+        let settings = Settings::default();
         let gateway = AmqpGateway::new(settings, callers, &Metrics::default(), CancellationToken::new());
         Self { api: ManagementApi { gateway, rates: Rates::default() }, _broker: broker }
     }
@@ -162,14 +161,8 @@ async fn an_import_takes_what_it_can_and_names_the_rest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn web_pages_and_bodies_with_too_many_values_are_refused() {
+async fn bodies_with_too_many_values_are_refused() {
     let fixture = Fixture::start().await;
-    for (name, value, status) in
-        [("host", "localhost:1", 401), ("host", "a.example:1", 400), ("origin", "null", 400)]
-    {
-        let request = Request::put("/api/vhosts/v").header(name, value).body(Bytes::new()).unwrap();
-        assert_eq!(fixture.api.respond(request).await.status(), status, "{value}");
-    }
     let values = json!(vec![""; 10_001]);
     fixture.call(&format!("400 PUT vhosts/v {}", json!({"other": values}))).await;
     fixture.call(&format!("201 PUT vhosts/v {}", json!({"other": values.to_string()}))).await;

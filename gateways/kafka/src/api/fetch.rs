@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::{join_all, select_all};
 use phalanx_client::{AccessAction, Error, FetchPage, LogBounds};
+use phalanx_gateway::Reservation;
 use phalanx_gateway::metrics::GaugeGuard;
 use phalanx_kafka_records::append_page;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -16,7 +17,6 @@ use crate::codec::messages::*;
 use crate::connection::Session;
 use crate::error::Refusal;
 use crate::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MAX};
-use crate::memory::Reservation;
 use crate::topics::KafkaTopic;
 
 /// Partitions that are read at a time. Each brings at least one batch, whatever room is left.

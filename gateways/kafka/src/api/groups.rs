@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use phalanx_client::AccessAction;
+use phalanx_gateway::Reservation;
 use tokio::time::Instant;
 
 use super::code_of;
@@ -10,7 +11,6 @@ use crate::codec::messages::*;
 use crate::codec::{ErrorCode, RequestHeader};
 use crate::connection::Session;
 use crate::coordinator::{Coordinator, Joiner, MemberClaim};
-use crate::memory::Reservation;
 
 /// The coordinator, for a caller that may be a member of this group.
 pub(super) async fn coordinator_for(session: &Session, group: &str) -> Result<Arc<Coordinator>, ErrorCode> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use phalanx_client::AccessAction;
+use phalanx_client::{AccessAction, unix_ms};
 
 use super::code_of;
 use super::groups::coordinator_for;
@@ -12,7 +12,6 @@ use crate::codec::messages::*;
 use crate::connection::Session;
 use crate::coordinator::{MemberClaim, OffsetRow};
 use crate::error::Refusal;
-use crate::gateway::unix_ms;
 use crate::limits::OFFSET_METADATA_BYTES_MAX;
 
 pub(crate) async fn commit(session: &Session, request: OffsetCommitRequest) -> OffsetCommitResponse {

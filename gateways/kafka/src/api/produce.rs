@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use phalanx_client::{AccessAction, ProducerSequence};
+use phalanx_client::{AccessAction, ProducerSequence, unix_ms};
+use phalanx_gateway::Reservation;
 use phalanx_kafka_records::RecordBatch;
 use tokio::sync::oneshot;
 
@@ -12,8 +13,6 @@ use crate::codec::messages::*;
 use crate::connection::Session;
 use crate::coordinator::stage;
 use crate::error::Refusal;
-use crate::gateway::unix_ms;
-use crate::memory::Reservation;
 use crate::partitions::{CheckedBatch, Destination};
 use crate::topics::KafkaTopic;
 

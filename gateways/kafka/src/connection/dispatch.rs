@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use phalanx_gateway::Reservation;
 
 use super::login::Login;
 use super::{CloseReason, PendingResponse, Response, Session};
@@ -12,7 +13,6 @@ use crate::api::{
 use crate::codec::messages::{ApiRange, ApiVersionsRequest, ApiVersionsResponse, ProduceRequest};
 use crate::codec::{ApiKey, ErrorCode, RequestHeader, Wire, encode_response};
 use crate::gateway::GatewayState;
-use crate::memory::Reservation;
 
 /// Returns when the batches are in line for their partitions.
 pub(super) async fn produce(

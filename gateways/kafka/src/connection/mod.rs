@@ -6,7 +6,6 @@
 
 mod dispatch;
 mod login;
-mod scram;
 mod session;
 
 use std::io;
@@ -16,7 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use phalanx_gateway::metrics::GaugeGuard;
-use phalanx_gateway::{Accepted, LogLimit};
+use phalanx_gateway::{Accepted, LogLimit, Reservation};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::timeout;
@@ -28,7 +27,6 @@ use crate::gateway::GatewayState;
 use crate::limits::{
     IDLE_MAX, LOGIN_BYTES_MAX, PRODUCE_BYTES_MAX, REQUEST_BYTES_MAX, REQUESTS_IN_FLIGHT_MAX, TRANSFER_MAX,
 };
-use crate::memory::Reservation;
 
 /// Requests up to this size take nothing of the pool, so heartbeats pass while producers wait for memory.
 const SMALL_REQUEST_BYTES: usize = 4096;

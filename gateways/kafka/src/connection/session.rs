@@ -49,9 +49,8 @@ impl Session {
         LoginOrigin { protocol: "kafka", address: self.peer.address }
     }
 
-    /// `key_id` is the access key that the client has named, if any.
-    pub(super) fn record_failed_login(&self, key_id: Option<&str>) {
-        self.gateway.callers.record_failed_login(key_id, self.login_origin());
+    pub(super) fn record_failed_login(&self) {
+        self.gateway.callers.record_failed_login(None, self.login_origin());
     }
 
     /// With an `operation`, the audit log records the decision.

@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use phalanx_client::Client;
+use phalanx_gateway::Reservation;
 use tokio::sync::oneshot;
 
 use super::resumption::RefusedBatches;
 use super::{CheckedBatch, Destination, append_all};
 use crate::error::Refusal;
 use crate::gateway::GatewayState;
-use crate::memory::Reservation;
 
 /// A partition's log, and the stage in front of it.
 type LaneKey = (String, Option<String>);

@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -10,12 +9,10 @@ use http::{Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{BODY_TIMEOUT, HttpLimits};
+use crate::{MemoryPool, Reservation};
 
-/// Memory is counted in units of this size, bytes, because a semaphore has at most 2^32 permits.
-const MEMORY_UNIT: usize = 1024;
 /// Part of each body and answer that is not counted, bytes: the number of connections bounds it. So small
 /// calls are served while slow clients hold all the counted memory.
 pub(super) const UNCOUNTED_BYTES: usize = 16 * 1024;
@@ -23,30 +20,31 @@ pub(super) const UNCOUNTED_BYTES: usize = 16 * 1024;
 /// Memory for the bodies of all requests of a listener, and as much for answers that clients have not read.
 #[derive(Clone)]
 pub(super) struct RequestMemory {
-    free: Arc<Semaphore>,
-    free_for_answers: Arc<Semaphore>,
+    requests: MemoryPool,
+    responses: MemoryPool,
     body_bytes_max: usize,
 }
 
 impl RequestMemory {
     pub(super) fn new(limits: HttpLimits) -> Self {
-        let units = limits.memory_bytes.max(limits.body_bytes).div_ceil(MEMORY_UNIT);
+        let bytes_max = limits.memory_bytes.max(limits.body_bytes);
         Self {
-            free: Arc::new(Semaphore::new(units)),
-            free_for_answers: Arc::new(Semaphore::new(units)),
+            requests: MemoryPool::new(bytes_max, None),
+            responses: MemoryPool::new(bytes_max, None),
             body_bytes_max: limits.body_bytes,
         }
     }
 
-    /// Reads a body. Its memory is in use until the permit is dropped. Memory is taken as the bytes arrive,
-    /// because a client that only announces a length must not keep it from others.
-    pub(super) async fn read(&self, mut body: Incoming) -> Result<(Bytes, OwnedSemaphorePermit), StatusCode> {
+    /// Reads a body. Its memory is in use until the reservation is dropped. Memory is taken as the bytes
+    /// arrive, because a client that only announces a length must not keep it from others.
+    pub(super) async fn read(&self, mut body: Incoming) -> Result<(Bytes, Reservation), StatusCode> {
         let size_max = body.size_hint().exact().map_or(self.body_bytes_max, |size| size as usize);
         if size_max > self.body_bytes_max {
             return Err(StatusCode::PAYLOAD_TOO_LARGE);
         }
         let read = async {
-            let (mut bytes, mut permit) = (Vec::new(), self.take(0)?);
+            let mut bytes = Vec::new();
+            let mut memory = self.requests.empty_reservation();
             while let Some(frame) = body.frame().await {
                 let Ok(data) = frame.map_err(|_| StatusCode::BAD_REQUEST)?.into_data() else { continue };
                 let size = bytes.len() + data.len();
@@ -55,44 +53,44 @@ impl RequestMemory {
                 }
                 if size > bytes.capacity() {
                     let capacity = size.next_power_of_two().min(size_max);
-                    permit.merge(self.take(counted_units(capacity) - permit.num_permits())?);
+                    // Never waits: requests that each hold a part of the memory would wait for each other.
+                    if !memory.try_grow(counted_bytes(capacity) - memory.bytes()) {
+                        return Err(StatusCode::SERVICE_UNAVAILABLE);
+                    }
                     bytes.reserve_exact(capacity - bytes.len());
                 }
                 bytes.extend_from_slice(&data);
             }
-            Ok((bytes.into(), permit))
+            Ok((bytes.into(), memory))
         };
         tokio::time::timeout(BODY_TIMEOUT, read).await.unwrap_or(Err(StatusCode::REQUEST_TIMEOUT))
-    }
-
-    /// Never waits: requests that each hold a part of the memory would wait for each other.
-    fn take(&self, units: usize) -> Result<OwnedSemaphorePermit, StatusCode> {
-        let permit = Arc::clone(&self.free).try_acquire_many_owned(units as u32);
-        permit.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)
     }
 
     /// Reserves memory for a response until its client has read it. `None`: there is not enough, because many
     /// clients do not read.
     pub(super) fn hold(&self, mut response: Response<ResponseBody>) -> Option<Response<ResponseBody>> {
-        let units = counted_units(response.body().bytes.len());
-        if units > 0 {
-            let permit = Arc::clone(&self.free_for_answers).try_acquire_many_owned(units as u32).ok()?;
+        let counted = counted_bytes(response.body().bytes.len());
+        if counted > 0 {
+            let mut memory = self.responses.empty_reservation();
+            if !memory.try_grow(counted) {
+                return None;
+            }
             let body = response.body_mut();
             let bytes = std::mem::take(&mut body.bytes);
-            body.bytes = Bytes::from_owner(UnreadBytes { bytes, _permit: permit });
+            body.bytes = Bytes::from_owner(UnreadBytes { bytes, _memory: memory });
         }
         Some(response)
     }
 }
 
-fn counted_units(bytes: usize) -> usize {
-    bytes.saturating_sub(UNCOUNTED_BYTES).div_ceil(MEMORY_UNIT)
+fn counted_bytes(bytes: usize) -> usize {
+    bytes.saturating_sub(UNCOUNTED_BYTES)
 }
 
 /// An answer that is being written.
 struct UnreadBytes {
     bytes: Bytes,
-    _permit: OwnedSemaphorePermit,
+    _memory: Reservation,
 }
 
 impl AsRef<[u8]> for UnreadBytes {

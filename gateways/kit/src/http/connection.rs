@@ -16,13 +16,14 @@ use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::body::{RequestMemory, ResponseBody};
-use super::{HEAD_BYTES_MAX, HEAD_TIMEOUT, HEADERS_MAX, Socket, WRITE_STALL_MAX};
+use super::{Guard, HEAD_BYTES_MAX, HEAD_TIMEOUT, HEADERS_MAX, Socket, WRITE_STALL_MAX};
 use crate::Accepted;
 
 /// After `drain`, the connection finishes its open request and accepts no other.
 pub(super) async fn serve<S, F>(
     Accepted { socket, peer }: Accepted,
     service: S,
+    guard: Guard,
     memory: RequestMemory,
     drain: CancellationToken,
 ) where
@@ -31,7 +32,7 @@ pub(super) async fn serve<S, F>(
 {
     let answer = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(peer.clone());
-        answer(&service, &memory, request)
+        answer(&service, guard, &memory, request)
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -61,6 +62,7 @@ pub(super) async fn serve<S, F>(
 
 async fn answer<S, F>(
     service: &S,
+    guard: Guard,
     memory: &RequestMemory,
     request: Request<Incoming>,
 ) -> Result<Response<ResponseBody>, Infallible>
@@ -68,9 +70,12 @@ where
     S: Fn(Request<Bytes>) -> F,
     F: Future<Output = Response<ResponseBody>>,
 {
+    if let Some(response) = guard.refuse(&request) {
+        return Ok(response.map(ResponseBody::from));
+    }
     let (head, body) = request.into_parts();
     Ok(match memory.read(body).await {
-        Ok((body, _permit)) => {
+        Ok((body, _memory)) => {
             let response = service(Request::from_parts(head, body)).await;
             memory.hold(response).unwrap_or_else(|| refusal(StatusCode::SERVICE_UNAVAILABLE))
         }

@@ -1,10 +1,12 @@
 //! An HTTP/1.1 listener that reads whole requests, within limits, and drains before it ends.
 //!
-//! Invariants: a request for which there is no memory is refused. When a client goes away before it has its
-//! answer, the future that makes the answer is dropped.
+//! Invariants: every request passes the listener's [`Guard`] first. A request for which there is no memory is
+//! refused. When a client goes away before it has its answer, the future that makes the answer is dropped.
 
 mod body;
 mod connection;
+mod credentials;
+mod guard;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +20,8 @@ use crate::listener::IncomingClients;
 pub use crate::listener::{DRAIN_MAX, Socket};
 use body::RequestMemory;
 pub use body::ResponseBody;
+pub use credentials::{HttpCredentials, credentials};
+pub use guard::{Guard, Login, Refusal, Surface};
 
 /// Request line and headers of one request, bytes.
 pub const HEAD_BYTES_MAX: usize = 64 * 1024;
@@ -47,6 +51,7 @@ pub struct HttpLimits {
 pub async fn serve<S, F>(
     incoming: IncomingClients,
     service: S,
+    guard: Guard,
     limits: HttpLimits,
     shutdown: CancellationToken,
 ) where
@@ -56,7 +61,8 @@ pub async fn serve<S, F>(
     let slots = Arc::new(Semaphore::new(limits.connections));
     let memory = RequestMemory::new(limits);
     let drain = shutdown.clone();
-    let serve = move |accepted| connection::serve(accepted, service.clone(), memory.clone(), drain.clone());
+    let serve =
+        move |accepted| connection::serve(accepted, service.clone(), guard, memory.clone(), drain.clone());
     crate::listener::accept(incoming, slots, &shutdown, serve).await;
 }
 
@@ -109,7 +115,8 @@ mod tests {
                     Response::new(ResponseBody::from(request.into_body()))
                 }
             };
-            let ended = tokio::spawn(serve(incoming.boxed(), service, limits, shutdown.clone()));
+            let guard = Guard::new(Surface::RestApi, Login::None, |_| Response::default());
+            let ended = tokio::spawn(serve(incoming.boxed(), service, guard, limits, shutdown.clone()));
             Self { connect, active, shutdown, ended }
         }
 

@@ -7,7 +7,6 @@ use super::attributes::check_dead_letter_queue;
 use super::listing::{self, Page};
 use super::tags;
 use crate::call::{Answer, Call, QueueAddress};
-use crate::client_errors::needs_upgrade;
 use crate::queue::attributes::{self, AttributeValues};
 use crate::queue::{StoredQueue, name, store};
 use crate::wire::Input;
@@ -109,7 +108,7 @@ pub(super) async fn purge(call: &Call, mut input: Input) -> Result<Answer, ApiEr
     let (admin, mut options) = (address.client.admin(), PurgeOptions::default());
     options.forget_deduplication_ids = true;
     match admin.purge_queue_with(&address.name, options).await {
-        Err(error) if needs_upgrade(&error) => admin.purge_queue(&address.name).await?,
+        Err(error) if error.needs_feature_level() => admin.purge_queue(&address.name).await?,
         purged => purged?,
     };
     Ok(Answer::default())

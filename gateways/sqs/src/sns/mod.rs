@@ -78,7 +78,7 @@ fn no_topic() -> ApiError {
 /// An error of a call about a topic.
 fn topic_error(error: Error) -> ApiError {
     match error {
-        Error::QueueNotFound { .. } | Error::QueueGone { .. } => no_topic(),
+        _ if error.is_queue_missing() => no_topic(),
         Error::Invalid { message } => invalid(&message),
         other => other.into(),
     }

@@ -9,7 +9,6 @@ use phalanx_client::{Error, Peek, SettleItem, SettleOutcome};
 
 use super::{Change, Delivery, invalid_handle, not_in_flight};
 use crate::call::{Call, QueueAddress};
-use crate::client_errors::needs_upgrade;
 use crate::message::ReceiptHandle;
 use crate::queue::StoredQueue;
 use crate::wire::ApiError;
@@ -60,7 +59,7 @@ async fn delete(
     let ack = [SettleItem::late_ack(handle.token, handle.sequence, attempts_max)];
     match address.client.settle_as(&address.name, handle.consumer, &ack).await {
         Ok(outcomes) => return Ok(!is_fifo || outcomes == [SettleOutcome::Acked]),
-        Err(error) if needs_upgrade(&error) => {}
+        Err(error) if error.needs_feature_level() => {}
         Err(error) => return Err(error),
     }
     // A cluster without late acks deletes by sequence, for callers that may manage the queue.
