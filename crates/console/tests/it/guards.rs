@@ -2,6 +2,9 @@
 
 use http::{Method, StatusCode};
 use phalanx_client::QueueSettings;
+use phalanx_console::{Console, ConsoleOptions, SignIn};
+use phalanx_gateway::OpenDirectory;
+use phalanx_gateway_testkit::{GatewayHandle, start_node};
 
 use crate::visitor::{HOST, SAME_ORIGIN, Visitor};
 
@@ -47,6 +50,23 @@ async fn a_console_without_sign_in_answers_only_at_loopback_names() {
         assert_eq!(status(&[("host", host)]).await, StatusCode::FORBIDDEN, "{host}");
     }
     assert_eq!(status(&[HOST, ("x-forwarded-for", "203.0.113.7")]).await, StatusCode::FORBIDDEN);
+}
+
+#[tokio::test]
+async fn the_listener_refuses_foreign_forms_and_hosts() {
+    let (_broker, client) = start_node().await;
+    let (listener, parts) = GatewayHandle::new(&client, OpenDirectory);
+    let console = Console::new(ConsoleOptions::default(), SignIn::Open(client), parts.shutdown);
+    tokio::spawn(console.serve(parts.incoming));
+    for (headers, status) in [
+        (["host: localhost:7720", "origin: http://localhost:8000"], 403),
+        (["host: rebound.example:7720", "origin: http://rebound.example:7720"], 403),
+        (["host: localhost:7720", "origin: http://localhost:7720"], 303),
+    ] {
+        let response = listener.http("POST /create-queue", &headers, "new-name=q").await;
+        assert_eq!(response.status, status, "{headers:?}");
+        assert!(response.text.contains("content-security-policy"), "{response:?}");
+    }
 }
 
 #[tokio::test]

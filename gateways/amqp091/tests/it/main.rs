@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod back_pressure;
+mod browsers;
 mod codec;
 mod connections;
 mod consuming;

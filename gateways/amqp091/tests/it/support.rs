@@ -1,26 +1,20 @@
 //! A gateway with a node in memory, and a client that sends exactly the frames that a test names.
 
-use std::io;
+use std::ops::Deref;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures::StreamExt as _;
-use futures::channel::mpsc;
 use phalanx_client::Client;
-use phalanx_gateway::metrics::Metrics;
-use phalanx_gateway::{Accepted, Callers, Directory, OpenDirectory, Peer};
+use phalanx_gateway::{Directory, OpenDirectory, Peer};
 use phalanx_gateway_amqp091::codec::method::*;
 use phalanx_gateway_amqp091::codec::{
     self, FieldTable, FieldValue, Frame, PROTOCOL_HEADER, Payload, Properties,
 };
 use phalanx_gateway_amqp091::{AmqpGateway, Settings};
-use phalanx_memory::MemoryBroker;
+use phalanx_gateway_testkit::{GatewayHandle, GatewayParts, MemoryBroker, PATIENCE, start_node};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
-use tokio_util::sync::CancellationToken;
 
 const FRAME_BYTES: usize = codec::FRAME_BYTES_MIN as usize;
-/// Tests run with paused time, so this only passes when nothing else can happen.
-const PATIENCE: Duration = Duration::from_secs(200);
 
 /// The fields of a method that must be of this kind.
 macro_rules! expect_method {
@@ -41,8 +35,7 @@ pub struct Fixture {
 
 impl Fixture {
     pub async fn start() -> Self {
-        let broker = MemoryBroker::start().await.unwrap();
-        let native = broker.client().await.unwrap();
+        let (broker, native) = start_node().await;
         let gateway = TestGateway::start(&native, Settings::default(), OpenDirectory);
         Self { broker, native, gateway }
     }
@@ -56,26 +49,31 @@ impl Fixture {
     }
 }
 
-pub struct TestGateway {
-    pub shutdown: CancellationToken,
-    metrics: Metrics,
-    incoming: mpsc::UnboundedSender<io::Result<Accepted>>,
+/// Serves only the management API.
+pub fn start_management(native: &Client, settings: Settings) -> GatewayHandle {
+    let (handle, GatewayParts { callers, metrics, shutdown, incoming }) =
+        GatewayHandle::new(native, OpenDirectory);
+    let gateway = AmqpGateway::new(settings, callers, &metrics, shutdown.clone());
+    tokio::spawn(gateway.serve_management(incoming, shutdown));
+    handle
+}
+
+pub struct TestGateway(GatewayHandle);
+
+impl Deref for TestGateway {
+    type Target = GatewayHandle;
+
+    fn deref(&self) -> &GatewayHandle {
+        &self.0
+    }
 }
 
 impl TestGateway {
     pub fn start(native: &Client, settings: Settings, directory: impl Directory) -> Self {
-        let (shutdown, metrics) = (CancellationToken::new(), Metrics::default());
-        let gateway =
-            AmqpGateway::new(settings, Callers::new(native.clone(), directory), &metrics, shutdown.clone());
-        let (incoming, accepted) = mpsc::unbounded();
-        tokio::spawn(gateway.serve(accepted.boxed()));
-        Self { shutdown, metrics, incoming }
-    }
-
-    pub fn socket(&self, peer: Peer) -> DuplexStream {
-        let (ours, theirs) = tokio::io::duplex(64 * 1024);
-        self.incoming.unbounded_send(Ok(Accepted { socket: Box::new(theirs), peer })).unwrap();
-        ours
+        let (handle, GatewayParts { callers, metrics, shutdown, incoming }) =
+            GatewayHandle::new(native, directory);
+        tokio::spawn(AmqpGateway::new(settings, callers, &metrics, shutdown).serve(incoming));
+        Self(handle)
     }
 
     /// A client that has sent `connection.start-ok`, and the answer.
@@ -97,12 +95,6 @@ impl TestGateway {
     /// A client without heartbeats whose channel 1 is open.
     pub async fn connect(&self) -> TestClient {
         self.log_in(Peer::default(), "PLAIN", b"\0guest\0guest").await.0.open(0).await
-    }
-
-    /// The value of a metric, named with its labels.
-    pub fn metric(&self, name: &str) -> usize {
-        let text = self.metrics.text();
-        text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
     }
 }
 

@@ -1,25 +1,19 @@
 //! A gateway with a node in memory, and a client that sends exactly the requests that a test names.
 
-use std::io;
+use std::ops::Deref;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
-use futures::channel::mpsc;
 use phalanx_client::Client;
-use phalanx_gateway::metrics::Metrics;
-use phalanx_gateway::{Accepted, Callers, Directory, OpenDirectory, Peer};
+use phalanx_gateway::{Directory, OpenDirectory, Peer};
 use phalanx_gateway_kafka::codec::messages::*;
 use phalanx_gateway_kafka::codec::{ErrorCode, Request, decode_response, encode_request};
 use phalanx_gateway_kafka::{KafkaGateway, Settings};
+pub use phalanx_gateway_testkit::PATIENCE;
+use phalanx_gateway_testkit::{GatewayHandle, GatewayParts, MemoryBroker, start_node};
 use phalanx_kafka_records::{BatchBuilder, ProducerStamp, Record, RecordBatch};
-use phalanx_memory::MemoryBroker;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
-use tokio::time::{Instant, sleep, timeout};
-use tokio_util::sync::CancellationToken;
-
-/// Tests run with paused time, so this only passes when nothing else can happen.
-pub const PATIENCE: Duration = Duration::from_secs(200);
+use tokio::time::timeout;
 
 pub struct Fixture {
     _broker: MemoryBroker,
@@ -30,8 +24,7 @@ pub struct Fixture {
 impl Fixture {
     /// Also connects a client, which creates the topic `t` with two partitions and these settings.
     pub async fn start(configs: &[(&str, &str)]) -> (Self, TestClient) {
-        let broker = MemoryBroker::start().await.unwrap();
-        let native = broker.client().await.unwrap();
+        let (broker, native) = start_node().await;
         let gateway = TestGateway::start(&native, alone(), OpenDirectory);
         let mut client = gateway.connect();
         assert_eq!(client.create("t", 2, configs).await, ErrorCode::None);
@@ -46,44 +39,35 @@ impl Fixture {
 
 pub fn alone() -> Settings {
     let mut settings = Settings::default();
-    (settings.is_alone, settings.initial_rebalance_delay) = (true, Duration::ZERO);
+    settings.is_alone = true;
+    settings.initial_rebalance_delay = Duration::ZERO;
     // That of the node in memory.
     settings.request_bytes_max = 1536 * 1024;
     settings
 }
 
 #[derive(Clone)]
-pub struct TestGateway {
-    pub shutdown: CancellationToken,
-    metrics: Metrics,
-    incoming: mpsc::UnboundedSender<io::Result<Accepted>>,
+pub struct TestGateway(GatewayHandle);
+
+impl Deref for TestGateway {
+    type Target = GatewayHandle;
+
+    fn deref(&self) -> &GatewayHandle {
+        &self.0
+    }
 }
 
 impl TestGateway {
     pub fn start(native: &Client, settings: Settings, directory: impl Directory) -> Self {
-        let (shutdown, metrics) = (CancellationToken::new(), Metrics::default());
-        let gateway =
-            KafkaGateway::new(settings, Callers::new(native.clone(), directory), &metrics, shutdown.clone());
-        let (incoming, accepted) = mpsc::unbounded();
-        tokio::spawn(gateway.serve(accepted.boxed()));
-        Self { shutdown, metrics, incoming }
+        let (handle, GatewayParts { callers, metrics, shutdown, incoming }) =
+            GatewayHandle::new(native, directory);
+        tokio::spawn(KafkaGateway::new(settings, callers, &metrics, shutdown).serve(incoming));
+        Self(handle)
     }
 
     pub fn connect(&self) -> TestClient {
-        let (socket, theirs) = tokio::io::duplex(64 * 1024);
-        self.incoming
-            .unbounded_send(Ok(Accepted { socket: Box::new(theirs), peer: Peer::default() }))
-            .unwrap();
+        let socket = self.socket(Peer::default());
         TestClient { socket, _gateway: self.clone(), sent_count: 0, answered_count: 0 }
-    }
-
-    /// Waits until a metric, named with its labels, has this value.
-    pub async fn until_metric(&self, name: &str, value: i64) {
-        let (line, end) = (format!("{name} {value}"), Instant::now() + PATIENCE);
-        while !self.metrics.text().lines().any(|shown| shown == line) {
-            assert!(Instant::now() < end, "no {line} in {}", self.metrics.text());
-            sleep(Duration::from_millis(100)).await;
-        }
     }
 }
 

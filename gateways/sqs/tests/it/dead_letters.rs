@@ -81,7 +81,7 @@ async fn another_node_finishes_a_task_and_leaves_the_messages_that_came_after_it
     let started = first.attempt("StartMessageMoveTask", &slow_task(), Some("call")).await.body;
     assert_eq!(second.attempt("StartMessageMoveTask", &slow_task(), Some("call")).await.body, started);
     assert_eq!(second.refused("StartMessageMoveTask", slow_task()).await, "InvalidParameterValue");
-    first.shutdown.cancel();
+    first.handle.shutdown.cancel();
     assert!(length(&second, "dead").await > 0);
     second.client.send("dead", ["new"]).await.unwrap();
     assert_eq!(ended_task(&second).await["Status"], "COMPLETED");

@@ -212,7 +212,7 @@ async fn calls_are_counted_by_action_and_code_and_the_guide_describes_every_metr
     fixture.queue("orders", json!({})).await;
     fixture.refused("SendMessage", json!({})).await;
     fixture.refused("MadeUp", json!({})).await;
-    let page = fixture.metrics.text();
+    let page = fixture.handle.metrics.text();
     for (action, code) in
         [("CreateQueue", "OK"), ("SendMessage", "MissingParameter"), ("unknown", "InvalidAction")]
     {

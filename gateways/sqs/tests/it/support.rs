@@ -3,25 +3,21 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use phalanx_client::Client;
 use phalanx_gateway::http::ResponseBody;
-use phalanx_gateway::metrics::Metrics;
-use phalanx_gateway::{Callers, OpenDirectory};
+use phalanx_gateway::{Directory, OpenDirectory};
 use phalanx_gateway_sqs::{Settings, SqsGateway};
-use phalanx_memory::MemoryBroker;
+use phalanx_gateway_testkit::{GatewayHandle, GatewayParts, MemoryBroker};
 use serde_json::{Value, json};
-use tokio_util::sync::CancellationToken;
 
 const HOST: &str = "queues.test:9324";
 
 pub struct Fixture {
     pub gateway: SqsGateway,
     pub client: Client,
-    pub metrics: Metrics,
-    pub shutdown: CancellationToken,
+    pub handle: GatewayHandle,
     broker: Rc<MemoryBroker>,
 }
 
@@ -31,6 +27,14 @@ pub struct Answer {
     pub status: StatusCode,
     pub body: Value,
     pub code: String,
+}
+
+pub fn start_gateway(native: &Client, directory: impl Directory) -> (SqsGateway, GatewayHandle) {
+    let (handle, GatewayParts { callers, metrics, shutdown, incoming }) =
+        GatewayHandle::new(native, directory);
+    let gateway = SqsGateway::new(Settings::default(), callers, &metrics, shutdown);
+    tokio::spawn(gateway.clone().serve(incoming));
+    (gateway, handle)
 }
 
 impl Fixture {
@@ -43,13 +47,10 @@ impl Fixture {
         Self::with(Rc::clone(&self.broker)).await
     }
 
-    async fn with(broker: Rc<MemoryBroker>) -> Self {
+    pub async fn with(broker: Rc<MemoryBroker>) -> Self {
         let client = broker.client().await.unwrap();
-        let callers = Callers::new(client.clone(), OpenDirectory);
-        let (metrics, shutdown) = (Metrics::default(), CancellationToken::new());
-        let gateway = SqsGateway::new(Settings::default(), callers, &metrics, shutdown.clone());
-        tokio::spawn(gateway.clone().serve(futures::stream::pending().boxed()));
-        Self { gateway, client, metrics, shutdown, broker }
+        let (gateway, handle) = start_gateway(&client, OpenDirectory);
+        Self { gateway, client, handle, broker }
     }
 
     /// A call in JSON, as an attempt of an SDK's call if `invocation` has an id.

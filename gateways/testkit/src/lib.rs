@@ -1,0 +1,122 @@
+//! What the tests of all gateways share: a node in memory, and connections to a gateway that need no port.
+//!
+//! This library knows no protocol. The crate's test, `tests/pairs`, sends messages from each protocol to each.
+//! Functions here panic where a test cannot go on.
+#![deny(missing_docs)]
+
+use std::io;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::channel::mpsc;
+use phalanx_client::Client;
+use phalanx_gateway::metrics::Metrics;
+use phalanx_gateway::{Accepted, Callers, Directory, IncomingClients, Peer};
+pub use phalanx_memory::MemoryBroker;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// Time limit of each wait. Tests run with paused time, so it only passes when nothing else can happen.
+pub const PATIENCE: Duration = Duration::from_secs(200);
+/// What a connection holds in each direction before its writer waits, bytes.
+const SOCKET_BUFFER_BYTES: usize = 64 * 1024;
+/// Time between two looks at a metric.
+const METRIC_POLL: Duration = Duration::from_millis(100);
+
+/// What a gateway is made of, beside its settings.
+pub struct GatewayParts {
+    /// Its clients of the node.
+    pub callers: Callers,
+    /// Where it registers its metrics.
+    pub metrics: Metrics,
+    /// Stops it.
+    pub shutdown: CancellationToken,
+    /// Its connections. They end when the last [`GatewayHandle`] is dropped.
+    pub incoming: IncomingClients,
+}
+
+/// A test's end of a gateway.
+#[derive(Clone)]
+pub struct GatewayHandle {
+    /// Stops the gateway.
+    pub shutdown: CancellationToken,
+    /// Its metrics.
+    pub metrics: Metrics,
+    connections: mpsc::UnboundedSender<io::Result<Accepted>>,
+}
+
+/// The response of an HTTP listener.
+#[derive(Debug)]
+pub struct HttpResponse {
+    /// Such as 200.
+    pub status: u16,
+    /// The status line, the headers and the body.
+    pub text: String,
+}
+
+/// Starts a node in memory, which runs until it is dropped, and connects a client to it.
+pub async fn start_node() -> (MemoryBroker, Client) {
+    let broker = MemoryBroker::start().await.expect("a node in memory starts");
+    let native = broker.client().await.expect("the node is running");
+    (broker, native)
+}
+
+impl GatewayHandle {
+    /// A handle, and the parts of which to make its gateway.
+    pub fn new(native: &Client, directory: impl Directory) -> (Self, GatewayParts) {
+        let (connections, incoming) = mpsc::unbounded();
+        let handle = Self { shutdown: CancellationToken::new(), metrics: Metrics::default(), connections };
+        let parts = GatewayParts {
+            callers: Callers::new(native.clone(), directory),
+            metrics: handle.metrics.clone(),
+            shutdown: handle.shutdown.clone(),
+            incoming: incoming.boxed(),
+        };
+        (handle, parts)
+    }
+
+    /// Opens a connection.
+    #[must_use]
+    pub fn socket(&self, peer: Peer) -> DuplexStream {
+        let (ours, theirs) = tokio::io::duplex(SOCKET_BUFFER_BYTES);
+        let accepted = Accepted { socket: Box::new(theirs), peer };
+        self.connections.unbounded_send(Ok(accepted)).expect("the gateway listens");
+        ours
+    }
+
+    /// Makes one HTTP request on a new connection. `target` is like `GET /path`, a header like `host: a`.
+    pub async fn http(&self, target: &str, headers: &[&str], body: &str) -> HttpResponse {
+        let headers: String = headers.iter().flat_map(|header| [header, "\r\n"]).collect();
+        let length = body.len();
+        let request = format!(
+            "{target} HTTP/1.1\r\n{headers}connection: close\r\ncontent-length: {length}\r\n\r\n{body}"
+        );
+        let mut socket = self.socket(Peer::default());
+        socket.write_all(request.as_bytes()).await.expect("the listener reads the request");
+        let mut text = String::new();
+        let read = timeout(PATIENCE, socket.read_to_string(&mut text)).await;
+        read.expect("the listener responds").expect("the response is text");
+        let status = text.split(' ').nth(1).and_then(|status| status.parse().ok());
+        HttpResponse { status: status.expect("a response begins with its status"), text }
+    }
+
+    /// The value of a metric, named with its labels.
+    #[must_use]
+    pub fn metric(&self, name: &str) -> usize {
+        self.find_metric(name).unwrap_or_else(|| panic!("no {name} in {}", self.metrics.text()))
+    }
+
+    /// Waits until a metric, named with its labels, has this value.
+    pub async fn until_metric(&self, name: &str, value: usize) {
+        let deadline = Instant::now() + PATIENCE;
+        while self.find_metric(name) != Some(value) {
+            assert!(Instant::now() < deadline, "no {name} {value} in {}", self.metrics.text());
+            sleep(METRIC_POLL).await;
+        }
+    }
+
+    fn find_metric(&self, name: &str) -> Option<usize> {
+        self.metrics.text().lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    }
+}
