@@ -5,16 +5,18 @@
 //! follows.
 
 use std::collections::BTreeMap;
-use std::time::UNIX_EPOCH;
+use std::mem::take;
 
 use bytes::Bytes;
-use phalanx_client::{AppendMessage, FetchPage, FetchedMessage, Message};
+use phalanx_client::headers::kafka::EXTRAS;
+use phalanx_client::headers::{is_of_dead_letter, is_private, stored_name, user_headers};
+use phalanx_client::limits::{self, GROUP_BYTES_MAX as KEY_BYTES_MAX, HEADER_NAME_BYTES_MAX};
+use phalanx_client::{AppendMessage, FetchPage, FetchedMessage, Message, unix_ms};
 use ring::digest::{SHA256, digest};
 
 use crate::batch::{BatchBuilder, CONTENT_TYPE, RecordBatch};
 use crate::record::{Record, RecordView, read_bytes, read_headers, read_varint, write_bytes, write_varint};
 
-const EXTRAS: &str = "~kafka";
 const VALUE_IS_NULL: u8 = 1;
 /// An empty body would delete the key in a compacted topic, so the body is a placeholder.
 const VALUE_IS_EMPTY: u8 = 2;
@@ -26,10 +28,8 @@ const HAS_KEY: u8 = 8;
 const HAS_HEADERS: u8 = 16;
 
 // Limits of a message, less room for `~kafka`.
-const KEY_BYTES_MAX: usize = 1024;
-const HEADERS_MAX: usize = 127;
-const HEADER_NAME_BYTES_MAX: usize = 255;
-const HEADERS_BYTES_MAX: usize = 64 * 1024 - 32;
+const HEADERS_MAX: usize = limits::HEADERS_MAX - 1;
+const HEADERS_BYTES_MAX: usize = limits::HEADERS_BYTES_MAX - 32;
 
 pub(crate) fn fits_message(view: &RecordView<'_>) -> bool {
     let key_bytes = view.key.map_or(0, <[u8]>::len);
@@ -64,11 +64,12 @@ pub fn to_message(record: &Record, is_compacted: bool) -> AppendMessage {
     if !kept.eq(record.headers.iter().map(|(name, value)| (&name[..], value.as_ref()))) {
         extras[0] |= HAS_HEADERS;
         record.write_headers(&mut extras);
-        let readable_bytes: usize =
-            message.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
-        if readable_bytes + extras.len() > HEADERS_BYTES_MAX {
-            message.headers.clear();
-        }
+        let mut room = HEADERS_BYTES_MAX.saturating_sub(extras.len());
+        message.headers.retain(|name, value| {
+            let left = room.checked_sub(name.len() + value.len());
+            room = left.unwrap_or(room);
+            left.is_some()
+        });
     }
     if extras[0] != 0 {
         message.headers.insert(EXTRAS.to_owned(), extras.into());
@@ -78,24 +79,49 @@ pub fn to_message(record: &Record, is_compacted: bool) -> AppendMessage {
 
 fn readable_headers(record: &Record) -> BTreeMap<String, Bytes> {
     let readable = record.headers.iter().filter_map(|(name, value)| {
-        let name =
-            str::from_utf8(name).ok().filter(|name| (1..=HEADER_NAME_BYTES_MAX).contains(&name.len()))?;
-        (name != EXTRAS).then_some((name.to_owned(), value.clone()?))
+        let name = stored_name(str::from_utf8(name).ok()?);
+        (1..=HEADER_NAME_BYTES_MAX).contains(&name.len()).then_some((name.into_owned(), value.clone()?))
     });
     readable.take(HEADERS_MAX).collect()
 }
 
-fn to_record(mut message: Message, time_ms: u64, is_compacted: bool) -> Record {
+/// `time_ms` is the time that the message was appended with. One that was sent has none.
+fn to_record(mut message: Message, time_ms: Option<u64>, published_ms: u64, is_compacted: bool) -> Record {
     let extras = message.headers.remove(EXTRAS);
+    let flags = extras.as_ref().and_then(|extras| extras.first().copied()).unwrap_or(0);
+    let was_produced = time_ms.is_some() || flags & HAS_TIME != 0;
     let mut record = Record {
-        time_ms: time_ms as i64,
-        key: Some(message.group).filter(|key| !key.is_empty()),
-        value: Some(message.body).filter(|body| !(is_compacted && body.is_empty())),
-        headers: message.headers.into_iter().map(|(name, value)| (name.into(), Some(value))).collect(),
+        time_ms: time_ms.unwrap_or(published_ms) as i64,
+        key: Some(take(&mut message.group)).filter(|key| !key.is_empty()),
+        value: Some(take(&mut message.body)).filter(|body| !(is_compacted && body.is_empty())),
+        headers: Vec::new(),
     };
-    // Any program can write this header. What is malformed in it has no effect.
+    if was_produced {
+        // All of them are the producer's, also reserved names that an older version did not escape.
+        let headers = take(&mut message.headers).into_iter();
+        record.headers = headers.map(|(name, value)| (name.into(), Some(value))).collect();
+    }
+    // The API stores any value in this header. What is malformed in it has no effect.
     extras.and_then(|extras| apply_extras(&extras, &mut record));
+    add_sent_headers(&message, &mut record);
     record
+}
+
+/// Adds the headers of a message that another protocol sent, or that a record got on its way through queues.
+fn add_sent_headers(message: &Message, record: &mut Record) {
+    // Kafka has no other place to say why a message is a dead letter. So only nodes may use these names.
+    let of_users = user_headers(message)
+        .map(|(name, value)| (if is_of_dead_letter(name) { stored_name(name) } else { name.into() }, value));
+    let of_nodes = message.headers.iter().filter(|(name, _)| is_private(name) && is_of_dead_letter(name));
+    for (name, value) in of_users.chain(of_nodes.map(|(name, value)| (name.into(), value))) {
+        let is_same = |header: &(Bytes, Option<Bytes>)| {
+            header.1.as_ref() == Some(value)
+                && str::from_utf8(&header.0).is_ok_and(|known| known == name || stored_name(known) == name)
+        };
+        if !record.headers.iter().any(is_same) {
+            record.headers.push((name.into_owned().into(), Some(value.clone())));
+        }
+    }
 }
 
 fn apply_extras(extras: &Bytes, record: &mut Record) -> Option<()> {
@@ -145,9 +171,8 @@ pub fn append_page(page: FetchPage, offset: u64, is_compacted: bool, output: &mu
         if let Some(batch) = whole {
             batch.write_at(fetched.offset, output);
         } else {
-            let published = fetched.published.duration_since(UNIX_EPOCH).unwrap_or_default();
-            let time_ms = fetched.time_ms.unwrap_or(published.as_millis() as u64);
-            let record = to_record(fetched.message, time_ms, is_compacted);
+            let record =
+                to_record(fetched.message, fetched.time_ms, unix_ms(fetched.published), is_compacted);
             open.get_or_insert_with(|| BatchBuilder::new(fetched.offset)).push(fetched.offset, &record);
         }
     }
@@ -167,7 +192,9 @@ mod tests {
     fn bytes() -> impl Strategy<Value = Bytes> {
         let long = Just(vec![7; KEY_BYTES_MAX + 1]);
         let (short, binary) = (vec(b'a'..b'c', 0..2), vec(any::<u8>(), 0..9));
-        prop_oneof![4 => short, 1 => binary, 1 => long, 1 => Just(EXTRAS.into())].prop_map(Bytes::from)
+        let reserved =
+            proptest::sample::select(&[EXTRAS, "sqs-sender", "sqs-attribute-sns-a"][..]).prop_map(Vec::from);
+        prop_oneof![4 => short, 1 => binary, 1 => long, 2 => reserved].prop_map(Bytes::from)
     }
 
     proptest! {
@@ -179,8 +206,23 @@ mod tests {
         ) {
             let record = Record { time_ms, key, value, headers };
             let stored = to_message(&record, is_compacted);
-            prop_assert_eq!(to_record(stored.message, stored.time_ms.unwrap_or(1), is_compacted), record);
+            prop_assert_eq!(to_record(stored.message, stored.time_ms, 1, is_compacted), record);
         }
+    }
+
+    #[test]
+    fn a_record_that_was_stored_before_names_were_escaped_keeps_its_headers() {
+        let message = Message::new("v").header("sqs-attribute-sns-a", "1").header("sqs-sender", "2");
+        let record = to_record(message, Some(5), 9, false);
+        let names: Vec<Bytes> = record.headers.into_iter().map(|(name, _)| name).collect();
+        assert_eq!(names, ["sqs-attribute-sns-a", "sqs-sender"]);
+    }
+
+    #[test]
+    fn a_large_header_does_not_keep_small_ones_from_other_programs() {
+        let headers = vec![("z".into(), Some("1".into())), ("a".into(), Some(vec![0; 40_000].into()))];
+        let message = to_message(&Record { headers, ..Record::default() }, false).message;
+        assert_eq!(message.headers.keys().collect::<Vec<_>>(), ["z", EXTRAS]);
     }
 
     #[test]

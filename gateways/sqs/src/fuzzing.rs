@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use http::Request;
 use http::request::Parts;
+use phalanx_client::Message;
 
 use crate::actions::read_entries;
 use crate::auth::sigv4::Signature;
@@ -61,7 +62,7 @@ fn message(mut input: Input) -> Result<(), ApiError> {
     let sent = attributes::read(input.structure_map("MessageAttributes")?)?;
     let mut headers = BTreeMap::new();
     attributes::write_headers(&sent, &mut headers);
-    assert_eq!(attributes::from_headers(&headers), sent);
+    assert_eq!(attributes::from_headers(&Message { headers, ..Message::default() }), sent);
     Ok(())
 }
 

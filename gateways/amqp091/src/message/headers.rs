@@ -2,46 +2,80 @@
 
 use bytes::Bytes;
 use phalanx_client::Message;
+pub(super) use phalanx_client::headers::amqp091::{EXCHANGE, PROPERTIES};
+use phalanx_client::headers::{stored_name, user_headers};
+use phalanx_client::limits::HEADER_NAME_BYTES_MAX;
 
 use crate::codec::{FieldTable, FieldValue};
 use crate::limits::{PROPERTIES_BYTES_MAX, READABLE_HEADERS_MAX};
 
-/// The properties as they were published. Stored.
-pub(super) const PROPERTIES: &str = "amqp-properties";
-/// The exchange that the message was published to. Stored.
-pub(super) const EXCHANGE: &str = "amqp-exchange";
 /// The W3C trace context, for which Phalanx has a field.
 pub(super) const TRACEPARENT: &str = "traceparent";
-/// Begin the headers that nodes and other gateways write. A publisher must not forge them.
-const RESERVED_PREFIXES: [&str; 3] = ["phalanx-", "sqs-", "sns-"];
+/// Headers that RabbitMQ writes, or that must be arrays. If they come from another protocol, consumers get
+/// them behind [`ESCAPED`]: they would believe them, or could not publish them again.
+const OF_BROKER: [&str; 10] = [
+    "CC",
+    "BCC",
+    "x-death",
+    "x-delivery-count",
+    "x-first-death-exchange",
+    "x-first-death-queue",
+    "x-first-death-reason",
+    "x-last-death-exchange",
+    "x-last-death-queue",
+    "x-last-death-reason",
+];
+const ESCAPED: &str = "escaped-";
 
 /// Copies headers as text, for filters and for other protocols, as far as the limits of a message allow.
-pub(super) fn add_readable(table: FieldTable, message: &mut Message) {
+pub(super) fn add_readable(table: &FieldTable, message: &mut Message) {
     let used: usize = message.headers.values().map(Bytes::len).sum();
     let mut room = PROPERTIES_BYTES_MAX.saturating_sub(used);
-    let readable = table.0.into_iter().filter(|(name, _)| is_of_application(name));
-    for (name, text) in
-        readable.filter_map(|(name, value)| Some((name, to_text(&value)?))).take(READABLE_HEADERS_MAX)
-    {
+    let readable = table.0.iter().filter_map(|(name, value)| {
+        let name =
+            Some(stored_name(name)).filter(|name| (1..=HEADER_NAME_BYTES_MAX).contains(&name.len()))?;
+        Some((name, to_text(value)?))
+    });
+    for (name, text) in readable.take(READABLE_HEADERS_MAX) {
         if let Some(left) = room.checked_sub(name.len() + text.len()) {
             room = left;
-            message.headers.entry(name).or_insert(text);
+            message.headers.entry(name.into_owned()).or_insert(text);
         }
     }
 }
 
 /// The headers of a message that another protocol sent; `None` if it has none.
 pub(super) fn to_table(message: &Message) -> Option<FieldTable> {
-    let typed = |bytes: &Bytes| match str::from_utf8(bytes) {
-        Ok(_) => FieldValue::LongString(bytes.clone()),
-        Err(_) => FieldValue::ByteArray(bytes.clone()),
-    };
-    let headers = message.headers.iter().filter(|(name, _)| is_of_application(name));
-    let mut table = FieldTable(headers.map(|(name, bytes)| (name.clone(), typed(bytes))).collect());
+    let mut table = None;
+    add_unpublished(message, &mut table);
     if !message.traceparent.is_empty() {
-        table.set(TRACEPARENT, message.traceparent.as_str());
+        table.get_or_insert_default().set(TRACEPARENT, message.traceparent.as_str());
     }
-    (!table.0.is_empty()).then_some(table)
+    table
+}
+
+/// Adds the headers of a message that its publisher's table lacks. A reject, or a program that copies the
+/// message, may have set or changed them.
+pub(super) fn add_unpublished(message: &Message, table: &mut Option<FieldTable>) {
+    for (name, bytes) in user_headers(message) {
+        let table = table.get_or_insert_default();
+        if table
+            .0
+            .iter()
+            .any(|(published, value)| published == name && to_text(value).as_ref() == Some(bytes))
+        {
+            continue;
+        }
+        let value = match str::from_utf8(bytes) {
+            Ok(_) => FieldValue::LongString(bytes.clone()),
+            Err(_) => FieldValue::ByteArray(bytes.clone()),
+        };
+        if OF_BROKER.contains(&name) {
+            table.0.push((format!("{ESCAPED}{name}"), value));
+        } else {
+            table.set(name, value);
+        }
+    }
 }
 
 /// `None` for a table, an array and void.
@@ -62,9 +96,4 @@ pub(super) fn to_text(value: &FieldValue) -> Option<Bytes> {
         other => other.as_i64()?.to_string(),
     };
     Some(text.into())
-}
-
-fn is_of_application(name: &str) -> bool {
-    !["", PROPERTIES, EXCHANGE].contains(&name)
-        && !RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }

@@ -82,18 +82,23 @@ impl AmqpMessage {
         }
         if let Some(table) = properties.headers {
             message.traceparent = short_header(&table, headers::TRACEPARENT);
-            headers::add_readable(table, &mut message);
+            headers::add_readable(&table, &mut message);
         }
         Ok(message)
     }
 
     /// A stored message of `queue`. One that another protocol sent came through the default exchange.
     pub(crate) fn from_message(mut message: Message, queue: &str) -> Self {
-        let exchange = message.headers.remove(headers::EXCHANGE);
-        // Any client can write this header, so it may be malformed.
-        let published =
-            message.headers.remove(headers::PROPERTIES).and_then(|bytes| Properties::decode(bytes).ok());
-        let properties = published.unwrap_or_else(|| implied_properties(&message));
+        // The API stores any value in these headers, so they may be malformed.
+        let exchange =
+            message.headers.remove(headers::EXCHANGE).filter(|name| name.len() <= SHORT_STRING_BYTES_MAX);
+        let properties = match message.headers.remove(headers::PROPERTIES).map(Properties::decode) {
+            Some(Ok(mut published)) => {
+                headers::add_unpublished(&message, &mut published.headers);
+                published
+            }
+            _ => implied_properties(&message),
+        };
         let has_key = exchange.is_some() || !message.routing_key.is_empty();
         Self {
             exchange: text(exchange.as_deref()),

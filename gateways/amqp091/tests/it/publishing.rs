@@ -176,6 +176,7 @@ async fn bodies_and_headers_cross_protocols_readably() {
         .content_type("text/plain")
         .header("count", "3")
         .header("price", "-0.05")
+        .header("sqs-attribute-phalanx-dead-letter-queue", "forged")
         .header("amqp-properties", properties.to_bytes());
     assert_eq!(*received[0].message(), stored);
 

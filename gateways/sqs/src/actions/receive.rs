@@ -193,10 +193,10 @@ async fn show(
     };
     let address = &receive.address;
     let text = body::to_text(&received.message.body);
-    let all_attributes = attributes::from_headers(&received.message.headers);
+    let all_attributes = attributes::from_headers(&received.message);
     let (text, all_attributes) =
         sns::delivery::deliver(call, address, &received, origin, (text, all_attributes)).await?;
-    let attributes = attributes::select(all_attributes, &wanted.attributes);
+    let attributes = attributes::make_valid(attributes::select(all_attributes, &wanted.attributes));
     let context = system_attributes::MessageContext {
         is_fifo: name::is_fifo(&address.name),
         origin,

@@ -16,8 +16,6 @@ use crate::wire::Input;
 use crate::wire::errors::{ApiError, BATCH_REQUEST_TOO_LONG, INVALID_PARAMETER_VALUE};
 use crate::wire::input::{invalid_value, missing};
 
-/// Message groups and deduplication ids, characters.
-const ID_CHARS_MAX: usize = 128;
 /// The only system attribute that a sender may set.
 const TRACE_HEADER: &str = "AWSTraceHeader";
 
@@ -215,7 +213,7 @@ pub(crate) fn deduplication(
 
 /// Checks a message group or a deduplication id.
 pub(crate) fn check_group_id(name: &str, id: &str) -> Result<(), ApiError> {
-    if (1..=ID_CHARS_MAX).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_graphic()) {
+    if id::is_group_id(id.as_bytes()) {
         return Ok(());
     }
     let reason =

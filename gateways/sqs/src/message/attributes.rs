@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use phalanx_client::Message;
+use phalanx_client::headers::{ESCAPE_PREFIX, stored_name, user_headers};
+use phalanx_client::limits::{HEADER_NAME_BYTES_MAX, HEADERS_BYTES_MAX};
 use serde_json::{Value, json};
 
 use super::{body, headers};
@@ -18,13 +21,16 @@ use crate::wire::errors::{ApiError, INVALID_PARAMETER_VALUE};
 pub const ATTRIBUTES_MAX: usize = 10;
 /// Name of an attribute, bytes. Longer ones do not fit a header of Phalanx.
 pub const NAME_BYTES_MAX: usize = 240;
-/// Names, types and values of all attributes of one message, bytes. SQS allows more. Phalanx has 64 KiB for
-/// headers, and the gateway needs some of them.
-pub const ATTRIBUTES_BYTES_MAX: usize = 56 * 1024;
+const _: () = assert!(ESCAPE_PREFIX.len() + NAME_BYTES_MAX <= HEADER_NAME_BYTES_MAX);
+/// Names, types and values of all attributes of one message, bytes. SQS allows more. The rest of what
+/// headers may have is for those of the gateway.
+pub const ATTRIBUTES_BYTES_MAX: usize = HEADERS_BYTES_MAX - 8 * 1024;
 /// Type of an attribute with its label, characters.
 const TYPE_CHARS_MAX: usize = 256;
 /// The type that needs no mention.
 const STRING: &str = "String";
+/// The attribute that holds, as a JSON object, those that SQS would not accept.
+const MORE_ATTRIBUTES: &str = "phalanx-more-attributes";
 
 /// Attributes of a message, by name.
 pub type Attributes = BTreeMap<String, AttributeValue>;
@@ -64,7 +70,7 @@ impl AttributeValue {
         } else {
             let text = input.text("StringValue")?.unwrap_or_default();
             body::check(&text).map_err(|_| refused("contains invalid characters.".to_owned()))?;
-            if base == "Number" && !text.is_empty() && !text.parse().is_ok_and(f64::is_finite) {
+            if base == "Number" && !text.is_empty() && !is_number(&text) {
                 return Err(refused(format!("has the type Number, but {text:?} is none.")));
             }
             Bytes::from(text)
@@ -88,6 +94,20 @@ impl AttributeValue {
 
 fn base_type(data_type: &str) -> &str {
     data_type.split('.').next().unwrap_or_default()
+}
+
+fn is_number(text: &str) -> bool {
+    text.parse().is_ok_and(f64::is_finite)
+}
+
+/// Whether a sender could give this value this type.
+fn fits_type(value: &[u8], data_type: &str) -> bool {
+    let fits_base = match base_type(data_type) {
+        STRING => body::as_text(value).is_some(),
+        "Number" => body::as_text(value).is_some_and(is_number),
+        other => other == "Binary",
+    };
+    fits_base && data_type.chars().count() <= TYPE_CHARS_MAX
 }
 
 /// Reads and checks the attributes of a request.
@@ -124,17 +144,20 @@ pub fn read_values(input: BTreeMap<String, Input>) -> Result<Attributes, ApiErro
     read.collect()
 }
 
-fn check_name(name: &str) -> Result<(), ApiError> {
+fn is_valid_name(name: &str) -> bool {
     let lower = name.to_ascii_lowercase();
-    let is_valid = !name.is_empty()
+    !name.is_empty()
         && name.len() <= NAME_BYTES_MAX
         && name.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '-' | '.'))
         && !name.starts_with('.')
         && !name.ends_with('.')
         && !name.contains("..")
         && !lower.starts_with("aws.")
-        && !lower.starts_with("amazon.");
-    if is_valid {
+        && !lower.starts_with("amazon.")
+}
+
+fn check_name(name: &str) -> Result<(), ApiError> {
+    if is_valid_name(name) {
         return Ok(());
     }
     Err(INVALID_PARAMETER_VALUE.with(format!(
@@ -153,22 +176,24 @@ pub fn write_headers(attributes: &Attributes, to: &mut BTreeMap<String, Bytes>) 
         to.insert(headers::TYPES.to_owned(), Value::Object(types).to_string().into());
     }
     to.extend(
-        attributes.iter().map(|(name, attribute)| (headers::of_attribute(name), attribute.value.clone())),
+        attributes.iter().map(|(name, attribute)| (stored_name(name).into_owned(), attribute.value.clone())),
     );
 }
 
 /// The attributes that the headers of a message stand for. A header of another client is a text if it can be
 /// one.
 #[must_use]
-pub fn from_headers(from: &BTreeMap<String, Bytes>) -> Attributes {
-    let types = from.get(headers::TYPES).and_then(|types| serde_json::from_slice(types).ok());
+pub fn from_headers(message: &Message) -> Attributes {
+    let types = message.headers.get(headers::TYPES).and_then(|types| serde_json::from_slice(types).ok());
     let types: BTreeMap<String, String> = types.unwrap_or_default();
-    let attributes = from.iter().filter_map(|(header, value)| {
-        let name = headers::to_attribute(header).filter(|_| !value.is_empty())?;
-        let is_text = std::str::from_utf8(value).is_ok_and(|text| body::check(text).is_ok());
-        let untyped = if is_text { STRING } else { "Binary" };
-        let data_type = types.get(name).cloned().unwrap_or_else(|| untyped.to_owned());
-        Some((name.to_owned(), AttributeValue { data_type, value: value.clone() }))
+    let attributes = user_headers(message).map(|(name, value)| {
+        // A program or a reject may have changed the value since its type was noted.
+        let data_type = match types.get(name).filter(|data_type| fits_type(value, data_type)) {
+            Some(data_type) => data_type,
+            None if body::as_text(value).is_some() => STRING,
+            None => "Binary",
+        };
+        (name.to_owned(), AttributeValue { data_type: data_type.to_owned(), value: value.clone() })
     });
     attributes.collect()
 }
@@ -183,6 +208,33 @@ pub fn select(attributes: Attributes, asked: &[String]) -> Attributes {
         })
     };
     attributes.into_iter().filter(|(name, _)| is_asked(name)).collect()
+}
+
+/// The same attributes in a form that SQS accepts, so that a receiver can send them on. Other protocols allow
+/// more headers, other names and empty values: these move into the attribute `phalanx-more-attributes`.
+#[must_use]
+pub fn make_valid(attributes: Attributes) -> Attributes {
+    let is_valid =
+        |name: &str, attribute: &AttributeValue| is_valid_name(name) && !attribute.value.is_empty();
+    if attributes.len() <= ATTRIBUTES_MAX && attributes.iter().all(|(name, value)| is_valid(name, value)) {
+        return attributes;
+    }
+    let mut valid = Attributes::new();
+    let mut more = serde_json::Map::new();
+    for (name, attribute) in attributes {
+        if valid.len() < ATTRIBUTES_MAX - 1 && is_valid(&name, &attribute) && name != MORE_ATTRIBUTES {
+            valid.insert(name, attribute);
+        } else {
+            more.insert(name, attribute.to_json());
+        }
+    }
+    // JSON escapes all other characters that SQS refuses.
+    let text = Value::Object(more).to_string().replace('\u{FFFE}', r"\uFFFE").replace('\u{FFFF}', r"\uFFFF");
+    valid.insert(
+        MORE_ATTRIBUTES.to_owned(),
+        AttributeValue { data_type: STRING.to_owned(), value: text.into() },
+    );
+    valid
 }
 
 /// What attributes count for the size of a message, bytes.
@@ -211,7 +263,7 @@ mod tests {
         let mut headers = BTreeMap::new();
         write_headers(&attributes, &mut headers);
         assert_eq!(headers["text"], "v");
-        let received = from_headers(&headers);
+        let received = from_headers(&Message { headers, ..Message::default() });
         assert_eq!(received, attributes);
         let json: serde_json::Map<String, Value> =
             received.iter().map(|(name, value)| (name.clone(), value.to_json())).collect();
@@ -225,8 +277,10 @@ mod tests {
             ("raw".to_owned(), Bytes::from_static(&[0xFF])),
             ("phalanx-dead-letter-queue".to_owned(), Bytes::from("q")),
         ]);
-        let types: Vec<(String, String)> =
-            from_headers(&headers).into_iter().map(|(name, value)| (name, value.data_type)).collect();
+        let types: Vec<(String, String)> = from_headers(&Message { headers, ..Message::default() })
+            .into_iter()
+            .map(|(name, value)| (name, value.data_type))
+            .collect();
         assert_eq!(types, [("color".into(), "String".into()), ("raw".into(), "Binary".into())]);
     }
 

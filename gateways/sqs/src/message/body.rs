@@ -23,10 +23,13 @@ pub fn check(text: &str) -> Result<(), ApiError> {
 /// as Base64.
 #[must_use]
 pub fn to_text(body: &[u8]) -> String {
-    match std::str::from_utf8(body) {
-        Ok(text) if text.chars().all(is_allowed) => text.to_owned(),
-        _ => STANDARD.encode(body),
-    }
+    as_text(body).map_or_else(|| STANDARD.encode(body), str::to_owned)
+}
+
+/// The bytes as a text, if they are one that SQS accepts.
+#[must_use]
+pub fn as_text(bytes: &[u8]) -> Option<&str> {
+    std::str::from_utf8(bytes).ok().filter(|text| text.chars().all(is_allowed))
 }
 
 /// Whether XML 1.0 can have the character.

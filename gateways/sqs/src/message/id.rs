@@ -8,6 +8,8 @@ use crate::auth::sigv4::to_hex;
 
 /// Bits of a sequence that fit.
 const SEQUENCE_BITS: u32 = 58;
+/// Message groups and deduplication ids, characters.
+const GROUP_ID_CHARS_MAX: usize = 128;
 
 /// The id of the message with this sequence in the queue with this uid.
 #[must_use]
@@ -20,6 +22,12 @@ pub fn message_id(queue_uid: u64, sequence: u64) -> String {
 #[must_use]
 pub fn sequence_number(sequence: u64) -> String {
     format!("{sequence:020}")
+}
+
+/// Whether SQS allows this as a message group or a deduplication id.
+#[must_use]
+pub fn is_group_id(id: &[u8]) -> bool {
+    (1..=GROUP_ID_CHARS_MAX).contains(&id.len()) && id.iter().all(u8::is_ascii_graphic)
 }
 
 /// A UUID of version 8 with these 122 bits.

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use phalanx_client::ReceivedMessage;
+use phalanx_client::{ReceivedMessage, unix_ms};
 
 use super::origin::{Origin, dead_letter_header};
 use super::{headers, id};
+use crate::auth::sigv4::sha256_hex;
 use crate::queue::Arn;
 
 /// What is known beside the message.
@@ -29,8 +30,7 @@ pub fn read(received: &ReceivedMessage, context: &MessageContext) -> BTreeMap<&'
     let attempts_before: u32 = dead_letter_header(message, headers::DEAD_LETTER_ATTEMPTS)
         .and_then(|count| count.parse().ok())
         .unwrap_or(0);
-    let now_ms =
-        context.now.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+    let now_ms = unix_ms(context.now);
     // Phalanx does not keep the time of the first delivery.
     let first_received_ms = if received.attempt <= 1 { now_ms } else { 0 }.max(received.enqueued_ms);
     let sender = headers::text(message, headers::SENDER).unwrap_or(&context.queue_arn.account);
@@ -40,16 +40,14 @@ pub fn read(received: &ReceivedMessage, context: &MessageContext) -> BTreeMap<&'
         ("ApproximateReceiveCount", received.attempt.saturating_add(attempts_before).to_string()),
         ("ApproximateFirstReceiveTimestamp", first_received_ms.to_string()),
     ]);
-    let group = String::from_utf8_lossy(&message.group);
-    let group =
-        if group.is_empty() { headers::text(message, headers::TENANT).unwrap_or_default() } else { &group };
-    let deduplication_id =
-        headers::text(message, headers::DEDUPLICATION_ID).unwrap_or(&message.deduplication_id);
+    let header = |name| message.headers.get(name).map(|value| &value[..]);
+    let group = if message.group.is_empty() { header(headers::TENANT) } else { Some(&message.group[..]) };
+    let deduplication_id = header(headers::DEDUPLICATION_ID).unwrap_or(message.deduplication_id.as_bytes());
     let dead_letter_source = dead_letter_header(message, headers::DEAD_LETTER_QUEUE)
         .map(|name| Arn { resource: name.to_owned(), ..context.queue_arn.clone() }.to_string());
     let optional = [
-        ("MessageGroupId", group.to_owned()),
-        ("MessageDeduplicationId", deduplication_id.to_owned()),
+        ("MessageGroupId", to_group_id(group.unwrap_or_default())),
+        ("MessageDeduplicationId", to_deduplication_id(deduplication_id)),
         ("AWSTraceHeader", headers::text(message, headers::TRACE).unwrap_or_default().to_owned()),
         ("DeadLetterQueueSourceArn", dead_letter_source.unwrap_or_default()),
     ];
@@ -58,4 +56,36 @@ pub fn read(received: &ReceivedMessage, context: &MessageContext) -> BTreeMap<&'
         values.insert("SequenceNumber", id::sequence_number(received.sequence));
     }
     values
+}
+
+/// Other protocols allow any bytes in an ordering key. Where it can, the id stays readable.
+fn to_group_id(key: &[u8]) -> String {
+    let encoded: String = form_urlencoded::byte_serialize(key).collect();
+    if !id::is_group_id(key) && id::is_group_id(encoded.as_bytes()) {
+        encoded
+    } else {
+        to_deduplication_id(key)
+    }
+}
+
+/// The id itself if SQS allows it, or else its hash. An encoding could give the id of another message.
+fn to_deduplication_id(id: &[u8]) -> String {
+    if id.is_empty() || id::is_group_id(id) {
+        String::from_utf8_lossy(id).into_owned()
+    } else {
+        sha256_hex(id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ordering_key_is_shown_as_it_is_or_encoded_or_as_its_hash() {
+        for (key, shown) in [("", ""), ("a/b%", "a/b%"), ("müller 1", "m%C3%BCller+1")] {
+            assert_eq!(to_group_id(key.as_bytes()), shown);
+        }
+        assert_eq!(to_group_id(&[0; 50]), sha256_hex(&[0; 50]));
+    }
 }

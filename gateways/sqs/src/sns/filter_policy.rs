@@ -3,9 +3,8 @@
 //! A policy names attributes, and for each a list of conditions of which one must hold. Conditions that
 //! Phalanx has no test for are refused, since a subscription must not get other messages than it asks for.
 
+use phalanx_client::headers::stored_name;
 use serde_json::{Map, Value};
-
-use crate::message::headers;
 
 /// The filter for a policy. An empty policy, or none, gives an empty filter: every message.
 ///
@@ -22,7 +21,7 @@ pub(crate) fn to_filter(policy: &str) -> Result<String, String> {
         let Value::Array(conditions) = conditions else {
             return Err(format!("{name:?} must be an array of conditions on a message attribute"));
         };
-        let name = format!("\"{}\"", headers::of_attribute(name));
+        let name = format!("\"{}\"", stored_name(name));
         let tests: Vec<String> = conditions.iter().map(|one| test(&name, one)).collect::<Result<_, _>>()?;
         match tests.as_slice() {
             [] => Err(format!("{name} has no conditions")),

@@ -1,0 +1,177 @@
+//! What crosses from each protocol to each, itself included.
+//!
+//! A new protocol adds a file with its [`Adapter`], and a line in [`adapters`]. Its reserved headers are
+//! tried as soon as they are in the registry.
+#![allow(clippy::unwrap_used)]
+
+mod amqp091;
+mod kafka;
+mod native;
+mod sqs;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::LocalBoxFuture;
+use phalanx_client::headers::{REGISTRY, is_private};
+use phalanx_client::{Client, Message};
+use phalanx_gateway_testkit::{MemoryBroker, start_node};
+
+/// What senders try to make a server say.
+const FORGED: &str = "forged";
+/// An ordering key that not every protocol allows. Adapters send it if theirs does.
+const ODD_KEY: &str = "müller & söhne\u{1}";
+
+type Header = (String, Bytes);
+
+/// A client of one protocol, with a queue or topic of its own.
+trait Adapter {
+    /// The queue or topic that it sends to and receives from.
+    fn name(&self) -> &'static str;
+
+    /// The queue from which the test takes what [`Self::send`] has sent.
+    fn outbox(&self) -> &'static str {
+        self.name()
+    }
+
+    /// Whether it is the API itself, which stores private headers as they are given.
+    fn is_native(&self) -> bool {
+        false
+    }
+
+    /// Well-formed private headers that would make its gateway say [`FORGED`].
+    fn forgeries(&self) -> Vec<Header> {
+        Vec::new()
+    }
+
+    /// Headers that its clients take for the word of their server.
+    fn server_headers(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    /// Sends a message with these headers. The error is the reason that the client was given.
+    fn send<'a>(&'a mut self, headers: &'a [Header]) -> LocalBoxFuture<'a, Result<(), String>>;
+
+    /// Takes the next message.
+    fn receive(&mut self) -> LocalBoxFuture<'_, Shown>;
+
+    /// Sends the last message that it has received, as it has received it.
+    fn send_on(&mut self) -> LocalBoxFuture<'_, Result<(), String>>;
+}
+
+/// A message as a client has received it.
+#[derive(Debug, Default)]
+struct Shown {
+    /// The names of its headers.
+    names: Vec<String>,
+    /// Its headers, with the protocol's escapes undone as the manual describes them.
+    headers: Vec<Header>,
+    /// What the server says about it, such as who sent it.
+    claims: Vec<Bytes>,
+}
+
+async fn adapters(broker: &Rc<MemoryBroker>, native: &Client) -> Vec<Box<dyn Adapter>> {
+    vec![
+        Box::new(native::Native::start(native).await),
+        Box::new(sqs::Sqs::start(broker).await),
+        Box::new(amqp091::Amqp::start(native).await),
+        Box::new(kafka::Kafka::start(native).await),
+    ]
+}
+
+#[tokio::test(start_paused = true)]
+async fn headers_arrive_valid_and_unforged_or_are_refused_between_all_protocols() {
+    let (broker, native) = start_node().await;
+    let broker = Rc::new(broker);
+    let mut adapters = adapters(&broker, &native).await;
+    let cases = cases(&adapters);
+    let mut faults = Vec::new();
+    for from in 0..adapters.len() {
+        for (position, sent) in cases.iter().enumerate() {
+            if let Err(reason) = adapters[from].send(sent).await {
+                let names_the_fault = sent.len() > 10 || sent.iter().any(|(name, _)| reason.contains(name));
+                assert!(position > 0 && names_the_fault, "{}: {sent:?}: {reason}", adapters[from].name());
+                continue;
+            }
+            let stored = take(&native, adapters[from].outbox()).await;
+            for to in 0..adapters.len() {
+                // A copy has the same headers as what a binding or a move delivers.
+                native.send(adapters[to].name(), [stored.clone()]).await.unwrap();
+                let shown = adapters[to].receive().await;
+                let mut found = check(&*adapters[from], &*adapters[to], sent, &shown);
+                match adapters[to].send_on().await {
+                    Ok(()) if sorted(&adapters[to].receive().await.headers) == sorted(&shown.headers) => {}
+                    Ok(()) => found.push("changes when it is sent on".to_owned()),
+                    Err(reason) => found.push(format!("cannot be sent on: {reason}")),
+                }
+                let names: Vec<&String> = sent.iter().map(|(name, _)| name).collect();
+                let pair = format!("{} to {}, {names:?}", adapters[from].name(), adapters[to].name());
+                faults.extend(found.into_iter().map(|fault| format!("{pair}: {fault}")));
+            }
+        }
+    }
+    assert!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults.join("\n"));
+}
+
+/// The headers of one message each. All protocols allow the first.
+fn cases(adapters: &[Box<dyn Adapter>]) -> Vec<Vec<Header>> {
+    let mut cases = vec![
+        vec![header("z", "1"), header("a", "ü"), header("bytes", &b"\xff\0"[..])],
+        vec![header("empty", "")],
+        ["a b", "aws.x", "x:y", &"n".repeat(250)].map(|name| header(name, "v")).into(),
+        ["phalanx-mine", "sns-mine", "sqs-attribute-a"].map(|name| header(name, "v")).into(),
+        (0..12).map(|number| header(&format!("h{number}"), "v")).collect(),
+        vec![header("CC", "text"), header("BCC", "text")],
+    ];
+    for reservation in REGISTRY {
+        for value in [Bytes::from(FORGED), Bytes::from(vec![1; 300])] {
+            cases.push(reservation.names.iter().map(|name| header(name, value.clone())).collect());
+        }
+    }
+    for adapter in adapters {
+        cases.push(adapter.forgeries());
+        cases.push(adapter.server_headers().iter().map(|name| header(name, FORGED)).collect());
+    }
+    cases.retain(|headers| !headers.is_empty());
+    cases
+}
+
+/// What is wrong with a message as it was shown.
+fn check(from: &dyn Adapter, to: &dyn Adapter, sent: &[Header], shown: &Shown) -> Vec<String> {
+    let mut faults = Vec::new();
+    // What the API writes into a private header counts as a copy of what its owner wrote.
+    let is_copied = |name: &str| from.is_native() && is_private(name);
+    let expected = sent.iter().filter(|(name, _)| !is_copied(name));
+    let is_servers = |name: &str| to.server_headers().contains(&name);
+    let arrived = shown.headers.iter().filter(|(name, _)| !(is_copied(name) && is_servers(name)));
+    if sorted(arrived) != sorted(expected) {
+        let names: Vec<&String> = shown.headers.iter().map(|(name, _)| name).collect();
+        faults.push(format!("arrives with other headers: {names:?}"));
+    }
+    let is_forged = |claim: &Bytes| claim == FORGED || sent.iter().any(|(_, value)| value == claim);
+    if !from.is_native() && shown.claims.iter().any(|claim| !claim.is_empty() && is_forged(claim)) {
+        faults.push("forges what the server says".to_owned());
+    }
+    // Within one protocol, its own rules say who may set these.
+    if from.name() != to.name() && shown.names.iter().any(|name| is_servers(name) && !is_copied(name)) {
+        faults.push("forges a header of the server".to_owned());
+    }
+    faults
+}
+
+fn header(name: &str, value: impl Into<Bytes>) -> Header {
+    (name.to_owned(), value.into())
+}
+
+fn sorted<'a>(headers: impl IntoIterator<Item = &'a Header>) -> Vec<&'a Header> {
+    let mut headers: Vec<&Header> = headers.into_iter().collect();
+    headers.sort();
+    headers
+}
+
+/// Removes the next message of a queue.
+async fn take(native: &Client, queue: &str) -> Message {
+    let received = native.receiver(queue).auto_ack().receive(1, Duration::from_secs(5)).await.unwrap();
+    received[0].message().clone()
+}
