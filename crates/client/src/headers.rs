@@ -20,7 +20,7 @@
 //! assert_eq!(shown, [("phalanx-dead-letter-reason", &"what a user wrote".into())]);
 //! ```
 //!
-//! Every name here is a stored format.
+//! Every name here is a stored format: names are added, never changed.
 
 use std::borrow::Cow;
 

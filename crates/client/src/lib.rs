@@ -13,7 +13,7 @@
 //! - [`Receiver`]: receives with unary calls instead of a stream. [`Client::send`] sends with one.
 //! - For gateways and other programs that serve the users of others: [`Client::with_token`] calls in another
 //!   caller's name, and [`Client::receive_as`] and [`Client::settle_as`] need no handle in between.
-//! - [`headers`]: the names that nodes and gateways reserve, such as those of a dead letter.
+//! - [`headers`]: the header names that nodes and gateways reserve, such as those of a dead letter.
 //! - [`blocking`]: producers, consumers and the administration of queues for programs without async.
 //! - [`Admin`]: administration of queues and of the cluster.
 //! - [`Records`]: small values that programs share, with a stream of their changes.
