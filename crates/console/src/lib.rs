@@ -29,7 +29,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Request, Response};
-use phalanx_gateway::http::{HttpLimits, ResponseBody};
+use phalanx_gateway::http::{Guard, HttpLimits, ResponseBody};
 use phalanx_gateway::{IncomingClients, Protocols};
 use tokio_util::sync::CancellationToken;
 
@@ -83,15 +83,23 @@ impl Console {
     /// Serves browsers until the shutdown.
     pub fn serve(self, incoming: IncomingClients) -> BoxFuture<'static, ()> {
         let shutdown = self.0.shutdown.clone();
+        let guard = self.guard();
         let service = move |request| {
             let console = self.clone();
-            async move { console.respond(request).await.map(ResponseBody::from) }
+            async move { web::respond(&console.0, request).await.map(ResponseBody::from) }
         };
-        Box::pin(phalanx_gateway::http::serve(incoming, service, LIMITS, shutdown))
+        Box::pin(phalanx_gateway::http::serve(incoming, service, guard, LIMITS, shutdown))
     }
 
-    /// Answers one request.
+    /// Answers one request as [`Self::serve`] does.
     pub fn respond(&self, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
-        Box::pin(web::respond(&self.0, request))
+        match self.guard().refuse(&request) {
+            Some(refusal) => Box::pin(std::future::ready(refusal)),
+            None => Box::pin(web::respond(&self.0, request)),
+        }
+    }
+
+    fn guard(&self) -> Guard {
+        web::guard::new(self.0.sessions.is_open())
     }
 }

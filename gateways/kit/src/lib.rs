@@ -5,7 +5,9 @@
 //! - [`Callers`] has a client for each caller, and asks a [`Directory`] who a caller is. A [`Caller`] tells
 //!   when its login has ended.
 //! - [`accept`] runs a task for each connection, up to a limit.
-//! - [`http`] serves protocols that use HTTP/1.1, within limits.
+//! - [`http`] serves protocols that use HTTP/1.1, within limits, and keeps other web sites out.
+//! - [`sasl`] logs clients in with PLAIN or SCRAM.
+//! - A [`MemoryPool`] bounds what all connections hold together.
 //! - [`metrics`] collects what the node shows of its gateways on `/metrics`.
 //!
 //! A gateway keeps nothing that must last, and many gateways work on one cluster. These parts help with that:
@@ -30,9 +32,11 @@ mod keyed_batcher;
 mod listener;
 mod log_limit;
 mod lookup_cache;
+mod memory;
 pub mod metrics;
 mod protocol;
 mod record_mirror;
+pub mod sasl;
 
 pub use access::{Caller, Credentials, LoginError, LoginOrigin, Resource};
 pub use caller::{AccessKey, Callers, Directory, OpenDirectory, RESERVED_PREFIX};
@@ -42,5 +46,6 @@ pub use keyed_batcher::{KeyedBatcher, Lane};
 pub use listener::{Accepted, IncomingClients, Peer, Socket, accept};
 pub use log_limit::LogLimit;
 pub use lookup_cache::{LookupCache, Retention};
+pub use memory::{MemoryPool, Reservation};
 pub use protocol::{Protocol, Protocols, Starter};
 pub use record_mirror::{RecordMirror, RecordTable, SyncTimeout};

@@ -8,14 +8,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use phalanx_client::Client;
-use phalanx_gateway::{KeyedBatcher, Lane};
+use phalanx_gateway::{KeyedBatcher, Lane, Reservation};
 use tokio::sync::oneshot;
 
 use super::resumption::RefusedBatches;
 use super::{CheckedBatch, Destination, append_all};
 use crate::error::Refusal;
 use crate::gateway::GatewayState;
-use crate::memory::Reservation;
 
 #[derive(Default)]
 pub(crate) struct AppendLanes {
