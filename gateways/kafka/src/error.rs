@@ -64,10 +64,6 @@ impl From<Error> for Refusal {
     }
 }
 
-pub(crate) fn is_missing(error: &Error) -> bool {
-    error.is_queue_missing()
-}
-
 /// For deletions: what is not there needs none.
 pub(crate) fn ok_if_missing(outcome: Result<(), Error>) -> Result<(), Error> {
     outcome.or_else(|error| if error.is_queue_missing() { Ok(()) } else { Err(error) })

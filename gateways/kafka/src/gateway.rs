@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use phalanx_client::Client;
-pub(crate) use phalanx_client::unix_ms;
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::{Callers, IncomingClients, MemoryPool};
 use tokio::sync::Semaphore;

@@ -11,11 +11,6 @@ use crate::wire::errors::{
 /// What the service says of a queue that does not exist.
 pub(crate) const NO_QUEUE: &str = "The specified queue does not exist.";
 
-/// Whether the cluster has refused a call because it is below the feature level that the call needs.
-pub(crate) fn needs_upgrade(error: &Error) -> bool {
-    error.needs_feature_level()
-}
-
 impl From<Error> for ApiError {
     fn from(error: Error) -> Self {
         let text = error.to_string();

@@ -9,9 +9,12 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::channel::mpsc;
-use phalanx_client::Client;
+use phalanx_client::{Client, Id};
+use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::metrics::Metrics;
-use phalanx_gateway::{Accepted, Callers, Directory, IncomingClients, Peer};
+use phalanx_gateway::{
+    Accepted, Callers, Directory, Gateway, GatewayContext, IncomingClients, Listener, Peer,
+};
 pub use phalanx_memory::MemoryBroker;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::{Instant, sleep, timeout};
@@ -19,6 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Time limit of each wait. Tests run with paused time, so it only passes when nothing else can happen.
 pub const PATIENCE: Duration = Duration::from_secs(200);
+/// The largest request that the node in memory takes, bytes.
+pub const REQUEST_BYTES_MAX: usize = 1536 * 1024;
 /// What a connection holds in each direction before its writer waits, bytes.
 const SOCKET_BUFFER_BYTES: usize = 64 * 1024;
 /// Time between two looks at a metric.
@@ -63,7 +68,28 @@ pub async fn start_node() -> (MemoryBroker, Client) {
 }
 
 impl GatewayHandle {
-    /// A handle, and the parts of which to make its gateway.
+    /// Starts a gateway as the node that `native` calls would, with its main port. `directory` is
+    /// [`OpenDirectory`](phalanx_gateway::OpenDirectory) for a cluster without access rules.
+    pub fn start<G: Gateway>(native: &Client, config: G::Config, directory: impl Directory) -> Self {
+        let (handle, GatewayParts { callers, metrics, shutdown, incoming }) = Self::new(native, directory);
+        let spec = G::LISTENERS[0];
+        let address = format!("127.0.0.1:{}", spec.dev_port);
+        let mut node = NodeSettings::default();
+        node.id = 1;
+        node.request_bytes_max = REQUEST_BYTES_MAX;
+        let context = GatewayContext {
+            listeners: vec![(spec.key, Listener { address, is_tls: false, clients: incoming })],
+            callers,
+            metrics,
+            shutdown,
+            node,
+            cluster_id: Id::from_u128(1),
+        };
+        tokio::spawn(G::start(config, context));
+        handle
+    }
+
+    /// A handle, and the parts of which to make its gateway, for tests that need more than [`Self::start`].
     pub fn new(native: &Client, directory: impl Directory) -> (Self, GatewayParts) {
         let (connections, incoming) = mpsc::unbounded();
         let handle = Self { shutdown: CancellationToken::new(), metrics: Metrics::default(), connections };

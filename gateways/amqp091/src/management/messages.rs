@@ -16,7 +16,7 @@ use super::reply::{ApiError, Reply, Result};
 use crate::codec::{Properties, SHORT_STRING_BYTES_MAX};
 use crate::message::AmqpMessage;
 use crate::publish::Target;
-use crate::topology::{Session, arguments, is_queue_missing};
+use crate::topology::{Session, arguments};
 
 /// Messages of one answer.
 const GET_MESSAGES_MAX: u32 = 1_024;
@@ -49,7 +49,7 @@ async fn publish(session: &Session, mut message: AmqpMessage) -> Result<bool> {
     for target in targets {
         match session.client().send(&target.queue, [target.copy_of(&message)]).await {
             Ok(_) => is_routed = true,
-            Err(error) if is_queue_missing(&error) => {}
+            Err(error) if error.is_queue_missing() => {}
             Err(error) => return Err(error.into()),
         }
     }

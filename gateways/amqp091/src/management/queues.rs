@@ -8,9 +8,7 @@ use super::call::Call;
 use super::connections;
 use super::fields::{Fields, merged};
 use super::reply::{ApiError, Reply, Result};
-use crate::topology::{
-    DeclaredQueue, PARALLEL_CALLS, PolicyTarget, QueueDeclaration, QueueStatus, Session, is_queue_missing,
-};
+use crate::topology::{DeclaredQueue, PARALLEL_CALLS, PolicyTarget, QueueDeclaration, QueueStatus, Session};
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     let [host, name, rest @ ..] = path else {
@@ -75,7 +73,7 @@ pub(super) async fn read_all(session: &Session) -> Result<Vec<QueueInfo>> {
 
 async fn find(session: &Session, name: String) -> Result<Option<QueueInfo>> {
     match session.client().admin().queue_info(&name).await {
-        Err(error) if is_queue_missing(&error) => Ok(None),
+        Err(error) if error.is_queue_missing() => Ok(None),
         other => Ok(Some(other?)),
     }
 }

@@ -100,9 +100,7 @@ impl Batcher {
             count = count.min(batch.len());
             let (outcome, finished) = match self.send(client, queue, &batch[..count]).await {
                 Ok(()) => (Outcome::Stored, count),
-                Err(Error::QueueNotFound { .. } | Error::QueueGone { .. }) => {
-                    (Outcome::Unroutable, batch.len())
-                }
+                Err(error) if error.is_queue_missing() => (Outcome::Unroutable, batch.len()),
                 Err(Error::Invalid { .. } | Error::QueueFull { .. } | Error::DedupFull { .. })
                     if count > 1 =>
                 {
@@ -147,7 +145,7 @@ impl Batcher {
             let pause = error.retry_after().unwrap_or(RETRY_PAUSE);
             match error {
                 Error::QueueGone { .. } if gone_count < GONE_RETRIES => gone_count += 1,
-                Error::QueueGone { .. } | Error::QueueNotFound { .. } => return Err(error),
+                _ if error.is_queue_missing() => return Err(error),
                 Error::Unavailable { .. } | Error::NotLeader { .. } | Error::Overloaded { .. }
                     if !self.shutdown.is_cancelled() => {}
                 Error::OutcomeUnknown { .. } => _ = unknown_since.get_or_insert((started, error)),

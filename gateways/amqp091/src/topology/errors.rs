@@ -82,11 +82,6 @@ impl From<Error> for ReplyError {
     }
 }
 
-/// Whether a call failed because its queue does not exist, or no longer does.
-pub(crate) fn is_queue_missing(error: &Error) -> bool {
-    matches!(error, Error::QueueNotFound { .. } | Error::QueueGone { .. })
-}
-
 pub(super) fn access_refused(text: impl Into<String>) -> ReplyError {
     ReplyError::new(ReplyCode::AccessRefused, text)
 }

@@ -39,7 +39,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::error::{ReplyCode, ReplyError};
-pub(crate) use errors::is_queue_missing;
 use errors::{Result, precondition_failed};
 use host::VirtualHost;
 pub(crate) use pattern::NamePattern;

@@ -70,10 +70,7 @@ impl Deref for TestGateway {
 
 impl TestGateway {
     pub fn start(native: &Client, settings: Settings, directory: impl Directory) -> Self {
-        let (handle, GatewayParts { callers, metrics, shutdown, incoming }) =
-            GatewayHandle::new(native, directory);
-        tokio::spawn(AmqpGateway::new(settings, callers, &metrics, shutdown).serve(incoming));
-        Self(handle)
+        Self(GatewayHandle::start::<AmqpGateway>(native, settings, directory))
     }
 
     /// A client that has sent `connection.start-ok`, and the answer.

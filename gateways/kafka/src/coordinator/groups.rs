@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use phalanx_client::unix_ms;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -12,7 +13,6 @@ use super::rows::{GroupRow, OffsetRow, Row};
 use super::{Coordinator, CoordinatorState};
 use crate::codec::ErrorCode;
 use crate::codec::messages::{DescribedGroup, JoinGroupRequest, JoinGroupResponse, ListedGroup};
-use crate::gateway::unix_ms;
 use crate::limits::{ID_BYTES_MAX, RETENTION_MS};
 
 /// A topic and a partition.

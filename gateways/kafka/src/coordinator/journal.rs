@@ -22,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 use super::rows::Row;
 use super::stage::SEQUENCE_MODULUS;
 use crate::codec::ErrorCode;
-use crate::error::is_missing;
 use crate::limits::BATCH_BYTES_MAX;
 
 const TOPIC: &str = "~gateway.kafka.coordinator";
@@ -61,7 +60,7 @@ impl Journal {
     /// The uid of the topic; `None`: there is none.
     pub(super) async fn find(own: &Client) -> Result<Option<u64>, Error> {
         match own.admin().topic_info(TOPIC).await {
-            Err(error) if is_missing(&error) => Ok(None),
+            Err(error) if error.is_queue_missing() => Ok(None),
             outcome => outcome.map(|info| Some(info.topic.uid)),
         }
     }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
-use phalanx_client::Error;
+use phalanx_client::{Error, unix_ms};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -31,7 +31,7 @@ use self::rows::Row;
 use self::transactions::Transaction;
 pub(crate) use self::transactions::{ProducerClaim, new_producer_id};
 use crate::codec::ErrorCode;
-use crate::gateway::{GatewayState, unix_ms};
+use crate::gateway::GatewayState;
 use crate::limits::COORDINATOR_BYTES_MAX;
 
 /// How often timeouts are checked.

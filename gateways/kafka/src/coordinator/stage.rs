@@ -13,7 +13,7 @@ use ring::digest::{SHA256, digest};
 use super::rows::TransactionRow;
 use crate::api::in_order;
 use crate::codec::ErrorCode;
-use crate::error::{Refusal, is_missing};
+use crate::error::Refusal;
 use crate::gateway::GatewayState;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::partitions::{CheckedBatch, Destination, append_all};
@@ -80,7 +80,7 @@ pub(super) async fn carry_out(gateway: &GatewayState, row: &TransactionRow) -> R
     while offset < row.stage_end {
         let page = match stage.fetch(offset, 0).await {
             // A stage is deleted only after its commit. The journal of a backup may be older than that.
-            Err(error) if is_missing(&error) => return Ok(()),
+            Err(error) if error.is_queue_missing() => return Ok(()),
             page => page?,
         };
         if page.bounds.first_offset >= row.stage_end || page.bounds.end_offset < offset {

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use phalanx_client::unix_ms;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -16,7 +17,7 @@ use super::{Coordinator, stage};
 use crate::api::in_order;
 use crate::codec::ErrorCode;
 use crate::error::{Refusal, ok_if_missing};
-use crate::gateway::{GatewayState, unix_ms};
+use crate::gateway::GatewayState;
 use crate::limits::{RETENTION_MS, TRANSACTION_OFFSETS_MAX, TRANSACTIONAL_IDS_MAX};
 
 /// How often unfinished and overdue transactions are looked for.

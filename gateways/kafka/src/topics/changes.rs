@@ -13,7 +13,7 @@ use phalanx_client::{Annotations, Error};
 use super::configs::TopicConfigs;
 use super::{KIND, KafkaTopic, TopicRow, Topics, partition_name};
 use crate::codec::ErrorCode;
-use crate::error::{Refusal, is_missing, ok_if_missing};
+use crate::error::{Refusal, ok_if_missing};
 use crate::limits::CALLS_PER_REQUEST_MAX;
 
 /// The annotation of a partition that has the id of its topic.
@@ -181,7 +181,9 @@ impl Topics {
     async fn ids_of(&self, log: &str) -> Result<Option<(u64, u64)>, Error> {
         let partition = match self.own.admin().topic_info(log).await {
             Ok(info) => info.topic,
-            Err(error) if is_missing(&error) || matches!(error, Error::Invalid { .. }) => return Ok(None),
+            Err(error) if error.is_queue_missing() || matches!(error, Error::Invalid { .. }) => {
+                return Ok(None);
+            }
             Err(error) => return Err(error),
         };
         let id = partition

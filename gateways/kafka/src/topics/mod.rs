@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use phalanx_client::{Client, Error, Record, Topic};
+use phalanx_client::{Client, Error, Record, Topic, unix_ms};
 use phalanx_gateway::RecordMirror;
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,6 @@ pub use self::changes::TOPIC_ID_ANNOTATION;
 use self::configs::TopicConfigs;
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
-use crate::gateway::unix_ms;
 
 /// The kind of the records. Their keys are the names of the topics.
 const KIND: &str = "~gateway.kafka.topic";

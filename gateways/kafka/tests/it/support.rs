@@ -41,8 +41,7 @@ pub fn alone() -> Settings {
     let mut settings = Settings::default();
     settings.is_alone = true;
     settings.initial_rebalance_delay = Duration::ZERO;
-    // That of the node in memory.
-    settings.request_bytes_max = 1536 * 1024;
+    settings.request_bytes_max = phalanx_gateway_testkit::REQUEST_BYTES_MAX;
     settings
 }
 

@@ -68,7 +68,7 @@ impl MoveTask {
 /// The time as tasks note it.
 #[must_use]
 pub fn now_ms() -> u64 {
-    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+    phalanx_client::unix_ms(SystemTime::now())
 }
 
 /// The tasks of a queue, newest first.

@@ -3,7 +3,6 @@
 
 use phalanx_client::{Annotations, Client, Error, Queue, QueueInfo, QueueSettings};
 
-use crate::client_errors::needs_upgrade;
 use crate::wire::errors::ApiError;
 
 /// Attempts of a change while others change the same queue.
@@ -79,7 +78,7 @@ where
     F: Future<Output = Result<Queue, Error>>,
 {
     match write(settings.clone()).await {
-        Err(error) if needs_upgrade(&error) => {
+        Err(error) if error.needs_feature_level() => {
             let older = QueueSettings { dead_letter_on: Vec::new(), count_all_deliveries: false, ..settings };
             write(older).await.map(drop)
         }

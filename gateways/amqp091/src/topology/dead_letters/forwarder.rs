@@ -9,14 +9,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
+use phalanx_client::headers::amqp091::TRAIL;
 use phalanx_client::{AccessAction, Consumer, Delivery, Message};
 use phalanx_gateway::{Caller, Election, Resource};
 
-use super::history::{Death, TRAIL_HEADER};
+use super::history::Death;
 use crate::error::ReplyError;
 use crate::message::AmqpMessage;
 use crate::topology::PARALLEL_CALLS;
-use crate::topology::errors::{Result, access_refused, is_queue_missing, precondition_failed};
+use crate::topology::errors::{Result, access_refused, precondition_failed};
 use crate::topology::host::VirtualHost;
 use crate::topology::records::DeadLetterRoute;
 
@@ -127,8 +128,7 @@ impl Forwarder<'_> {
         let headers = || letter.properties.headers.clone().unwrap_or_default();
         let route = self.host.router.route(&rule.exchange, &letter.routing_key, &copy_keys, headers).await?;
         route.mark_delayed(&mut letter.properties);
-        let message =
-            letter.into_message()?.header(TRAIL_HEADER, death.trail.clone()).group(stored.group.clone());
+        let message = letter.into_message()?.header(TRAIL, death.trail.clone()).group(stored.group.clone());
         let mut copies = Vec::new();
         let mut refusal = None;
         for (position, name) in route.queues.iter().enumerate() {
@@ -188,7 +188,7 @@ impl Forwarder<'_> {
         let id = &format!("{}/{}", self.transit_queue, delivery.sequence());
         let send = |(queue, message): (Arc<str>, Message)| async move {
             match client.send(queue, [message.deduplication_id(id)]).await {
-                Err(error) if !is_queue_missing(&error) => Err(error.into()),
+                Err(error) if !error.is_queue_missing() => Err(error.into()),
                 _ => Ok(()),
             }
         };

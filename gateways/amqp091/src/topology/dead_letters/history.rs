@@ -1,14 +1,13 @@
 //! The headers that tell where and why a message died. Pure.
 
 use phalanx_client::Message;
+use phalanx_client::headers::amqp091::TRAIL;
+use phalanx_client::headers::dead_letter;
 
 use crate::codec::{FieldTable, FieldValue};
 use crate::message::AmqpMessage;
 use crate::topology::records::DeadLetterRoute;
 
-/// The queues that a message left since a client last published or rejected it, one a line. Clients do not
-/// see this header, so a message that they publish again with its `x-death` is not taken for a cycle.
-pub(super) const TRAIL_HEADER: &str = "phalanx-amqp-trail";
 const DEATHS_HEADER: &str = "x-death";
 /// The times of day of two Raft groups differ by less than this, seconds.
 const CLOCK_SKEW_SECS_MAX: u64 = 5;
@@ -19,7 +18,8 @@ pub(super) struct Death {
     queue_uid: Option<u64>,
     reason: &'static str,
     time_secs: u64,
-    /// The new value of [`TRAIL_HEADER`].
+    /// The new value of [`TRAIL`]. Clients do not see that header, so a message that they publish again with
+    /// its `x-death` is not taken for a cycle.
     pub(super) trail: String,
 }
 
@@ -27,20 +27,19 @@ impl Death {
     /// Reads the headers that the cluster gives a dead letter.
     pub(super) fn of(message: &Message) -> Option<Self> {
         let header = |name| str::from_utf8(message.headers.get(name)?).ok();
-        let queue = header("phalanx-dead-letter-queue")?.to_owned();
-        let reason = match header("phalanx-dead-letter-reason")? {
+        let queue = header(dead_letter::QUEUE)?.to_owned();
+        let reason = match header(dead_letter::REASON)? {
             "expired" => "expired",
             "overflow" => "maxlen",
             "max-deliveries" => "delivery_limit",
             _ => "rejected",
         };
-        let time_secs = header("phalanx-dead-letter-time-ms")?.parse::<u64>().ok()? / 1_000;
+        let time_secs = header(dead_letter::TIME_MS)?.parse::<u64>().ok()? / 1_000;
         let trail = match reason {
             "rejected" => String::new(),
-            _ => format!("{}{queue}\n", header(TRAIL_HEADER).unwrap_or_default()),
+            _ => format!("{}{queue}\n", header(TRAIL).unwrap_or_default()),
         };
-        let queue_uid =
-            header("phalanx-dead-letter-origin").and_then(|origin| origin.split(' ').next()?.parse().ok());
+        let queue_uid = header(dead_letter::ORIGIN).and_then(|origin| origin.split(' ').next()?.parse().ok());
         Some(Self { queue, queue_uid, reason, time_secs, trail })
     }
 

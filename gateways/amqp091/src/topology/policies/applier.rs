@@ -5,7 +5,7 @@ use std::sync::Arc;
 use phalanx_client::{Client, Error, Queue};
 
 use crate::topology::dead_letters::DeadLetterRoutes;
-use crate::topology::errors::{Result, is_queue_missing};
+use crate::topology::errors::Result;
 use crate::topology::for_each;
 use crate::topology::queues::DeclaredQueue;
 use crate::topology::records::RecordStore;
@@ -51,7 +51,7 @@ impl PolicyApplier {
         {
             // The next sweep looks at a queue that was changed meanwhile.
             Ok(_) | Err(Error::VersionMismatch { .. }) => Ok(()),
-            Err(error) if is_queue_missing(&error) => Ok(()),
+            Err(error) if error.is_queue_missing() => Ok(()),
             Err(error) => Err(error.into()),
         }
     }

@@ -8,7 +8,7 @@ use phalanx_gateway::{LookupCache, Retention};
 
 use super::{DeclaredQueue, QueueStatus, is_client_queue};
 use crate::limits::PRIORITY_MAX;
-use crate::topology::errors::{Result, is_queue_missing};
+use crate::topology::errors::Result;
 use crate::topology::records::{Destination, RecordStore, StoredEntry};
 
 /// How long a lookup is used for work that is done for each message.
@@ -70,7 +70,7 @@ impl QueueStore {
     pub(in crate::topology) async fn delete(&self, name: &str) -> Result<()> {
         let bindings = self.bindings_to_queue(name).await?;
         match self.client.admin().delete_queue(name).await {
-            Err(error) if !is_queue_missing(&error) => return Err(error.into()),
+            Err(error) if !error.is_queue_missing() => return Err(error.into()),
             _ => self.cache.forget(name),
         }
         self.records.remove_entries(bindings).await
@@ -92,7 +92,7 @@ impl QueueStore {
         let read = || async {
             match self.client.admin().queue_info(name).await {
                 Ok(info) => Ok(Some(Arc::new(info))),
-                Err(error) if is_queue_missing(&error) => Ok(None),
+                Err(error) if error.is_queue_missing() => Ok(None),
                 Err(error) => Err(error.into()),
             }
         };
@@ -108,7 +108,7 @@ impl QueueStore {
         if can_expire && !info.consumers.iter().any(|consumer| consumer.attached) {
             // No message has this sequence, so the receive takes none. An expired queue refuses it.
             let received = self.client.receiver(name).receive_parked(&[u64::MAX]).await;
-            if received.is_err_and(|error| is_queue_missing(&error)) {
+            if received.is_err_and(|error| error.is_queue_missing()) {
                 return Ok(Lookup::Expired);
             }
         }

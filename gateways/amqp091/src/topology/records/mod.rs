@@ -5,8 +5,6 @@
 mod store;
 mod table;
 
-use std::time::UNIX_EPOCH;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use phalanx_client::Queue;
@@ -141,7 +139,7 @@ pub(super) fn dead_letter_key(queue: &str) -> String {
 
 /// Tells a queue from an earlier one of its name. Unlike the uid, it stays when a backup is restored.
 pub(super) fn created_ms(queue: &Queue) -> u64 {
-    queue.created.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+    phalanx_client::unix_ms(queue.created)
 }
 
 #[cfg(test)]
