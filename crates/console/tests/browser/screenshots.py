@@ -19,7 +19,7 @@ PAGES = {
     "cluster": "cluster?",
 }
 #: Width and height of the window, pixels.
-WINDOWS = [(1360, 940), (390, 940)]
+WINDOWS = [(1360, 940)]
 
 
 def main(binary, pictures, minutes):
@@ -33,7 +33,7 @@ def main(binary, pictures, minutes):
             page = sign_in(browser.new_context(), shop.url(), "ann")
             for name, address in PAGES.items():
                 page.goto(f"{shop.url()}{address}ns=shop")
-                for scheme in ["light", "dark"]:
+                for scheme in ["light"]:
                     page.emulate_media(color_scheme=scheme)
                     for width, height in WINDOWS:
                         page.set_viewport_size({"width": width, "height": height})
