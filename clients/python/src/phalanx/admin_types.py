@@ -196,6 +196,108 @@ class QueueSettings:
 
 
 @dataclass(frozen=True)
+class SubscriptionSettings:
+    """Settings of a subscription, and the messages that it receives.
+
+    `None` stands for the default. Durations are seconds.
+    """
+
+    #: Pattern for routing keys: words between dots, ``*`` for one word, ``#`` for any number. Empty: any key.
+    pattern: str = ""
+    #: Expression over headers, such as ``region = 'eu' and amount >= 10.5``. Empty: any message.
+    filter: str = ""
+    #: Lease of a delivery. Default 30 s; at most 12 h.
+    lease: Optional[float] = None
+    #: Treats the whole subscription as one ordering group.
+    strict: bool = False
+    #: How long a disconnected consumer keeps its leases. Default 10 s.
+    resume: Optional[float] = None
+    #: Keeps only the newest waiting message of each ordering key. Cannot be changed after the subscription
+    #: was created.
+    latest_only: bool = False
+    #: Deletes the subscription after this time without a consumer or a receive. At most 365 days. Default:
+    #: never.
+    expires: Optional[float] = None
+    #: Allows only one consumer at a time and refuses others.
+    exclusive: bool = False
+    #: Deletes the subscription when its last consumer was closed or did not reconnect in time.
+    auto_delete: bool = False
+    #: Delay of messages that were published without one. Default: none.
+    delay: Optional[float] = None
+    #: Lets later messages of an ordering group pass a message that was delayed when it was published.
+    group_delay_skip: bool = False
+    #: Time to live of a message, from when it could first be delivered. It does not expire while it is in
+    #: flight. Default: unlimited.
+    ttl: Optional[float] = None
+    #: Delay of a message that a consumer returned without naming one. Default: none.
+    backoff: Optional[Backoff] = None
+    #: Delivery attempts after which a message is parked, or goes to `dead_letter`. Default 20.
+    max_deliveries: Optional[int] = None
+    #: Lets a message that has used up its attempts block its ordering group. Default: the group continues
+    #: without it.
+    exhausted_block: bool = False
+    #: The queue or topic that receives messages which were rejected, expired, or used up their attempts.
+    #: Default: rejected and expired messages are dropped, the others parked.
+    dead_letter: Optional[str] = None
+    #: Delivers all messages to a single consumer: the one with the highest priority, or the first among
+    #: equals. When it is gone, the next one takes over.
+    single_active: bool = False
+    #: The reasons for which a message goes to `dead_letter`: ``rejected``, ``max_deliveries``, ``expired``,
+    #: ``overflow``. For any other reason it is dropped or parked, as without a `dead_letter`. Empty: all.
+    dead_letter_on: Tuple[str, ...] = ()
+    #: Counts every lease that runs out or is lost as a delivery attempt. Default: of several that a consumer
+    #: loses together none counts yet, and their messages are tried one by one.
+    count_all_deliveries: bool = False
+
+    def to_wire(self) -> pb.SubscriptionSettings:
+        """The protobuf form, which has no pattern and filter: requests carry these separately."""
+        return pb.SubscriptionSettings(
+            lease_ms=millis(self.lease),
+            strict=self.strict,
+            resume_ms=millis(self.resume),
+            latest_only=self.latest_only,
+            expires_ms=millis(self.expires),
+            exclusive=self.exclusive,
+            auto_delete=self.auto_delete,
+            delay_ms=millis(self.delay),
+            group_delay_skip=self.group_delay_skip,
+            ttl_ms=millis(self.ttl),
+            backoff=self.backoff.to_wire() if self.backoff else None,
+            max_deliveries=self.max_deliveries or 0,
+            exhausted_block=self.exhausted_block,
+            count_all_deliveries=self.count_all_deliveries,
+            dead_letter=self.dead_letter or "",
+            dead_letter_on=_reasons_to_wire(self.dead_letter_on),
+            single_active=self.single_active,
+        )
+
+    @classmethod
+    def from_wire(cls, settings: pb.SubscriptionSettings, pattern: str = "", filter: str = "") -> SubscriptionSettings:
+        """From the protobuf form, and the conditions that come beside it."""
+        return cls(
+            pattern=pattern,
+            filter=filter,
+            lease=_seconds(settings.lease_ms),
+            strict=settings.strict,
+            resume=_seconds(settings.resume_ms),
+            latest_only=settings.latest_only,
+            expires=_seconds(settings.expires_ms),
+            exclusive=settings.exclusive,
+            auto_delete=settings.auto_delete,
+            delay=_seconds(settings.delay_ms),
+            group_delay_skip=settings.group_delay_skip,
+            ttl=_seconds(settings.ttl_ms),
+            backoff=Backoff.from_wire(settings.backoff) if settings.HasField("backoff") else None,
+            max_deliveries=settings.max_deliveries or None,
+            exhausted_block=settings.exhausted_block,
+            count_all_deliveries=settings.count_all_deliveries,
+            dead_letter=settings.dead_letter or None,
+            dead_letter_on=_reasons_from_wire(settings.dead_letter_on),
+            single_active=settings.single_active,
+        )
+
+
+@dataclass(frozen=True)
 class Policy:
     """Settings for all queues of a namespace whose names match a pattern.
 
