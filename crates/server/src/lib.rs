@@ -27,8 +27,6 @@ pub mod platform;
 pub mod replica;
 pub mod routing;
 pub mod stats;
-#[cfg(phalanx_test)]
-mod trusted_deliveries;
 
 pub use auth::access::{AccessKey, AccessKeys, GatewayAccess, Login};
 pub use net::listener::LocalApi;

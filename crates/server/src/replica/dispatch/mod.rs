@@ -10,6 +10,8 @@
 mod directory;
 mod log_waiters;
 mod stream;
+#[cfg(phalanx_test)]
+mod trusted_deliveries;
 mod waiters;
 
 use std::collections::BTreeMap;
@@ -74,7 +76,7 @@ struct RegistryState {
     last_registration: u64,
     delivered: DeliveryTotals,
     #[cfg(phalanx_test)]
-    trusted: crate::trusted_deliveries::TrustedDeliveries,
+    trusted: trusted_deliveries::TrustedDeliveries,
 }
 
 #[derive(Default)]
