@@ -101,12 +101,13 @@ async fn queues_beyond_the_limit_are_in_the_sums_only() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_metric_is_described_and_every_description_is_of_one() {
-    let mut cluster = TestCluster::new(1);
-    cluster.config_mut(1).metrics.queues_max = 1;
+    // A metric without samples is left out, so the nodes need peers.
+    let mut cluster = TestCluster::new(3);
+    (1..=3).for_each(|id| cluster.config_mut(id).metrics.queues_max = 1);
     cluster.start_all().await;
     create(&cluster, 1, "orders", v1::QueueSettings::default()).await;
-    let page = page(&cluster, 1).await;
-    let heads = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
+    let pages = [page(&cluster, 1).await, page(&cluster, 2).await, page(&cluster, 3).await].concat();
+    let heads = pages.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let told: BTreeSet<&str> = heads.collect();
     let manual = include_str!("../../../../docs/operating/monitoring.md");
     let rows = manual.lines().filter_map(|line| line.strip_prefix("| `phalanx_")?.split('`').next());

@@ -23,7 +23,7 @@ use crate::replica::Replica;
 use crate::replica::batcher::Traffic;
 use crate::routing::node_state::NodeState;
 use queue_totals::{QueueFigures, QueueTotals};
-use text::MetricsPage;
+use text::{LabelSets, MetricsPage};
 
 /// Sources of the metrics.
 pub struct Metrics {
@@ -78,6 +78,7 @@ fn node(page: &mut MetricsPage, state: &NodeState) {
     for (peer, known) in state.peers.others() {
         reachable.add(&[("peer", &peer.to_string())], u8::from(known.is_reachable()));
     }
+    drop(reachable);
     let clock = state.catalog().clock.time_of_day().status();
     page.gauge("phalanx_clock_ahead_seconds", "This node's wall clock minus the median of all nodes'.")
         .add(&[], clock.ahead_ms as f64 / 1e3);
@@ -210,6 +211,7 @@ fn groups(page: &mut MetricsPage, replicas: &[Arc<Replica>], conditions: &[NodeC
     for (replica, (group, _)) in replicas.iter().zip(&statuses) {
         offset.add(&[("group", group)], replica.clock.wall_clock().offset_ms() as f64 / 1e3);
     }
+    drop(offset);
     let resident: u64 =
         replicas.iter().map(|replica| replica.group.read(|machine| machine.resident_bytes())).sum();
     page.gauge("phalanx_payload_memory_bytes", "Message bodies in memory.").add(&[], resident);
@@ -268,15 +270,13 @@ fn queues(page: &mut MetricsPage, queue_totals: &QueueTotals) {
     if queue_totals.by_queue.is_empty() {
         return;
     }
-    let of_each = |samples: &mut text::Samples<'_>, value: Value| {
-        for ((namespace, queue), depth) in &queue_totals.by_queue {
-            samples.add(&[("namespace", namespace), ("queue", queue)], value(depth));
-        }
-    };
+    let names = queue_totals.by_queue.keys();
+    let mut labels =
+        LabelSets::new(names.map(|(namespace, queue)| [("namespace", &**namespace), ("queue", queue)]));
     for (_, name, help, value) in depths {
-        of_each(&mut page.gauge(name, help), value);
+        page.gauge(name, help).write_all(&mut labels, queue_totals.by_queue.values().map(value));
     }
     for (name, help, value) in totals {
-        of_each(&mut page.counter(name, help), value);
+        page.counter(name, help).write_all(&mut labels, queue_totals.by_queue.values().map(value));
     }
 }
