@@ -36,7 +36,7 @@ pub use policies::{DeletePolicy, PutPolicy};
 pub use records::{DeleteRecord, PutRecord};
 pub use restore::{BeginRestore, NameRestored, Restore, RestoreNext, RestoredRow};
 pub use schedules::{DropSchedule, PauseSchedule, PlanSchedule, PutSchedule};
-pub use settings::{Backoff, Growth, Overflow, QueueSettings};
+pub use settings::{Backoff, Growth, Overflow, QueueSettings, SETTING_RULES, SettingRule, SettingScope};
 pub use topics::{
     ChunkMatches, Inbox, Mark, ParkUndeliverable, Replay, Seek, Source, TopicPosition, TopicPositionKind,
     Transfer, TransferMessage, TransferTimes, Transferred,
@@ -58,7 +58,7 @@ pub struct Batch {
     #[prost(message, repeated, tag = "3")]
     pub commands: Vec<Command>,
     /// The cluster's feature level, as the proposer knows it; 0 below
-    /// [`LEVEL_IN_BATCHES`](crate::catalog::LEVEL_IN_BATCHES). Replicas of two versions apply the same
+    /// [`LEVEL_IN_BATCHES`](crate::feature_level::LEVEL_IN_BATCHES). Replicas of two versions apply the same
     /// entries, so a command may change its meaning only from a level on.
     #[prost(uint32, tag = "4")]
     pub level: u32,

@@ -9,6 +9,7 @@ pub mod catalog;
 pub mod command;
 pub mod digest;
 mod effects;
+pub mod feature_level;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod ids;

@@ -2,9 +2,9 @@
 //!
 //! They bound memory, the work of one entry, and the size of rows. A command beyond a limit is rejected or
 //! clamped, always the same way on every replica: changing a limit changes what `apply` answers, so it needs
-//! a new feature level.
+//! a new feature level. A bound that only the [rule of a setting](crate::command::SETTING_RULES) needs stands
+//! beside that rule.
 
-use crate::command::{Backoff, QueueSettings};
 use crate::ids::{QueueUid, Sequence, Token};
 
 /// Most messages of one send.
@@ -138,17 +138,6 @@ pub const MARKS_MAX: usize = 64;
 /// Most messages that one replay command covers.
 pub const REPLAY_MESSAGES_MAX: u64 = 65_536;
 
-/// Feature level from which on a message can count for several records: `Append` and `TrimTopic`.
-pub const OFFSETS_LEVEL: u32 = 7;
-/// Feature level from which on a node may store its checkpoints with a value log, which older ones cannot
-/// read.
-pub const VALUE_LOG_LEVEL: u32 = 7;
-/// Feature level from which on a cluster may have [`QUEUES_MAX`](crate::catalog::QUEUES_MAX) queues.
-pub const MANY_QUEUES_LEVEL: u32 = 8;
-/// Feature level from which on a page can say that a body is lost, and its message is parked as damaged.
-pub const LOST_BODIES_LEVEL: u32 = 9;
-/// Feature level from which on nodes write sparse pages again, and keep small pages in the value log.
-pub const PAGE_COMPACTION_LEVEL: u32 = 9;
 /// Most batches of one append. Together they have the limits of one send.
 pub const APPEND_BATCHES_MAX: usize = 1_024;
 /// Most conditions on newest messages in all batches of one append.
@@ -178,18 +167,6 @@ pub const WALL_STEP_MIN_MS: u64 = 1_000;
 /// Largest message of a schedule, payload bytes.
 pub const SCHEDULE_BYTES_MAX: usize = 64 * 1024;
 
-/// Feature level from which on the catalog has records.
-pub const RECORDS_LEVEL: u32 = 4;
-/// From this feature level on, queues have the settings `dead_letter_on` and `count_all_deliveries`.
-pub const DEAD_LETTER_SETTINGS_LEVEL: u32 = 5;
-/// Feature level of the options that other protocols need: late acks, details of a reject, owners of queues,
-/// and the options of consumers and purges. Below it the machine ignores their fields, as older replicas do.
-pub const GATEWAY_OPTIONS_LEVEL: u32 = 5;
-/// Feature level from which on a transaction can take messages by their sequences, and all nodes can select
-/// messages by state and by a part of the body.
-pub const TAKE_LEVEL: u32 = 6;
-/// Feature level from which on a dead letter names the consumer that had it last.
-pub const LAST_HOLDER_LEVEL: u32 = 6;
 /// Queues and kinds of records that begin with this belong to gateways. No policy applies to these queues.
 pub const GATEWAY_PREFIX: &str = "~gateway.";
 /// Longest key of a record, bytes.
@@ -242,7 +219,8 @@ pub const ANNOTATION_BYTES_TOTAL_MAX: u64 = 256 * MIB;
 /// Most policies of a cluster.
 pub const POLICIES_MAX: usize = 256;
 /// Most queues that a policy may match when it is put, by its old or its new pattern. One entry changes them
-/// all, and every node waits for that. A cluster below [`MANY_QUEUES_LEVEL`] has no more queues than this.
+/// all, and every node waits for that. A cluster below
+/// [`MANY_QUEUES_LEVEL`](crate::feature_level::MANY_QUEUES_LEVEL) has no more queues than this.
 pub const POLICY_QUEUES_MAX: usize = 100_000;
 /// Most access entries of a cluster.
 pub const ACCESS_MAX: usize = 10_000;
@@ -254,14 +232,6 @@ pub const ACCESS_ROLES_MAX: usize = 64;
 pub const PASSWORD_HASH_BYTES_MAX: usize = 256;
 /// Attempts of a message when the settings say nothing.
 pub const DELIVERIES_DEFAULT: u32 = 20;
-/// Feature level from which on all queues of a transaction remember its reply.
-pub const TRANSACTION_RESULTS_LEVEL: u32 = 3;
-/// Feature level from which on the machine counts a queue again when a transaction has planned a send to it,
-/// even if the transaction is refused: the queue may have forgotten expired ids.
-pub const PLANS_COUNTED_LEVEL: u32 = 4;
-/// Feature level from which on a delivery counts as an attempt only if it is known to have begun: see
-/// `queue/delivery/suspects.rs`.
-pub const SUSPECTS_LEVEL: u32 = 3;
 /// Most deliveries of one message that do not count because its consumer was lost with others in flight.
 pub const UNPROVEN_ATTEMPTS_MAX: u32 = 3;
 /// How long a consumer gets nothing behind a suspect, unless it settles that before, ms. The index is how
@@ -313,75 +283,9 @@ pub const fn first_token(uid: QueueUid) -> Token {
     (uid.saturating_sub(1) % TOKEN_RANGES) * TOKENS_PER_QUEUE + 1
 }
 
-/// The settings with every default filled in and every number inside its limits.
-#[must_use]
-pub fn resolve(settings: &QueueSettings) -> QueueSettings {
-    let pick = |value: u64, default: u64, max: u64| if value == 0 { default } else { value.min(max) };
-    QueueSettings {
-        lease_ms: pick(settings.lease_ms, LEASE_DEFAULT_MS, LEASE_MAX_MS),
-        strict: settings.strict,
-        length_max: pick(settings.length_max, LENGTH_DEFAULT, LENGTH_MAX),
-        bytes_max: pick(settings.bytes_max, BYTES_DEFAULT, BYTES_MAX),
-        dedup_window_ms: pick(settings.dedup_window_ms, DEDUP_WINDOW_DEFAULT_MS, DEDUP_WINDOW_MAX_MS),
-        resume_ms: pick(
-            settings.resume_ms,
-            // A queue that is deleted with its last consumer gives it time to come back.
-            if settings.single_active && !settings.auto_delete {
-                RESUME_SINGLE_DEFAULT_MS
-            } else {
-                RESUME_DEFAULT_MS
-            },
-            RESUME_MAX_MS,
-        ),
-        body_bytes_max: pick(settings.body_bytes_max, BODY_BYTES_DEFAULT, BODY_BYTES_MAX),
-        retain_ms: settings.retain_ms.min(RETAIN_MAX_MS),
-        retain_bytes: if settings.retain_ms == 0 && settings.retain_bytes == 0 {
-            0
-        } else {
-            pick(settings.retain_bytes, BYTES_DEFAULT, BYTES_MAX)
-        },
-        compact: settings.compact,
-        latest_only: settings.latest_only,
-        expires_ms: match settings.expires_ms {
-            0 => 0,
-            expires_ms => expires_ms.clamp(EXPIRES_MIN_MS, EXPIRES_MAX_MS),
-        },
-        exclusive: settings.exclusive,
-        auto_delete: settings.auto_delete,
-        delay_ms: settings.delay_ms,
-        group_delay_skip: settings.group_delay_skip,
-        ttl_ms: settings.ttl_ms,
-        backoff: settings.backoff.filter(|backoff| backoff.delay_ms > 0).map(|backoff| Backoff {
-            delay_ms: backoff.delay_ms.min(LEASE_MAX_MS),
-            growth: backoff.growth().into(),
-            delay_max_ms: pick(backoff.delay_max_ms, LEASE_MAX_MS, LEASE_MAX_MS),
-            jitter_percent: backoff.jitter_percent.min(100),
-        }),
-        // 0 stays: rows of queues that are older than this limit have it, too.
-        max_deliveries: settings.max_deliveries,
-        exhausted_block: settings.exhausted_block,
-        count_all_deliveries: settings.count_all_deliveries,
-        dead_letter: settings.dead_letter.clone(),
-        dead_letter_uid: settings.dead_letter_uid,
-        dead_letter_on: settings.dead_letter_on,
-        overflow: settings.overflow().into(),
-        single_active: settings.single_active,
-        fair_by: settings.fair_by.clone(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn settings_that_say_nothing_get_the_documented_defaults() {
-        let resolved = resolve(&QueueSettings::default());
-        assert_eq!(resolved.lease_ms, 30_000);
-        assert_eq!(resolved.length_max, 10_000_000);
-        assert_eq!(resolved.resume_ms, 10_000);
-        assert_eq!(resolve(&resolved), resolved, "resolving twice changes nothing");
-    }
 
     #[test]
     fn queues_have_tokens_of_their_own() {
@@ -396,51 +300,5 @@ mod tests {
                 "a checkpoint takes the tokens of queue {uid}"
             );
         }
-    }
-
-    #[test]
-    fn absurd_settings_are_cut_to_their_limits() {
-        let absurd = QueueSettings {
-            lease_ms: u64::MAX,
-            strict: true,
-            length_max: u64::MAX,
-            bytes_max: u64::MAX,
-            dedup_window_ms: u64::MAX,
-            resume_ms: u64::MAX,
-            body_bytes_max: u64::MAX,
-            retain_ms: u64::MAX,
-            retain_bytes: u64::MAX,
-            compact: true,
-            latest_only: true,
-            expires_ms: u64::MAX,
-            exclusive: true,
-            auto_delete: true,
-            delay_ms: u64::MAX,
-            group_delay_skip: true,
-            ttl_ms: u64::MAX,
-            backoff: Some(Backoff {
-                delay_ms: u64::MAX,
-                growth: 9,
-                delay_max_ms: u64::MAX,
-                jitter_percent: 101,
-            }),
-            max_deliveries: u32::MAX,
-            exhausted_block: true,
-            count_all_deliveries: true,
-            dead_letter: "another".into(),
-            dead_letter_uid: 1,
-            dead_letter_on: 2,
-            overflow: 9,
-            single_active: true,
-            fair_by: "tenant".into(),
-        };
-        let resolved = resolve(&absurd);
-        assert_eq!(resolved.lease_ms, LEASE_MAX_MS);
-        assert_eq!(resolved.body_bytes_max, BODY_BYTES_MAX);
-        assert_eq!(resolved.resume_ms, RESUME_MAX_MS);
-        assert!(resolved.strict);
-        let longest =
-            Backoff { delay_ms: LEASE_MAX_MS, growth: 0, delay_max_ms: LEASE_MAX_MS, jitter_percent: 100 };
-        assert_eq!(resolved.backoff, Some(longest));
     }
 }

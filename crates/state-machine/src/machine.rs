@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::catalog::{Catalog, LEVEL_IN_BATCHES};
+use crate::catalog::Catalog;
 use crate::command::{Batch, CheckDigest, CommandKind, TermStart};
 use crate::digest;
 use crate::effects::Effects;
+use crate::feature_level::LEVEL_IN_BATCHES;
 use crate::ids::{QueueUid, RaftGroupId, TimestampMs};
 use crate::limits;
 use crate::queue::{ApplyContext, DeferredFree, Queue};

@@ -10,10 +10,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::catalog::{LEVEL, QueueEntry, QueueState};
+use crate::catalog::{QueueEntry, QueueState};
 use crate::command::{QueueKind, QueueSettings, RestoredRow, Source};
+use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, LAST_HOLDER_LEVEL, LEVEL, OFFSETS_LEVEL};
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
-use crate::limits::{GATEWAY_OPTIONS_LEVEL, LAST_HOLDER_LEVEL, OFFSETS_LEVEL, TOKENS_PER_QUEUE, first_token};
+use crate::limits::{TOKENS_PER_QUEUE, first_token};
 use crate::machine::LoadError;
 use crate::rows::{
     self, ConsumerRow, IdWindowRow, MachineRow, PageStateRow, ProducerRow, QueueRow, RecordProducerRow, Table,

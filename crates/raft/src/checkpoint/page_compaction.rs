@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use phalanx_state_machine::feature_level::PAGE_COMPACTION_LEVEL;
 use phalanx_state_machine::ids::ReplicaId;
-use phalanx_state_machine::limits::PAGE_COMPACTION_LEVEL;
 use phalanx_state_machine::machine::{Machine, SparsePageSearch, StoredPage};
 use phalanx_state_machine::rows;
 use tokio_util::sync::CancellationToken;

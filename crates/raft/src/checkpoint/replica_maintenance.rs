@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use phalanx_state_machine::limits::VALUE_LOG_LEVEL;
+use phalanx_state_machine::feature_level::VALUE_LOG_LEVEL;
 use phalanx_state_machine::machine::Machine;
 use phalanx_storage::checkpoint::VALUE_FILE_BYTES;
 use tokio::time::Instant;

@@ -17,8 +17,9 @@ use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 use phalanx_state_machine::command::{
     BeginRestore, CommandKind, NameRestored, QueueKind, Restore, RestoreNext, RestoredRow,
 };
+use phalanx_state_machine::feature_level::RECORDS_LEVEL;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
-use phalanx_state_machine::limits::{GATEWAY_PREFIX, RECORDS_LEVEL};
+use phalanx_state_machine::limits::GATEWAY_PREFIX;
 use phalanx_state_machine::machine::LoadError;
 use phalanx_state_machine::restore::{Translator, restored_shard};
 use phalanx_state_machine::rows::{self, Table};

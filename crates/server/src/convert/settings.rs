@@ -4,48 +4,16 @@
 
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{Backoff, QueueSettings};
+use phalanx_state_machine::copy_settings;
 use phalanx_state_machine::reply::LeaveReason;
-
-/// Copies settings from one type to the other. `$own` are those that queues and subscriptions do not share.
-///
-/// Each message of the API is a type of its own, so functions would list the shared settings four times.
-macro_rules! copy_settings {
-    ($from:ident => $($to:ident)::+ { backoff: $backoff:ident, reasons: $reasons:ident, $($own:tt)* }) => {
-        $($to)::+ {
-            lease_ms: $from.lease_ms,
-            strict: $from.strict,
-            resume_ms: $from.resume_ms,
-            expires_ms: $from.expires_ms,
-            exclusive: $from.exclusive,
-            auto_delete: $from.auto_delete,
-            delay_ms: $from.delay_ms,
-            group_delay_skip: $from.group_delay_skip,
-            ttl_ms: $from.ttl_ms,
-            backoff: $from.backoff.map($backoff),
-            max_deliveries: $from.max_deliveries,
-            exhausted_block: $from.exhausted_block,
-            count_all_deliveries: $from.count_all_deliveries,
-            dead_letter: $from.dead_letter.clone(),
-            dead_letter_on: $reasons(&$from.dead_letter_on),
-            single_active: $from.single_active,
-            $($own)*
-        }
-    };
-}
 
 /// A queue's settings as clients write them.
 #[must_use]
 pub fn settings_from_proto(settings: Option<v1::QueueSettings>) -> QueueSettings {
     let settings = settings.unwrap_or_default();
-    copy_settings!(settings => QueueSettings {
-        backoff: backoff_from_proto,
-        reasons: reasons_from_proto,
-        length_max: settings.length_max,
-        bytes_max: settings.bytes_max,
-        dedup_window_ms: settings.dedup_window_ms,
-        body_bytes_max: settings.body_bytes_max,
-        fair_by: settings.fair_by,
-        overflow: settings.overflow,
+    copy_settings!(of queues: settings => QueueSettings {
+        backoff: settings.backoff.map(backoff_from_proto),
+        dead_letter_on: reasons_from_proto(&settings.dead_letter_on),
         ..QueueSettings::default()
     })
 }
@@ -53,24 +21,18 @@ pub fn settings_from_proto(settings: Option<v1::QueueSettings>) -> QueueSettings
 /// A queue's settings as clients read them.
 #[must_use]
 pub fn settings_to_proto(settings: &QueueSettings) -> v1::QueueSettings {
-    copy_settings!(settings => v1::QueueSettings {
-        backoff: backoff_to_proto,
-        reasons: reasons_to_proto,
-        length_max: settings.length_max,
-        bytes_max: settings.bytes_max,
-        dedup_window_ms: settings.dedup_window_ms,
-        body_bytes_max: settings.body_bytes_max,
-        fair_by: settings.fair_by.clone(),
-        overflow: settings.overflow,
+    copy_settings!(of queues: settings => v1::QueueSettings {
+        backoff: settings.backoff.map(backoff_to_proto),
+        dead_letter_on: reasons_to_proto(settings.dead_letter_on),
     })
 }
 
 /// A subscription's settings as clients write them.
 #[must_use]
 pub fn subscription_settings_from_proto(settings: v1::SubscriptionSettings) -> QueueSettings {
-    copy_settings!(settings => QueueSettings {
-        backoff: backoff_from_proto,
-        reasons: reasons_from_proto,
+    copy_settings!(of consumers: settings => QueueSettings {
+        backoff: settings.backoff.map(backoff_from_proto),
+        dead_letter_on: reasons_from_proto(&settings.dead_letter_on),
         latest_only: settings.latest_only,
         ..QueueSettings::default()
     })
@@ -79,9 +41,9 @@ pub fn subscription_settings_from_proto(settings: v1::SubscriptionSettings) -> Q
 /// A subscription's settings as clients read them.
 #[must_use]
 pub fn subscription_settings_to_proto(settings: &QueueSettings) -> v1::SubscriptionSettings {
-    copy_settings!(settings => v1::SubscriptionSettings {
-        backoff: backoff_to_proto,
-        reasons: reasons_to_proto,
+    copy_settings!(of consumers: settings => v1::SubscriptionSettings {
+        backoff: settings.backoff.map(backoff_to_proto),
+        dead_letter_on: reasons_to_proto(settings.dead_letter_on),
         latest_only: settings.latest_only,
     })
 }
@@ -131,10 +93,36 @@ fn reasons_from_proto(reasons: &[i32]) -> u32 {
     reasons.iter().fold(0, |bits, reason| bits | bit(*reason))
 }
 
-fn reasons_to_proto(bits: &u32) -> Vec<i32> {
+fn reasons_to_proto(bits: u32) -> Vec<i32> {
     LeaveReason::OF_DEAD_LETTERS
         .into_iter()
         .filter(|reason| bits & reason.bit() != 0)
         .map(i32::from)
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+    use prost::encoding::{string, uint64};
+
+    use super::*;
+
+    /// The API's numbers are in a golden file. So this keeps the stored ones from changing, too.
+    #[test]
+    fn from_43_on_a_setting_is_stored_under_its_number_in_the_api() {
+        let mut compared = 0;
+        for number in 43..256 {
+            let mut forms = [Vec::new(), Vec::new()];
+            uint64::encode(number, &1, &mut forms[0]);
+            string::encode(number, &"x".to_owned(), &mut forms[1]);
+            for asked in forms.iter().filter_map(|form| v1::QueueSettings::decode(form.as_slice()).ok()) {
+                let stored = settings_from_proto(Some(asked.clone()));
+                assert_eq!(stored.encode_to_vec(), asked.encode_to_vec(), "field {number}");
+                assert_eq!(settings_to_proto(&stored), asked, "field {number}");
+                compared += usize::from(asked != v1::QueueSettings::default());
+            }
+        }
+        assert!(compared > 0);
+    }
 }

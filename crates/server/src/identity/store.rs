@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use phalanx_proto::raft::v1::{HelloRequest, HelloResponse};
-use phalanx_state_machine::catalog::LEVEL;
+use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, NodeId, RaftGroupId};
 use phalanx_storage::disk::Disk;
 use phalanx_storage::wal::Wal;

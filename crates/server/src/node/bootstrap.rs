@@ -15,7 +15,7 @@ use phalanx_proto::channel::Channel;
 use phalanx_proto::raft::v1::node_client::NodeClient;
 use phalanx_proto::raft::v1::{HelloRequest, HelloResponse, JoinRequest, PrepareRequest};
 use phalanx_raft::{ConnectionPurpose, Dialer};
-use phalanx_state_machine::catalog::LEVEL;
+use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, NodeId};
 use tonic::Code;
 

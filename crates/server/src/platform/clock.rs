@@ -17,8 +17,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use phalanx_canary::Canary;
-use phalanx_state_machine::catalog::LEVEL_IN_BATCHES;
 use phalanx_state_machine::command::{Batch, Command};
+use phalanx_state_machine::feature_level::LEVEL_IN_BATCHES;
 use phalanx_state_machine::ids::TimestampMs;
 use phalanx_state_machine::wall_clock::WallClock;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 use phalanx_state_machine::command::{QueueKind, QueueSettings};
-use phalanx_state_machine::limits::{GATEWAY_OPTIONS_LEVEL, OFFSETS_LEVEL, TAKE_LEVEL};
+use phalanx_state_machine::feature_level::{GATEWAY_OPTIONS_LEVEL, OFFSETS_LEVEL, TAKE_LEVEL};
 use phalanx_state_machine::reply::Rejection;
 use tonic::Status;
 

@@ -7,12 +7,10 @@ use bytes::Bytes;
 
 use super::{Catalog, QueueEntry, names};
 use crate::command::{Annotations, CreateAnnotated, UpdateAnnotated};
+use crate::feature_level::ANNOTATIONS_LEVEL;
 use crate::ids::TimestampMs;
 use crate::limits::{ANNOTATION_BYTES_MAX, ANNOTATION_BYTES_TOTAL_MAX};
 use crate::reply::{Rejection, Reply};
-
-/// The feature level from which on there are annotations, and rows say when they were updated.
-pub(super) const ANNOTATIONS_LEVEL: u32 = 4;
 
 /// Bytes of keys and values.
 pub(super) fn annotation_bytes(annotations: &Annotations) -> u64 {

@@ -4,8 +4,8 @@ use super::annotations::check_same_annotations;
 use super::policies::ResolvedSettings;
 use super::{Catalog, QueueEntry, QueueState, names, settings};
 use crate::command::{Annotations, CreateQueue, QueueKind, QueueSettings, Source};
+use crate::feature_level::TRANSACTION_RESULTS_LEVEL;
 use crate::ids::{RaftGroupId, TimestampMs};
-use crate::limits::TRANSACTION_RESULTS_LEVEL;
 use crate::reply::{Rejection, Reply};
 
 impl Catalog {

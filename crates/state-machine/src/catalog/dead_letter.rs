@@ -7,29 +7,9 @@
 use super::{Catalog, QueueState};
 use crate::command::{QueueKind, QueueSettings};
 use crate::ids::QueueUid;
-use crate::limits::DEAD_LETTER_SETTINGS_LEVEL;
 use crate::reply::Rejection;
 
 impl Catalog {
-    /// Checks that all nodes know these settings. A node asks before it proposes them: an older replica skips
-    /// a field that it does not know, and would apply a command that the others refuse.
-    ///
-    /// # Errors
-    /// If the cluster is below the feature level of a setting.
-    pub fn check_settings_level(&self, settings: &QueueSettings) -> Result<(), Rejection> {
-        let name = match settings {
-            _ if self.level() >= DEAD_LETTER_SETTINGS_LEVEL => return Ok(()),
-            QueueSettings { dead_letter_on: 1.., .. } => "dead_letter_on",
-            QueueSettings { count_all_deliveries: true, .. } => "count_all_deliveries",
-            _ => return Ok(()),
-        };
-        Err(Rejection::Invalid(format!(
-            "{name} is known from feature level {DEAD_LETTER_SETTINGS_LEVEL} on, and the cluster is \
-             at {}: when all nodes run this version, run `phalanx cluster upgrade`",
-            self.level()
-        )))
-    }
-
     /// The own settings of a queue or subscription, with the uid of its dead-letter target: see
     /// [`Self::with_dead_letter_uid`].
     pub(super) fn with_dead_letter(

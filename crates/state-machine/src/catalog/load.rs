@@ -13,9 +13,10 @@ use super::bindings::binding_target;
 use super::policies::check_policy;
 use super::queries::is_pending;
 use super::rows::{FORMAT, HeaderRow, RowId};
-use super::{Catalog, LEVEL, QueueEntry, QueueState, names, settings};
+use super::{Catalog, QueueEntry, QueueState, names, settings};
 use crate::command::{Access, GroupRow, NodeRow, PutPolicy, QueueKind};
-use crate::limits::{self, ACCESS_MAX, COUNTER_END, POLICIES_MAX};
+use crate::feature_level::LEVEL;
+use crate::limits::{ACCESS_MAX, COUNTER_END, POLICIES_MAX};
 use crate::machine::LoadError;
 use crate::queue::parse_conditions;
 
@@ -186,7 +187,7 @@ impl Catalog {
                 matches!(QueueState::try_from(entry.state), Ok(state) if state != QueueState::Unspecified),
                 "its state is unknown",
             ),
-            (entry.settings == limits::resolve(&entry.settings), "its settings are not complete"),
+            (entry.settings == entry.settings.resolved(), "its settings are not complete"),
         ];
         rules.iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, why)| Err((*why).to_owned()))
     }

@@ -35,12 +35,11 @@ use crate::command::{
     Access, Annotations, CommandKind, GroupRow, NodeRow, PutPolicy, QueueKind, QueueSettings, Source,
     TopicPosition,
 };
+use crate::feature_level::MANY_QUEUES_LEVEL;
 use crate::ids::{Id128, NodeId, QueueUid, RaftGroupId, TimestampMs};
-use crate::limits::MANY_QUEUES_LEVEL;
 use crate::reply::{Rejection, Reply};
 use crate::wall_clock::WallClock;
 
-pub use moves::{LEVEL, LEVEL_IN_BATCHES};
 use namespace::Namespace;
 pub use policies::PolicyShare;
 use records::RecordStore;

@@ -8,23 +8,11 @@
 
 use super::{Catalog, Migration, PreviousShard, QueueEntry, QueueState, invalid};
 use crate::command::{MoveQueue, MoveStep, QueueKind, RaiseLevel, StepMove};
+use crate::feature_level::{LEVEL, MIGRATION_LEVEL};
 use crate::ids::{QueueUid, TimestampMs};
 use crate::limits::OUTBOX_PREFIX;
 use crate::reply::{Rejection, Reply};
 
-/// The newest feature level that this version knows. 1: everything before there were levels. 2: queues
-/// migrate to other shards; signed tokens have access entries, and there are quotas. 3: every entry names the
-/// level, so that shards follow it. 4: queues have annotations, there are records, and access keys can be
-/// revoked. 5: queues choose the reasons for dead letters, and there are the options of
-/// [`GATEWAY_OPTIONS_LEVEL`](crate::limits::GATEWAY_OPTIONS_LEVEL). 6: transactions take messages by their
-/// sequences. 7: topics have offsets, and checkpoints a value log. 8: a cluster may have a million queues.
-/// 9: a message can outlive a body of which no good copy exists.
-pub const LEVEL: u32 = 9;
-/// From this level on, every entry names the feature level: see
-/// [`Batch::level`](crate::command::Batch::level).
-pub const LEVEL_IN_BATCHES: u32 = 3;
-/// From this level on, queues can migrate.
-pub(super) const MIGRATION_LEVEL: u32 = 2;
 /// Longest `move_failure`, bytes.
 const MOVE_FAILURE_BYTES_MAX: usize = 255;
 

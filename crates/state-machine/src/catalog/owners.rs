@@ -6,8 +6,8 @@
 
 use super::{Catalog, QueueEntry, QueueState, invalid};
 use crate::command::{CreateQueue, QueueKind};
+use crate::feature_level::GATEWAY_OPTIONS_LEVEL;
 use crate::ids::QueueUid;
-use crate::limits::GATEWAY_OPTIONS_LEVEL;
 use crate::reply::Rejection;
 
 /// Namespace, name of the owner, and the queue that it owns.

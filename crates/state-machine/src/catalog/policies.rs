@@ -17,6 +17,7 @@ use prost::encoding::{DecodeContext, decode_key, skip_field};
 
 use super::{Catalog, QUEUES_MAX, QueueEntry, QueueState, names, settings};
 use crate::command::{DeletePolicy, PutPolicy, QueueKind, QueueSettings};
+use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, MANY_QUEUES_LEVEL};
 use crate::ids::QueueUid;
 use crate::limits::{self, POLICIES_MAX, POLICY_QUEUES_MAX};
 use crate::reply::{Rejection, Reply};
@@ -96,7 +97,7 @@ fn infer_own_settings(settings: &QueueSettings) -> QueueSettings {
     // Defaults of other settings depend on these.
     let QueueSettings { single_active, auto_delete, .. } = *settings;
     let with_dependencies = QueueSettings { single_active, auto_delete, ..QueueSettings::default() };
-    let (mut own, defaults) = (fields_of(settings), fields_of(&limits::resolve(&with_dependencies)));
+    let (mut own, defaults) = (fields_of(settings), fields_of(&with_dependencies.resolved()));
     own.retain(|number, value| defaults.get(number) != Some(value));
     QueueSettings { single_active, auto_delete, ..settings_from(&own) }
 }
@@ -114,7 +115,7 @@ impl RankedPolicies {
         let mut policies: Vec<_> = parsed.collect();
         let rank = |one: &ParsedPolicy| (Reverse(one.policy.precedence), one.policy.name.clone());
         policies.sort_by_cached_key(rank);
-        Self { policies, for_queues: true, skips_gateways: level >= limits::GATEWAY_OPTIONS_LEVEL }
+        Self { policies, for_queues: true, skips_gateways: level >= GATEWAY_OPTIONS_LEVEL }
     }
 
     /// The settings of a queue with these own settings.
@@ -139,7 +140,7 @@ impl RankedPolicies {
                 all_fields.extend(share);
             }
         }
-        let settings = limits::resolve(&settings_from(&all_fields));
+        let settings = settings_from(&all_fields).resolved();
         let explicit_own = Some(own).filter(|own| self.for_queues && infer_own_settings(&settings) != **own);
         ResolvedSettings { own_settings: explicit_own.cloned(), settings, policies }
     }
@@ -152,7 +153,7 @@ impl RankedPolicies {
             return self.resolve(&entry.name, wanted);
         }
         let before = own_settings_of(entry);
-        let (own_fields, before) = (fields_of(&before), fields_of(&limits::resolve(&before)));
+        let (own_fields, before) = (fields_of(&before), fields_of(&before.resolved()));
         let wanted = fields_of(wanted);
         let mut own = wanted.clone();
         own.retain(|number, value| own_fields.contains_key(number) && before.get(number) == Some(value));
@@ -241,7 +242,7 @@ impl Catalog {
         }
         // A repetition changes nothing, however many queues the policy matches by now.
         let is_repeated = known.and_then(|uid| self.policies.get(&uid)) == Some(&policy);
-        if is_repeated && self.level() >= limits::MANY_QUEUES_LEVEL {
+        if is_repeated && self.level() >= MANY_QUEUES_LEVEL {
             return Ok(Reply::Done);
         }
         let changed = self.changed_by(&policy.namespace, &policy.name, Some(&policy))?;

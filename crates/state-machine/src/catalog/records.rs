@@ -15,14 +15,13 @@ use std::ops::Bound;
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::restore::REPLACING_RESTORE_LEVEL;
 use super::rows::{HeaderRow, RowId};
 use super::{Catalog, names};
 use crate::command::{DeleteRecord, NameRestored, PutRecord};
+use crate::feature_level::{RECORDS_LEVEL, REPLACING_RESTORE_LEVEL};
 use crate::ids::Id128;
 use crate::limits::{
     COUNTER_END, GATEWAY_PREFIX, RECORD_DELETIONS_MAX, RECORD_KEY_BYTES_MAX, RECORD_VALUE_BYTES_MAX,
-    RECORDS_LEVEL,
 };
 use crate::machine::LoadError;
 use crate::reply::{Rejection, Reply};

@@ -3,19 +3,19 @@
 //! Gateways and nodes create queues for themselves, at any moment. These do not keep a backup out, and where
 //! the backup has the same name, its queue replaces them.
 
-use super::annotations::{ANNOTATIONS_LEVEL, with_own_memory};
-use super::moves::MIGRATION_LEVEL;
+use super::annotations::with_own_memory;
 use super::rows::RestoreRange;
 use super::{Catalog, QueueEntry, QueueState};
 use crate::command::{Annotations, BeginRestore, NameRestored};
+use crate::feature_level::{
+    ANNOTATIONS_LEVEL, GATEWAY_OPTIONS_LEVEL, MIGRATION_LEVEL, REPLACING_RESTORE_LEVEL,
+};
 use crate::ids::QueueUid;
-use crate::limits::{GATEWAY_OPTIONS_LEVEL, GATEWAY_PREFIX, OUTBOX_PREFIX};
+use crate::limits::{GATEWAY_PREFIX, OUTBOX_PREFIX};
 use crate::reply::{Rejection, Reply};
 
 /// Most uids of one restore. Most uids of a backup are those of queues that were deleted long ago.
 const UIDS_MAX: u64 = 1 << 40;
-/// From this feature level on, a backup replaces internal queues and the records of gateways.
-pub(super) const REPLACING_RESTORE_LEVEL: u32 = 9;
 
 impl QueueEntry {
     /// Whether a gateway or a node has created it for itself.

@@ -1,14 +1,36 @@
 //! Checks of queue settings.
 //!
 //! The catalog refuses what is out of bounds and stores the rest with the defaults filled in
-//! ([`limits::resolve`]), so that a later change of a default never changes a queue that exists.
+//! ([`QueueSettings::resolved`]), so that a later change of a default never changes a queue that exists.
 
-use crate::command::{Overflow, QueueKind, QueueSettings, TopicPosition, TopicPositionKind};
-use crate::limits::{
-    self, BODY_BYTES_MAX, BYTES_MAX, DEDUP_WINDOW_MAX_MS, EXPIRES_MAX_MS, EXPIRES_MIN_MS, FAIR_BY_BYTES_MAX,
-    LEASE_MAX_MS, LENGTH_MAX, RESUME_MAX_MS, RETAIN_MAX_MS,
+use super::Catalog;
+use crate::command::{
+    Overflow, QueueKind, QueueSettings, SETTING_RULES, SettingRule, SettingScope, TopicPosition,
+    TopicPositionKind,
 };
-use crate::reply::LeaveReason;
+use crate::limits::{EXPIRES_MIN_MS, FAIR_BY_BYTES_MAX, LEASE_MAX_MS};
+use crate::reply::{LeaveReason, Rejection};
+
+impl Catalog {
+    /// Checks that all nodes know these settings. A node asks before it proposes them: an older replica skips
+    /// a field that it does not know, and would apply a command that the others refuse.
+    ///
+    /// # Errors
+    /// If the cluster is below the feature level of a setting.
+    pub fn check_settings_level(&self, settings: &QueueSettings) -> Result<(), Rejection> {
+        let set = SETTING_RULES.iter().filter(|rule| (rule.value)(settings) != 0);
+        match set.max_by_key(|rule| rule.level) {
+            Some(SettingRule { name, level, .. }) if *level > self.level() => {
+                Err(Rejection::Invalid(format!(
+                    "{name} is known from feature level {level} on, and the cluster is at {}: when all nodes \
+                 run this version, run `phalanx cluster upgrade`",
+                    self.level()
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+}
 
 /// Checks settings against their bounds. 0 is always allowed: it means the default.
 ///
@@ -16,21 +38,12 @@ use crate::reply::LeaveReason;
 /// The text names the setting, its value and the bound.
 pub fn check(settings: &QueueSettings) -> Result<(), String> {
     let backoff = settings.backoff.unwrap_or_default();
-    let bounds = [
-        ("lease_ms", settings.lease_ms, LEASE_MAX_MS),
-        ("length_max", settings.length_max, LENGTH_MAX),
-        ("bytes_max", settings.bytes_max, BYTES_MAX),
-        ("dedup_window_ms", settings.dedup_window_ms, DEDUP_WINDOW_MAX_MS),
-        ("resume_ms", settings.resume_ms, RESUME_MAX_MS),
-        ("body_bytes_max", settings.body_bytes_max, BODY_BYTES_MAX),
-        ("retain_ms", settings.retain_ms, RETAIN_MAX_MS),
-        ("retain_bytes", settings.retain_bytes, BYTES_MAX),
-        ("expires_ms", settings.expires_ms, EXPIRES_MAX_MS),
-        ("backoff.delay_ms", backoff.delay_ms, LEASE_MAX_MS),
+    let bounds = SETTING_RULES.iter().map(|rule| (rule.name, (rule.value)(settings), rule.max));
+    let backoff_bounds = [
         ("backoff.delay_max_ms", backoff.delay_max_ms, LEASE_MAX_MS),
         ("backoff.jitter_percent", u64::from(backoff.jitter_percent), 100),
     ];
-    for (name, value, max) in bounds {
+    for (name, value, max) in bounds.chain(backoff_bounds) {
         if value > max {
             return Err(format!("{name} is {value}: at most {max} is allowed"));
         }
@@ -48,7 +61,7 @@ pub fn check(settings: &QueueSettings) -> Result<(), String> {
         ));
     }
     check_dead_letter_reasons(settings)?;
-    let full = limits::resolve(settings);
+    let full = settings.resolved();
     if full.body_bytes_max > full.bytes_max {
         return Err(format!(
             "body_bytes_max is {} and bytes_max only {}: the largest message must fit the queue",
@@ -83,56 +96,31 @@ fn check_dead_letter_reasons(settings: &QueueSettings) -> Result<(), String> {
 /// As [`check`].
 pub fn check_kind(kind: QueueKind, settings: &QueueSettings) -> Result<(), String> {
     check(settings)?;
-    let default = limits::resolve(&QueueSettings::default());
-    let of_consumers = [
-        ("lease_ms", settings.lease_ms, default.lease_ms),
-        ("strict", u64::from(settings.strict), u64::from(default.strict)),
-        ("resume_ms", settings.resume_ms, default.resume_ms),
-        ("expires_ms", settings.expires_ms, default.expires_ms),
-        ("exclusive", u64::from(settings.exclusive), u64::from(default.exclusive)),
-        ("auto_delete", u64::from(settings.auto_delete), u64::from(default.auto_delete)),
-        ("delay_ms", settings.delay_ms, default.delay_ms),
-        ("group_delay_skip", u64::from(settings.group_delay_skip), u64::from(default.group_delay_skip)),
-        ("ttl_ms", settings.ttl_ms, default.ttl_ms),
-        ("backoff.delay_ms", settings.backoff.map_or(0, |backoff| backoff.delay_ms), 0),
-        ("max_deliveries", u64::from(settings.max_deliveries), u64::from(default.max_deliveries)),
-        ("exhausted_block", u64::from(settings.exhausted_block), u64::from(default.exhausted_block)),
-        ("count_all_deliveries", u64::from(settings.count_all_deliveries), 0),
-        ("dead_letter", u64::from(!settings.dead_letter.is_empty()), 0),
-        ("dead_letter_on", u64::from(settings.dead_letter_on), 0),
-        ("single_active", u64::from(settings.single_active), u64::from(default.single_active)),
-    ];
-    let of_senders = [
-        ("length_max", settings.length_max, default.length_max),
-        ("bytes_max", settings.bytes_max, default.bytes_max),
-        ("dedup_window_ms", settings.dedup_window_ms, default.dedup_window_ms),
-        ("body_bytes_max", settings.body_bytes_max, default.body_bytes_max),
-    ];
-    let own = [
-        ("retain_ms", settings.retain_ms != 0, QueueKind::Topic),
-        ("retain_bytes", settings.retain_bytes != 0, QueueKind::Topic),
-        ("compact", settings.compact, QueueKind::Topic),
-        ("latest_only", settings.latest_only, QueueKind::Subscription),
-        ("overflow", settings.overflow() != Overflow::Reject, QueueKind::Queue),
-        ("fair_by", !settings.fair_by.is_empty(), QueueKind::Queue),
-    ];
-    if let Some((name, _, of)) = own.iter().find(|(_, set, of)| *set && kind != *of) {
-        return Err(format!("{name} is a setting of a {}, not of a {}", of.noun(), kind.noun()));
+    for SettingRule { name, scope, value, .. } in SETTING_RULES {
+        if let SettingScope::Only(of) = *scope
+            && of != kind
+            && value(settings) != 0
+        {
+            return Err(format!("{name} is a setting of a {}, not of a {}", of.noun(), kind.noun()));
+        }
     }
     if settings.strict && !settings.fair_by.is_empty() {
         return Err("fair_by changes the order of messages, and a strict queue keeps it: choose one".into());
     }
-    let all = [of_consumers.as_slice(), of_senders.as_slice()].concat();
-    let (meaningless, why) = match kind {
+    let (meaningless, why): (&[SettingScope], _) = match kind {
         QueueKind::Queue => return Ok(()),
-        QueueKind::Topic => (of_consumers.as_slice(), "of a topic's subscriptions, not of the topic"),
-        QueueKind::Subscription => (of_senders.as_slice(), "of the topic, not of its subscriptions"),
-        QueueKind::Binding => {
-            (all.as_slice(), "of the topic or of what it feeds: a binding has none of its own")
-        }
+        QueueKind::Topic => (&[SettingScope::Consumers], "of a topic's subscriptions, not of the topic"),
+        QueueKind::Subscription => (&[SettingScope::Senders], "of the topic, not of its subscriptions"),
+        QueueKind::Binding => (
+            &[SettingScope::Consumers, SettingScope::Senders],
+            "of the topic or of what it feeds: a binding has none of its own",
+        ),
     };
-    match meaningless.iter().find(|(_, value, default)| *value != 0 && value != default) {
-        Some((name, ..)) => Err(format!("{name} is a setting {why}")),
+    let default = QueueSettings::default().resolved();
+    let is_set = |rule: &&SettingRule| ![0, (rule.value)(&default)].contains(&(rule.value)(settings));
+    let rules_of = |scope| SETTING_RULES.iter().filter(move |rule| rule.scope == scope);
+    match meaningless.iter().copied().flat_map(rules_of).find(is_set) {
+        Some(rule) => Err(format!("{} is a setting {why}", rule.name)),
         None => Ok(()),
     }
 }
@@ -142,15 +130,8 @@ pub fn check_kind(kind: QueueKind, settings: &QueueSettings) -> Result<(), Strin
 /// # Errors
 /// The text names the setting.
 pub fn check_fixed(made: &QueueSettings, wanted: &QueueSettings) -> Result<(), String> {
-    let fixed = [
-        // Parallel groups cannot become one while their messages are in flight, nor the reverse.
-        ("strict", made.strict != wanted.strict),
-        // Messages that were dropped do not come back, and a cursor cannot leave out single messages.
-        ("compact", made.compact != wanted.compact),
-        ("latest_only", made.latest_only != wanted.latest_only),
-    ];
-    match fixed.iter().find(|(_, changed)| *changed) {
-        Some((name, _)) => Err(format!("{name} is fixed when a queue is created: create another queue")),
+    match SETTING_RULES.iter().find(|rule| rule.is_fixed && (rule.value)(made) != (rule.value)(wanted)) {
+        Some(rule) => Err(format!("{} is fixed when a queue is created: create another queue", rule.name)),
         None => Ok(()),
     }
 }
@@ -177,12 +158,15 @@ pub fn check_start(kind: QueueKind, start: Option<&TopicPosition>) -> Result<(),
 mod tests {
     use super::*;
     use crate::command::Backoff;
+    use crate::limits::{
+        BODY_BYTES_MAX, BYTES_MAX, DEDUP_WINDOW_MAX_MS, EXPIRES_MAX_MS, LENGTH_MAX, RESUME_MAX_MS,
+        RETAIN_MAX_MS,
+    };
 
     #[test]
     fn every_bound_is_inclusive_and_one_more_is_refused_by_name() {
         let most = QueueSettings {
             lease_ms: LEASE_MAX_MS,
-            strict: true,
             length_max: LENGTH_MAX,
             bytes_max: BYTES_MAX,
             dedup_window_ms: DEDUP_WINDOW_MAX_MS,
@@ -191,12 +175,7 @@ mod tests {
             retain_ms: RETAIN_MAX_MS,
             retain_bytes: BYTES_MAX,
             expires_ms: EXPIRES_MAX_MS,
-            compact: true,
-            latest_only: true,
-            exclusive: true,
-            auto_delete: true,
             delay_ms: u64::MAX,
-            group_delay_skip: true,
             ttl_ms: u64::MAX,
             backoff: Some(Backoff {
                 delay_ms: LEASE_MAX_MS,
@@ -205,14 +184,12 @@ mod tests {
                 jitter_percent: 100,
             }),
             max_deliveries: u32::MAX,
-            exhausted_block: true,
-            count_all_deliveries: true,
             dead_letter: "another".into(),
             dead_letter_uid: 1,
             dead_letter_on: LeaveReason::Expired.bit(),
             overflow: Overflow::DropOldest.into(),
-            single_active: true,
             fair_by: "t".repeat(FAIR_BY_BYTES_MAX),
+            ..QueueSettings::default()
         };
         assert_eq!(check(&most), Ok(()));
         type Change = fn(&mut QueueSettings);

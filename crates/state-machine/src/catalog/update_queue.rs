@@ -1,9 +1,9 @@
 //! `UpdateQueue`: new settings, conditions or annotations, and a new version.
 
-use super::annotations::ANNOTATIONS_LEVEL;
 use super::policies::ResolvedSettings;
 use super::{Catalog, QueueEntry, QueueState, settings};
 use crate::command::{Annotations, QueueSettings, Source, UpdateQueue};
+use crate::feature_level::ANNOTATIONS_LEVEL;
 use crate::ids::TimestampMs;
 use crate::queue::parse_conditions;
 use crate::reply::{Rejection, Reply};

@@ -150,7 +150,7 @@ pub enum SettleAction {
     /// The message is parked until a consumer asks for its sequence. Answered as a nack.
     Defer = 6,
     /// The body cannot be read: the message is parked, and the delivery is no attempt. Only a leader says
-    /// that, from [`LOST_BODIES_LEVEL`](crate::limits::LOST_BODIES_LEVEL) on. Answered as a nack.
+    /// that, from [`LOST_BODIES_LEVEL`](crate::feature_level::LOST_BODIES_LEVEL) on. Answered as a nack.
     ParkDamaged = 7,
 }
 

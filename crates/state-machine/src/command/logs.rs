@@ -1,4 +1,4 @@
-//! Commands for a topic as a log of records. From [`OFFSETS_LEVEL`](crate::limits::OFFSETS_LEVEL) on.
+//! Commands for a topic as a log of records. From [`OFFSETS_LEVEL`](crate::feature_level::OFFSETS_LEVEL) on.
 
 use bytes::Bytes;
 

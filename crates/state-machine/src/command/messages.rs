@@ -139,7 +139,7 @@ pub struct Transaction {
     #[prost(message, repeated, tag = "6")]
     pub sends: Vec<Send>,
     /// Messages that are removed without a delivery; at most one item for each queue. All of them must be
-    /// there and not in flight. From [`TAKE_LEVEL`](crate::limits::TAKE_LEVEL) on.
+    /// there and not in flight. From [`TAKE_LEVEL`](crate::feature_level::TAKE_LEVEL) on.
     #[prost(message, repeated, tag = "7")]
     pub takes: Vec<DeleteMessages>,
 }

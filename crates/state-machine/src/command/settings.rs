@@ -1,9 +1,24 @@
 //! Settings of queues, topics and subscriptions, as the catalog and the shards store them.
+//!
+//! This is the only file of the machine that lists them. A setting is a field of [`QueueSettings`], a row of
+//! [`SETTING_RULES`], and a line of [`copy_settings!`](crate::copy_settings).
 
+#[cfg(test)]
+mod tests;
+
+use super::QueueKind;
+use crate::digest;
 use crate::ids::QueueUid;
+use crate::limits::{
+    BODY_BYTES_DEFAULT, BODY_BYTES_MAX, BYTES_DEFAULT, BYTES_MAX, DEDUP_WINDOW_DEFAULT_MS,
+    DEDUP_WINDOW_MAX_MS, EXPIRES_MAX_MS, EXPIRES_MIN_MS, LEASE_DEFAULT_MS, LEASE_MAX_MS, LENGTH_DEFAULT,
+    LENGTH_MAX, RESUME_DEFAULT_MS, RESUME_MAX_MS, RESUME_SINGLE_DEFAULT_MS, RETAIN_MAX_MS,
+};
 use crate::reply::LeaveReason;
 
 /// Settings of a queue. 0 in a numeric field means the documented default.
+///
+/// From 43 on, a field has the same number here and in the messages of the API.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct QueueSettings {
     /// Lease of a delivery, ms. Default 30,000; at most 12 h.
@@ -136,7 +151,148 @@ pub struct Backoff {
     pub jitter_percent: u32,
 }
 
+/// What has a setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SettingScope {
+    /// What is consumed: queues and subscriptions.
+    Consumers,
+    /// What is sent to: queues and topics.
+    Senders,
+    /// One kind.
+    Only(QueueKind),
+}
+
+/// What the catalog allows for one setting.
+#[derive(Clone, Copy, Debug)]
+pub struct SettingRule {
+    /// Its name in the API.
+    pub name: &'static str,
+    /// What has it.
+    pub scope: SettingScope,
+    /// Its value as a number: 0 if it is not set, and the hash of a text.
+    pub value: fn(&QueueSettings) -> u64,
+    /// Largest value.
+    pub max: u64,
+    /// The feature level from which on all nodes know it.
+    pub level: u32,
+    /// Whether it is fixed at creation: see [`QueueSettings::with_fixed_of`].
+    pub is_fixed: bool,
+}
+
+/// The rule of every setting. A new one goes to the end, where it enters the digest of its queue.
+pub const SETTING_RULES: &[SettingRule] = {
+    use QueueKind::{Queue, Subscription, Topic};
+    use SettingScope::{Consumers, Only, Senders};
+    &[
+        rule("lease_ms", Consumers, |s| s.lease_ms).at_most(LEASE_MAX_MS),
+        // Parallel groups cannot become one while their messages are in flight, nor the reverse.
+        rule("strict", Consumers, |s| s.strict.into()).fixed(),
+        rule("length_max", Senders, |s| s.length_max).at_most(LENGTH_MAX),
+        rule("bytes_max", Senders, |s| s.bytes_max).at_most(BYTES_MAX),
+        rule("dedup_window_ms", Senders, |s| s.dedup_window_ms).at_most(DEDUP_WINDOW_MAX_MS),
+        rule("resume_ms", Consumers, |s| s.resume_ms).at_most(RESUME_MAX_MS),
+        rule("body_bytes_max", Senders, |s| s.body_bytes_max).at_most(BODY_BYTES_MAX),
+        rule("retain_ms", Only(Topic), |s| s.retain_ms).at_most(RETAIN_MAX_MS),
+        rule("retain_bytes", Only(Topic), |s| s.retain_bytes).at_most(BYTES_MAX),
+        // Messages that were dropped do not come back, and a cursor cannot leave out single messages.
+        rule("compact", Only(Topic), |s| s.compact.into()).fixed(),
+        rule("latest_only", Only(Subscription), |s| s.latest_only.into()).fixed(),
+        rule("expires_ms", Consumers, |s| s.expires_ms).at_most(EXPIRES_MAX_MS),
+        rule("exclusive", Consumers, |s| s.exclusive.into()),
+        rule("auto_delete", Consumers, |s| s.auto_delete.into()),
+        rule("delay_ms", Consumers, |s| s.delay_ms),
+        rule("group_delay_skip", Consumers, |s| s.group_delay_skip.into()),
+        rule("ttl_ms", Consumers, |s| s.ttl_ms),
+        rule("backoff.delay_ms", Consumers, |s| s.backoff.unwrap_or_default().delay_ms).at_most(LEASE_MAX_MS),
+        rule("max_deliveries", Consumers, |s| s.max_deliveries.into()),
+        rule("exhausted_block", Consumers, |s| s.exhausted_block.into()),
+        rule("count_all_deliveries", Consumers, |s| s.count_all_deliveries.into()).since_level(5),
+        rule("dead_letter", Consumers, |s| text_value(&s.dead_letter)),
+        rule("dead_letter_on", Consumers, |s| s.dead_letter_on.into()).since_level(5),
+        rule("overflow", Only(Queue), |s| s.overflow() as u64),
+        rule("single_active", Consumers, |s| s.single_active.into()),
+        rule("fair_by", Only(Queue), |s| text_value(&s.fair_by)),
+    ]
+};
+
+/// The first rules are of settings that `queue/persist/digest.rs` hashes in groups of their own.
+const RULES_HASHED_IN_GROUPS: usize = 26;
+
+/// Copies settings between [`QueueSettings`] and a message of the API, whose fields have the same names.
+/// `$rest` are the fields that differ in type, or that only one side has.
+///
+/// Each message of the API is a type of its own, so functions would list the settings four times.
+#[macro_export]
+macro_rules! copy_settings {
+    (of consumers: $from:ident => $($to:ident)::+ { $($rest:tt)* }) => {
+        $($to)::+ {
+            lease_ms: $from.lease_ms,
+            strict: $from.strict,
+            resume_ms: $from.resume_ms,
+            expires_ms: $from.expires_ms,
+            exclusive: $from.exclusive,
+            auto_delete: $from.auto_delete,
+            delay_ms: $from.delay_ms,
+            group_delay_skip: $from.group_delay_skip,
+            ttl_ms: $from.ttl_ms,
+            max_deliveries: $from.max_deliveries,
+            exhausted_block: $from.exhausted_block,
+            count_all_deliveries: $from.count_all_deliveries,
+            dead_letter: $from.dead_letter.clone(),
+            single_active: $from.single_active,
+            $($rest)*
+        }
+    };
+    (of queues: $from:ident => $($to:ident)::+ { $($rest:tt)* }) => {
+        $crate::copy_settings!(of consumers: $from => $($to)::+ {
+            length_max: $from.length_max,
+            bytes_max: $from.bytes_max,
+            dedup_window_ms: $from.dedup_window_ms,
+            body_bytes_max: $from.body_bytes_max,
+            fair_by: $from.fair_by.clone(),
+            overflow: $from.overflow,
+            $($rest)*
+        })
+    };
+}
+
 impl QueueSettings {
+    /// The settings with every default filled in and every number inside its limits.
+    #[must_use]
+    pub fn resolved(&self) -> Self {
+        let pick = |value: u64, default: u64, max: u64| if value == 0 { default } else { value.min(max) };
+        // A queue that is deleted with its last consumer gives it time to come back.
+        let hands_over_soon = self.single_active && !self.auto_delete;
+        let resume_default_ms = if hands_over_soon { RESUME_SINGLE_DEFAULT_MS } else { RESUME_DEFAULT_MS };
+        Self {
+            lease_ms: pick(self.lease_ms, LEASE_DEFAULT_MS, LEASE_MAX_MS),
+            length_max: pick(self.length_max, LENGTH_DEFAULT, LENGTH_MAX),
+            bytes_max: pick(self.bytes_max, BYTES_DEFAULT, BYTES_MAX),
+            dedup_window_ms: pick(self.dedup_window_ms, DEDUP_WINDOW_DEFAULT_MS, DEDUP_WINDOW_MAX_MS),
+            resume_ms: pick(self.resume_ms, resume_default_ms, RESUME_MAX_MS),
+            body_bytes_max: pick(self.body_bytes_max, BODY_BYTES_DEFAULT, BODY_BYTES_MAX),
+            retain_ms: self.retain_ms.min(RETAIN_MAX_MS),
+            retain_bytes: if self.retain_ms == 0 && self.retain_bytes == 0 {
+                0
+            } else {
+                pick(self.retain_bytes, BYTES_DEFAULT, BYTES_MAX)
+            },
+            expires_ms: match self.expires_ms {
+                0 => 0,
+                expires_ms => expires_ms.clamp(EXPIRES_MIN_MS, EXPIRES_MAX_MS),
+            },
+            backoff: self.backoff.filter(|backoff| backoff.delay_ms > 0).map(|backoff| Backoff {
+                delay_ms: backoff.delay_ms.min(LEASE_MAX_MS),
+                growth: backoff.growth().into(),
+                delay_max_ms: pick(backoff.delay_max_ms, LEASE_MAX_MS, LEASE_MAX_MS),
+                jitter_percent: backoff.jitter_percent.min(100),
+            }),
+            overflow: self.overflow().into(),
+            // In later settings 0 stays, also in `max_deliveries`: rows of older queues have it, too.
+            ..self.clone()
+        }
+    }
+
     /// Whether `dead_letter_on` lets a message become a dead letter for this reason.
     #[must_use]
     pub fn allows_dead_letter(&self, reason: LeaveReason) -> bool {
@@ -148,4 +304,41 @@ impl QueueSettings {
     pub fn with_fixed_of(self, made: &Self) -> Self {
         Self { strict: made.strict, compact: made.compact, latest_only: made.latest_only, ..self }
     }
+
+    /// Hash of the settings that `queue/persist/digest.rs` does not name.
+    pub(crate) fn hash_of_newer(&self) -> u64 {
+        self.hash_by(&SETTING_RULES[RULES_HASHED_IN_GROUPS..])
+    }
+
+    /// A setting that is not set adds nothing, so that older checkpoints keep their digest.
+    fn hash_by(&self, rules: &[SettingRule]) -> u64 {
+        let hash = |rule: &SettingRule| match (rule.value)(self) {
+            0 => 0,
+            value => digest::mix(digest::bytes(rule.name.as_bytes()), value),
+        };
+        rules.iter().fold(0, |all, rule| all ^ hash(rule))
+    }
+}
+
+impl SettingRule {
+    const fn at_most(self, max: u64) -> Self {
+        Self { max, ..self }
+    }
+
+    const fn since_level(self, level: u32) -> Self {
+        Self { level, ..self }
+    }
+
+    const fn fixed(self) -> Self {
+        Self { is_fixed: true, ..self }
+    }
+}
+
+const fn rule(name: &'static str, scope: SettingScope, value: fn(&QueueSettings) -> u64) -> SettingRule {
+    SettingRule { name, scope, value, max: u64::MAX, level: 1, is_fixed: false }
+}
+
+/// The value of a text for its rule. Only an empty one has 0.
+fn text_value(text: &str) -> u64 {
+    if text.is_empty() { 0 } else { digest::bytes(text.as_bytes()) | 1 }
 }

@@ -4,9 +4,10 @@ use super::binding_transfer::Cascade;
 use super::{LogView, Machine, invalid, mark_touched, queue_gone};
 use crate::command::{Append, AppendBatch, TrimTopic};
 use crate::effects::Effects;
+use crate::feature_level::OFFSETS_LEVEL;
 use crate::ids::QueueUid;
 use crate::limits::{
-    APPEND_BATCHES_MAX, APPEND_CONDITIONS_MAX, FANOUT_MAX, OFFSETS_LEVEL, SEND_BYTES_MAX, SEND_MESSAGES_MAX,
+    APPEND_BATCHES_MAX, APPEND_CONDITIONS_MAX, FANOUT_MAX, SEND_BYTES_MAX, SEND_MESSAGES_MAX,
 };
 use crate::queue::ApplyContext;
 use crate::reply::{Appended, Rejection, Reply};

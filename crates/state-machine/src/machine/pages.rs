@@ -9,8 +9,8 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::{BodyCheck, LoadError, Machine, RowChange};
+use crate::feature_level::LOST_BODIES_LEVEL;
 use crate::ids::{QueueUid, Sequence};
-use crate::limits::LOST_BODIES_LEVEL;
 use crate::queue::Queue;
 use crate::reply::Payload;
 use crate::rows::{self, PageRow};

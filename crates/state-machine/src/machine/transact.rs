@@ -11,11 +11,9 @@ use super::binding_transfer::Cascade;
 use super::{Machine, mark_touched, queue_gone, queue_mut};
 use crate::command::{Send, Settle, Transaction};
 use crate::effects::Effects;
+use crate::feature_level::{PLANS_COUNTED_LEVEL, TAKE_LEVEL, TRANSACTION_RESULTS_LEVEL};
 use crate::ids::QueueUid;
-use crate::limits::{
-    DELETE_MESSAGES_MAX, PLANS_COUNTED_LEVEL, SEND_BYTES_MAX, TAKE_LEVEL, TRANSACTION_QUEUES_MAX,
-    TRANSACTION_RESULTS_LEVEL,
-};
+use crate::limits::{DELETE_MESSAGES_MAX, SEND_BYTES_MAX, TRANSACTION_QUEUES_MAX};
 use crate::queue::{ApplyContext, GroupStateUpdates, SendPlan};
 use crate::reply::{Rejection, Reply, Sent};
 use crate::wall_clock::ApplyTime;

@@ -2,8 +2,9 @@
 
 use phalanx_state_machine::catalog::QUEUES_MAX;
 use phalanx_state_machine::command::{CommandKind, CreateQueue, QueueKind, QueueSettings, RaiseLevel};
+use phalanx_state_machine::feature_level::MANY_QUEUES_LEVEL;
 use phalanx_state_machine::invariants;
-use phalanx_state_machine::limits::{MANY_QUEUES_LEVEL, POLICY_QUEUES_MAX};
+use phalanx_state_machine::limits::POLICY_QUEUES_MAX;
 use phalanx_state_machine::reply::Reply;
 
 use crate::catalog::{confirm, confirm_dropped, create, delete, invalid, row, started};

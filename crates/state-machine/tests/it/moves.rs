@@ -1,11 +1,12 @@
 //! Queues that migrate between shards: nothing in them changes on the way, at most one shard serves them, and
 //! late commands do nothing.
 
-use phalanx_state_machine::catalog::{LEVEL_IN_BATCHES, QueueState};
+use phalanx_state_machine::catalog::QueueState;
 use phalanx_state_machine::command::{
     Attach, CommandKind, CreateQueue, DeliveryOptions, HandOver, HandOverStep, MoveQueue, MoveStep,
     NewMessage, PutQueue, QueueKind, RaiseLevel, Restore, RestoreNext, RestoredRow, Send, StepMove, Tick,
 };
+use phalanx_state_machine::feature_level::LEVEL_IN_BATCHES;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::{Machine, MachineKind};
 use phalanx_state_machine::reply::{Effect, Rejection, Reply};

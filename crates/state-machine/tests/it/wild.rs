@@ -74,14 +74,36 @@ fn settings(rng: &mut Rng) -> QueueSettings {
         }),
         max_deliveries: if rng.chance(60) { 0 } else { number(rng) as u32 },
         exhausted_block: rng.chance(30),
-        count_all_deliveries: rng.chance(15),
         dead_letter: text(rng),
         dead_letter_on: if rng.chance(80) { 0 } else { rng.below(64) as u32 },
         dead_letter_uid: if rng.chance(40) { 0 } else { uid(rng) },
         overflow: if rng.chance(60) { 0 } else { rng.below(4) as i32 },
         single_active: rng.chance(20),
         fair_by: if rng.chance(70) { String::new() } else { text(rng) },
+        ..newer_settings(rng)
     }
+}
+
+/// The settings from number 43 on, found by their numbers, so that a new one is tried without a line here.
+fn newer_settings(rng: &mut Rng) -> QueueSettings {
+    let mut settings = QueueSettings::default();
+    for tag in 43..64 {
+        let decode = |field: &[u8]| <QueueSettings as prost::Message>::decode(field);
+        let mut field = Vec::new();
+        prost::encoding::uint64::encode(tag, &1, &mut field);
+        let as_number = decode(&field);
+        let is_unknown = as_number.as_ref().is_ok_and(|decoded| *decoded == QueueSettings::default());
+        if is_unknown || !rng.chance(15) {
+            continue;
+        }
+        field.clear();
+        match as_number {
+            Ok(_) => prost::encoding::uint64::encode(tag, &number(rng).max(1), &mut field),
+            Err(_) => prost::encoding::string::encode(tag, &text(rng), &mut field),
+        }
+        prost::Message::merge(&mut settings, field.as_slice()).expect("a number or a text");
+    }
+    settings
 }
 
 fn place(rng: &mut Rng) -> TopicPosition {
@@ -481,7 +503,7 @@ fn redrive(rng: &mut Rng) -> CommandKind {
 fn queue_entry(rng: &mut Rng) -> QueueEntry {
     let (uid, group, version) = (1 + rng.below(9), rng.below(3), rng.below(3));
     let (namespace, name, kind) = (text(rng), text(rng), rng.below(5) as i32);
-    let settings = limits::resolve(&QueueSettings::default());
+    let settings = QueueSettings::default().resolved();
     let source = rng.chance(30).then(|| source(rng));
     let state = rng.below(5) as i32;
     let annotations = if rng.chance(20) { annotations(rng) } else { Annotations::new() };

@@ -1,94 +1,167 @@
 //! Says in a line which settings a request changes, by their names in the API.
+//!
+//! The settings are read from the descriptors of the proto files, so a new one needs no line here.
 
-use phalanx_proto::v1;
+use std::sync::LazyLock;
 
-/// Reasons of `dead_letter_on` that are named.
-const REASONS_SHOWN_MAX: usize = 8;
+use bytes::{Buf as _, Bytes};
+use phalanx_proto::{DESCRIPTORS, v1};
+use prost::Message;
+use prost::encoding::{WireType, decode_key, decode_varint};
+use prost_types::field_descriptor_proto::{Label, Type};
+use prost_types::{FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet};
 
-/// Settings that can be compared field by field.
-pub(super) trait SettingsDiff: Default {
-    /// The name, this value and the `new` one of each setting that differs.
-    fn differences(&self, new: &Self) -> Vec<(&'static str, String, String)>;
+/// Values of a list, such as `dead_letter_on`, that are named. A valid list is shorter, and the request has
+/// not been checked yet.
+const VALUES_SHOWN_MAX: usize = 8;
+
+/// The messages of settings, and the enums, of `admin.proto`.
+static ADMIN_PROTO: LazyLock<FileDescriptorProto> = LazyLock::new(|| {
+    let files = FileDescriptorSet::decode(DESCRIPTORS).expect("the build encoded the descriptors").file;
+    let admin = files.into_iter().find(|file| file.name().ends_with("v1/admin.proto"));
+    let FileDescriptorProto { mut message_type, enum_type, .. } = admin.expect("it is a part of the API");
+    message_type.retain(|message| message.name().ends_with("Settings"));
+    for message in &mut message_type {
+        // Plain values stand first in a line.
+        message.field.sort_by_key(|field| field.type_name.is_some());
+    }
+    FileDescriptorProto { message_type, enum_type, ..FileDescriptorProto::default() }
+});
+
+/// A message of the API that holds settings.
+pub(super) trait SettingsMessage: Message {
+    /// Its name in `admin.proto`.
+    const NAME: &str;
+}
+
+impl SettingsMessage for v1::QueueSettings {
+    const NAME: &str = "QueueSettings";
+}
+
+impl SettingsMessage for v1::SubscriptionSettings {
+    const NAME: &str = "SubscriptionSettings";
+}
+
+impl SettingsMessage for v1::TopicSettings {
+    const NAME: &str = "TopicSettings";
 }
 
 /// `lease_ms: 30000 -> 45000` if the settings before and after are known, else those that were `asked` for:
 /// `lease_ms: 45000`.
-pub(super) fn describe<S: SettingsDiff>(before_and_after: Option<[S; 2]>, asked: Option<&S>) -> String {
-    let texts: Vec<String> = match (before_and_after, asked) {
-        (Some([before, after]), _) => {
-            let differences = before.differences(&after).into_iter();
-            differences.map(|(name, old, new)| format!("{name}: {old} -> {new}")).collect()
+pub(super) fn describe<S: SettingsMessage>(before_and_after: Option<[S; 2]>, asked: Option<&S>) -> String {
+    let encoded = |settings: &S| Bytes::from(settings.encode_to_vec());
+    match (before_and_after, asked) {
+        (Some([before, after]), _) => differences(S::NAME, Some(&encoded(&before)), &encoded(&after)),
+        (None, Some(asked)) => differences(S::NAME, None, &encoded(asked)),
+        (None, None) => String::new(),
+    }
+}
+
+fn differences(message_name: &str, before: Option<&Bytes>, after: &Bytes) -> String {
+    let message = ADMIN_PROTO.message_type.iter().find(|message| message.name() == message_name);
+    let difference = |field: &FieldDescriptorProto| {
+        let old = before.and_then(|before| find_value(before.clone(), field));
+        let new = find_value(after.clone(), field);
+        if old == new {
+            return None;
         }
-        (None, Some(asked)) => S::default()
-            .differences(asked)
-            .into_iter()
-            .map(|(name, _, new)| format!("{name}: {new}"))
-            .collect(),
-        (None, None) => Vec::new(),
+        // A zero value is not encoded, and stands for the default.
+        let show = |value: Option<Bytes>| value.map_or_else(|| "default".to_owned(), |set| text(field, set));
+        Some(match before {
+            Some(_) => format!("{}: {} -> {}", field.name(), show(old), show(new)),
+            None => format!("{}: {}", field.name(), show(new)),
+        })
     };
-    texts.join(", ")
+    let fields = message.into_iter().flat_map(|message| &message.field);
+    fields.filter_map(difference).collect::<Vec<_>>().join(", ")
 }
 
-/// A setting with both of its values, if they differ. A zero value stands for the default.
-fn difference<T: Default + PartialEq>(
-    name: &'static str,
-    (old, new): (&T, &T),
-    text: fn(&T) -> String,
-) -> Option<(&'static str, String, String)> {
-    let show = |value: &T| if *value == T::default() { "default".to_owned() } else { text(value) };
-    (old != new).then(|| (name, show(old), show(new)))
+/// The encoded value of a field, without its key and length. Lists of numbers are packed into one value.
+fn find_value(mut message: Bytes, field: &FieldDescriptorProto) -> Option<Bytes> {
+    loop {
+        let (number, wire_type) = decode_key(&mut message).ok()?;
+        let length = match wire_type {
+            WireType::Varint => message.iter().position(|byte| *byte < 0x80)? + 1,
+            WireType::LengthDelimited => decode_varint(&mut message).ok()? as usize,
+            WireType::ThirtyTwoBit => 4,
+            WireType::SixtyFourBit => 8,
+            WireType::StartGroup | WireType::EndGroup => return None,
+        };
+        let value = message.split_to(length);
+        if i32::try_from(number) == Ok(field.number()) {
+            return Some(value);
+        }
+    }
 }
 
-/// `drop_oldest` for `OVERFLOW_DROP_OLDEST`.
-fn enum_text(name: Option<&str>, prefix: &str) -> String {
-    name.map_or("unknown", |name| name.trim_start_matches(prefix)).to_lowercase()
-}
-
-fn overflow_text(overflow: i32) -> String {
-    enum_text(v1::Overflow::try_from(overflow).ok().map(|known| known.as_str_name()), "OVERFLOW_")
-}
-
-fn reasons_text(reasons: &[i32]) -> String {
-    let text = |reason: &i32| {
-        let name = v1::DeadLetterReason::try_from(*reason).ok().map(|known| known.as_str_name());
-        enum_text(name, "DEAD_LETTER_REASON_")
+fn text(field: &FieldDescriptorProto, mut value: Bytes) -> String {
+    let type_name = field.type_name().rsplit('.').next().unwrap_or_default();
+    match field.r#type() {
+        Type::String => return String::from_utf8_lossy(&value).into_owned(),
+        Type::Message if type_name == "Backoff" => return backoff_text(value),
+        Type::Message => return "set".to_owned(),
+        _ => {}
+    }
+    let count_max = if field.label() == Label::Repeated { VALUES_SHOWN_MAX } else { 1 };
+    let numbers = std::iter::from_fn(|| value.has_remaining().then(|| decode_varint(&mut value).ok())?);
+    let number_text = |number: u64| match field.r#type() {
+        Type::Bool => (number != 0).to_string(),
+        Type::Enum => enum_text(type_name, number as i32),
+        _ => number.to_string(),
     };
-    // A valid list is shorter, and the request has not been checked yet.
-    reasons.iter().take(REASONS_SHOWN_MAX).map(text).collect::<Vec<_>>().join(" ")
+    numbers.take(count_max).map(number_text).collect::<Vec<_>>().join(" ")
 }
 
-fn backoff_text(backoff: Option<v1::Backoff>) -> String {
-    let backoff = backoff.unwrap_or_default();
-    let growth = enum_text(Some(backoff.growth().as_str_name()), "GROWTH_");
+/// `drop_oldest` for `OVERFLOW_DROP_OLDEST` of `Overflow`.
+fn enum_text(type_name: &str, number: i32) -> String {
+    let known = ADMIN_PROTO.enum_type.iter().filter(|known| known.name() == type_name);
+    let Some(value) = known.flat_map(|known| &known.value).find(|value| value.number() == number) else {
+        return "unknown".to_owned();
+    };
+    let prefix_words = type_name.chars().filter(char::is_ascii_uppercase).count();
+    value.name().splitn(prefix_words + 1, '_').last().unwrap_or_default().to_lowercase()
+}
+
+fn backoff_text(encoded: Bytes) -> String {
+    let backoff = v1::Backoff::decode(encoded).unwrap_or_default();
+    let growth = enum_text("Growth", backoff.growth().into());
     let v1::Backoff { delay_ms, delay_max_ms, jitter_percent, .. } = backoff;
     format!("{growth} {delay_ms} to {delay_max_ms} ms with {jitter_percent} % jitter")
 }
 
-/// Implements [`SettingsDiff`]. The fields after `;` name the function that makes their text. The pattern has
-/// no `..`, so that a new setting is not forgotten.
-macro_rules! settings_diff {
-    ($type:ident: $($field:ident),* ; $($other:ident = $text:expr),*) => {
-        impl SettingsDiff for v1::$type {
-            fn differences(&self, new: &Self) -> Vec<(&'static str, String, String)> {
-                let Self { $($field,)* $($other,)* } = self;
-                let all = [
-                    $(difference(stringify!($field), ($field, &new.$field), ToString::to_string),)*
-                    $(difference(stringify!($other), ($other, &new.$other), $text),)*
-                ];
-                all.into_iter().flatten().collect()
-            }
-        }
-    };
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-settings_diff!(QueueSettings: lease_ms, strict, length_max, bytes_max, dedup_window_ms, resume_ms,
-    body_bytes_max, expires_ms, exclusive, auto_delete, delay_ms, group_delay_skip, ttl_ms, max_deliveries,
-    exhausted_block, count_all_deliveries, dead_letter, single_active, fair_by;
-    backoff = |value| backoff_text(*value), dead_letter_on = |value| reasons_text(value),
-    overflow = |value| overflow_text(*value));
-settings_diff!(SubscriptionSettings: lease_ms, strict, resume_ms, latest_only, expires_ms, exclusive,
-    auto_delete, delay_ms, group_delay_skip, ttl_ms, max_deliveries, exhausted_block, count_all_deliveries,
-    dead_letter, single_active;
-    backoff = |value| backoff_text(*value), dead_letter_on = |value| reasons_text(value));
-settings_diff!(TopicSettings: length_max, bytes_max, dedup_window_ms, body_bytes_max, retain_ms, retain_bytes,
-    compact;);
+    #[test]
+    fn values_of_every_type_are_named_as_in_the_api() {
+        let backoff = v1::Backoff { delay_ms: 1_000, growth: 2, delay_max_ms: 9_000, jitter_percent: 5 };
+        let asked = v1::QueueSettings {
+            lease_ms: 45_000,
+            strict: true,
+            backoff: Some(backoff),
+            dead_letter_on: vec![2, -1, 3],
+            overflow: v1::Overflow::DeadLetterOldest.into(),
+            fair_by: "tenant".into(),
+            ..v1::QueueSettings::default()
+        };
+        assert_eq!(
+            describe(None, Some(&asked)),
+            "lease_ms: 45000, strict: true, fair_by: tenant, backoff: exponential 1000 to 9000 ms with 5 % \
+             jitter, dead_letter_on: max_deliveries unknown expired, overflow: dead_letter_oldest"
+        );
+        let after = v1::QueueSettings { lease_ms: 7, strict: false, ttl_ms: 3, ..asked.clone() };
+        assert_eq!(
+            describe(Some([asked, after]), None),
+            "lease_ms: 45000 -> 7, strict: true -> default, ttl_ms: default -> 3"
+        );
+    }
+
+    #[test]
+    fn topics_and_subscriptions_have_their_own_fields_and_a_long_list_is_cut() {
+        let topic = v1::TopicSettings { compact: true, ..v1::TopicSettings::default() };
+        assert_eq!(describe(None, Some(&topic)), "compact: true");
+        let subscription = v1::SubscriptionSettings { dead_letter_on: vec![1; 1_000], ..Default::default() };
+        assert_eq!(describe(None, Some(&subscription)).matches("rejected").count(), VALUES_SHOWN_MAX);
+    }
+}

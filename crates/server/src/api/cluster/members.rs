@@ -6,11 +6,12 @@ use futures::future::join_all;
 use phalanx_proto::health::NodeCondition;
 use phalanx_proto::v1::{self, NodeChange};
 use phalanx_raft::RaftOptions;
-use phalanx_state_machine::catalog::{Catalog, LEVEL, QueueState};
+use phalanx_state_machine::catalog::{Catalog, QueueState};
 use phalanx_state_machine::command::{
     Balance, Command, CommandKind, GroupRow, MoveQueue, NodeRow, NodeState as Life, RaiseLevel, ReplicaRow,
     SetNode,
 };
+use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{NodeId, RaftGroupId};
 use tonic::Status;
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use phalanx_raft::damage::BodyLoss;
 use phalanx_state_machine::command::{SettleAction, SettleItem, TokenRange};
+use phalanx_state_machine::feature_level::LOST_BODIES_LEVEL;
 use phalanx_state_machine::ids::{Id128, Sequence, Token};
-use phalanx_state_machine::limits::LOST_BODIES_LEVEL;
 use phalanx_state_machine::machine::Machine;
 use phalanx_state_machine::reply::{Delivery, Reply, SettleOutcome, SettleResult};
 use tokio::time::Instant;

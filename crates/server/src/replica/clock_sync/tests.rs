@@ -1,6 +1,6 @@
 //! What the answers of peers say, and that waiting for them moves no time of day.
 
-use phalanx_state_machine::catalog::LEVEL_IN_BATCHES;
+use phalanx_state_machine::feature_level::LEVEL_IN_BATCHES;
 use phalanx_state_machine::wall_clock::WallClock;
 use tokio::time::sleep;
 

@@ -1,10 +1,9 @@
 //! Consumers' streams: attach, detach, change the window, and the first entry of a leader's term.
 
 use crate::command::{Attach, Detach, SetWindow, TokenRange};
+use crate::feature_level::GATEWAY_OPTIONS_LEVEL;
 use crate::ids::{Id128, TimestampMs, Token};
-use crate::limits::{
-    CONSUMERS_PER_QUEUE_MAX, GATEWAY_OPTIONS_LEVEL, IN_FLIGHT_TOKENS_MAX, SETTLE_RANGES_MAX,
-};
+use crate::limits::{CONSUMERS_PER_QUEUE_MAX, IN_FLIGHT_TOKENS_MAX, SETTLE_RANGES_MAX};
 use crate::queue::store::consumers::{Consumer, ConsumerPhase, StreamOptions};
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Effect, Rejection, Reply, ReturnReason, SettleResult};

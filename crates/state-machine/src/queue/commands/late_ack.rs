@@ -6,7 +6,8 @@
 //! remembered for that.
 
 use crate::command::LateAck;
-use crate::limits::{GATEWAY_OPTIONS_LEVEL, first_token};
+use crate::feature_level::GATEWAY_OPTIONS_LEVEL;
+use crate::limits::first_token;
 use crate::queue::store::messages::SlotState;
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{SettleOutcome, SettleResult};

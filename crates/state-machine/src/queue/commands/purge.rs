@@ -2,8 +2,9 @@
 //! Only a purge that must leave some messages removes the others one by one, a page in each command.
 
 use crate::command::Purge;
+use crate::feature_level::GATEWAY_OPTIONS_LEVEL;
 use crate::ids::Sequence;
-use crate::limits::{DELETE_MESSAGES_MAX, GATEWAY_OPTIONS_LEVEL};
+use crate::limits::DELETE_MESSAGES_MAX;
 use crate::queue::collections::lazy::Lazy;
 use crate::queue::collections::seq_map::CHUNK;
 use crate::queue::store::group_state::GroupStates;

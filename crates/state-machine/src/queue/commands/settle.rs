@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use std::iter::Peekable;
 
 use crate::command::{LateAck, Settle, SettleAction, SettleItem, TokenRange};
+use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, LOST_BODIES_LEVEL};
 use crate::ids::{TimestampMs, Token};
 use crate::limits::{
-    GATEWAY_OPTIONS_LEVEL, LEASE_MAX_MS, LOST_BODIES_LEVEL, REJECT_DETAILS_STORED_BYTES_MAX,
-    SETTLE_ITEMS_MAX, SETTLE_OUTCOMES_MAX, SETTLE_RANGES_MAX, SETTLE_STEPS_MAX,
+    LEASE_MAX_MS, REJECT_DETAILS_STORED_BYTES_MAX, SETTLE_ITEMS_MAX, SETTLE_OUTCOMES_MAX, SETTLE_RANGES_MAX,
+    SETTLE_STEPS_MAX,
 };
 use crate::queue::store::consumers::ConsumerPhase;
 use crate::queue::store::messages::{Lease, LeaseRun};

@@ -1,7 +1,7 @@
 //! Leases that end: whether their messages go, wait, or come again.
 
+use crate::feature_level::{LAST_HOLDER_LEVEL, SUSPECTS_LEVEL};
 use crate::ids::{TimestampMs, Token};
-use crate::limits::{LAST_HOLDER_LEVEL, SUSPECTS_LEVEL};
 use crate::queue::store::messages::{Lease, LeaseEnd, LeaseRun, PendingTransfer};
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Effect, LeaveReason, ParkReason, ReturnReason, SettleResult};

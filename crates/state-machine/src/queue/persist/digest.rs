@@ -103,5 +103,6 @@ impl Queue {
             ^ words_if_used(57, &[fair_by])
             ^ words_if_used(58, &[self.row_uid() ^ self.uid()])
             ^ words_if_used(70, &[u64::from(self.consumers.slow_start())])
+            ^ settings.hash_of_newer()
     }
 }

@@ -2,7 +2,6 @@
 
 use crate::command::{PutQueue, QueueSettings};
 use crate::ids::QueueUid;
-use crate::limits;
 
 /// Changes only as a whole, with a newer version. Invariant: `settings` are the requested ones with all
 /// defaults filled in.
@@ -22,7 +21,7 @@ pub(in crate::queue) struct Definition {
 
 /// The requested settings if they differ, and those with all defaults filled in.
 fn resolve(requested: QueueSettings) -> (Option<Box<QueueSettings>>, QueueSettings) {
-    let settings = limits::resolve(&requested);
+    let settings = requested.resolved();
     ((requested != settings).then(|| Box::new(requested)), settings)
 }
 

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::scenario::{Scenario, UID};
 use crate::command::{CommandKind, Purge, QueueSettings, Settle, SettleAction, SettleItem};
+use crate::feature_level::LOST_BODIES_LEVEL;
 use crate::ids::Sequence;
-use crate::limits::LOST_BODIES_LEVEL;
 use crate::machine::{Machine, PeekQuery, StoredPage};
 use crate::reply::{ParkReason, Reply};
 

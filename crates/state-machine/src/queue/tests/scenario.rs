@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::catalog::LEVEL;
 use crate::command::{
     Attach, Batch, CommandKind, Detach, NewMessage, PutQueue, QueueSettings, Receive, Send, SetWindow,
     Settle, SettleAction, SettleItem, TermStart, Tick, TokenRange,
 };
+use crate::feature_level::LEVEL;
 use crate::ids::{Id128, Token};
 use crate::invariants;
 use crate::machine::{Entry, Machine, QueueInfo};

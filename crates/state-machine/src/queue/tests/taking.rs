@@ -2,7 +2,7 @@
 
 use super::scenario::{Scenario, UID, grouped, id};
 use crate::command::{CommandKind, DeleteMessages, QueueSettings, Send, SettleAction, Transaction};
-use crate::limits::TAKE_LEVEL;
+use crate::feature_level::TAKE_LEVEL;
 use crate::reply::{Rejection, Reply};
 
 /// Takes messages, and sends one to the same queue.

@@ -1,10 +1,10 @@
 //! Two clocks: only what waits for a time of day follows the wall clock.
 
 use super::scenario::{Scenario, UID, grouped, message};
-use crate::catalog::LEVEL;
 use crate::command::{
     CommandKind, DeliveryOptions, NewMessage, PlanSchedule, PutSchedule, QueueSettings, Send,
 };
+use crate::feature_level::LEVEL;
 use crate::machine::{MessageState, PeekQuery};
 
 const HOUR_MS: u64 = 3_600_000;

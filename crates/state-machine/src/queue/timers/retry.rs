@@ -9,8 +9,9 @@
 
 use crate::command::{Backoff, Growth, Redrive};
 use crate::digest;
+use crate::feature_level::SUSPECTS_LEVEL;
 use crate::ids::{QueueUid, Sequence, TimestampMs, Token};
-use crate::limits::{DELIVERIES_DEFAULT, LEASE_MAX_MS, REDRIVE_MESSAGES_MAX, SUSPECTS_LEVEL};
+use crate::limits::{DELIVERIES_DEFAULT, LEASE_MAX_MS, REDRIVE_MESSAGES_MAX};
 use crate::queue::store::messages::Slot;
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Rejection, Reply, ReturnReason};

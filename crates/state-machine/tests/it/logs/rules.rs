@@ -4,10 +4,11 @@ use phalanx_state_machine::command::{
     Append, AppendBatch, CommandKind, ProducerSequence, PutQueue, QueueSettings, Receive, Send, Tick,
     TrimTopic,
 };
+use phalanx_state_machine::feature_level::OFFSETS_LEVEL;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::limits::{
-    APPEND_BATCHES_MAX, FORGET_STEP_MS, MESSAGE_RECORDS_MAX, OFFSETS_LEVEL, PRODUCER_IDLE_MS,
-    PRODUCERS_PER_QUEUE_MAX, REQUEST_WINDOW_MS, SEND_MESSAGES_MAX, TRIM_PER_ENTRY_MAX,
+    APPEND_BATCHES_MAX, FORGET_STEP_MS, MESSAGE_RECORDS_MAX, PRODUCER_IDLE_MS, PRODUCERS_PER_QUEUE_MAX,
+    REQUEST_WINDOW_MS, SEND_MESSAGES_MAX, TRIM_PER_ENTRY_MAX,
 };
 use phalanx_state_machine::reply::{Appended, Effect, LogBounds, Rejection, Reply};
 use phalanx_state_machine::restore::Translator;

@@ -3,7 +3,6 @@
 use phalanx_state_machine::command::{
     CommandKind, DeleteMessages, NewMessage, PutQueue, QueueSettings, Receive, Send, Tick,
 };
-use phalanx_state_machine::limits;
 use phalanx_state_machine::machine::MachineKind;
 use phalanx_state_machine::reply::Reply;
 
@@ -27,7 +26,7 @@ fn name(uid: u64) -> String {
 fn put(uid: u64) -> CommandKind {
     let (namespace, name) = ("default".into(), name(uid));
     // As the catalog sends them.
-    let settings = limits::resolve(&QueueSettings::default());
+    let settings = QueueSettings::default().resolved();
     CommandKind::PutQueue(PutQueue { uid, version: 1, namespace, name, settings, ..PutQueue::default() })
 }
 

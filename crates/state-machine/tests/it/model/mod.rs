@@ -28,7 +28,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use coverage::Coverage;
 use generate::Profile;
-use phalanx_state_machine::catalog::LEVEL;
+use phalanx_state_machine::feature_level::LEVEL;
 use run::{Step, World};
 
 use crate::support::{Rng, env_number};

@@ -1,8 +1,8 @@
 //! `Send` by the contract.
 
 use phalanx_state_machine::command::{DeleteMessages, DeliveryOptions, NewMessage, Send, Transaction};
+use phalanx_state_machine::feature_level::TAKE_LEVEL;
 use phalanx_state_machine::ids::Id128;
-use phalanx_state_machine::limits::TAKE_LEVEL;
 use phalanx_state_machine::reply::{Rejection, Reply, Sent};
 
 use super::queue::{Check, Message, MessageState, Original, Producer, Queue, SendRequest, ensure};

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use phalanx_state_machine::catalog::LEVEL;
 use phalanx_state_machine::command::{Growth, LateAck, Redrive, Settle, SettleAction, SettleItem};
+use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, Token};
 use phalanx_state_machine::limits::first_token;
 use phalanx_state_machine::reply::{

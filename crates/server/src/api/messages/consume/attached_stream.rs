@@ -6,7 +6,6 @@ use futures::future::BoxFuture;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{Command, CommandKind, SetWindow};
 use phalanx_state_machine::ids::{Id128, Token};
-use phalanx_state_machine::limits::resolve;
 use phalanx_state_machine::reply::{Delivery, Payload, Reply, ReturnReason};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
@@ -74,7 +73,7 @@ impl<'a> AttachedStream<'a> {
         let (local, attach_request) = (&session.local, &session.attach_request);
         let mut frame_buffer = FrameBuffer::default();
         let lease_ms = match attach_request.lease_ms {
-            0 => resolve(&local.settings).lease_ms,
+            0 => local.settings.resolved().lease_ms,
             lease_ms => lease_ms,
         };
         let in_flight = InFlightTokens::attached(&attach_request.held, lost.len());

@@ -20,7 +20,7 @@ pub(in crate::queue) enum ConsumerPhase {
 }
 
 /// What a consumer asked for with its last stream. All off below
-/// [`GATEWAY_OPTIONS_LEVEL`](crate::limits::GATEWAY_OPTIONS_LEVEL).
+/// [`GATEWAY_OPTIONS_LEVEL`](crate::feature_level::GATEWAY_OPTIONS_LEVEL).
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::queue) struct StreamOptions {
     /// Other consumers are refused.

@@ -1,0 +1,51 @@
+//! Feature levels: what a cluster may do only once all its nodes know it (ADR 0031).
+//!
+//! Level 1 is everything before there were levels. A change of what `apply` does gets a constant here, in the
+//! order of the levels. A setting of queues names its level in its [rule](crate::command::SETTING_RULES).
+
+/// The newest feature level that this version knows.
+pub const LEVEL: u32 = 9;
+
+/// Queues can migrate to other shards. Signed tokens have access entries, and there are quotas.
+pub const MIGRATION_LEVEL: u32 = 2;
+
+/// Every entry names the feature level, so that shards follow it: see
+/// [`Batch::level`](crate::command::Batch::level).
+pub const LEVEL_IN_BATCHES: u32 = 3;
+/// All queues of a transaction remember its reply.
+pub const TRANSACTION_RESULTS_LEVEL: u32 = 3;
+/// A delivery counts as an attempt only if it is known to have begun: see `queue/delivery/suspects.rs`.
+pub const SUSPECTS_LEVEL: u32 = 3;
+
+/// There are annotations, and rows say when they were updated. Access keys can be revoked.
+pub const ANNOTATIONS_LEVEL: u32 = 4;
+/// The catalog has records.
+pub const RECORDS_LEVEL: u32 = 4;
+/// The machine counts a queue again when a transaction has planned a send to it, even if the transaction is
+/// refused: the queue may have forgotten expired ids.
+pub const PLANS_COUNTED_LEVEL: u32 = 4;
+
+/// The options that other protocols need: late acks, details of a reject, owners of queues, and the options
+/// of consumers and purges. Below it the machine ignores their fields, as older replicas do.
+pub const GATEWAY_OPTIONS_LEVEL: u32 = 5;
+
+/// A transaction can take messages by their sequences, and all nodes can select messages by state and by a
+/// part of the body.
+pub const TAKE_LEVEL: u32 = 6;
+/// A dead letter names the consumer that had it last.
+pub const LAST_HOLDER_LEVEL: u32 = 6;
+
+/// A message can count for several records: `Append` and `TrimTopic`.
+pub const OFFSETS_LEVEL: u32 = 7;
+/// A node may store its checkpoints with a value log, which older ones cannot read.
+pub const VALUE_LOG_LEVEL: u32 = 7;
+
+/// A cluster may have [`QUEUES_MAX`](crate::catalog::QUEUES_MAX) queues.
+pub const MANY_QUEUES_LEVEL: u32 = 8;
+
+/// A page can say that a body is lost, and its message is parked as damaged.
+pub const LOST_BODIES_LEVEL: u32 = 9;
+/// Nodes write sparse pages again, and keep small pages in the value log.
+pub const PAGE_COMPACTION_LEVEL: u32 = 9;
+/// A backup replaces internal queues and the records of gateways.
+pub const REPLACING_RESTORE_LEVEL: u32 = 9;
