@@ -33,15 +33,14 @@ pub use import::ImportCommand;
 pub use message::{ConsumeArgs, ReceiveArgs, ReplyArgs, RequestArgs, SendArgs, SubscribeArgs};
 pub use policy::{PolicyArgs, PolicyCommand};
 pub use queue::{
-    ApplyArgs, CopyArgs, GroupOrder, GroupsArgs, PeekArgs, QueueCommand, QueueSettingsArgs, ReplaceArgs,
-    SelectionArgs, SelectionJobArgs, StateArg,
+    ApplyArgs, CopyArgs, GroupOrder, GroupsArgs, PeekArgs, QueueCommand, ReplaceArgs, SelectionArgs,
+    SelectionJobArgs, StateArg,
 };
 pub use record::{RecordCommand, RecordPutArgs, RecordSelectionArgs, RecordWatchArgs};
 pub use run::{BenchArgs, ConsoleArgs, DemoArgs, DevArgs, ServerArgs, Workload};
 pub use schedule::{ScheduleArgs, ScheduleCommand};
-pub use settings::SharedSettingsArgs;
 pub use stats::{NamespaceCommand, QueueNameArgs, QueueStatsArgs};
-pub use topic::{ReadArgs, SubscriptionCommand, SubscriptionSettingsArgs, TopicCommand, TopicSettingsArgs};
+pub use topic::{ReadArgs, SubscriptionCommand, TopicCommand};
 
 const EXIT_STATUS_HELP: &str = "Exit status: 0 done, 1 failed, 2 wrong command line, 3 outcome unknown; `check` has those of monitoring plugins.";
 

@@ -6,7 +6,6 @@
 //! | `pages/` | what only reads: a file for each page |
 //! | `changes/` | what changes something: a form that says what will happen, and the function that does it |
 //! | `html/` | what pages are made of: frame, charts, message bodies, numbers and times |
-//! | [`cluster`] | the state of nodes and shards, and the verdict on it. The command line uses it, too |
 //!
 //! Invariants: a `GET` changes nothing. Every call is made in the name of the person who asks. What users
 //! wrote reaches a page only as escaped text. Every address in a page is relative.
@@ -15,7 +14,6 @@
 #![deny(missing_docs)]
 
 mod changes;
-pub mod cluster;
 mod html;
 mod jobs;
 mod pages;

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use phalanx_client::{Backoff, Growth};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer};
 
 use crate::format::millis;
 use crate::parse::duration_ms;
@@ -70,12 +70,6 @@ impl fmt::Display for BackoffArg {
 impl<'de> Deserialize<'de> for BackoffArg {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
-    }
-}
-
-impl Serialize for BackoffArg {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(self)
     }
 }
 

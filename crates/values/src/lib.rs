@@ -1,12 +1,13 @@
-//! Values that people write on the command line, in files and in the console, and their text forms. What one
-//! of them accepts, all accept.
+//! What the command line and the console read and show alike: values that people write and their text forms,
+//! the table of [`settings`], and the verdict on a [`cluster`]. What one of them accepts, all accept.
 //!
-//! This crate knows the types of `phalanx-client`, and makes no calls.
+//! This crate knows the public API. Only [`cluster::ClusterView::take`] makes calls.
 
 pub mod backoff;
+pub mod cluster;
 pub mod dead_letter_reasons;
 pub mod format;
 pub mod overflow;
 pub mod parse;
-pub mod shared_settings;
+pub mod settings;
 pub mod units;

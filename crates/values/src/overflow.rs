@@ -2,10 +2,10 @@
 
 use clap::ValueEnum;
 use phalanx_client::Overflow;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 /// An [`Overflow`] on the command line and in files.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum WhenFull {
     /// Refuse new messages.

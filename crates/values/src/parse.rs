@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use humantime::DurationError;
-use phalanx_client::{Backoff, Place};
+use phalanx_client::Place;
 
 use crate::backoff::BackoffArg;
 
@@ -124,15 +124,9 @@ pub fn past_time_ms(text: &str) -> Result<u64, String> {
     Ok(time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64))
 }
 
-/// The value of `--backoff`: a back-off, or `none`. clap would take an `Option` in an `Option` for a value
-/// that may be left out.
-#[derive(Clone, Copy, Debug)]
-pub struct BackoffOrNone(pub Option<Backoff>);
-
-/// Reads a back-off in the form of [`BackoffArg`], or `none`.
-pub fn backoff(text: &str) -> Result<BackoffOrNone, String> {
-    let given = if text == "none" { None } else { Some(text.parse::<BackoffArg>()?.0) };
-    Ok(BackoffOrNone(given))
+/// Reads a back-off, or `none`.
+pub fn backoff(text: &str) -> Result<Option<BackoffArg>, String> {
+    if text == "none" { Ok(None) } else { text.parse().map(Some) }
 }
 
 /// Reads seconds since 1970.

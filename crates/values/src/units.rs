@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer};
 
 use crate::format::millis;
 use crate::parse;
@@ -15,17 +15,6 @@ impl From<Duration> for DurationArg {
     fn from(span: Duration) -> Self {
         Self(millis(span))
     }
-}
-
-impl From<DurationArg> for Duration {
-    fn from(span: DurationArg) -> Self {
-        Self::from_millis(span.0)
-    }
-}
-
-/// A duration that 0 switches off.
-pub fn unless_zero(span: Option<DurationArg>) -> Option<Duration> {
-    span.filter(|span| span.0 != 0).map(Duration::from)
 }
 
 /// A number of bytes. In a file: `"64KiB"`, or a number.
@@ -55,12 +44,6 @@ impl<'de> Deserialize<'de> for DurationArg {
     }
 }
 
-impl Serialize for DurationArg {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(self)
-    }
-}
-
 impl std::fmt::Display for DurationArg {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
@@ -77,12 +60,6 @@ impl<'de> Deserialize<'de> for SizeArg {
     }
 }
 
-impl Serialize for SizeArg {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(self)
-    }
-}
-
 impl std::fmt::Display for SizeArg {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let units = [(1_u64 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
@@ -90,24 +67,4 @@ impl std::fmt::Display for SizeArg {
         let (unit, name) = whole.unwrap_or((1, ""));
         write!(f, "{}{name}", self.0 / unit)
     }
-}
-
-/// A setting as text; `None` is its default.
-pub fn or_default<T: std::fmt::Display>(value: Option<T>, default: T) -> String {
-    value.map_or_else(|| format!("{default} (default)"), |value| value.to_string())
-}
-
-/// A duration after which something is deleted, as text; `None` is never, the default.
-pub fn or_never(span: Option<DurationArg>) -> String {
-    span.map_or_else(|| "never (default)".to_owned(), |span| span.to_string())
-}
-
-/// A setting as text that is not set by default.
-pub fn or_none<T: std::fmt::Display>(value: Option<T>) -> String {
-    value.map_or_else(|| "none (default)".to_owned(), |value| value.to_string())
-}
-
-/// A condition as text; an empty one is met by all messages, the default.
-pub fn or_any(condition: &str) -> String {
-    if condition.is_empty() { "any (default)".to_owned() } else { condition.to_owned() }
 }

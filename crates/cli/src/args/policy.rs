@@ -1,8 +1,9 @@
 //! Arguments of `phalanx policy ...`.
 
 use clap::{Args, Subcommand};
+use phalanx_client::QueueSettings;
 
-use super::queue::QueueSettingsArgs;
+use super::settings::SettingsArgs;
 
 /// Arguments of `policy put`.
 #[derive(Debug, Args)]
@@ -16,7 +17,7 @@ pub struct PolicyArgs {
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub precedence: u32,
     #[command(flatten)]
-    pub settings: QueueSettingsArgs,
+    pub settings: SettingsArgs<QueueSettings>,
 }
 
 /// Commands of `phalanx policy`.

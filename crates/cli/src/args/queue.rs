@@ -3,39 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use phalanx_values::overflow::WhenFull;
-use phalanx_values::parse::{bytes, duration_ms};
+use phalanx_client::QueueSettings;
+use phalanx_values::parse::duration_ms;
 
-use super::settings::SharedSettingsArgs;
+use super::settings::SettingsArgs;
 use super::stats::QueueStatsArgs;
 use crate::annotations::AnnotationArgs;
-
-/// Settings that `queue create`, `queue update` and `policy put` take.
-#[derive(Clone, Debug, Default, Args)]
-pub struct QueueSettingsArgs {
-    #[command(flatten)]
-    pub shared: SharedSettingsArgs,
-    /// Most messages that the queue holds [default: 10000000].
-    #[arg(long, value_name = "N")]
-    pub length_max: Option<u64>,
-    /// Most bytes that the message bodies may take, such as 512MiB [default: 8GiB].
-    #[arg(long, value_name = "BYTES", value_parser = bytes)]
-    pub bytes_max: Option<u64>,
-    /// Largest message body, such as 4MiB; at most 16MiB [default: 1MiB].
-    #[arg(long, value_name = "BYTES", value_parser = bytes)]
-    pub body_bytes_max: Option<u64>,
-    /// How long a deduplication id suppresses further messages with the same id [default: 5m].
-    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
-    pub dedup_window: Option<u64>,
-    /// Deliver round robin over the values of this header, such as a customer id; '' to stop that [default:
-    /// none].
-    #[arg(long, value_name = "HEADER")]
-    pub fair_by: Option<String>,
-    /// What happens when the queue is full: refuse new messages, or remove the oldest ones that are not in
-    /// flight [default: reject].
-    #[arg(long, value_enum, value_name = "POLICY")]
-    pub overflow: Option<WhenFull>,
-}
 
 /// Commands of `phalanx queue`.
 #[derive(Debug, Subcommand)]
@@ -51,7 +24,7 @@ pub enum QueueCommand {
         #[arg(long, value_name = "QUEUE", conflicts_with = "colocate_with")]
         owner: Option<String>,
         #[command(flatten)]
-        settings: QueueSettingsArgs,
+        settings: SettingsArgs<QueueSettings>,
         #[command(flatten)]
         annotations: AnnotationArgs,
     },
@@ -74,7 +47,7 @@ pub enum QueueCommand {
         /// Name of the queue.
         name: String,
         #[command(flatten)]
-        settings: QueueSettingsArgs,
+        settings: SettingsArgs<QueueSettings>,
         #[command(flatten)]
         annotations: AnnotationArgs,
     },

@@ -1,80 +1,103 @@
-//! Flags for the settings that queues and subscriptions share.
+//! Flags for the settings of queues, subscriptions and topics, made from the table of settings.
 
-use clap::Args;
-use phalanx_values::dead_letter_reasons::ReasonsArg;
-use phalanx_values::parse::{BackoffOrNone, backoff, duration_ms};
+use std::marker::PhantomData;
 
-/// Settings that `queue create` and `update`, `policy put`, and `subscription create` and `update` take.
-#[derive(Clone, Debug, Default, Args)]
-pub struct SharedSettingsArgs {
-    /// How long a consumer has to acknowledge a message, such as 30s or 5m; client libraries extend it
-    /// [default: 30s].
-    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
-    pub lease: Option<u64>,
-    /// Deliver all messages in order, as if they had the same ordering key. Fixed at creation.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-    pub strict: Option<bool>,
-    /// How long a consumer keeps its messages after it has lost its connection [default: 10s; 1s with
-    /// --single-active].
-    #[arg(long = "reconnect-grace", alias = "resume", value_name = "DURATION", value_parser = duration_ms)]
-    pub resume: Option<u64>,
-    /// Delete the queue or subscription after this time without a consumer and a receive, such as 10m; 0 for
-    /// never [default: never].
-    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
-    pub expires: Option<u64>,
-    /// Allow one consumer at a time, and refuse others.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-    pub exclusive: Option<bool>,
-    /// Delete the queue or subscription when its last consumer has closed, or has not reconnected in time.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-    pub auto_delete: Option<bool>,
-    /// Delay messages that are sent without a delay of their own, such as 10s; 0 for no delay [default: no
-    /// delay].
-    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
-    pub delay: Option<u64>,
-    /// Let later messages of an ordering group overtake one that was delayed when it was sent.
-    #[arg(
-        long = "allow-overtaking",
-        alias = "group-delay-skip",
-        value_name = "BOOL",
-        num_args = 0..=1,
-        default_missing_value = "true"
-    )]
-    pub group_delay_skip: Option<bool>,
-    /// Let messages expire that have waited this long, such as 1h; 0 for never [default: never].
-    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
-    pub ttl: Option<u64>,
-    /// Delay messages that a consumer returns without naming a delay, such as "exponential 1s max 5m jitter
-    /// 20%", "linear 10s" or "fixed 30s"; none for no delay [default: none].
-    #[arg(long, value_name = "BACKOFF", value_parser = backoff)]
-    pub backoff: Option<BackoffOrNone>,
-    /// Most deliveries of a message. After that it goes to the dead-letter target or, without one, is parked
-    /// until it is redriven [default: 20].
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    pub max_deliveries: Option<u32>,
-    /// Block the ordering group when its first message has used up its deliveries [default: park the message
-    /// and go on].
-    #[arg(
-        long = "block-on-exhausted",
-        alias = "exhausted-block",
-        value_name = "BOOL",
-        num_args = 0..=1,
-        default_missing_value = "true"
-    )]
-    pub exhausted_block: Option<bool>,
-    /// Count every lease that runs out or is lost as a delivery [default: messages that a consumer loses
-    /// together are first tried one by one].
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-    pub count_all_deliveries: Option<bool>,
-    /// Queue or topic for messages that were rejected, have expired, or have used up their deliveries; '' for
-    /// none [default: none].
-    #[arg(long, value_name = "NAME")]
-    pub dead_letter: Option<String>,
-    /// Send messages to the dead-letter target only for these reasons, separated by commas: rejected,
-    /// max-deliveries, expired, overflow. Others are dropped or parked, as without a target [default: all].
-    #[arg(long, value_name = "REASONS")]
-    pub dead_letter_on: Option<ReasonsArg>,
-    /// Deliver to one consumer at a time. Another one takes over when it is gone.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-    pub single_active: Option<bool>,
+use clap::builder::{EnumValueParser, TypedValueParser as _, ValueParser};
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
+use phalanx_client::{QueueSettings, SubscriptionSettings, TopicSettings};
+use phalanx_values::overflow::WhenFull;
+use phalanx_values::parse;
+use phalanx_values::settings::{Kind, Setting, SettingsType, Value, settings_of};
+
+/// The flags that were given for settings of type `S`. `None` switches a setting off.
+#[derive(Clone, Debug)]
+pub struct SettingsArgs<S> {
+    given: Vec<(&'static Setting, Option<Value>)>,
+    of: PhantomData<S>,
+}
+
+/// A type of settings that has flags.
+pub trait HasFlags: SettingsType {
+    /// Where a flag stands in the help. Those of equal rank have the order of the table.
+    fn help_rank(setting: &Setting) -> impl Ord;
+}
+
+impl HasFlags for QueueSettings {
+    fn help_rank(setting: &Setting) -> impl Ord {
+        // The flags that subscriptions have, too, come first.
+        (!setting.is_of::<SubscriptionSettings>()).then_some(setting.kind)
+    }
+}
+
+impl HasFlags for SubscriptionSettings {
+    fn help_rank(setting: &Setting) -> impl Ord {
+        setting.is_of::<QueueSettings>()
+    }
+}
+
+impl HasFlags for TopicSettings {
+    fn help_rank(_: &Setting) -> impl Ord {}
+}
+
+impl<S: SettingsType> SettingsArgs<S> {
+    /// The settings after the change. Those without a flag stay as they are.
+    pub fn applied_to(&self, mut settings: S) -> S {
+        for (setting, value) in &self.given {
+            setting.set(&mut settings, value.clone());
+        }
+        settings
+    }
+}
+
+impl<S: HasFlags> Args for SettingsArgs<S> {
+    fn augment_args(command: Command) -> Command {
+        let mut settings: Vec<&'static Setting> = settings_of::<S>().collect();
+        settings.sort_by(|one, other| S::help_rank(one).cmp(&S::help_rank(other)));
+        command.args(settings.into_iter().map(|setting| flag(setting).help(setting.help::<S>())))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl<S: SettingsType> FromArgMatches for SettingsArgs<S> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let given = |setting: &'static Setting| {
+            matches.get_one::<Option<Value>>(setting.key).map(|value| (setting, value.clone()))
+        };
+        Ok(Self { given: settings_of::<S>().filter_map(given).collect(), of: PhantomData })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.given.extend(Self::from_arg_matches(matches)?.given);
+        Ok(())
+    }
+}
+
+fn flag(setting: &Setting) -> Arg {
+    type Parse = fn(&str) -> Result<Option<Value>, String>;
+    let parsed_by = |parse: Parse| ValueParser::new(parse);
+    let (value_name, parser): (&'static str, ValueParser) = match setting.kind {
+        Kind::Count => ("N", value_parser!(u64).map(|count| Some(Value::Count(count))).into()),
+        Kind::SmallCount => {
+            ("N", value_parser!(u32).range(1..).map(|count| Some(Value::Count(count.into()))).into())
+        }
+        Kind::Size => ("BYTES", parsed_by(|text| Ok(Some(Value::Size(parse::bytes(text)?))))),
+        Kind::Span => ("DURATION", parsed_by(|text| Ok(Some(Value::Span(parse::duration_ms(text)?))))),
+        Kind::Switch => {
+            ("BOOL", clap::builder::BoolValueParser::new().map(|is_on| Some(Value::Switch(is_on))).into())
+        }
+        Kind::Name(placeholder) | Kind::Condition(placeholder) => {
+            (placeholder, parsed_by(|text| Ok(Some(Value::Text(text.to_owned())))))
+        }
+        Kind::Backoff => ("BACKOFF", parsed_by(|text| Ok(parse::backoff(text)?.map(Value::Backoff)))),
+        Kind::Reasons => ("REASONS", parsed_by(|text| Ok(Some(Value::Reasons(text.parse()?))))),
+        Kind::Overflow => {
+            ("POLICY", EnumValueParser::<WhenFull>::new().map(|word| Some(Value::Overflow(word))).into())
+        }
+    };
+    let flag = Arg::new(setting.key).long(setting.flag).aliases(setting.alias).short(setting.short);
+    let flag = flag.value_name(value_name).value_parser(parser);
+    if setting.kind == Kind::Switch { flag.num_args(0..=1).default_missing_value("true") } else { flag }
 }

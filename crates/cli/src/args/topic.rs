@@ -1,59 +1,11 @@
 //! Arguments of `phalanx topic ...` and `phalanx subscription ...`.
 
 use clap::{Args, Subcommand};
-use phalanx_values::parse::{bytes, duration_ms, past_time_ms, place};
+use phalanx_client::{Place, SubscriptionSettings, TopicSettings};
+use phalanx_values::parse::{past_time_ms, place};
 
-use phalanx_client::Place;
-
-use super::settings::SharedSettingsArgs;
+use super::settings::SettingsArgs;
 use crate::annotations::AnnotationArgs;
-
-/// Settings that `topic create` and `topic update` take.
-#[derive(Clone, Debug, Default, Args)]
-pub struct TopicSettingsArgs {
-    /// Most messages that are kept for subscriptions which have not settled them, not counting retained ones
-    /// [default: 10000000].
-    #[arg(long, value_name = "N")]
-    pub length_max: Option<u64>,
-    /// Most bytes that the bodies of these messages may take, such as 512MiB [default: 8GiB].
-    #[arg(long, value_name = "BYTES", value_parser = bytes)]
-    pub bytes_max: Option<u64>,
-    /// How long a deduplication id suppresses further messages with the same id [default: 5m].
-    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
-    pub dedup_window: Option<u64>,
-    /// Largest message body, such as 4MiB; at most 16MiB [default: 1MiB].
-    #[arg(long, value_name = "BYTES", value_parser = bytes)]
-    pub body_bytes_max: Option<u64>,
-    /// Keep messages for this long, even if all subscriptions have settled them, such as 7d; 0 for no limit
-    /// by time [default: keep none].
-    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
-    pub retain: Option<u64>,
-    /// Keep the newest messages up to this many bytes [default: 8GiB with --retain, otherwise none].
-    #[arg(long, value_name = "BYTES", value_parser = bytes)]
-    pub retain_bytes: Option<u64>,
-    /// Keep the newest message of each ordering key. A message without a body deletes its key. Fixed when the
-    /// topic is created.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-    pub compact: Option<bool>,
-}
-
-/// Settings that `subscription create` and `subscription update` take.
-#[derive(Clone, Debug, Default, Args)]
-pub struct SubscriptionSettingsArgs {
-    /// Take only messages whose routing key matches: words between dots, * for one word, # for any number; ''
-    /// for any key.
-    #[arg(long, short = 'p', value_name = "PATTERN")]
-    pub pattern: Option<String>,
-    /// Take only messages whose headers match, such as "region = 'eu' and amount >= 10.5"; '' for any
-    /// message.
-    #[arg(long, short = 'f', value_name = "EXPRESSION")]
-    pub filter: Option<String>,
-    /// Of the waiting messages, keep only the newest of each ordering key. Fixed at creation.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-    pub latest_only: Option<bool>,
-    #[command(flatten)]
-    pub shared: SharedSettingsArgs,
-}
 
 /// Forms of a position in a topic's log, for help texts.
 pub(super) const PLACE_HELP: &str =
@@ -92,7 +44,7 @@ pub enum TopicCommand {
         #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         colocate_with: String,
         #[command(flatten)]
-        settings: TopicSettingsArgs,
+        settings: SettingsArgs<TopicSettings>,
         #[command(flatten)]
         annotations: AnnotationArgs,
     },
@@ -108,7 +60,7 @@ pub enum TopicCommand {
         /// Name of the topic.
         name: String,
         #[command(flatten)]
-        settings: TopicSettingsArgs,
+        settings: SettingsArgs<TopicSettings>,
         #[command(flatten)]
         annotations: AnnotationArgs,
     },
@@ -173,7 +125,7 @@ pub enum SubscriptionCommand {
         #[arg(long, value_name = "PLACE", value_parser = place, help = format!("Start from this position instead: {PLACE_HELP}"))]
         from: Option<Place>,
         #[command(flatten)]
-        settings: SubscriptionSettingsArgs,
+        settings: SettingsArgs<SubscriptionSettings>,
         #[command(flatten)]
         annotations: AnnotationArgs,
     },
@@ -212,7 +164,7 @@ pub enum SubscriptionCommand {
         /// Name of the subscription.
         name: String,
         #[command(flatten)]
-        settings: SubscriptionSettingsArgs,
+        settings: SettingsArgs<SubscriptionSettings>,
         #[command(flatten)]
         annotations: AnnotationArgs,
     },

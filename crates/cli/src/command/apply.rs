@@ -19,7 +19,8 @@ use crate::gateway_data::is_internal;
 use crate::output::progress;
 use crate::output::{self, Failure, Outcome, show};
 use crate::resources::{
-    Difference, Plan, Resource, ResourceChange, ResourceFile, ResourceKind, TEMPORARY_PREFIX, plan,
+    DeclaredQueue, Difference, Plan, Resource, ResourceChange, ResourceFile, ResourceKind, TEMPORARY_PREFIX,
+    plan,
 };
 
 /// Largest file that is read, bytes.
@@ -143,13 +144,13 @@ async fn create(admin: &Admin, wanted: &Resource) -> Result<(), Error> {
     let annotations = wanted.annotations().unwrap_or_default();
     match wanted {
         Resource::Queue(queue) => {
-            admin.create_queue_with(&queue.name, queue.settings(), annotations).await.map(drop)
+            admin.create_queue_with(&queue.name, queue.settings.to(), annotations).await.map(drop)
         }
         Resource::Topic(topic) => {
-            admin.create_topic_with(&topic.name, topic.settings(), annotations).await.map(drop)
+            admin.create_topic_with(&topic.name, topic.settings.to(), annotations).await.map(drop)
         }
         Resource::Subscription(topic, one) => {
-            let settings = one.subscription_settings();
+            let settings = one.settings.to();
             admin.create_subscription_with(topic, &one.name, settings, None, annotations).await.map(drop)
         }
         Resource::Binding(topic, one) => {
@@ -164,13 +165,13 @@ async fn update(admin: &Admin, wanted: &Resource, version: Option<u64>) -> Resul
     let annotations = wanted.annotations();
     match wanted {
         Resource::Queue(queue) => {
-            admin.update_queue_with(&queue.name, queue.settings(), annotations, version).await.map(drop)
+            admin.update_queue_with(&queue.name, queue.settings.to(), annotations, version).await.map(drop)
         }
         Resource::Topic(topic) => {
-            admin.update_topic_with(&topic.name, topic.settings(), annotations, version).await.map(drop)
+            admin.update_topic_with(&topic.name, topic.settings.to(), annotations, version).await.map(drop)
         }
         Resource::Subscription(topic, one) => {
-            let settings = one.subscription_settings();
+            let settings = one.settings.to();
             admin.update_subscription_with(topic, &one.name, settings, annotations, version).await.map(drop)
         }
         Resource::Binding(topic, one) => {
@@ -281,17 +282,18 @@ pub async fn export(common: &CommonArgs) -> Outcome {
 fn leave_out_lost_targets(file: &mut ResourceFile) {
     let queues = file.queues.iter().map(|queue| queue.name.clone());
     let names: BTreeSet<String> = queues.chain(file.topics.iter().map(|topic| topic.name.clone())).collect();
-    let leave_out = |name: &str, dead_letter: &mut Option<String>| {
-        if let Some(target) = dead_letter.take_if(|target| !names.contains(target)) {
+    let leave_out = |name: &str, declared: &mut DeclaredQueue| {
+        if let Some(target) = declared.dead_letter().filter(|target| !names.contains(*target)) {
             output::note(&format!("left out: dead letters of {name} to {target}, which does not exist"));
+            declared.unset_dead_letter();
         }
     };
     for queue in &mut file.queues {
-        leave_out(&queue.name, &mut queue.dead_letter);
+        leave_out(&queue.name.clone(), queue);
     }
     for topic in &mut file.topics {
         for one in &mut topic.subscriptions {
-            leave_out(&format!("{}/{}", topic.name, one.name), &mut one.dead_letter);
+            leave_out(&format!("{}/{}", topic.name, one.name), one);
         }
     }
 }

@@ -3,6 +3,7 @@
 //! A file fully describes what it names: a setting that it leaves out has its default. Only annotations that
 //! it leaves out stay as they are, since other programs may have set them.
 
+mod file_form;
 mod queue;
 #[cfg(test)]
 mod tests;
@@ -10,7 +11,8 @@ mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use phalanx_client::{Admin, Annotations, Error};
+use phalanx_client::{Admin, Annotations, Error, QueueSettings, SubscriptionSettings};
+use phalanx_values::settings::{SETTINGS, Setting};
 use serde::{Deserialize, Serialize};
 
 use crate::annotations::DeclaredAnnotations;
@@ -64,13 +66,11 @@ impl ResourceKind {
         }
     }
 
-    /// Settings that cannot change after the resource was created.
-    fn fixed(self) -> &'static [&'static str] {
+    /// Whether a setting cannot change after the resource was created.
+    fn is_fixed(self, key: &str) -> bool {
         match self {
-            Self::Queue => &["strict"],
-            Self::Topic => &["compact"],
-            Self::Subscription => &["strict", "latest_only"],
-            Self::Binding => &["to"],
+            Self::Binding => key == "to",
+            _ => SETTINGS.iter().any(|setting| setting.key == key && setting.is_fixed),
         }
     }
 }
@@ -112,7 +112,7 @@ impl Resource {
     /// Target of its dead letters.
     pub fn dead_letter(&self) -> Option<&str> {
         match self {
-            Self::Queue(one) | Self::Subscription(_, one) => one.dead_letter.as_deref(),
+            Self::Queue(one) | Self::Subscription(_, one) => one.dead_letter(),
             Self::Topic(_) | Self::Binding(..) => None,
         }
     }
@@ -142,32 +142,31 @@ impl Resource {
     pub fn without_dead_letter(&self) -> Self {
         let mut resource = self.clone();
         match &mut resource {
-            Self::Queue(one) | Self::Subscription(_, one) => one.dead_letter = None,
+            Self::Queue(one) | Self::Subscription(_, one) => one.unset_dead_letter(),
             Self::Topic(_) | Self::Binding(..) => {}
         }
         resource
     }
 
+    /// All settings as text, to compare and to print.
     fn fields(&self) -> Vec<(&'static str, String)> {
-        match self {
-            Self::Queue(one) | Self::Subscription(_, one) => one.clone().without_defaults().fields(),
-            Self::Topic(topic) => topic.clone().without_defaults().fields(),
-            Self::Binding(_, one) => one.fields(),
-        }
+        let settings = match self {
+            Self::Queue(one) | Self::Subscription(_, one) => one.settings.without_defaults(),
+            Self::Topic(topic) => topic.settings.without_defaults(),
+            Self::Binding(_, one) => return one.fields(),
+        };
+        SETTINGS.iter().map(|setting| (setting.key, settings.text(setting))).collect()
     }
 
     /// A declared setting that only resources of another kind have.
     fn misplaced_setting(&self) -> Option<&'static str> {
-        // It gets lost on the way to the client library's settings of this kind.
-        let possible = match self {
-            Self::Queue(queue) => Self::Queue(DeclaredQueue::from_settings(&queue.settings())),
-            Self::Subscription(topic, one) => {
-                let settings = one.subscription_settings();
-                Self::Subscription(topic.clone(), DeclaredQueue::from_subscription_settings(&settings))
-            }
+        let (declared, has_it): (_, fn(&Setting) -> bool) = match self {
+            Self::Queue(queue) => (queue, Setting::is_of::<QueueSettings>),
+            Self::Subscription(_, one) => (one, Setting::is_of::<SubscriptionSettings>),
             Self::Topic(_) | Self::Binding(..) => return None,
         };
-        self.differences(&possible).first().map(|difference| difference.setting)
+        let settings = declared.settings.without_defaults();
+        settings.iter().find(|(setting, _)| !has_it(setting)).map(|(setting, _)| setting.key)
     }
 
     /// Settings that differ between this resource and `current`.
@@ -365,7 +364,7 @@ pub fn plan(
         }
         let mut differences = thing.differences(&wanted);
         differences.extend(annotation_difference(&thing, &wanted));
-        let fixed = differences.iter().find(|difference| kind.fixed().contains(&difference.setting));
+        let fixed = differences.iter().find(|difference| kind.is_fixed(difference.setting));
         if let Some(Difference { setting, .. }) = fixed {
             let noun = kind.noun();
             return Err(format!(

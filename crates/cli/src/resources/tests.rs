@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use phalanx_client::{Annotations, Backoff, Queue, QueueSettings};
+use phalanx_client::{Annotations, Backoff, Queue, QueueSettings, TopicSettings};
 
 use super::*;
 
@@ -115,6 +115,15 @@ fn what_cannot_be_done_is_refused_before_anything_is() {
 }
 
 #[test]
+fn a_key_that_is_unknown_repeated_or_missing_is_named() {
+    let error = |json: &str| serde_json::from_str::<ResourceFile>(json).unwrap_err().to_string();
+    assert!(error(r#"{"queue":[{"name":"a","retain":1}]}"#).starts_with("unknown field `retain`"));
+    assert!(error(r#"{"topic":[{"name":"a","lease":1}]}"#).starts_with("unknown field `lease`"));
+    assert!(error(r#"{"queue":[{"name":"a","ttl":1,"ttl":2}]}"#).starts_with("duplicate field `ttl`"));
+    assert!(error(r#"{"queue":[{"ttl":1}]}"#).starts_with("missing field `name`"));
+}
+
+#[test]
 fn a_setting_of_another_kind_is_refused_by_name() {
     let plan = |text: &str| plan(&file(text), &[], false).unwrap_err();
     let queue = plan("[[queue]]\nname = 'a'\nlatest_only = true");
@@ -127,8 +136,8 @@ fn a_setting_of_another_kind_is_refused_by_name() {
 fn zero_switches_a_duration_off() {
     let declared =
         file("[[queue]]\nname = 'a'\nttl = 0\ndelay = '0s'\nexpires = 0\n[[topic]]\nname = 'b'\nretain = 0");
-    assert_eq!(declared.queues[0].settings(), QueueSettings::default());
-    assert_eq!(declared.topics[0].settings(), phalanx_client::TopicSettings::default());
+    assert_eq!(declared.queues[0].settings.to::<QueueSettings>(), QueueSettings::default());
+    assert_eq!(declared.topics[0].settings.to::<TopicSettings>(), TopicSettings::default());
 }
 
 const TOPICS: &str = "[[queue]]\nname = 'archive'\n[[topic]]\nname = 'orders'\nretain = '7d'\n\

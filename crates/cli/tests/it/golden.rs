@@ -1,12 +1,14 @@
 //! JSON output only gets additions: fields that scripts read must not disappear.
 //!
 //! `tests/golden/json.txt` lists all fields by command. After an addition: `PHALANX_GOLDEN=add cargo test -p
-//! phalanx-cli --test it golden`, which adds lines and never drops one.
+//! phalanx-cli --test it golden`, which adds lines and never drops one. A setting needs no line: it has its
+//! name of the API here, and the golden file of the API keeps that name.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
+use phalanx_values::settings::SETTINGS;
 use serde_json::Value;
 
 use crate::commands::{Shell, start};
@@ -108,7 +110,15 @@ fn compare(fields: &BTreeSet<String>) {
         fs::write(&path, fields.iter().map(|line| format!("{line}\n")).collect::<String>())
             .expect("a golden file");
     } else {
-        let new: Vec<_> = fields.difference(&golden).collect();
+        // Every object that has all settings of a queue, a subscription or a topic has one of these.
+        let holds_settings = |path: &str| {
+            ["group_delay_skip", "retain_bytes"].iter().any(|name| golden.contains(&format!("{path}.{name}")))
+        };
+        let is_setting = |line: &str| {
+            let (path, name) = line.rsplit_once('.').unwrap_or_default();
+            holds_settings(path) && SETTINGS.iter().any(|setting| setting.api_name() == name)
+        };
+        let new: Vec<_> = fields.difference(&golden).filter(|line| !is_setting(line)).collect();
         assert!(new.is_empty(), "not in tests/golden/json.txt (PHALANX_GOLDEN=add adds them): {new:?}");
     }
 }

@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, NodeChange};
+use phalanx_values::cluster::group_name;
 
 use super::{Confirmation, Done, check_name_field, name_field};
-use crate::cluster::group_name;
 use crate::html::command::ShellCommand;
 use crate::web::error::{PageError, PageResult};
 use crate::web::params::Choice;

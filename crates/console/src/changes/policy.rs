@@ -9,7 +9,7 @@ use super::{Confirmation, Done, seen_field, text_field};
 use crate::html::text::counted;
 use crate::html::widgets::name;
 use crate::pages::policies::queues_matching;
-use crate::settings::SETTINGS;
+use crate::settings::settings_of;
 use crate::web::error::{PageError, PageResult};
 use crate::web::permissions::Permissions;
 use crate::web::request::PageRequest;
@@ -18,12 +18,8 @@ pub async fn ask_put(request: &PageRequest) -> PageResult<Confirmation> {
     let (current, params) = (current(request).await?, &request.params);
     let (is_new, precedence) = (current.name.is_empty(), current.precedence.to_string());
     let pattern = params.get("pattern").unwrap_or(&current.pattern).trim();
-    let form = SettingsForm {
-        request,
-        settings: SETTINGS.iter().collect(),
-        current: &current.settings,
-        policies: None,
-    };
+    let form =
+        SettingsForm { request, settings: settings_of(false), current: &current.settings, policies: None };
     let content = html! {
         (seen_field(request, "version", fingerprint(&current)))
         div.fields {
@@ -80,12 +76,8 @@ pub async fn put(request: &PageRequest) -> PageResult<Done> {
             "A policy {policy} exists. Change it, or choose another name."
         )));
     }
-    let form = SettingsForm {
-        request,
-        settings: SETTINGS.iter().collect(),
-        current: &current.settings,
-        policies: None,
-    };
+    let form =
+        SettingsForm { request, settings: settings_of(false), current: &current.settings, policies: None };
     let read = |text: &str| u32::try_from(parse::count(text)?).map_err(|_| "too large".to_owned());
     let precedence = request.params.parsed("precedence", "Precedence", read)?.unwrap_or(0);
     let pattern = request.params.typed("pattern").to_owned();

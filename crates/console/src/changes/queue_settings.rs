@@ -2,20 +2,19 @@
 
 use maud::html;
 use phalanx_client::{AccessAction, Error, Queue, QueueSettings, Subscription};
-use phalanx_values::shared_settings::subscription_settings;
 
 use super::settings_form::SettingsForm;
 use super::{Confirmation, Done, seen_field, text_field};
 use crate::html::widgets::name;
 use crate::queue_facts::subscription_names;
-use crate::settings::{SETTINGS, settings_of};
+use crate::settings::settings_of;
 use crate::web::error::PageResult;
 use crate::web::permissions::Permissions;
 use crate::web::request::PageRequest;
 
 pub async fn ask_create(request: &PageRequest) -> PageResult<Confirmation> {
     let none = QueueSettings::default();
-    let form = SettingsForm { request, settings: SETTINGS.iter().collect(), current: &none, policies: None };
+    let form = SettingsForm { request, settings: settings_of(false), current: &none, policies: None };
     let queue = Some(request.params.typed("new-name")).filter(|name| !name.is_empty());
     Ok(Confirmation {
         section: "queues",
@@ -32,7 +31,7 @@ pub async fn ask_create(request: &PageRequest) -> PageResult<Confirmation> {
 
 pub async fn create(request: &PageRequest) -> PageResult<Done> {
     let (queue, none) = (request.params.typed("new-name"), QueueSettings::default());
-    let form = SettingsForm { request, settings: SETTINGS.iter().collect(), current: &none, policies: None };
+    let form = SettingsForm { request, settings: settings_of(false), current: &none, policies: None };
     request.admin.create_queue(queue, form.read()?).await?;
     Ok(Done::new(html! { (name(queue)) " is ready." }, request.link_to("queue", queue)))
 }
@@ -71,8 +70,10 @@ pub async fn update(request: &PageRequest) -> PageResult<Done> {
     let (current, subscription) = (admin.queue_info(queue).await?.queue, subscription_names(request).await?);
     let wanted = form_of(request, &current, subscription.is_some()).read()?;
     if let Some((topic, name)) = subscription {
-        let own = find_subscription(request, topic, name).await?.settings;
-        let settings = subscription_settings(&wanted, own.pattern, own.filter, own.latest_only);
+        let mut settings = find_subscription(request, topic, name).await?.settings;
+        for setting in settings_of(true) {
+            setting.set(&mut settings, setting.get(&wanted));
+        }
         admin.update_subscription(topic, name, settings, version).await?;
     } else {
         admin.update_queue(queue, wanted, version).await?;
@@ -81,7 +82,7 @@ pub async fn update(request: &PageRequest) -> PageResult<Done> {
 }
 
 fn form_of<'a>(request: &'a PageRequest, queue: &'a Queue, is_subscription: bool) -> SettingsForm<'a> {
-    let settings = settings_of(is_subscription).collect();
+    let settings = settings_of(is_subscription);
     SettingsForm { request, settings, current: &queue.settings, policies: Some(&queue.policies) }
 }
 

@@ -2,10 +2,11 @@
 
 use maud::{Markup, html};
 use phalanx_client::{AppliedPolicy, QueueSettings};
+use phalanx_values::settings::Setting;
 
 use crate::html::command::ShellCommand;
 use crate::html::text::escape;
-use crate::settings::{COMMON_COUNT, Setting, inherited, own_text};
+use crate::settings::{self, COMMON_COUNT, default_text, inherited, own_text};
 use crate::web::error::{PageError, PageResult};
 use crate::web::request::PageRequest;
 
@@ -25,6 +26,8 @@ impl SettingsForm<'_> {
         settings.sort_by_key(|setting| Some(setting.flag) != first);
         let (common, rare) = settings.split_at(COMMON_COUNT);
         let has_rare = rare.iter().any(|setting| !self.text(setting).is_empty());
+        let clears_to_default =
+            self.changed().any(|(setting, text)| text.is_empty() && setting.off_text().is_none());
         html! {
             div.fields { @for setting in common { (self.field(setting, Some(setting.flag) == first)) } }
             details open[has_rare] {
@@ -36,7 +39,7 @@ impl SettingsForm<'_> {
             }
             @if self.policies.is_some() {
                 p #estimate.quiet {
-                    @if self.changed().any(|(setting, text)| text.is_empty() && setting.unset.is_none()) {
+                    @if clears_to_default {
                         "The command differs in one point: it gives a cleared setting its default, also "
                         "under a policy."
                     }
@@ -49,26 +52,30 @@ impl SettingsForm<'_> {
     pub fn read(&self) -> PageResult<QueueSettings> {
         let mut settings = self.current.clone();
         for (setting, text) in self.changed() {
-            let written = (setting.write)(&mut settings, &text);
-            written.map_err(|why| PageError::Input(format!("{}: {why}.", setting.label)))?;
+            let value = setting.kind.parse(&text);
+            let value = value.map_err(|why| PageError::Input(format!("{}: {why}.", setting.label)))?;
+            setting.set(&mut settings, value);
         }
-        // The default of the grace depends on these two. The one in force must not become the queue's own.
-        let kind = |settings: &QueueSettings| (settings.single_active, settings.auto_delete);
-        let has_no_grace = self.request.params.typed("reconnect-grace").is_empty();
-        if has_no_grace && kind(&settings) != kind(self.current) {
-            settings.resume = None;
+        for setting in &self.settings {
+            // A default may depend on other settings. The one in force must not become the queue's own.
+            let has_other_default = default_text(setting, &settings) != default_text(setting, self.current);
+            if has_other_default && self.request.params.typed(setting.flag).is_empty() {
+                setting.set(&mut settings, None);
+            }
         }
         Ok(settings)
     }
 
     /// Adds a flag for each setting that was changed.
     pub fn add_changes(&self, command: ShellCommand) -> ShellCommand {
+        let wanted = self.read().unwrap_or_else(|_| self.current.clone());
         self.changed().fold(command, |command, (setting, text)| {
-            let unset = setting.unset.unwrap_or(setting.default);
-            command.option_even_empty(
-                setting.flag,
-                &normal_text(setting, if text.is_empty() { unset } else { &text }),
-            )
+            let text = match setting.off_text() {
+                _ if !text.is_empty() => text,
+                Some(off) => off.to_owned(),
+                None => default_text(setting, &wanted),
+            };
+            command.option_even_empty(setting.flag, &normal_text(setting, &text))
         })
     }
 
@@ -93,25 +100,27 @@ impl SettingsForm<'_> {
     fn initial(&self, setting: &Setting) -> String {
         match self.policies {
             Some(policies) => own_text(setting, self.current, policies),
-            None => (setting.read)(self.current),
+            None => settings::text(setting, self.current),
         }
     }
 
     fn field(&self, setting: &Setting, has_focus: bool) -> Markup {
-        let (text, (inherited, policy)) =
-            (self.text(setting), inherited(setting, self.policies.unwrap_or_default()));
+        let text = self.text(setting);
+        let (inherited, policy) = inherited(setting, self.current, self.policies.unwrap_or_default());
         let origin = policy.map_or_else(String::new, |policy| format!(" (policy {})", policy.name));
         let placeholder = escape(format!("{inherited}{origin}").as_bytes(), false);
         html! {
             label {
                 (setting.label)
-                @if setting.choices.is_empty() {
+                @if setting.kind.choices().is_empty() {
                     input name=(setting.flag) value=(text) placeholder=(placeholder) autofocus[has_focus]
                         autocapitalize="none";
                 } @else {
                     select name=(setting.flag) {
                         option value="" { (placeholder) }
-                        @for choice in setting.choices { option selected[*choice == text] { (choice) } }
+                        @for choice in setting.kind.choices() {
+                            option selected[*choice == text] { (choice) }
+                        }
                     }
                 }
             }
@@ -121,9 +130,5 @@ impl SettingsForm<'_> {
 
 /// What was typed, as the command line takes it.
 fn normal_text(setting: &Setting, text: &str) -> String {
-    let mut settings = QueueSettings::default();
-    let read = (setting.write)(&mut settings, text).map(|()| (setting.read)(&settings));
-    let text = read.ok().filter(|read| !read.is_empty()).unwrap_or_else(|| text.to_owned());
-    let is_count = text.chars().all(|c| c.is_ascii_digit() || c == ',');
-    if is_count { text.replace(',', "") } else { text }
+    setting.kind.parse(text).ok().flatten().map_or_else(|| text.to_owned(), |value| value.to_string())
 }

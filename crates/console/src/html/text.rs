@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 
 use maud::{Markup, Render, html};
-pub use phalanx_values::format::{messages, millis, thousands};
+pub use phalanx_values::format::{listed, messages, millis, thousands};
 
 /// What stands in a cell that has no value.
 pub const NO_VALUE: &str = "–";
@@ -130,13 +130,6 @@ pub fn time(at: SystemTime) -> Markup {
 pub fn minute(at: SystemTime) -> Markup {
     let text = rfc3339(at);
     html! { time.minute datetime=(text) { (text[..16].replace('T', " ")) " UTC" } }
-}
-
-/// `1`, `1 and 2`, `1, 2 and 3`.
-pub fn listed<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
-    let mut items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
-    let last = items.pop().unwrap_or_default();
-    if items.is_empty() { last } else { format!("{} and {last}", items.join(", ")) }
 }
 
 #[cfg(test)]

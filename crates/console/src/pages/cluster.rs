@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, NodeResources, NodeStatus, Placement};
+use phalanx_values::cluster::{ClusterView, GroupView};
 
 use super::diagnosis;
-use crate::cluster::{ClusterView, GroupView};
 use crate::html::text::{NO_VALUE, Visible, counted, percent, size, span_or_none, thousands};
 use crate::html::widgets::{Tone, banner, button, card, columns, state, table};
 use crate::web::error::PageResult;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use phalanx_client::{ConditionKind, QueueCondition, QueueStats};
+use phalanx_values::cluster::{ClusterTrouble, ClusterView, group_names};
 
-use crate::cluster::{ClusterTrouble, ClusterView, group_names};
 use crate::html::queue_table::tone;
 use crate::html::text::{Visible, counted, messages, messages_wait, minute, percent, rate, span};
 use crate::html::widgets::{Tone, banner, button, queue_link};

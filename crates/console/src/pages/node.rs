@@ -2,10 +2,10 @@
 
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, ConditionKind, NodeResources, NodeStatus};
+use phalanx_values::cluster::{ClusterTrouble, ClusterView};
 
 use super::cluster::{log_share, node_buttons, node_state, resources};
 use super::diagnosis;
-use crate::cluster::{ClusterTrouble, ClusterView};
 use crate::html::text::{NO_VALUE, Visible, minute, size, span_or_none, thousands};
 use crate::html::widgets::{Tone, banner, card, figures, name};
 use crate::web::error::{PageError, PageResult, sentence};

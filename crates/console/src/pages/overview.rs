@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 use phalanx_client::{QueueOrder, QueueStatsPage, QueueStatsQuery};
+use phalanx_values::cluster::ClusterView;
 
 use super::diagnosis::{self, Finding};
-use crate::cluster::ClusterView;
 use crate::html::text::{NO_VALUE, counted, rate, thousands};
 use crate::html::widgets::{Tone, card, empty, figures, name, state};
 use crate::html::{chart, queue_table};

@@ -6,7 +6,7 @@ use phalanx_client::{AccessAction, Policy, QueueStatsPage, QueueStatsQuery};
 
 use crate::html::text::{Visible, counted};
 use crate::html::widgets::{button, columns, empty, name, offset_links, pager, queue_link, table};
-use crate::settings::SETTINGS;
+use crate::settings::{self, settings_of};
 use crate::web::error::PageResult;
 use crate::web::permissions::{MissingRight, Permissions};
 use crate::web::reply::Page;
@@ -69,7 +69,8 @@ pub async fn queues_matching(request: &PageRequest, pattern: &str) -> Option<Que
 
 async fn row(request: &PageRequest, policy: Policy, missing: MissingRight) -> Markup {
     let fitting = queues_matching(request, &policy.pattern).await;
-    let values = SETTINGS.iter().map(|setting| (setting.label, (setting.read)(&policy.settings)));
+    let settings = settings_of(false).into_iter();
+    let values = settings.map(|setting| (setting.label, settings::text(setting, &policy.settings)));
     html! {
         tr {
             td { (name(&policy.name)) }

@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use phalanx_client::{
     AccessAction, AuditEntry, AuditQuery, ConsumerInfo, QueueCondition, QueueInfo, QueueStats,
 };
+use phalanx_values::settings::Setting;
 
 use super::diagnosis;
 use super::groups::{self, GroupRow, who};
@@ -11,7 +12,7 @@ use crate::html::chart;
 use crate::html::text::{NO_VALUE, Visible, counted, minute, percent, rate, span_or_none, thousands};
 use crate::html::widgets::{Tone, banner, button, card, columns, empty, figures, name, table};
 use crate::queue_facts::{count_in, message_count};
-use crate::settings::{COMMON_COUNT, Setting, inherited, own_text, settings_of};
+use crate::settings::{self, COMMON_COUNT, default_text, inherited, own_text, settings_of};
 use crate::web::error::PageResult;
 use crate::web::permissions::{MissingRight, Permissions};
 use crate::web::reply::Page;
@@ -216,7 +217,7 @@ fn consumers(request: &PageRequest, info: &QueueInfo) -> Markup {
 
 fn settings(request: &PageRequest, view: &QueueView) -> Markup {
     let rows = html! {
-        @for (index, setting) in settings_of(view.stats.is_subscription).enumerate() {
+        @for (index, setting) in settings_of(view.stats.is_subscription).into_iter().enumerate() {
             @let (value, origin) = value_and_origin(&view.info, setting);
             @if index < COMMON_COUNT || origin != "default" {
                 tr {
@@ -249,11 +250,11 @@ fn target_link(request: &PageRequest, target: &str) -> Markup {
 
 fn value_and_origin(info: &QueueInfo, setting: &Setting) -> (String, String) {
     let (in_force, policies) = (&info.queue.settings, &info.queue.policies);
-    let origin = match inherited(setting, policies).1 {
+    let origin = match inherited(setting, in_force, policies).1 {
         Some(policy) => format!("policy {} (precedence {})", policy.name, policy.precedence),
         None if own_text(setting, in_force, policies).is_empty() => "default".to_owned(),
         None => "this queue".to_owned(),
     };
-    let value = Some((setting.read)(in_force)).filter(|value| !value.is_empty());
-    (value.unwrap_or_else(|| setting.default.to_owned()), origin)
+    let value = Some(settings::text(setting, in_force)).filter(|value| !value.is_empty());
+    (value.unwrap_or_else(|| default_text(setting, in_force)), origin)
 }

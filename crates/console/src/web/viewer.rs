@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use phalanx_client::{Client, QueueStatsReader};
 use phalanx_gateway::Caller;
+use phalanx_values::cluster::ClusterView;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::error::{PageError, PageResult};
-use crate::cluster::ClusterView;
 use crate::html::frame::FrameData;
 
 /// What was read is used again for this long. Shorter than the time between two refreshes of a page, so that

@@ -14,7 +14,7 @@ pub mod verdict;
 use std::time::Duration;
 
 use phalanx_client::{Admin, NodeChange, Upgrade};
-use phalanx_console::cluster::ClusterView;
+use phalanx_values::cluster::ClusterView;
 use serde::Serialize;
 
 use crate::args::{ClusterCommand, CommonArgs};

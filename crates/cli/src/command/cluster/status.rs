@@ -1,8 +1,8 @@
 //! `phalanx cluster status`: the verdict, and the nodes, placements and replicas as one node sees them.
 
 use phalanx_client::{Admin, ClusterStatus, ConditionKind, GroupStatus, NodeStatus, Placement};
-use phalanx_console::cluster::{ClusterTrouble, ClusterView};
 use phalanx_proto::health::HEALTHY;
+use phalanx_values::cluster::{ClusterTrouble, ClusterView};
 use serde::Serialize;
 
 use super::resources::{self, ResourcesJson};

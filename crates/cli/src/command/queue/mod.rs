@@ -22,7 +22,7 @@ use crate::command::connect;
 use crate::gateway_data::check_not_internal;
 use crate::messages::print;
 use crate::output::{self, Failure, Outcome, duration, messages, millis, pairs, show, table, thousands};
-use crate::settings::{self, SettingsJson, apply_to_queue};
+use crate::settings::{self, SettingsJson};
 use consumers::ConsumerJson;
 use policy::{AppliedJson, applied};
 
@@ -86,7 +86,7 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
     match command {
         QueueCommand::Copy(args) => copy::run(&client, &args, common).await,
         QueueCommand::Create { name, colocate_with, owner, settings, annotations } => {
-            let settings = apply_to_queue(QueueSettings::default(), &settings);
+            let settings = settings.applied_to(QueueSettings::default());
             let annotations = annotations.for_new();
             let queue = match owner {
                 Some(owner) => admin.create_owned_queue(&name, &owner, settings, annotations).await?,
@@ -102,7 +102,7 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
         QueueCommand::Info { name } => info(&admin.queue_info(&name).await?, common.output),
         QueueCommand::Update { name, settings, annotations } => {
             let before = admin.queue_info(&name).await?.queue;
-            let wanted = apply_to_queue(before.settings, &settings);
+            let wanted = settings.applied_to(before.settings);
             let annotations = annotations.applied_to(&before.annotations);
             let queue = admin.update_queue_with(&name, wanted, annotations, Some(before.version)).await?;
             show(common.output, &queue_json(&queue), || {
@@ -209,7 +209,8 @@ fn info(info: &QueueInfo, output: OutputFormat) -> Outcome {
             ("dead letters", thousands(info.dead_lettered_total)),
             ("producers", thousands(info.producers)),
         ];
-        rows.extend(settings::describe(&queue.settings));
+        let settings = settings::describe(&queue.settings);
+        rows.extend(settings.iter().map(|(label, value)| (label.as_str(), value.clone())));
         let mut text = pairs(&rows);
         for line in extra_lines(info) {
             text.push('\n');
@@ -253,7 +254,7 @@ fn queue_json(queue: &Queue) -> QueueJson {
         state: queue.state.clone(),
         version: queue.version,
         created_ms: print::unix_ms(queue.created),
-        settings: SettingsJson::of_queue(&queue.settings),
+        settings: SettingsJson::of(&queue.settings),
         policies: queue.policies.iter().map(AppliedJson::of).collect(),
         annotations: DeclaredAnnotations(queue.annotations.clone()),
         updated_ms: print::unix_ms(queue.updated),

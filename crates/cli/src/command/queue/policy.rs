@@ -1,14 +1,13 @@
 //! `phalanx policy`: settings for all queues whose names match a pattern.
 
 use phalanx_client::{AppliedPolicy, Policy, QueueSettings};
+use phalanx_values::settings::SettingValues;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::args::{CommonArgs, OutputFormat, PolicyArgs, PolicyCommand};
 use crate::command::connect;
 use crate::output::{Outcome, show, table};
-use crate::resources::DeclaredQueue;
-use crate::settings::apply_to_queue;
 
 /// A policy, as `--output json` shows it.
 #[derive(Serialize)]
@@ -25,7 +24,7 @@ impl<'a> PolicyJson<'a> {
             name: &policy.name,
             pattern: &policy.pattern,
             precedence: policy.precedence,
-            settings: DeclaredQueue::explicit_settings(&policy.settings),
+            settings: explicit_settings(&policy.settings),
         }
     }
 }
@@ -41,7 +40,7 @@ pub struct AppliedJson {
 impl AppliedJson {
     /// Converts a policy that applies to a queue.
     pub fn of(policy: &AppliedPolicy) -> Self {
-        let settings = DeclaredQueue::explicit_settings(&policy.settings);
+        let settings = explicit_settings(&policy.settings);
         Self { name: policy.name.clone(), precedence: policy.precedence, settings }
     }
 }
@@ -52,7 +51,7 @@ pub async fn run(command: PolicyCommand, common: &CommonArgs) -> Outcome {
     match command {
         PolicyCommand::Put(args) => {
             let PolicyArgs { name, pattern, precedence, settings } = *args;
-            let settings = apply_to_queue(QueueSettings::default(), &settings);
+            let settings = settings.applied_to(QueueSettings::default());
             let policy = Policy { name: name.clone(), pattern: pattern.clone(), precedence, settings };
             admin.put_policy(policy).await?;
             show(common.output, &json!({ "policy": name, "pattern": pattern }), || {
@@ -82,9 +81,15 @@ fn list(policies: &[Policy], output: OutputFormat) -> Outcome {
 
 /// The line of `queue info` for a policy.
 pub fn applied(policy: &AppliedPolicy) -> String {
-    let settings = DeclaredQueue::explicit_settings(&policy.settings);
+    let settings = explicit_settings(&policy.settings);
     let what = if settings.is_empty() { "nothing".to_owned() } else { text(&settings) };
     format!("policy {} (precedence {}) sets {what}", policy.name, policy.precedence)
+}
+
+/// Settings that are set, by name, in the form of a file.
+fn explicit_settings(settings: &QueueSettings) -> Map<String, Value> {
+    let values = SettingValues::of(settings);
+    values.iter().map(|(setting, value)| (setting.key.to_owned(), json!(value))).collect()
 }
 
 fn text(settings: &Map<String, Value>) -> String {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use phalanx_client::{Admin, Error, QueueOrder, QueueStats, QueueStatsQuery, QueueStatsReader, QueueTotals};
-use phalanx_console::cluster::ClusterView;
+use phalanx_values::cluster::ClusterView;
 
 use crate::args::TopOrder;
 

@@ -239,7 +239,7 @@ impl Screen {
 }
 
 impl GroupRow {
-    fn of(view: phalanx_console::cluster::GroupView) -> Self {
+    fn of(view: phalanx_values::cluster::GroupView) -> Self {
         let silent = view.silent.iter().map(|node| format!("node {node} is silent"));
         let unsound = view.unhealthy.iter().map(|(node, state)| format!("node {node} {state}"));
         let stopped = view.leader_node.is_none().then(|| "not served".to_owned());
@@ -311,7 +311,7 @@ mod tests {
     use phalanx_client::QueueTotals;
 
     use super::*;
-    use phalanx_console::cluster::samples::{cluster_view, group, view};
+    use phalanx_values::cluster::samples::{cluster_view, group, view};
 
     /// A queue that had 7 messages a second in the last minute.
     fn info(name: &str, uid: u64, waiting: u64, sent_total: u64) -> QueueStats {

@@ -5,19 +5,18 @@ mod offsets;
 pub mod read_log;
 pub mod subscribe;
 
-use std::time::Duration;
-
-use phalanx_client::{Subscription, SubscriptionSettings, Topic, TopicInfo, TopicSettings};
+use phalanx_client::{QueueSettings, Subscription, SubscriptionSettings, Topic, TopicInfo, TopicSettings};
+use phalanx_values::settings::settings_of;
 use serde::Serialize;
 
 use crate::annotations::{self, DeclaredAnnotations};
-use crate::args::{CommonArgs, OutputFormat, SubscriptionCommand, TopicCommand, TopicSettingsArgs};
+use crate::args::{CommonArgs, OutputFormat, SubscriptionCommand, TopicCommand};
 use crate::command::queue::confirm;
 use crate::command::{connect, with_create_hint};
 use crate::gateway_data::{check_not_internal, check_not_partition};
 use crate::messages::print;
 use crate::output::{Failure, Outcome, duration, millis, pairs, show, table, thousands};
-use crate::settings::{SettingsJson, apply_to_subscription, span_or};
+use crate::settings::SettingsJson;
 
 /// A topic, as `--output json` shows it.
 #[derive(Serialize)]
@@ -29,20 +28,9 @@ struct TopicJson {
     state: String,
     version: u64,
     created_ms: u64,
-    settings: TopicSettingsJson,
+    settings: SettingsJson,
     annotations: DeclaredAnnotations,
     updated_ms: u64,
-}
-
-#[derive(Serialize)]
-struct TopicSettingsJson {
-    length_max: Option<u64>,
-    bytes_max: Option<u64>,
-    dedup_window_ms: Option<u64>,
-    body_bytes_max: Option<u64>,
-    retain_ms: Option<u64>,
-    retain_bytes: Option<u64>,
-    compact: bool,
 }
 
 #[derive(Serialize)]
@@ -72,8 +60,6 @@ struct SubscriptionJson {
     state: String,
     version: u64,
     created_ms: u64,
-    pattern: String,
-    filter: String,
     #[serde(flatten)]
     settings: SettingsJson,
     annotations: DeclaredAnnotations,
@@ -86,7 +72,7 @@ pub async fn topic(command: TopicCommand, common: &CommonArgs) -> Outcome {
     let admin = client.admin();
     match command {
         TopicCommand::Create { name, colocate_with, settings, annotations } => {
-            let settings = merge_topic(TopicSettings::default(), &settings);
+            let settings = settings.applied_to(TopicSettings::default());
             let annotations = annotations.for_new();
             let topic = admin.create_topic_beside_with(&name, &colocate_with, settings, annotations).await?;
             show(common.output, &topic_json(&topic), || {
@@ -101,7 +87,7 @@ pub async fn topic(command: TopicCommand, common: &CommonArgs) -> Outcome {
         }
         TopicCommand::Update { name, settings, annotations } => {
             let before = admin.topic_info(&name).await.map_err(with_create_hint("topic", &name))?.topic;
-            let wanted = merge_topic(before.settings, &settings);
+            let wanted = settings.applied_to(before.settings);
             let annotations = annotations.applied_to(&before.annotations);
             let topic = admin.update_topic_with(&name, wanted, annotations, Some(before.version)).await?;
             show(common.output, &topic_json(&topic), || {
@@ -137,7 +123,7 @@ pub async fn subscription(command: SubscriptionCommand, common: &CommonArgs) -> 
     let admin = connect(common).await?.admin();
     match command {
         SubscriptionCommand::Create { topic, name, from, settings, annotations } => {
-            let settings = apply_to_subscription(SubscriptionSettings::default(), &settings);
+            let settings = settings.applied_to(SubscriptionSettings::default());
             let annotations = annotations.for_new();
             let made = admin.create_subscription_with(&topic, &name, settings, from, annotations).await;
             let made = made.map_err(with_create_hint("topic", &topic))?;
@@ -160,7 +146,7 @@ pub async fn subscription(command: SubscriptionCommand, common: &CommonArgs) -> 
             let before = all.into_iter().find(|one| one.name == name);
             let before =
                 before.ok_or_else(|| Failure::new(format!("topic {topic} has no subscription {name}")))?;
-            let wanted = apply_to_subscription(before.settings, &settings);
+            let wanted = settings.applied_to(before.settings);
             let (annotations, version) = (annotations.applied_to(&before.annotations), Some(before.version));
             let now = admin.update_subscription_with(&topic, &name, wanted, annotations, version).await?;
             show(common.output, &subscription_json(&now), || {
@@ -194,18 +180,6 @@ pub async fn subscription(command: SubscriptionCommand, common: &CommonArgs) -> 
                 format!("subscription {name} of topic {topic} is deleted")
             })
         }
-    }
-}
-
-fn merge_topic(base: TopicSettings, wanted: &TopicSettingsArgs) -> TopicSettings {
-    TopicSettings {
-        length_max: wanted.length_max.or(base.length_max),
-        bytes_max: wanted.bytes_max.or(base.bytes_max),
-        dedup_window: wanted.dedup_window.map(Duration::from_millis).or(base.dedup_window),
-        body_bytes_max: wanted.body_bytes_max.or(base.body_bytes_max),
-        retain: span_or(wanted.retain, base.retain),
-        retain_bytes: wanted.retain_bytes.or(base.retain_bytes),
-        compact: wanted.compact.unwrap_or(base.compact),
     }
 }
 
@@ -254,8 +228,10 @@ fn info(info: &TopicInfo, subscriptions: &[Subscription], output: OutputFormat) 
     };
     show(output, &json, || {
         let settings = &topic.settings;
-        let or_default = |value: Option<String>| value.unwrap_or_else(|| "default".to_owned());
-        let text = pairs(&[
+        // The settings that only topics have are about retention, which has one line.
+        let shared = settings_of::<TopicSettings>().filter(|setting| setting.is_of::<QueueSettings>());
+        let lines: Vec<_> = shared.map(|setting| setting.info_line(setting.get(settings).as_ref())).collect();
+        let mut rows = vec![
             ("topic", format!("{}/{} ({})", topic.namespace, topic.name, topic.state)),
             ("shard", format!("{}, led by node {}", topic.shard, info.leader_node)),
             ("stored", thousands(info.stored)),
@@ -265,12 +241,10 @@ fn info(info: &TopicInfo, subscriptions: &[Subscription], output: OutputFormat) 
             ("published", thousands(info.published_total)),
             ("producers", thousands(info.producers)),
             ("subscriptions", thousands(info.subscriptions)),
-            ("length max", or_default(settings.length_max.map(thousands))),
-            ("bytes max", or_default(settings.bytes_max.map(thousands))),
-            ("dedup window", or_default(settings.dedup_window.map(|window| duration(millis(window))))),
-            ("body bytes max", or_default(settings.body_bytes_max.map(thousands))),
-            ("retained", retention(settings)),
-        ]);
+        ];
+        rows.extend(lines.iter().map(|(label, value)| (label.as_str(), value.clone())));
+        rows.push(("retained", retention(settings)));
+        let text = pairs(&rows);
         let mut text = [vec![text], annotations::describe(&topic.annotations)].concat().join("\n");
         if !subscriptions.is_empty() {
             text.push('\n');
@@ -296,7 +270,6 @@ fn retention(settings: &TopicSettings) -> String {
 }
 
 fn topic_json(topic: &Topic) -> TopicJson {
-    let settings = &topic.settings;
     TopicJson {
         namespace: topic.namespace.clone(),
         name: topic.name.clone(),
@@ -305,22 +278,13 @@ fn topic_json(topic: &Topic) -> TopicJson {
         state: topic.state.clone(),
         version: topic.version,
         created_ms: print::unix_ms(topic.created),
-        settings: TopicSettingsJson {
-            length_max: settings.length_max,
-            bytes_max: settings.bytes_max,
-            dedup_window_ms: settings.dedup_window.map(millis),
-            body_bytes_max: settings.body_bytes_max,
-            retain_ms: settings.retain.map(millis),
-            retain_bytes: settings.retain_bytes,
-            compact: settings.compact,
-        },
+        settings: SettingsJson::of(&topic.settings),
         annotations: DeclaredAnnotations(topic.annotations.clone()),
         updated_ms: print::unix_ms(topic.updated),
     }
 }
 
 fn subscription_json(one: &Subscription) -> SubscriptionJson {
-    let settings = &one.settings;
     SubscriptionJson {
         namespace: one.namespace.clone(),
         topic: one.topic.clone(),
@@ -331,9 +295,7 @@ fn subscription_json(one: &Subscription) -> SubscriptionJson {
         state: one.state.clone(),
         version: one.version,
         created_ms: print::unix_ms(one.created),
-        pattern: settings.pattern.clone(),
-        filter: settings.filter.clone(),
-        settings: SettingsJson::of_subscription(settings),
+        settings: SettingsJson::of(&one.settings),
         annotations: DeclaredAnnotations(one.annotations.clone()),
         updated_ms: print::unix_ms(one.updated),
     }

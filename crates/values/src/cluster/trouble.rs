@@ -3,14 +3,12 @@
 use std::fmt;
 
 use phalanx_client::ConditionKind;
-use phalanx_values::format::duration;
 
-use crate::html::text::listed;
+use crate::format::{duration, listed};
 
 /// Something that an operator should look at. Its text is one clause, in lower case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "the fields are the numbers in the text of each variant")]
 pub enum ClusterTrouble {
     /// No quorum confirms a leader of these groups, so they serve no calls.
     NotServed { groups: Vec<u64> },

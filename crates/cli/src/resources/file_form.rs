@@ -1,0 +1,131 @@
+//! How queues, subscriptions and topics are read from a file and written to one: a key for each setting.
+//!
+//! This is what serde would derive for a struct with a field for each row of the table of settings.
+
+use std::fmt;
+use std::sync::LazyLock;
+
+use phalanx_client::{QueueSettings, SubscriptionSettings, TopicSettings};
+use phalanx_values::settings::{SETTINGS, SettingValues, settings_of};
+use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
+use serde::ser::SerializeMap;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{DeclaredQueue, DeclaredTopic};
+use crate::annotations::DeclaredAnnotations;
+
+const NAME: &str = "name";
+const ANNOTATIONS: &str = "annotations";
+const SUBSCRIPTION: &str = "subscription";
+const BINDING: &str = "binding";
+
+/// Keys of queues and subscriptions. The plan refuses one that only the other of the two has.
+static QUEUE_KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+    let settings =
+        SETTINGS.iter().filter(|one| one.is_of::<QueueSettings>() || one.is_of::<SubscriptionSettings>());
+    [NAME].into_iter().chain(settings.map(|setting| setting.key)).chain([ANNOTATIONS]).collect()
+});
+
+static TOPIC_KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+    let settings = settings_of::<TopicSettings>().map(|setting| setting.key);
+    [NAME].into_iter().chain(settings).chain([ANNOTATIONS, SUBSCRIPTION, BINDING]).collect()
+});
+
+/// Reads a table that may have these keys. A topic has all parts that any table can have.
+struct TableOf(&'static [&'static str]);
+
+/// Reads one of these keys. It is refused here, so that the error points at it.
+struct KeyOf(&'static [&'static str]);
+
+impl<'de> Deserialize<'de> for DeclaredQueue {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let DeclaredTopic { name, settings, annotations, .. } = from.deserialize_map(TableOf(&QUEUE_KEYS))?;
+        Ok(Self { name, settings, annotations })
+    }
+}
+
+impl<'de> Deserialize<'de> for DeclaredTopic {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(TableOf(&TOPIC_KEYS))
+    }
+}
+
+impl<'de> Visitor<'de> for TableOf {
+    type Value = DeclaredTopic;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a table with a name and settings")
+    }
+
+    fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<DeclaredTopic, M::Error> {
+        let mut declared = DeclaredTopic::default();
+        let mut seen = Vec::new();
+        while let Some(key) = map.next_key_seed(KeyOf(self.0))? {
+            if seen.contains(&key) {
+                return Err(M::Error::duplicate_field(key));
+            }
+            seen.push(key);
+            match key {
+                NAME => declared.name = map.next_value()?,
+                ANNOTATIONS => declared.annotations = map.next_value()?,
+                SUBSCRIPTION => declared.subscriptions = map.next_value()?,
+                BINDING => declared.bindings = map.next_value()?,
+                _ => {
+                    let setting = SETTINGS.iter().find(|setting| setting.key == key);
+                    let kind = setting.expect("all other keys are those of settings").kind;
+                    declared.settings.set(key, map.next_value_seed(kind)?);
+                }
+            }
+        }
+        if seen.contains(&NAME) { Ok(declared) } else { Err(M::Error::missing_field(NAME)) }
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for KeyOf {
+    type Value = &'static str;
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<&'static str, D::Error> {
+        let key = String::deserialize(from)?;
+        self.0
+            .iter()
+            .copied()
+            .find(|known| *known == key)
+            .ok_or_else(|| D::Error::unknown_field(&key, self.0))
+    }
+}
+
+impl Serialize for DeclaredQueue {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        begin_table(to, &self.name, &self.settings, self.annotations.as_ref())?.end()
+    }
+}
+
+impl Serialize for DeclaredTopic {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let mut table = begin_table(to, &self.name, &self.settings, self.annotations.as_ref())?;
+        if !self.subscriptions.is_empty() {
+            table.serialize_entry(SUBSCRIPTION, &self.subscriptions)?;
+        }
+        if !self.bindings.is_empty() {
+            table.serialize_entry(BINDING, &self.bindings)?;
+        }
+        table.end()
+    }
+}
+
+fn begin_table<S: Serializer>(
+    to: S,
+    name: &str,
+    settings: &SettingValues,
+    annotations: Option<&DeclaredAnnotations>,
+) -> Result<S::SerializeMap, S::Error> {
+    let mut table = to.serialize_map(None)?;
+    table.serialize_entry(NAME, name)?;
+    for (setting, value) in settings.iter() {
+        table.serialize_entry(setting.key, value)?;
+    }
+    if let Some(annotations) = annotations {
+        table.serialize_entry(ANNOTATIONS, annotations)?;
+    }
+    Ok(table)
+}

@@ -1,0 +1,64 @@
+//! Makes the tables of docs/guide/settings.md, and compares the page with them.
+
+use std::fmt::Write as _;
+
+use super::{Kind, SETTINGS, Setting, Value};
+
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guide/settings.md");
+/// The heading after the tables.
+const END: &str = "## Values and names";
+/// Each heading, and whether queues, subscriptions and topics have its settings.
+const SECTIONS: [(&str, [bool; 3]); 5] = [
+    ("## Queues and subscriptions", [true, true, false]),
+    ("## Queues and topics", [true, false, true]),
+    ("## Queues only", [true, false, false]),
+    ("## Subscriptions only", [false, true, false]),
+    ("## Topics only", [false, false, true]),
+];
+
+fn text(value: &Value) -> String {
+    match value {
+        Value::Size(bytes) if bytes.is_multiple_of(1 << 40) => format!("{}TiB", bytes >> 40),
+        other => other.form_text(),
+    }
+}
+
+fn row(setting: &Setting) -> String {
+    let default = match setting.kind {
+        Kind::Switch => "off".to_owned(),
+        _ => setting.defaults_text(text),
+    };
+    let bound = |bound: Option<u64>| bound.map(|number| text(&setting.kind.number(number)));
+    let bounds = [bound(setting.min), bound(setting.max)];
+    let limits = [
+        Some(bounds.into_iter().flatten().collect::<Vec<_>>().join(" to ")).filter(|text| !text.is_empty()),
+        setting.is_fixed.then(|| "fixed at creation".to_owned()),
+        (setting.level > 1).then(|| format!("needs feature level {}", setting.level)),
+    ];
+    let limits = limits.into_iter().flatten().collect::<Vec<_>>().join("; ");
+    format!("| `--{}` | {default} | {limits} | {} |\n", setting.flag, setting.guide).replace("|  |", "| |")
+}
+
+fn tables() -> String {
+    let holders = |one: &Setting| [one.queue.is_some(), one.subscription.is_some(), one.topic.is_some()];
+    let mut tables = String::new();
+    for (heading, of) in SECTIONS {
+        let rows: String = SETTINGS.iter().filter(|setting| holders(setting) == of).map(row).collect();
+        let head = "| Setting | Default | Limit | What it does |\n|---|---|---|---|";
+        writeln!(tables, "{heading}\n\n{head}\n{rows}").unwrap();
+    }
+    assert_eq!(tables.matches("\n| `--").count(), SETTINGS.len(), "a setting fits no section");
+    tables
+}
+
+#[test]
+fn golden_guide_has_the_rows_of_the_table() {
+    let page = std::fs::read_to_string(PAGE).unwrap();
+    let mut wanted = page.clone();
+    wanted.replace_range(page.find(SECTIONS[0].0).unwrap()..page.find(END).unwrap(), &tables());
+    if std::env::var_os("PHALANX_GOLDEN").is_some_and(|value| value == "add") {
+        std::fs::write(PAGE, wanted).unwrap();
+    } else {
+        assert!(page == wanted, "{PAGE} differs from the table (PHALANX_GOLDEN=add writes it):\n{wanted}");
+    }
+}

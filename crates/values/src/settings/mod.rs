@@ -1,0 +1,163 @@
+//! The settings of queues, subscriptions and topics, each described once, in [`SETTINGS`].
+//!
+//! Flags and their help, `queue info`, JSON output, the files of `phalanx apply`, the console's forms and
+//! docs/guide/settings.md are all made from that table.
+
+mod field;
+#[cfg(test)]
+mod guide;
+mod table;
+#[cfg(test)]
+mod tests;
+mod value;
+mod values;
+
+use field::Field;
+pub use field::SettingsType;
+pub use table::SETTINGS;
+pub use value::{Kind, Value};
+pub use values::SettingValues;
+
+use phalanx_client::{QueueSettings, SubscriptionSettings, TopicSettings};
+
+/// A row of [`SETTINGS`].
+#[derive(Clone, Copy)]
+pub struct Setting {
+    /// Its name in files, in Rust and in Python.
+    pub key: &'static str,
+    /// The type of its values.
+    pub kind: Kind,
+    /// Its flag on the command line, and its field in forms.
+    pub flag: &'static str,
+    /// The key with dashes, if the flag is another word.
+    pub alias: Option<&'static str>,
+    /// Its short flag.
+    pub short: Option<char>,
+    /// Its name in the console.
+    pub label: &'static str,
+    /// Whether it is fixed at creation.
+    pub is_fixed: bool,
+    /// The feature level that it needs.
+    pub level: u32,
+    /// What it does, for docs/guide/settings.md.
+    pub guide: &'static str,
+    /// Smallest value other than 0, in the unit of its kind.
+    pub min: Option<u64>,
+    /// Largest value, in the unit of its kind.
+    pub max: Option<u64>,
+    /// The value where it is not set, in the unit of its kind.
+    default: Option<u64>,
+    /// The default that it has instead, depending on other settings.
+    other_default: Option<OtherDefault>,
+    /// The word for its state where it is not set and has no default value.
+    unset: &'static str,
+    /// The help of its flag. `{default}` and `{max}` are filled in.
+    help: &'static str,
+    /// The help for topics, if it differs.
+    topic_help: Option<&'static str>,
+    /// The line of `queue info`, if that has other words than the key and `unset`.
+    info: Option<InfoWords>,
+    queue: Option<Field<QueueSettings>>,
+    subscription: Option<Field<SubscriptionSettings>>,
+    topic: Option<Field<TopicSettings>>,
+}
+
+#[derive(Clone, Copy)]
+struct OtherDefault {
+    value: u64,
+    /// The flag that causes it, for people.
+    with_flag: &'static str,
+    applies: fn(&SettingValues) -> bool,
+}
+
+#[derive(Clone, Copy)]
+struct InfoWords {
+    label: &'static str,
+    unset: &'static str,
+}
+
+/// The settings that `S` has, in the order of the table.
+pub fn settings_of<S: SettingsType>() -> impl Iterator<Item = &'static Setting> + Clone {
+    SETTINGS.iter().filter(|setting| setting.is_of::<S>())
+}
+
+impl Setting {
+    /// Whether `S` has this setting.
+    pub fn is_of<S: SettingsType>(&self) -> bool {
+        S::field(self).is_some()
+    }
+
+    /// Its value; `None` if it is not set, or `S` does not have it.
+    pub fn get<S: SettingsType>(&self, settings: &S) -> Option<Value> {
+        (S::field(self)?.get)(settings, self.kind).and_then(Value::if_set)
+    }
+
+    /// Sets it, or unsets it. Does nothing if `S` does not have it.
+    pub fn set<S: SettingsType>(&self, settings: &mut S, value: Option<Value>) {
+        if let Some(field) = S::field(self) {
+            (field.set)(settings, value.and_then(Value::if_set));
+        }
+    }
+
+    /// Its name in the API and in JSON output, which count durations in milliseconds.
+    pub fn api_name(&self) -> String {
+        format!("{}{}", self.key, if self.kind == Kind::Span { "_ms" } else { "" })
+    }
+
+    /// The value that it has beside `others` if it is not set.
+    pub fn default_beside(&self, others: &SettingValues) -> Option<Value> {
+        let other = self.other_default.filter(|other| (other.applies)(others));
+        other.map(|other| other.value).or(self.default).map(|number| self.kind.number(number))
+    }
+
+    /// The word for its state where it has no value: `none`, `never`, `false`, ...
+    pub fn unset_text(&self) -> &'static str {
+        self.kind.zero_text().unwrap_or(self.unset)
+    }
+
+    /// The text with which a flag switches it off; `None`: the flag can only give it its default.
+    pub fn off_text(&self) -> Option<&'static str> {
+        match self.kind {
+            Kind::Name(_) | Kind::Condition(_) => Some(""),
+            Kind::Span | Kind::Size | Kind::Count if self.default.is_none() => Some("0"),
+            _ => None,
+        }
+    }
+
+    /// The help of its flag in the commands for `S`.
+    pub fn help<S: SettingsType>(&self) -> String {
+        let max = self.max.map(|max| self.kind.number(max).to_string()).unwrap_or_default();
+        let help = self.topic_help.filter(|_| S::IS_TOPIC).unwrap_or(self.help);
+        help.replace("{default}", &self.defaults_text(Value::to_string)).replace("{max}", &max)
+    }
+
+    /// Its line in `queue info`: a label, and the value for people.
+    pub fn info_line(&self, value: Option<&Value>) -> (String, String) {
+        let label = self.info.map_or_else(|| self.key.replace('_', " "), |info| info.label.to_owned());
+        let unset = match self.info {
+            Some(info) => info.unset,
+            None if self.default.is_some() => "default",
+            None => self.unset_text(),
+        };
+        (label, value.map_or_else(|| unset.to_owned(), Value::info_text))
+    }
+
+    /// All defaults that it can have, such as `10s; 1s with --single-active`.
+    fn defaults_text(&self, text: fn(&Value) -> String) -> String {
+        let text = |number| text(&self.kind.number(number));
+        let usual = self.default.map_or_else(|| self.unset_text().to_owned(), text);
+        match self.other_default {
+            Some(other) if self.default.is_some() => {
+                format!("{usual}; {} with --{}", text(other.value), other.with_flag)
+            }
+            Some(other) => format!("{} with --{}, otherwise {usual}", text(other.value), other.with_flag),
+            None => usual,
+        }
+    }
+}
+
+impl std::fmt::Debug for Setting {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.key)
+    }
+}

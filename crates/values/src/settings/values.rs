@@ -1,0 +1,67 @@
+//! Settings apart from the type that holds them.
+
+use std::collections::BTreeMap;
+
+use super::{SETTINGS, Setting, SettingsType, Value, settings_of};
+
+/// The settings that are set, of a queue, a subscription or a topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SettingValues(BTreeMap<&'static str, Value>);
+
+impl SettingValues {
+    /// Those that are set in `settings`.
+    pub fn of<S: SettingsType>(settings: &S) -> Self {
+        Self(settings_of::<S>().filter_map(|setting| Some((setting.key, setting.get(settings)?))).collect())
+    }
+
+    /// As a type of the client library. Settings that it does not have are left out.
+    pub fn to<S: SettingsType>(&self) -> S {
+        let mut settings = S::default();
+        for (setting, value) in self.iter() {
+            setting.set(&mut settings, Some(value.clone()));
+        }
+        settings
+    }
+
+    /// The value of the setting with this key.
+    pub fn get(&self, key: &str) -> Option<&Value> {
+        self.0.get(key)
+    }
+
+    /// Sets a setting, or unsets it.
+    pub fn set(&mut self, key: &'static str, value: Option<Value>) {
+        match value.and_then(Value::if_set) {
+            Some(value) => self.0.insert(key, value),
+            None => self.0.remove(key),
+        };
+    }
+
+    /// Those that are set, in the order of the table.
+    pub fn iter(&self) -> impl Iterator<Item = (&'static Setting, &Value)> {
+        SETTINGS.iter().filter_map(|setting| Some((setting, self.get(setting.key)?)))
+    }
+
+    /// Without those that have their default. The cluster reports the values in force.
+    #[must_use]
+    pub fn without_defaults(&self) -> Self {
+        let own = self.iter().filter(|(setting, value)| setting.default_beside(self).as_ref() != Some(value));
+        Self(own.map(|(setting, value)| (setting.key, value.clone())).collect())
+    }
+
+    /// All settings of `S` as `--output json` shows them, by their names there. `None` is `null`.
+    pub fn json<S: SettingsType>(&self) -> impl Iterator<Item = (String, Option<Value>)> {
+        settings_of::<S>().map(|setting| (setting.api_name(), setting.kind.json(self.get(setting.key))))
+    }
+
+    /// A setting as text, which says so if it is the default.
+    pub fn text(&self, setting: &Setting) -> String {
+        if let Some(value) = self.get(setting.key) {
+            return value.to_string();
+        }
+        match (setting.default_beside(self), setting.kind.zero_text()) {
+            (Some(default), _) => format!("{default} (default)"),
+            (None, Some(zero)) => zero.to_owned(),
+            (None, None) => format!("{} (default)", setting.unset),
+        }
+    }
+}
