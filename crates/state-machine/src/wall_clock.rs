@@ -2,8 +2,8 @@
 //!
 //! Spans are measured in machine time, which runs evenly. Each entry carries the leader's distance from it to
 //! the time of day. So a clock that is set, forwards or backwards, affects only what waits for a time of day.
-//! Entries below [`LEVEL_IN_BATCHES`](crate::feature_level::LEVEL_IN_BATCHES) carry no distance: there the two
-//! times are equal.
+//! Entries below [`LEVEL_IN_BATCHES`](crate::feature_level::LEVEL_IN_BATCHES) carry no distance:
+//! there the two times are equal.
 
 use crate::ids::TimestampMs;
 use crate::limits::WALL_STEP_MIN_MS;

@@ -177,7 +177,8 @@ mod tests {
         page.gauge("depth", "Now.").write_all(&mut queues, [1.0, 2.0].into_iter());
         page.counter("sent", "Ever.").write_all(&mut queues, [3.0, 4e15].into_iter());
         let expected = "# HELP depth Now.\n# TYPE depth gauge\ndepth{queue=\"a\"} 1\ndepth{queue=\"b\"} 2\n\
-            # HELP sent Ever.\n# TYPE sent counter\nsent{queue=\"a\"} 3\nsent{queue=\"b\"} 4000000000000000\n";
+            # HELP sent Ever.\n# TYPE sent counter\n\
+            sent{queue=\"a\"} 3\nsent{queue=\"b\"} 4000000000000000\n";
         assert_eq!(page.into_text(), expected);
     }
 
