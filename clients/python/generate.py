@@ -42,7 +42,7 @@ def compile_into(out: Path) -> list[str]:
                 sys.exit(f"cannot compile {file}")
             for suffix in (".py", ".pyi"):
                 (out / module).parent.mkdir(parents=True, exist_ok=True)
-                shutil.move(Path(made) / f"{file[:-len('.proto')]}_pb2{suffix}", out / f"{module}{suffix}")
+                shutil.move(Path(made) / f"{file[: -len('.proto')]}_pb2{suffix}", out / f"{module}{suffix}")
                 names.append(f"{module}{suffix}")
     return names
 
@@ -53,7 +53,11 @@ def main() -> None:
         return
     with tempfile.TemporaryDirectory() as made:
         names = compile_into(Path(made))
-        old = [name for name in names if not (SOURCE / name).is_file() or not filecmp.cmp(Path(made) / name, SOURCE / name, False)]
+        old = [
+            name
+            for name in names
+            if not (SOURCE / name).is_file() or not filecmp.cmp(Path(made) / name, SOURCE / name, False)
+        ]
     if old:
         sys.exit(f"out of date: {', '.join(old)}; run clients/python/generate.py")
     print(f"{len(names)} generated files are up to date")

@@ -11,6 +11,8 @@ import threading
 import time
 import uuid
 from pathlib import Path
+from types import ModuleType
+from typing import Any
 
 import grpc
 from grpc_tools import protoc
@@ -23,7 +25,7 @@ TRIES = 60
 PAUSE_S = 0.5
 
 
-def generate():
+def generate() -> list[ModuleType]:
     """Compiles the proto files into a temporary directory and imports the result."""
     out = tempfile.mkdtemp(prefix="phalanx-python-")
     files = ["phalanx/v1/messages.proto", "phalanx/v1/admin.proto"]
@@ -38,12 +40,12 @@ def generate():
 class Cluster:
     """Calls any node. After a failure that a retry can solve, sends the same request to the next node."""
 
-    def __init__(self, servers):
+    def __init__(self, servers: list[str]) -> None:
         self.channels = [grpc.insecure_channel(server) for server in servers]
         self.turn = 0
         self.retries = 0
 
-    def call(self, stub, method, request):
+    def call(self, stub: Any, method: str, request: Any) -> Any:
         for _ in range(TRIES):
             channel = self.channels[self.turn % len(self.channels)]
             try:
@@ -58,7 +60,7 @@ class Cluster:
         sys.exit(f"{method}: no node answered")
 
 
-def kill_leader(cluster, queues, admin, data):
+def kill_leader(cluster: Cluster, queues: Any, admin: ModuleType, data: str) -> None:
     """Kills the process that leads the queue's shard, with `kill -9`."""
     info = cluster.call(queues, "GetQueue", admin.GetQueueRequest(name=QUEUE))
     pid = int((Path(data) / f"node-{info.leader_node}" / "pid").read_text())
@@ -66,7 +68,7 @@ def kill_leader(cluster, queues, admin, data):
     print(f"killed node {info.leader_node}, which led the queue")
 
 
-def main():
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--servers", default="127.0.0.1:7420,127.0.0.1:7421,127.0.0.1:7422")
     parser.add_argument("--kill-leader", metavar="DIR", help="data directory of a `phalanx dev` cluster")
@@ -96,7 +98,7 @@ def main():
             print(f"sent order {number} twice under one request id: sequence {again.first_sequence} both times")
 
     consumer = uuid.uuid4().bytes
-    bodies = []
+    bodies: list[str] = []
     while len(bodies) < count:
         request = messages.ReceiveRequest(
             queue=QUEUE, consumer_id=consumer, request_id=uuid.uuid4().bytes, max_messages=10, wait_ms=2000
@@ -113,7 +115,9 @@ def main():
     assert bodies == [f"order {number}" for number in range(count)], bodies
     info = cluster.call(queues, "GetQueue", admin.GetQueueRequest(name=QUEUE))
     assert info.ready == 0 and info.leased == 0, info
-    print(f"{count} orders sent, received in order and acknowledged; {cluster.retries} calls were repeated; queue empty")
+    print(
+        f"{count} orders sent, received in order and acknowledged; {cluster.retries} calls were repeated; queue empty"
+    )
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ sqs = boto3.client("sqs", endpoint_url=os.environ["AWS_ENDPOINT_URL"])
 url = sqs.create_queue(QueueName=name, Attributes={"FifoQueue": "true"} if is_fifo else {})["QueueUrl"]
 
 
-def send_orders():
+def send_orders() -> None:
     for number in range(count):
         customer = f"customer-{number % 3}"
         fifo = {"MessageGroupId": customer, "MessageDeduplicationId": os.urandom(16).hex()} if is_fifo else {}

@@ -9,7 +9,6 @@ from typing import Any, Awaitable, Callable, Coroutine, Dict, List, Sequence, Tu
 import grpc
 import grpc.aio
 from google.protobuf import any_pb2, duration_pb2
-
 from phalanx._core import rpc, status_pb2
 from phalanx.blocking import loop
 from phalanx.v1 import admin_pb2, messages_pb2
@@ -55,7 +54,9 @@ async def refuse_as(
     if retry_ms:
         delay = duration_pb2.Duration(seconds=retry_ms // 1000, nanos=retry_ms % 1000 * 1_000_000)
         retry = status_pb2.RetryInfo(retry_delay=delay)
-        details.append(any_pb2.Any(type_url="type.googleapis.com/google.rpc.RetryInfo", value=retry.SerializeToString()))
+        details.append(
+            any_pb2.Any(type_url="type.googleapis.com/google.rpc.RetryInfo", value=retry.SerializeToString())
+        )
     status = status_pb2.Status(code=code.value[0], message="because", details=details)
     trailers = (("grpc-status-details-bin", status.SerializeToString()),)
     await context.abort(code, "because", trailers)

@@ -7,9 +7,8 @@ import threading
 import unittest
 from typing import Any, List, Tuple
 
-import grpc
-
 import fake
+import grpc
 import phalanx
 from phalanx._core import rpc
 from phalanx.blocking import loop

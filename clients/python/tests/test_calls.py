@@ -8,9 +8,8 @@ import unittest
 from pathlib import Path
 from typing import Any, List
 
-import grpc
-
 import fake
+import grpc
 import phalanx
 from phalanx import aio, limits
 from phalanx._core import rpc, status
@@ -214,6 +213,7 @@ class Calls(unittest.TestCase):
         for node, served in ((old, silent), (new, send)):
             node.unary(rpc.TOPOLOGY, topology)
             node.unary(rpc.SEND, served)
+
         async def elect(term: int) -> None:
             await asyncio.sleep(0.5)
             view[:] = [2, term]

@@ -7,9 +7,8 @@ import unittest
 from typing import Any
 from unittest import mock
 
-import grpc
-
 import fake
+import grpc
 import phalanx
 from phalanx import aio, limits
 from phalanx._core import rpc

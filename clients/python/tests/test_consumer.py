@@ -7,9 +7,8 @@ import gc
 import unittest
 from typing import Any, List
 
-import grpc
-
 import fake
+import grpc
 import phalanx
 from phalanx import aio
 from phalanx._core import rpc
@@ -62,7 +61,9 @@ class Consumers(unittest.TestCase):
 
         async def script(context: Any, stream: int) -> None:
             if stream == 1:
-                await context.write(pb.ConsumeResponse(attached=attached(), deliveries=[delivery(t) for t in (1, 2, 4)]))
+                await context.write(
+                    pb.ConsumeResponse(attached=attached(), deliveries=[delivery(t) for t in (1, 2, 4)])
+                )
                 settled.append((await context.read()).settle)
                 await context.abort(grpc.StatusCode.UNAVAILABLE, "reset")
             await context.write(pb.ConsumeResponse(attached=attached(lost=[2]), deliveries=[delivery(4), delivery(5)]))

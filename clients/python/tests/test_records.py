@@ -6,9 +6,8 @@ import asyncio
 import unittest
 from typing import Any, List, Optional
 
-import grpc
-
 import fake
+import grpc
 import phalanx
 from phalanx import aio
 from phalanx._core import rpc

@@ -9,9 +9,7 @@ from phalanx._core.settle_queue import ACK, Action, SettleQueue
 from phalanx.v1 import messages_pb2 as pb
 
 TOKEN = 7
-OVER = pb.SettleOutcome(
-    tokens=pb.TokenRange(first=TOKEN, last=TOKEN), result=pb.SETTLE_RESULT_LEASE_OVER
-)
+OVER = pb.SettleOutcome(tokens=pb.TokenRange(first=TOKEN, last=TOKEN), result=pb.SETTLE_RESULT_LEASE_OVER)
 
 
 class Repetitions(unittest.IsolatedAsyncioTestCase):

@@ -6,9 +6,8 @@ import random
 import unittest
 from typing import Any, Dict, List, Tuple
 
-import grpc
-
 import fake
+import grpc
 import phalanx
 from phalanx import aio, limits
 from phalanx._core import rpc

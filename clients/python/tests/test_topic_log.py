@@ -5,9 +5,8 @@ from __future__ import annotations
 import unittest
 from typing import Any, List
 
-import grpc
-
 import fake
+import grpc
 import phalanx
 from phalanx import aio
 from phalanx._core import rpc

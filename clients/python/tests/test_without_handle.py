@@ -6,9 +6,8 @@ import asyncio
 import unittest
 from typing import Any, List, Optional
 
-import grpc
-
 import fake
+import grpc
 import phalanx
 from phalanx import SettleItem, SettleOutcome, aio
 from phalanx._core import rpc
@@ -53,7 +52,9 @@ class WithoutHandle(unittest.TestCase):
         expected = [SettleOutcome.ACKED, SettleOutcome.ACKED, SettleOutcome.EXTENDED, SettleOutcome.LEASE_OVER]
         self.assertEqual(outcomes, expected)
         self.assertEqual(asked[0].consumer_id, CONSUMER)
-        self.assertEqual([(one.lease_ms, one.delay_ms) for one in asked[0].items], [(0, 0), (0, 0), (60_000, 0), (0, 1)])
+        self.assertEqual(
+            [(one.lease_ms, one.delay_ms) for one in asked[0].items], [(0, 0), (0, 0), (60_000, 0), (0, 1)]
+        )
 
     @fake.on_the_loop
     async def test_after_a_lost_answer_the_end_of_a_lease_does_not_prove_that_nothing_was_settled(self) -> None:

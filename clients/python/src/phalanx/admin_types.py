@@ -364,6 +364,7 @@ class SelectionProgress:
 #: The old name of :class:`SelectionProgress`.
 Sifted = SelectionProgress
 
+
 @dataclass(frozen=True)
 class Schedule:
     """A message that a queue sends to itself at recurring times."""
@@ -575,7 +576,9 @@ class NodeStatus:
     def from_wire(cls, node: pb.NodeStatus) -> NodeStatus:
         """From the protobuf form."""
         silent_since, repair_at = (time_of(ms) if ms else None for ms in (node.silent_since_ms, node.repair_at_ms))
-        return cls(node.node, node.client_address, node.peer_address, node.zone, node.reachable, silent_since, repair_at)
+        return cls(
+            node.node, node.client_address, node.peer_address, node.zone, node.reachable, silent_since, repair_at
+        )
 
 
 @dataclass(frozen=True)

@@ -69,8 +69,13 @@ class AppendBatch:
         given = [one if isinstance(one, AppendMessage) else AppendMessage(one) for one in self.messages]
         producer = self.producer
         batch = pb.AppendBatch(
-            messages=[pb.AppendMessage(message=to_wire(one.message), records=one.records, time_ms=one.time_ms) for one in given],
-            producer=pb.ProducerSequence(id=producer.id, epoch=producer.epoch, first=producer.first) if producer else None,
+            messages=[
+                pb.AppendMessage(message=to_wire(one.message), records=one.records, time_ms=one.time_ms)
+                for one in given
+            ],
+            producer=pb.ProducerSequence(id=producer.id, epoch=producer.epoch, first=producer.first)
+            if producer
+            else None,
             request_id=self.request_id or (b"" if producer else random_id()),
             if_latest=[pb.IfLatest(key=key_bytes(key), offset=offset) for key, offset in self.if_latest.items()],
             if_no_subscriptions=self.if_no_subscriptions,

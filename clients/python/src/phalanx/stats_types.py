@@ -15,7 +15,16 @@ from phalanx.v1 import stats_pb2 as pb
 QueueFilter = Literal["all", "in_trouble", "no_consumer", "parked", "nearly_full", "dead_letters", "scheduled"]
 #: The order of a page. Names rise; all other orders begin with the largest or worst.
 QueueOrder = Literal[
-    "name", "condition", "waiting", "oldest_age", "in_flight", "parked", "sent_rate", "acked_rate", "consumers", "fullness"
+    "name",
+    "condition",
+    "waiting",
+    "oldest_age",
+    "in_flight",
+    "parked",
+    "sent_rate",
+    "acked_rate",
+    "consumers",
+    "fullness",
 ]
 
 

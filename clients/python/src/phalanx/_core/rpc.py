@@ -51,18 +51,14 @@ CREATE_QUEUE = Method("/phalanx.v1.Queues/CreateQueue", admin.CreateQueueRequest
 UPDATE_QUEUE = Method("/phalanx.v1.Queues/UpdateQueue", admin.UpdateQueueRequest, admin.Queue)
 DELETE_QUEUE = Method("/phalanx.v1.Queues/DeleteQueue", admin.DeleteQueueRequest, admin.DeleteQueueResponse)
 PURGE_QUEUE = Method("/phalanx.v1.Queues/PurgeQueue", admin.PurgeQueueRequest, admin.PurgeQueueResponse)
-DELETE_MESSAGES = Method(
-    "/phalanx.v1.Queues/DeleteMessages", admin.DeleteMessagesRequest, admin.DeleteMessagesResponse
-)
+DELETE_MESSAGES = Method("/phalanx.v1.Queues/DeleteMessages", admin.DeleteMessagesRequest, admin.DeleteMessagesResponse)
 REDRIVE = Method("/phalanx.v1.Queues/Redrive", admin.RedriveRequest, admin.RedriveResponse)
 SIFT = Method("/phalanx.v1.Queues/Sift", admin.SiftRequest, admin.SiftResponse)
 PEEK = Method("/phalanx.v1.Queues/Peek", admin.PeekRequest, admin.PeekResponse)
 LIST_GROUPS = Method("/phalanx.v1.Queues/ListGroups", admin.ListGroupsRequest, admin.ListGroupsResponse)
 PUT_SCHEDULE = Method("/phalanx.v1.Queues/PutSchedule", admin.PutScheduleRequest, admin.PutScheduleResponse)
 PAUSE_SCHEDULE = Method("/phalanx.v1.Queues/PauseSchedule", admin.PauseScheduleRequest, admin.PauseScheduleResponse)
-DELETE_SCHEDULE = Method(
-    "/phalanx.v1.Queues/DeleteSchedule", admin.DeleteScheduleRequest, admin.DeleteScheduleResponse
-)
+DELETE_SCHEDULE = Method("/phalanx.v1.Queues/DeleteSchedule", admin.DeleteScheduleRequest, admin.DeleteScheduleResponse)
 PUT_POLICY = Method("/phalanx.v1.Queues/PutPolicy", admin.PutPolicyRequest, admin.PutPolicyResponse)
 DELETE_POLICY = Method("/phalanx.v1.Queues/DeletePolicy", admin.DeletePolicyRequest, admin.DeletePolicyResponse)
 LIST_POLICIES = Method("/phalanx.v1.Queues/ListPolicies", admin.ListPoliciesRequest, admin.ListPoliciesResponse)

@@ -22,6 +22,15 @@ from phalanx.aio.topic_log import TopicLog
 from phalanx.aio.transaction import Transaction
 
 __all__ = [
-    "Admin", "Client", "Consumer", "Delivery", "Producer", "Receiver", "RecordWatch", "Records", "Requester", "TopicLog",
+    "Admin",
+    "Client",
+    "Consumer",
+    "Delivery",
+    "Producer",
+    "Receiver",
+    "RecordWatch",
+    "Records",
+    "Requester",
+    "TopicLog",
     "Transaction",
 ]

@@ -22,12 +22,12 @@ from phalanx.admin_types import (
     SelectionProgress,
     Topology,
 )
-from phalanx.annotation_types import AnnotationsLike, annotations_to_wire
 from phalanx.aio.access import AccessAdmin
 from phalanx.aio.bindings import BindingAdmin
 from phalanx.aio.peek import PeekAdmin
 from phalanx.aio.stats import StatsAdmin
 from phalanx.aio.topics import TopicAdmin
+from phalanx.annotation_types import AnnotationsLike, annotations_to_wire
 from phalanx.v1 import access_pb2
 from phalanx.v1 import admin_pb2 as pb
 

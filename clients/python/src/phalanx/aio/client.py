@@ -190,7 +190,11 @@ class Client:
         wire = all_to_wire(messages)
         seal(wire, self._core.settings.sealed_for(self.namespace, queue))
         request = messages_pb2.SendRequest(
-            namespace=self.namespace, queue=queue, messages=wire, request_id=request_id or random_id(), mandatory=mandatory
+            namespace=self.namespace,
+            queue=queue,
+            messages=wire,
+            request_id=request_id or random_id(),
+            mandatory=mandatory,
         )
         response = await self._core.call(rpc.SEND, request, Idempotency.IDEMPOTENT, self._key(queue))
         return list(sent_of(response, len(wire)))
@@ -303,9 +307,7 @@ class Client:
         coalesce = min(max(coalesce, 1), limits.BATCH_MESSAGES_MAX)
         sealed_for = self._core.settings.sealed_for(self.namespace, queue)
         window, window_bytes = max(window, 1), max(window_bytes, 1)
-        bounds = WindowLimits(
-            window, window_bytes, coalesce, send_deadline, mandatory, sealed_for, stop_on_refusal
-        )
+        bounds = WindowLimits(window, window_bytes, coalesce, send_deadline, mandatory, sealed_for, stop_on_refusal)
         worker = ProducerWorker(self._core, self._key(queue), bounds)
         self._handles.add(worker)
         await worker.open(open_deadline)

@@ -90,7 +90,9 @@ class Records:
                 if not attempts_left:
                     raise
 
-    async def list_page(self, kind: str = "", prefix: str = "", page_size: int = 100, page_token: str = "") -> RecordPage:
+    async def list_page(
+        self, kind: str = "", prefix: str = "", page_size: int = 100, page_token: str = ""
+    ) -> RecordPage:
         """A page of the records of a kind whose keys begin with `prefix`, by key.
 
         An empty `kind` stands for all kinds; then `prefix` must be empty, too.

@@ -42,9 +42,7 @@ class Requester:
         queue = f"~reply.{identity.hex()}"
         settings = QueueSettings(expires=limits.REPLY_QUEUE_EXPIRES_S, exclusive=True)
         await client.admin.create_queue(queue, settings)
-        consumer = await client.consumer(
-            queue, consumer_id=identity, name="replies", window=limits.REPLIES_WINDOW
-        )
+        consumer = await client.consumer(queue, consumer_id=identity, name="replies", window=limits.REPLIES_WINDOW)
         return cls(client, queue, consumer)
 
     async def request(self, queue: str, message: MessageLike, *, deadline: float = 30.0) -> Message:

@@ -82,14 +82,20 @@ class TopicLog:
 
         def request() -> pb.WaitForRecordsRequest:
             wait_ms = max(0, int((until - time.monotonic()) * 1000))
-            return pb.WaitForRecordsRequest(namespace=self._namespace, topic=self._topic, offset=offset, wait_ms=wait_ms)
+            return pb.WaitForRecordsRequest(
+                namespace=self._namespace, topic=self._topic, offset=offset, wait_ms=wait_ms
+            )
 
-        return LogBounds.from_wire(await self._core.call(rpc.WAIT_FOR_RECORDS, request, Idempotency.READ_ONLY, self._key, extra=wait))
+        return LogBounds.from_wire(
+            await self._core.call(rpc.WAIT_FOR_RECORDS, request, Idempotency.READ_ONLY, self._key, extra=wait)
+        )
 
     async def bounds(self) -> LogBounds:
         """Where the log begins and ends. Linearizable."""
         request = pb.FindOffsetRequest(namespace=self._namespace, topic=self._topic)
-        return LogBounds.from_wire((await self._core.call(rpc.FIND_OFFSET, request, Idempotency.READ_ONLY, self._key)).bounds)
+        return LogBounds.from_wire(
+            (await self._core.call(rpc.FIND_OFFSET, request, Idempotency.READ_ONLY, self._key)).bounds
+        )
 
     async def find_time(self, time_ms: int) -> Optional[FoundOffset]:
         """The first message with this time or a later one: the sender's, or else when it was published."""
@@ -102,7 +108,11 @@ class TopicLog:
     async def _find(self, request: pb.FindOffsetRequest) -> Optional[FoundOffset]:
         response = await self._core.call(rpc.FIND_OFFSET, request, Idempotency.READ_ONLY, self._key)
         found = response.found
-        return FoundOffset(found.offset, found.records, found.sequence, found.time_ms) if response.HasField("found") else None
+        return (
+            FoundOffset(found.offset, found.records, found.sequence, found.time_ms)
+            if response.HasField("found")
+            else None
+        )
 
     async def latest(self, *keys: Key) -> List[Optional[FetchedMessage]]:
         """The newest message of each key of a compacted topic; `None` for a key that has none, or was deleted.
@@ -116,7 +126,9 @@ class TopicLog:
             response = await self._core.call(rpc.READ_LATEST, request, Idempotency.READ_ONLY, self._key)
             if not response.results:
                 raise errors.Unavailable("the node answered for no key")
-            latest += [FetchedMessage.from_wire(one.message) if one.HasField("message") else None for one in response.results]
+            latest += [
+                FetchedMessage.from_wire(one.message) if one.HasField("message") else None for one in response.results
+            ]
         return latest
 
     async def trim(self, before: int) -> LogBounds:

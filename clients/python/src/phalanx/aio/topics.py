@@ -8,8 +8,8 @@ from phalanx import limits
 from phalanx._core import rpc
 from phalanx._core.call import Idempotency
 from phalanx._core.router import QueueKey
-from phalanx.annotation_types import AnnotationsLike, annotations_to_wire
 from phalanx.aio.versioned_changes import VersionedChanges
+from phalanx.annotation_types import AnnotationsLike, annotations_to_wire
 from phalanx.topic_types import LogPage, Place, Subscription, SubscriptionSettings, Topic, TopicInfo, TopicSettings
 from phalanx.v1 import admin_pb2 as pb
 

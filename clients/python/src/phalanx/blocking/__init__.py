@@ -8,6 +8,14 @@ from phalanx.blocking.topic_log import TopicLog
 from phalanx.blocking.transaction import Transaction
 
 __all__ = [
-    "Admin", "Client", "Consumer", "Delivery", "Producer", "Receiver", "RecordWatch", "Records", "TopicLog",
+    "Admin",
+    "Client",
+    "Consumer",
+    "Delivery",
+    "Producer",
+    "Receiver",
+    "RecordWatch",
+    "Records",
+    "TopicLog",
     "Transaction",
 ]

@@ -31,9 +31,7 @@ class BindingAdmin:
         :param start: position of the first message. Default: the next message that is published.
         :raises Invalid: the conditions are invalid, or messages would go round in a cycle.
         """
-        creating = self._aio.create_binding(
-            topic, name, target, conditions, start=start, annotations=annotations
-        )
+        creating = self._aio.create_binding(topic, name, target, conditions, start=start, annotations=annotations)
         return loop.run(creating)
 
     def update_binding(
@@ -49,9 +47,7 @@ class BindingAdmin:
 
         Also replaces its annotations if some are given.
         """
-        updating = self._aio.update_binding(
-            topic, name, conditions, if_version=if_version, annotations=annotations
-        )
+        updating = self._aio.update_binding(topic, name, conditions, if_version=if_version, annotations=annotations)
         return loop.run(updating)
 
     def delete_binding(self, topic: str, name: str) -> None:

@@ -27,7 +27,9 @@ class StatsAdmin:
     ) -> QueueStatsPage:
         """One page of the queues and subscriptions with their numbers, which may be 2 s old."""
         return loop.run(
-            self._aio.queue_stats(name, pattern=pattern, only=only, order=order, reverse=reverse, offset=offset, limit=limit)
+            self._aio.queue_stats(
+                name, pattern=pattern, only=only, order=order, reverse=reverse, offset=offset, limit=limit
+            )
         )
 
     def queue_stats_of(self, name: str) -> QueueStats:

@@ -84,9 +84,7 @@ class TopicAdmin:
 
         A new pattern or filter applies to messages that are published from then on.
         """
-        updating = self._aio.update_subscription(
-            topic, name, settings, if_version=if_version, annotations=annotations
-        )
+        updating = self._aio.update_subscription(topic, name, settings, if_version=if_version, annotations=annotations)
         return loop.run(updating)
 
     def delete_subscription(self, topic: str, name: str) -> None:
