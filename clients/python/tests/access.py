@@ -4,17 +4,13 @@
 from __future__ import annotations
 
 import asyncio
-import subprocess
 import sys
-import tempfile
 import unittest
-from pathlib import Path
 from typing import List
 
 import phalanx
-from cluster import Cluster
+from phalanx_harness import ADMINISTRATOR, PASSWORD, Cluster, SecuredCluster
 
-PASSWORD = "correct horse"
 raises = unittest.TestCase().assertRaises
 
 
@@ -52,20 +48,15 @@ def nodes_report_through_each_other(admin: phalanx.Admin, cluster: Cluster) -> N
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as directory:
-        binary, password = Path(sys.argv[1]), Path(directory) / "password"
-        password.write_text(PASSWORD)
-        config = f"[access]\nenabled = true\npassword_file = '{password}'\n"
-        with Cluster(binary, Path(directory), config=config) as cluster:
-            first = cluster.addresses[0]
-            as_root = [str(binary), "--servers", first, "--user", "administrator", "--password-file", str(password)]
-            for words in [["allow", "user:ann", "send,manage", "orders.*"], ["password", "user:ann"]]:
-                subprocess.run([*as_root, "access", *words], input=PASSWORD, text=True, check=True, capture_output=True)
-            asyncio.run(ann_learns_what_she_may_do(first))
-            with phalanx.Client([first], user=("administrator", PASSWORD)) as client:
-                assert client.admin.check_access([phalanx.AccessQuestion("cluster")]).decisions[0].is_administrator
-                audit_is_read_page_by_page(client.admin)
-                nodes_report_through_each_other(client.admin, cluster)
+    with SecuredCluster(sys.argv[1]) as cluster:
+        first = cluster.addresses[0]
+        cluster.ask("access", "allow", "user:ann", "send,manage", "orders.*")
+        cluster.set_password("ann", PASSWORD)
+        asyncio.run(ann_learns_what_she_may_do(first))
+        with phalanx.Client([first], user=ADMINISTRATOR) as client:
+            assert client.admin.check_access([phalanx.AccessQuestion("cluster")]).decisions[0].is_administrator
+            audit_is_read_page_by_page(client.admin)
+            nodes_report_through_each_other(client.admin, cluster)
     print("access checks, the audit log and the status of other nodes: ok")
 
 

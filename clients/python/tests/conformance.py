@@ -5,16 +5,15 @@ from __future__ import annotations
 
 import logging
 import sys
-import tempfile
 import time
-import tomllib
 import traceback
 from pathlib import Path
 from typing import Any, Dict, List, Optional
 
 import phalanx
-from cluster import Cluster
+import tomllib
 from load import TIMEOUT_S, Load
+from phalanx_harness import Cluster
 
 SCENARIOS = Path(__file__).resolve().parents[2] / "conformance" / "scenarios.toml"
 SECONDS = ("lease", "dedup_window", "resume", "delay", "ttl")
@@ -278,7 +277,7 @@ def main() -> int:
     scenarios = tomllib.loads(SCENARIOS.read_text())["scenario"]
     scenarios = [one for one in scenarios if all(word in one["name"] for word in sys.argv[2:])]
     failed = 0
-    with tempfile.TemporaryDirectory() as directory, Cluster(Path(sys.argv[1]), Path(directory)) as cluster:
+    with Cluster(sys.argv[1]) as cluster:
         with phalanx.Client(cluster.addresses) as client:
             for number, scenario in enumerate(scenarios):
                 begin = time.monotonic()

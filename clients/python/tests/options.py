@@ -4,11 +4,9 @@
 from __future__ import annotations
 
 import sys
-import tempfile
-from pathlib import Path
 
 import phalanx
-from cluster import Cluster
+from phalanx_harness import Cluster
 
 TIMEOUT_S = 60.0
 
@@ -47,7 +45,7 @@ def exclusive_consumer_rejects(client: phalanx.Client) -> None:
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as directory, Cluster(Path(sys.argv[1]), Path(directory)) as cluster:
+    with Cluster(sys.argv[1]) as cluster:
         with phalanx.Client(cluster.addresses) as client:
             late_ack_and_purge(client)
             exclusive_consumer_rejects(client)

@@ -5,10 +5,9 @@ import contextlib
 import io
 import re
 import sys
-import tempfile
 from pathlib import Path
 
-from cluster import Cluster
+from phalanx_harness import Cluster
 
 README = Path(__file__).resolve().parents[1] / "README.md"
 
@@ -17,7 +16,7 @@ def main() -> None:
     examples = re.findall(r"^```python\n(.*?)^```", README.read_text(), re.M | re.S)
     if not examples:
         sys.exit("the README has no example")
-    with tempfile.TemporaryDirectory() as directory, Cluster(Path(sys.argv[1]), Path(directory)) as cluster:
+    with Cluster(sys.argv[1]) as cluster:
         printed = io.StringIO()
         for example in examples:
             with contextlib.redirect_stdout(printed):

@@ -5,14 +5,12 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import tempfile
 import time
-from pathlib import Path
 from typing import List
 
 import phalanx
-from cluster import Cluster
 from phalanx import Message, Selection
+from phalanx_harness import Cluster
 
 TIMEOUT_S = 60.0
 
@@ -57,7 +55,7 @@ def who_consumes(client: phalanx.Client) -> None:
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as directory, Cluster(Path(sys.argv[1]), Path(directory)) as cluster:
+    with Cluster(sys.argv[1]) as cluster:
         with phalanx.Client(cluster.addresses) as client:
             search(client)
             asyncio.run(replace(cluster.addresses))

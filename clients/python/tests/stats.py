@@ -5,13 +5,11 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import tempfile
-from pathlib import Path
 from typing import List, get_args
 
 import phalanx
-from cluster import Cluster
 from phalanx import aio
+from phalanx_harness import Cluster
 
 
 def pages(client: phalanx.Client) -> None:
@@ -50,7 +48,7 @@ async def other_namespace(addresses: List[str]) -> None:
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as directory, Cluster(Path(sys.argv[1]), Path(directory)) as cluster:
+    with Cluster(sys.argv[1]) as cluster:
         with phalanx.Client(cluster.addresses) as client:
             pages(client)
         asyncio.run(other_namespace(cluster.addresses))

@@ -6,14 +6,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import sys
-import tempfile
 import threading
 import time
-from pathlib import Path
 from typing import List
 
 import phalanx
-from cluster import Cluster
+from phalanx_harness import Cluster
 
 TIMEOUT_S = 60.0
 
@@ -143,7 +141,7 @@ async def many(addresses: List[str]) -> None:
 
 def main() -> int:
     logging.basicConfig(level=logging.CRITICAL)
-    with tempfile.TemporaryDirectory() as directory, Cluster(Path(sys.argv[1]), Path(directory)) as cluster:
+    with Cluster(sys.argv[1]) as cluster:
         with phalanx.Client(cluster.addresses) as client:
             topics(client)
             requests(client)

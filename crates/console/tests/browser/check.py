@@ -12,19 +12,38 @@ import threading
 import urllib.request
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
 import tasks
-from cluster import NODES, Cluster
+from phalanx_harness import NODES, TIMEOUT_S, Cluster, wait_until
 from playwright.sync_api import expect
-from shop import TIMEOUT_S, Shop, chromium, sign_in, until
+from shop import Shop, chromium, sign_in
 
 PAGES = [
-    "overview?", "queues?", "queue?name=orders&", "groups?name=orders&", "messages?name=failed&open=3001&",
-    "dead-letters?", "topics?", "topic?name=events&", "schedules?", "cluster?", "node?node=3&", "policies?",
-    "access?who=bob&to=purge&name=orders&", "activity?", "create-queue?", "change-queue?name=orders&",
-    "purge-queue?name=orders&", "start-job?name=failed&do=move&", "send?name=orders&", "put-policy?", "add-rule?",
-    "change-access?name=user:bob&", "hand-over?group=1&", "move-queue?name=orders&", "seek?name=events/search&",
+    "overview?",
+    "queues?",
+    "queue?name=orders&",
+    "groups?name=orders&",
+    "messages?name=failed&open=3001&",
+    "dead-letters?",
+    "topics?",
+    "topic?name=events&",
+    "schedules?",
+    "cluster?",
+    "node?node=3&",
+    "policies?",
+    "access?who=bob&to=purge&name=orders&",
+    "activity?",
+    "create-queue?",
+    "change-queue?name=orders&",
+    "purge-queue?name=orders&",
+    "start-job?name=failed&do=move&",
+    "send?name=orders&",
+    "put-policy?",
+    "add-rule?",
+    "change-access?name=user:bob&",
+    "hand-over?group=1&",
+    "move-queue?name=orders&",
+    "seek?name=events/search&",
 ]
 NEEDS_NAME = {"button", "link", "textbox", "searchbox", "combobox", "checkbox", "image", "table"}
 
@@ -129,7 +148,7 @@ def it_works_behind_three_prefixes(page, shop):
                 return request.send_error(404)
             node = http.client.HTTPConnection("127.0.0.1", shop.cluster.console_ports[NODES[0]])
             body = request.rfile.read(int(request.headers.get("content-length", 0)))
-            path = request.path[len(quoted) - 1:] if is_stripped else request.path
+            path = request.path[len(quoted) - 1 :] if is_stripped else request.path
             node.request(request.command, path, body, dict(request.headers))
             response = node.getresponse()
             request.send_response_only(response.status)
@@ -203,9 +222,11 @@ def a_node_serves_it_with_a_certificate_of_its_own(page, shop):
         for words in [["ca"], ["node", "console", "--hosts", "127.0.0.1"]]:
             subprocess.run([shop.binary, "cert", *words, "--dir", directory], check=True, capture_output=True)
         files = f"certificate = '{directory}/console.pem'\nkey = '{directory}/console.key'\n"
-        with Cluster(shop.binary, Path(directory), shards=1, console="secure", config=files) as cluster:
+        with Cluster(shop.binary, shards=1, console="secure", console_config=files) as cluster:
             trust = ssl.create_default_context(cafile=f"{directory}/ca.pem")
-            with urllib.request.urlopen(f"https://127.0.0.1:{cluster.console_ports[NODES[0]]}/", context=trust) as answer:
+            with urllib.request.urlopen(
+                f"https://127.0.0.1:{cluster.console_ports[NODES[0]]}/", context=trust
+            ) as answer:
                 assert "Overview · secure" in answer.read().decode()
 
 
@@ -216,24 +237,23 @@ def each_message_is_in_one_place_when_the_leader_dies_during_a_job(page, shop):
     if shop.info("work")["shard"] == shard:
         shop.run("cluster", "move-queue", "work", str(shard % 4 + 1))
     shop.reject("work", 1000, "worker", "")
-    until("all are dead letters", lambda: shop.info("lost")["ready"] == 1000)
+    wait_until("all are dead letters", lambda: shop.info("lost")["ready"] == 1000)
     shop.run("cluster", "transfer-leader", str(shard), str(NODES[1]))
     page.goto(f"{shop.url()}start-job?ns=shop&name=lost&do=back")
     page.get_by_role("button", name="Send back 1,000 messages").click()
-    until("the job is under way", lambda: shop.info("work")["ready"] >= 100)
+    wait_until("the job is under way", lambda: shop.info("work")["ready"] >= 100)
     before = shop.info("lost")
     shop.cluster.kill(NODES[1])
     assert before["leader_node"] == NODES[1] and before["ready"] > 0
     page.goto(f"{shop.url()}activity?ns=shop")
     expect(page.locator("#job-list .job").first).to_contain_text("done")
-    until("all have arrived", lambda: shop.info("lost")["leaving"] + shop.info("lost")["ready"] == 0)
+    wait_until("all have arrived", lambda: shop.info("lost")["leaving"] + shop.info("lost")["ready"] == 0)
     lines = shop.run("queue", "peek", "work", "--count", "2000").splitlines()
     orders = sorted(json.loads(json.loads(line)["body"])["order"] for line in lines)
     assert orders == [f"A-{77000 + number}" for number in range(1000)]
     shop.run("queue", "delete", "work", "--yes")
     shop.run("queue", "delete", "lost", "--yes")
-    shop.cluster.start(NODES[1])
-    shop.cluster.wait_ready()
+    shop.cluster.restart(NODES[1])
 
 
 def without_a_majority_the_overview_still_says_what_is_wrong(page, shop):
@@ -247,7 +267,7 @@ def without_a_majority_the_overview_still_says_what_is_wrong(page, shop):
 
 def main(binary):
     expect.set_options(timeout=TIMEOUT_S * 1000)
-    with tempfile.TemporaryDirectory() as directory, Shop(binary, Path(directory)) as shop, chromium() as browser:
+    with Shop(binary) as shop, chromium() as browser:
         context = browser.new_context(viewport={"width": 1360, "height": 900})
         complaints = []
         context.on("weberror", lambda error: complaints.append(str(error.error)))
@@ -279,4 +299,4 @@ def main(binary):
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]).resolve())
+    main(sys.argv[1])

@@ -1,19 +1,16 @@
 #!/usr/bin/env python3
 """What the console costs with many queues: `load.py BINARY [QUEUES]`. It measures, and judges nothing."""
 
-import os
-import re
 import statistics
 import sys
-import tempfile
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import phalanx
-from cluster import NODES, Cluster
-from shop import chromium, until
+from phalanx_harness import NODES, Cluster, cpu_seconds, wait_until
+from shop import chromium
 
 ORDERS = ["name", "state", "waiting", "oldest", "in-flight", "parked", "sent", "acked", "consumers", "full"]
 #: The ten pages that are open.
@@ -37,8 +34,7 @@ def cpu_shares(cluster, work):
     """Percent of a core that each node takes while `work` runs."""
 
     def seconds():
-        stats = [Path(f"/proc/{cluster.pid(node)}/stat").read_text() for node in NODES]
-        return [sum(map(int, re.sub(r".*\) ", "", stat).split()[11:13])) / os.sysconf("SC_CLK_TCK") for stat in stats]
+        return [cpu_seconds([pid]) for pid in cluster.pids()]
 
     before, started = seconds(), time.monotonic()
     work()
@@ -53,7 +49,7 @@ def keep_pages_open(base):
 
 
 def main(binary, queue_count):
-    with tempfile.TemporaryDirectory() as directory, Cluster(binary, Path(directory), shards=8, console="load") as cluster:
+    with Cluster(binary, shards=8, console="load") as cluster:
         with phalanx.Client(cluster.addresses) as client, ThreadPoolExecutor(64) as pool:
 
             def fill(number):
@@ -81,7 +77,7 @@ def main(binary, queue_count):
             for _ in range(5):
                 time.sleep(COLD_S)
                 page.goto(f"{base}queues?order=waiting")
-                paints.append(until("the page is painted", lambda: page.evaluate(FIRST_PAINT)))
+                paints.append(wait_until("the page is painted", lambda: page.evaluate(FIRST_PAINT)))
             print(f"first paint of 100 queues: median {statistics.median(paints):.0f} ms")
 
 

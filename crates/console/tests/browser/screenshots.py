@@ -5,7 +5,6 @@ The shop runs for MINUTES, so that its charts have something to show, and gets i
 """
 
 import sys
-import tempfile
 import time
 from pathlib import Path
 
@@ -24,7 +23,7 @@ WINDOWS = [(1360, 940), (390, 940)]
 
 def main(binary, pictures, minutes):
     pictures.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory() as directory, Shop(binary, Path(directory)) as shop:
+    with Shop(binary) as shop:
         shop.open_for_business(scale=4)
         time.sleep(minutes * 40)
         shop.get_into_trouble()

@@ -2,7 +2,6 @@
 
 import json
 import math
-import os
 import random
 import shutil
 import subprocess
@@ -11,22 +10,11 @@ import time
 from contextlib import ExitStack, contextmanager
 
 import phalanx
-from cluster import NODES, Cluster
+from phalanx_harness import NODES, PASSWORD, TIMEOUT_S, Login, SecuredCluster, wait_until
 from playwright.sync_api import sync_playwright
 
-PASSWORD = "not a secret"
-#: Time limit for each wait, seconds. It only keeps a broken run from going on for ever.
-TIMEOUT_S = 120
 DEAD_LETTERS = 3000
 COUNTRIES = ["de", "de", "fr", "us"]
-
-
-def until(what, condition):
-    end = time.monotonic() + TIMEOUT_S
-    while not (result := condition()):
-        assert time.monotonic() < end, f"never: {what}"
-        time.sleep(0.2)
-    return result
 
 
 @contextmanager
@@ -52,13 +40,10 @@ def order(number):
 class Shop(ExitStack):
     """Use it with `with`, which starts the nodes. Each node serves the console."""
 
-    def __init__(self, binary, directory):
+    def __init__(self, binary):
         super().__init__()
-        self.binary = binary
-        (directory / "password").write_text(PASSWORD)
-        (directory / "password").chmod(0o600)
-        access = f"[access]\nenabled = true\npassword_file = '{directory / 'password'}'\n"
-        self.cluster = Cluster(binary, directory, config=access, console="shop-prod")
+        self.cluster = SecuredCluster(binary, console="shop-prod")
+        self.binary = self.cluster.binary
         self._threads, self._end = [], threading.Event()
 
     def __enter__(self):
@@ -67,7 +52,7 @@ class Shop(ExitStack):
         rights = {"ann": "all", "bob": "manage,send", "billing": "send,receive", "guest": "observe"}
         for user, actions in rights.items():
             self.run("access", "allow", f"user:{user}", actions)
-            self.run("access", "password", f"user:{user}", stdin=PASSWORD)
+            self.cluster.set_password(user, PASSWORD)
         self.run("access", "allow", "user:ann", "cluster", "--all-namespaces")
         self.run("access", "deny", "user:bob", "manage", "orders")
         self.client = self.enter_context(
@@ -78,13 +63,12 @@ class Shop(ExitStack):
 
     def command(self, *arguments, user="administrator"):
         """The words and the environment of a command for this cluster."""
-        environment = {**os.environ, "PHALANX_USER": user, "PHALANX_PASSWORD": PASSWORD, "PHALANX_NAMESPACE": "shop"}
-        environment["PHALANX_SERVERS"] = ",".join(self.cluster.addresses)
+        environment = self.cluster.environment(Login(user, PASSWORD)) | {"PHALANX_NAMESPACE": "shop"}
         return {"args": [self.binary, *arguments], "env": environment, "text": True}
 
-    def run(self, *arguments, user="administrator", stdin=None):
+    def run(self, *arguments, user="administrator"):
         command = self.command("--output", "json", *arguments, user=user)
-        return subprocess.run(**command, input=stdin or "", stdout=subprocess.PIPE, check=True).stdout
+        return subprocess.run(**command, input="", stdout=subprocess.PIPE, check=True).stdout
 
     def info(self, queue):
         return json.loads(self.run("queue", "info", queue))
@@ -149,9 +133,13 @@ class Shop(ExitStack):
         """Node 3 dies, one queue loses its consumer, one fills up, and one has a consumer that hangs."""
         self.cluster.kill(NODES[2])
         # Only the leader knows who the last consumer was, so it must not change after that one has left.
-        until("another node leads", lambda: any(one["address"] for one in self.consumers("orders") if one["attached"]))
+        wait_until(
+            "another node leads", lambda: any(one["address"] for one in self.consumers("orders") if one["attached"])
+        )
         # Nodes know since when a consumer is missing from their samples. The last one of a history is not kept.
-        until("a sample has the consumer", lambda: any(sample["consumers"] for sample in self.history("orders")[:-1]))
+        wait_until(
+            "a sample has the consumer", lambda: any(sample["consumers"] for sample in self.history("orders")[:-1])
+        )
         self.orders_consumer.set()
         self.send("uploads", ["a picture"] * 900)
         self.send("payments", (order(7) for _ in range(12)))

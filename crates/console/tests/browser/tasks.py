@@ -2,8 +2,8 @@
 
 import re
 
+from phalanx_harness import wait_until
 from playwright.sync_api import expect
-from shop import until
 
 #: Presses of Tab after which a control counts as out of reach.
 TABS_MAX = 120
@@ -94,7 +94,7 @@ def stop_it(hand, shop):
     expect(job).to_contain_text("stopped")
     done = int(re.search(r"([\d,]+) of", job.inner_text())[1].replace(",", ""))
     assert 0 < done < shop.failed_before
-    until("the rest stays", lambda: shop.info("failed")["ready"] == shop.failed_before - done)
+    wait_until("the rest stays", lambda: shop.info("failed")["ready"] == shop.failed_before - done)
 
 
 def raise_the_limit(hand, shop):

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import sys
 import time
-from pathlib import Path
 
 import pika
+from phalanx_harness import PASSWORD, Login, SecuredCluster, wait_until
 from pika.exceptions import AMQPConnectionError, ChannelClosedByBroker, ConnectionClosedByBroker
 
-sys.path.append(str(Path(__file__).resolve().parents[3] / "kit/tests/clients"))
-from secured import PASSWORD, Login, SecuredNodes, started, wait_until  # noqa: E402
 
-
-def connect(nodes: SecuredNodes, node: int, login: Login) -> pika.BlockingConnection:
+def connect(nodes: SecuredCluster, node: int, login: Login) -> pika.BlockingConnection:
     credentials, port = pika.PlainCredentials(*login), nodes.gateway_ports[node]
     parameters = pika.ConnectionParameters("127.0.0.1", port, credentials=credentials, heartbeat=0)
     return pika.BlockingConnection(parameters)
@@ -22,7 +19,7 @@ def connect(nodes: SecuredNodes, node: int, login: Login) -> pika.BlockingConnec
 class Worker:
     """Consumes a new queue."""
 
-    def __init__(self, nodes: SecuredNodes, node: int, login: Login, queue: str) -> None:
+    def __init__(self, nodes: SecuredCluster, node: int, login: Login, queue: str) -> None:
         self.queue, self.bodies, self.end = queue, [], ""
         self.connection = connect(nodes, node, login)
         channel = self.connection.channel()
@@ -38,7 +35,7 @@ class Worker:
         return bool(self.bodies or self.end)
 
 
-def check_changes(nodes: SecuredNodes) -> None:
+def check_changes(nodes: SecuredCluster) -> None:
     keys = {user: nodes.create_user(user) for user in ["ann", "bob", "eve", "joe", "kim"]}
     stay = [Worker(nodes, 1, Login("ann", PASSWORD), "ann-stays"), Worker(nodes, 2, keys["bob"], "bob-stays")]
     revoked, withdrawn = "320 CONNECTION_FORCED - credential revoked", "access to the vhost was withdrawn"
@@ -65,7 +62,7 @@ def check_changes(nodes: SecuredNodes) -> None:
     print("ok: connections of the same users with other credentials stay")
 
 
-def check_renewal(nodes: SecuredNodes) -> None:
+def check_renewal(nodes: SecuredCluster) -> None:
     """After `update-secret`, a connection rests on the new secret."""
     worker = Worker(nodes, 1, nodes.create_user("sue"), "renewed")
     worker.connection.update_secret(PASSWORD, "a password in place of the key")
@@ -79,7 +76,7 @@ def check_renewal(nodes: SecuredNodes) -> None:
     print("ok: a renewed secret takes the place of the first one")
 
 
-def check_audit(nodes: SecuredNodes) -> None:
+def check_audit(nodes: SecuredCluster) -> None:
     try:
         connect(nodes, 1, Login("ann", "guess"))
     except AMQPConnectionError:
@@ -90,7 +87,7 @@ def check_audit(nodes: SecuredNodes) -> None:
 
 
 if __name__ == "__main__":
-    with started(sys.argv[1], "amqp") as running:
+    with SecuredCluster(sys.argv[1], shards=1, gateway="amqp", audit_file=True) as running:
         check_changes(running)
         check_renewal(running)
         check_audit(running)

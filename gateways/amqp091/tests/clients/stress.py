@@ -1,25 +1,18 @@
 """Many connections, short-lived queues, a cut cable and clients that misbehave, each on three new nodes.
 
-Usage: stress.py PHALANX [SCENARIO ...]. Needs pika and psutil, and `ulimit -n` above 12,000.
+Usage: stress.py PHALANX [SCENARIO ...]. Needs `ulimit -n` above 12,000.
 """
 
 import asyncio
 import contextlib
 import functools
-import json
-import re
-import subprocess
 import sys
-import tempfile
 import time
-from pathlib import Path
 
 import psutil
+from phalanx_harness import NODES, Cluster, cpu_seconds, memory_mib
 from pika import frame
 from pika.spec import Basic, BasicProperties, Channel, Confirm, Connection, Queue
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[4] / "clients/python/tests"))
-from cluster import NODES, Cluster
 
 HOST = "127.0.0.1"
 MIB = 1024 * 1024
@@ -112,50 +105,33 @@ class Client:
         self.writer.close()
 
 
-class Nodes(Cluster):
-    def process(self, node):
-        return psutil.Process(self._processes[node].pid)
-
-    def memory_mib(self):
-        return [self.process(node).memory_info().rss // MIB for node in NODES]
-
-    def cpu_s(self):
-        return sum(sum(self.process(node).cpu_times()[:2]) for node in NODES)
-
-    async def ask(self, *words):
-        command = [self._binary, *words, "--servers", self.addresses[0], "--output", "json"]
-        return json.loads(await asyncio.to_thread(subprocess.check_output, command))
-
-    async def gauge(self, node, name):
-        reader, writer = await asyncio.open_connection(HOST, self._ports[node][2])
-        writer.write(b"GET /metrics HTTP/1.0\r\n\r\n")
-        text = (await reader.read()).decode()
-        writer.close()
-        return int(re.search(f"^phalanx_amqp_{re.escape(name)} (.*)", text, re.MULTILINE)[1])
+def memories_mib(nodes):
+    return [memory_mib(pid) for pid in nodes.pids()]
 
 
-class CabledNodes(Nodes):
+async def ask(nodes, *words):
+    """In a thread, so that clients and relays go on."""
+    return await asyncio.to_thread(nodes.ask, *words)
+
+
+async def gauge(nodes, node, name):
+    return int(await asyncio.to_thread(nodes.metric, node, f"phalanx_amqp_{name}"))
+
+
+class CabledCluster(Cluster):
     """Nodes that reach each other through relays, which carry nothing between the pairs in `cut`."""
 
     async def start_relays(self):
-        self.cut, self._relays = {}, {}
+        self.cut = {}
         for node in NODES:
             relay = await asyncio.start_server(lambda *ends, to=node: self._relay(to, *ends), HOST, 0)
-            self._relays[node] = relay.sockets[0].getsockname()[1]
-
-    def _config(self, node):
-        path = super()._config(node)
-        text = path.read_text()
-        for other, port in self._relays.items():
-            text = text.replace(f'peer = "{HOST}:{self._ports[other][1]}"', f'peer = "{HOST}:{port}"')
-        path.write_text(text)
-        return path
+            self.advertised_peer_ports[node] = relay.sockets[0].getsockname()[1]
 
     async def _relay(self, to, reader, writer):
         @functools.cache
         def comes_from(node):
             """Slow, so it is only asked during a cut, and in a thread."""
-            return any(one.laddr == address for one in self.process(node).net_connections("tcp4"))
+            return any(one.laddr == address for one in psutil.Process(self.pid(node)).net_connections("tcp4"))
 
         async def carry(source, sink):
             with contextlib.closing(sink):
@@ -167,7 +143,7 @@ class CabledNodes(Nodes):
 
         with contextlib.suppress(OSError, psutil.Error, asyncio.CancelledError), contextlib.closing(writer):
             address = writer.get_extra_info("peername")
-            far_reader, far_writer = await asyncio.open_connection(HOST, self._ports[to][1])
+            far_reader, far_writer = await asyncio.open_connection(HOST, self.peer_ports[to])
             await asyncio.gather(carry(reader, far_writer), carry(far_reader, writer))
 
 
@@ -183,18 +159,18 @@ async def connections(nodes, count=10_000, queues=100):
             clients.append(client := await Client.connect(nodes, 1))
             await client.consume(f"q{queue}", prefetch=1)
 
-    before, start = sum(nodes.memory_mib()), time.monotonic()
+    before, start = sum(memories_mib(nodes)), time.monotonic()
     await asyncio.gather(*map(attach, range(queues)))
-    opened_s, cpu_s = time.monotonic() - start, nodes.cpu_s()
+    opened_s, cpu_s = time.monotonic() - start, cpu_seconds(nodes.pids())
     await asyncio.sleep(10)
-    each_kib, idle = (sum(nodes.memory_mib()) - before) * 1024 // count, (nodes.cpu_s() - cpu_s) / 10
+    each_kib, idle = (sum(memories_mib(nodes)) - before) * 1024 // count, (cpu_seconds(nodes.pids()) - cpu_s) / 10
     for number in range(count):
         await publisher.publish(f"q{number % queues}", b"%d" % number)
     await publisher.close()
     assert len({await client.receive() for client in clients}) == count
     start = time.monotonic()
     await asyncio.gather(*(client.close() for client in clients))
-    assert await nodes.gauge(1, "consumers") == 0
+    assert await gauge(nodes, 1, "consumers") == 0
     closed_s = time.monotonic() - start
     print(f"{count} opened in {opened_s:.1f} s, closed in {closed_s:.1f} s")
     print(f"all nodes together: {each_kib} KiB each, {idle:.2f} cores when idle")
@@ -214,9 +190,9 @@ async def one_queue(nodes, count=8_000, connections=40, steps=4):
             await client.call(Basic.Consume(queue="q"), channel)
 
     for step in range(steps):
-        start, cpu_s = time.monotonic(), nodes.cpu_s()
+        start, cpu_s = time.monotonic(), cpu_seconds(nodes.pids())
         await asyncio.gather(*(attach(client, channels[step * per_step :][:per_step]) for client in clients))
-        took_s, cpu_s = time.monotonic() - start, nodes.cpu_s() - cpu_s
+        took_s, cpu_s = time.monotonic() - start, cpu_seconds(nodes.pids()) - cpu_s
         print(f"consumers up to {(step + 1) * count // steps}: {took_s:.1f} s, {cpu_s:.1f} CPU seconds")
     assert (await clients[0].declare("q")).consumer_count == count
 
@@ -230,7 +206,7 @@ async def many_never_read(nodes, consumers=300, count=20_000, size=100_000):
         await client.consume("q")
     publishing, peak = asyncio.create_task(publisher.publish_confirmed("q", count, size)), 0
     while not publishing.done():
-        peak = max(peak, await nodes.gauge(2, 'memory_bytes{pool="delivery"}'))
+        peak = max(peak, await gauge(nodes, 2, 'memory_bytes{pool="delivery"}'))
         await asyncio.sleep(0.2)
     await publishing
     print(f"at most {peak // MIB} MiB waited for them in the gateway")
@@ -260,11 +236,11 @@ async def reply_queues(nodes, count=5_000, minutes=2):
         return (time.monotonic() - start) * 1000
 
     for _ in range(minutes):
-        cpu_s = nodes.cpu_s()
+        cpu_s = cpu_seconds(nodes.pids())
         times = sorted((await asyncio.gather(serve(), *map(call, range(count))))[1:])
         print(f"{count} calls in a minute: p50 {times[count // 2]:.0f} ms, p99 {times[-count // 100]:.0f} ms")
-        print(f"{(nodes.cpu_s() - cpu_s) / 60:.2f} cores, {nodes.memory_mib()} MiB")
-    assert "amq.gen" not in str(await nodes.ask("queue", "list"))
+        print(f"{(cpu_seconds(nodes.pids()) - cpu_s) / 60:.2f} cores, {memories_mib(nodes)} MiB")
+    assert "amq.gen" not in str(await ask(nodes, "queue", "list"))
 
 
 async def never_reads(nodes, count=20_000, size=50_000):
@@ -286,8 +262,8 @@ async def too_fast(nodes, publishers=50, count=200, size=100_000):
     start, peak, resident = time.monotonic(), 0, 0
     publishing = asyncio.gather(*(client.publish_confirmed("q", count, size) for client in clients))
     while not publishing.done():
-        peak = max(peak, await nodes.gauge(1, 'memory_bytes{pool="publish"}'))
-        resident = max(resident, nodes.memory_mib()[0])
+        peak = max(peak, await gauge(nodes, 1, 'memory_bytes{pool="publish"}'))
+        resident = max(resident, memories_mib(nodes)[0])
         await asyncio.sleep(0.2)
     await publishing
     print(f"confirmed in {time.monotonic() - start:.0f} s; gateway {peak // MIB} MiB, node {resident} MiB")
@@ -300,7 +276,7 @@ async def cut_cable(nodes, count=8_000):
     for cut_s in (5, 20):
         queue = f"q{cut_s}"
         await (await Client.connect(nodes, 1)).declare(queue)
-        leader = (await nodes.ask("queue", "info", queue))["leader_node"]
+        leader = (await ask(nodes, "queue", "info", queue))["leader_node"]
         node = leader % len(NODES) + 1
         publisher, consumer = await Client.connect(nodes, node), await Client.connect(nodes, node)
         await consumer.consume(queue, prefetch=50)
@@ -309,8 +285,8 @@ async def cut_cable(nodes, count=8_000):
         await asyncio.sleep(2)
         nodes.cut = {node: leader, leader: node}
         await asyncio.sleep(cut_s)
-        held = await nodes.gauge(node, 'memory_bytes{pool="publish"}')
-        blocked = await nodes.gauge(node, "blocked_connections")
+        held = await gauge(nodes, node, 'memory_bytes{pool="publish"}')
+        blocked = await gauge(nodes, node, "blocked_connections")
         nodes.cut = {}
         gap, repeats = await running
         print(f"cut for {cut_s} s: {gap:.1f} s without confirms, {blocked} blocked, {held / MIB:.1f} MiB held")
@@ -320,20 +296,16 @@ async def cut_cable(nodes, count=8_000):
 
 async def run(binary, scenario):
     print(f"== {scenario.__name__}: {scenario.__doc__}", flush=True)
-    with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
-        nodes = (CabledNodes if scenario is cut_cable else Nodes)(binary, Path(directory), gateway="amqp")
-        if scenario is cut_cable:
-            await nodes.start_relays()
+    nodes = (CabledCluster if scenario is cut_cable else Cluster)(binary, gateway="amqp")
+    if scenario is cut_cable:
+        await nodes.start_relays()
+    with contextlib.ExitStack() as stack:
         await asyncio.to_thread(stack.enter_context, nodes)
-        try:
-            await asyncio.wait_for(scenario(nodes), SCENARIO_S)
-        except Exception:
-            print(*(nodes.log(node).read_text()[-2000:] for node in NODES), sep="\n")
-            raise
+        await asyncio.wait_for(scenario(nodes), SCENARIO_S)
 
 
 if __name__ == "__main__":
     every = connections, one_queue, reply_queues, never_reads, many_never_read, too_fast, cut_cable
     scenarios = {one.__name__: one for one in every}
     for name in sys.argv[2:] or scenarios:
-        asyncio.run(run(Path(sys.argv[1]), scenarios[name]))
+        asyncio.run(run(sys.argv[1], scenarios[name]))

@@ -1,36 +1,28 @@
 #!/usr/bin/env python3
 """Real clients of Kafka log in with each mechanism, and access rules hold for them: `access.py BINARY`."""
 
-import secrets
 import subprocess
 import sys
-import tempfile
-from pathlib import Path
 
 import kafka
+from brokers import Brokers
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from features import consume, only, produce, refusal
-from nodes import TIMEOUT_S, started
+from phalanx_harness import PASSWORD, TIMEOUT_S, SecuredCluster
 
-PASSWORD = secrets.token_hex(16)
 RULES = {
-    "writer": [("send", "orders~*")],
-    "reader": [("browse", "orders~*"), ("receive", "~kafka.group.reader"), ("observe", "~kafka.group.another")],
+    "writer": [("allow", "send", "orders~*")],
+    "reader": [
+        ("allow", "browse", "orders~*"),
+        ("allow", "receive", "~kafka.group.reader"),
+        ("allow", "observe", "~kafka.group.another"),
+    ],
 }
 
 
-def create_user(nodes, user, password_file):
-    """Returns its access key."""
-
-    def access(verb, *words):
-        return nodes.ask("access", verb, f"user:{user}", *words, PHALANX_USER="administrator", PHALANX_PASSWORD=PASSWORD)
-
-    access("password", "--file", password_file)
-    for actions, names in RULES[user]:
-        access("allow", actions, names)
-    key = access("key")
-    return key["id"], key["secret"]
+class SecuredBrokers(Brokers, SecuredCluster):
+    """Brokers with access rules."""
 
 
 def sasl(mechanism, user, password):
@@ -44,8 +36,8 @@ def kcat(nodes, login):
     return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
 
 
-def check(nodes, password_file):
-    keys = {user: create_user(nodes, user, password_file) for user in RULES}
+def check(nodes):
+    keys = {user: nodes.create_user(user, rules) for user, rules in RULES.items()}
     administrator = nodes.config | sasl("PLAIN", "administrator", PASSWORD)
     admin = AdminClient(administrator)
     for created in admin.create_topics([NewTopic("orders", 1), NewTopic("secret", 1)]).values():
@@ -81,22 +73,14 @@ def check(nodes, password_file):
     position = [TopicPartition("orders", 0, 1)]
     Consumer(reader | {"group.id": "reader"}).commit(offsets=position, asynchronous=False)
     stranger = Consumer(reader | {"group.id": "another"})
-    assert refusal(lambda: stranger.commit(offsets=position, asynchronous=False)) == KafkaError.GROUP_AUTHORIZATION_FAILED
+    assert (
+        refusal(lambda: stranger.commit(offsets=position, asynchronous=False)) == KafkaError.GROUP_AUTHORIZATION_FAILED
+    )
     transactional = Producer(writer | {"transactional.id": "mine", "log_level": 0})
     assert refusal(transactional.init_transactions) == KafkaError.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
     print("ok: rules hold for topics, groups and transactional ids")
 
 
-def main(binary):
-    with tempfile.TemporaryDirectory() as directory:
-        password_file, key_secret = Path(directory, "password"), Path(directory, "key-secret")
-        for file, text in [(password_file, PASSWORD), (key_secret, secrets.token_hex(32))]:
-            file.touch(0o600)
-            file.write_text(text)
-        config = f"[access]\nenabled = true\npassword_file = '{password_file}'\nkey_secret = '{key_secret}'\n"
-        with started(binary, config=config) as nodes:
-            check(nodes, password_file)
-
-
 if __name__ == "__main__":
-    main(sys.argv[1])
+    with SecuredBrokers(sys.argv[1]) as cluster:
+        check(cluster)

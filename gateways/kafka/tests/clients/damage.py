@@ -12,8 +12,9 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from brokers import Brokers
 from confluent_kafka import Consumer, Producer, TopicPartition
-from nodes import NODES, TIMEOUT_S, started, wait_until
+from phalanx_harness import NODES, TIMEOUT_S, wait_until
 
 MESSAGES = 6000
 BODY_BYTES = 1100
@@ -28,7 +29,7 @@ QUEUES = {
 }
 TOPIC = "clicks"
 #: Bodies must come from the disk.
-LOG = """[wal]
+WAL = """[wal]
 segment_bytes = 16777216
 budget_bytes = 134217728
 [limits]
@@ -66,7 +67,7 @@ def flip_bit(path, offset):
 def stored_places(nodes, node, text):
     """Each value file of a node that has this text, and where."""
     places = []
-    for file in (nodes.directory / f"node-{node}").rglob("*.values"):
+    for file in nodes.home(node).rglob("*.values"):
         # A sweep may have removed it.
         with contextlib.suppress(FileNotFoundError):
             if (offset := file.read_bytes().find(text)) >= 0:
@@ -80,7 +81,7 @@ def damage(nodes, node):
         for file, offset in wait_until("it is stored", lambda: stored_places(nodes, node, text)):
             flip_bit(file, offset + BODY_BYTES // 2)
     for pattern, offset in OFFSETS.items():
-        files = list((nodes.directory / f"node-{node}").rglob(pattern))
+        files = list(nodes.home(node).rglob(pattern))
         assert files, f"node {node} has no file {pattern}"
         for file in files:
             flip_bit(file, offset)
@@ -136,11 +137,11 @@ def check_copies_are_good(nodes):
 
 
 def run(binary):
-    with started(binary, log=LOG) as nodes, contextlib.ExitStack() as stack:
+    with Brokers(binary, wal=WAL) as nodes, contextlib.ExitStack() as stack:
         phalanx = [binary, "--servers", ",".join(nodes.addresses)]
         fill(nodes, phalanx)
         # A node that has followed so far has no bodies in memory.
-        leader = nodes.ask("queue", "info", "plain")["leader_node"] % 3 + 1
+        leader = nodes.leader("plain") % 3 + 1
         follower = leader % 3 + 1
         wait_until("all is stored", lambda: stored_places(nodes, leader, label(TOPIC, MESSAGES - 50)))
         nodes.ask("cluster", "transfer-leader", "1", str(leader))

@@ -9,10 +9,13 @@ transactional worker copies a topic, and is killed, too. Java's class path must 
 import subprocess
 import sys
 from contextlib import ExitStack
+from pathlib import Path
 
+from brokers import Brokers
 from confluent_kafka import Consumer, Producer, TopicPartition
-from nodes import TIMEOUT_S, Program, started, wait_until
+from phalanx_harness import TIMEOUT_S, Program, wait_until
 
+HERE = Path(__file__).parent
 PYTHON = [sys.executable, "-u"]
 CLIENTS = {
     "confluent-kafka": [*PYTHON, "with_confluent_kafka.py"],
@@ -75,11 +78,14 @@ def committed(nodes, group, topic):
 def run(nodes, stack):
     nodes.create(*CLIENTS, "kcat", "input", "output", partitions=PARTITIONS)
     stop = nodes.directory / "stop"
-    clients = [Program(name, [*command, nodes.servers, name, stop], nodes, stack) for name, command in CLIENTS.items()]
+    clients = [
+        stack.enter_context(Program(name, [*command, nodes.servers, name, stop], HERE))
+        for name, command in CLIENTS.items()
+    ]
     feeder = Feeder(nodes, stack)
 
     def start_worker(life):
-        return Program(f"worker-{life}", [*PYTHON, "transform.py", nodes.servers], nodes, stack)
+        return stack.enter_context(Program(f"worker-{life}", [*PYTHON, "transform.py", nodes.servers], HERE))
 
     def progress():
         for client, count in [(client, len(client.events("received"))) for client in clients]:
@@ -95,15 +101,15 @@ def run(nodes, stack):
         print(f"killed node {node}, the {role}")
         feeder.feed()
         worker.wait_for("open", len(worker.events("open")) + 2)
-        worker.process.kill()
+        worker.kill()
         worker = start_worker(life)
         progress()
         nodes.restart(node)
     stop.touch()
     feeder.finish()
     for client in clients:
-        assert client.process.wait(TIMEOUT_S) == 0, f"{client.name} failed"
-        confirmed = [number for (number,) in client.events("confirmed")]
+        client.wait_for_success()
+        confirmed = client.numbers("confirmed")
         check_log(client.name, confirmed, client.events("received"))
         assert committed(nodes, client.name, client.name) == len(confirmed), f"{client.name} has not committed all"
     check_log("kcat", range(feeder.count), read_all(nodes, "kcat"))
@@ -112,5 +118,5 @@ def run(nodes, stack):
 
 
 if __name__ == "__main__":
-    with started(sys.argv[1]) as cluster, ExitStack() as programs:
+    with Brokers(sys.argv[1]) as cluster, ExitStack() as programs:
         run(cluster, programs)

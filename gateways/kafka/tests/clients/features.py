@@ -5,6 +5,7 @@ import subprocess
 import sys
 
 import kafka
+from brokers import Brokers
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import (
     AdminClient,
@@ -15,7 +16,7 @@ from confluent_kafka.admin import (
     NewTopic,
     OffsetSpec,
 )
-from nodes import TIMEOUT_S, started, wait_until
+from phalanx_harness import TIMEOUT_S, wait_until
 
 
 def only(futures):
@@ -142,7 +143,7 @@ def other_programs_share_topics_with_kafka_clients(nodes):
 
 
 def main(binary):
-    with started(binary, shards=2) as nodes:
+    with Brokers(binary, shards=2) as nodes:
         for check in [
             records_stay_as_they_were_in_every_codec_and_stored_form,
             topics_are_created_changed_trimmed_and_deleted,

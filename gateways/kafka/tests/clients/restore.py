@@ -5,9 +5,10 @@ import sys
 import tempfile
 from pathlib import Path
 
+from brokers import Brokers
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from nodes import TIMEOUT_S, Nodes, started, wait_until
+from phalanx_harness import TIMEOUT_S, wait_until
 
 PARTITIONS = 3
 RECORDS = 10
@@ -18,7 +19,7 @@ def positions(offset: int = -1) -> list[TopicPartition]:
     return [TopicPartition("clicks", partition, offset) for partition in range(PARTITIONS)]
 
 
-def produce(nodes: Nodes, numbers: range) -> None:
+def produce(nodes: Brokers, numbers: range) -> None:
     producer = Producer({**nodes.config, "transactional.id": "writer"})
     producer.init_transactions(TIMEOUT_S)
     producer.begin_transaction()
@@ -28,7 +29,7 @@ def produce(nodes: Nodes, numbers: range) -> None:
     producer.commit_transaction(TIMEOUT_S)
 
 
-def check_group_resumes(nodes: Nodes, end: int) -> None:
+def check_group_resumes(nodes: Brokers, end: int) -> None:
     """The group gets the records from its committed offsets to `end`, and no earlier ones."""
     consumer = Consumer({**nodes.config, "group.id": "g", "enable.auto.commit": False, "auto.offset.reset": "earliest"})
     consumer.subscribe(["clicks"])
@@ -41,7 +42,7 @@ def check_group_resumes(nodes: Nodes, end: int) -> None:
     assert sorted(received) == sorted([*range(COMMITTED, end)] * PARTITIONS), received
 
 
-def has_journal(nodes: Nodes) -> bool:
+def has_journal(nodes: Brokers) -> bool:
     """Asks for the groups, as monitoring does. The coordinator then begins its journal."""
     admin = AdminClient(nodes.config)
     try:
@@ -53,7 +54,7 @@ def has_journal(nodes: Nodes) -> bool:
 
 def run(binary: str, directory: Path) -> None:
     backup, declared = str(directory / "backup.phx"), directory / "declared.toml"
-    with started(binary, shards=3) as old:
+    with Brokers(binary, shards=3) as old:
         old.create("clicks", partitions=PARTITIONS)
         produce(old, range(RECORDS))
         consumer = Consumer({**old.config, "group.id": "g"})
@@ -64,7 +65,7 @@ def run(binary: str, directory: Path) -> None:
         check_group_resumes(old, RECORDS)
         print("pruning has left the partitions and the offsets")
         old.ask("backup", "create", backup)
-    with started(binary, shards=2) as new:
+    with Brokers(binary, shards=2) as new:
         wait_until("the new cluster has a journal of its own", lambda: has_journal(new))
         new.ask("backup", "restore", backup)
         produce(new, range(RECORDS, RECORDS + 1))

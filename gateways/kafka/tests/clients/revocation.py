@@ -4,20 +4,17 @@ from __future__ import annotations
 
 import sys
 import time
-from pathlib import Path
 from typing import Any
 
 from access import sasl
 from confluent_kafka import Consumer, KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from features import only, produce
-
-sys.path.append(str(Path(__file__).resolve().parents[3] / "kit/tests/clients"))
-from secured import ADMINISTRATOR, PASSWORD, Login, SecuredNodes, started, wait_until  # noqa: E402
+from phalanx_harness import ADMINISTRATOR, PASSWORD, Login, SecuredCluster, wait_until
 
 
-def config_of(nodes: SecuredNodes, login: Login) -> dict[str, Any]:
-    servers = ",".join(f"127.0.0.1:{port}" for port in nodes.gateway_ports.values())
+def config_of(nodes: SecuredCluster, login: Login) -> dict[str, Any]:
+    servers = ",".join(nodes.gateway_addresses.values())
     mechanism = "SCRAM-SHA-256" if login.name.startswith("PHX") else "PLAIN"
     return {"bootstrap.servers": servers, "log_level": 0} | sasl(mechanism, *login)
 
@@ -25,7 +22,7 @@ def config_of(nodes: SecuredNodes, login: Login) -> dict[str, Any]:
 class Reader:
     """A consumer whose fetches wait long. It notes the values and the codes of the errors that it gets."""
 
-    def __init__(self, nodes: SecuredNodes, login: Login, group: str) -> None:
+    def __init__(self, nodes: SecuredCluster, login: Login, group: str) -> None:
         self.got: list[bytes | int] = []
         options = {"group.id": group, "enable.auto.commit": False, "fetch.wait.max.ms": 30_000, "error_cb": self._note}
         self.consumer = Consumer(config_of(nodes, login) | options)
@@ -39,7 +36,7 @@ class Reader:
         return any(one in self.got for one in wanted)
 
 
-def check_changes(nodes: SecuredNodes) -> None:
+def check_changes(nodes: SecuredCluster) -> None:
     root = config_of(nodes, ADMINISTRATOR)
     admin = AdminClient(root)
     keys = {user: nodes.create_user(user) for user in ["ann", "bob", "eve", "joe", "kim"]}
@@ -57,7 +54,7 @@ def check_changes(nodes: SecuredNodes) -> None:
         for one in [reader, other]:
             one.consumer.assign([TopicPartition(topic, 0, 0)])
             wait_until("it has read what is there", lambda: one.has(b"early"))
-        wait_until("both fetches wait", lambda: nodes.metric("phalanx_kafka_waiting_fetches") >= 2)
+        wait_until("both fetches wait", lambda: nodes.metric_sum("phalanx_kafka_waiting_fetches") >= 2)
         began = time.monotonic()
         nodes.ask("access", *change, stdin="another password")
         wait_until("the fetch has ended", lambda: reader.has(expected))
@@ -70,7 +67,7 @@ def check_changes(nodes: SecuredNodes) -> None:
             one.consumer.close()
 
 
-def check_waiting_member(nodes: SecuredNodes) -> None:
+def check_waiting_member(nodes: SecuredCluster) -> None:
     """A join waits for a member that does not poll, which has five minutes for that."""
     admin = AdminClient(config_of(nodes, ADMINISTRATOR))
     only(admin.create_topics([NewTopic("shared", 1)]))
@@ -86,7 +83,7 @@ def check_waiting_member(nodes: SecuredNodes) -> None:
         one.consumer.close()
 
 
-def check_audit(nodes: SecuredNodes) -> None:
+def check_audit(nodes: SecuredCluster) -> None:
     key = nodes.create_user("tom")
     for name, who in [("tom", "user:tom"), (key.name, f"key:{key.name}"), ("PHX0", "key:PHX0")]:
         reader = Reader(nodes, Login(name, "guess"), "unused")
@@ -97,7 +94,7 @@ def check_audit(nodes: SecuredNodes) -> None:
 
 
 if __name__ == "__main__":
-    with started(sys.argv[1], "kafka") as running:
+    with SecuredCluster(sys.argv[1], shards=1, gateway="kafka", audit_file=True) as running:
         check_changes(running)
         check_waiting_member(running)
         check_audit(running)

@@ -1,25 +1,24 @@
 #!/usr/bin/env python3
 """Many partitions, many consumers and a large topic on three real nodes: `scale.py BINARY [GIGABYTES]`.
 
-Needs confluent-kafka, and kafka-python with crc32c, lz4 and xxhash. The records of the large topic have 256 bytes,
+It also needs crc32c, lz4 and xxhash. The records of the large topic have 256 bytes,
 in batches of 16 KiB as the Java client makes them. LZ4 shrinks them to about a seventh.
 """
 
 import os
-import re
 import resource
 import socket
 import struct
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import crc32c
+from brokers import Brokers
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 from kafka.record.default_records import DefaultRecordBatchBuilder
-from nodes import NODES, TIMEOUT_S, started, wait_until
+from phalanx_harness import NODES, TIMEOUT_S, peak_memory_mib, wait_until
 
 PARTITIONS, CONSUMERS, RECORDS_PER_PARTITION = 1000, 200, 100
 LARGE_PARTITIONS, RECORD_BYTES, RECORDS_PER_BATCH, REQUESTS_IN_FLIGHT = 10, 256, 60, 32
@@ -29,8 +28,7 @@ CHECKSUM, ATTRIBUTES, BASE_SEQUENCE = 17, 21, 53
 
 def report(nodes, what, since):
     seconds = time.monotonic() - since
-    status = [Path(f"/proc/{nodes.pid(node)}/status").read_text() for node in NODES]
-    peak = max(int(re.search(r"VmHWM:\s*(\d+)", text)[1]) for text in status) // 1024
+    peak = max(map(peak_memory_mib, nodes.pids()))
     print(f"{what}: {seconds:.1f} s; peak memory of the largest node {peak} MiB")
 
 
@@ -66,7 +64,9 @@ def many_partitions_and_consumers(nodes):
     for member in members:
         member.subscribe(["wide"])
     share = PARTITIONS // CONSUMERS
-    poll_until(f"{CONSUMERS} consumers have their partitions", lambda: all(len(m.assignment()) == share for m in members))
+    poll_until(
+        f"{CONSUMERS} consumers have their partitions", lambda: all(len(m.assignment()) == share for m in members)
+    )
     since, producer, count = time.monotonic(), Producer(nodes.config), PARTITIONS * RECORDS_PER_PARTITION
     for number in range(count):
         producer.produce("wide", str(number), partition=number % PARTITIONS)
@@ -101,7 +101,10 @@ def large_topic(nodes, gigabytes):
     nodes.create("large", partitions=LARGE_PARTITIONS)
     requests = int(gigabytes * 1e9 / RECORD_BYTES / RECORDS_PER_BATCH / LARGE_PARTITIONS)
     since, batch = time.monotonic(), packed_batch()
-    with socket.create_connection(("127.0.0.1", nodes.gateway_ports[1])) as gateway, gateway.makefile("rb") as responses:
+    with (
+        socket.create_connection(("127.0.0.1", nodes.gateway_ports[1])) as gateway,
+        gateway.makefile("rb") as responses,
+    ):
         for number in range(requests + REQUESTS_IN_FLIGHT):
             if number < requests:
                 gateway.sendall(produce_request(batch, number))
@@ -112,15 +115,17 @@ def large_topic(nodes, gigabytes):
     batches = requests * LARGE_PARTITIONS
     report(nodes, f"{batches * RECORDS_PER_BATCH:,} records in {batches:,} batches of {len(batch):,} bytes", since)
     stored = sum(path.stat().st_size for path in (nodes.directory / "node-1/data/checkpoint").rglob("*"))
-    print(f"the checkpoint store of a node has {stored / 1e9:.2f} GB, for {batches * len(batch) / 1e9:.2f} GB of batches")
+    print(
+        f"the checkpoint store of a node has {stored / 1e9:.2f} GB, for {batches * len(batch) / 1e9:.2f} GB of batches"
+    )
     restart_all(nodes, "large", LARGE_PARTITIONS, requests * RECORDS_PER_BATCH)
 
 
 def main(binary, gigabytes="50"):
     resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
-    with started(binary, shards=8, log="") as nodes:
+    with Brokers(binary, shards=8, wal="") as nodes:
         many_partitions_and_consumers(nodes)
-    with started(binary, shards=8, log="") as nodes:
+    with Brokers(binary, shards=8, wal="") as nodes:
         large_topic(nodes, float(gigabytes))
 
 

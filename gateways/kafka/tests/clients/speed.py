@@ -10,8 +10,8 @@ import subprocess
 import sys
 import time
 
+from brokers import Brokers
 from confluent_kafka import Producer
-from nodes import started
 
 RECORD_BYTES = 256
 #: The load at which latency is measured: records a second, and for how many seconds.
@@ -41,7 +41,11 @@ def throughput(nodes, topic, count, codec):
 
 
 def latency(nodes, topic):
-    producer, value, seconds = Producer(nodes.config | {"enable.idempotence": True, "linger.ms": 1}), b"x" * RECORD_BYTES, []
+    producer, value, seconds = (
+        Producer(nodes.config | {"enable.idempotence": True, "linger.ms": 1}),
+        b"x" * RECORD_BYTES,
+        [],
+    )
     producer.produce(topic, value)
     producer.flush()
     start, sent = time.monotonic(), 0
@@ -54,11 +58,13 @@ def latency(nodes, topic):
         producer.poll(0.001)
     producer.flush()
     cuts = statistics.quantiles(seconds, n=100)
-    print(f"{topic}, until confirmed at {STEADY_RATE:,} records/s: p50 {cuts[49] * 1e3:.1f} ms, p99 {cuts[98] * 1e3:.1f} ms")
+    print(
+        f"{topic}, until confirmed at {STEADY_RATE:,} records/s: p50 {cuts[49] * 1e3:.1f} ms, p99 {cuts[98] * 1e3:.1f} ms"
+    )
 
 
 def main(binary, count="1000000"):
-    with started(binary, log="") as nodes:
+    with Brokers(binary, wal="") as nodes:
         nodes.create("whole", "lz4", "steady")
         nodes.create("messages", **{"phalanx.messages": "true"})
         throughput(nodes, "whole", int(count), "none")

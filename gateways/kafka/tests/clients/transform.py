@@ -4,8 +4,8 @@ import itertools
 import sys
 import time
 
+from brokers import QUIET
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer
-from nodes import QUIET
 
 config = {"bootstrap.servers": sys.argv[1], **QUIET}
 producer = Producer({**config, "transactional.id": "worker", "compression.type": "lz4"})

@@ -4,9 +4,10 @@
 import asyncio
 import sys
 
+from brokers import Brokers
 from confluent_kafka import Consumer, Producer
 from kaskade.admin import KaskadeAdmin
-from nodes import TIMEOUT_S, started
+from phalanx_harness import TIMEOUT_S
 from textual.widgets import DataTable
 
 PARTITIONS, RECORDS, COMMITTED = 3, 90, 20
@@ -24,7 +25,7 @@ async def shown_topics(config):
 
 
 def main(binary):
-    with started(binary) as nodes:
+    with Brokers(binary) as nodes:
         nodes.create("orders", partitions=PARTITIONS)
         producer = Producer(nodes.config)
         for number in range(RECORDS):
@@ -40,7 +41,14 @@ def main(binary):
         (row,) = asyncio.run(shown_topics(nodes.config))
         member.close()
         lag = RECORDS - PARTITIONS * COMMITTED
-        expected = {"name": "orders", "partitions": PARTITIONS, "groups": 1, "members": 1, "records": RECORDS, "lag": lag}
+        expected = {
+            "name": "orders",
+            "partitions": PARTITIONS,
+            "groups": 1,
+            "members": 1,
+            "records": RECORDS,
+            "lag": lag,
+        }
         assert {title: row[title].lstrip("\N{ALMOST EQUAL TO}") for title in expected} == {
             title: str(value) for title, value in expected.items()
         }, row

@@ -3,8 +3,8 @@
 import os
 import sys
 
+from brokers import QUIET
 from confluent_kafka import Consumer, Producer
-from nodes import QUIET
 
 servers, topic, stop = sys.argv[1:]
 config = {"bootstrap.servers": servers, **QUIET}

@@ -4,17 +4,14 @@ Both must allow the same. The list of actions is that of boto3, so none can be l
 """
 
 import json
-import secrets
 import sys
-import tempfile
 import time
-from pathlib import Path
 
 from botocore import UNSIGNED, xform_name
 from botocore.exceptions import ClientError
-from nodes import connect, queue_arn, started
+from phalanx_harness import PASSWORD, Login, SecuredCluster, wait_until
+from sdk import connect, endpoint_of, queue_arn
 
-PASSWORD = secrets.token_hex(16)
 EVERYTHING = "send,receive,browse,manage"
 #: Rules of each user. `{}` stands for the names of the queues that it tries.
 USERS = {
@@ -24,24 +21,16 @@ USERS = {
     "elsewhere": [("allow", EVERYTHING, "other")],
 }
 #: Callers who do not prove who they are, and the error that they get.
-STRANGERS = {"unsigned": "MissingAuthenticationToken", "forged": "SignatureDoesNotMatch", "revoked": "InvalidClientTokenId"}
+STRANGERS = {
+    "unsigned": "MissingAuthenticationToken",
+    "forged": "SignatureDoesNotMatch",
+    "revoked": "InvalidClientTokenId",
+}
 
 
-def run_as(user):
-    return {"PHALANX_USER": user, "PHALANX_PASSWORD": PASSWORD}
-
-
-def create_user(nodes, user, rules, password_file):
+def create_user(nodes, user, rules):
     """Returns its access key."""
-
-    def access(verb, *words):
-        return nodes.ask("access", verb, f"user:{user}", *words, **run_as("administrator"))
-
-    access("password", "--file", password_file)
-    for verb, actions, names in rules:
-        access(verb, actions, names.format(f"{user}-*"))
-    key = access("key")
-    return key["id"], key["secret"]
+    return nodes.create_user(user, [(verb, actions, names.format(f"{user}-*")) for verb, actions, names in rules])
 
 
 def prepare(sqs, user):
@@ -103,13 +92,13 @@ def check_user(nodes, sqs, user, calls):
     by_grpc = {}
     for action, (parameters, command) in calls.items():
         if command not in by_grpc:
-            ran = nodes.run(*command.split(), **run_as(user))
+            ran = nodes.run(*command.split(), login=Login(user, PASSWORD))
             assert ran.returncode == 0 or "may not" in ran.stderr, f"{command}: {ran.stderr}"
             by_grpc[command] = "OK" if ran.returncode == 0 else "AccessDenied"
         got = outcome(sqs, action, parameters)
         assert got == by_grpc[command], f"{user}: {action}: {got}, but `{command}`: {by_grpc[command]}"
     listed = [url.rsplit("/", 1)[1] for url in sqs.list_queues().get("QueueUrls", [])]
-    assert listed == [queue["name"] for queue in nodes.ask("queue", "list", **run_as(user))], listed
+    assert listed == [queue["name"] for queue in nodes.ask("queue", "list", login=Login(user, PASSWORD))], listed
     return [action for action, (_, command) in calls.items() if by_grpc[command] == "OK"]
 
 
@@ -131,26 +120,22 @@ def check_move_task(owner, no_send):
     source = {"SourceArn": queue_arn("no-send-idle")}
 
     def ended_task():
-        for _ in range(600):
-            (task,) = owner.list_message_move_tasks(**source)["Results"]
-            if task["Status"] != "RUNNING":
-                return task
-            time.sleep(0.1)
-        raise AssertionError(task)
+        (task,) = owner.list_message_move_tasks(**source)["Results"]
+        return task["Status"] != "RUNNING" and task
 
-    ended_task()
+    wait_until("the first task has ended", ended_task)
     owner.send_message(QueueUrl="no-send-idle", MessageBody="stays")
     no_send.start_message_move_task(**source, DestinationArn=queue_arn("no-send-to-idle"))
-    assert ended_task()["FailureReason"] == "AccessDenied"
+    assert wait_until("the task has ended", ended_task)["FailureReason"] == "AccessDenied"
     assert owner.receive_message(QueueUrl="no-send-idle")["Messages"][0]["Body"] == "stays"
 
 
-def check(nodes, password_file):
+def check(nodes):
     # One node serves all, so that each caller finds the caches as the owner has filled them.
-    endpoint = nodes.endpoint(1)
+    endpoint = endpoint_of(nodes, 1)
     unlimited = {user: [("allow", EVERYTHING, "*")] for user in ["owner", "revoked"]}
-    keys = {user: create_user(nodes, user, rules, password_file) for user, rules in (USERS | unlimited).items()}
-    nodes.ask("access", "revoke-keys", "user:revoked", **run_as("administrator"))
+    keys = {user: create_user(nodes, user, rules) for user, rules in (USERS | unlimited).items()}
+    nodes.ask("access", "revoke-keys", "user:revoked")
     keys["forged"] = (keys["owner"][0], "wrong")
     clients = {user: connect(endpoint, key=key) for user, key in keys.items()}
     clients["unsigned"] = connect(endpoint, signature_version=UNSIGNED)
@@ -165,15 +150,5 @@ def check(nodes, password_file):
     print(f"access: {len(calls)} actions of {len(USERS)} users as through gRPC, none of {len(STRANGERS)} strangers")
 
 
-def main():
-    with tempfile.TemporaryDirectory() as directory:
-        password_file, key_secret = Path(directory, "password"), Path(directory, "key-secret")
-        for file, text in [(password_file, PASSWORD), (key_secret, secrets.token_hex(32))]:
-            file.touch(0o600)
-            file.write_text(text)
-        config = f"[access]\nenabled = true\npassword_file = '{password_file}'\nkey_secret = '{key_secret}'\n"
-        with started(sys.argv[1], config) as nodes:
-            check(nodes, password_file)
-
-
-main()
+with SecuredCluster(sys.argv[1], gateway="sqs") as cluster:
+    check(cluster)

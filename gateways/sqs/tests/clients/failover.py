@@ -8,11 +8,11 @@ import signal
 import subprocess
 import sys
 import threading
-import time
 from pathlib import Path
 
 from balancer import Balancer
-from nodes import NODES, ROOT, connect, queue_arn, started
+from phalanx_harness import NODES, ROOT, Cluster, wait_until
+from sdk import connect, endpoint_of, queue_arn
 
 HERE = Path(__file__).resolve().parent
 #: Time after which a program or a task counts as stuck, seconds.
@@ -115,18 +115,17 @@ def check_move_task(nodes, sqs, count=100):
     for _ in range(count // 10):
         sqs.send_message_batch(QueueUrl=dead, Entries=[{"Id": str(n), "MessageBody": "m"} for n in range(10)])
     node = nodes.leader("dead")
-    connect(nodes.endpoint(node)).start_message_move_task(
+    connect(endpoint_of(nodes, node)).start_message_move_task(
         SourceArn=queue_arn("dead"), DestinationArn=queue_arn("alive"), MaxNumberOfMessagesPerSecond=25
     )
     assert nodes.metric(node, 'phalanx_sqs_calls_total{action="StartMessageMoveTask",code="OK"}') == 1
+
+    def ended_task():
+        (task,) = sqs.list_message_move_tasks(SourceArn=queue_arn("dead"))["Results"]
+        return task["Status"] != "RUNNING" and nodes.ask("queue", "info", "dead")["leaving"] == 0 and task
+
     with nodes.killed(node):
-        deadline = time.monotonic() + STUCK_S
-        while True:
-            (task,) = sqs.list_message_move_tasks(SourceArn=queue_arn("dead"))["Results"]
-            if task["Status"] != "RUNNING" and nodes.ask("queue", "info", "dead")["leaving"] == 0:
-                break
-            assert time.monotonic() < deadline, task
-            time.sleep(0.5)
+        task = wait_until("the task has ended", ended_task, STUCK_S)
     assert task["Status"] == "COMPLETED", task
     assert [nodes.ask("queue", "info", queue)["ready"] for queue in ["dead", "alive"]] == [0, count]
     print("another node finished the move task of a killed one")
@@ -139,10 +138,10 @@ def main():
     parser.add_argument("javascript", help="examples/sqs/orders.mjs, where its packages are installed")
     options = parser.parse_args()
     example = ROOT / "examples/sqs/orders.py"
-    with started(options.phalanx) as nodes:
+    with Cluster(options.phalanx, gateway="sqs") as nodes:
         balancer = Balancer(nodes.gateway_ports.values())
         for node, python in zip(NODES, [sys.executable, options.old_python]):
-            subprocess.run([python, HERE / "smoke.py", nodes.endpoint(node)], check=True)
+            subprocess.run([python, HERE / "smoke.py", endpoint_of(nodes, node)], check=True)
         programs = {
             "boto3": [sys.executable, example],
             "boto3-query": [options.old_python, example],

@@ -6,13 +6,11 @@ Needs Linux, and 11,000 open files for each process.
 import collections
 import contextlib
 import json
-import re
 import resource
 import sys
 import time
-from pathlib import Path
 
-from nodes import NODES, started
+from phalanx_harness import NODES, Cluster, peak_memory_mib, wait_until
 from plain import PlainClient
 
 MIB = 1024 * 1024
@@ -33,9 +31,10 @@ def check_others_served(nodes, node, during):
         (message,) = sqs.receive_message(QueueUrl="others")["Messages"]
         sqs.delete_message(QueueUrl="others", ReceiptHandle=message["ReceiptHandle"])
         times.append(1000 * (time.monotonic() - began))
-    status = Path(f"/proc/{nodes.pid(node)}/status").read_text()
-    peak_mib = int(re.search(r"VmHWM:\s*(\d+)", status)[1]) // 1024
-    print(f"{during}: at most {peak_mib} MiB; send, receive and delete {sorted(times)[25]:.0f} ms, worst {max(times):.0f}")
+    peak_mib = peak_memory_mib(nodes.pid(node))
+    print(
+        f"{during}: at most {peak_mib} MiB; send, receive and delete {sorted(times)[25]:.0f} ms, worst {max(times):.0f}"
+    )
     assert peak_mib < MEMORY_MAX_MIB
 
 
@@ -43,9 +42,13 @@ def check_bad_input(nodes, node):
     sqs = PlainClient(nodes.gateway_ports[node])
     names = ["", "..", "../x y", "a\0b", "a\r\nb: c", "~outbox.1", "*", "%2e", "\u202e", "x" * 81, "x" * MIB]
     requests = [("CreateQueue", encoded(QueueName=name)) for name in names]
-    requests += [(action, encoded(QueueUrl=name, MessageBody="m")) for name in names for action in ["SendMessage", "DeleteQueue"]]
+    requests += [
+        (action, encoded(QueueUrl=name, MessageBody="m")) for name in names for action in ["SendMessage", "DeleteQueue"]
+    ]
     requests += [("DeleteMessage", encoded(QueueUrl="busy", ReceiptHandle=name)) for name in names]
-    requests += [("SendMessage", encoded(QueueUrl="busy", MessageBody=body)) for body in ["", "\0", "\ud800", "x" * (MIB + 1)]]
+    requests += [
+        ("SendMessage", encoded(QueueUrl="busy", MessageBody=body)) for body in ["", "\0", "\ud800", "x" * (MIB + 1)]
+    ]
     requests += [("SendMessage", body) for body in [b"[" * MIB, b"[" * 4000, b"\xff", b"[]", b'{"QueueUrl":1e999}']]
     for action, body in requests:
         status, answer = sqs.send(action, body).read()
@@ -85,10 +88,7 @@ def check_long_polls(nodes, node):
         client.send("Connect", b"").read()
     for client in polls:
         client.send("ReceiveMessage", receive)
-    deadline = time.monotonic() + 15
-    while (waiting := nodes.metric(node, "phalanx_sqs_long_polls")) < LONG_POLLS_MAX:
-        assert time.monotonic() < deadline, f"only {waiting} receives wait"
-        time.sleep(0.1)
+    wait_until("all receives wait", lambda: nodes.metric(node, "phalanx_sqs_long_polls") >= LONG_POLLS_MAX, 15)
     sqs = PlainClient(port)
     assert b"RequestThrottled" in sqs.send("ReceiveMessage", receive).read()[1]
     check_others_served(nodes, node, f"{LONG_POLLS_MAX:,} long polls")
@@ -96,7 +96,9 @@ def check_long_polls(nodes, node):
         entries = [{"Id": str(number), "MessageBody": str(number)} for number in range(first, first + 10)]
         sqs.send_message_batch(QueueUrl="busy", Entries=entries)
     answers = [json.loads(client.read()[1]) for client in polls]
-    bodies = collections.Counter(answer["Messages"][0]["Body"] if "Messages" in answer else str(answer) for answer in answers)
+    bodies = collections.Counter(
+        answer["Messages"][0]["Body"] if "Messages" in answer else str(answer) for answer in answers
+    )
     assert len(bodies) == LONG_POLLS_MAX, bodies.most_common(3)
 
 
@@ -104,7 +106,7 @@ def main():
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     for check in [check_bad_input, check_slow_senders, check_slow_readers, check_long_polls]:
-        with started(sys.argv[1]) as nodes:
+        with Cluster(sys.argv[1], gateway="sqs") as nodes:
             for queue in ["busy", "others"]:
                 PlainClient(nodes.gateway_ports[1]).create_queue(QueueName=queue)
             # A node that does not lead has more to do: it forwards each call.

@@ -5,25 +5,22 @@ from __future__ import annotations
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 from botocore.exceptions import ClientError
-from nodes import connect
-
-sys.path.append(str(Path(__file__).resolve().parents[3] / "kit/tests/clients"))
-from secured import Login, SecuredNodes, started, wait_until  # noqa: E402
+from phalanx_harness import Login, SecuredCluster, wait_until
+from sdk import connect, endpoint_of
 
 
-def poll(nodes: SecuredNodes, node: int, key: Login, queue: str) -> str:
+def poll(nodes: SecuredCluster, node: int, key: Login, queue: str) -> str:
     """The body that one long poll gets, or the code of its error."""
-    sqs = connect(f"http://127.0.0.1:{nodes.gateway_ports[node]}", key=key, retries={"total_max_attempts": 1})
+    sqs = connect(endpoint_of(nodes, node), key=key, retries={"total_max_attempts": 1})
     try:
         return sqs.receive_message(QueueUrl=queue, WaitTimeSeconds=20).get("Messages", [{"Body": ""}])[0]["Body"]
     except ClientError as error:
         return error.response["Error"]["Code"]
 
 
-def check_changes(nodes: SecuredNodes) -> None:
+def check_changes(nodes: SecuredCluster) -> None:
     cases = [
         ("ann", ["revoke-keys", "user:ann"], {"InvalidClientTokenId"}),
         ("bob", ["deny", "user:bob", "receive", "*"], {"AccessDenied"}),
@@ -33,10 +30,10 @@ def check_changes(nodes: SecuredNodes) -> None:
     ]
     for user, change, expected in cases:
         key = nodes.create_user(user)
-        connect(f"http://127.0.0.1:{nodes.gateway_ports[1]}", key=key).create_queue(QueueName=user)
+        connect(endpoint_of(nodes, 1), key=key).create_queue(QueueName=user)
         with ThreadPoolExecutor() as threads:
             polls = [threads.submit(poll, nodes, node, key, user) for node in nodes.gateway_ports]
-            wait_until("all polls wait", lambda: nodes.metric("phalanx_sqs_long_polls") == len(polls))
+            wait_until("all polls wait", lambda: nodes.metric_sum("phalanx_sqs_long_polls") == len(polls))
             began = time.monotonic()
             nodes.ask("access", *change, stdin="another password")
             nodes.ask("send", user, "--lines", stdin="late\n" * len(polls))
@@ -45,7 +42,7 @@ def check_changes(nodes: SecuredNodes) -> None:
         print(f"ok: after `access {change[0]}`, polls at all nodes got {outcomes} in {time.monotonic() - began:.1f} s")
 
 
-def check_audit(nodes: SecuredNodes) -> None:
+def check_audit(nodes: SecuredCluster) -> None:
     forged, unknown = Login(nodes.create_user("kim").name, "guess"), Login("unknown", "guess")
     for key, code in [(forged, "SignatureDoesNotMatch"), (unknown, "InvalidClientTokenId")]:
         assert poll(nodes, 1, key, "ann") == code
@@ -54,6 +51,6 @@ def check_audit(nodes: SecuredNodes) -> None:
 
 
 if __name__ == "__main__":
-    with started(sys.argv[1], "sqs") as running:
+    with SecuredCluster(sys.argv[1], shards=1, gateway="sqs", audit_file=True) as running:
         check_changes(running)
         check_audit(running)

@@ -4,7 +4,7 @@ import json
 import sys
 
 import botocore
-from nodes import connect
+from sdk import connect
 
 
 def check_messages(sqs):

@@ -7,10 +7,10 @@ import argparse
 import multiprocessing
 import os
 import time
-from pathlib import Path
 
-from nodes import NODES, connect, started
+from phalanx_harness import Cluster, cpu_seconds
 from plain import PlainClient
+from sdk import connect
 
 CLIENTS = 16
 BODY = "x" * 256
@@ -44,11 +44,6 @@ def work(step, load, port, url, seconds, start, results):
     results.put((messages, times, time.process_time() - cpu_before))
 
 
-def cpu_seconds(pids):
-    ticks = [Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[11:13] for pid in pids]
-    return sum(int(user) + int(system) for user, system in ticks) / os.sysconf("SC_CLK_TCK")
-
-
 def measure(step, load, ports, pids, url, seconds):
     start, results = multiprocessing.Barrier(CLIENTS + 1), multiprocessing.Queue()
     for client in range(CLIENTS):
@@ -59,7 +54,9 @@ def measure(step, load, ports, pids, url, seconds):
     messages, times, cpu = zip(*(results.get(timeout=seconds + 120) for _ in range(CLIENTS)))
     took, times = time.monotonic() - began, sorted(sum(times, []))
     p50, p99 = (1000 * times[len(times) * percent // 100] for percent in [50, 99])
-    cores = f"clients {sum(cpu) / took:.2f}" + (f", nodes {(cpu_seconds(pids) - cpu_before) / took:.2f}" if pids else "")
+    cores = f"clients {sum(cpu) / took:.2f}" + (
+        f", nodes {(cpu_seconds(pids) - cpu_before) / took:.2f}" if pids else ""
+    )
     return f"{sum(messages) / took:8,.0f} messages/s, p50 {p50:6.1f} ms, p99 {p99:6.1f} ms; cores: {cores}"
 
 
@@ -79,8 +76,8 @@ def main():
     parser.add_argument("others", nargs="*", metavar="NAME=PORT", help="another server, which listens on 127.0.0.1")
     parser.add_argument("--seconds", type=float, default=3)
     options = parser.parse_args()
-    with started(options.phalanx) as nodes:
-        run("phalanx", list(nodes.gateway_ports.values()), [nodes.pid(node) for node in NODES], options.seconds)
+    with Cluster(options.phalanx, gateway="sqs") as nodes:
+        run("phalanx", list(nodes.gateway_ports.values()), nodes.pids(), options.seconds)
     for other in options.others:
         name, port = other.split("=")
         run(name, [int(port)], [], options.seconds)

@@ -8,14 +8,18 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 from balancer import Balancer
-from nodes import started
+from phalanx_harness import Cluster, wait_until
+from sdk import isolate
+
+#: Time limit of an apply, seconds. The provider waits long between its reads.
+APPLY_S = 900
 
 phalanx, terraform, *init_options = sys.argv[1:]
-with started(phalanx) as nodes, tempfile.TemporaryDirectory() as directory:
+isolate()
+with Cluster(phalanx, gateway="sqs") as nodes, tempfile.TemporaryDirectory() as directory:
     shutil.copy(Path(__file__).with_name("queues.tf"), directory)
     endpoint = Balancer(nodes.gateway_ports.values()).endpoint
     os.environ.update(AWS_ENDPOINT_URL=endpoint, TF_VAR_endpoint=endpoint, CHECKPOINT_DISABLE="1")
@@ -27,8 +31,11 @@ with started(phalanx) as nodes, tempfile.TemporaryDirectory() as directory:
     for timeout in ["45", "0"]:
         os.environ["TF_VAR_timeout"] = timeout
         applying = start("apply", "-auto-approve")
-        while applying.poll() is None and nodes.run("queue", "info", "failed").returncode != 0:
-            time.sleep(1)
+        wait_until(
+            "the first queue is there",
+            lambda: applying.poll() is not None or nodes.run("queue", "info", "failed").returncode == 0,
+            APPLY_S,
+        )
         with nodes.killed(nodes.leader("failed")):
             assert applying.wait() == 0
         assert start("plan", "-detailed-exitcode").wait() == 0

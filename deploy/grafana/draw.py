@@ -1,5 +1,6 @@
-#!/usr/bin/env python3
-"""Draws the dashboard over a fail-over, into docs/pictures: `deploy/grafana/draw PHALANX-BINARY`. Takes five minutes; needs matplotlib.
+"""Draws the dashboard over a fail-over, into docs/pictures. It takes five minutes, and needs Prometheus:
+
+    testing/harness/run --with matplotlib deploy/grafana/draw.py PHALANX-BINARY
 
 Three real nodes have work to do, and a real Prometheus watches them. The node that leads most messages is killed with SIGKILL, and started
 again a minute later. Each panel of some sections is then drawn where phalanx.json has it, with its own expressions, legends and units. That is
@@ -14,18 +15,17 @@ import re
 import signal
 import sys
 import time
-from pathlib import Path
+from collections.abc import Callable
 from subprocess import DEVNULL, PIPE, Popen, run
 from threading import Thread
+from typing import Any
 
 from matplotlib import rc_context
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.ticker import MaxNLocator, MultipleLocator
-
-ROOT = Path(__file__).resolve().parent.parent.parent
-sys.path.insert(0, str(ROOT / ".ci"))
-from watched_cluster import DASHBOARD, Cluster, cluster, expression, install  # noqa: E402
+from phalanx_harness import ROOT
+from phalanx_harness.watched import DASHBOARD, WatchedCluster, expression
 
 # Rows of the dashboard that tell of a fail-over, and the names of their pictures.
 SECTIONS = {"Messages": "messages", "Replication": "replication", "Queues (with metrics.queues_max)": "queues"}
@@ -61,7 +61,7 @@ STYLE = {
 }
 
 
-def paced(rate: int, seconds: float, work) -> None:
+def paced(rate: int, seconds: float, work: Callable[[int], object]) -> None:
     """Calls `work` with how much is due, so that it comes to `rate` a second."""
     begin, done = time.monotonic(), 0
     while (passed := time.monotonic() - begin) < seconds:
@@ -71,21 +71,26 @@ def paced(rate: int, seconds: float, work) -> None:
         time.sleep(TICK_S)
 
 
-def produce(producer: Popen, rate: int, seconds: float) -> None:
+def produce(producer: Popen[bytes], rate: int, seconds: float) -> None:
+    stdin = producer.stdin
+    assert stdin
+
     def send(due: int) -> None:
         # As uneven as the calls of many users.
-        producer.stdin.write(LINE * random.randint(0, 2 * due))
-        producer.stdin.flush()
+        stdin.write(LINE * random.randint(0, 2 * due))
+        stdin.flush()
 
     paced(rate, seconds, send)
-    producer.stdin.close()
+    stdin.close()
 
 
-def consume(consumer: Popen, rate: int) -> None:
-    paced(rate, WARM_UP_S + END_S, lambda due: [consumer.stdout.readline() for _ in range(due)])
+def consume(consumer: Popen[bytes], rate: int) -> None:
+    stdout = consumer.stdout
+    assert stdout
+    paced(rate, WARM_UP_S + END_S, lambda due: [stdout.readline() for _ in range(due)])
 
 
-def put_to_work(watched: Cluster) -> list[Popen]:
+def put_to_work(watched: WatchedCluster) -> list[Popen[bytes]]:
     """The producers and consumers of `LOAD`, as processes."""
     clients = []
     for queue, (sent, until_s, taken) in LOAD.items():
@@ -100,7 +105,7 @@ def put_to_work(watched: Cluster) -> list[Popen]:
     return clients
 
 
-def fail_over(watched: Cluster, nodes: dict[str, int]) -> tuple[float, dict[str, float]]:
+def fail_over(watched: WatchedCluster) -> tuple[float, dict[str, float]]:
     """Kills a node and brings it back. When the picture begins, and what happened in it when."""
     time.sleep(WARM_UP_S)
     begin = time.time()
@@ -111,13 +116,11 @@ def fail_over(watched: Cluster, nodes: dict[str, int]) -> tuple[float, dict[str,
 
     wait(KILL_S)
     node = watched.query("topk(1, phalanx_messages_ready)")[0]["metric"]["instance"]
-    os.kill(nodes[node], signal.SIGKILL)
+    os.kill(watched.pids[int(node.removeprefix("node-"))], signal.SIGKILL)
     marks["killed"] = time.time() - begin
     wait(RETURN_S)
-    config = watched.work / "data" / node / "config.toml"
-    # The caller's own settings must not reach the node.
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("PHALANX_")}
-    watched.start(watched.phalanx, "server", "--config", config, env=environment, stdout=DEVNULL, stderr=DEVNULL)
+    config = watched.directory / "data" / node / "config.toml"
+    watched.start(watched.binary, "server", "--config", config, stdout=DEVNULL, stderr=DEVNULL)
     marks["back"] = time.time() - begin
     wait(REBALANCE_S)
     run(watched.command("cluster rebalance"), check=True, stdout=DEVNULL)
@@ -126,7 +129,7 @@ def fail_over(watched: Cluster, nodes: dict[str, int]) -> tuple[float, dict[str,
     return begin, marks
 
 
-def series(watched: Cluster, target: dict, begin: float) -> dict[str, list[float]]:
+def series(watched: WatchedCluster, target: dict[str, Any], begin: float) -> dict[str, list[float]]:
     """By name, a value for each second; not a number where there is none."""
     asked = {"query": expression(target), "start": begin, "end": begin + END_S, "step": 1}
     found = {}
@@ -145,7 +148,7 @@ def amount(value: float, unit: str) -> str:
     return f"{value / 1000:g}k{suffix}" if value >= 1000 else f"{value:g}{suffix}"
 
 
-def draw_panel(axes: Axes, panel: dict, lines: dict[str, list[float]], marks: dict[str, float]) -> None:
+def draw_panel(axes: Axes, panel: dict[str, Any], lines: dict[str, list[float]], marks: dict[str, float]) -> None:
     field = panel["fieldConfig"]["defaults"]
     axes.set_title(panel["title"], pad=16)
     for place, (name, values) in enumerate(lines.items()):
@@ -165,7 +168,7 @@ def draw_panel(axes: Axes, panel: dict, lines: dict[str, list[float]], marks: di
     axes.legend(loc="upper center", bbox_to_anchor=(0.5, -0.12), ncols=ncols, columnspacing=1, handlelength=1.2)
 
 
-def draw_section(watched: Cluster, row: str, begin: float, marks: dict[str, float]) -> Figure:
+def draw_section(watched: WatchedCluster, row: str, begin: float, marks: dict[str, float]) -> Figure:
     panels = json.loads(DASHBOARD.read_text())["panels"]
     first = next(place for place, panel in enumerate(panels) if panel["title"] == row) + 1
     rest = [panel["type"] for panel in panels[first:]] + ["row"]
@@ -176,7 +179,7 @@ def draw_section(watched: Cluster, row: str, begin: float, marks: dict[str, floa
     grid = figure.add_gridspec(height, COLUMNS)
     for panel in section:
         x, y, w, h = (panel["gridPos"][key] for key in "xywh")
-        lines = {}
+        lines: dict[str, list[float]] = {}
         for target in panel["targets"]:
             lines |= series(watched, target, begin)
         draw_panel(figure.add_subplot(grid[y - top : y - top + h, x : x + w]), panel, lines, marks)
@@ -184,17 +187,17 @@ def draw_section(watched: Cluster, row: str, begin: float, marks: dict[str, floa
 
 
 def main() -> None:
-    install()
-    with cluster(sys.argv[1]) as watched, rc_context(STYLE):
-        nodes = watched.start_nodes()
+    with WatchedCluster(sys.argv[1]) as watched, rc_context(STYLE):
         watched.watch()
         clients = put_to_work(watched)
-        begin, marks = fail_over(watched, nodes)
+        begin, marks = fail_over(watched)
         failed = [client.args for client in clients if client.poll()]
         assert not failed, f"clients that gave up: {failed}"
         for row, name in SECTIONS.items():
             text = io.StringIO()
-            draw_section(watched, row, begin, marks).savefig(text, format="svg", metadata={"Creator": None, "Date": None})
+            draw_section(watched, row, begin, marks).savefig(
+                text, format="svg", metadata={"Creator": None, "Date": None}
+            )
             picture = ROOT / f"docs/pictures/dashboard-{name}.svg"
             # Nothing refers to a group by its name.
             picture.write_text(re.sub(r'<g id="[^"]*"', "<g", text.getvalue()))

@@ -1,0 +1,58 @@
+"""Checks deploy/prometheus and deploy/grafana with a real Prometheus that scrapes three nodes of the given binary.
+
+The rules and their tests, the format of the nodes' pages, every expression of the dashboard and every metric of the
+alerts; that a healthy cluster raises no alert, and a killed node one.
+"""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import urllib.request
+
+from phalanx_harness import ROOT, wait_until
+from phalanx_harness.watched import DASHBOARD, RULES, WatchedCluster, expression
+
+
+def check(watched: WatchedCluster) -> None:
+    panels = json.loads(DASHBOARD.read_text())["panels"]
+    expressions = [expression(target) for panel in panels for target in panel.get("targets", [])]
+    metrics = sorted(set(re.findall(r"phalanx_\w+", RULES.read_text())))
+    silent = [asked for asked in expressions + metrics if not watched.query(asked)]
+    assert not silent, f"no data for {silent}"
+    assert not alerts(watched), f"alerts on a healthy cluster: {alerts(watched)}"
+    os.kill(watched.pids[3], signal.SIGKILL)
+    wait_until("there is an alert for the killed node", lambda: "PhalanxNodeDown" in alerts(watched))
+    print(f"{len(expressions)} expressions, {len(metrics)} metrics of alerts: all have data")
+
+
+def alerts(watched: WatchedCluster) -> set[str]:
+    return {alert["labels"]["alertname"] for alert in watched.ask("alerts")["alerts"]}
+
+
+def use(watched: WatchedCluster) -> None:
+    """Two messages come and go, so that everything has something to tell."""
+    for words, text in [
+        ("queue create orders", ""),
+        ("send orders --lines", "1\n2\n"),
+        ("consume orders --count 2", ""),
+    ]:
+        subprocess.run(watched.command(words), input=text, text=True, stdout=subprocess.DEVNULL, check=True)
+
+
+def main() -> None:
+    folder = ROOT / "deploy/prometheus"
+    subprocess.run(["promtool", "check", "config", folder / "prometheus.yml"], check=True)
+    subprocess.run(["promtool", "test", "rules", folder / "phalanx.tests.yml"], check=True)
+    with WatchedCluster(sys.argv[1]) as watched:
+        with urllib.request.urlopen(f"http://{watched.admin_addresses[1]}/metrics") as page:
+            subprocess.run(["promtool", "check", "metrics"], input=page.read(), check=True)
+        use(watched)
+        watched.watch()
+        check(watched)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,34 @@
+"""What all tests with real clients share: nodes, programs, ports and waiting.
+
+It knows no protocol and imports only the standard library, so it works beside any version of any client.
+`testing/harness/run` starts a script with it. `install` and `watched` are imported by name.
+"""
+
+from .cluster import NODES, Cluster, Login
+from .dev import DevCluster
+from .ports import DEV_PORT_SPACING, free_dev_port, free_ports
+from .program import Program
+from .repository import ROOT
+from .secured import ADMINISTRATOR, PASSWORD, SecuredCluster
+from .usage import cpu_seconds, memory_mib, peak_memory_mib
+from .waiting import TIMEOUT_S, wait_until
+
+__all__ = [
+    "ADMINISTRATOR",
+    "DEV_PORT_SPACING",
+    "NODES",
+    "PASSWORD",
+    "ROOT",
+    "TIMEOUT_S",
+    "Cluster",
+    "DevCluster",
+    "Login",
+    "Program",
+    "SecuredCluster",
+    "cpu_seconds",
+    "free_dev_port",
+    "free_ports",
+    "memory_mib",
+    "peak_memory_mib",
+    "wait_until",
+]

@@ -1,0 +1,219 @@
+"""Three real nodes on free loopback ports, each of which a test can kill and start again."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import json
+import os
+import subprocess
+import sys
+import tempfile
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple, Self
+
+from .ports import free_ports
+from .waiting import TIMEOUT_S, wait_until
+
+NODES = (1, 2, 3)
+SHARDS = 4
+#: Time limit for a node to stop before it is killed, seconds.
+STOP_S = 15
+#: After a failure, so many lines of each node's log are shown.
+SHOWN_LINES = 8
+#: A small write-ahead log, and the largest request that fits it.
+SMALL_WAL = "[wal]\nsegment_bytes = 16777216\nbudget_bytes = 134217728\n[limits]\nrequest_bytes = 4194304\n"
+
+
+class Login(NamedTuple):
+    """A user and its password, or the id of an access key and its secret."""
+
+    name: str
+    secret: str
+
+
+def clean_environment() -> dict[str, str]:
+    """The environment without the developer's own settings of Phalanx."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("PHALANX_")}
+
+
+class Cluster:
+    """Use it with `with`, which starts the nodes, and in the end stops them and removes `directory`."""
+
+    def __init__(
+        self,
+        binary: str | Path,
+        *,
+        shards: int = SHARDS,
+        wal: str = SMALL_WAL,
+        gateway: str = "",
+        gateway_config: str = "",
+        console: str = "",
+        console_config: str = "",
+    ) -> None:
+        """`wal` has the sections `[wal]` and `[limits]`; empty, it gives the defaults.
+
+        `gateway` names a section of `[gateway]`, which each node then serves on its `gateway_ports`. With a name
+        in `console`, each serves the console on its `console_ports`. `gateway_config` and `console_config` have
+        further keys of these sections.
+        """
+        self.binary = Path(binary).resolve()
+        self.gateway = gateway
+        self._shards = shards
+        self._gateway_config = gateway_config
+        self._console = console
+        self._console_config = console_config
+        self._sections = wal
+        self._temporary = tempfile.TemporaryDirectory()
+        self.directory = Path(self._temporary.name)
+        self._processes: dict[int, subprocess.Popen[bytes]] = {}
+        #: Whose commands these are, unless a call names somebody else.
+        self._login: Login | None = None
+
+        free = iter(free_ports(5 * len(NODES)))
+        self.client_ports = dict(zip(NODES, free))
+        self.peer_ports = dict(zip(NODES, free))
+        self.admin_ports = dict(zip(NODES, free))
+        self.gateway_ports = dict(zip(NODES, free))
+        self.console_ports = dict(zip(NODES, free))
+        #: Where the other nodes call a node. Set it before the start to put a relay between them.
+        self.advertised_peer_ports = dict(self.peer_ports)
+        self.addresses = [f"127.0.0.1:{port}" for port in self.client_ports.values()]
+        self.gateway_addresses = {node: f"127.0.0.1:{port}" for node, port in self.gateway_ports.items()}
+
+    def __enter__(self) -> Self:
+        try:
+            for node in NODES:
+                self.start(node)
+            self.wait_ready()
+        except BaseException as error:
+            self.__exit__(type(error))
+            raise
+        return self
+
+    def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
+        if error_type is not None and issubclass(error_type, Exception):
+            for node in self._processes:
+                lines = self.log(node).read_text(errors="replace").splitlines()[-SHOWN_LINES:]
+                print(f"node {node}:", *lines, sep="\n", file=sys.stderr)
+        for process in self._processes.values():
+            if process.stdin is not None:
+                process.stdin.close()
+        for node, process in self._processes.items():
+            try:
+                process.wait(STOP_S)
+            except subprocess.TimeoutExpired:
+                self.kill(node)
+        self._temporary.cleanup()
+
+    def start(self, node: int) -> None:
+        """Starts a node and does not wait until it is ready."""
+        config = self.home(node) / "config.toml"
+        config.parent.mkdir(exist_ok=True)
+        config.write_text(self._config(node))
+        # The node ends with its standard input, so it does not outlive a test that is killed.
+        command = [str(self.binary), "server", "--until-stdin-closes", "--config", str(config)]
+        with open(self.log(node), "ab") as log:
+            self._processes[node] = subprocess.Popen(
+                command, stdin=subprocess.PIPE, stdout=log, stderr=log, env=clean_environment()
+            )
+
+    def wait_ready(self, timeout_s: float = TIMEOUT_S) -> None:
+        """Waits until all nodes are ready."""
+        for node in NODES:
+            wait_until(f"node {node} is ready", functools.partial(self._is_ready, node), timeout_s)
+
+    def kill(self, node: int) -> None:
+        """Kills a node with SIGKILL and waits until its process has ended."""
+        self._processes[node].kill()
+        self._processes[node].wait()
+
+    def restart(self, node: int) -> None:
+        """Starts a killed node and waits until all are ready."""
+        self.start(node)
+        self.wait_ready()
+
+    @contextlib.contextmanager
+    def killed(self, node: int) -> Iterator[None]:
+        """Kills a node, and starts it again after the block."""
+        self.kill(node)
+        yield
+        self.restart(node)
+
+    def pid(self, node: int) -> int:
+        return self._processes[node].pid
+
+    def pids(self) -> list[int]:
+        return [self.pid(node) for node in NODES]
+
+    def home(self, node: int) -> Path:
+        """The folder with a node's configuration, its log, and its `data`."""
+        return self.directory / f"node-{node}"
+
+    def log(self, node: int) -> Path:
+        return self.home(node) / "log"
+
+    def environment(self, login: Login | None = None) -> dict[str, str]:
+        """The environment in which a command of `phalanx` goes to this cluster."""
+        variables = clean_environment() | {"PHALANX_SERVERS": ",".join(self.addresses)}
+        if login := login or self._login:
+            variables |= {"PHALANX_USER": login.name, "PHALANX_PASSWORD": login.secret}
+        return variables
+
+    def run(self, *words: str | Path, stdin: str = "", login: Login | None = None) -> subprocess.CompletedProcess[str]:
+        """Runs a command of `phalanx` with JSON output. It may fail."""
+        command = [self.binary, "--output", "json", *words]
+        variables = self.environment(login)
+        return subprocess.run(command, env=variables, input=stdin, capture_output=True, text=True, timeout=TIMEOUT_S)
+
+    def ask(self, *words: str | Path, stdin: str = "", login: Login | None = None) -> Any:
+        """The result of a command that must succeed."""
+        ran = self.run(*words, stdin=stdin, login=login)
+        assert ran.returncode == 0, f"{words}: {ran.stderr}"
+        return json.loads(ran.stdout or "null")
+
+    def leader(self, queue: str) -> int:
+        """The node that leads a queue."""
+        return int(self.ask("queue", "info", queue)["leader_node"])
+
+    def metric(self, node: int, series: str) -> float:
+        """The value of a series that the node must have. Labels are written as on its page."""
+        lines = self._get(node, "metrics").splitlines()
+        values = [float(line.split()[-1]) for line in lines if line.startswith(f"{series} ")]
+        assert len(values) == 1, f"node {node} has {len(values)} values of {series}"
+        return values[0]
+
+    def metric_sum(self, series: str) -> float:
+        """The sum over all nodes."""
+        return sum(self.metric(node, series) for node in NODES)
+
+    def _get(self, node: int, page: str) -> str:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.admin_ports[node]}/{page}", timeout=TIMEOUT_S) as response:
+            return str(response.read().decode())
+
+    def _is_ready(self, node: int) -> bool:
+        status = self._processes[node].poll()
+        assert status is None, f"node {node} has ended with status {status}"
+        try:
+            self._get(node, "readyz")
+        except OSError:
+            return False
+        return True
+
+    def _config(self, node: int) -> str:
+        text = f"[node]\nid = {node}\ndata_dir = '{self.home(node) / 'data'}'\n"
+        text += f"[client]\nlisten = '127.0.0.1:{self.client_ports[node]}'\n"
+        text += f"[peer]\nlisten = '127.0.0.1:{self.peer_ports[node]}'\n"
+        text += f"[admin]\nlisten = '127.0.0.1:{self.admin_ports[node]}'\n"
+        text += f"[cluster]\nshards = {self._shards}\n"
+        for peer in NODES:
+            text += f"[[peers]]\nid = {peer}\npeer = '127.0.0.1:{self.advertised_peer_ports[peer]}'\n"
+            text += f"client = '127.0.0.1:{self.client_ports[peer]}'\n"
+        if self.gateway:
+            text += f"[gateway.{self.gateway}]\nlisten = '{self.gateway_addresses[node]}'\n{self._gateway_config}\n"
+        if self._console:
+            text += f"[console]\nlisten = '127.0.0.1:{self.console_ports[node]}'\nname = '{self._console}'\n"
+            text += f"{self._console_config}\n"
+        return text + self._sections
