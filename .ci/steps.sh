@@ -21,7 +21,7 @@ run_cargo() {
   local errors=$logs/cargo-$BASHPID
   local status
   { "${command[@]}" 2>&1 >&3 | tee "$errors" >&2; status=${PIPESTATUS[0]}; } 3>&1
-  if [ "$status" -ne 0 ] && [ -n "${cache:-}" ] && grep -Eq '^error\[E(046[0-4]|0786)\]' "$errors"; then
+  if [ "$status" -ne 0 ] && [ -n "${BUILD_CACHE:-}" ] && grep -Eq '^error\[E(046[0-4]|0786)\]' "$errors"; then
     echo "a kept dependency cannot be loaded: building without the cache"
     rm -rf "${2:?}"/{.fingerprint,build,deps}
     "${command[@]}"
@@ -42,6 +42,15 @@ step_simulation() {
 step_format() { cargo fmt --all --check; }
 step_licences() { .ci/licences; }
 step_python-lint() { .ci/python-lint; }
+step_one-crate() { .ci/one-crate; }
+step_proto-api() { .ci/proto-api; }
+step_rust-api() { nice -n "$IDLE_NICENESS" .ci/rust-api "$lint_target"; }
+step_released-build() { nice -n "$RELEASE_NICENESS" .ci/released binaries; }
+
+# The tests of the installer and of the build cache.
+step_scripts() {
+  testing/harness/run testing/harness/tests/test_install.py && testing/harness/run .ci/tests/test_build_cache.py
+}
 
 step_clippy() {
   run_cargo "$IDLE_NICENESS" "$lint_target/debug" \
@@ -89,4 +98,29 @@ step_deployment() { .ci/deployment "$phalanx"; }
 step_object-store() { .ci/object-store "$phalanx"; }
 # Only the training: the two builds around it would take another 45 minutes.
 step_pgo-training() { deploy/pgo/train "$phalanx" 1; }
-step_image() { .ci/debian-packages debootstrap iproute2 && deploy/docker/try-image "$phalanx"; }
+step_image() { testing/harness/install debian debootstrap iproute2 && deploy/docker/try-image "$phalanx"; }
+
+# The steps of `.ci/run quick`. The whole run leaves them out, because it does the same for everything.
+
+# on_changed_crates COMMAND OPTIONS...: runs that command of cargo for them, if there are any.
+on_changed_crates() {
+  local names crates
+  names=$(.ci/changed-crates) || return
+  read -ra crates <<<"$names"
+  echo "changed crates: ${names:-none}"
+  [ -z "$names" ] || cargo "$1" --locked "${crates[@]/#/--package=}" "${@:2}"
+}
+
+step_changed-clippy() { on_changed_crates clippy --all-targets -- -D warnings; }
+step_changed-tests() { on_changed_crates test; }
+
+step_changed-python() {
+  local base
+  local places=('*.py' '*.pyi' '*pyproject.toml' .ci ruff.toml mypy.ini)
+  base=$(git merge-base HEAD "${QUICK_BASE:-main}") || return 2
+  if git diff --quiet "$base" -- "${places[@]}" && [ -z "$(git ls-files --others --exclude-standard -- "${places[@]}")" ]; then
+    echo "no Python has changed"
+  else
+    .ci/python-lint
+  fi
+}
