@@ -1,5 +1,6 @@
 //! Compiles all proto files of the repository with protox, so that `protoc` need not be installed.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use prost::Message as _;
@@ -16,6 +17,9 @@ const ENCODED: [(&str, &str); 4] = [
     ("AppendMessage", "message"),
     ("FetchedMessage", "message"),
 ];
+
+/// The end of a method's arm in the `match` of a server that tonic has generated.
+const ROUTE_END: &str = "\n                }\n";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from("../../proto");
@@ -38,6 +42,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     for package in ["phalanx.v1", "phalanx.raft.v1"] {
         std::fs::write(out.join(format!("{package}.shapes.rs")), generate_shapes(&descriptors, package))?;
+        std::fs::write(
+            out.join(format!("{package}.unary.rs")),
+            generate_unary_messages(&descriptors, package),
+        )?;
     }
     hold_encoded_fields(&mut descriptors);
     // Their `Debug` is written by hand, because they contain secrets.
@@ -46,17 +54,27 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // Few settles have details, and those that are stored must have the same bytes in each simulated run.
     let configured =
         configured.boxed(".phalanx.v1.SettleItem.details").btree_map(".phalanx.v1.RejectDetails");
-    configured.bytes(".").build_client(false).compile_fds(descriptors)?;
+    configured.bytes(".").build_client(false).compile_fds(descriptors.clone())?;
     for package in ["phalanx.v1", "phalanx.raft.v1"] {
-        adapt_servers(&out.join(format!("{package}.rs")))?;
+        adapt_servers(&out.join(format!("{package}.rs")), &descriptors, package)?;
     }
     Ok(())
 }
 
-/// Makes the generated servers decode with `src/codec.rs`, and split the bodies of two-way streams with
-/// `src/framing.rs`. tonic's generator has no options for that.
-fn adapt_servers(path: &Path) -> Result<(), Box<dyn std::error::Error>> {
+/// Makes the generated servers answer unary calls with `src/serve.rs`, decode streams with `src/codec.rs`, and
+/// split the bodies of two-way streams with `src/framing.rs`. tonic's generator has no options for that.
+fn adapt_servers(
+    path: &Path,
+    descriptors: &FileDescriptorSet,
+    package: &str,
+) -> Result<(), Box<dyn std::error::Error>> {
     let mut text = std::fs::read_to_string(path)?;
+    for (service, method) in unary_methods(descriptors, package) {
+        let route = format!("\"/{package}.{}/{}\" => {{", service.name(), method.name());
+        let start = text.find(&route).ok_or_else(|| format!("the servers lack `{route}`"))? + route.len();
+        let length = text[start..].find(ROUTE_END).ok_or_else(|| format!("`{route}` has no end"))?;
+        text.replace_range(start..start + length, &generate_unary_route(method));
+    }
     for (generated, own) in [
         ("tonic_prost::ProstCodec::default()", "crate::codec::BoundedCodec::default()"),
         ("grpc.streaming(method, req)", "grpc.streaming(method, req.map(crate::framing::split_at_prefixes))"),
@@ -66,6 +84,49 @@ fn adapt_servers(path: &Path) -> Result<(), Box<dyn std::error::Error>> {
     }
     std::fs::write(path, text)?;
     Ok(())
+}
+
+fn unary_methods<'a>(
+    descriptors: &'a FileDescriptorSet,
+    package: &'a str,
+) -> impl Iterator<Item = (&'a ServiceDescriptorProto, &'a MethodDescriptorProto)> {
+    let files = descriptors.file.iter().filter(move |file| file.package() == package);
+    files
+        .flat_map(|file| &file.service)
+        .flat_map(|service| service.method.iter().map(move |method| (service, method)))
+        .filter(|(_, method)| !method.client_streaming() && !method.server_streaming())
+}
+
+fn generate_unary_route(method: &MethodDescriptorProto) -> String {
+    format!(
+        "
+                    let settings = crate::serve::Settings {{
+                        accept_compression_encodings: self.accept_compression_encodings,
+                        send_compression_encodings: self.send_compression_encodings,
+                        max_decoding_message_size: self.max_decoding_message_size,
+                        max_encoding_message_size: self.max_encoding_message_size,
+                    }};
+                    crate::serve::unary(&self.inner, settings, req, |inner, request| T::{name}(inner, request))",
+        name = snake_case(method.name()),
+    )
+}
+
+/// Implements `UnaryMessage` of `src/any_message.rs` for the requests and responses of a package.
+fn generate_unary_messages(descriptors: &FileDescriptorSet, package: &str) -> String {
+    let paths: BTreeSet<&str> = unary_methods(descriptors, package)
+        .flat_map(|(_, method)| [method.input_type(), method.output_type()])
+        .collect();
+    let implement = |name: &str| {
+        format!(
+            "impl crate::any_message::UnaryMessage for {name} {{
+    fn from_bytes(data: prost::bytes::Bytes) -> Result<Self, tonic::Status> {{ crate::any_message::decode(data) }}
+    fn into_any(self) -> crate::any_message::AnyMessage {{ crate::any_message::AnyMessage::new(self) }}
+    fn to_any(&self) -> crate::any_message::AnyMessage {{ self.clone().into_any() }}
+}}
+"
+        )
+    };
+    paths.into_iter().map(|path| implement(path.rsplit('.').next().unwrap_or(path))).collect()
 }
 
 /// Generates the memory that each message of a package needs, see `src/codec.rs`.

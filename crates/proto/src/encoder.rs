@@ -19,8 +19,12 @@ pub(crate) fn encode_presized(message: &impl Message, frame: &mut EncodeBuf<'_>)
 /// A decoder that makes room for a message when it knows its length. tonic's own begins with 8 KiB, which are
 /// copied when they turn out to be too few.
 pub(crate) fn exact_decoder<T>() -> ProstDecoder<T> {
+    ProstDecoder::new(exact_buffer())
+}
+
+pub(crate) fn exact_buffer() -> BufferSettings {
     // The second setting is only for encoders.
-    ProstDecoder::new(BufferSettings::new(PREFIX_BYTES, 0))
+    BufferSettings::new(PREFIX_BYTES, 0)
 }
 
 /// See the module.

@@ -4,6 +4,7 @@
 //!
 //! The proto files are in `proto/` at the root of the repository; they document themselves.
 
+pub mod any_message;
 pub mod call;
 pub mod channel;
 pub mod checksum;
@@ -12,6 +13,7 @@ pub mod encoder;
 pub mod framing;
 pub mod health;
 pub mod queue_stats;
+mod serve;
 
 /// The API for users: `phalanx.v1`.
 pub mod v1 {
@@ -19,6 +21,7 @@ pub mod v1 {
     tonic::include_proto!("phalanx.v1");
     include!(concat!(env!("OUT_DIR"), "/phalanx.v1.clients.rs"));
     include!(concat!(env!("OUT_DIR"), "/phalanx.v1.shapes.rs"));
+    include!(concat!(env!("OUT_DIR"), "/phalanx.v1.unary.rs"));
 
     impl std::fmt::Debug for PutAccessRequest {
         fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -41,6 +44,7 @@ pub mod raft {
         tonic::include_proto!("phalanx.raft.v1");
         include!(concat!(env!("OUT_DIR"), "/phalanx.raft.v1.clients.rs"));
         include!(concat!(env!("OUT_DIR"), "/phalanx.raft.v1.shapes.rs"));
+        include!(concat!(env!("OUT_DIR"), "/phalanx.raft.v1.unary.rs"));
     }
 }
 
