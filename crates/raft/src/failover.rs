@@ -25,6 +25,7 @@ use tonic::Status;
 
 use crate::group::Group;
 use crate::groups::Groups;
+use crate::runtime;
 use crate::types::Vote;
 
 /// How often the memberships are checked for peers to watch.
@@ -65,7 +66,7 @@ pub(crate) async fn watch_peers(groups: Arc<Groups>, stop: CancellationToken) {
             watched.entry(address.clone()).or_insert_with(|| {
                 let watch = stop.child_token();
                 let (groups, ended) = (Arc::clone(&groups), watch.clone());
-                tokio::spawn(async move { ended.run_until_cancelled(watch_peer(&groups, &address)).await });
+                runtime::spawn(async move { ended.run_until_cancelled(watch_peer(&groups, &address)).await });
                 watch
             });
         }

@@ -24,6 +24,7 @@ use crate::error::OpenError;
 use crate::group::Group;
 use crate::log_store::LogStore;
 use crate::membership::leadership::{self, Leadership};
+use crate::runtime;
 use crate::transport::MESSAGE_BYTES_MAX;
 use crate::transport::client::{AddressOf, ClientFactory};
 use crate::transport::connections::Connections;
@@ -120,7 +121,7 @@ impl Groups {
             // Not earlier: once it runs, it may start an election, and the answers of its peers must find it
             // in the table.
             group.raft().run();
-            tokio::spawn(replica_maintenance::run(Arc::clone(&group)));
+            runtime::spawn(replica_maintenance::run(Arc::clone(&group)));
             self.start_node_tasks();
             Ok(group)
         })
@@ -188,7 +189,7 @@ impl Groups {
     ) {
         let (group, on_fatal) = (spec.group, Arc::clone(&self.context.on_fatal));
         let (lease, heartbeat) = (self.context.options.election_max, self.context.options.heartbeat);
-        tokio::spawn(async move {
+        runtime::spawn(async move {
             let ended = leadership::track(raft, group, lease, heartbeat, current).await;
             if let Some(fatal) = ended
                 && !stop.is_cancelled()
@@ -202,10 +203,10 @@ impl Groups {
     fn start_node_tasks(self: &Arc<Self>) {
         let mut watching = self.has_node_tasks.lock();
         if !std::mem::replace(&mut *watching, true) {
-            tokio::spawn(failover::watch_peers(Arc::clone(self), self.stop.clone()));
-            tokio::spawn(page_compaction::run(Arc::clone(self), self.stop.clone()));
-            tokio::spawn(store_gc::run(Arc::clone(&self.context), self.stop.clone()));
-            tokio::spawn(watchdog::run(Arc::clone(self), self.stop.clone()));
+            runtime::spawn(failover::watch_peers(Arc::clone(self), self.stop.clone()));
+            runtime::spawn(page_compaction::run(Arc::clone(self), self.stop.clone()));
+            runtime::spawn(store_gc::run(Arc::clone(&self.context), self.stop.clone()));
+            runtime::spawn(watchdog::run(Arc::clone(self), self.stop.clone()));
         }
     }
 
@@ -234,7 +235,7 @@ impl Groups {
         for group in self.all() {
             let stop = group.stop.clone();
             let replace = failover::replace_leader(group, address.to_owned());
-            tokio::spawn(async move { stop.run_until_cancelled(replace).await });
+            runtime::spawn(async move { stop.run_until_cancelled(replace).await });
         }
     }
 

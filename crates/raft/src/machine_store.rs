@@ -25,6 +25,7 @@ use crate::checkpoint::writer::{CheckpointBatch, CheckpointStore};
 use crate::codec::{decode_membership, encode_membership};
 use crate::context::EffectSink;
 use crate::membership::leadership::Leadership;
+use crate::runtime;
 use crate::snapshot::snapshot_receiver::SnapshotReceiver;
 use crate::snapshot::{ReceivedSnapshot, SnapshotHandle, SnapshotParts, SnapshotSource, meta_of};
 use crate::types::{LogId, Replies, Snapshot, SnapshotMeta, StoredMembership, Types, log_id};
@@ -133,7 +134,7 @@ impl MachineStore {
         force: bool,
     ) -> Result<Option<ManifestFields>, phalanx_storage::Error> {
         let store = self.clone();
-        let writing = tokio::spawn(async move { store.write_changes(force).await });
+        let writing = runtime::spawn(async move { store.write_changes(force).await });
         match writing.await {
             Ok(done) => done,
             Err(ended) => {

@@ -10,8 +10,10 @@ use std::future::Future;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use openraft_rt::{AsyncRuntime, Instant as _};
 use openraft_rt_tokio::{TokioInstant, TokioRuntime};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, Sleep};
 
 /// Distance of the grid. Elections begin at most this much later. Heartbeats are sent at multiples of it:
@@ -33,6 +35,11 @@ fn next_on_grid(deadline: Instant) -> Instant {
     let since = deadline.saturating_duration_since(origin).as_nanos();
     let steps = since.div_ceil(GRID.as_nanos());
     u32::try_from(steps).map_or(deadline, |steps| origin + GRID * steps)
+}
+
+/// Like `tokio::spawn`, whose code is compiled for each type of future. A boxed one has the type of its output.
+pub(crate) fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    tokio::spawn(task.boxed())
 }
 
 /// Waits for at least `duration`, until the next moment of the grid.
@@ -58,7 +65,7 @@ impl AsyncRuntime for Runtime {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        TokioRuntime::spawn(future)
+        spawn(future)
     }
 
     fn sleep(duration: Duration) -> Sleep {

@@ -11,6 +11,7 @@ use phalanx_storage::Error;
 use super::payloads::BodyLoss;
 use crate::checkpoint::replica_maintenance;
 use crate::group::Group;
+use crate::runtime;
 
 /// What a row turned out to be that was noted as damaged.
 #[derive(Debug)]
@@ -143,7 +144,7 @@ impl Group {
     pub fn write_catalog_anew(&self) -> BoxFuture<'static, Result<(), Error>> {
         let store = self.store().clone();
         // It must end even if the caller gives up: the machine forgets the changes that it has handed out.
-        let writing = tokio::spawn(async move { store.write_catalog_anew().await });
+        let writing = runtime::spawn(async move { store.write_catalog_anew().await });
         let failed = |why: tokio::task::JoinError| Error::Engine {
             operation: "write the catalog",
             why: why.to_string(),

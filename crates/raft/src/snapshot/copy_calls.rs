@@ -19,6 +19,7 @@ use super::snapshot_receiver::SnapshotReceiver;
 use super::{ReceivedSnapshot, SnapshotSource, TransferError, send_whole};
 use crate::checkpoint::writer::CheckpointStore;
 use crate::group::Group;
+use crate::runtime;
 use crate::transport::connections::Connections;
 use crate::transport::wire::{self, RpcRoute};
 use crate::types::{Snapshot, Vote};
@@ -148,7 +149,7 @@ pub(crate) fn answer_fetch(
     let (steps, responses) = beginning_with(begin_step(v1::CopyBegin::default()));
     let link = Link { steps, answers: answers.boxed(), timeout: group.options().snapshot_chunk_timeout };
     // In a task of its own, whose deadlines also pass if the caller stops reading.
-    let sending = tokio::spawn(CopySender::run(group.store().clone(), connections, link, index_min));
+    let sending = runtime::spawn(CopySender::run(group.store().clone(), connections, link, index_min));
     let failure = sending.into_stream().filter_map(|ended| async move {
         let why = ended.map_or_else(|error| Some(error.to_string()), |sent| Some(sent.err()?.to_string()))?;
         Some(Err(Status::unavailable(why)))

@@ -20,6 +20,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::Status;
 
+use crate::runtime;
+
 /// Shortest time between two requests to one peer.
 const SEND_INTERVAL: Duration = Duration::from_millis(10);
 /// Number of tasks from a group's tick to its heartbeat, each of which wakes the next one.
@@ -83,7 +85,7 @@ impl HeartbeatCoalescer {
         if is_carried {
             self.inner.ready.notify_one();
         } else {
-            tokio::spawn(Arc::clone(&self.inner).run_stream());
+            runtime::spawn(Arc::clone(&self.inner).run_stream());
         }
         answered.await.unwrap_or_else(|_| Err("the stream ended without an answer".to_owned()))
     }

@@ -23,6 +23,7 @@ use super::multiplex::receiver::{self, Answers};
 use super::wire::{self, RpcRoute, WireError};
 use crate::group::Group;
 use crate::groups::Groups;
+use crate::runtime;
 use crate::snapshot::snapshot_receiver::{ReceiveError, SnapshotReceiver, install};
 use crate::snapshot::{copy_calls, part_stream};
 use crate::types::{Types, Vote};
@@ -332,7 +333,7 @@ impl Raft for PeerService {
         let hold = group.store().checkpoint().copies().holds.hold_after(rows.fields().index);
         // Read in a task of its own, so that a caller that stops reading pins the checkpoint for no longer
         // than one part may take.
-        tokio::spawn(async move {
+        runtime::spawn(async move {
             let _hold = hold;
             let mut stream = std::pin::pin!(part_stream(rows));
             while let Some(part) = stream.next().await {

@@ -15,6 +15,7 @@ use tonic::{Code, Status};
 
 use super::gather::LastStreams;
 use super::{MESSAGE_ITEMS_MAX, WINDOW_APPENDS, Window, window_bytes};
+use crate::runtime;
 
 /// A message takes no further item beyond this size, bytes. An append that is larger goes alone.
 pub(super) const MESSAGE_BYTES_TARGET: usize = 512 * 1024;
@@ -125,7 +126,7 @@ impl Call {
         R: Stream<Item = Result<v1::ReplicateResponse, Status>> + Send + Unpin + 'static,
     {
         let shared = Arc::clone(&self.shared);
-        tokio::spawn(async move {
+        runtime::spawn(async move {
             let failure = shared.ended.run_until_cancelled(async {
                 loop {
                     match responses.next().await {
