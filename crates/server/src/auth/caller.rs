@@ -7,7 +7,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Status};
+use tonic::metadata::MetadataMap;
+use tonic::{Extensions, Request, Status};
 
 use crate::auth::audit::AuditContext;
 use crate::auth::authorize::Principal;
@@ -56,13 +57,20 @@ impl Caller {
     /// # Errors
     /// `UNAUTHENTICATED` when a peer's metadata are malformed.
     pub fn from_request<T>(listener: Listener, request: &Request<T>) -> Result<Self, Status> {
-        let metadata = request.metadata();
+        Self::from_parts(listener, request.metadata(), request.extensions())
+    }
+
+    fn from_parts(
+        listener: Listener,
+        metadata: &MetadataMap,
+        extensions: &Extensions,
+    ) -> Result<Self, Status> {
         let timeout = metadata.get("grpc-timeout").and_then(|text| parse_timeout(text.to_str().ok()?));
         if listener == Listener::Client {
             // The listener has put it there, never the client.
-            let principal = request.extensions().get().cloned().unwrap_or(Principal::Anonymous);
-            let audit = request.extensions().get().cloned().unwrap_or_default();
-            let revoked = request.extensions().get().map(|Revocation(token)| token.clone());
+            let principal = extensions.get().cloned().unwrap_or(Principal::Anonymous);
+            let audit = extensions.get().cloned().unwrap_or_default();
+            let revoked = extensions.get().map(|Revocation(token)| token.clone());
             return Ok(Self { principal, revoked, address: None, is_forwarded: false, timeout, audit });
         }
         let forwarded = match metadata.get(HOP_HEADER).map(|hop| hop.as_bytes()) {

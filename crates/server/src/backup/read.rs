@@ -13,6 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use crate::net::forward::{self, CallKind};
+use crate::platform;
 use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, Leader};
@@ -36,7 +37,7 @@ pub(crate) async fn read_local(replica: &Replica) -> Result<SnapshotPartStream, 
         BackupError::Busy { .. } => status::unavailable(error.to_string()),
     })?;
     let (sender, receiver) = mpsc::channel(1);
-    tokio::spawn(async move {
+    platform::spawn(async move {
         let mut parts = std::pin::pin!(parts);
         while let Some(part) = parts.next().await {
             let given = tokio::time::timeout(PART_DEADLINE, sender.send(part)).await;

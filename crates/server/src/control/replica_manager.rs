@@ -15,6 +15,7 @@ use crate::control::replace_replica;
 use crate::identity::store::IdentityStore;
 use crate::identity::{Identity, IdentityError, PlanGroup, ReplicaRecord};
 use crate::net::peers::Peers;
+use crate::platform;
 use crate::replica::batcher::{Batcher, Log, Pacer};
 use crate::replica::clock_sync::ClockSync;
 use crate::replica::effects::EffectRouter;
@@ -148,7 +149,9 @@ impl ReplicaManager {
         let initialize =
             initialize_group(Arc::clone(opened), Arc::clone(&self.wal), self.members(planned), wait);
         let stop = self.stop.clone();
-        tokio::spawn(async move { stop.run_until_cancelled(initialize).await });
+        platform::spawn(async move {
+            stop.run_until_cancelled(initialize).await;
+        });
     }
 
     /// Completes the record of a replica that started empty. One that succeeded a damaged replica asks for
@@ -163,12 +166,12 @@ impl ReplicaManager {
             let (peers, identity) = (Arc::clone(&self.peers), self.identity.clone());
             let reported = Arc::clone(&self.effect_router.reported);
             reported.report(group, ConditionKind::Damaged, "a new replica takes its place");
-            tokio::spawn(async move {
+            platform::spawn(async move {
                 replace_replica::acquire_vote(peers, identity_store, identity, replica_record, stop).await;
                 reported.clear(group, ConditionKind::Damaged);
             });
         } else {
-            tokio::spawn(replace_replica::record_log_started(
+            platform::spawn(replace_replica::record_log_started(
                 Arc::clone(&self.wal),
                 identity_store,
                 replica_record,

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures::Stream;
 use http::uri::PathAndQuery;
+use phalanx_proto::any_message::UnaryMessage;
 use phalanx_proto::call;
 use phalanx_proto::channel::{CallError, Channel};
 use phalanx_proto::raft::v1::node_client::NodeClient;
@@ -25,6 +26,7 @@ use tonic_prost::ProstCodec;
 use crate::auth::authorize::Rule;
 use crate::auth::caller::{Caller, HOP_HEADER, PRINCIPAL_HEADER};
 use crate::config::GRPC_MESSAGE_BYTES_MAX;
+use crate::net::any_call::{self, AnyAnswer, AnyRequest};
 use crate::net::listener::connection::ClientConnection;
 use crate::status::{self, Reason};
 
@@ -76,24 +78,40 @@ pub enum CallKind {
 ///
 /// # Errors
 /// The peer's status, or `PEER_UNREACHABLE`, `OUTCOME_UNKNOWN`, `DEADLINE_EXCEEDED` by the rule above.
-pub async fn unary<Q, A>(
+pub async fn unary<A: UnaryMessage>(
     caller: &Caller,
     remote: &RemoteLeader,
     rule: &Rule,
-    message: Q,
+    message: &dyn UnaryMessage,
     kind: CallKind,
     deadline: Duration,
-) -> Result<Response<A>, Status>
-where
-    Q: Message + Send + Sync + 'static,
-    A: Message + Default + Send + Sync + 'static,
-{
-    let mut request = request(caller, message)?;
+) -> Result<Response<A>, Status> {
+    let request = AnyRequest::new::<A>(message);
+    Ok(any_call::restore(any_unary(caller, remote, rule, request, kind, deadline).await?))
+}
+
+/// Like [`unary`], for any RPC.
+///
+/// # Errors
+/// As [`unary`].
+pub async fn any_unary(
+    caller: &Caller,
+    remote: &RemoteLeader,
+    rule: &Rule,
+    asked: AnyRequest<'_>,
+    kind: CallKind,
+    deadline: Duration,
+) -> Result<Response<AnyAnswer>, Status> {
+    let mut request = request(caller, asked.message.to_any())?;
     request.set_timeout(deadline);
     let mut grpc = client(remote);
     let call = async {
         grpc.ready().await.map_err(|error| unreachable_error(remote, &error))?;
-        call::unary(&mut grpc, rule.path, request).await.map_err(|error| {
+        let response = call::unary_bytes(&mut grpc, rule.path, request).await.and_then(|response| {
+            let (metadata, data, extensions) = response.into_parts();
+            Ok(Response::from_parts(metadata, (asked.decode_answer)(data)?, extensions))
+        });
+        response.map_err(|error| {
             unknown_call_error(remote, &error).unwrap_or_else(|| transport_error(remote, kind, error))
         })
     };

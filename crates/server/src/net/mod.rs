@@ -1,6 +1,7 @@
 //! Sockets, TLS, HTTP/2: listeners with their limits, connections to the other nodes, calls that are
 //! forwarded.
 
+pub mod any_call;
 pub(crate) mod browser_tls;
 pub mod call_metrics;
 pub mod contact;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use futures::FutureExt as _;
 use parking_lot::{Mutex, RwLock};
 use phalanx_raft::{Groups, NodeContext, PayloadBudget, RaftOptions};
 use phalanx_storage::disk::LockWatch;
@@ -133,9 +134,14 @@ impl NodeRuntime {
         let _ = late_state.set(Arc::clone(&state));
         let _ = late_routes.api.set(api::routes(&state, Listener::Peer));
         let disk = Arc::clone(&platform.disk);
-        self.tasks.spawn(repair::run(Arc::clone(&state), Arc::clone(&manager), disk, Arc::clone(&on_fatal)));
+        self.spawn(repair::run(Arc::clone(&state), Arc::clone(&manager), disk, Arc::clone(&on_fatal)));
         let local_calls = self.start_services(client, &state, &manager, on_fatal).await;
         Ok((state, local_calls))
+    }
+
+    /// Boxes the task, because tokio's code for a task is compiled for each type of future.
+    fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(task.boxed());
     }
 
     /// Starts what answers before the node is a member.
@@ -148,19 +154,19 @@ impl NodeRuntime {
         metrics: Metrics,
     ) {
         let ending = self.peers.clone();
-        self.tasks.spawn(async move {
+        self.spawn(async move {
             if let Err(error) = listener::serve_peers(peer, node, late_routes, ending).await {
                 tracing::error!(%error, "the peer listener failed");
             }
         });
         let stop = self.peers.drain.clone();
-        self.tasks.spawn(async move {
+        self.spawn(async move {
             if let Err(error) = admin_http::serve(admin, metrics, stop).await {
                 tracing::error!(%error, "the admin listener failed");
             }
         });
         let (health, committer) = (Arc::clone(&self.health), Arc::clone(&self.committer));
-        self.tasks.spawn(async move { health.run_heartbeat(committer).await });
+        self.spawn(async move { health.run_heartbeat(committer).await });
     }
 
     /// Starts the client listener, and everything that runs in the background. Returns what answers calls
@@ -180,43 +186,39 @@ impl NodeRuntime {
         let draining = Arc::clone(&local_calls);
         // The rules must be there before the first client is accepted.
         let loaded_digest = state.access.load_rules(&state.catalog().group);
-        self.tasks.spawn(access_rules::follow(
+        self.spawn(access_rules::follow(
             Arc::clone(&state.access),
             Arc::clone(state.catalog()),
             loaded_digest,
         ));
-        self.tasks.spawn(access_rules::catch_up(Arc::clone(state)));
-        self.tasks.spawn(async move {
+        self.spawn(access_rules::catch_up(Arc::clone(state)));
+        self.spawn(async move {
             if let Err(error) = listener::serve_clients(client, routes, &limits, ending).await {
                 tracing::error!(%error, "the client listener failed");
             }
             draining.drained().await;
             done.cancel();
         });
-        self.tasks.spawn(catalog_reconciler::run(Arc::clone(state)));
-        self.tasks.spawn(clock_skew::run(Arc::clone(state)));
-        self.tasks.spawn(disk_pressure::run(Arc::clone(state)));
-        self.tasks.spawn(health_monitor::run(
-            Arc::clone(state),
-            Arc::clone(&self.health),
-            self.reporter.clone(),
-        ));
+        self.spawn(catalog_reconciler::run(Arc::clone(state)));
+        self.spawn(clock_skew::run(Arc::clone(state)));
+        self.spawn(disk_pressure::run(Arc::clone(state)));
+        self.spawn(health_monitor::run(Arc::clone(state), Arc::clone(&self.health), self.reporter.clone()));
         let sampled = Arc::clone(state);
-        self.tasks.spawn(async move {
+        self.spawn(async move {
             sampled.stop.run_until_cancelled(sampled.stats.keep_sampling(|| sampled.replicas())).await;
         });
-        self.tasks.spawn(resources::run(Arc::clone(state)));
+        self.spawn(resources::run(Arc::clone(state)));
         let (probing, refused) = (Arc::clone(state), Arc::clone(&on_fatal));
-        self.tasks.spawn(async move {
+        self.spawn(async move {
             refused(probing.peers.probe(placement::catalog_watch::hello_request(&probing)).await)
         });
-        self.tasks.spawn(replica_tasks::run(Arc::clone(state), Arc::clone(state.catalog())));
+        self.spawn(replica_tasks::run(Arc::clone(state), Arc::clone(state.catalog())));
         self.open_other_groups(state, manager, &on_fatal);
-        self.tasks.spawn(placement::catalog_watch::run(Arc::clone(state), Arc::clone(manager)));
-        self.tasks.spawn(placement::reconcile::run(Arc::clone(state)));
-        self.tasks.spawn(placement::reconcile::announce_addresses(Arc::clone(state)));
+        self.spawn(placement::catalog_watch::run(Arc::clone(state), Arc::clone(manager)));
+        self.spawn(placement::reconcile::run(Arc::clone(state)));
+        self.spawn(placement::reconcile::announce_addresses(Arc::clone(state)));
         let noting = Arc::clone(manager);
-        self.tasks.spawn(async move {
+        self.spawn(async move {
             if let Err(error) = noting.record_started().await {
                 on_fatal(error.to_string());
             }
@@ -246,7 +248,7 @@ impl NodeRuntime {
         }
         let state = Arc::clone(state);
         let hosting = Arc::clone(manager);
-        self.tasks.spawn(async move {
+        self.spawn(async move {
             let mut drives = JoinSet::new();
             let mut opened_replicas = Vec::new();
             while let Some(opened) = opening.join_next().await {

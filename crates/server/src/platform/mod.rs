@@ -10,7 +10,13 @@ pub mod slow_log;
 pub mod threads;
 pub mod time_of_day;
 
+use futures::FutureExt as _;
 use phalanx_state_machine::ids::Id128;
+
+/// Like `tokio::spawn`, whose code is compiled for each type of future. Here all have the same type.
+pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
+    tokio::spawn(task.boxed());
+}
 
 /// Random bytes for identities.
 pub trait Entropy: Send + Sync + 'static {

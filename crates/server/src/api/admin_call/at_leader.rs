@@ -4,19 +4,24 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use phalanx_proto::any_message::UnaryMessage;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{CommandKind, QueueKind};
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use phalanx_state_machine::reply::Reply;
-use prost::Message;
+use tokio::time::Instant;
 use tonic::{Response, Status};
 
 use super::{AdminCall, submit};
 use crate::api::messages::{QueueCall, serve_at_leader};
 use crate::api::retry::{AttemptError, retry, time_left};
+use crate::auth::authorize::Rule;
+use crate::auth::caller::Caller;
+use crate::net::any_call::{self, AnyAnswer, AnyRequest, LocalAnswer, Responding};
 use crate::net::forward::{self, CallKind};
 use crate::replica::{CATALOG, Replica};
 use crate::routing::catalog_reader;
+use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, Leader, LocalQueue};
 use crate::status::{self, Reason};
 
@@ -49,11 +54,11 @@ impl ExpectedQueue {
     }
 }
 
-impl<Q: Message + Clone + 'static> AdminCall<'_, Q> {
+impl<Q: UnaryMessage> AdminCall<'_, Q> {
     /// Answers the call with what the catalog's leader reads.
-    pub(in crate::api) async fn read_catalog<A: Message + Default + 'static>(
+    pub(in crate::api) async fn read_catalog<A: UnaryMessage>(
         &self,
-        read: impl Fn(Arc<Replica>) -> Result<A, Status>,
+        read: impl Fn(Arc<Replica>) -> Result<A, Status> + Sync,
     ) -> Result<Response<A>, Status> {
         let read = &read;
         let serve = |replica: Arc<Replica>| async move {
@@ -68,11 +73,11 @@ impl<Q: Message + Clone + 'static> AdminCall<'_, Q> {
         &self,
         name: &str,
         expected: ExpectedQueue,
-        read: impl Fn(Arc<Replica>, QueueEntry) -> F,
+        read: impl Fn(Arc<Replica>, QueueEntry) -> F + Sync,
     ) -> Result<Response<A>, Status>
     where
-        A: Message + Default + 'static,
-        F: Future<Output = Result<A, Status>>,
+        A: UnaryMessage,
+        F: Future<Output = Result<A, Status>> + Send,
     {
         let read = &read;
         let serve = |replica: Arc<Replica>, entry| async move {
@@ -83,11 +88,11 @@ impl<Q: Message + Clone + 'static> AdminCall<'_, Q> {
     }
 
     /// Applies a command on a queue's shard. `answer` gives back a reply that is not that of the command.
-    pub(in crate::api) async fn change_queue<A: Message + Default + 'static>(
+    pub(in crate::api) async fn change_queue<A: UnaryMessage>(
         &self,
         name: &str,
         expected: ExpectedQueue,
-        command: impl Fn(QueueUid) -> Result<CommandKind, Status>,
+        command: impl Fn(QueueUid) -> Result<CommandKind, Status> + Sync,
         answer: fn(Reply) -> Result<A, Reply>,
     ) -> Result<Response<A>, Status> {
         let serve = |replica: Arc<Replica>, entry: QueueEntry| {
@@ -102,36 +107,89 @@ impl<Q: Message + Clone + 'static> AdminCall<'_, Q> {
 
     /// Calls `serve` if this node leads the catalog, or forwards the call. `kind` says whether the call
     /// writes.
-    pub(in crate::api) async fn at_catalog<A, F>(
-        &self,
+    pub(in crate::api) fn at_catalog<'a, A, F>(
+        &'a self,
         kind: CallKind,
-        serve: impl Fn(Arc<Replica>) -> F,
-    ) -> Result<Response<A>, Status>
+        serve: impl Fn(Arc<Replica>) -> F + Send + Sync + 'a,
+    ) -> Responding<'a, A>
     where
-        A: Message + Default + 'static,
-        F: Future<Output = Result<A, Status>>,
+        A: UnaryMessage,
+        F: Future<Output = Result<A, Status>> + Send + 'a,
     {
-        let attempt =
-            || async { self.serve_or_forward(CATALOG, kind, &serve).await.map_err(AttemptError::from) };
-        retry(&self.caller, self.deadline, attempt).await
+        Box::pin(async move {
+            let serve = |replica| any_call::erase(serve(replica));
+            Ok(any_call::restore(self.to_any::<A>(kind).at_catalog(&serve).await?))
+        })
     }
 
     /// Like [`Self::at_catalog`], for the shard of a queue. Each attempt looks the queue up at the catalog's
     /// leader.
-    pub(in crate::api) async fn at_queue<A, F>(
+    pub(in crate::api) fn at_queue<'a, A, F>(
+        &'a self,
+        name: &'a str,
+        expected: ExpectedQueue,
+        kind: CallKind,
+        serve: impl Fn(Arc<Replica>, QueueEntry) -> F + Send + Sync + 'a,
+    ) -> Responding<'a, A>
+    where
+        A: UnaryMessage,
+        F: Future<Output = Result<A, Status>> + Send + 'a,
+    {
+        Box::pin(async move {
+            let serve = |replica, entry| any_call::erase(serve(replica, entry));
+            Ok(any_call::restore(self.to_any::<A>(kind).at_queue(name, expected, &serve).await?))
+        })
+    }
+
+    /// Like [`Self::at_queue`], but finds the queue in this node's copy of the catalog, as a send does.
+    pub(in crate::api) fn at_known_queue<'a, A, F>(
+        &'a self,
+        queue: &'a str,
+        kind: CallKind,
+        serve: impl Fn(LocalQueue) -> F + Send + Sync + 'a,
+    ) -> Responding<'a, A>
+    where
+        A: UnaryMessage,
+        F: Future<Output = Result<A, Status>> + Send + 'a,
+    {
+        let Self { state, ref caller, ref namespace, deadline, rule, ref request } = *self;
+        serve_at_leader(QueueCall { state, caller, rule, namespace, queue, deadline, kind }, request, serve)
+    }
+
+    fn to_any<A: UnaryMessage>(&self, kind: CallKind) -> AnyCall<'_> {
+        let Self { state, ref caller, ref namespace, deadline, rule, ref request } = *self;
+        AnyCall { state, caller, rule, namespace, deadline, kind, request: AnyRequest::new::<A>(request) }
+    }
+}
+
+/// An [`AdminCall`] of any RPC.
+struct AnyCall<'a> {
+    state: &'a NodeState,
+    caller: &'a Caller,
+    rule: &'a Rule,
+    namespace: &'a str,
+    deadline: Instant,
+    kind: CallKind,
+    request: AnyRequest<'a>,
+}
+
+impl AnyCall<'_> {
+    async fn at_catalog<'a>(
+        &self,
+        serve: &(dyn Fn(Arc<Replica>) -> LocalAnswer<'a> + Sync),
+    ) -> Result<Response<AnyAnswer>, Status> {
+        let attempt = || async { self.serve_or_forward(CATALOG, serve).await.map_err(AttemptError::from) };
+        retry(self.caller, self.deadline, attempt).await
+    }
+
+    async fn at_queue<'a>(
         &self,
         name: &str,
         expected: ExpectedQueue,
-        kind: CallKind,
-        serve: impl Fn(Arc<Replica>, QueueEntry) -> F,
-    ) -> Result<Response<A>, Status>
-    where
-        A: Message + Default + 'static,
-        F: Future<Output = Result<A, Status>>,
-    {
-        let serve = &serve;
+        serve: &(dyn Fn(Arc<Replica>, QueueEntry) -> LocalAnswer<'a> + Sync),
+    ) -> Result<Response<AnyAnswer>, Status> {
         let attempt = || async {
-            let entry = router::find_queue_at_leader(self.state, &self.namespace, name).await?;
+            let entry = router::find_queue_at_leader(self.state, self.namespace, name).await?;
             let (group, uid) = (entry.group, entry.uid);
             let serve_expected = |replica: Arc<Replica>| async move {
                 let answer = serve(Arc::clone(&replica), expected.check(entry)?).await;
@@ -143,43 +201,21 @@ impl<Q: Message + Clone + 'static> AdminCall<'_, Q> {
                 answer
                     .map_err(|error| if has_moved(&error) { status::not_leader(group, None) } else { error })
             };
-            self.serve_or_forward(group, kind, serve_expected).await.map_err(AttemptError::from)
+            self.serve_or_forward(group, serve_expected).await.map_err(AttemptError::from)
         };
-        retry(&self.caller, self.deadline, attempt).await
+        retry(self.caller, self.deadline, attempt).await
     }
 
-    /// Like [`Self::at_queue`], but finds the queue in this node's copy of the catalog, as a send does.
-    pub(in crate::api) async fn at_known_queue<A, F>(
-        &self,
-        queue: &str,
-        kind: CallKind,
-        serve: impl Fn(LocalQueue) -> F,
-    ) -> Result<Response<A>, Status>
-    where
-        A: Message + Default + 'static,
-        F: Future<Output = Result<A, Status>>,
-    {
-        let Self { state, ref caller, ref namespace, deadline, rule, ref request } = *self;
-        serve_at_leader(&QueueCall { state, caller, rule, namespace, queue, deadline, kind }, request, serve)
-            .await
-    }
-
-    async fn serve_or_forward<A, F>(
+    async fn serve_or_forward<F: Future<Output = Result<AnyAnswer, Status>>>(
         &self,
         group: RaftGroupId,
-        kind: CallKind,
         serve: impl FnOnce(Arc<Replica>) -> F,
-    ) -> Result<Response<A>, Status>
-    where
-        A: Message + Default + 'static,
-        F: Future<Output = Result<A, Status>>,
-    {
-        match router::find_leader(self.state, &self.caller, group).await? {
+    ) -> Result<Response<AnyAnswer>, Status> {
+        match router::find_leader(self.state, self.caller, group).await? {
             Leader::Local(replica) => serve(replica).await.map(Response::new),
             Leader::Remote(remote) => {
-                let request = self.request.clone();
-                forward::unary(&self.caller, &remote, self.rule, request, kind, time_left(self.deadline))
-                    .await
+                let limit = time_left(self.deadline);
+                forward::any_unary(self.caller, &remote, self.rule, self.request, self.kind, limit).await
             }
         }
     }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use phalanx_proto::any_message::UnaryMessage;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry, QueueState};
 use phalanx_state_machine::command::{Command, CommandKind, DeleteQueue, QueueKind};
 use phalanx_state_machine::ids::QueueUid;
 use phalanx_state_machine::reply::Reply;
-use prost::Message;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
@@ -18,9 +18,9 @@ use crate::replica::Replica;
 use crate::routing::catalog_reader;
 use crate::status;
 
-impl<Q: Message + Clone + 'static> AdminCall<'_, Q> {
+impl<Q: UnaryMessage> AdminCall<'_, Q> {
     /// Creates, changes or deletes a queue, topic, subscription or binding. `answer` gets its row.
-    pub(in crate::api) async fn change_catalog<A: Message + Default + 'static>(
+    pub(in crate::api) async fn change_catalog<A: UnaryMessage>(
         &self,
         command: CommandKind,
         answer: fn(&QueueEntry) -> A,
@@ -37,7 +37,7 @@ impl<Q: Message + Clone + 'static> AdminCall<'_, Q> {
     }
 
     /// Deletes a queue, topic, subscription or binding. `uid` 0: whichever has the name.
-    pub(in crate::api) async fn delete<A: Message + Default + 'static>(
+    pub(in crate::api) async fn delete<A: UnaryMessage + Default>(
         &self,
         kind: QueueKind,
         name: &str,

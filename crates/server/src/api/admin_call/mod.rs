@@ -8,6 +8,7 @@ mod audit_detail;
 mod change;
 mod settings_diff;
 
+use std::any::Any;
 use std::sync::Arc;
 
 use phalanx_state_machine::command::QueueSettings;
@@ -87,7 +88,19 @@ impl AdminApi {
     ) -> Result<AdminCall<'_, Q>, Status> {
         let caller = Caller::from_request(self.listener, &request)?;
         let request = request.into_inner();
-        let asked = target_of(&request);
+        let namespace = self.admit_any(&caller, &request, rule, target_of(&request))?;
+        let deadline = Instant::now() + caller.unary_deadline();
+        Ok(AdminCall { state: &self.state, caller, request, namespace, deadline, rule })
+    }
+
+    /// The part of [`Self::admit`] that is compiled once for all RPCs. Returns the namespace.
+    fn admit_any(
+        &self,
+        caller: &Caller,
+        request: &dyn Any,
+        rule: &'static Rule,
+        asked: RequestTarget<'_>,
+    ) -> Result<String, Status> {
         let (namespace, target) = match asked {
             RequestTarget::Cluster => ("", Target::Cluster),
             RequestTarget::Namespace(namespace) => {
@@ -99,14 +112,13 @@ impl AdminApi {
                 (namespace, Target::Queue { namespace, name })
             }
         };
-        self.state.admit(&caller, rule, &target)?;
-        let describe = |entry| audit_detail::describe(&self.state, &request, entry);
-        self.state.access.audit.begin_entry((&caller, rule), &target, describe);
+        self.state.admit(caller, rule, &target)?;
+        let describe = |entry| audit_detail::describe(&self.state, request, entry);
+        self.state.access.audit.begin_entry((caller, rule), &target, describe);
         if let RequestTarget::Queue { name, field, .. } = asked {
             convert::queue_name(field, name)?;
         }
-        let (namespace, deadline) = (namespace.to_owned(), Instant::now() + caller.unary_deadline());
-        Ok(AdminCall { state: &self.state, caller, request, namespace, deadline, rule })
+        Ok(namespace.to_owned())
     }
 }
 

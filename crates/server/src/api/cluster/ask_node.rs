@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use phalanx_proto::any_message::UnaryMessage;
 use phalanx_state_machine::ids::NodeId;
-use prost::Message;
 use tonic::Status;
 
 use crate::api::admin_call::AdminCall;
@@ -42,13 +42,13 @@ pub(super) fn is_for_other<Q>(call: &AdminCall<'_, Q>, node: NodeId) -> Result<b
 /// Its refusal; `PEER_UNREACHABLE` if it does not answer in time, starts or stops.
 pub(super) async fn ask<Q, A>(call: &AdminCall<'_, Q>, rule: &Rule, node: NodeId) -> Result<A, Status>
 where
-    Q: Message + Clone + 'static,
-    A: Message + Default + 'static,
+    Q: UnaryMessage,
+    A: UnaryMessage,
 {
     let is_reachable = call.state.peers.get(node).is_some_and(|peer| peer.is_reachable());
     let deadline = if is_reachable { ANSWER_DEADLINE } else { SILENT_DEADLINE }.min(time_left(call.deadline));
-    let (remote, request) = (router::connect_to(call.state, node)?, call.request.clone());
-    match forward::unary(&call.caller, &remote, rule, request, CallKind::Read, deadline).await {
+    let remote = router::connect_to(call.state, node)?;
+    match forward::unary(&call.caller, &remote, rule, &call.request, CallKind::Read, deadline).await {
         Ok(answer) => Ok(answer.into_inner()),
         Err(error) if status::is_transient(&error) => {
             tracing::debug!(node, message = error.message(), "a node did not answer a read");

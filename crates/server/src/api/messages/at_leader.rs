@@ -3,12 +3,14 @@
 
 use std::future::Future;
 
+use phalanx_proto::any_message::UnaryMessage;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
 use crate::api::retry::{AttemptError, retry, time_left};
 use crate::auth::authorize::Rule;
 use crate::auth::caller::Caller;
+use crate::net::any_call::{self, AnyAnswer, AnyRequest, LocalAnswer, Responding};
 use crate::net::forward::{self, CallKind};
 use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, LocalQueue, Route};
@@ -37,20 +39,29 @@ pub struct QueueCall<'a> {
 ///
 /// # Errors
 /// The error of the last attempt; `OUTCOME_UNKNOWN` if an earlier one may have written.
-pub async fn serve_at_leader<Q, A, F, S>(
-    call: &QueueCall<'_>,
-    request: &Q,
-    serve: S,
-) -> Result<Response<A>, Status>
+pub fn serve_at_leader<'a, A, F>(
+    call: QueueCall<'a>,
+    request: &'a dyn UnaryMessage,
+    serve: impl Fn(LocalQueue) -> F + Send + Sync + 'a,
+) -> Responding<'a, A>
 where
-    Q: prost::Message + Clone + Send + Sync + 'static,
-    A: prost::Message + Default + Send + Sync + 'static,
-    F: Future<Output = Result<A, Status>>,
-    S: Fn(LocalQueue) -> F,
+    A: UnaryMessage,
+    F: Future<Output = Result<A, Status>> + Send + 'a,
 {
+    Box::pin(async move {
+        let serve = |local| any_call::erase(serve(local));
+        Ok(any_call::restore(serve_any(&call, AnyRequest::new::<A>(request), &serve).await?))
+    })
+}
+
+async fn serve_any<'a>(
+    call: &QueueCall<'_>,
+    request: AnyRequest<'_>,
+    serve: &(dyn Fn(LocalQueue) -> LocalAnswer<'a> + Sync),
+) -> Result<Response<AnyAnswer>, Status> {
     let mut unknown = None;
     loop {
-        match retry(call.caller, call.deadline, || attempt(call, request, &serve)).await {
+        match retry(call.caller, call.deadline, || attempt(call, request, serve)).await {
             Err(error) if unknown.is_none() && call.may_repeat_after(&error) => unknown = Some(error),
             // A refusal of the repetition does not prove that the first attempt wrote nothing.
             answer => return answer.map_err(|error| unknown.unwrap_or(error)),
@@ -58,22 +69,16 @@ where
     }
 }
 
-async fn attempt<Q, A, F>(
+async fn attempt<'a>(
     call: &QueueCall<'_>,
-    request: &Q,
-    serve: impl Fn(LocalQueue) -> F,
-) -> Result<Response<A>, AttemptError>
-where
-    Q: prost::Message + Clone + Send + Sync + 'static,
-    A: prost::Message + Default + Send + Sync + 'static,
-    F: Future<Output = Result<A, Status>>,
-{
+    request: AnyRequest<'_>,
+    serve: &(dyn Fn(LocalQueue) -> LocalAnswer<'a> + Sync),
+) -> Result<Response<AnyAnswer>, AttemptError> {
     let answer = match router::resolve(call.state, call.caller, call.namespace, call.queue).await? {
         Route::Local(local) => serve(local).await.map(Response::new),
         Route::Remote(remote) => {
             let limit = time_left(call.deadline);
-            let answer =
-                forward::unary(call.caller, &remote, call.rule, request.clone(), call.kind, limit).await;
+            let answer = forward::any_unary(call.caller, &remote, call.rule, request, call.kind, limit).await;
             if let Err(error) = &answer
                 && (status::has_reason(error, Reason::PeerUnreachable) || call.may_repeat_after(error))
             {

@@ -4,7 +4,6 @@
 //! id. Invariants: a repeated call gets what was leased under its request id, and never waits for anything
 //! else. After a repeated call was answered without messages, an earlier attempt that arrives late gets none.
 
-use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -72,7 +71,7 @@ pub(in crate::api) async fn receive(
     };
     let allowance = api.state.access.allowance(&caller.principal);
     let answer =
-        pin!(serve_at_leader(&call, &request, |local| serve(&api.state, local, params.clone(), &allowance)));
+        serve_at_leader(call, &request, |local| serve(&api.state, local, params.clone(), &allowance));
     api.state.answer_while_allowed((&caller, rule), &queue_target(namespace, queue), answer).await
 }
 

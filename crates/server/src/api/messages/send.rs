@@ -40,7 +40,7 @@ pub(in crate::api) async fn send(
         deadline,
         kind: if id.is_some() { CallKind::IdempotentWrite } else { CallKind::Write },
     };
-    serve_at_leader(&call, &request, |local| serve(local, &request, id, deadline)).await
+    serve_at_leader(call, &request, |local| serve(local, &request, id, deadline)).await
 }
 
 async fn serve(

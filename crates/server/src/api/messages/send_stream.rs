@@ -24,6 +24,7 @@ use super::{
 };
 use crate::auth::authorize;
 use crate::convert;
+use crate::platform;
 use crate::replica::batcher::{Urgency, WriteError};
 use crate::routing::router::{self, LocalQueue, Route};
 use crate::status;
@@ -54,7 +55,7 @@ pub(in crate::api) async fn send_stream(
             let (sender, frames) = frame_channel();
             let stop = api.state.stop.clone();
             let to = format!("{namespace}/{queue}");
-            tokio::spawn(SendSession::new(local, producer, to, stop).run(first, inbound, sender));
+            platform::spawn(SendSession::new(local, producer, to, stop).run(first, inbound, sender));
             Response::new(frames)
         }
     };

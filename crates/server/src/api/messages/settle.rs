@@ -53,7 +53,7 @@ pub(in crate::api) async fn settle(
         kind: CallKind::Write,
     };
     let allowance = api.state.access.allowance(&caller.principal);
-    serve_at_leader(&call, &request, |local| serve(local, consumer, items.clone(), (deadline, &allowance)))
+    serve_at_leader(call, &request, |local| serve(local, consumer, items.clone(), (deadline, &allowance)))
         .await
 }
 

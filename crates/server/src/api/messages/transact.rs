@@ -95,7 +95,7 @@ pub(in crate::api) async fn transact(
     let serve = async |local| {
         serve(&api.state, local, namespace, &request, transaction_key, (deadline, &allowance)).await
     };
-    match serve_at_leader(&call, &request, serve).await {
+    match serve_at_leader(call, &request, serve).await {
         Err(error)
             if status::has_reason(&error, Reason::QueueNotFound) && transaction_key.request.is_some() =>
         {
@@ -125,7 +125,7 @@ async fn find_reply_on_shard(
         let find_reply = async |local: LocalQueue| {
             reply_or_refusal(&local, transaction_key, other.deadline, &not_found).await
         };
-        let answer = serve_at_leader(&other, request, find_reply).await;
+        let answer = serve_at_leader(other, request, find_reply).await;
         if answer.is_ok() {
             return answer;
         }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use phalanx_proto::any_message::UnaryMessage;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{CommandKind, PutPolicy, QueueKind};
 use phalanx_state_machine::ids::QueueUid;
 use phalanx_state_machine::machine::Conditions;
 use phalanx_state_machine::reply::Reply;
-use prost::Message;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
@@ -55,8 +55,8 @@ pub(in crate::api) async fn change<Q, A>(
     command: CommandKind,
 ) -> Result<Response<A>, Status>
 where
-    Q: Message + Clone + 'static,
-    A: Message + Default + 'static,
+    Q: UnaryMessage,
+    A: UnaryMessage + Default,
 {
     call.at_catalog(CallKind::Write, async |replica| {
         change_and_wait(&replica, call.deadline, (&call.namespace, name), command.clone()).await?;

@@ -4,6 +4,7 @@ mod watch;
 
 use std::sync::Arc;
 
+use phalanx_proto::any_message::UnaryMessage;
 use phalanx_proto::v1;
 use phalanx_proto::v1::records_server::Records;
 use phalanx_state_machine::catalog::records::{RecordRow, RecordSelection, check_name, check_value};
@@ -63,8 +64,8 @@ async fn change<Q, A>(
     answer: fn(u64) -> A,
 ) -> Result<Response<A>, Status>
 where
-    Q: prost::Message + Clone + 'static,
-    A: prost::Message + Default + 'static,
+    Q: UnaryMessage,
+    A: UnaryMessage,
 {
     call.at_catalog(CallKind::Write, async |replica| {
         wait_founded(&replica, call.deadline).await?;

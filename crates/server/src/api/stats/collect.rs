@@ -186,7 +186,7 @@ async fn ask<Q>(
         }
         let remote = router::connect_to(call.state, node)?;
         let answer =
-            forward::unary(&call.caller, &remote, &COLLECT, request, CallKind::Read, time_left(until));
+            forward::unary(&call.caller, &remote, &COLLECT, &request, CallKind::Read, time_left(until));
         answer.await.map(Response::into_inner)
     };
     (shards, answer.await)

@@ -7,7 +7,7 @@ pub mod request_budget;
 mod socket;
 
 use std::convert::Infallible;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -143,15 +143,20 @@ pub fn raft_routes(groups: &Arc<Groups>) -> Routes {
 /// Never: the descriptors were encoded by this build.
 #[must_use]
 pub fn with_reflection(routes: Routes) -> Routes {
-    let builder = || {
-        tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-            .register_file_descriptor_set(public_descriptors())
-    };
-    let encoded = "the build encoded the descriptors";
-    routes
-        .add_service(builder().build_v1().expect(encoded))
-        .add_service(builder().build_v1alpha().expect(encoded))
+    // Once for each process, because tests start hundreds of nodes in one.
+    static ADD_SERVICES: LazyLock<Box<dyn Fn(Routes) -> Routes + Send + Sync>> = LazyLock::new(|| {
+        let descriptors = public_descriptors();
+        let builder = || {
+            tonic_reflection::server::Builder::configure()
+                .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+                .register_file_descriptor_set(descriptors.clone())
+        };
+        let encoded = "the build encoded the descriptors";
+        let v1 = builder().build_v1().expect(encoded);
+        let v1alpha = builder().build_v1alpha().expect(encoded);
+        Box::new(move |routes| routes.add_service(v1.clone()).add_service(v1alpha.clone()))
+    });
+    ADD_SERVICES(routes)
 }
 
 /// Files of the public API: what reflection shows to clients.

@@ -39,6 +39,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::platform;
 use crate::platform::clock::MachineClock;
 use crate::status;
 use admission::{Admission, AdmissionClass, AdmissionPermit};
@@ -106,7 +107,7 @@ impl Batcher {
             traffic: Traffic::default(),
             refuses_messages: AtomicBool::new(false),
         });
-        tokio::spawn(run::run(Arc::clone(&shared), clock, stop));
+        platform::spawn(run::run(Arc::clone(&shared), clock, stop));
         Arc::new(Self { shared })
     }
 

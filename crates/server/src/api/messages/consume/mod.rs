@@ -24,6 +24,7 @@ use crate::auth::authorize::{self, Principal};
 use crate::auth::caller::Caller;
 use crate::convert;
 use crate::net::forward;
+use crate::platform;
 use crate::routing::catalog_reader::check_option_level;
 use crate::routing::router::{self, LocalQueue, Route};
 use crate::status;
@@ -88,7 +89,7 @@ async fn start_session(
     // The session has a task of its own, because it must detach even if the client disconnects during the
     // attach.
     let session = session::ConsumeSession::new(local, attach_request, (allowance, reserved), &api.state);
-    tokio::spawn(session.run(first, inbound, sender, attached));
+    platform::spawn(session.run(first, inbound, sender, attached));
     match answer.await {
         Ok(attached) => attached.map(|()| Response::new(frames)),
         Err(_) => Err(status::internal("the stream's task ended before it began")),
