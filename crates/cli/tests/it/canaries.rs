@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use memchr::memmem;
 use phalanx_canary::Canary;
 
 /// A string that every build contains. It shows that the search works.
@@ -18,7 +19,7 @@ fn no_planted_bug_is_in_the_binary() {
     let path = binary();
     let bytes = std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     // The names of the canaries and the string above are searched in the same way.
-    let holds = |text: &str| bytes.windows(text.len()).any(|window| window == text.as_bytes());
+    let holds = |text: &str| memmem::find(&bytes, text.as_bytes()).is_some();
     assert!(holds(SERVICE), "{} does not even hold {SERVICE:?}", path.display());
     for canary in Canary::ALL {
         assert!(!holds(canary.name()), "{} holds the canary {}", path.display(), canary.name());

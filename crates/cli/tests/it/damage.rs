@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
+use memchr::memmem;
 use phalanx_client::{Client, Consumer, ParkedReason, Peek, QueueSettings, TopicSettings};
 use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 use serde_json::Value;
@@ -74,7 +75,7 @@ impl Rig {
         loop {
             for file in if dir.exists() { files_below(&dir) } else { Vec::new() } {
                 let contents = fs::read(&file).unwrap_or_default();
-                if let Some(at) = contents.windows(bytes.len()).position(|window| window == bytes) {
+                if let Some(at) = memmem::find(&contents, bytes) {
                     return (file, at);
                 }
             }
@@ -235,9 +236,7 @@ async fn j7_a_flipped_bit_in_each_kind_of_file_is_repaired_on_leader_and_followe
             // Earlier versions of the row may still be there.
             for file in files_below(&rig.cluster.node(node).data_dir().join("checkpoint/sled/values")) {
                 let contents = fs::read(&file).expect("a value file");
-                let found =
-                    contents.windows(text.len()).enumerate().filter(|(_, window)| *window == text.as_bytes());
-                found.for_each(|(at, _)| flip_bit(&file, at + 1_000));
+                memmem::find_iter(&contents, &text).for_each(|at| flip_bit(&file, at + 1_000));
             }
         }
         rig.damage_body(node, "jobs", VICTIM).await;
@@ -350,8 +349,7 @@ async fn j7_with_no_good_copy_the_damaged_message_is_named_and_the_rest_is_serve
     }
     let remains = files_below(&rig.cluster.node(1).data_dir().join("damaged"));
     let label = label("log", VICTIM);
-    let has_it =
-        |file| fs::read(file).expect("a file").windows(label.len()).any(|window| window == label.as_bytes());
+    let has_it = |file| memmem::find(&fs::read(file).expect("a file"), label.as_bytes()).is_some();
     assert!(remains.len() == 3 && remains.iter().any(has_it), "{remains:?}");
     for queue in ["auto", "strict"] {
         rig.shell.run(&format!("queue delete-messages {queue} 101")).ok();

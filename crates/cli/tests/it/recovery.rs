@@ -197,11 +197,26 @@ pub fn files_below(dir: &Path) -> Vec<PathBuf> {
 /// none.
 fn flip_a_bit(file: &Path) -> Option<usize> {
     let mut bytes = fs::read(file).expect("a stored file");
-    let written: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
-    let at = *written.get(written.len() / 2)?;
+    let at = middle_of_non_zero(&bytes)?;
     bytes[at] ^= 1;
     fs::write(file, bytes).expect("the test may write");
     Some(at)
+}
+
+/// Counts by blocks, because tests are not optimised and a loop over each byte of a log takes seconds.
+fn middle_of_non_zero(bytes: &[u8]) -> Option<usize> {
+    const BLOCK_BYTES: usize = 4096;
+    let non_zero_count = |part: &[u8]| part.len() - memchr::memchr_iter(0, part).count();
+    let mut to_skip = non_zero_count(bytes) / 2;
+    for (number, block) in bytes.chunks(BLOCK_BYTES).enumerate() {
+        let count = non_zero_count(block);
+        if to_skip < count {
+            let at = (0..block.len()).filter(|at| block[*at] != 0).nth(to_skip)?;
+            return Some(number * BLOCK_BYTES + at);
+        }
+        to_skip -= count;
+    }
+    None
 }
 
 #[expect(clippy::print_stdout, reason = "what a flip led to is shown with --nocapture")]

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use memchr::memmem;
 use phalanx_client::{Client, ConditionKind, ParkedReason, Peek, PeekState, QueueSettings};
 use phalanx_storage::Error;
 use phalanx_storage::checkpoint::{Engine, StoreCondition, open_sled};
@@ -141,8 +142,7 @@ async fn j7_a_follower_that_needs_entries_which_are_damaged_everywhere_gets_a_co
     }
     let text = b"message 0010";
     for (path, bytes) in [1, 2].into_iter().flat_map(|node| files(&cluster.data_dir(node).join("wal"))) {
-        let found = bytes.windows(text.len()).enumerate().filter(|(_, window)| window == text);
-        found.for_each(|(at, _)| flip_bit(&path, at));
+        memmem::find_iter(&bytes, text).for_each(|at| flip_bit(&path, at));
     }
     // Leaders read again for each attempt to reach node 3. Their last read may be from before the damage.
     let has_found = |node| cluster.node(node).state().scrub.status().found > 0;
@@ -156,7 +156,7 @@ async fn j7_a_follower_that_needs_entries_which_are_damaged_everywhere_gets_a_co
 /// Flips a bit of a message in a store that has no value log, and so keeps its pages as values.
 fn damage_page(engine: &dyn Engine, text: &str) {
     let pairs = engine.scan(&[1], &[0xff], usize::MAX, usize::MAX).unwrap();
-    let position = |value: &Bytes| value.windows(text.len()).position(|window| window == text.as_bytes());
+    let position = |value: &Bytes| memmem::find(value, text.as_bytes());
     let (key, value) = pairs.into_iter().find(|(_, value)| position(value).is_some()).expect("it is stored");
     let mut damaged = value.to_vec();
     damaged[position(&value).unwrap()] ^= 1;
