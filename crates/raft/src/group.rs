@@ -33,6 +33,7 @@ use crate::context::{GroupSpec, NodeContext, RaftOptions};
 use crate::error::{ChangeError, ProposeError};
 use crate::machine_store::MachineStore;
 use crate::membership::leadership::Leadership;
+use crate::opaque::Opaque;
 use crate::progress::LastHeartbeat;
 use crate::proposal::{ProposalBudget, ProposalHandle, RETRY_AFTER};
 use crate::snapshot::part_stream;
@@ -51,8 +52,8 @@ pub struct Group {
     options: RaftOptions,
     pub(crate) context: Arc<NodeContext>,
     pub(crate) connections: Arc<Connections>,
-    raft: Raft,
-    store: MachineStore,
+    raft: Opaque<Raft>,
+    store: Opaque<MachineStore>,
     leadership: watch::Receiver<Leadership>,
     budget: ProposalBudget,
     /// Number of snapshots that have begun to arrive; the newest one counts.
@@ -147,8 +148,8 @@ impl Group {
             options,
             context,
             connections,
-            raft,
-            store,
+            raft: Opaque::new(raft),
+            store: Opaque::new(store),
             leadership,
             budget,
             newest_receive: receiving,

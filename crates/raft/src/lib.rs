@@ -20,6 +20,7 @@ mod log_store;
 mod machine_store;
 pub mod membership;
 mod offline_replica;
+mod opaque;
 #[cfg(test)]
 mod openraft_suite;
 mod progress;
@@ -43,6 +44,7 @@ pub use groups::{DiskUsage, Groups};
 pub use membership::leadership::Leadership;
 pub use membership::membership_change::{ChangeStep, TargetReplica};
 pub use offline_replica::OfflineReplica;
+pub use opaque::Opaque;
 pub use progress::ReplicaProgress;
 pub use proposal::ProposalHandle;
 pub use snapshot::copies::CopyProgress;

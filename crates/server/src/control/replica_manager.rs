@@ -20,7 +20,7 @@ use crate::replica::batcher::{Batcher, Log, Pacer};
 use crate::replica::clock_sync::ClockSync;
 use crate::replica::effects::EffectRouter;
 use crate::replica::traces::{TracedLog, Traces};
-use crate::replica::{CATALOG, Replica};
+use crate::replica::{CATALOG, Replica, ReplicaFields};
 
 /// Pause before a failed attempt to open a replica is repeated.
 const OPEN_RETRY: Duration = Duration::from_secs(1);
@@ -257,7 +257,7 @@ impl ReplicaManager {
         let (diverged_index, has_leader_tasks) =
             (self.effect_router.diverged_index_of(id), self.effect_router.has_leader_tasks_of(id));
         let outgoing_count = self.effect_router.outgoing_count_of(id);
-        Arc::new(Replica {
+        Arc::new(Replica::from(ReplicaFields {
             group,
             clock,
             clock_sync,
@@ -269,7 +269,7 @@ impl ReplicaManager {
             stop,
             traces: self.traces.clone(),
             applied_index,
-        })
+        }))
     }
 
     /// Waits until [`ReplicaManager::record_started`] is done.

@@ -39,7 +39,7 @@ use crate::replica::dispatch::Dispatcher;
 use crate::replica::effects::EffectRouter;
 use crate::replica::scrub_report::ScrubReport;
 use crate::replica::traces::Traces;
-use crate::routing::node_state::NodeState;
+use crate::routing::node_state::{NodeState, NodeStateFields};
 use crate::routing::resources::{self, ResourceMonitor};
 use crate::stats::NodeStats;
 
@@ -348,7 +348,7 @@ async fn open_catalog(
         Arc::clone(&platform.executor),
     );
     let reported = Arc::clone(&manager.effect_router.reported);
-    Ok(Arc::new(NodeState {
+    Ok(Arc::new(NodeState::from(NodeStateFields {
         health: NodeHealth::new(
             identity.node,
             Arc::clone(&manager.peers),
@@ -377,5 +377,5 @@ async fn open_catalog(
         membership_steps: Mutex::default(),
         catalog,
         replicas: RwLock::new(shards),
-    }))
+    })))
 }

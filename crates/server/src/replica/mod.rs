@@ -11,10 +11,11 @@ pub mod scrub_report;
 pub mod traces;
 
 use std::future::Future;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use phalanx_raft::Group;
+use phalanx_raft::{Group, Opaque};
 use phalanx_state_machine::ids::{RaftGroupId, TimestampMs};
 use phalanx_state_machine::machine::Machine;
 use tokio::sync::watch;
@@ -30,7 +31,10 @@ use traces::Traces;
 pub use crate::identity::CATALOG;
 
 /// A replica with everything that the node keeps for it.
-pub struct Replica {
+pub struct Replica(Opaque<ReplicaFields>);
+
+/// The fields of [`Replica`]. [`Opaque`] says why they are apart.
+pub struct ReplicaFields {
     /// Its Raft group.
     pub group: Arc<Group>,
     /// Machine time, as this node would write it into an entry.
@@ -55,6 +59,20 @@ pub struct Replica {
     pub traces: Option<Arc<Traces>>,
     /// Index of the entry applied last. Look at the machine after each change.
     pub applied_index: watch::Receiver<u64>,
+}
+
+impl From<ReplicaFields> for Replica {
+    fn from(fields: ReplicaFields) -> Self {
+        Self(Opaque::new(fields))
+    }
+}
+
+impl Deref for Replica {
+    type Target = ReplicaFields;
+
+    fn deref(&self) -> &ReplicaFields {
+        &self.0
+    }
 }
 
 impl Replica {

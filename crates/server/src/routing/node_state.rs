@@ -1,12 +1,13 @@
 //! The state that all RPC handlers of a node share.
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 use futures::future::FutureExt as _;
 use parking_lot::{Mutex, RwLock};
 use phalanx_proto::health::NodeCondition;
-use phalanx_raft::Groups;
+use phalanx_raft::{Groups, Opaque};
 use phalanx_state_machine::ids::{Id128, NodeId, RaftGroupId};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -31,7 +32,10 @@ use crate::stats::NodeStats;
 use crate::status;
 
 /// A running node whose groups are open.
-pub struct NodeState {
+pub struct NodeState(Opaque<NodeStateFields>);
+
+/// The fields of [`NodeState`]. [`Opaque`] says why they are apart.
+pub struct NodeStateFields {
     /// The configuration that the node was started with.
     pub config: NodeConfig,
     /// Identity of the node and its cluster.
@@ -68,6 +72,20 @@ pub struct NodeState {
     pub(crate) gateway_metrics: OnceLock<Box<dyn Fn() -> String + Send + Sync>>,
     pub(crate) catalog: Arc<Replica>,
     pub(crate) replicas: RwLock<BTreeMap<RaftGroupId, Arc<Replica>>>,
+}
+
+impl From<NodeStateFields> for NodeState {
+    fn from(fields: NodeStateFields) -> Self {
+        Self(Opaque::new(fields))
+    }
+}
+
+impl Deref for NodeState {
+    type Target = NodeStateFields;
+
+    fn deref(&self) -> &NodeStateFields {
+        &self.0
+    }
 }
 
 impl NodeState {
