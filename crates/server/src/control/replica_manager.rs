@@ -15,11 +15,12 @@ use crate::control::replace_replica;
 use crate::identity::store::IdentityStore;
 use crate::identity::{Identity, IdentityError, PlanGroup, ReplicaRecord};
 use crate::net::peers::Peers;
+use crate::platform;
 use crate::replica::batcher::{Batcher, Log, Pacer};
 use crate::replica::clock_sync::ClockSync;
 use crate::replica::effects::EffectRouter;
 use crate::replica::traces::{TracedLog, Traces};
-use crate::replica::{CATALOG, Replica};
+use crate::replica::{CATALOG, Replica, ReplicaFields};
 
 /// Pause before a failed attempt to open a replica is repeated.
 const OPEN_RETRY: Duration = Duration::from_secs(1);
@@ -148,7 +149,9 @@ impl ReplicaManager {
         let initialize =
             initialize_group(Arc::clone(opened), Arc::clone(&self.wal), self.members(planned), wait);
         let stop = self.stop.clone();
-        tokio::spawn(async move { stop.run_until_cancelled(initialize).await });
+        platform::spawn(async move {
+            stop.run_until_cancelled(initialize).await;
+        });
     }
 
     /// Completes the record of a replica that started empty. One that succeeded a damaged replica asks for
@@ -163,12 +166,12 @@ impl ReplicaManager {
             let (peers, identity) = (Arc::clone(&self.peers), self.identity.clone());
             let reported = Arc::clone(&self.effect_router.reported);
             reported.report(group, ConditionKind::Damaged, "a new replica takes its place");
-            tokio::spawn(async move {
+            platform::spawn(async move {
                 replace_replica::acquire_vote(peers, identity_store, identity, replica_record, stop).await;
                 reported.clear(group, ConditionKind::Damaged);
             });
         } else {
-            tokio::spawn(replace_replica::record_log_started(
+            platform::spawn(replace_replica::record_log_started(
                 Arc::clone(&self.wal),
                 identity_store,
                 replica_record,
@@ -254,7 +257,7 @@ impl ReplicaManager {
         let (diverged_index, has_leader_tasks) =
             (self.effect_router.diverged_index_of(id), self.effect_router.has_leader_tasks_of(id));
         let outgoing_count = self.effect_router.outgoing_count_of(id);
-        Arc::new(Replica {
+        Arc::new(Replica::from(ReplicaFields {
             group,
             clock,
             clock_sync,
@@ -266,7 +269,7 @@ impl ReplicaManager {
             stop,
             traces: self.traces.clone(),
             applied_index,
-        })
+        }))
     }
 
     /// Waits until [`ReplicaManager::record_started`] is done.
