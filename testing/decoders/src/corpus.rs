@@ -10,8 +10,9 @@ use prost::Message;
 /// Offset of the manifest in a segment, bytes: the header of the first batch and that of its first record.
 const MANIFEST_OFFSET: usize = 48 + 40;
 
+/// `file` is relative to the root of the workspace.
 fn path(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file)
 }
 
 fn read(file: &str) -> Vec<u8> {
@@ -51,18 +52,18 @@ fn pairs(text: &str) -> Vec<(Bytes, Bytes)> {
 
 /// Every pair of a checkpoint store, as it is stored.
 fn stored_pairs() -> Vec<(Bytes, Bytes)> {
-    pairs(&text("storage/tests/it/checkpoint/golden/version-1.txt"))
+    pairs(&text("crates/storage/tests/it/checkpoint/golden/version-1.txt"))
 }
 
 /// The rows of a machine's checkpoint.
 fn machine_rows(of: &str) -> Vec<(Bytes, Bytes)> {
-    pairs(&text(&format!("state-machine/tests/golden/checkpoint-{of}.hex")))
+    pairs(&text(&format!("crates/state-machine/tests/golden/checkpoint-{of}.hex")))
 }
 
 pub fn amqp091_frames() -> Vec<Vec<u8>> {
     let senders = ["pika", "py-amqp", "amqplib", "rabbitmq"];
     let lines =
-        senders.map(|sender| text(&format!("gateway-amqp091/tests/golden/frames-{sender}.txt"))).concat();
+        senders.map(|sender| text(&format!("gateways/amqp091/tests/golden/frames-{sender}.txt"))).concat();
     lines.lines().filter_map(|line| line.split('\t').next()).map(unhex).collect()
 }
 
@@ -75,12 +76,12 @@ pub fn kafka_requests() -> Vec<Vec<u8>> {
 }
 
 fn kafka_lines(name: &str) -> Vec<Vec<u8>> {
-    let lines = text(&format!("gateway-kafka/tests/golden/{name}.txt"));
+    let lines = text(&format!("gateways/kafka/tests/golden/{name}.txt"));
     lines.lines().filter_map(|line| line.split('\t').next()).map(unhex).collect()
 }
 
 pub fn wal_batch() -> Vec<Vec<u8>> {
-    let segment = |slot| read(&format!("storage/tests/golden/wal-v1-0000000{slot}.seg"));
+    let segment = |slot| read(&format!("crates/storage/tests/golden/wal-v1-0000000{slot}.seg"));
     vec![segment(0), segment(1)]
 }
 
@@ -94,7 +95,7 @@ pub fn wal_head() -> Vec<Vec<u8>> {
 }
 
 pub fn wal_inventory() -> Vec<Vec<u8>> {
-    vec![read("storage/tests/golden/wal-v1-inventory")]
+    vec![read("crates/storage/tests/golden/wal-v1-inventory")]
 }
 
 pub fn checkpoint_row() -> Vec<Vec<u8>> {
@@ -114,11 +115,11 @@ pub fn checkpoint_key() -> Vec<Vec<u8>> {
 }
 
 pub fn batch() -> Vec<Vec<u8>> {
-    golden("state-machine/tests/golden", "command-")
+    golden("crates/state-machine/tests/golden", "command-")
 }
 
 pub fn row() -> Vec<Vec<u8>> {
-    golden("state-machine/tests/golden", "row-")
+    golden("crates/state-machine/tests/golden", "row-")
 }
 
 pub fn checkpoint() -> Vec<Vec<u8>> {
@@ -126,15 +127,15 @@ pub fn checkpoint() -> Vec<Vec<u8>> {
 }
 
 pub fn entry() -> Vec<Vec<u8>> {
-    golden("raft/tests/golden", "entry-")
+    golden("crates/raft/tests/golden", "entry-")
 }
 
 pub fn vote() -> Vec<Vec<u8>> {
-    golden("raft/tests/golden", "vote")
+    golden("crates/raft/tests/golden", "vote")
 }
 
 pub fn membership() -> Vec<Vec<u8>> {
-    golden("raft/tests/golden", "membership")
+    golden("crates/raft/tests/golden", "membership")
 }
 
 pub fn wire_message() -> Vec<Vec<u8>> {
