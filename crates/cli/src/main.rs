@@ -18,10 +18,14 @@ mod usage;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser as _};
-use phalanx_allocator as _;
 
 use crate::args::{Cli, Command};
 use crate::output::{EXIT_FAILED, Failure, Outcome};
+
+/// Each message costs a node about a dozen allocations, and many of them are freed by another thread
+/// (docs/adr/0022).
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The version with what tells its builds apart; see `build.rs`.
 const VERSION: &str = env!("PHALANX_VERSION");

@@ -3,8 +3,8 @@
 //! This is the one crate that knows both the server and the gateways, and [`PROTOCOLS`] is the one place that
 //! names them. It knows no arguments of commands, and prints no results.
 //!
-//! Public functions return boxed futures: what they call is compiled here, with full optimisation, and not in
-//! the command line (docs/adr/0026).
+//! Public functions return boxed futures: what they call is compiled here, and not in the command line
+//! (docs/adr/0026).
 #![deny(missing_docs)]
 
 mod config;
