@@ -61,8 +61,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Makes the generated servers answer unary calls with `src/serve.rs`, decode streams with `src/codec.rs`, and
-/// split the bodies of two-way streams with `src/framing.rs`. tonic's generator has no options for that.
+/// Makes the generated servers answer unary calls with `src/serve.rs`, decode streams with `src/codec.rs`,
+/// and split the bodies of two-way streams with `src/framing.rs`. tonic's generator has no options for that.
 fn adapt_servers(
     path: &Path,
     descriptors: &FileDescriptorSet,

@@ -37,7 +37,8 @@ fn next_on_grid(deadline: Instant) -> Instant {
     u32::try_from(steps).map_or(deadline, |steps| origin + GRID * steps)
 }
 
-/// Like `tokio::spawn`, whose code is compiled for each type of future. A boxed one has the type of its output.
+/// Like `tokio::spawn`, whose code is compiled for each type of future. A boxed one has the type of its
+/// output.
 pub(crate) fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     tokio::spawn(task.boxed())
 }

@@ -1,7 +1,7 @@
 //! What the tests of all gateways share: a node in memory, and connections to a gateway that need no port.
 //!
-//! This library knows no protocol. The crate's test, `tests/pairs`, sends messages from each protocol to each.
-//! Functions here panic where a test cannot go on.
+//! This library knows no protocol. The crate's test, `tests/pairs`, sends messages from each protocol to
+//! each. Functions here panic where a test cannot go on.
 #![deny(missing_docs)]
 
 use std::io;

@@ -7,7 +7,7 @@
 //! | a form, or `fetch`, with any method but `GET` and `HEAD` | `Origin` |
 //! | a `GET` by an image or a link, to `localhost`, a loopback address or with TLS | `Sec-Fetch-Site` |
 //! | such a `GET` to any other address | only `Accept-Language`, and perhaps `Referer` |
-//! | any request at all, once the site's own name points at the listener (DNS rebinding) | one of the above, and that name in `Host` |
+//! | any, once the site's name points at the listener (DNS rebinding) | those, and that name in `Host` |
 //!
 //! Programs send none of these headers, so as a rule they may call a listener by any name.
 
