@@ -34,8 +34,6 @@ pub mod inspect;
 pub mod outbox;
 pub mod persist;
 pub mod store;
-#[cfg(test)]
-mod tests;
 pub mod timers;
 
 pub(crate) use commands::purge::DeferredFree;

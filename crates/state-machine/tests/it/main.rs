@@ -22,6 +22,7 @@ mod model;
 mod moves;
 mod owners;
 mod policies;
+mod queue;
 mod records;
 mod restore;
 mod rotten;

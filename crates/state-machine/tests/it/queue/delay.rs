@@ -1,10 +1,13 @@
 //! Delayed messages: when they are delivered, who waits for them, and how they are found and cancelled.
 
+use phalanx_state_machine::command::{
+    CommandKind, DeleteMessages, DeliveryOptions, NewMessage, QueueSettings, Send,
+};
+use phalanx_state_machine::ids::Sequence;
+use phalanx_state_machine::machine::{MessageState, PeekQuery};
+use phalanx_state_machine::reply::{Rejection, Reply};
+
 use super::scenario::{Received, Scenario, UID, grouped};
-use crate::command::{CommandKind, DeleteMessages, DeliveryOptions, NewMessage, QueueSettings, Send};
-use crate::ids::Sequence;
-use crate::machine::{MessageState, PeekQuery};
-use crate::reply::{Rejection, Reply};
 
 /// A message with that delay after it is sent.
 fn delayed(text: &str, delay_ms: u64) -> NewMessage {

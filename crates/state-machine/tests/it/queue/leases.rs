@@ -1,9 +1,10 @@
 //! Receiving, deadlines, redelivery.
 
+use phalanx_state_machine::command::{QueueSettings, SettleAction};
+use phalanx_state_machine::ids::Id128;
+use phalanx_state_machine::reply::{ReturnReason, SettleResult};
+
 use super::scenario::{Scenario, id};
-use crate::command::{QueueSettings, SettleAction};
-use crate::ids::Id128;
-use crate::reply::{ReturnReason, SettleResult};
 
 #[test]
 fn messages_are_received_in_the_order_of_their_sends_under_rising_tokens() {
@@ -92,7 +93,7 @@ fn an_empty_receive_leaves_no_trace() {
 fn a_copy_that_comes_after_the_last_answer_leases_nothing() {
     let mut queue = Scenario::new();
     let request = Id128 { hi: 9, lo: 9 };
-    let last = crate::command::Receive {
+    let last = phalanx_state_machine::command::Receive {
         uid: super::scenario::UID,
         consumer: id("ann"),
         request,
@@ -100,8 +101,8 @@ fn a_copy_that_comes_after_the_last_answer_leases_nothing() {
         remember_empty: true,
         ..Default::default()
     };
-    let nothing = crate::reply::Reply::Received { deliveries: Vec::new(), repeated: false };
-    assert_eq!(queue.at(0).apply(crate::command::CommandKind::Receive(last)), nothing);
+    let nothing = phalanx_state_machine::reply::Reply::Received { deliveries: Vec::new(), repeated: false };
+    assert_eq!(queue.at(0).apply(phalanx_state_machine::command::CommandKind::Receive(last)), nothing);
     queue.at(1).send(&["m1"]);
     queue.restart();
     // An earlier attempt of the same call was under way for that long.
@@ -116,14 +117,17 @@ fn a_request_of_another_consumer_is_not_answered() {
     queue.at(0).send(&["m1"]);
     let request = Id128 { hi: 9, lo: 9 };
     queue.at(0).receive_as("ann", 1, request).expect(&["m1"]);
-    let receive = crate::command::Receive {
+    let receive = phalanx_state_machine::command::Receive {
         uid: super::scenario::UID,
         consumer: id("bob"),
         request,
         ..Default::default()
     };
-    let reply = queue.at(0).apply(crate::command::CommandKind::Receive(receive));
-    assert!(matches!(reply, crate::reply::Reply::Rejected(crate::reply::Rejection::Invalid(_))));
+    let reply = queue.at(0).apply(phalanx_state_machine::command::CommandKind::Receive(receive));
+    assert!(matches!(
+        reply,
+        phalanx_state_machine::reply::Reply::Rejected(phalanx_state_machine::reply::Rejection::Invalid(_))
+    ));
 }
 
 #[test]

@@ -1,9 +1,12 @@
 //! A transaction takes a message that waits, wherever it is in its group.
 
+use phalanx_state_machine::command::{
+    CommandKind, DeleteMessages, QueueSettings, Send, SettleAction, Transaction,
+};
+use phalanx_state_machine::feature_level::TAKE_LEVEL;
+use phalanx_state_machine::reply::{Rejection, Reply};
+
 use super::scenario::{Scenario, UID, grouped, id};
-use crate::command::{CommandKind, DeleteMessages, QueueSettings, Send, SettleAction, Transaction};
-use crate::feature_level::TAKE_LEVEL;
-use crate::reply::{Rejection, Reply};
 
 /// Takes messages, and sends one to the same queue.
 fn replace(queue: &mut Scenario, sequences: &[u64], new: &str) -> Reply {

@@ -1,8 +1,9 @@
 //! Priorities: of all messages that could be delivered the highest comes first. The order in a group stays.
 
+use phalanx_state_machine::command::{DeliveryOptions, NewMessage, QueueSettings, Send};
+use phalanx_state_machine::reply::Rejection;
+
 use super::scenario::{Scenario, grouped};
-use crate::command::{DeliveryOptions, NewMessage, QueueSettings, Send};
-use crate::reply::Rejection;
 
 /// Messages written as `priority text`, or as a text alone.
 fn with_priorities(texts: &[&str]) -> Send {

@@ -1,11 +1,12 @@
 //! Suspects: which deliveries count when a consumer is lost, and how its messages are delivered next.
 
+use phalanx_state_machine::command::{Attach, QueueSettings, SettleAction};
+use phalanx_state_machine::ids::Token;
+use phalanx_state_machine::limits::TRIAL_MS;
+use phalanx_state_machine::machine::{MessageState, PeekQuery, PeekedMessage};
+use phalanx_state_machine::reply::ReturnReason;
+
 use super::scenario::{Scenario, id};
-use crate::command::{Attach, QueueSettings, SettleAction};
-use crate::ids::Token;
-use crate::limits::TRIAL_MS;
-use crate::machine::{MessageState, PeekQuery, PeekedMessage};
-use crate::reply::ReturnReason;
 
 const RESUME_MS: u64 = 100;
 
@@ -321,9 +322,9 @@ fn whoever_gives_a_suspect_back_says_nothing_of_it_and_whoever_settles_it_clears
 fn a_purge_ends_what_is_on_trial() {
     let (mut queue, now_ms) = with_lost_worker();
     queue.at(now_ms).attach("bob", 1, 64).expect(&["m0"]);
-    queue
-        .at(now_ms)
-        .apply(crate::command::CommandKind::Purge(crate::command::Purge::all(super::scenario::UID)));
+    queue.at(now_ms).apply(phalanx_state_machine::command::CommandKind::Purge(
+        phalanx_state_machine::command::Purge::all(super::scenario::UID),
+    ));
     queue.at(now_ms).send(&["n1", "n2"]);
     queue.delivered("bob").expect(&["n1", "n2"]);
     queue.restart();

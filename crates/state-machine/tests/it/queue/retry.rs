@@ -1,10 +1,11 @@
 //! Retries: back-off, and what becomes of messages that nobody can settle.
 
+use phalanx_state_machine::command::{Backoff, CommandKind, Growth, QueueSettings, Redrive, SettleAction};
+use phalanx_state_machine::ids::Sequence;
+use phalanx_state_machine::machine::{MessageState, PeekQuery};
+use phalanx_state_machine::reply::{Reply, ReturnReason, SettleResult};
+
 use super::scenario::{Scenario, UID};
-use crate::command::{Backoff, CommandKind, Growth, QueueSettings, Redrive, SettleAction};
-use crate::ids::Sequence;
-use crate::machine::{MessageState, PeekQuery};
-use crate::reply::{Reply, ReturnReason, SettleResult};
 
 fn at_most(max_deliveries: u32, exhausted_block: bool) -> Scenario {
     Scenario::with(QueueSettings { max_deliveries, exhausted_block, ..QueueSettings::default() })

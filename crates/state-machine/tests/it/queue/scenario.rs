@@ -4,16 +4,17 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-
-use crate::command::{
+use phalanx_state_machine::command::{
     Attach, Batch, CommandKind, Detach, NewMessage, PutQueue, QueueSettings, Receive, Send, SetWindow,
     Settle, SettleAction, SettleItem, TermStart, Tick, TokenRange,
 };
-use crate::feature_level::LEVEL;
-use crate::ids::{Id128, Token};
-use crate::invariants;
-use crate::machine::{Entry, Machine, QueueInfo};
-use crate::reply::{Applied, Delivery, Effect, Payload, Rejection, Reply, ReturnReason, Sent, SettleResult};
+use phalanx_state_machine::feature_level::LEVEL;
+use phalanx_state_machine::ids::{Id128, Token};
+use phalanx_state_machine::invariants;
+use phalanx_state_machine::machine::{Entry, Machine, QueueInfo};
+use phalanx_state_machine::reply::{
+    Applied, Delivery, Effect, Payload, Rejection, Reply, ReturnReason, Sent, SettleResult,
+};
 
 pub(super) const UID: u64 = 7;
 
@@ -33,7 +34,7 @@ pub(super) struct Scenario {
 
 /// The identity of a consumer, producer or request with that name.
 pub(super) fn id(name: &str) -> Id128 {
-    Id128 { hi: 1, lo: crate::digest::bytes(name.as_bytes()) }
+    Id128 { hi: 1, lo: phalanx_state_machine::digest::bytes(name.as_bytes()) }
 }
 
 pub(super) fn message(body: &str) -> NewMessage {

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use phalanx_state_machine::limits::PAGE_BYTES_MAX;
+use phalanx_state_machine::machine::{Machine, RowChange};
+use phalanx_state_machine::reply::Payload;
+use phalanx_state_machine::rows::Table;
+
 use super::scenario::{Scenario, UID};
-use crate::limits::PAGE_BYTES_MAX;
-use crate::machine::{Machine, RowChange};
-use crate::reply::Payload;
-use crate::rows::Table;
 
 fn tables(rows: &[(bytes::Bytes, bytes::Bytes)]) -> BTreeMap<u8, usize> {
     let mut counts = BTreeMap::new();
@@ -113,7 +114,7 @@ fn a_load_within_a_budget_leaves_the_rest_in_the_checkpoint() {
     queue.checkpoint();
     let loaded = Machine::load_within(queue.machine.kind(), queue.rows().into_iter(), 9).unwrap();
     assert_eq!((loaded.resident_bytes(), loaded.digest()), (8, queue.machine.digest()));
-    crate::invariants::check(&loaded).unwrap();
+    phalanx_state_machine::invariants::check(&loaded).unwrap();
     assert!(loaded.page_key_of(UID, 3).is_some());
 }
 
@@ -123,7 +124,9 @@ fn garbage_rows_are_passed_over_and_reported_again() {
     queue.at(0).send(&["m1", "m2"]);
     queue.checkpoint();
     let before = queue.rows();
-    queue.at(1).apply(crate::command::CommandKind::Purge(crate::command::Purge::all(UID)));
+    queue.at(1).apply(phalanx_state_machine::command::CommandKind::Purge(
+        phalanx_state_machine::command::Purge::all(UID),
+    ));
     queue.at(2).send(&["m3"]);
     queue.checkpoint();
     // A crash before the garbage was collected: the old rows are still there.
@@ -134,7 +137,10 @@ fn garbage_rows_are_passed_over_and_reported_again() {
     let changes = loaded.take_changes();
     assert!(!changes.garbage.is_empty());
     let covers = |key: &bytes::Bytes| changes.garbage.iter().any(|(start, end)| (start..end).contains(&key));
-    assert!(covers(&crate::rows::page_key(UID, 1)) && !covers(&crate::rows::page_key(UID, 3)));
+    assert!(
+        covers(&phalanx_state_machine::rows::page_key(UID, 1))
+            && !covers(&phalanx_state_machine::rows::page_key(UID, 3))
+    );
 }
 
 #[test]
@@ -146,7 +152,7 @@ fn rows_of_another_group_out_of_order_or_without_a_machine_are_rejected() {
     let kind = queue.machine.kind();
     let load = |kind, rows: Vec<(bytes::Bytes, bytes::Bytes)>| Machine::load(kind, rows.into_iter()).is_ok();
     assert!(load(kind, rows.clone()));
-    assert!(!load(crate::machine::MachineKind::Shard(4), rows.clone()));
+    assert!(!load(phalanx_state_machine::machine::MachineKind::Shard(4), rows.clone()));
     assert!(!load(kind, rows.iter().rev().cloned().collect()));
     assert!(!load(kind, rows[1..].to_vec()));
     assert!(!load(kind, vec![]));
@@ -178,5 +184,5 @@ fn follower_keeps_no_payload_that_a_checkpoint_has() {
     assert_eq!(queue.machine.resident_bytes(), 5, "the last one is nowhere else");
     let key = queue.machine.page_key_of(UID, 2).unwrap();
     assert!(taken.rows.iter().any(|row| row.key == key));
-    crate::invariants::check(&queue.machine).unwrap();
+    phalanx_state_machine::invariants::check(&queue.machine).unwrap();
 }

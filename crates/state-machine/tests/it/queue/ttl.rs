@@ -1,8 +1,9 @@
 //! Time to live: an expired message is delivered to nobody, and a leased one does not expire.
 
+use phalanx_state_machine::command::{DeliveryOptions, NewMessage, QueueSettings, Send};
+use phalanx_state_machine::reply::SettleResult;
+
 use super::scenario::{Scenario, grouped};
-use crate::command::{DeliveryOptions, NewMessage, QueueSettings, Send};
-use crate::reply::SettleResult;
 
 /// `group:body`, with a time to live of its own.
 fn message_with_ttl(text: &str, ttl_ms: u64) -> NewMessage {

@@ -1,12 +1,13 @@
 //! Peeks by state and in both directions, and the search for the oldest groups: complete, in bounded steps.
 
-use super::scenario::{Scenario, UID, grouped};
-use crate::command::{
+use phalanx_state_machine::command::{
     CommandKind, DeleteMessages, DeliveryOptions, NewMessage, QueueSettings, Send, SettleAction,
 };
-use crate::ids::Sequence;
-use crate::limits::{GROUP_STEPS_MAX, PEEK_STEPS_MAX};
-use crate::machine::{Machine, MessageState, PeekQuery, PeekScope, StateFilter};
+use phalanx_state_machine::ids::Sequence;
+use phalanx_state_machine::limits::{GROUP_STEPS_MAX, PEEK_STEPS_MAX};
+use phalanx_state_machine::machine::{Machine, MessageState, PeekQuery, PeekScope, StateFilter};
+
+use super::scenario::{Scenario, UID, grouped};
 
 const ALL: PeekQuery<'static> =
     PeekQuery { from: 0, group: None, count_max: usize::MAX, bytes_max: u64::MAX };

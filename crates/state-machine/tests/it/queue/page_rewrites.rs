@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use phalanx_state_machine::command::{CommandKind, Purge, QueueSettings, Settle, SettleAction, SettleItem};
+use phalanx_state_machine::feature_level::LOST_BODIES_LEVEL;
+use phalanx_state_machine::ids::Sequence;
+use phalanx_state_machine::machine::{Machine, PeekQuery, StoredPage};
+use phalanx_state_machine::reply::{ParkReason, Reply};
 
 use super::scenario::{Scenario, UID};
-use crate::command::{CommandKind, Purge, QueueSettings, Settle, SettleAction, SettleItem};
-use crate::feature_level::LOST_BODIES_LEVEL;
-use crate::ids::Sequence;
-use crate::machine::{Machine, PeekQuery, StoredPage};
-use crate::reply::{ParkReason, Reply};
 
 fn row(queue: &Scenario, page: &StoredPage) -> Option<Bytes> {
     queue.rows().into_iter().find(|(key, _)| *key == page.key).map(|(_, row)| row)

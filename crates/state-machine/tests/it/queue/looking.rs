@@ -1,11 +1,12 @@
 //! Peeking at messages and groups shows everything and changes nothing.
 
+use phalanx_state_machine::command::{QueueSettings, Send};
+use phalanx_state_machine::limits;
+use phalanx_state_machine::machine::{GroupInfo, Holder, MessagePage, MessageState, PeekQuery};
+use phalanx_state_machine::reply::{Payload, ReturnReason};
+use phalanx_state_machine::rows::PastDelivery;
+
 use super::scenario::{Scenario, UID, grouped, id};
-use crate::command::{QueueSettings, Send};
-use crate::limits;
-use crate::machine::{GroupInfo, Holder, MessagePage, MessageState, PeekQuery};
-use crate::reply::{Payload, ReturnReason};
-use crate::rows::PastDelivery;
 
 const ALL: PeekQuery<'static> = PeekQuery { from: 0, group: None, count_max: 100, bytes_max: u64::MAX };
 

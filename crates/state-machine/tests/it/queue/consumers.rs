@@ -1,8 +1,9 @@
 //! Consumers with streams: windows, distribution, attach, detach, resume.
 
+use phalanx_state_machine::command::{Attach, CommandKind, QueueSettings, TokenRange};
+use phalanx_state_machine::reply::{Effect, Rejection, Reply, ReturnReason, SettleResult};
+
 use super::scenario::{Scenario, UID, id};
-use crate::command::{Attach, CommandKind, QueueSettings, TokenRange};
-use crate::reply::{Effect, Rejection, Reply, ReturnReason, SettleResult};
 
 fn attach(who: &str, incarnation: u64, held: &[u64]) -> Attach {
     let range = |token: &u64| TokenRange { first: *token, last: *token };
@@ -164,5 +165,5 @@ fn held_tokens_beyond_all_bounds_are_endured() {
     let wild =
         Attach { in_flight: vec![TokenRange { first: 0, last: u64::MAX }; 3], ..attach("ann", 1, &[]) };
     let (lost, _) = queue.at(0).attach_as(wild);
-    assert!(lost.len() <= crate::limits::IN_FLIGHT_TOKENS_MAX);
+    assert!(lost.len() <= phalanx_state_machine::limits::IN_FLIGHT_TOKENS_MAX);
 }

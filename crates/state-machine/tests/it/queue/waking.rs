@@ -1,9 +1,10 @@
 //! Waiting receives are woken only if there is a message that they may get.
 
+use phalanx_state_machine::command::{CommandKind, Receive};
+use phalanx_state_machine::ids::Id128;
+use phalanx_state_machine::reply::Reply;
+
 use super::scenario::{Scenario, UID, id};
-use crate::command::{CommandKind, Receive};
-use crate::ids::Id128;
-use crate::reply::Reply;
 
 #[test]
 fn a_receive_that_finds_nothing_wakes_nobody() {

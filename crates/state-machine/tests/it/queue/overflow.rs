@@ -1,10 +1,11 @@
 //! A full queue that drops its oldest messages.
 
-use super::scenario::{Scenario, UID, grouped};
-use crate::command::{
+use phalanx_state_machine::command::{
     CommandKind, DeliveryOptions, NewMessage, Overflow, ParkUndeliverable, QueueSettings, Send,
 };
-use crate::reply::Rejection;
+use phalanx_state_machine::reply::Rejection;
+
+use super::scenario::{Scenario, UID, grouped};
 
 fn dropping(length_max: u64, bytes_max: u64) -> Scenario {
     let overflow = Overflow::DropOldest.into();

@@ -1,8 +1,9 @@
 //! Groups: order, one holder, return.
 
+use phalanx_state_machine::command::SettleAction;
+use phalanx_state_machine::reply::{ReturnReason, SettleResult};
+
 use super::scenario::Scenario;
-use crate::command::SettleAction;
-use crate::reply::{ReturnReason, SettleResult};
 
 #[test]
 fn a_group_has_one_holder_and_other_groups_flow_past_it() {

@@ -1,8 +1,9 @@
 //! `dead_letter_on`: which messages become dead letters.
 
+use phalanx_state_machine::command::{Overflow, QueueSettings, SettleAction};
+use phalanx_state_machine::reply::LeaveReason;
+
 use super::scenario::Scenario;
-use crate::command::{Overflow, QueueSettings, SettleAction};
-use crate::reply::LeaveReason;
 
 /// Ends one message for `reason`. Returns how many messages are leaving, and how many are parked.
 fn end_one(dead_letter_on: u32, reason: LeaveReason) -> (u64, u64) {

@@ -1,8 +1,9 @@
 //! Which pages a search names, and which of them are sparse.
 
+use phalanx_state_machine::ids::{Sequence, Token};
+use phalanx_state_machine::machine::{Machine, SparsePageSearch, StoredPage};
+
 use super::scenario::Scenario;
-use crate::ids::{Sequence, Token};
-use crate::machine::{Machine, SparsePageSearch, StoredPage};
 
 /// Durable messages with bodies of these sizes, all leased. Returns their tokens.
 fn leased(sizes: &[usize]) -> (Scenario, Vec<Token>) {

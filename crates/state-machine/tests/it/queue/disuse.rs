@@ -1,8 +1,9 @@
 //! Queues that expire when nobody uses them, and queues for one consumer.
 
+use phalanx_state_machine::command::{Attach, CommandKind, Detach, QueueSettings, Receive, Tick};
+use phalanx_state_machine::reply::{Rejection, Reply, SettleResult};
+
 use super::scenario::{Scenario, UID, id};
-use crate::command::{Attach, CommandKind, Detach, QueueSettings, Receive, Tick};
-use crate::reply::{Rejection, Reply, SettleResult};
 
 const EXPIRES_MS: u64 = 1_000;
 

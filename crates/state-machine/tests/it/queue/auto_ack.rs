@@ -1,9 +1,10 @@
 //! At most once: messages of a consumer with `auto_ack` are not delivered again.
 
+use phalanx_state_machine::command::{Attach, CommandKind, Receive, SettleAction, TokenRange};
+use phalanx_state_machine::ids::Token;
+use phalanx_state_machine::reply::{Reply, SettleResult};
+
 use super::scenario::{Received, Scenario, UID, id};
-use crate::command::{Attach, CommandKind, Receive, SettleAction, TokenRange};
-use crate::ids::Token;
-use crate::reply::{Reply, SettleResult};
 
 impl Scenario {
     fn attach_auto_ack(

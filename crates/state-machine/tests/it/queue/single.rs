@@ -1,7 +1,8 @@
 //! `single_active`: which consumer is active, and which one is next.
 
+use phalanx_state_machine::command::{Attach, QueueSettings};
+
 use super::scenario::{Received, Scenario, id};
-use crate::command::{Attach, QueueSettings};
 
 fn single() -> Scenario {
     Scenario::with(QueueSettings { single_active: true, ..QueueSettings::default() })

@@ -1,12 +1,13 @@
 //! Ack, nack and reject: a token is settled once, and a repeated settle gets the same result.
 
-use super::scenario::{Scenario, UID, id, message};
-use crate::command::{
+use phalanx_state_machine::command::{
     CommandKind, DropQueue, PutQueue, QueueSettings, Receive, Send, Settle, SettleAction, SettleItem,
     TokenRange,
 };
-use crate::limits::first_token;
-use crate::reply::{Rejection, Reply, SettleOutcome, SettleResult};
+use phalanx_state_machine::limits::first_token;
+use phalanx_state_machine::reply::{Rejection, Reply, SettleOutcome, SettleResult};
+
+use super::scenario::{Scenario, UID, id, message};
 
 fn range(first: u64, last: u64, action: SettleAction) -> SettleItem {
     SettleItem { action: action.into(), tokens: vec![TokenRange { first, last }], ..SettleItem::default() }
@@ -141,7 +142,7 @@ fn purged_leases_are_over_and_their_windows_are_free() {
     queue.at(0).send(&["a:m1", "a:m2", "a:m3"]);
     queue.at(0).attach("ann", 1, 2).expect(&["m1", "m2"]);
     queue.restart();
-    let purge = CommandKind::Purge(crate::command::Purge::all(UID));
+    let purge = CommandKind::Purge(phalanx_state_machine::command::Purge::all(UID));
     assert_eq!(queue.at(1).apply(purge), Reply::Purged { count: 3 });
     assert_eq!(queue.ended().len(), 2);
     assert_eq!((queue.info().bytes, queue.info().group_count), (0, 0));

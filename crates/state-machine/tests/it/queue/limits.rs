@@ -1,11 +1,13 @@
 //! Limits: a command beyond one gets a clear error and changes nothing.
 
 use super::scenario::{Scenario, UID, id, message};
-use crate::command::{Batch, CommandKind, DropQueue, NewMessage, PutQueue, QueueSettings, Send, Tick};
-use crate::ids::Id128;
-use crate::machine::Machine;
-use crate::reply::{Effect, Rejection, Reply};
 use bytes::Bytes;
+use phalanx_state_machine::command::{
+    Batch, CommandKind, DropQueue, NewMessage, PutQueue, QueueSettings, Send, Tick,
+};
+use phalanx_state_machine::ids::Id128;
+use phalanx_state_machine::machine::Machine;
+use phalanx_state_machine::reply::{Effect, Rejection, Reply};
 
 #[test]
 fn a_batch_that_does_not_fit_leaves_nothing_behind() {
@@ -85,14 +87,14 @@ fn newer_settings_count_and_older_ones_do_not() {
 #[test]
 fn commands_of_another_kind_of_group_are_unsupported() {
     let mut queue = Scenario::new();
-    let create = CommandKind::CreateQueue(crate::command::CreateQueue::default());
+    let create = CommandKind::CreateQueue(phalanx_state_machine::command::CreateQueue::default());
     assert_eq!(queue.at(0).apply(create), Reply::Rejected(Rejection::Unsupported));
     let mut catalog = Machine::catalog();
     let batch = Batch::new(
         5,
         vec![CommandKind::Send(Send { uid: UID, ..Send::default() }).into(), Default::default()],
     );
-    let applied = catalog.apply(crate::machine::Entry { index: 1, term: 1, batch });
+    let applied = catalog.apply(phalanx_state_machine::machine::Entry { index: 1, term: 1, batch });
     assert_eq!(applied.replies, vec![Reply::Rejected(Rejection::Unsupported); 2]);
 }
 
@@ -101,7 +103,7 @@ fn a_batch_of_a_newer_format_is_refused_as_a_whole() {
     let mut queue = Scenario::new();
     let batch =
         Batch { version: Batch::VERSION + 1, ..Batch::new(99, vec![CommandKind::Tick(Tick {}).into(); 2]) };
-    let applied = queue.machine.apply(crate::machine::Entry { index: 50, term: 1, batch });
+    let applied = queue.machine.apply(phalanx_state_machine::machine::Entry { index: 50, term: 1, batch });
     assert_eq!(applied.replies, vec![Reply::Rejected(Rejection::Unsupported); 2]);
     assert_eq!((queue.machine.now_ms(), queue.machine.applied_index()), (0, 50));
 }
@@ -112,7 +114,9 @@ fn a_digest_is_compared_with_the_one_after_that_entry() {
     queue.at(0).send(&["m1"]);
     let (index, digest) = (queue.machine.applied_index(), queue.machine.digest());
     queue.at(1).send(&["m2"]);
-    let check = |digest, index| CommandKind::CheckDigest(crate::command::CheckDigest { index, digest });
+    let check = |digest, index| {
+        CommandKind::CheckDigest(phalanx_state_machine::command::CheckDigest { index, digest })
+    };
     assert_eq!(queue.at(2).apply(check(digest, index)), Reply::Digest { agrees: true });
     assert_eq!(queue.at(2).apply(check(digest ^ 1, index)), Reply::Digest { agrees: false });
     let unknown = queue.at(2).apply(check(digest, 1_000));
@@ -123,9 +127,13 @@ fn a_digest_is_compared_with_the_one_after_that_entry() {
 fn zero_is_no_identity() {
     let mut queue = Scenario::new();
     let zero = Id128 { hi: 0, lo: 0 };
-    let attach = crate::command::Attach { uid: UID, consumer: zero, ..Default::default() };
-    let receive =
-        crate::command::Receive { uid: UID, consumer: zero, request: id("r"), ..Default::default() };
+    let attach = phalanx_state_machine::command::Attach { uid: UID, consumer: zero, ..Default::default() };
+    let receive = phalanx_state_machine::command::Receive {
+        uid: UID,
+        consumer: zero,
+        request: id("r"),
+        ..Default::default()
+    };
     for kind in [CommandKind::Attach(attach), CommandKind::Receive(receive)] {
         assert!(matches!(queue.at(0).apply(kind), Reply::Rejected(Rejection::Invalid(_))));
     }

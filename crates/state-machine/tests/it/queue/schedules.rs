@@ -1,8 +1,11 @@
 //! Recurring schedules: each firing sends one message, whichever leader planned it.
 
+use phalanx_state_machine::command::{
+    CommandKind, DropSchedule, PauseSchedule, PlanSchedule, PutSchedule, QueueSettings,
+};
+use phalanx_state_machine::reply::{Rejection, Reply};
+
 use super::scenario::{Scenario, UID, message};
-use crate::command::{CommandKind, DropSchedule, PauseSchedule, PlanSchedule, PutSchedule, QueueSettings};
-use crate::reply::{Rejection, Reply};
 
 impl Scenario {
     fn schedule(&mut self, now_ms: u64, body: &str) -> Reply {

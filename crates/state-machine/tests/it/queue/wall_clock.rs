@@ -1,11 +1,12 @@
 //! Two clocks: only what waits for a time of day follows the wall clock.
 
-use super::scenario::{Scenario, UID, grouped, message};
-use crate::command::{
+use phalanx_state_machine::command::{
     CommandKind, DeliveryOptions, NewMessage, PlanSchedule, PutSchedule, QueueSettings, Send,
 };
-use crate::feature_level::LEVEL;
-use crate::machine::{MessageState, PeekQuery};
+use phalanx_state_machine::feature_level::LEVEL;
+use phalanx_state_machine::machine::{MessageState, PeekQuery};
+
+use super::scenario::{Scenario, UID, grouped, message};
 
 const HOUR_MS: u64 = 3_600_000;
 const HOUR: i64 = HOUR_MS as i64;

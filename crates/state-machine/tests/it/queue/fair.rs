@@ -1,13 +1,13 @@
 //! `fair_by`: deliveries rotate between tenants with a backlog. Messages are told apart by their sequences.
 
 use bytes::Bytes;
-
-use super::scenario::{Received, Scenario, UID};
-use crate::command::{
+use phalanx_state_machine::command::{
     CommandKind, DeleteMessages, DeliveryOptions, NewMessage, ParkUndeliverable, QueueSettings, Redrive,
     Send, SettleAction,
 };
-use crate::ids::{Sequence, Token};
+use phalanx_state_machine::ids::{Sequence, Token};
+
+use super::scenario::{Received, Scenario, UID};
 
 const HEADER: &str = "tenant";
 

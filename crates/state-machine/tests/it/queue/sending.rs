@@ -1,8 +1,9 @@
 //! Sending: atomic batches, producers, requests, deduplication ids.
 
+use phalanx_state_machine::command::{CommandKind, NewMessage, PutQueue, QueueSettings, Send};
+use phalanx_state_machine::reply::Rejection;
+
 use super::scenario::{Scenario, UID, id, message};
-use crate::command::{CommandKind, NewMessage, PutQueue, QueueSettings, Send};
-use crate::reply::Rejection;
 
 fn produced(producer: &str, producer_sequence: u64, bodies: &[&str]) -> Send {
     Send {
