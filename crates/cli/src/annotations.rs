@@ -7,12 +7,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use phalanx_client::Annotations;
+use phalanx_terminal::messages::print;
+use phalanx_terminal::output::thousands;
 use phalanx_values::parse::header;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-use crate::messages::print;
-use crate::output::thousands;
 
 /// Ending of the keys of values that are not text.
 const BASE64_SUFFIX: &str = "_base64";

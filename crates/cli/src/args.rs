@@ -20,7 +20,8 @@ mod topic;
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand};
+pub use phalanx_terminal::output::OutputFormat;
 
 pub use access::{AccessCheckArgs, AccessCommand, ActionArg, AuditArgs, LimitArgs, RuleArgs};
 pub use backup::BackupCommand;
@@ -97,17 +98,6 @@ pub struct CommonArgs {
     /// Give up on a request after this many seconds [default: the context's, or 15].
     #[arg(long, global = true, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: Option<u64>,
-}
-
-/// Format of the results.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum OutputFormat {
-    /// Tables and text for people.
-    Table,
-    /// JSON for programs: one document, or one per line for streams of messages.
-    Json,
-    /// Message bodies alone, each followed by a newline: for commands that print messages.
-    Raw,
 }
 
 /// All commands, in the order in which the help lists them.

@@ -11,12 +11,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use phalanx_terminal::output::Failure;
 use serde::{Deserialize, Serialize};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
 use crate::args::CommonArgs;
 use crate::files::{self, path_error};
-use crate::output::Failure;
 
 /// Default time limit of one request, seconds.
 const TIMEOUT_DEFAULT_S: u64 = 15;

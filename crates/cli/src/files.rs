@@ -5,7 +5,7 @@ use std::io::{self, Read, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::output::{Failure, thousands};
+use phalanx_terminal::output::{Failure, thousands};
 
 /// Opens a file, or standard input without a path.
 ///

@@ -4,8 +4,7 @@
 use phalanx_client::{Admin, Annotations, Error};
 use phalanx_gateway::{PART_MARK, Part, RESERVED_PREFIX};
 use phalanx_host::PROTOCOLS;
-
-use crate::output::{Failure, Outcome};
+use phalanx_terminal::output::{Failure, Outcome};
 
 /// Whether a gateway keeps its own state in the queue, topic or kind of records with this name.
 pub fn is_internal(name: &str) -> bool {

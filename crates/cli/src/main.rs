@@ -9,8 +9,6 @@ mod command;
 mod context;
 mod files;
 mod gateway_data;
-pub mod messages;
-mod output;
 mod resources;
 mod settings;
 mod usage;
@@ -18,14 +16,10 @@ mod usage;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser as _};
+use phalanx_allocator as _;
+use phalanx_terminal::output::{self, EXIT_FAILED, Failure, Outcome};
 
 use crate::args::{Cli, Command};
-use crate::output::{EXIT_FAILED, Failure, Outcome};
-
-/// Each message costs a node about a dozen allocations, and many of them are freed by another thread
-/// (docs/adr/0022).
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The version with what tells its builds apart; see `build.rs`.
 const VERSION: &str = env!("PHALANX_VERSION");

@@ -9,6 +9,8 @@ use std::pin::pin;
 use futures::stream::{self, StreamExt as _};
 use indicatif::ProgressBar;
 use phalanx_client::{Admin, Client, Error};
+use phalanx_terminal::output::progress;
+use phalanx_terminal::output::{self, Failure, Outcome, show};
 use serde::Serialize;
 
 use crate::args::{ApplyArgs, CommonArgs, OutputFormat};
@@ -16,8 +18,6 @@ use crate::command::connect;
 use crate::command::queue::confirm;
 use crate::files;
 use crate::gateway_data::is_internal;
-use crate::output::progress;
-use crate::output::{self, Failure, Outcome, show};
 use crate::resources::{
     DeclaredQueue, Difference, Plan, Resource, ResourceChange, ResourceFile, ResourceKind, TEMPORARY_PREFIX,
     plan,

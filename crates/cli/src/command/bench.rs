@@ -11,12 +11,12 @@ use phalanx_bench::report::Quantiles;
 use phalanx_bench::target::{Phalanx, Target as _};
 use phalanx_client::Client;
 use phalanx_local_cluster::{LocalCluster, Ports};
+use phalanx_terminal::output::{self, Failure, Outcome, show, table, thousands};
 use serde::Serialize;
 
 use crate::args::{BenchArgs, CommonArgs, OutputFormat, Workload};
 use crate::command::connect;
 use crate::command::dev::{DataDir, options};
-use crate::output::{self, Failure, Outcome, show, table, thousands};
 
 /// Results of one workload.
 #[derive(Serialize)]

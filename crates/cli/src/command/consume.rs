@@ -1,29 +1,15 @@
 //! `phalanx consume`: prints messages as they arrive, or runs a command for each.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use futures::future::FutureExt as _;
-use futures::stream::StreamExt as _;
-use phalanx_client::{Client, Consumer, ConsumerInfo, Delivery, Error, Settlement};
+use phalanx_terminal::messages::consume::{ConsumeOptions, consume};
+use phalanx_terminal::output::Outcome;
 
 use crate::args::{CommonArgs, ConsumeArgs, OutputFormat};
-use crate::command::worker::{CommandExit, StopSignals, run_command};
 use crate::command::{connect, with_create_hint};
-use crate::messages::message_output::{self, MessageOutput};
-use crate::messages::print;
-use crate::output::{self, Failure, Outcome, messages};
-
-/// With neither `--follow` nor `--count`: after this long without a message, the queue is asked whether it is
-/// empty.
-const IDLE: Duration = Duration::from_millis(300);
-/// After a stop signal, the reader of standard output has this long to finish reading.
-const STOP_PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs `phalanx consume`.
 pub async fn run(args: ConsumeArgs, common: &CommonArgs) -> Outcome {
-    let output = if args.json { OutputFormat::Json } else { common.output };
-    let common = &CommonArgs { output, ..common.clone() };
     let client = connect(common).await?;
     // A command takes one message at a time. Further ones would wait here, while other consumers could
     // process them.
@@ -37,198 +23,18 @@ pub async fn run(args: ConsumeArgs, common: &CommonArgs) -> Outcome {
         .priority(args.priority)
         .exclusive(args.exclusive);
     let opened = if args.auto_ack { builder.auto_ack() } else { builder }.open().await;
-    let mut consumer = opened.map_err(with_create_hint("queue", &args.queue))?;
-    let mut consume_run = ConsumeRun {
-        stop: StopSignals::watch()?,
-        output: if args.exec.is_some() { None } else { Some(MessageOutput::open()?) },
-        args,
-        common,
-        pending_acks: VecDeque::new(),
-        acked_count: 0,
-        output_failed: false,
+    let consumer = opened.map_err(with_create_hint("queue", &args.queue))?;
+    let options = ConsumeOptions {
+        queue: args.queue,
+        count: args.count,
+        follow: args.follow,
+        window: args.window,
+        auto_ack: args.auto_ack,
+        exec: args.exec,
+        nack_delay: Duration::from_millis(args.nack_delay),
+        reject_status: args.reject_status,
+        output: if args.json { OutputFormat::Json } else { common.output },
+        headers: args.headers,
     };
-    let outcome = consume_run.consume(&client, &mut consumer).await;
-    let outcome = outcome.and(consume_run.collect_acks(true).await);
-    let outcome = outcome.map_err(|failure| consume_run.with_message_fate(failure));
-    // Closing the consumer returns the unsettled messages to the queue at once.
-    let closed = consumer.close().await.map_err(Failure::from);
-    if common.output == OutputFormat::Table && outcome.is_ok() {
-        output::note(&format!("{} acknowledged", messages(consume_run.acked_count)));
-    }
-    outcome.and(closed)
-}
-
-struct ConsumeRun<'a> {
-    args: ConsumeArgs,
-    common: &'a CommonArgs,
-    stop: StopSignals,
-    /// `None`: a command processes the messages.
-    output: Option<MessageOutput>,
-    /// Acknowledgements that are not answered yet. The next messages are printed meanwhile.
-    pending_acks: VecDeque<Settlement>,
-    /// Messages acknowledged.
-    acked_count: u64,
-    output_failed: bool,
-}
-
-impl ConsumeRun<'_> {
-    async fn consume(&mut self, client: &Client, consumer: &mut Consumer) -> Outcome {
-        while !self.stop.has_arrived() {
-            if self.left() == Some(0) {
-                self.collect_acks(true).await?;
-                if self.left() == Some(0) {
-                    return Ok(());
-                }
-            }
-            let Some(chunk) = self.next(client, consumer).await? else { return Ok(()) };
-            match &self.args.exec {
-                None => self.print(chunk).await?,
-                Some(command) => {
-                    let command = command.clone();
-                    for delivery in chunk {
-                        self.execute(&command, delivery).await?;
-                        if self.stop.has_arrived() {
-                            break;
-                        }
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Waits for the next messages; `None` when it is time to stop.
-    async fn next(
-        &mut self,
-        client: &Client,
-        consumer: &mut Consumer,
-    ) -> Result<Option<Vec<Delivery>>, Failure> {
-        let bounded = self.args.count.is_some() || self.args.follow;
-        let chunk_max = self.left().map_or(usize::MAX, |left| usize::try_from(left).unwrap_or(usize::MAX));
-        let consumer_id = consumer.id();
-        let mut chunks = consumer.ready_chunks(chunk_max.clamp(1, self.args.window as usize));
-        loop {
-            let chunk = tokio::select! {
-                chunk = chunks.next() => chunk,
-                () = self.stop.wait() => return Ok(None),
-                failure = reader_gone(&mut self.output) => {
-                    self.output_failed = true;
-                    return Err(failure);
-                }
-                () = tokio::time::sleep(IDLE), if !bounded => {
-                    let info = client.admin().queue_info(&self.args.queue).await?;
-                    // Messages that are assigned to this consumer no longer count as ready, but are still on
-                    // their way.
-                    let has_undelivered = |one: &ConsumerInfo| one.consumer_id == Some(consumer_id) && one.in_hand > 0;
-                    if info.ready == info.delayed && !info.consumers.iter().any(has_undelivered) {
-                        return Ok(None);
-                    }
-                    continue;
-                }
-            };
-            let Some(chunk) = chunk else { return Err(Failure::new("the consumer was closed")) };
-            return Ok(Some(chunk.into_iter().collect::<Result<Vec<Delivery>, Error>>()?));
-        }
-    }
-
-    /// Prints messages, and acknowledges each once the reader of standard output has it.
-    async fn print(&mut self, chunk: Vec<Delivery>) -> Outcome {
-        let Some(output) = &mut self.output else { return Ok(()) };
-        let text = |delivery| print::delivery(delivery, self.common.output, self.args.headers);
-        output.write(chunk.iter().map(text).collect::<Result<_, _>>()?);
-        let mut untaken = chunk.into_iter();
-        // Messages that the reader did not take return to the queue when the consumer is closed, and their
-        // delivery does not count.
-        while untaken.len() > 0 {
-            tokio::select! {
-                taken = output.taken() => {
-                    self.output_failed = taken.is_err();
-                    self.pending_acks.extend(untaken.by_ref().take(taken?).map(Delivery::ack));
-                }
-                () = self.stop.wait() => {
-                    // The reader may have read more messages than were reported so far.
-                    if let Ok(Ok(count)) = tokio::time::timeout(STOP_PAUSE, output.taken()).await {
-                        self.pending_acks.extend(untaken.by_ref().take(count).map(Delivery::ack));
-                    }
-                    break;
-                }
-            }
-        }
-        self.collect_acks(false).await
-    }
-
-    /// Messages that are still to be consumed; `None`: no limit.
-    fn left(&self) -> Option<u64> {
-        self.args.count.map(|count| count.saturating_sub(self.acked_count + self.pending_acks.len() as u64))
-    }
-
-    /// Counts the acknowledgements that were answered; with `all`, waits for the others.
-    async fn collect_acks(&mut self, all: bool) -> Outcome {
-        while let Some(first) = self.pending_acks.front_mut() {
-            let answer = if all { Some(first.await) } else { first.now_or_never() };
-            let Some(answer) = answer else { break };
-            self.pending_acks.pop_front();
-            match answer {
-                Ok(()) => self.acked_count += 1,
-                Err(error @ Error::LeaseOver { .. }) => output::note(&format!("phalanx: {error}")),
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds what happened to the messages, if standard output failed.
-    fn with_message_fate(&self, failure: Failure) -> Failure {
-        if !self.output_failed {
-            return failure;
-        }
-        let fate = message_output::describe_fate(self.acked_count, "acknowledged", self.args.auto_ack);
-        Failure { message: format!("{} ({fate})", failure.message), exit_code: failure.exit_code }
-    }
-
-    async fn execute(&mut self, command: &str, delivery: Delivery) -> Outcome {
-        let variables = [
-            ("PHALANX_SEQUENCE", delivery.sequence().to_string()),
-            ("PHALANX_TOKEN", delivery.token().to_string()),
-            ("PHALANX_ATTEMPT", delivery.attempt().to_string()),
-            ("PHALANX_GROUP", String::from_utf8_lossy(&delivery.message().group).replace('\0', "")),
-        ];
-        let ended = run_command(command, &variables, delivery.body(), None).await;
-        let settled = match ended {
-            Ok(CommandExit { status: Some(0), .. }) => delivery.ack().await.map(|()| self.acked_count += 1),
-            Ok(CommandExit { status: Some(status), .. }) if Some(status) == self.args.reject_status => {
-                delivery.reject().await
-            }
-            // If the command could not run, the message is not to blame: its delivery does not count.
-            Ok(ended) if ended.is_interrupted() && self.stop.has_arrived() => delivery.release().await,
-            Ok(ended) => match ended.start_failure(command) {
-                None => delivery.nack(Duration::from_millis(self.args.nack_delay)).await,
-                Some(why) => {
-                    drop(delivery.release());
-                    return Err(Failure::new(format!("{why}; the message goes back to the queue")));
-                }
-            },
-            Err(error) => {
-                drop(delivery.release());
-                return Err(Failure::new(format!("cannot run {command:?}: {error}")));
-            }
-        };
-        match settled {
-            Err(error @ Error::LeaseOver { .. }) => output::note(&format!("phalanx: {error}")),
-            other => other?,
-        }
-        Ok(())
-    }
-}
-
-/// Resolves when standard output has no reader any more.
-async fn reader_gone(output: &mut Option<MessageOutput>) -> Failure {
-    if let Some(output) = output {
-        loop {
-            if let Err(failure) = output.taken().await {
-                return failure;
-            }
-        }
-    }
-    std::future::pending().await
+    consume(client, consumer, options).await
 }

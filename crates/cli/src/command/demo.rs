@@ -5,29 +5,23 @@
 
 use std::time::{Duration, Instant};
 
-use phalanx_client::{Client, Consumer, Message, Producer, QueueSettings};
+use phalanx_client::{Client, QueueSettings};
 use phalanx_local_cluster::{LocalCluster, Ports};
+use phalanx_terminal::messages::numbered::{self, ArrivalLog, BODY_BYTES, WINDOW};
+use phalanx_terminal::output::{self, Failure, Outcome, pairs, show, thousands};
 use serde::Serialize;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 use crate::args::{CommonArgs, DemoArgs, OutputFormat};
 use crate::command::dev::{DataDir, options};
-use crate::output::progress;
-use crate::output::{self, Failure, Outcome, pairs, show, thousands};
 
 const QUEUE: &str = "demo";
-/// Size of a body, bytes: the number of the message, and padding.
-const BODY_BYTES: usize = 256;
-/// Most sends without a confirmation.
-const WINDOW: usize = 1024;
 /// Time until the killed node is started again.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
 /// Time limit for the restarted node to become ready.
 const READY_DEADLINE: Duration = Duration::from_secs(60);
 /// Time limit for the replicas to agree.
 const AGREE_DEADLINE: Duration = Duration::from_secs(30);
-/// Time without a delivery after which missing messages count as lost.
-const STALL_DEADLINE: Duration = Duration::from_secs(60);
 /// Pause between two comparisons of the replicas.
 const AGREE_PAUSE: Duration = Duration::from_millis(100);
 
@@ -45,14 +39,6 @@ struct Report {
     lost: u64,
     out_of_order: u64,
     replicas_agree: bool,
-}
-
-/// What the consumer received.
-#[derive(Default)]
-struct ArrivalLog {
-    consumed: u64,
-    redelivered: u64,
-    out_of_order: u64,
 }
 
 /// Runs `phalanx demo`.
@@ -76,10 +62,10 @@ pub async fn run(args: DemoArgs, common: &CommonArgs) -> Outcome {
     ));
 
     let consumer = client.consumer(QUEUE).open().await?;
-    let consumed = tokio::spawn(consume(consumer, args.messages));
+    let consumed = numbered::consume(consumer, args.messages);
     let producer = client.producer(QUEUE).window(WINDOW).open().await?;
     let (halfway, mut reached) = watch::channel(false);
-    let sent = tokio::spawn(send(producer, args.messages, halfway));
+    let sent = numbered::send(producer, args.messages, halfway);
 
     // An error means that the sender failed. Its own error is reported below.
     let _ = reached.wait_for(|reached| *reached).await;
@@ -98,74 +84,6 @@ pub async fn run(args: DemoArgs, common: &CommonArgs) -> Outcome {
 
 fn joined<T>(result: Result<T, tokio::task::JoinError>) -> Result<T, Failure> {
     result.map_err(|error| Failure::new(error.to_string()))
-}
-
-/// Sends numbered messages without waiting for each. Returns the time of each confirmation, after that of the
-/// start.
-async fn send(
-    producer: Producer,
-    messages: u64,
-    halfway: watch::Sender<bool>,
-) -> Result<Vec<Instant>, phalanx_client::Error> {
-    let (confirmations, mut waiting) = mpsc::channel(WINDOW);
-    let sender = async move {
-        for number in 0..messages {
-            let mut body = vec![b'.'; BODY_BYTES];
-            body[..8].copy_from_slice(&number.to_be_bytes());
-            let confirmation = producer.enqueue(Message::new(body)).await?;
-            if confirmations.send(confirmation).await.is_err() {
-                break;
-            }
-        }
-        drop(confirmations);
-        producer.close().await
-    };
-    let receiver = async move {
-        let bar = progress::bar(Some(messages), "confirmed");
-        let mut times = vec![Instant::now()];
-        while let Some(confirmation) = waiting.recv().await {
-            confirmation.await?;
-            times.push(Instant::now());
-            bar.inc(1);
-            if times.len() as u64 > messages / 2 {
-                halfway.send_replace(true);
-            }
-        }
-        bar.finish_and_clear();
-        Ok(times)
-    };
-    let (times, ()) = tokio::try_join!(receiver, sender)?;
-    Ok(times)
-}
-
-/// Consumes until every number has arrived once.
-async fn consume(mut consumer: Consumer, messages: u64) -> Result<ArrivalLog, phalanx_client::Error> {
-    let mut arrivals = ArrivalLog::default();
-    let mut first_time = vec![true; usize::try_from(messages).unwrap_or(usize::MAX)];
-    let mut highest = None;
-    while arrivals.consumed < messages {
-        // Messages that are still missing are reported as lost.
-        let Ok(Some(delivery)) = tokio::time::timeout(STALL_DEADLINE, consumer.next()).await else { break };
-        let delivery = delivery?;
-        let number = delivery
-            .body()
-            .get(..8)
-            .and_then(|bytes| bytes.try_into().ok())
-            .map_or(u64::MAX, u64::from_be_bytes);
-        match first_time.get_mut(usize::try_from(number).unwrap_or(usize::MAX)) {
-            Some(first) if *first => {
-                *first = false;
-                arrivals.consumed += 1;
-                arrivals.out_of_order += u64::from(highest.is_some_and(|highest| number < highest));
-                highest = Some(number);
-            }
-            _ => arrivals.redelivered += 1,
-        }
-        // No need to wait for the answer: the client repeats an acknowledgement that is lost.
-        drop(delivery.ack());
-    }
-    consumer.close().await?;
-    Ok(arrivals)
 }
 
 async fn kill_leader(

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use phalanx_host::Binder;
 use phalanx_host::dev::{self, DevServices};
 use phalanx_local_cluster::{ClusterOptions, LocalCluster, Ports};
+use phalanx_terminal::output::{Failure, Outcome, note};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::DevArgs;
-use crate::output::{Failure, Outcome, note};
 
 /// Log settings of a development node: five segments, so that three nodes on one machine need little disk.
 pub const WAL_CONFIG: &str = "[wal]\nsegment_bytes = 50331648\nbudget_bytes = 251658240\n";
@@ -16,12 +16,6 @@ pub const WAL_CONFIG: &str = "[wal]\nsegment_bytes = 50331648\nbudget_bytes = 25
 const QUEUE_METRICS: &str = "[metrics]\nqueues_max = 100\n";
 /// Pause between two checks whether the nodes still run.
 const WATCH_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
-
-impl From<phalanx_local_cluster::Error> for Failure {
-    fn from(error: phalanx_local_cluster::Error) -> Self {
-        Self::new(error.to_string())
-    }
-}
 
 /// A directory that the user named, or a temporary one that is removed on drop.
 pub struct DataDir {

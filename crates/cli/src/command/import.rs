@@ -1,11 +1,11 @@
 //! `phalanx import`: takes over the set-up of another system.
 
 use phalanx_gateway_amqp091::import_definitions;
+use phalanx_terminal::output::{Failure, Outcome, show, thousands};
 
 use crate::args::{CommonArgs, ImportCommand};
 use crate::command::connect;
 use crate::files;
-use crate::output::{Failure, Outcome, show, thousands};
 
 /// Largest file, bytes: room for as many queues and bindings as a cluster may have.
 const FILE_BYTES_MAX: u64 = 128 << 20;

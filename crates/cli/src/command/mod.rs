@@ -19,13 +19,12 @@ pub mod send;
 pub mod server;
 pub mod top;
 pub mod topic;
-mod worker;
 
 use phalanx_client::{Client, ClientBuilder, Error};
+use phalanx_terminal::output::Failure;
 
 use crate::args::CommonArgs;
 use crate::context::{ClusterConnection, Credentials, read_secret};
-use crate::output::Failure;
 
 /// Connects to the cluster that the options, the environment or a context name.
 pub async fn connect(common: &CommonArgs) -> Result<Client, Failure> {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use phalanx_client::{Delivery, RejectDetails, Settlement, Transaction};
+use phalanx_terminal::messages::message_output::{self, MessageOutput};
+use phalanx_terminal::messages::print;
+use phalanx_terminal::output::{self, Failure, Outcome};
 
 use crate::args::{CommonArgs, OutputFormat, ReceiveArgs};
 use crate::command::{connect, with_create_hint};
-use crate::messages::message_output::{self, MessageOutput};
-use crate::messages::print;
-use crate::output::{self, Failure, Outcome};
 
 /// While a slow reader reads, leases are extended after this part of their time.
 const EXTENSIONS_PER_LEASE: u32 = 3;

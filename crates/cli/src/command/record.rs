@@ -5,6 +5,8 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use phalanx_client::{Record, RecordChange, Records, limits};
+use phalanx_terminal::messages::print::{escape_text, text_or_base64};
+use phalanx_terminal::output::{self, Failure, Outcome, show, table, thousands};
 use serde_json::{Map, Value, json};
 
 use crate::args::{
@@ -12,8 +14,6 @@ use crate::args::{
 };
 use crate::command::connect;
 use crate::gateway_data::check_not_internal;
-use crate::messages::print::{escape_text, text_or_base64};
-use crate::output::{self, Failure, Outcome, show, table, thousands};
 
 /// Runs `phalanx record ...`.
 pub async fn run(command: RecordCommand, common: &CommonArgs) -> Outcome {

@@ -5,16 +5,16 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use phalanx_client::{Delivery, Message, Nack};
+use phalanx_terminal::messages::message_input::BODY_BYTES_MAX;
+use phalanx_terminal::messages::print;
+use phalanx_terminal::output::{self, Failure, Outcome, messages};
+use phalanx_terminal::worker::{StopSignals, run_command};
 use serde_json::Map;
 use tokio::sync::{Mutex, Notify};
 
 use crate::args::{CommonArgs, OutputFormat, ReplyArgs, RequestArgs};
-use crate::command::worker::{StopSignals, run_command};
 use crate::command::{connect, with_create_hint};
 use crate::files;
-use crate::messages::message_input::BODY_BYTES_MAX;
-use crate::messages::print;
-use crate::output::{self, Failure, Outcome, messages};
 
 /// Runs `phalanx request`.
 pub async fn request(args: RequestArgs, common: &CommonArgs) -> Outcome {
@@ -37,7 +37,7 @@ pub async fn request(args: RequestArgs, common: &CommonArgs) -> Outcome {
     requester.close().await;
     let reply = reply?;
     let mut page = Vec::new();
-    print::write(&mut page, &reply, common.output, Map::new, |page, reply| {
+    print::write(&mut page, &reply, common.output, &Map::new, &|page, reply| {
         page.extend_from_slice(print::escape_text(&reply.body).as_bytes());
     })?;
     // The reply queue is deleted by now, so the reply cannot be fetched again.

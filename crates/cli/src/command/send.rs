@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use phalanx_client::{Message, Sent};
+use phalanx_terminal::messages::message_input::BODY_BYTES_MAX;
+use phalanx_terminal::messages::stream_send::StreamSend;
+use phalanx_terminal::output::{Failure, Outcome, messages, show, thousands};
 
 use crate::args::{CommonArgs, SendArgs};
 use crate::command::{connect, with_create_hint};
 use crate::files;
-use crate::messages::message_input::{self, BODY_BYTES_MAX};
-use crate::messages::stream_send::StreamSend;
-use crate::output::{Failure, Outcome, messages, show, thousands};
 
 /// Runs `phalanx send`.
 pub async fn run(args: SendArgs, common: &CommonArgs) -> Outcome {
@@ -48,71 +48,28 @@ fn message(args: &SendArgs, body: Vec<u8>) -> Message {
     if let Some(id) = &args.dedup_id {
         message = message.deduplication_id(id.clone());
     }
-    message = apply_timing(message, args);
-    add_headers(message.correlation_id(args.correlation_id.clone()).reply_to(args.reply_to.clone()), args)
-}
-
-/// Applies the options for priority, time to live and delay, unless the message has values of its own.
-fn apply_timing(mut message: Message, args: &SendArgs) -> Message {
-    message.ttl = message.ttl.or(args.ttl.map(Duration::from_millis));
-    if message.priority == 0 {
-        message.priority = args.priority;
-    }
-    if message.delay.is_some() || message.deliver_at.is_some() {
-        return message;
-    }
-    Message { delay: args.delay.map(Duration::from_millis), deliver_at: args.deliver_at, ..message }
-}
-
-/// Adds the headers of the options.
-fn add_headers(mut message: Message, args: &SendArgs) -> Message {
     for (name, value) in &args.header {
         message = message.header(name.clone(), value.clone());
     }
-    message
-}
-
-/// Builds a message of a stream. Its own values take precedence over the options.
-fn build_stream_message(args: &SendArgs, mut read: Message) -> Message {
-    if !args.json {
-        return message(args, read.body.into());
+    Message {
+        priority: args.priority,
+        ttl: args.ttl.map(Duration::from_millis),
+        delay: args.delay.map(Duration::from_millis),
+        deliver_at: args.deliver_at,
+        correlation_id: args.correlation_id.clone(),
+        reply_to: args.reply_to.clone(),
+        ..message
     }
-    if let (true, Some(group)) = (read.group.is_empty(), &args.group) {
-        read = read.group(group.clone());
-    }
-    if read.content_type.is_empty() {
-        read = read.content_type(args.content_type.clone());
-    }
-    if read.routing_key.is_empty() {
-        read = read.routing_key(args.routing_key.clone());
-    }
-    read = apply_timing(read, args);
-    let own = std::mem::take(&mut read.headers);
-    read = add_headers(read, args);
-    read.headers.extend(own);
-    read
 }
 
 /// Sends a stream of messages. It ends at the first one that is refused, and no message after that one is
 /// stored.
 async fn stream(args: &SendArgs, common: &CommonArgs) -> Outcome {
     let client = connect(common).await?;
-    let mut stream = StreamSend::open(&client, &args.queue, args.mandatory).await?;
-    let mut chunks = message_input::read(files::open(args.file.as_deref())?, args.json)?;
-    let mut read_error = None;
-    'input: while let Some(chunk) = chunks.recv().await {
-        for read in chunk {
-            match read {
-                Ok(read) => {
-                    let lines = (read.first_line, read.last_line);
-                    if !stream.send(build_stream_message(args, read.message), lines).await {
-                        break 'input;
-                    }
-                }
-                Err(why) => read_error = Some(why),
-            }
-        }
-    }
+    let opened = StreamSend::open(&client, &args.queue, args.mandatory).await;
+    let mut stream = opened.map_err(with_create_hint("queue", &args.queue))?;
+    let input = files::open(args.file.as_deref())?;
+    let read_error = stream.send_input(input, args.json, message(args, Vec::new())).await?;
     let ended = stream.finish().await;
     let stored = ended.stored();
     if let Some((failure, refused)) = ended.refusal {

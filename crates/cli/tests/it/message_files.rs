@@ -99,3 +99,25 @@ async fn what_a_message_does_not_have_is_null() {
     }
     cluster.stop().await.expect("a clean end");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn options_fill_in_what_a_json_message_does_not_say() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run("queue create orders").ok();
+    let file = dir.path().join("messages");
+    let lines = [
+        r#"{"body": "bare"}"#,
+        r#"{"body": "full", "correlation_id": "own", "reply_to": "own", "headers": {"from": "own"}}"#,
+    ];
+    fs::write(&file, lines.join("\n")).expect("a file");
+    let options = "--correlation-id option --reply-to option --header from=option";
+    shell.run(&format!("send orders --json --file {} {options}", file.display())).ok();
+    for expected in ["option", "own"] {
+        let message = shell.json("receive orders");
+        for field in [&message["correlation_id"], &message["reply_to"], &message["headers"]["from"]] {
+            assert_eq!(field, expected, "{message}");
+        }
+    }
+    cluster.stop().await.expect("a clean end");
+}

@@ -80,7 +80,12 @@ impl<R: Read> FrameReader<R> {
 ///
 /// # Errors
 /// See [`VerifyError`].
-pub fn verify(from: impl Read) -> Result<BackupContents, VerifyError> {
+pub fn verify(mut from: impl Read) -> Result<BackupContents, VerifyError> {
+    verify_from(&mut from)
+}
+
+/// Not generic, so that loading the state machines is compiled here, and optimised (docs/adr/0026).
+fn verify_from(from: &mut dyn Read) -> Result<BackupContents, VerifyError> {
     let mut frames = FrameReader { from, reader: Reader::default(), buffer: vec![0; CHUNK_BYTES] };
     let mut contents = BackupContents::default();
     while let Some(frame) = frames.next()? {

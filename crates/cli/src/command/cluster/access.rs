@@ -5,6 +5,7 @@ use std::io::BufRead as _;
 use std::path::Path;
 
 use phalanx_client::{Access, AccessAction, AccessKey, AccessNames, AccessRule, Admin, Error, Quota};
+use phalanx_terminal::output::{Failure, Outcome, show, table};
 use serde::Serialize;
 use serde_json::json;
 
@@ -12,7 +13,6 @@ use super::access_check;
 use crate::args::{AccessCommand, ActionArg, CommonArgs, LimitArgs, RuleArgs};
 use crate::command::connect;
 use crate::context::{ClusterConnection, read_secret};
-use crate::output::{Failure, Outcome, show, table};
 
 /// Attempts to change an entry while others change it, too.
 const ATTEMPTS_MAX: u32 = 8;

@@ -9,6 +9,8 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use phalanx_backup::{Frame, Reader};
 use phalanx_bucket::Object;
 use phalanx_server::backup::{BackupContents, verify};
+use phalanx_terminal::output::progress;
+use phalanx_terminal::output::{self, Failure, Outcome, pairs, show, thousands};
 use serde::Serialize;
 use tokio::fs;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -16,8 +18,6 @@ use tokio_util::io::SyncIoBridge;
 
 use crate::args::{BackupCommand, CommonArgs, OutputFormat};
 use crate::command::connect;
-use crate::output::progress;
-use crate::output::{self, Failure, Outcome, pairs, show, thousands};
 
 /// Size of the chunks in which a file is read, bytes.
 const CHUNK_BYTES: usize = 64 * 1024;

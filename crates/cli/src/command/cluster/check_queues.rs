@@ -1,12 +1,12 @@
 //! `phalanx check queues`: warns of the queues of a namespace that are in trouble.
 
 use phalanx_client::{Admin, Error, QueueFilter, QueueOrder, QueueStatsReader};
+use phalanx_terminal::messages::print::escape_text;
+use phalanx_terminal::output::thousands;
 
 use super::check::Finding;
 use super::verdict::Severity;
 use crate::args::QueueNameArgs;
-use crate::messages::print::escape_text;
-use crate::output::thousands;
 
 /// Queues that the line names. Further ones are counted.
 const NAMED_MAX: u32 = 5;

@@ -14,13 +14,13 @@ pub mod verdict;
 use std::time::Duration;
 
 use phalanx_client::{Admin, NodeChange, Upgrade};
+use phalanx_terminal::output::{Outcome, note, show};
 use phalanx_values::cluster::ClusterView;
 use serde::Serialize;
 
 use crate::args::{ClusterCommand, CommonArgs};
 use crate::command::connect;
 use crate::command::server::recover;
-use crate::output::{Outcome, note, show};
 
 /// Pause between two status requests while the command waits.
 const POLL_PAUSE: Duration = Duration::from_millis(500);

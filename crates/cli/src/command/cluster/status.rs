@@ -2,6 +2,8 @@
 
 use phalanx_client::{Admin, ClusterStatus, ConditionKind, GroupStatus, NodeStatus, Placement};
 use phalanx_proto::health::HEALTHY;
+use phalanx_terminal::messages::print::unix_ms;
+use phalanx_terminal::output::{Failure, Outcome, show, table, thousands};
 use phalanx_values::cluster::{ClusterTrouble, ClusterView};
 use serde::Serialize;
 
@@ -9,8 +11,6 @@ use super::resources::{self, ResourcesJson};
 use super::verdict::{Verdict, one_line};
 use super::{POLL_PAUSE, group_name, node_list, report_progress};
 use crate::args::CommonArgs;
-use crate::messages::print::unix_ms;
-use crate::output::{Failure, Outcome, show, table, thousands};
 
 /// The cluster, as `--output json` shows it.
 #[derive(Serialize)]

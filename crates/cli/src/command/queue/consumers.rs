@@ -3,12 +3,12 @@
 use std::time::SystemTime;
 
 use phalanx_client::{Admin, ConsumerInfo, QueueInfo};
+use phalanx_terminal::messages::print;
+use phalanx_terminal::output::{Outcome, duration, millis, show, table, thousands};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::args::OutputFormat;
-use crate::messages::print;
-use crate::output::{Outcome, duration, millis, show, table, thousands};
 
 /// Runs `phalanx queue consumers`.
 pub async fn consumers(admin: &Admin, name: &str, output: OutputFormat) -> Outcome {

@@ -5,14 +5,14 @@
 //! message nor copies one twice.
 
 use phalanx_client::{Client, Peek, PeekState, Peeked};
+use phalanx_terminal::messages::stream_send::{StreamResult, StreamSend};
+use phalanx_terminal::output::{Failure, Outcome, messages, show, thousands};
+use phalanx_terminal::worker::StopSignals;
 use serde_json::json;
 
 use crate::args::{CommonArgs, CopyArgs};
-use crate::command::connect;
 use crate::command::queue::selection_job;
-use crate::command::worker::StopSignals;
-use crate::messages::stream_send::{StreamResult, StreamSend};
-use crate::output::{Failure, Outcome, messages, show, thousands};
+use crate::command::{connect, with_create_hint};
 
 /// Messages that are read at a time.
 const PAGE: u32 = 1_000;
@@ -24,7 +24,8 @@ pub async fn run(source: &Client, args: &CopyArgs, common: &CommonArgs) -> Outco
         return Err(Failure::usage("the copies must go to another queue"));
     }
     let target = connect(&target(args, common)).await?;
-    let mut stream = StreamSend::open(&target, &args.target, false).await?;
+    let opened = StreamSend::open(&target, &args.target, false).await;
+    let mut stream = opened.map_err(with_create_hint("queue", &args.target))?;
     let read_result = send_messages(source, args, &mut stream).await;
     let result = stream.finish().await;
     let failure = match (&result.refusal, read_result) {

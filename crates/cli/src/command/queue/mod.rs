@@ -20,10 +20,12 @@ use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{CommonArgs, OutputFormat, QueueCommand};
 use crate::command::connect;
 use crate::gateway_data::check_not_internal;
-use crate::messages::print;
-use crate::output::{self, Failure, Outcome, duration, messages, millis, pairs, show, table, thousands};
 use crate::settings::{self, SettingsJson};
 use consumers::ConsumerJson;
+use phalanx_terminal::messages::print;
+use phalanx_terminal::output::{
+    self, Failure, Outcome, duration, messages, millis, pairs, show, table, thousands,
+};
 use policy::{AppliedJson, applied};
 
 /// A queue, as `--output json` shows it.

@@ -5,13 +5,13 @@ use std::time::SystemTime;
 use phalanx_client::{
     Admin, Holder, Message, OrderingGroup, ParkedReason, PastDelivery, Peek, PeekState, Peeked, ReturnReason,
 };
+use phalanx_terminal::messages::print;
+use phalanx_terminal::output::{self, Failure, Outcome, duration, messages, millis, show, table, thousands};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::args::{GroupOrder, GroupsArgs, OutputFormat, PeekArgs};
 use crate::command::queue::selection_job;
-use crate::messages::print;
-use crate::output::{self, Failure, Outcome, duration, messages, millis, show, table, thousands};
 
 /// Messages per request.
 const PAGE: u64 = 100;
@@ -119,7 +119,7 @@ fn write_message(text: &mut Vec<u8>, peeked: &Peeked, args: &PeekArgs, output: O
         fields.extend(args.body_bytes.map(|_| ("body_bytes".to_owned(), json!(peeked.body_len))));
         fields
     };
-    print::write(text, &peeked.message, output, fields, describe)
+    print::write(text, &peeked.message, output, &fields, &describe)
 }
 
 /// Describes a past delivery of a message that was sent at `enqueued`.

@@ -3,13 +3,13 @@
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Admin, MessageState, Selection, SelectionAction, SelectionProgress};
+use phalanx_terminal::output::progress;
+use phalanx_terminal::output::{Failure, Outcome, messages, show, thousands};
 use serde_json::json;
 
 use crate::args::{OutputFormat, SelectionArgs, SelectionJobArgs, StateArg};
 use crate::command::queue::confirm;
 use crate::command::queue::peek;
-use crate::output::progress;
-use crate::output::{Failure, Outcome, messages, show, thousands};
 
 /// Converts the arguments to a selection.
 pub fn to_selection(args: &SelectionArgs, sequences: &[u64], parked: bool) -> Selection {

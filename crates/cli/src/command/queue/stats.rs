@@ -5,11 +5,11 @@ use std::time::{Duration, SystemTime};
 use phalanx_client::{
     Admin, Error, HistorySample, QueueStats, QueueStatsPage, QueueStatsQuery, QueueStatsReader,
 };
+use phalanx_terminal::messages::print::{escape_text, unix_ms};
+use phalanx_terminal::output::{self, Failure, Outcome, duration, millis, show, table, thousands};
 use serde_json::{Value, json};
 
 use crate::args::{OutputFormat, QueueStatsArgs};
-use crate::messages::print::{escape_text, unix_ms};
-use crate::output::{self, Failure, Outcome, duration, millis, show, table, thousands};
 
 /// Time between the two reads that an estimate needs for its rates.
 const ESTIMATE_PAUSE: Duration = Duration::from_secs(1);

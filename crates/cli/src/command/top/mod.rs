@@ -11,8 +11,8 @@ use phalanx_client::QueueStatsReader;
 
 use crate::args::{CommonArgs, OutputFormat, TopArgs};
 use crate::command::connect;
-use crate::output::{self, Failure, Outcome};
 
+use phalanx_terminal::output::{self, Failure, Outcome};
 use sample::Sample;
 use screen::Screen;
 

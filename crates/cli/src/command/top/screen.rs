@@ -4,6 +4,8 @@ use std::cmp::Reverse;
 
 use phalanx_client::QueueStats;
 use phalanx_proto::health::HEALTHY;
+use phalanx_terminal::messages::print;
+use phalanx_terminal::output::{duration, millis, thousands};
 use ratatui::Frame;
 use ratatui::backend::TestBackend;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -15,8 +17,6 @@ use serde::Serialize;
 use super::sample::Sample;
 use crate::args::TopOrder;
 use crate::command::cluster::verdict::{Severity, Verdict};
-use crate::messages::print;
-use crate::output::{duration, millis, thousands};
 
 /// Contents of the screen, and the document of `--once --output json`.
 #[derive(Debug, Serialize)]

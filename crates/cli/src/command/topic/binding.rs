@@ -1,14 +1,14 @@
 //! `phalanx binding`: forwards messages from a topic to a queue or another topic.
 
 use phalanx_client::{Binding, BindingInfo, Conditions, Error};
+use phalanx_terminal::messages::print;
+use phalanx_terminal::output::{Failure, Outcome, duration, millis, pairs, show, table, thousands};
 use serde::Serialize;
 
 use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{BindingCommand, CommonArgs, ConditionArgs, OutputFormat};
 use crate::command::queue::confirm;
 use crate::command::{connect, with_create_hint, with_hint_if_missing};
-use crate::messages::print;
-use crate::output::{Failure, Outcome, duration, millis, pairs, show, table, thousands};
 
 /// A binding, as `--output json` shows it.
 #[derive(Serialize)]

@@ -6,6 +6,8 @@ pub mod read_log;
 pub mod subscribe;
 
 use phalanx_client::{QueueSettings, Subscription, SubscriptionSettings, Topic, TopicInfo, TopicSettings};
+use phalanx_terminal::messages::print;
+use phalanx_terminal::output::{Failure, Outcome, duration, millis, pairs, show, table, thousands};
 use phalanx_values::settings::settings_of;
 use serde::Serialize;
 
@@ -14,8 +16,6 @@ use crate::args::{CommonArgs, OutputFormat, SubscriptionCommand, TopicCommand};
 use crate::command::queue::confirm;
 use crate::command::{connect, with_create_hint};
 use crate::gateway_data::{check_not_internal, check_not_part};
-use crate::messages::print;
-use crate::output::{Failure, Outcome, duration, millis, pairs, show, table, thousands};
 use crate::settings::SettingsJson;
 
 /// A topic, as `--output json` shows it.

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use phalanx_client::{FetchedMessage, LogBounds, TopicLog};
+use phalanx_terminal::messages::print;
+use phalanx_terminal::output::{self, Failure, Outcome, pairs, show};
 use serde_json::{Map, Value, json};
 
 use crate::args::OutputFormat;
-use crate::messages::print;
-use crate::output::{self, Failure, Outcome, pairs, show};
 
 /// Runs `phalanx topic offsets`.
 pub async fn offsets(log: &TopicLog, since_ms: Option<u64>, output: OutputFormat) -> Outcome {
@@ -43,7 +43,7 @@ pub async fn latest(log: &TopicLog, key: String, headers: bool, output: OutputFo
         fields.into_iter().map(|(name, value)| (name.to_owned(), json!(value))).collect::<Map<_, _>>()
     };
     let mut text = Vec::new();
-    print::write(&mut text, &message, output, fields, |text, message| {
+    print::write(&mut text, &message, output, &fields, &|text, message| {
         print::describe(text, sequence, &[], message, headers);
     })?;
     output::print_bytes(&text, false);

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use phalanx_client::{Admin, LogMessage};
+use phalanx_terminal::messages::print;
+use phalanx_terminal::output::{self, Outcome};
 use serde_json::{Map, json};
 
 use crate::args::{CommonArgs, OutputFormat, ReadArgs};
-use crate::messages::print;
-use crate::output::{self, Outcome};
 
 /// Messages per request.
 const PAGE: u32 = 500;
@@ -50,7 +50,7 @@ fn write(text: &mut Vec<u8>, logged: &LogMessage, output: OutputFormat, headers:
         fields.insert("enqueued_ms".to_owned(), json!(print::unix_ms(logged.published)));
         fields
     };
-    print::write(text, &logged.message, output, fields, |text, message| {
+    print::write(text, &logged.message, output, &fields, &|text, message| {
         print::describe(text, logged.sequence, &[], message, headers);
     })
 }

@@ -1,10 +1,10 @@
 //! `phalanx subscribe`: prints messages as they are published to a topic.
 
 use phalanx_client::SubscriptionSettings;
+use phalanx_terminal::output::{self, Outcome};
 
 use crate::args::{CommonArgs, ConsumeArgs, SubscribeArgs};
 use crate::command::{connect, consume};
-use crate::output::{self, Outcome};
 
 /// Messages in flight.
 const WINDOW: u32 = 256;

@@ -5,12 +5,11 @@ pub mod progress;
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
 
+use clap::ValueEnum;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, Table, TableComponent};
 pub use phalanx_values::format::{duration, messages, millis, thousands};
 use serde::Serialize;
-
-use crate::args::OutputFormat;
 
 /// Exit status: the command failed, and did nothing but what its message names.
 pub const EXIT_FAILED: u8 = 1;
@@ -18,6 +17,17 @@ pub const EXIT_FAILED: u8 = 1;
 pub const EXIT_USAGE: u8 = 2;
 /// Exit status: the request may or may not have taken effect.
 pub const EXIT_UNKNOWN: u8 = 3;
+
+/// Format of the results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum OutputFormat {
+    /// Tables and text for people.
+    Table,
+    /// JSON for programs: one document, or one per line for streams of messages.
+    Json,
+    /// Message bodies alone, each followed by a newline: for commands that print messages.
+    Raw,
+}
 
 /// Why a command failed: one line for standard error, and the exit status.
 #[derive(Debug)]
@@ -53,6 +63,12 @@ impl From<io::Error> for Failure {
 
 impl From<phalanx_bench::Error> for Failure {
     fn from(error: phalanx_bench::Error) -> Self {
+        Self::new(error.to_string())
+    }
+}
+
+impl From<phalanx_local_cluster::Error> for Failure {
+    fn from(error: phalanx_local_cluster::Error) -> Self {
         Self::new(error.to_string())
     }
 }

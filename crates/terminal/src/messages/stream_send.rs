@@ -1,10 +1,13 @@
 //! Sends a stream of messages that ends at the first refusal, and reports exactly which of them are stored.
 
+use std::io::{self, Read};
+
+use futures::future::BoxFuture;
 use phalanx_client::{Client, Confirmation, Error, Message, Producer, Sent};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use crate::command::with_create_hint;
+use crate::messages::message_input;
 use crate::output::progress;
 use crate::output::{Failure, thousands};
 
@@ -44,22 +47,57 @@ impl StreamSend {
     ///
     /// # Errors
     /// If the queue or topic does not accept producers.
-    pub async fn open(client: &Client, queue: &str, is_mandatory: bool) -> Result<Self, Failure> {
+    pub fn open(client: &Client, queue: &str, is_mandatory: bool) -> BoxFuture<'static, Result<Self, Error>> {
         let producer = client.producer(queue).window(WINDOW).stop_on_refusal();
         let producer = if is_mandatory { producer.mandatory() } else { producer };
-        let producer = producer.open().await.map_err(with_create_hint("queue", queue))?;
-        let (confirmations, waiting) = mpsc::channel(WINDOW);
-        Ok(Self {
-            producer,
-            confirmations,
-            ended: tokio::spawn(collect_confirmations(waiting)),
-            refusal: None,
+        Box::pin(async move {
+            let producer = producer.open().await?;
+            let (confirmations, waiting) = mpsc::channel(WINDOW);
+            Ok(Self {
+                producer,
+                confirmations,
+                ended: tokio::spawn(collect_confirmations(waiting)),
+                refusal: None,
+            })
         })
     }
 
     /// Sends the next message. `false`: the stream has ended, and [`finish`](Self::finish) returns the
     /// reason.
-    pub async fn send(&mut self, message: Message, position: SourcePosition) -> bool {
+    pub fn send(&mut self, message: Message, position: SourcePosition) -> BoxFuture<'_, bool> {
+        Box::pin(self.enqueue(message, position))
+    }
+
+    /// Sends the lines or the JSON objects of `input`, until it ends or one is refused. A message gets each
+    /// field of `defaults` that it does not set. Returns why the input is invalid, if it is.
+    ///
+    /// # Errors
+    /// If no thread can be started.
+    pub fn send_input(
+        &mut self,
+        input: Box<dyn Read + Send>,
+        is_json: bool,
+        defaults: Message,
+    ) -> BoxFuture<'_, io::Result<Option<String>>> {
+        Box::pin(async move {
+            let mut chunks = message_input::read(input, is_json)?;
+            while let Some(chunk) = chunks.recv().await {
+                for read in chunk {
+                    let read = match read {
+                        Ok(read) => read,
+                        Err(why) => return Ok(Some(why)),
+                    };
+                    let lines = (read.first_line, read.last_line);
+                    if !self.enqueue(with_defaults(read.message, &defaults), lines).await {
+                        return Ok(None);
+                    }
+                }
+            }
+            Ok(None)
+        })
+    }
+
+    async fn enqueue(&mut self, message: Message, position: SourcePosition) -> bool {
         match self.producer.enqueue(message).await {
             Ok(confirmation) => self.confirmations.send((confirmation, position)).await.is_ok(),
             Err(error) => {
@@ -84,6 +122,34 @@ impl StreamSend {
         }
         ended
     }
+}
+
+fn with_defaults(mut message: Message, defaults: &Message) -> Message {
+    if message.group.is_empty() {
+        message.group = defaults.group.clone();
+    }
+    for (own, default) in [
+        (&mut message.content_type, &defaults.content_type),
+        (&mut message.routing_key, &defaults.routing_key),
+        (&mut message.correlation_id, &defaults.correlation_id),
+        (&mut message.reply_to, &defaults.reply_to),
+    ] {
+        if own.is_empty() {
+            own.clone_from(default);
+        }
+    }
+    if message.priority == 0 {
+        message.priority = defaults.priority;
+    }
+    message.ttl = message.ttl.or(defaults.ttl);
+    if message.delay.is_none() && message.deliver_at.is_none() {
+        message.delay = defaults.delay;
+        message.deliver_at = defaults.deliver_at;
+    }
+    for (name, value) in &defaults.headers {
+        message.headers.entry(name.clone()).or_insert_with(|| value.clone());
+    }
+    message
 }
 
 async fn collect_confirmations(mut waiting: mpsc::Receiver<(Confirmation, SourcePosition)>) -> StreamResult {

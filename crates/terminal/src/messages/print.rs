@@ -6,8 +6,7 @@ pub use phalanx_client::unix_ms;
 use phalanx_client::{Delivery, Message};
 use serde_json::{Map, Value, json};
 
-use crate::args::OutputFormat;
-use crate::output::Failure;
+use crate::output::{Failure, OutputFormat};
 
 /// Adds a message to a page, with a newline: its bare body, a JSON line that begins with `fields`, or what
 /// `text` writes for people. A message into which a gateway has packed records is added record by record.
@@ -15,11 +14,11 @@ pub fn write(
     page: &mut Vec<u8>,
     message: &Message,
     output: OutputFormat,
-    fields: impl Fn() -> Map<String, Value>,
-    text: impl Fn(&mut Vec<u8>, &Message),
+    fields: &dyn Fn() -> Map<String, Value>,
+    text: &dyn Fn(&mut Vec<u8>, &Message),
 ) -> Result<(), Failure> {
     match phalanx_host::PROTOCOLS.unpack(message) {
-        Some(mut records) => records.try_for_each(|record| write_one(page, &record, output, &fields, &text)),
+        Some(mut records) => records.try_for_each(|record| write_one(page, &record, output, fields, text)),
         None => write_one(page, message, output, fields, text),
     }
 }
@@ -28,8 +27,8 @@ fn write_one(
     page: &mut Vec<u8>,
     message: &Message,
     output: OutputFormat,
-    fields: impl Fn() -> Map<String, Value>,
-    text: impl Fn(&mut Vec<u8>, &Message),
+    fields: &dyn Fn() -> Map<String, Value>,
+    text: &dyn Fn(&mut Vec<u8>, &Message),
 ) -> Result<(), Failure> {
     match output {
         OutputFormat::Raw => page.extend_from_slice(&message.body),
@@ -56,7 +55,7 @@ pub fn delivery(delivery: &Delivery, output: OutputFormat, headers: bool) -> Res
             page.extend_from_slice(format!("\n    group state: {state}").as_bytes());
         }
     };
-    write(&mut page, delivery.message(), output, || delivery_fields(delivery), text)?;
+    write(&mut page, delivery.message(), output, &|| delivery_fields(delivery), &text)?;
     Ok(page)
 }
 
