@@ -1,6 +1,6 @@
 //! Standard input and output of the commands of `phalanx`: messages, results, progress and failures.
 //!
-//! All that a command does once for each message belongs here, behind a function that is neither generic nor
+//! Parsing, formatting and streaming of messages belong here, behind functions that are neither generic nor
 //! `async`: release builds optimise this crate, but not the command line (docs/adr/0026).
 
 pub mod messages;
