@@ -54,3 +54,5 @@ mod topics;
 mod transactions;
 mod transfers;
 mod waiting;
+
+use phalanx_allocator as _;

@@ -1,7 +1,9 @@
 //! An allocator that counts the bytes of each thread, in the size classes of the node's allocator.
 
-use std::alloc::{GlobalAlloc, Layout, System};
+use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
+
+use mimalloc::MiMalloc;
 
 thread_local! {
     // Constant and without a destructor: using it allocates nothing and is sound at any time of a thread's
@@ -10,7 +12,7 @@ thread_local! {
     static PEAK_BYTES: Cell<i64> = const { Cell::new(0) };
 }
 
-/// The system's allocator, counting.
+/// The node's allocator, counting.
 struct Counting;
 
 #[global_allocator]
@@ -27,33 +29,33 @@ fn block_bytes(size: usize) -> i64 {
     size.next_multiple_of(step) as i64
 }
 
-// SAFETY: every call goes to the system's allocator with the same arguments, and its result comes back
-// unchanged, so its contract is kept. Counting touches constant-initialised thread-local cells, which
-// neither allocates nor panics.
+// SAFETY: every call goes to mimalloc with the same arguments, and its result comes back unchanged, so its
+// contract is kept. Counting touches constant-initialised thread-local cells, which neither allocates nor
+// panics.
 #[allow(unsafe_code)]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(block_bytes(layout.size()));
         // SAFETY: the caller's layout, under the caller's promises.
-        unsafe { System.alloc(layout) }
+        unsafe { MiMalloc.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         count(block_bytes(layout.size()));
         // SAFETY: as above.
-        unsafe { System.alloc_zeroed(layout) }
+        unsafe { MiMalloc.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         count(-block_bytes(layout.size()));
-        // SAFETY: the pointer came from `System` through this allocator, with this layout.
-        unsafe { System.dealloc(pointer, layout) }
+        // SAFETY: the pointer came from `MiMalloc` through this allocator, with this layout.
+        unsafe { MiMalloc.dealloc(pointer, layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         count(block_bytes(size) - block_bytes(layout.size()));
         // SAFETY: as above; the new size is the caller's.
-        unsafe { System.realloc(pointer, layout, size) }
+        unsafe { MiMalloc.realloc(pointer, layout, size) }
     }
 }
 
