@@ -23,6 +23,7 @@ macro_rules! waiting {
         ///
         /// # Errors
         /// As there.
+        #[inline]
         pub fn $name(&self, $($argument: $type),*) -> Result<$answer, Error> {
             self.engine.wait(self.admin.$name($($argument),*))
         }

@@ -21,6 +21,7 @@ impl Consumer {
     }
 
     /// The next delivery, if one arrives within `wait`. `None`: none arrived, or there will be no more.
+    #[inline]
     pub fn next_within(&mut self, wait: Duration) -> Option<Result<Delivery, Error>> {
         let next = self.engine.wait(async { tokio::time::timeout(wait, self.consumer.next()).await });
         Some(next.ok()??.map(|delivery| Delivery { engine: self.engine.clone(), delivery }))
@@ -35,6 +36,7 @@ impl Consumer {
     ///
     /// # Errors
     /// As [`crate::Consumer::close`].
+    #[inline]
     pub fn close(self) -> Result<(), Error> {
         self.engine.wait(self.consumer.close())
     }
@@ -43,6 +45,7 @@ impl Consumer {
 impl Iterator for Consumer {
     type Item = Result<Delivery, Error>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let next = self.engine.wait(self.consumer.next())?;
         Some(next.map(|delivery| Delivery { engine: self.engine.clone(), delivery }))
@@ -60,6 +63,7 @@ impl Delivery {
     ///
     /// # Errors
     /// As [`crate::Settlement`].
+    #[inline]
     pub fn ack(self) -> Result<(), Error> {
         self.engine.wait(self.delivery.ack())
     }
@@ -68,6 +72,7 @@ impl Delivery {
     ///
     /// # Errors
     /// As [`crate::Settlement`].
+    #[inline]
     pub fn nack(self, delay: Duration) -> Result<(), Error> {
         self.engine.wait(self.delivery.nack(delay))
     }
@@ -76,6 +81,7 @@ impl Delivery {
     ///
     /// # Errors
     /// As [`crate::Settlement`].
+    #[inline]
     pub fn reject(self) -> Result<(), Error> {
         self.engine.wait(self.delivery.reject())
     }
@@ -84,6 +90,7 @@ impl Delivery {
     ///
     /// # Errors
     /// As [`crate::Delivery::reject_with`].
+    #[inline]
     pub fn reject_with(self, details: crate::RejectDetails) -> Result<(), Error> {
         self.engine.wait(self.delivery.reject_with(details))
     }
@@ -92,6 +99,7 @@ impl Delivery {
     ///
     /// # Errors
     /// As [`crate::Settlement`].
+    #[inline]
     pub fn extend(&self, lease: Option<Duration>) -> Result<(), Error> {
         self.engine.wait(self.delivery.extend(lease))
     }
@@ -126,6 +134,7 @@ impl Receiver {
     ///
     /// # Errors
     /// As [`crate::Receiver::receive`].
+    #[inline]
     pub fn receive(&self, messages: u32, wait: Duration) -> Result<Vec<Delivery>, Error> {
         let deliveries = self.engine.wait(self.receiver.receive(messages, wait))?;
         let own = |delivery| Delivery { engine: self.engine.clone(), delivery };

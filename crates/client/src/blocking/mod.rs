@@ -18,6 +18,8 @@
 //! # }
 //! ```
 
+// Calls that wait are `#[inline]`, so that only the programs that use them compile their futures.
+
 mod admin;
 mod consumer;
 mod producer;
@@ -95,6 +97,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`Client::connect`].
+    #[inline]
     pub fn connect_with(builder: ClientBuilder) -> Result<Self, Error> {
         let engine = Engine::start()?;
         let client = engine.wait(builder.connect())?;
@@ -200,6 +203,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`ProducerBuilder::open`].
+    #[inline]
     pub fn open_producer(&self, builder: ProducerBuilder) -> Result<Producer, Error> {
         let producer = self.engine.wait(builder.open())?;
         Ok(Producer::new(self.engine.clone(), producer))
@@ -217,6 +221,7 @@ impl Client {
     ///
     /// # Errors
     /// As [`ConsumerBuilder::open`].
+    #[inline]
     pub fn open_consumer(&self, builder: ConsumerBuilder) -> Result<Consumer, Error> {
         let consumer = self.engine.wait(builder.open())?;
         Ok(Consumer::new(self.engine.clone(), consumer))

@@ -50,6 +50,7 @@ impl Producer {
     ///
     /// # Errors
     /// As [`crate::Producer::flush`].
+    #[inline]
     pub fn flush(&self) -> Result<(), Error> {
         self.engine.wait(self.producer.flush())
     }
@@ -58,6 +59,7 @@ impl Producer {
     ///
     /// # Errors
     /// As [`crate::Producer::flush`].
+    #[inline]
     pub fn close(self) -> Result<(), Error> {
         self.engine.wait(self.producer.close())
     }
@@ -74,6 +76,7 @@ impl Confirmation {
     ///
     /// # Errors
     /// As [`crate::Confirmation`].
+    #[inline]
     pub fn wait(self) -> Result<Sent, Error> {
         self.engine.wait(self.confirmation)
     }
