@@ -1,5 +1,6 @@
 //! How commands show the settings of queues, subscriptions and topics.
 
+use phalanx_client::Extended;
 use phalanx_values::settings::{SettingValues, SettingsType, Value, settings_of};
 use serde::{Serialize, Serializer};
 
@@ -8,7 +9,7 @@ pub struct SettingsJson(Vec<(String, Option<Value>)>);
 
 impl SettingsJson {
     /// All settings of a queue, a subscription or a topic.
-    pub fn of<S: SettingsType>(settings: &S) -> Self {
+    pub fn of<S: SettingsType>(settings: &Extended<S>) -> Self {
         Self(SettingValues::of(settings).json::<S>().collect())
     }
 }
@@ -20,6 +21,6 @@ impl Serialize for SettingsJson {
 }
 
 /// The lines of `queue info` for the settings: a label and a value each.
-pub fn describe<S: SettingsType>(settings: &S) -> Vec<(String, String)> {
+pub fn describe<S: SettingsType>(settings: &Extended<S>) -> Vec<(String, String)> {
     settings_of::<S>().map(|setting| setting.info_line(setting.get(settings).as_ref())).collect()
 }

@@ -105,6 +105,9 @@ pub use admin::{
     AccessCheck, AccessDecision, AccessQuestion, AuditEntry, AuditPage, AuditQuery, NodeResources,
 };
 pub use admin::{
+    Extended, ExtendedAdmin, Extensible, ExtraQueueSettings, ExtraSubscriptionSettings, ExtraTopicSettings,
+};
+pub use admin::{
     History, HistorySample, QueueCondition, QueueFilter, QueueOrder, QueueStats, QueueStatsPage,
     QueueStatsQuery, QueueStatsReader, QueueTotals,
 };

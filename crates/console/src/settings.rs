@@ -1,6 +1,6 @@
 //! The settings of a queue as text, for pages and forms. A text is empty where the setting is not set.
 
-use phalanx_client::{AppliedPolicy, QueueSettings, SubscriptionSettings};
+use phalanx_client::{AppliedPolicy, Extended, QueueSettings, SubscriptionSettings};
 use phalanx_values::settings::{self, Kind, Setting, SettingValues};
 
 /// The settings that people need most. A form shows them without being unfolded.
@@ -19,12 +19,12 @@ pub fn settings_of(is_subscription: bool) -> Vec<&'static Setting> {
 }
 
 /// The value of a setting.
-pub fn text(setting: &Setting, settings: &QueueSettings) -> String {
+pub fn text(setting: &Setting, settings: &Extended<QueueSettings>) -> String {
     setting.get(settings).map(|value| value.form_text()).unwrap_or_default()
 }
 
 /// The default that a setting has beside the `others`.
-pub fn default_text(setting: &Setting, others: &QueueSettings) -> String {
+pub fn default_text(setting: &Setting, others: &Extended<QueueSettings>) -> String {
     let default = setting.default_beside(&SettingValues::of(others));
     default.map_or_else(|| setting.unset_text().to_owned(), |value| value.form_text())
 }
@@ -32,16 +32,20 @@ pub fn default_text(setting: &Setting, others: &QueueSettings) -> String {
 /// The value of a setting that a queue does not set itself, and the policy that it is from.
 pub fn inherited<'a>(
     setting: &Setting,
-    in_force: &QueueSettings,
-    policies: &'a [AppliedPolicy],
+    in_force: &Extended<QueueSettings>,
+    policies: &'a [Extended<AppliedPolicy>],
 ) -> (String, Option<&'a AppliedPolicy>) {
-    let mut values = policies.iter().map(|policy| (text(setting, &policy.settings), Some(policy)));
+    let mut values = policies.iter().map(|policy| (text(setting, &policy.settings()), Some(&policy.base)));
     values.find(|(text, _)| !text.is_empty()).unwrap_or_else(|| (default_text(setting, in_force), None))
 }
 
 /// The value that a queue sets itself. The cluster reports the values in force, so one that equals its
 /// default counts as that.
-pub fn own_text(setting: &Setting, in_force: &QueueSettings, policies: &[AppliedPolicy]) -> String {
+pub fn own_text(
+    setting: &Setting,
+    in_force: &Extended<QueueSettings>,
+    policies: &[Extended<AppliedPolicy>],
+) -> String {
     let text = text(setting, in_force);
     if text == inherited(setting, in_force, policies).0 { String::new() } else { text }
 }
@@ -63,7 +67,7 @@ mod tests {
         let grace = settings_of(false).into_iter().find(|setting| setting.key == "resume").unwrap();
         let own = |single_active, seconds| {
             let resume = Some(Duration::from_secs(seconds));
-            own_text(grace, &QueueSettings { single_active, resume, ..QueueSettings::default() }, &[])
+            own_text(grace, &QueueSettings { single_active, resume, ..QueueSettings::default() }.into(), &[])
         };
         assert_eq!([own(false, 10), own(true, 1)], ["", ""]);
         assert_eq!([own(false, 1), own(true, 10)], ["1s", "10s"]);

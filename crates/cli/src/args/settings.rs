@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use clap::builder::{EnumValueParser, TypedValueParser as _, ValueParser};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
-use phalanx_client::{QueueSettings, SubscriptionSettings, TopicSettings};
+use phalanx_client::{Extended, QueueSettings, SubscriptionSettings, TopicSettings};
 use phalanx_values::overflow::WhenFull;
 use phalanx_values::parse;
 use phalanx_values::settings::{Kind, Setting, SettingsType, Value, settings_of};
@@ -41,7 +41,7 @@ impl HasFlags for TopicSettings {
 
 impl<S: SettingsType> SettingsArgs<S> {
     /// The settings after the change. Those without a flag stay as they are.
-    pub fn applied_to(&self, mut settings: S) -> S {
+    pub fn applied_to(&self, mut settings: Extended<S>) -> Extended<S> {
         for (setting, value) in &self.given {
             setting.set(&mut settings, value.clone());
         }

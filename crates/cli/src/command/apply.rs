@@ -144,14 +144,18 @@ async fn create(admin: &Admin, wanted: &Resource) -> Result<(), Error> {
     let annotations = wanted.annotations().unwrap_or_default();
     match wanted {
         Resource::Queue(queue) => {
-            admin.create_queue_with(&queue.name, queue.settings.to(), annotations).await.map(drop)
+            admin.extended().create_queue(&queue.name, "", queue.settings.to(), annotations).await.map(drop)
         }
         Resource::Topic(topic) => {
-            admin.create_topic_with(&topic.name, topic.settings.to(), annotations).await.map(drop)
+            admin.extended().create_topic(&topic.name, "", topic.settings.to(), annotations).await.map(drop)
         }
         Resource::Subscription(topic, one) => {
             let settings = one.settings.to();
-            admin.create_subscription_with(topic, &one.name, settings, None, annotations).await.map(drop)
+            admin
+                .extended()
+                .create_subscription(topic, &one.name, settings, None, annotations)
+                .await
+                .map(drop)
         }
         Resource::Binding(topic, one) => {
             let conditions = one.conditions();
@@ -164,15 +168,23 @@ async fn create(admin: &Admin, wanted: &Resource) -> Result<(), Error> {
 async fn update(admin: &Admin, wanted: &Resource, version: Option<u64>) -> Result<(), Error> {
     let annotations = wanted.annotations();
     match wanted {
-        Resource::Queue(queue) => {
-            admin.update_queue_with(&queue.name, queue.settings.to(), annotations, version).await.map(drop)
-        }
-        Resource::Topic(topic) => {
-            admin.update_topic_with(&topic.name, topic.settings.to(), annotations, version).await.map(drop)
-        }
+        Resource::Queue(queue) => admin
+            .extended()
+            .update_queue(&queue.name, queue.settings.to(), annotations, version)
+            .await
+            .map(drop),
+        Resource::Topic(topic) => admin
+            .extended()
+            .update_topic(&topic.name, topic.settings.to(), annotations, version)
+            .await
+            .map(drop),
         Resource::Subscription(topic, one) => {
             let settings = one.settings.to();
-            admin.update_subscription_with(topic, &one.name, settings, annotations, version).await.map(drop)
+            admin
+                .extended()
+                .update_subscription(topic, &one.name, settings, annotations, version)
+                .await
+                .map(drop)
         }
         Resource::Binding(topic, one) => {
             let conditions = one.conditions();

@@ -209,6 +209,7 @@ impl ResourceFile {
         let is_transit =
             |queue: &phalanx_client::Queue| is_internal(&queue.name) && queue.settings.expires.is_none();
         for queue in admin
+            .extended()
             .list_queues()
             .await?
             .into_iter()
@@ -217,10 +218,10 @@ impl ResourceFile {
             versions.0.insert((ResourceKind::Queue, queue.name.clone()), queue.version);
             file.queues.push(DeclaredQueue::of(&queue));
         }
-        for topic in admin.list_topics().await? {
+        for topic in admin.extended().list_topics().await? {
             versions.0.insert((ResourceKind::Topic, topic.name.clone()), topic.version);
             let mut declared = DeclaredTopic::of(&topic);
-            let subscriptions = admin.list_subscriptions(&topic.name).await?.into_iter();
+            let subscriptions = admin.extended().list_subscriptions(&topic.name).await?.into_iter();
             for one in subscriptions.filter(|one| stays(&one.name)) {
                 versions.0.insert((ResourceKind::Subscription, one.queue.clone()), one.version);
                 declared.subscriptions.push(DeclaredQueue::of_subscription(&one));

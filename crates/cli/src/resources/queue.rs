@@ -1,6 +1,6 @@
 //! Queues and subscriptions in the files of `phalanx apply`.
 
-use phalanx_client::{Queue, Subscription};
+use phalanx_client::{Extended, Queue, Subscription};
 use phalanx_values::settings::{SettingValues, Value};
 
 use crate::annotations::DeclaredAnnotations;
@@ -22,10 +22,10 @@ pub struct DeclaredQueue {
 impl DeclaredQueue {
     /// Converts a queue of the cluster. Settings that come from policies are left out, so that a file does
     /// not change them.
-    pub fn of(queue: &Queue) -> Self {
-        let mut settings = SettingValues::of(&queue.settings).without_defaults();
-        for policy in &queue.policies {
-            for (setting, _) in SettingValues::of(&policy.settings).iter() {
+    pub fn of(queue: &Extended<Queue>) -> Self {
+        let mut settings = SettingValues::of(&queue.settings()).without_defaults();
+        for policy in queue.policies() {
+            for (setting, _) in SettingValues::of(&policy.settings()).iter() {
                 settings.set(setting.key, None);
             }
         }
@@ -33,10 +33,10 @@ impl DeclaredQueue {
     }
 
     /// Converts a subscription of the cluster.
-    pub fn of_subscription(subscription: &Subscription) -> Self {
+    pub fn of_subscription(subscription: &Extended<Subscription>) -> Self {
         Self {
             name: subscription.name.clone(),
-            settings: SettingValues::of(&subscription.settings).without_defaults(),
+            settings: SettingValues::of(&subscription.settings()).without_defaults(),
             annotations: DeclaredAnnotations::of(&subscription.annotations),
         }
     }

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, SystemTime};
 
-use phalanx_client::{Annotations, Backoff, Queue, QueueSettings, TopicSettings};
+use phalanx_client::{Annotations, Backoff, Extended, Queue, QueueSettings, TopicSettings};
 
 use super::*;
 
-fn there(name: &str, settings: QueueSettings) -> Queue {
-    Queue {
+fn there(name: &str, settings: QueueSettings) -> Extended<Queue> {
+    Extended::from(Queue {
         owner: String::new(),
         namespace: "default".into(),
         name: name.into(),
@@ -20,13 +20,13 @@ fn there(name: &str, settings: QueueSettings) -> Queue {
         policies: Vec::new(),
         annotations: Annotations::new(),
         updated: SystemTime::UNIX_EPOCH,
-    }
+    })
 }
 
-fn plan(file: &ResourceFile, queues: &[Queue], prune: bool) -> Result<Plan, String> {
+fn plan(file: &ResourceFile, queues: &[Extended<Queue>], prune: bool) -> Result<Plan, String> {
     let there =
         ResourceFile { queues: queues.iter().map(DeclaredQueue::of).collect(), ..ResourceFile::default() };
-    let version = |queue: &Queue| ((ResourceKind::Queue, queue.name.clone()), queue.version);
+    let version = |queue: &Extended<Queue>| ((ResourceKind::Queue, queue.name.clone()), queue.version);
     super::plan(file, &there, &Versions(queues.iter().map(version).collect(), BTreeSet::new()), prune)
 }
 
@@ -136,8 +136,8 @@ fn a_setting_of_another_kind_is_refused_by_name() {
 fn zero_switches_a_duration_off() {
     let declared =
         file("[[queue]]\nname = 'a'\nttl = 0\ndelay = '0s'\nexpires = 0\n[[topic]]\nname = 'b'\nretain = 0");
-    assert_eq!(declared.queues[0].settings.to::<QueueSettings>(), QueueSettings::default());
-    assert_eq!(declared.topics[0].settings.to::<TopicSettings>(), TopicSettings::default());
+    assert_eq!(declared.queues[0].settings.to::<QueueSettings>(), Extended::default());
+    assert_eq!(declared.topics[0].settings.to::<TopicSettings>(), Extended::default());
 }
 
 const TOPICS: &str = "[[queue]]\nname = 'archive'\n[[topic]]\nname = 'orders'\nretain = '7d'\n\
@@ -192,7 +192,7 @@ fn conditions_of_subscriptions_and_bindings_change_and_targets_do_not() {
 fn annotations_change_only_if_the_file_names_some() {
     let team = |name: &'static str| ("team".to_owned(), name.into());
     let annotations = Annotations::from([team("a"), ("raw".to_owned(), vec![0xff].into())]);
-    let queues = [Queue { annotations, ..there("q", QueueSettings::default()) }];
+    let queues = [there("q", QueueSettings::default()).map(|queue| Queue { annotations, ..queue })];
     let plan = |text: &str| plan(&file(&format!("[[queue]]\nname = 'q'\n{text}")), &queues, false).unwrap();
     assert_eq!(plan("").unchanged, 1);
     assert_eq!(plan("annotations = { team = 'a', raw_base64 = '/w==' }").unchanged, 1);

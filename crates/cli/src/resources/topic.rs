@@ -1,6 +1,6 @@
 //! Topics and bindings in the files of `phalanx apply`.
 
-use phalanx_client::{Binding, Conditions, Topic};
+use phalanx_client::{Binding, Conditions, Extended, Topic};
 use phalanx_values::settings::SettingValues;
 use serde::{Deserialize, Serialize};
 
@@ -43,10 +43,10 @@ pub struct DeclaredBinding {
 
 impl DeclaredTopic {
     /// Converts a topic of the cluster, without subscriptions and bindings.
-    pub fn of(topic: &Topic) -> Self {
+    pub fn of(topic: &Extended<Topic>) -> Self {
         Self {
             name: topic.name.clone(),
-            settings: SettingValues::of(&topic.settings).without_defaults(),
+            settings: SettingValues::of(&topic.settings()).without_defaults(),
             annotations: DeclaredAnnotations::of(&topic.annotations),
             ..Self::default()
         }

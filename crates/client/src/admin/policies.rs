@@ -2,7 +2,8 @@
 
 use phalanx_proto::v1;
 
-use super::{Admin, QueueSettings};
+use super::extended::bases;
+use super::{Admin, Extended, ExtendedAdmin, QueueSettings};
 use crate::call::Idempotency;
 use crate::client::queues_client;
 use crate::error::Error;
@@ -36,9 +37,9 @@ pub struct AppliedPolicy {
 }
 
 impl AppliedPolicy {
-    pub(super) fn from_wire(policy: v1::AppliedPolicy) -> Self {
+    pub(super) fn from_wire(policy: v1::AppliedPolicy) -> Extended<Self> {
         let settings = QueueSettings::from_wire(policy.settings.unwrap_or_default());
-        Self { name: policy.name, precedence: policy.precedence, settings }
+        settings.map(|settings| Self { name: policy.name, precedence: policy.precedence, settings })
     }
 }
 
@@ -63,14 +64,7 @@ impl Admin {
     /// # Errors
     /// [`Error::Invalid`] if a queue cannot have these settings. Then no queue has changed.
     pub async fn put_policy(&self, policy: Policy) -> Result<(), Error> {
-        let Policy { name, pattern, precedence, settings } = policy;
-        let policy = v1::Policy { name, pattern, precedence, settings: Some(settings.into_wire()) };
-        let request = v1::PutPolicyRequest { namespace: self.namespace(), policy: Some(policy) };
-        let answer = self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| {
-            let request = request.clone();
-            async move { queues_client(&target).put_policy(request).await }
-        });
-        answer.await.map(drop)
+        self.extended().put_policy(policy.into()).await
     }
 
     /// Deletes a policy. Its settings no longer apply to any queue.
@@ -91,16 +85,46 @@ impl Admin {
     /// # Errors
     /// None specific to this call.
     pub async fn policies(&self) -> Result<Vec<Policy>, Error> {
-        let request = v1::ListPoliciesRequest { namespace: self.namespace() };
-        let answer = self.client.shared.call(self.to_any_node(Idempotency::ReadOnly), |target, _| {
-            let request = request.clone();
-            async move { queues_client(&target).list_policies(request).await }
-        });
-        let policy = |policy: v1::Policy| Policy {
-            name: policy.name,
-            pattern: policy.pattern,
-            precedence: policy.precedence,
-            settings: QueueSettings::from_wire(policy.settings.unwrap_or_default()),
+        self.extended().policies().await.map(bases)
+    }
+}
+
+impl ExtendedAdmin<'_> {
+    /// As [`Admin::put_policy`].
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn put_policy(self, policy: Extended<Policy>) -> Result<(), Error> {
+        let settings = Some(policy.settings().to_wire());
+        let Policy { name, pattern, precedence, .. } = policy.base;
+        let policy = v1::Policy { name, pattern, precedence, settings };
+        let request = v1::PutPolicyRequest { namespace: self.admin.namespace(), policy: Some(policy) };
+        let answer =
+            self.admin.client.shared.call(self.admin.to_any_node(Idempotency::Idempotent), |target, _| {
+                let request = request.clone();
+                async move { queues_client(&target).put_policy(request).await }
+            });
+        answer.await.map(drop)
+    }
+
+    /// As [`Admin::policies`].
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn policies(self) -> Result<Vec<Extended<Policy>>, Error> {
+        let request = v1::ListPoliciesRequest { namespace: self.admin.namespace() };
+        let answer =
+            self.admin.client.shared.call(self.admin.to_any_node(Idempotency::ReadOnly), |target, _| {
+                let request = request.clone();
+                async move { queues_client(&target).list_policies(request).await }
+            });
+        let policy = |policy: v1::Policy| {
+            QueueSettings::from_wire(policy.settings.unwrap_or_default()).map(|settings| Policy {
+                name: policy.name,
+                pattern: policy.pattern,
+                precedence: policy.precedence,
+                settings,
+            })
         };
         Ok(answer.await?.policies.into_iter().map(policy).collect())
     }

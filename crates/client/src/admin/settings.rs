@@ -5,7 +5,7 @@ use std::time::Duration;
 use phalanx_proto::v1;
 
 use super::types::{millis, non_zero};
-use super::{Backoff, DeadLetterReason};
+use super::{Backoff, DeadLetterReason, Extended};
 
 /// Settings of a queue. `None` stands for the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -169,6 +169,21 @@ pub struct TopicSettings {
     pub compact: bool,
 }
 
+/// The settings of a queue that [`QueueSettings`] has no field for: see [`Extended`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExtraQueueSettings {}
+
+/// The settings of a subscription that [`SubscriptionSettings`] has no field for: see [`Extended`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExtraSubscriptionSettings {}
+
+/// The settings of a topic that [`TopicSettings`] has no field for: see [`Extended`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExtraTopicSettings {}
+
 /// The protobuf form of settings, where 0 and empty texts stand for the default. `$own` are those that queues
 /// and subscriptions do not share.
 ///
@@ -230,43 +245,53 @@ fn non_empty(text: String) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-impl QueueSettings {
-    pub(crate) fn into_wire(self) -> v1::QueueSettings {
+impl Extended<QueueSettings> {
+    pub(super) fn to_wire(&self) -> v1::QueueSettings {
         to_wire!(self => QueueSettings {
             length_max: self.length_max.unwrap_or(0),
             bytes_max: self.bytes_max.unwrap_or(0),
             dedup_window_ms: millis(self.dedup_window),
             body_bytes_max: self.body_bytes_max.unwrap_or(0),
-            fair_by: self.fair_by.unwrap_or_default(),
+            fair_by: self.fair_by.clone().unwrap_or_default(),
             overflow: self.overflow.to_wire(),
         })
     }
+}
 
-    pub(crate) fn from_wire(settings: v1::QueueSettings) -> Self {
-        from_wire!(settings => Self {
+impl QueueSettings {
+    pub(super) fn from_wire(settings: v1::QueueSettings) -> Extended<Self> {
+        let base = from_wire!(settings => Self {
             length_max: non_zero(settings.length_max),
             bytes_max: non_zero(settings.bytes_max),
             dedup_window: span(settings.dedup_window_ms),
             body_bytes_max: non_zero(settings.body_bytes_max),
             fair_by: non_empty(settings.fair_by),
             overflow: Overflow::from_wire(settings.overflow),
-        })
+        });
+        Extended::new(base, ExtraQueueSettings {})
     }
 }
 
-impl SubscriptionSettings {
+impl Extended<SubscriptionSettings> {
     /// The protobuf form, which has no pattern and filter: requests carry these separately.
     pub(super) fn to_wire(&self) -> v1::SubscriptionSettings {
         to_wire!(self => SubscriptionSettings { latest_only: self.latest_only })
     }
+}
 
-    pub(super) fn from_wire(settings: v1::SubscriptionSettings, pattern: String, filter: String) -> Self {
-        from_wire!(settings => Self { pattern, filter, latest_only: settings.latest_only })
+impl SubscriptionSettings {
+    pub(super) fn from_wire(
+        settings: v1::SubscriptionSettings,
+        pattern: String,
+        filter: String,
+    ) -> Extended<Self> {
+        let base = from_wire!(settings => Self { pattern, filter, latest_only: settings.latest_only });
+        Extended::new(base, ExtraSubscriptionSettings {})
     }
 }
 
-impl TopicSettings {
-    pub(super) fn into_wire(self) -> v1::TopicSettings {
+impl Extended<TopicSettings> {
+    pub(super) fn to_wire(&self) -> v1::TopicSettings {
         v1::TopicSettings {
             length_max: self.length_max.unwrap_or(0),
             bytes_max: self.bytes_max.unwrap_or(0),
@@ -277,9 +302,11 @@ impl TopicSettings {
             compact: self.compact,
         }
     }
+}
 
-    pub(super) fn from_wire(settings: v1::TopicSettings) -> Self {
-        Self {
+impl TopicSettings {
+    pub(super) fn from_wire(settings: v1::TopicSettings) -> Extended<Self> {
+        let base = Self {
             length_max: non_zero(settings.length_max),
             bytes_max: non_zero(settings.bytes_max),
             dedup_window: span(settings.dedup_window_ms),
@@ -287,6 +314,7 @@ impl TopicSettings {
             retain: span(settings.retain_ms),
             retain_bytes: non_zero(settings.retain_bytes),
             compact: settings.compact,
-        }
+        };
+        Extended::new(base, ExtraTopicSettings {})
     }
 }

@@ -5,8 +5,11 @@ use std::time::SystemTime;
 use phalanx_proto::v1;
 
 use super::annotations::{annotations_from_wire, annotations_to_wire};
+use super::extended::bases;
 use super::types::system_time;
-use super::{Admin, Annotations, Place, SUBSCRIPTION, SubscriptionSettings, ok_if_deleted};
+use super::{
+    Admin, Annotations, Extended, ExtendedAdmin, Place, SUBSCRIPTION, SubscriptionSettings, ok_if_deleted,
+};
 use crate::call::Idempotency;
 use crate::client::topics_client;
 use crate::error::Error;
@@ -44,9 +47,10 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    fn from_wire(subscription: v1::Subscription) -> Self {
+    fn from_wire(subscription: v1::Subscription) -> Extended<Self> {
         let settings = subscription.settings.unwrap_or_default();
-        Self {
+        let settings = SubscriptionSettings::from_wire(settings, subscription.pattern, subscription.filter);
+        settings.map(|settings| Self {
             namespace: subscription.namespace,
             topic: subscription.topic,
             name: subscription.name,
@@ -54,7 +58,7 @@ impl Subscription {
             uid: subscription.uid,
             shard: subscription.shard,
             version: subscription.version,
-            settings: SubscriptionSettings::from_wire(settings, subscription.pattern, subscription.filter),
+            settings,
             created: system_time(subscription.created_ms),
             state: subscription.state,
             updated: system_time(if subscription.updated_ms == 0 {
@@ -63,7 +67,7 @@ impl Subscription {
                 subscription.updated_ms
             }),
             annotations: annotations_from_wire(subscription.annotations),
-        }
+        })
     }
 }
 
@@ -113,21 +117,7 @@ impl Admin {
         start: Option<Place>,
         annotations: Annotations,
     ) -> Result<Subscription, Error> {
-        let request = v1::CreateSubscriptionRequest {
-            namespace: self.namespace(),
-            topic: topic.to_owned(),
-            name: name.to_owned(),
-            settings: Some(settings.to_wire()),
-            pattern: settings.pattern,
-            filter: settings.filter,
-            start: start.map(Place::into_wire),
-            annotations: Some(annotations_to_wire(annotations)),
-        };
-        let call = self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| {
-            let request = request.clone();
-            async move { topics_client(&target).create_subscription(request).await }
-        });
-        Ok(Subscription::from_wire(call.await?))
+        Ok(self.extended().create_subscription(topic, name, settings.into(), start, annotations).await?.base)
     }
 
     /// Replaces all settings of a subscription. A new pattern or filter applies to messages that are
@@ -158,26 +148,9 @@ impl Admin {
         annotations: Option<Annotations>,
         if_version: Option<u64>,
     ) -> Result<Subscription, Error> {
-        let annotations = annotations.map(annotations_to_wire);
-        let full_name = format!("{topic}/{name}");
-        let update = self.update(SUBSCRIPTION, &full_name, if_version, |resource| {
-            let request = v1::UpdateSubscriptionRequest {
-                namespace: self.namespace(),
-                topic: topic.to_owned(),
-                name: name.to_owned(),
-                settings: Some(settings.to_wire()),
-                pattern: settings.pattern.clone(),
-                filter: settings.filter.clone(),
-                if_version: resource.version,
-                uid: resource.uid,
-                annotations: annotations.clone(),
-            };
-            self.client.shared.call(self.to_any_node(Idempotency::Idempotent), move |target, _| {
-                let request = request.clone();
-                async move { topics_client(&target).update_subscription(request).await }
-            })
-        });
-        Ok(Subscription::from_wire(update.await?))
+        let update =
+            self.extended().update_subscription(topic, name, settings.into(), annotations, if_version);
+        Ok(update.await?.base)
     }
 
     /// Deletes a subscription and its backlog. Other subscriptions are not affected. Returns when the name
@@ -201,15 +174,97 @@ impl Admin {
     /// # Errors
     /// [`Error::QueueNotFound`].
     pub async fn list_subscriptions(&self, topic: &str) -> Result<Vec<Subscription>, Error> {
+        self.extended().list_subscriptions(topic).await.map(bases)
+    }
+}
+
+impl ExtendedAdmin<'_> {
+    /// As [`Admin::create_subscription_with`].
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn create_subscription(
+        self,
+        topic: &str,
+        name: &str,
+        settings: Extended<SubscriptionSettings>,
+        start: Option<Place>,
+        annotations: Annotations,
+    ) -> Result<Extended<Subscription>, Error> {
+        let request = v1::CreateSubscriptionRequest {
+            namespace: self.admin.namespace(),
+            topic: topic.to_owned(),
+            name: name.to_owned(),
+            settings: Some(settings.to_wire()),
+            pattern: settings.base.pattern,
+            filter: settings.base.filter,
+            start: start.map(Place::into_wire),
+            annotations: Some(annotations_to_wire(annotations)),
+        };
+        let call =
+            self.admin.client.shared.call(self.admin.to_any_node(Idempotency::Idempotent), |target, _| {
+                let request = request.clone();
+                async move { topics_client(&target).create_subscription(request).await }
+            });
+        Ok(Subscription::from_wire(call.await?))
+    }
+
+    /// As [`Admin::update_subscription_with`].
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn update_subscription(
+        self,
+        topic: &str,
+        name: &str,
+        settings: Extended<SubscriptionSettings>,
+        annotations: Option<Annotations>,
+        if_version: Option<u64>,
+    ) -> Result<Extended<Subscription>, Error> {
+        let annotations = annotations.map(annotations_to_wire);
+        let full_name = format!("{topic}/{name}");
+        let update = self.admin.update(SUBSCRIPTION, &full_name, if_version, |resource| {
+            let request = v1::UpdateSubscriptionRequest {
+                namespace: self.admin.namespace(),
+                topic: topic.to_owned(),
+                name: name.to_owned(),
+                settings: Some(settings.to_wire()),
+                pattern: settings.pattern.clone(),
+                filter: settings.filter.clone(),
+                if_version: resource.version,
+                uid: resource.uid,
+                annotations: annotations.clone(),
+            };
+            self.admin.client.shared.call(
+                self.admin.to_any_node(Idempotency::Idempotent),
+                move |target, _| {
+                    let request = request.clone();
+                    async move { topics_client(&target).update_subscription(request).await }
+                },
+            )
+        });
+        Ok(Subscription::from_wire(update.await?))
+    }
+
+    /// As [`Admin::list_subscriptions`].
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn list_subscriptions(self, topic: &str) -> Result<Vec<Extended<Subscription>>, Error> {
         let mut subscriptions = Vec::new();
         let mut page_token = String::new();
         loop {
-            let (namespace, topic, page_size) = (self.namespace(), topic.to_owned(), limits::PAGE_SIZE);
-            let request = v1::ListSubscriptionsRequest { namespace, topic, page_size, page_token };
-            let call = self.client.shared.call(self.to_any_node(Idempotency::ReadOnly), |target, _| {
-                let request = request.clone();
-                async move { topics_client(&target).list_subscriptions(request).await }
-            });
+            let request = v1::ListSubscriptionsRequest {
+                namespace: self.admin.namespace(),
+                topic: topic.to_owned(),
+                page_size: limits::PAGE_SIZE,
+                page_token,
+            };
+            let call =
+                self.admin.client.shared.call(self.admin.to_any_node(Idempotency::ReadOnly), |target, _| {
+                    let request = request.clone();
+                    async move { topics_client(&target).list_subscriptions(request).await }
+                });
             let page = call.await?;
             subscriptions.extend(page.subscriptions.into_iter().map(Subscription::from_wire));
             if page.next_page_token.is_empty() {

@@ -5,8 +5,9 @@ use std::time::{Duration, SystemTime};
 use phalanx_proto::v1;
 
 use super::annotations::{annotations_from_wire, annotations_to_wire};
+use super::extended::bases;
 use super::types::{non_zero, system_time};
-use super::{Admin, Annotations, TOPIC, TopicSettings, ok_if_deleted};
+use super::{Admin, Annotations, Extended, ExtendedAdmin, TOPIC, TopicSettings, ok_if_deleted};
 use crate::call::Idempotency;
 use crate::client::topics_client;
 use crate::error::Error;
@@ -63,19 +64,19 @@ pub struct TopicInfo {
 }
 
 impl Topic {
-    fn from_wire(topic: v1::Topic) -> Self {
-        Self {
+    fn from_wire(topic: v1::Topic) -> Extended<Self> {
+        TopicSettings::from_wire(topic.settings.unwrap_or_default()).map(|settings| Self {
             namespace: topic.namespace,
             name: topic.name,
             uid: topic.uid,
             shard: topic.shard,
             version: topic.version,
-            settings: TopicSettings::from_wire(topic.settings.unwrap_or_default()),
+            settings,
             created: system_time(topic.created_ms),
             state: topic.state,
             updated: system_time(if topic.updated_ms == 0 { topic.created_ms } else { topic.updated_ms }),
             annotations: annotations_from_wire(topic.annotations),
-        }
+        })
     }
 }
 
@@ -128,18 +129,7 @@ impl Admin {
         settings: TopicSettings,
         annotations: Annotations,
     ) -> Result<Topic, Error> {
-        let request = v1::CreateTopicRequest {
-            namespace: self.namespace(),
-            name: name.to_owned(),
-            settings: Some(settings.into_wire()),
-            colocate_with: beside.to_owned(),
-            annotations: Some(annotations_to_wire(annotations)),
-        };
-        let call = self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| {
-            let request = request.clone();
-            async move { topics_client(&target).create_topic(request).await }
-        });
-        Ok(Topic::from_wire(call.await?))
+        Ok(self.extended().create_topic(name, beside, settings.into(), annotations).await?.base)
     }
 
     /// Replaces all settings of a topic. With `if_version`, only if the topic still has that version.
@@ -166,22 +156,7 @@ impl Admin {
         annotations: Option<Annotations>,
         if_version: Option<u64>,
     ) -> Result<Topic, Error> {
-        let (settings, annotations) = (settings.into_wire(), annotations.map(annotations_to_wire));
-        let update = self.update(TOPIC, name, if_version, |resource| {
-            let request = v1::UpdateTopicRequest {
-                namespace: self.namespace(),
-                name: name.to_owned(),
-                settings: Some(settings),
-                if_version: resource.version,
-                uid: resource.uid,
-                annotations: annotations.clone(),
-            };
-            self.client.shared.call(self.to_any_node(Idempotency::Idempotent), move |target, _| {
-                let request = request.clone();
-                async move { topics_client(&target).update_topic(request).await }
-            })
-        });
-        Ok(Topic::from_wire(update.await?))
+        Ok(self.extended().update_topic(name, settings.into(), annotations, if_version).await?.base)
     }
 
     /// Deletes a topic with all its subscriptions. Returns when the names can be used again.
@@ -203,16 +178,95 @@ impl Admin {
     /// # Errors
     /// [`Error::QueueNotFound`].
     pub async fn topic_info(&self, name: &str) -> Result<TopicInfo, Error> {
-        let key = self.client.key(name);
-        let request = v1::GetTopicRequest { namespace: self.namespace(), name: name.to_owned() };
+        Ok(self.extended().topic_info(name).await?.base)
+    }
+
+    /// All topics of the namespace, by name.
+    ///
+    /// # Errors
+    /// None specific to this call.
+    pub async fn list_topics(&self) -> Result<Vec<Topic>, Error> {
+        self.extended().list_topics().await.map(bases)
+    }
+}
+
+impl ExtendedAdmin<'_> {
+    /// As [`Admin::create_topic_beside_with`]. With an empty `beside`, the cluster chooses the shard.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn create_topic(
+        self,
+        name: &str,
+        beside: &str,
+        settings: Extended<TopicSettings>,
+        annotations: Annotations,
+    ) -> Result<Extended<Topic>, Error> {
+        let request = v1::CreateTopicRequest {
+            namespace: self.admin.namespace(),
+            name: name.to_owned(),
+            settings: Some(settings.to_wire()),
+            colocate_with: beside.to_owned(),
+            annotations: Some(annotations_to_wire(annotations)),
+        };
         let call =
-            self.client.shared.call(self.client.shared.to_queue(&key, Idempotency::ReadOnly), |target, _| {
+            self.admin.client.shared.call(self.admin.to_any_node(Idempotency::Idempotent), |target, _| {
+                let request = request.clone();
+                async move { topics_client(&target).create_topic(request).await }
+            });
+        Ok(Topic::from_wire(call.await?))
+    }
+
+    /// As [`Admin::update_topic_with`].
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn update_topic(
+        self,
+        name: &str,
+        settings: Extended<TopicSettings>,
+        annotations: Option<Annotations>,
+        if_version: Option<u64>,
+    ) -> Result<Extended<Topic>, Error> {
+        let settings = settings.to_wire();
+        let annotations = annotations.map(annotations_to_wire);
+        let update = self.admin.update(TOPIC, name, if_version, |resource| {
+            let request = v1::UpdateTopicRequest {
+                namespace: self.admin.namespace(),
+                name: name.to_owned(),
+                settings: Some(settings),
+                if_version: resource.version,
+                uid: resource.uid,
+                annotations: annotations.clone(),
+            };
+            self.admin.client.shared.call(
+                self.admin.to_any_node(Idempotency::Idempotent),
+                move |target, _| {
+                    let request = request.clone();
+                    async move { topics_client(&target).update_topic(request).await }
+                },
+            )
+        });
+        Ok(Topic::from_wire(update.await?))
+    }
+
+    /// As [`Admin::topic_info`].
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn topic_info(self, name: &str) -> Result<Extended<TopicInfo>, Error> {
+        let key = self.admin.client.key(name);
+        let request = v1::GetTopicRequest { namespace: self.admin.namespace(), name: name.to_owned() };
+        let call = self.admin.client.shared.call(
+            self.admin.client.shared.to_queue(&key, Idempotency::ReadOnly),
+            |target, _| {
                 let request = request.clone();
                 async move { topics_client(&target).get_topic(request).await }
-            });
+            },
+        );
         let info = call.await?;
-        Ok(TopicInfo {
-            topic: Topic::from_wire(info.topic.unwrap_or_default()),
+        Ok(Topic::from_wire(info.topic.unwrap_or_default()).map(|topic| TopicInfo {
+            topic,
             stored: info.stored,
             bytes: info.bytes,
             oldest_age: non_zero(info.oldest_age_ms).map(Duration::from_millis),
@@ -222,23 +276,27 @@ impl Admin {
             published_total: info.published_total,
             leader_node: info.leader_node,
             first_sequence: info.first_sequence,
-        })
+        }))
     }
 
-    /// All topics of the namespace, by name.
+    /// As [`Admin::list_topics`].
     ///
     /// # Errors
-    /// None specific to this call.
-    pub async fn list_topics(&self) -> Result<Vec<Topic>, Error> {
+    /// As there.
+    pub async fn list_topics(self) -> Result<Vec<Extended<Topic>>, Error> {
         let mut topics = Vec::new();
         let mut page_token = String::new();
         loop {
-            let (namespace, page_size) = (self.namespace(), limits::PAGE_SIZE);
-            let request = v1::ListTopicsRequest { namespace, page_size, page_token };
-            let call = self.client.shared.call(self.to_any_node(Idempotency::ReadOnly), |target, _| {
-                let request = request.clone();
-                async move { topics_client(&target).list_topics(request).await }
-            });
+            let request = v1::ListTopicsRequest {
+                namespace: self.admin.namespace(),
+                page_size: limits::PAGE_SIZE,
+                page_token,
+            };
+            let call =
+                self.admin.client.shared.call(self.admin.to_any_node(Idempotency::ReadOnly), |target, _| {
+                    let request = request.clone();
+                    async move { topics_client(&target).list_topics(request).await }
+                });
             let page = call.await?;
             topics.extend(page.topics.into_iter().map(Topic::from_wire));
             if page.next_page_token.is_empty() {

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use phalanx_proto::v1;
 
 use super::annotations::annotations_from_wire;
-use super::{Annotations, AppliedPolicy, Mark, NodeResources, Placement, QueueSettings};
+use super::{Annotations, AppliedPolicy, Extended, Mark, NodeResources, Placement, QueueSettings};
 use crate::id::Id;
 
 pub(super) fn millis(duration: Option<Duration>) -> u64 {
@@ -51,21 +51,22 @@ pub struct Queue {
 }
 
 impl Queue {
-    pub(crate) fn from_wire(queue: v1::Queue) -> Self {
-        Self {
+    pub(crate) fn from_wire(queue: v1::Queue) -> Extended<Self> {
+        let described = QueueSettings::from_wire(queue.settings.unwrap_or_default()).map(|settings| Self {
             namespace: queue.namespace,
             name: queue.name,
             uid: queue.uid,
             shard: queue.shard,
             version: queue.version,
-            settings: QueueSettings::from_wire(queue.settings.unwrap_or_default()),
+            settings,
             created: system_time(queue.created_ms),
             state: queue.state,
             owner: queue.owner,
-            policies: queue.policies.into_iter().map(AppliedPolicy::from_wire).collect(),
+            policies: Vec::new(),
             updated: system_time(if queue.updated_ms == 0 { queue.created_ms } else { queue.updated_ms }),
             annotations: annotations_from_wire(queue.annotations),
-        }
+        });
+        described.with_policies(queue.policies.into_iter().map(AppliedPolicy::from_wire))
     }
 }
 
@@ -136,9 +137,9 @@ pub struct PriorityInfo {
 }
 
 impl QueueInfo {
-    pub(crate) fn from_wire(info: v1::QueueInfo) -> Self {
-        Self {
-            queue: Queue::from_wire(info.queue.unwrap_or_default()),
+    pub(crate) fn from_wire(info: v1::QueueInfo) -> Extended<Self> {
+        Queue::from_wire(info.queue.unwrap_or_default()).map(|queue| Self {
+            queue,
             ready: info.ready,
             leased: info.leased,
             delayed: info.delayed,
@@ -174,7 +175,7 @@ impl QueueInfo {
             dropped_total: info.dropped_total,
             last_consumer: info.last_consumer.map(ConsumerInfo::from_wire),
             last_consumer_left: non_zero(info.last_consumer_left_ms).map(system_time),
-        }
+        })
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::Engine;
 use crate::admin::{
-    Annotations, ClusterStatus, DeletedMessages, OrderingGroup, Peek, PeekPage, Peeked, Policy, PurgeOptions,
-    Queue, QueueInfo, QueueSettings, Schedule, ScheduleInfo, Topology,
+    Annotations, ClusterStatus, DeletedMessages, Extended, OrderingGroup, Peek, PeekPage, Peeked, Policy,
+    PurgeOptions, Queue, QueueInfo, QueueSettings, Schedule, ScheduleInfo, Topology,
 };
 use crate::admin::{History, QueueStats, QueueStatsPage, QueueStatsQuery};
 use crate::error::Error;
@@ -16,10 +16,18 @@ pub struct Admin {
     admin: crate::Admin,
 }
 
-/// Defines blocking forms of the calls of [`crate::Admin`].
+/// Like [`crate::ExtendedAdmin`], but its calls block.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub struct ExtendedAdmin<'a> {
+    engine: &'a Engine,
+    admin: crate::ExtendedAdmin<'a>,
+}
+
+/// Defines blocking forms of the calls of the type `$of`.
 macro_rules! waiting {
-    ($($name:ident($($argument:ident: $type:ty),*) -> $answer:ty;)*) => {$(
-        #[doc = concat!("As [`crate::Admin::", stringify!($name), "`].")]
+    ($of:ident: $($name:ident($($argument:ident: $type:ty),*) -> $answer:ty;)*) => {$(
+        #[doc = concat!("As [`crate::", stringify!($of), "::", stringify!($name), "`].")]
         ///
         /// # Errors
         /// As there.
@@ -35,7 +43,14 @@ impl Admin {
         Self { engine, admin }
     }
 
+    /// As [`crate::Admin::extended`].
+    #[must_use]
+    pub fn extended(&self) -> ExtendedAdmin<'_> {
+        ExtendedAdmin { engine: &self.engine, admin: self.admin.extended() }
+    }
+
     waiting! {
+        Admin:
         create_queue(name: &str, settings: QueueSettings) -> Queue;
         update_queue(name: &str, settings: QueueSettings, if_version: Option<u64>) -> Queue;
         create_queue_with(name: &str, settings: QueueSettings, annotations: Annotations) -> Queue;
@@ -72,6 +87,34 @@ impl Admin {
         status() -> ClusterStatus;
         status_of(node: u64) -> ClusterStatus;
         topology(queue: &str) -> Topology;
+    }
+}
+
+impl ExtendedAdmin<'_> {
+    waiting! {
+        ExtendedAdmin:
+        create_queue(
+            name: &str, beside: &str, settings: Extended<QueueSettings>, annotations: Annotations
+        ) -> Extended<Queue>;
+        create_owned_queue(
+            name: &str, owner: &str, settings: Extended<QueueSettings>, annotations: Annotations
+        ) -> Extended<Queue>;
+        update_queue(
+            name: &str,
+            settings: Extended<QueueSettings>,
+            annotations: Option<Annotations>,
+            if_version: Option<u64>
+        ) -> Extended<Queue>;
+        queue_info(name: &str) -> Extended<QueueInfo>;
+        list_queues() -> Vec<Extended<Queue>>;
+        put_policy(policy: Extended<Policy>) -> ();
+        policies() -> Vec<Extended<Policy>>;
+    }
+}
+
+impl std::fmt::Debug for ExtendedAdmin<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("blocking::ExtendedAdmin").field(&self.admin).finish()
     }
 }
 

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
-pub use admin::Admin;
+pub use admin::{Admin, ExtendedAdmin};
 pub use consumer::{Consumer, Delivery, Receiver};
 pub use producer::{Confirmation, Producer};
 

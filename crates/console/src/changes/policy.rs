@@ -1,7 +1,7 @@
 //! Creates, changes and deletes a policy.
 
 use maud::{Markup, html};
-use phalanx_client::{AccessAction, Policy};
+use phalanx_client::{AccessAction, Extended, Policy};
 use phalanx_values::parse;
 
 use super::settings_form::SettingsForm;
@@ -19,7 +19,7 @@ pub async fn ask_put(request: &PageRequest) -> PageResult<Confirmation> {
     let (is_new, precedence) = (current.name.is_empty(), current.precedence.to_string());
     let pattern = params.get("pattern").unwrap_or(&current.pattern).trim();
     let form =
-        SettingsForm { request, settings: settings_of(false), current: &current.settings, policies: None };
+        SettingsForm { request, settings: settings_of(false), current: current.settings(), policies: None };
     let content = html! {
         (seen_field(request, "version", fingerprint(&current)))
         div.fields {
@@ -77,14 +77,13 @@ pub async fn put(request: &PageRequest) -> PageResult<Done> {
         )));
     }
     let form =
-        SettingsForm { request, settings: settings_of(false), current: &current.settings, policies: None };
+        SettingsForm { request, settings: settings_of(false), current: current.settings(), policies: None };
     let read = |text: &str| u32::try_from(parse::count(text)?).map_err(|_| "too large".to_owned());
     let precedence = request.params.parsed("precedence", "Precedence", read)?.unwrap_or(0);
     let pattern = request.params.typed("pattern").to_owned();
-    request
-        .admin
-        .put_policy(Policy { name: policy.to_owned(), pattern, precedence, settings: form.read()? })
-        .await?;
+    let wanted =
+        form.read()?.map(|settings| Policy { name: policy.to_owned(), pattern, precedence, settings });
+    request.admin.extended().put_policy(wanted).await?;
     Ok(Done::new(
         html! { "The policy " (name(policy)) " is saved, and its queues have its settings." },
         request.link("policies"),
@@ -113,7 +112,7 @@ pub async fn delete(request: &PageRequest) -> PageResult<Done> {
 }
 
 /// Policies have no versions. This tells whether one is still what the form has shown.
-fn fingerprint(policy: &Policy) -> u64 {
+fn fingerprint(policy: &Extended<Policy>) -> u64 {
     crc32fast::hash(format!("{policy:?}").as_bytes()).into()
 }
 
@@ -122,11 +121,12 @@ fn policy_name(request: &PageRequest) -> &str {
 }
 
 /// The policy that the address names; an empty one if it names none.
-async fn current(request: &PageRequest) -> PageResult<Policy> {
+async fn current(request: &PageRequest) -> PageResult<Extended<Policy>> {
     if request.name().is_empty() {
-        return Ok(Policy::default());
+        return Ok(Extended::default());
     }
-    let found = request.admin.policies().await?.into_iter().find(|policy| policy.name == request.name());
+    let found =
+        request.admin.extended().policies().await?.into_iter().find(|policy| policy.name == request.name());
     found.ok_or_else(|| PageError::Input(format!("There is no policy {}.", request.name())))
 }
 

@@ -1,7 +1,7 @@
 //! Creates a queue, and changes the settings of a queue or a subscription.
 
 use maud::html;
-use phalanx_client::{AccessAction, Error, Queue, QueueSettings, Subscription};
+use phalanx_client::{AccessAction, Annotations, Error, Extended, Queue, Subscription};
 
 use super::settings_form::SettingsForm;
 use super::{Confirmation, Done, seen_field, text_field};
@@ -13,8 +13,8 @@ use crate::web::permissions::Permissions;
 use crate::web::request::PageRequest;
 
 pub async fn ask_create(request: &PageRequest) -> PageResult<Confirmation> {
-    let none = QueueSettings::default();
-    let form = SettingsForm { request, settings: settings_of(false), current: &none, policies: None };
+    let form =
+        SettingsForm { request, settings: settings_of(false), current: Extended::default(), policies: None };
     let queue = Some(request.params.typed("new-name")).filter(|name| !name.is_empty());
     Ok(Confirmation {
         section: "queues",
@@ -30,9 +30,10 @@ pub async fn ask_create(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn create(request: &PageRequest) -> PageResult<Done> {
-    let (queue, none) = (request.params.typed("new-name"), QueueSettings::default());
-    let form = SettingsForm { request, settings: settings_of(false), current: &none, policies: None };
-    request.admin.create_queue(queue, form.read()?).await?;
+    let queue = request.params.typed("new-name");
+    let form =
+        SettingsForm { request, settings: settings_of(false), current: Extended::default(), policies: None };
+    request.admin.extended().create_queue(queue, "", form.read()?, Annotations::new()).await?;
     Ok(Done::new(html! { (name(queue)) " is ready." }, request.link_to("queue", queue)))
 }
 
@@ -41,9 +42,9 @@ pub async fn ask_update(request: &PageRequest) -> PageResult<Confirmation> {
     let subscription = subscription_names(request).await?;
     let owner = subscription.map_or(queue, |(topic, _)| topic);
     let (info, permissions) =
-        tokio::join!(request.admin.queue_info(queue), Permissions::read(request, owner));
+        tokio::join!(request.admin.extended().queue_info(queue), Permissions::read(request, owner));
     let info = info?;
-    let form = form_of(request, &info.queue, subscription.is_some());
+    let form = form_of(request, &info.queue(), subscription.is_some());
     let command = match subscription {
         Some((topic, name)) => request.command("subscription update").argument(topic).argument(name),
         None => request.command("queue update").argument(queue),
@@ -67,27 +68,32 @@ pub async fn ask_update(request: &PageRequest) -> PageResult<Confirmation> {
 pub async fn update(request: &PageRequest) -> PageResult<Done> {
     let (queue, version) = (request.name(), Some(request.params.required_number("version")?));
     let admin = request.admin.only_uid(request.params.required_number("uid")?);
-    let (current, subscription) = (admin.queue_info(queue).await?.queue, subscription_names(request).await?);
+    let current = admin.extended().queue_info(queue).await?.queue();
+    let subscription = subscription_names(request).await?;
     let wanted = form_of(request, &current, subscription.is_some()).read()?;
     if let Some((topic, name)) = subscription {
-        let mut settings = find_subscription(request, topic, name).await?.settings;
+        let mut settings = find_subscription(request, topic, name).await?.settings();
         for setting in settings_of(true) {
             setting.set(&mut settings, setting.get(&wanted));
         }
-        admin.update_subscription(topic, name, settings, version).await?;
+        admin.extended().update_subscription(topic, name, settings, None, version).await?;
     } else {
-        admin.update_queue(queue, wanted, version).await?;
+        admin.extended().update_queue(queue, wanted, None, version).await?;
     }
     Ok(Done::new(html! { "The settings of " (name(queue)) " are saved." }, request.link_to("queue", queue)))
 }
 
-fn form_of<'a>(request: &'a PageRequest, queue: &'a Queue, is_subscription: bool) -> SettingsForm<'a> {
+fn form_of<'a>(request: &'a PageRequest, queue: &Extended<Queue>, is_subscription: bool) -> SettingsForm<'a> {
     let settings = settings_of(is_subscription);
-    SettingsForm { request, settings, current: &queue.settings, policies: Some(&queue.policies) }
+    SettingsForm { request, settings, current: queue.settings(), policies: Some(queue.policies()) }
 }
 
-async fn find_subscription(request: &PageRequest, topic: &str, name: &str) -> Result<Subscription, Error> {
-    let all = request.admin.list_subscriptions(topic).await?;
+async fn find_subscription(
+    request: &PageRequest,
+    topic: &str,
+    name: &str,
+) -> Result<Extended<Subscription>, Error> {
+    let all = request.admin.extended().list_subscriptions(topic).await?;
     let found = all.into_iter().find(|subscription| subscription.name == name);
     found.ok_or_else(|| Error::QueueNotFound { message: format!("no subscription {name:?}") })
 }

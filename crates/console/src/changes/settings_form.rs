@@ -1,7 +1,7 @@
 //! The fields for the settings of a queue, a subscription or a policy.
 
 use maud::{Markup, html};
-use phalanx_client::{AppliedPolicy, QueueSettings};
+use phalanx_client::{AppliedPolicy, Extended, QueueSettings};
 use phalanx_values::settings::Setting;
 
 use crate::html::command::ShellCommand;
@@ -14,9 +14,9 @@ use crate::web::request::PageRequest;
 pub struct SettingsForm<'a> {
     pub request: &'a PageRequest,
     pub settings: Vec<&'static Setting>,
-    pub current: &'a QueueSettings,
+    pub current: Extended<QueueSettings>,
     /// For a queue that exists: its `current` values include those of these policies, and the defaults.
-    pub policies: Option<&'a [AppliedPolicy]>,
+    pub policies: Option<Vec<Extended<AppliedPolicy>>>,
 }
 
 impl SettingsForm<'_> {
@@ -49,7 +49,7 @@ impl SettingsForm<'_> {
     }
 
     /// The current settings with what was typed.
-    pub fn read(&self) -> PageResult<QueueSettings> {
+    pub fn read(&self) -> PageResult<Extended<QueueSettings>> {
         let mut settings = self.current.clone();
         for (setting, text) in self.changed() {
             let value = setting.kind.parse(&text);
@@ -58,7 +58,7 @@ impl SettingsForm<'_> {
         }
         for setting in &self.settings {
             // A default may depend on other settings. The one in force must not become the queue's own.
-            let has_other_default = default_text(setting, &settings) != default_text(setting, self.current);
+            let has_other_default = default_text(setting, &settings) != default_text(setting, &self.current);
             if has_other_default && self.request.params.typed(setting.flag).is_empty() {
                 setting.set(&mut settings, None);
             }
@@ -98,15 +98,16 @@ impl SettingsForm<'_> {
     }
 
     fn initial(&self, setting: &Setting) -> String {
-        match self.policies {
-            Some(policies) => own_text(setting, self.current, policies),
-            None => settings::text(setting, self.current),
+        match &self.policies {
+            Some(policies) => own_text(setting, &self.current, policies),
+            None => settings::text(setting, &self.current),
         }
     }
 
     fn field(&self, setting: &Setting, has_focus: bool) -> Markup {
         let text = self.text(setting);
-        let (inherited, policy) = inherited(setting, self.current, self.policies.unwrap_or_default());
+        let (inherited, policy) =
+            inherited(setting, &self.current, self.policies.as_deref().unwrap_or_default());
         let origin = policy.map_or_else(String::new, |policy| format!(" (policy {})", policy.name));
         let placeholder = escape(format!("{inherited}{origin}").as_bytes(), false);
         html! {

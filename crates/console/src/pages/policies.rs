@@ -2,7 +2,7 @@
 
 use futures::{StreamExt as _, stream};
 use maud::{Markup, html};
-use phalanx_client::{AccessAction, Policy, QueueStatsPage, QueueStatsQuery};
+use phalanx_client::{AccessAction, Extended, Policy, QueueStatsPage, QueueStatsQuery};
 
 use crate::html::text::{Visible, counted};
 use crate::html::widgets::{button, columns, empty, name, offset_links, pager, queue_link, table};
@@ -19,7 +19,8 @@ const PARALLEL: usize = 8;
 
 pub async fn show(request: &PageRequest) -> PageResult {
     let offset = request.params.number("offset")?.unwrap_or(0);
-    let (policies, permissions) = tokio::join!(request.admin.policies(), Permissions::read(request, ""));
+    let (policies, permissions) =
+        tokio::join!(request.admin.extended().policies(), Permissions::read(request, ""));
     let (mut policies, missing) = (policies?, permissions.lacks(AccessAction::Manage));
     // They come by name, which also decides between equal precedences.
     policies.sort_by_key(|policy| std::cmp::Reverse(policy.precedence));
@@ -67,10 +68,10 @@ pub async fn queues_matching(request: &PageRequest, pattern: &str) -> Option<Que
     part(request.queue_stats(&query)).await.ok()
 }
 
-async fn row(request: &PageRequest, policy: Policy, missing: MissingRight) -> Markup {
+async fn row(request: &PageRequest, policy: Extended<Policy>, missing: MissingRight) -> Markup {
     let fitting = queues_matching(request, &policy.pattern).await;
     let settings = settings_of(false).into_iter();
-    let values = settings.map(|setting| (setting.label, settings::text(setting, &policy.settings)));
+    let values = settings.map(|setting| (setting.label, settings::text(setting, &policy.settings())));
     html! {
         tr {
             td { (name(&policy.name)) }

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use phalanx_client::{
-    AccessAction, AuditEntry, AuditQuery, ConsumerInfo, QueueCondition, QueueInfo, QueueStats,
+    AccessAction, AuditEntry, AuditQuery, ConsumerInfo, Extended, QueueCondition, QueueInfo, QueueStats,
 };
 use phalanx_values::settings::Setting;
 
@@ -24,7 +24,7 @@ const CONSUMERS_SHOWN: usize = 50;
 const UPDATE_CALLS: [&str; 2] = ["UpdateQueue", "UpdateSubscription"];
 
 struct QueueView {
-    info: QueueInfo,
+    info: Extended<QueueInfo>,
     stats: QueueStats,
     permissions: Permissions,
     /// For changing and deleting it. That of a subscription is a right on its topic.
@@ -36,7 +36,7 @@ struct QueueView {
 pub async fn show(request: &PageRequest) -> PageResult {
     let (admin, queue) = (&request.admin, request.name());
     let (info, stats, history, permissions) = tokio::join!(
-        admin.queue_info(queue),
+        admin.extended().queue_info(queue),
         request.viewer.stats.read_one(admin, queue),
         part(admin.queue_history(queue)),
         Permissions::read(request, queue),
@@ -248,8 +248,10 @@ fn target_link(request: &PageRequest, target: &str) -> Markup {
     html! { a.name href=(request.link("find").with("q", target)) { (Visible(target)) } }
 }
 
-fn value_and_origin(info: &QueueInfo, setting: &Setting) -> (String, String) {
-    let (in_force, policies) = (&info.queue.settings, &info.queue.policies);
+fn value_and_origin(info: &Extended<QueueInfo>, setting: &Setting) -> (String, String) {
+    let queue = info.queue();
+    let in_force = &queue.settings();
+    let policies = &queue.policies();
     let origin = match inherited(setting, in_force, policies).1 {
         Some(policy) => format!("policy {} (precedence {})", policy.name, policy.precedence),
         None if own_text(setting, in_force, policies).is_empty() => "default".to_owned(),

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use phalanx_client::{
-    Backoff, DeadLetterReason, Overflow, QueueSettings, SubscriptionSettings, TopicSettings,
+    Backoff, DeadLetterReason, Extended, Extensible, Overflow, QueueSettings, SubscriptionSettings,
+    TopicSettings,
 };
 
 use super::{Kind, Setting, Value};
@@ -12,21 +13,21 @@ use crate::dead_letter_reasons::ReasonsArg;
 use crate::format::millis;
 
 /// The field of a setting in `S`.
-pub struct Field<S> {
-    pub(super) get: fn(&S, Kind) -> Option<Value>,
-    pub(super) set: fn(&mut S, Option<Value>),
+pub struct Field<S: Extensible> {
+    pub(super) get: fn(&Extended<S>, Kind) -> Option<Value>,
+    pub(super) set: fn(&mut Extended<S>, Option<Value>),
 }
 
-impl<S> Clone for Field<S> {
+impl<S: Extensible> Clone for Field<S> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<S> Copy for Field<S> {}
+impl<S: Extensible> Copy for Field<S> {}
 
 /// The settings of a queue, of a subscription, or of a topic.
-pub trait SettingsType: Default + 'static {
+pub trait SettingsType: Extensible + Default + 'static {
     /// Whether they are those of a topic.
     const IS_TOPIC: bool = false;
 

@@ -18,7 +18,7 @@ pub use table::SETTINGS;
 pub use value::{Kind, Value};
 pub use values::SettingValues;
 
-use phalanx_client::{QueueSettings, SubscriptionSettings, TopicSettings};
+use phalanx_client::{Extended, QueueSettings, SubscriptionSettings, TopicSettings};
 
 /// A row of [`SETTINGS`].
 #[derive(Clone, Copy)]
@@ -88,12 +88,12 @@ impl Setting {
     }
 
     /// Its value; `None` if it is not set, or `S` does not have it.
-    pub fn get<S: SettingsType>(&self, settings: &S) -> Option<Value> {
+    pub fn get<S: SettingsType>(&self, settings: &Extended<S>) -> Option<Value> {
         (S::field(self)?.get)(settings, self.kind).and_then(Value::if_set)
     }
 
     /// Sets it, or unsets it. Does nothing if `S` does not have it.
-    pub fn set<S: SettingsType>(&self, settings: &mut S, value: Option<Value>) {
+    pub fn set<S: SettingsType>(&self, settings: &mut Extended<S>, value: Option<Value>) {
         if let Some(field) = S::field(self) {
             (field.set)(settings, value.and_then(Value::if_set));
         }

@@ -12,13 +12,20 @@ const GIB: u64 = 1 << 30;
 const TIB: u64 = 1 << 40;
 
 /// The rest of a row: its field and flag, its kind, and which of `queue`, `subscription` and `topic` have it.
+/// `FIELD in extra` is a field of the extra settings.
 macro_rules! setting {
-    ($field:ident, $flag:literal: $kind:ident $(($placeholder:literal))? of $($holder:ident),+) => {
+    ($field:ident, $($rest:tt)+) => {
+        setting!($field in base, $($rest)+)
+    };
+    (
+        $field:ident in $part:ident,
+        $flag:literal: $kind:ident $(($placeholder:literal))? of $($holder:ident),+
+    ) => {
         Setting {
             $($holder: Some(Field {
-                get: |settings, kind| settings.$field.to_value(kind),
+                get: |settings, kind| settings.$part.$field.to_value(kind),
                 set: |settings, value| {
-                    settings.$field = value.and_then(FieldType::from_value).unwrap_or_default();
+                    settings.$part.$field = value.and_then(FieldType::from_value).unwrap_or_default();
                 },
             }),)+
             ..bare(stringify!($field), $flag, Kind::$kind $(($placeholder))?)

@@ -113,10 +113,10 @@ fn every_setting_reads_back_from_its_own_field_and_an_empty_text_unsets_it() {
         for setting in settings_of::<S>() {
             let mut values = SettingValues::default();
             values.set(setting.key, Some(sample(setting.kind)));
-            let mut settings: S = values.to();
+            let mut settings: Extended<S> = values.to();
             assert_eq!(SettingValues::of(&settings), values);
             setting.set(&mut settings, setting.kind.parse("").unwrap());
-            assert_eq!(settings, S::default());
+            assert_eq!(settings, Extended::default());
         }
     }
     check::<QueueSettings>();

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use phalanx_client::Extended;
+
 use super::{SETTINGS, Setting, SettingsType, Value, settings_of};
 
 /// The settings that are set, of a queue, a subscription or a topic.
@@ -10,13 +12,13 @@ pub struct SettingValues(BTreeMap<&'static str, Value>);
 
 impl SettingValues {
     /// Those that are set in `settings`.
-    pub fn of<S: SettingsType>(settings: &S) -> Self {
+    pub fn of<S: SettingsType>(settings: &Extended<S>) -> Self {
         Self(settings_of::<S>().filter_map(|setting| Some((setting.key, setting.get(settings)?))).collect())
     }
 
     /// As a type of the client library. Settings that it does not have are left out.
-    pub fn to<S: SettingsType>(&self) -> S {
-        let mut settings = S::default();
+    pub fn to<S: SettingsType>(&self) -> Extended<S> {
+        let mut settings = Extended::default();
         for (setting, value) in self.iter() {
             setting.set(&mut settings, Some(value.clone()));
         }

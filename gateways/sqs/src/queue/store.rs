@@ -1,7 +1,7 @@
 //! What SQS keeps with a queue: its settings in Phalanx, and annotations for everything that Phalanx does not
 //! know, such as tags.
 
-use phalanx_client::{Annotations, Client, Error, Queue, QueueInfo, QueueSettings};
+use phalanx_client::{Annotations, Client, Error, Extended, QueueInfo, QueueSettings};
 
 use crate::wire::errors::ApiError;
 
@@ -58,12 +58,14 @@ pub async fn update(
     let admin = client.admin();
     let mut attempts_left = UPDATE_ATTEMPTS_MAX;
     loop {
-        let queue = admin.queue_info(name).await?.queue;
-        let (mut settings, mut annotations) = (queue.settings, queue.annotations);
+        let queue = admin.extended().queue_info(name).await?.queue();
+        let mut settings = queue.settings.clone();
+        let mut annotations = queue.annotations.clone();
         change(&mut settings, &mut annotations)?;
         attempts_left -= 1;
         let update = write_settings(settings, |settings| {
-            admin.update_queue_with(name, settings, Some(annotations.clone()), Some(queue.version))
+            let settings = Extended::new(settings, queue.extra.clone());
+            admin.extended().update_queue(name, settings, Some(annotations.clone()), Some(queue.version))
         });
         match update.await {
             Err(Error::VersionMismatch { .. }) if attempts_left > 0 => {}
@@ -73,9 +75,12 @@ pub async fn update(
 }
 
 /// Writes settings. A cluster that is being upgraded gets them without those of feature level 5.
-async fn write_settings<F>(settings: QueueSettings, write: impl Fn(QueueSettings) -> F) -> Result<(), Error>
+async fn write_settings<T, F>(
+    settings: QueueSettings,
+    write: impl Fn(QueueSettings) -> F,
+) -> Result<(), Error>
 where
-    F: Future<Output = Result<Queue, Error>>,
+    F: Future<Output = Result<T, Error>>,
 {
     match write(settings.clone()).await {
         Err(error) if error.needs_feature_level() => {

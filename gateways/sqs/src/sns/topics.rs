@@ -155,10 +155,11 @@ async fn edit(
     change: impl FnOnce(&mut Annotations) -> Result<(), ApiError> + Send,
 ) -> Result<Answer, ApiError> {
     let admin = topic.client.admin();
-    let info = admin.topic_info(&topic.name).await.map_err(topic_error)?.topic;
-    let mut annotations = info.annotations;
+    let info = admin.extended().topic_info(&topic.name).await.map_err(topic_error)?.topic();
+    let mut annotations = info.annotations.clone();
     change(&mut annotations)?;
-    let update = admin.update_topic_with(&topic.name, info.settings, Some(annotations), Some(info.version));
+    let update =
+        admin.extended().update_topic(&topic.name, info.settings(), Some(annotations), Some(info.version));
     update.await.map_err(topic_error)?;
     Ok(Answer::default())
 }

@@ -13,7 +13,7 @@ pub mod stats;
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, IsTerminal as _};
 
-use phalanx_client::{Error, PriorityInfo, PurgeOptions, Queue, QueueInfo, QueueSettings};
+use phalanx_client::{Error, Extended, PriorityInfo, PurgeOptions, Queue, QueueInfo};
 use serde::Serialize;
 
 use crate::annotations::{self, DeclaredAnnotations};
@@ -88,25 +88,28 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
     match command {
         QueueCommand::Copy(args) => copy::run(&client, &args, common).await,
         QueueCommand::Create { name, colocate_with, owner, settings, annotations } => {
-            let settings = settings.applied_to(QueueSettings::default());
+            let settings = settings.applied_to(Extended::default());
             let annotations = annotations.for_new();
             let queue = match owner {
-                Some(owner) => admin.create_owned_queue(&name, &owner, settings, annotations).await?,
-                None => admin.create_queue_beside_with(&name, &colocate_with, settings, annotations).await?,
+                Some(owner) => {
+                    admin.extended().create_owned_queue(&name, &owner, settings, annotations).await?
+                }
+                None => admin.extended().create_queue(&name, &colocate_with, settings, annotations).await?,
             };
             show(common.output, &queue_json(&queue), || {
                 format!("queue {} is on shard {}", queue.name, queue.shard)
             })
         }
-        QueueCommand::List => list(&admin.list_queues().await?, common.output),
+        QueueCommand::List => list(&admin.extended().list_queues().await?, common.output),
         QueueCommand::Stats(args) => stats::stats(&admin, &args, common.output).await,
         QueueCommand::History { name } => stats::history(&admin, name.as_deref(), common.output).await,
-        QueueCommand::Info { name } => info(&admin.queue_info(&name).await?, common.output),
+        QueueCommand::Info { name } => info(&admin.extended().queue_info(&name).await?, common.output),
         QueueCommand::Update { name, settings, annotations } => {
-            let before = admin.queue_info(&name).await?.queue;
-            let wanted = settings.applied_to(before.settings);
+            let before = admin.extended().queue_info(&name).await?.queue();
+            let wanted = settings.applied_to(before.settings());
             let annotations = annotations.applied_to(&before.annotations);
-            let queue = admin.update_queue_with(&name, wanted, annotations, Some(before.version)).await?;
+            let queue =
+                admin.extended().update_queue(&name, wanted, annotations, Some(before.version)).await?;
             show(common.output, &queue_json(&queue), || {
                 format!("queue {} has settings version {}", queue.name, queue.version)
             })
@@ -172,22 +175,22 @@ pub fn confirm(yes: bool, question: &str) -> Outcome {
     }
 }
 
-fn list(queues: &[Queue], output: OutputFormat) -> Outcome {
+fn list(queues: &[Extended<Queue>], output: OutputFormat) -> Outcome {
     let rows: Vec<QueueJson> = queues.iter().map(queue_json).collect();
     show(output, &rows, || {
         if queues.is_empty() {
             return "no queues; `phalanx queue create NAME` makes one".to_owned();
         }
-        let row = |queue: &Queue| {
+        let row = |queue: &Extended<Queue>| {
             vec![queue.name.clone(), queue.shard.to_string(), queue.state.clone(), queue.version.to_string()]
         };
         table(&["queue", "shard", "state", "settings version"], queues.iter().map(row).collect())
     })
 }
 
-fn info(info: &QueueInfo, output: OutputFormat) -> Outcome {
+fn info(info: &Extended<QueueInfo>, output: OutputFormat) -> Outcome {
     show(output, &info_json(info), || {
-        let queue = &info.queue;
+        let queue = info.queue();
         let mut rows = vec![
             ("queue", format!("{}/{} ({})", queue.namespace, queue.name, queue.state)),
             ("shard", format!("{}, led by node {}", queue.shard, info.leader_node)),
@@ -211,7 +214,7 @@ fn info(info: &QueueInfo, output: OutputFormat) -> Outcome {
             ("dead letters", thousands(info.dead_lettered_total)),
             ("producers", thousands(info.producers)),
         ];
-        let settings = settings::describe(&queue.settings);
+        let settings = settings::describe(&queue.settings());
         rows.extend(settings.iter().map(|(label, value)| (label.as_str(), value.clone())));
         let mut text = pairs(&rows);
         for line in extra_lines(info) {
@@ -227,8 +230,8 @@ fn info(info: &QueueInfo, output: OutputFormat) -> Outcome {
 }
 
 /// Lines of `queue info` that only some queues have.
-fn extra_lines(info: &QueueInfo) -> Vec<String> {
-    let mut lines: Vec<String> = info.queue.policies.iter().map(applied).collect();
+fn extra_lines(info: &Extended<QueueInfo>) -> Vec<String> {
+    let mut lines: Vec<String> = info.queue().policies().iter().map(applied).collect();
     lines.extend(annotations::describe(&info.queue.annotations));
     if !info.queue.owner.is_empty() {
         lines.push(format!("it is deleted with its owner {}", info.queue.owner));
@@ -247,7 +250,7 @@ fn extra_lines(info: &QueueInfo) -> Vec<String> {
     lines
 }
 
-fn queue_json(queue: &Queue) -> QueueJson {
+fn queue_json(queue: &Extended<Queue>) -> QueueJson {
     QueueJson {
         namespace: queue.namespace.clone(),
         name: queue.name.clone(),
@@ -256,17 +259,17 @@ fn queue_json(queue: &Queue) -> QueueJson {
         state: queue.state.clone(),
         version: queue.version,
         created_ms: print::unix_ms(queue.created),
-        settings: SettingsJson::of(&queue.settings),
-        policies: queue.policies.iter().map(AppliedJson::of).collect(),
+        settings: SettingsJson::of(&queue.settings()),
+        policies: queue.policies().iter().map(AppliedJson::of).collect(),
         annotations: DeclaredAnnotations(queue.annotations.clone()),
         updated_ms: print::unix_ms(queue.updated),
         owner: queue.owner.clone(),
     }
 }
 
-fn info_json(info: &QueueInfo) -> InfoJson {
+fn info_json(info: &Extended<QueueInfo>) -> InfoJson {
     InfoJson {
-        queue: queue_json(&info.queue),
+        queue: queue_json(&info.queue()),
         ready: info.ready,
         leased: info.leased,
         delayed: info.delayed,

@@ -1,6 +1,6 @@
 //! `phalanx policy`: settings for all queues whose names match a pattern.
 
-use phalanx_client::{AppliedPolicy, Policy, QueueSettings};
+use phalanx_client::{AppliedPolicy, Extended, Policy, QueueSettings};
 use phalanx_terminal::output::{Outcome, show, table};
 use phalanx_values::settings::SettingValues;
 use serde::Serialize;
@@ -19,12 +19,12 @@ struct PolicyJson<'a> {
 }
 
 impl<'a> PolicyJson<'a> {
-    fn of(policy: &'a Policy) -> Self {
+    fn of(policy: &'a Extended<Policy>) -> Self {
         Self {
             name: &policy.name,
             pattern: &policy.pattern,
             precedence: policy.precedence,
-            settings: explicit_settings(&policy.settings),
+            settings: explicit_settings(&policy.settings()),
         }
     }
 }
@@ -39,8 +39,8 @@ pub struct AppliedJson {
 
 impl AppliedJson {
     /// Converts a policy that applies to a queue.
-    pub fn of(policy: &AppliedPolicy) -> Self {
-        let settings = explicit_settings(&policy.settings);
+    pub fn of(policy: &Extended<AppliedPolicy>) -> Self {
+        let settings = explicit_settings(&policy.settings());
         Self { name: policy.name.clone(), precedence: policy.precedence, settings }
     }
 }
@@ -51,14 +51,19 @@ pub async fn run(command: PolicyCommand, common: &CommonArgs) -> Outcome {
     match command {
         PolicyCommand::Put(args) => {
             let PolicyArgs { name, pattern, precedence, settings } = *args;
-            let settings = settings.applied_to(QueueSettings::default());
-            let policy = Policy { name: name.clone(), pattern: pattern.clone(), precedence, settings };
-            admin.put_policy(policy).await?;
+            let settings = settings.applied_to(Extended::default());
+            let policy = settings.map(|settings| Policy {
+                name: name.clone(),
+                pattern: pattern.clone(),
+                precedence,
+                settings,
+            });
+            admin.extended().put_policy(policy).await?;
             show(common.output, &json!({ "policy": name, "pattern": pattern }), || {
                 format!("policy {name} holds for queues {pattern}")
             })
         }
-        PolicyCommand::List => list(&admin.policies().await?, common.output),
+        PolicyCommand::List => list(&admin.extended().policies().await?, common.output),
         PolicyCommand::Delete { name } => {
             admin.delete_policy(&name).await?;
             show(common.output, &json!({ "deleted": name }), || format!("policy {name} is deleted"))
@@ -66,7 +71,7 @@ pub async fn run(command: PolicyCommand, common: &CommonArgs) -> Outcome {
     }
 }
 
-fn list(policies: &[Policy], output: OutputFormat) -> Outcome {
+fn list(policies: &[Extended<Policy>], output: OutputFormat) -> Outcome {
     let rows: Vec<PolicyJson<'_>> = policies.iter().map(PolicyJson::of).collect();
     show(output, &rows, || {
         if rows.is_empty() {
@@ -80,14 +85,14 @@ fn list(policies: &[Policy], output: OutputFormat) -> Outcome {
 }
 
 /// The line of `queue info` for a policy.
-pub fn applied(policy: &AppliedPolicy) -> String {
-    let settings = explicit_settings(&policy.settings);
+pub fn applied(policy: &Extended<AppliedPolicy>) -> String {
+    let settings = explicit_settings(&policy.settings());
     let what = if settings.is_empty() { "nothing".to_owned() } else { text(&settings) };
     format!("policy {} (precedence {}) sets {what}", policy.name, policy.precedence)
 }
 
 /// Settings that are set, by name, in the form of a file.
-fn explicit_settings(settings: &QueueSettings) -> Map<String, Value> {
+fn explicit_settings(settings: &Extended<QueueSettings>) -> Map<String, Value> {
     let values = SettingValues::of(settings);
     values.iter().map(|(setting, value)| (setting.key.to_owned(), json!(value))).collect()
 }

@@ -5,7 +5,7 @@ mod offsets;
 pub mod read_log;
 pub mod subscribe;
 
-use phalanx_client::{QueueSettings, Subscription, SubscriptionSettings, Topic, TopicInfo, TopicSettings};
+use phalanx_client::{Admin, Extended, QueueSettings, Subscription, Topic, TopicInfo, TopicSettings};
 use phalanx_terminal::messages::print;
 use phalanx_terminal::output::{Failure, Outcome, duration, millis, pairs, show, table, thousands};
 use phalanx_values::settings::settings_of;
@@ -72,24 +72,26 @@ pub async fn topic(command: TopicCommand, common: &CommonArgs) -> Outcome {
     let admin = client.admin();
     match command {
         TopicCommand::Create { name, colocate_with, settings, annotations } => {
-            let settings = settings.applied_to(TopicSettings::default());
+            let settings = settings.applied_to(Extended::default());
             let annotations = annotations.for_new();
-            let topic = admin.create_topic_beside_with(&name, &colocate_with, settings, annotations).await?;
+            let topic = admin.extended().create_topic(&name, &colocate_with, settings, annotations).await?;
             show(common.output, &topic_json(&topic), || {
                 format!("topic {} is on shard {}", topic.name, topic.shard)
             })
         }
-        TopicCommand::List => list(&admin.list_topics().await?, common.output),
+        TopicCommand::List => list(&admin.extended().list_topics().await?, common.output),
         TopicCommand::Info { name } => {
-            let info = admin.topic_info(&name).await.map_err(with_create_hint("topic", &name))?;
-            let subscriptions = admin.list_subscriptions(&name).await?;
+            let info = admin.extended().topic_info(&name).await.map_err(with_create_hint("topic", &name))?;
+            let subscriptions = admin.extended().list_subscriptions(&name).await?;
             self::info(&info, &subscriptions, common.output)
         }
         TopicCommand::Update { name, settings, annotations } => {
-            let before = admin.topic_info(&name).await.map_err(with_create_hint("topic", &name))?.topic;
-            let wanted = settings.applied_to(before.settings);
+            let before =
+                admin.extended().topic_info(&name).await.map_err(with_create_hint("topic", &name))?.topic();
+            let wanted = settings.applied_to(before.settings());
             let annotations = annotations.applied_to(&before.annotations);
-            let topic = admin.update_topic_with(&name, wanted, annotations, Some(before.version)).await?;
+            let topic =
+                admin.extended().update_topic(&name, wanted, annotations, Some(before.version)).await?;
             show(common.output, &topic_json(&topic), || {
                 format!("topic {} has settings version {}", topic.name, topic.version)
             })
@@ -123,16 +125,16 @@ pub async fn subscription(command: SubscriptionCommand, common: &CommonArgs) -> 
     let admin = connect(common).await?.admin();
     match command {
         SubscriptionCommand::Create { topic, name, from, settings, annotations } => {
-            let settings = settings.applied_to(SubscriptionSettings::default());
+            let settings = settings.applied_to(Extended::default());
             let annotations = annotations.for_new();
-            let made = admin.create_subscription_with(&topic, &name, settings, from, annotations).await;
+            let made = admin.extended().create_subscription(&topic, &name, settings, from, annotations).await;
             let made = made.map_err(with_create_hint("topic", &topic))?;
             show(common.output, &subscription_json(&made), || {
                 format!("subscription {name} of topic {topic} is queue {}", made.queue)
             })
         }
         SubscriptionCommand::List { topic } => {
-            let all = admin.list_subscriptions(&topic).await.map_err(with_create_hint("topic", &topic))?;
+            let all = subscriptions_of(&admin, &topic).await?;
             let rows: Vec<SubscriptionJson> = all.iter().map(subscription_json).collect();
             show(common.output, &rows, || {
                 if all.is_empty() {
@@ -142,13 +144,14 @@ pub async fn subscription(command: SubscriptionCommand, common: &CommonArgs) -> 
             })
         }
         SubscriptionCommand::Update { topic, name, settings, annotations } => {
-            let all = admin.list_subscriptions(&topic).await.map_err(with_create_hint("topic", &topic))?;
+            let all = subscriptions_of(&admin, &topic).await?;
             let before = all.into_iter().find(|one| one.name == name);
             let before =
                 before.ok_or_else(|| Failure::new(format!("topic {topic} has no subscription {name}")))?;
-            let wanted = settings.applied_to(before.settings);
+            let wanted = settings.applied_to(before.settings());
             let (annotations, version) = (annotations.applied_to(&before.annotations), Some(before.version));
-            let now = admin.update_subscription_with(&topic, &name, wanted, annotations, version).await?;
+            let now =
+                admin.extended().update_subscription(&topic, &name, wanted, annotations, version).await?;
             show(common.output, &subscription_json(&now), || {
                 format!("subscription {name} of topic {topic} has version {}", now.version)
             })
@@ -183,23 +186,27 @@ pub async fn subscription(command: SubscriptionCommand, common: &CommonArgs) -> 
     }
 }
 
-fn list(topics: &[Topic], output: OutputFormat) -> Outcome {
+async fn subscriptions_of(admin: &Admin, topic: &str) -> Result<Vec<Extended<Subscription>>, Failure> {
+    admin.extended().list_subscriptions(topic).await.map_err(with_create_hint("topic", topic))
+}
+
+fn list(topics: &[Extended<Topic>], output: OutputFormat) -> Outcome {
     let rows: Vec<TopicJson> = topics.iter().map(topic_json).collect();
     show(output, &rows, || {
         if topics.is_empty() {
             return "no topics; `phalanx topic create NAME` makes one".to_owned();
         }
-        let row = |topic: &Topic| {
+        let row = |topic: &Extended<Topic>| {
             vec![topic.name.clone(), topic.shard.to_string(), topic.state.clone(), topic.version.to_string()]
         };
         table(&["topic", "shard", "state", "settings version"], topics.iter().map(row).collect())
     })
 }
 
-fn subscriptions_table(all: &[Subscription]) -> String {
+fn subscriptions_table(all: &[Extended<Subscription>]) -> String {
     let or_all =
         |text: &str| if text.is_empty() { "any".to_owned() } else { print::escape_text(text.as_bytes()) };
-    let row = |one: &Subscription| {
+    let row = |one: &Extended<Subscription>| {
         let settings = &one.settings;
         vec![
             one.name.clone(),
@@ -212,8 +219,12 @@ fn subscriptions_table(all: &[Subscription]) -> String {
     table(&["subscription", "queue", "routing keys", "headers", "state"], all.iter().map(row).collect())
 }
 
-fn info(info: &TopicInfo, subscriptions: &[Subscription], output: OutputFormat) -> Outcome {
-    let topic = &info.topic;
+fn info(
+    info: &Extended<TopicInfo>,
+    subscriptions: &[Extended<Subscription>],
+    output: OutputFormat,
+) -> Outcome {
+    let topic = &info.topic();
     let json = InfoJson {
         topic: topic_json(topic),
         stored: info.stored,
@@ -227,7 +238,7 @@ fn info(info: &TopicInfo, subscriptions: &[Subscription], output: OutputFormat) 
         subscriptions: subscriptions.iter().map(subscription_json).collect(),
     };
     show(output, &json, || {
-        let settings = &topic.settings;
+        let settings = &topic.settings();
         // The settings that only topics have are about retention, which has one line.
         let shared = settings_of::<TopicSettings>().filter(|setting| setting.is_of::<QueueSettings>());
         let lines: Vec<_> = shared.map(|setting| setting.info_line(setting.get(settings).as_ref())).collect();
@@ -269,7 +280,7 @@ fn retention(settings: &TopicSettings) -> String {
     if parts.is_empty() { "only what is not settled".to_owned() } else { parts.join(", ") }
 }
 
-fn topic_json(topic: &Topic) -> TopicJson {
+fn topic_json(topic: &Extended<Topic>) -> TopicJson {
     TopicJson {
         namespace: topic.namespace.clone(),
         name: topic.name.clone(),
@@ -278,13 +289,13 @@ fn topic_json(topic: &Topic) -> TopicJson {
         state: topic.state.clone(),
         version: topic.version,
         created_ms: print::unix_ms(topic.created),
-        settings: SettingsJson::of(&topic.settings),
+        settings: SettingsJson::of(&topic.settings()),
         annotations: DeclaredAnnotations(topic.annotations.clone()),
         updated_ms: print::unix_ms(topic.updated),
     }
 }
 
-fn subscription_json(one: &Subscription) -> SubscriptionJson {
+fn subscription_json(one: &Extended<Subscription>) -> SubscriptionJson {
     SubscriptionJson {
         namespace: one.namespace.clone(),
         topic: one.topic.clone(),
@@ -295,7 +306,7 @@ fn subscription_json(one: &Subscription) -> SubscriptionJson {
         state: one.state.clone(),
         version: one.version,
         created_ms: print::unix_ms(one.created),
-        settings: SettingsJson::of(&one.settings),
+        settings: SettingsJson::of(&one.settings()),
         annotations: DeclaredAnnotations(one.annotations.clone()),
         updated_ms: print::unix_ms(one.updated),
     }

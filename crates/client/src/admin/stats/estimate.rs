@@ -153,6 +153,7 @@ mod tests {
             consumers: vec![v1::ConsumerInfo { attached: true, ..Default::default() }],
             ..Default::default()
         })
+        .base
     }
 
     #[test]
