@@ -138,6 +138,9 @@ class QueueSettings:
     #: Counts every lease that runs out or is lost as a delivery attempt. Default: of several that a consumer
     #: loses together none counts yet, and their messages are tried one by one.
     count_all_deliveries: bool = False
+    #: Most messages that wait for a consumer. Those that are in flight, delayed, parked or on their way to
+    #: another queue do not count. Beyond it, `overflow` applies. Default: no such limit.
+    ready_max: Optional[int] = None
 
     def to_wire(self) -> pb.QueueSettings:
         """The protobuf form."""
@@ -164,6 +167,7 @@ class QueueSettings:
             single_active=self.single_active,
             fair_by=self.fair_by or "",
             overflow=f"OVERFLOW_{self.overflow.upper()}",
+            ready_max=self.ready_max or 0,
         )
 
     @classmethod
@@ -192,6 +196,7 @@ class QueueSettings:
             single_active=settings.single_active,
             fair_by=settings.fair_by or None,
             overflow=pb.Overflow.Name(settings.overflow)[len("OVERFLOW_") :].lower(),
+            ready_max=settings.ready_max or None,
         )
 
 

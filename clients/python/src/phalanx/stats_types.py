@@ -90,7 +90,8 @@ class QueueStats:
     delivered_per_second: float
     #: Messages acknowledged.
     acked_per_second: float
-    #: 0 to 1: the larger of length / `length_max` and bytes / `bytes_max`. A subscription has its topic's limits.
+    #: 0 to 1: the largest share used of `length_max`, `bytes_max` and `ready_max`. A subscription has its
+    #: topic's limits.
     fullness: float
     #: Number of its schedules.
     schedules: int

@@ -170,9 +170,28 @@ pub struct TopicSettings {
 }
 
 /// The settings of a queue that [`QueueSettings`] has no field for: see [`Extended`].
+///
+/// ```
+/// # phalanx_memory::example(async |client| {
+/// use phalanx_client::{Annotations, Extended, Overflow, QueueSettings};
+///
+/// let mut settings = Extended::<QueueSettings>::default();
+/// settings.overflow = Overflow::DropOldest;
+/// settings.extra.ready_max = Some(1);
+/// let admin = client.admin();
+/// admin.extended().create_queue("position", "", settings, Annotations::new()).await?;
+/// assert_eq!(admin.extended().queue_info("position").await?.extra.ready_max, Some(1));
+/// # Ok(())
+/// # });
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct ExtraQueueSettings {}
+pub struct ExtraQueueSettings {
+    /// Most messages that wait for a consumer. Those that are in flight, delayed, parked or on their way to
+    /// another queue do not count. Beyond it, [`QueueSettings::overflow`] applies. Default: no such limit.
+    /// Needs feature level 9.
+    pub ready_max: Option<u64>,
+}
 
 /// The settings of a subscription that [`SubscriptionSettings`] has no field for: see [`Extended`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -254,6 +273,7 @@ impl Extended<QueueSettings> {
             body_bytes_max: self.body_bytes_max.unwrap_or(0),
             fair_by: self.fair_by.clone().unwrap_or_default(),
             overflow: self.overflow.to_wire(),
+            ready_max: self.extra.ready_max.unwrap_or(0),
         })
     }
 }
@@ -268,7 +288,7 @@ impl QueueSettings {
             fair_by: non_empty(settings.fair_by),
             overflow: Overflow::from_wire(settings.overflow),
         });
-        Extended::new(base, ExtraQueueSettings {})
+        Extended::new(base, ExtraQueueSettings { ready_max: non_zero(settings.ready_max) })
     }
 }
 

@@ -84,9 +84,16 @@ fn head(request: &PageRequest, view: &QueueView) -> Markup {
     let link = |page| request.link_to(page, &queue.name);
     let topic = queue.name.rsplit_once('/').filter(|_| view.stats.is_subscription).map(|(topic, _)| topic);
     // The limit is the first field of the form when it is the problem.
-    let length_max = queue.settings.length_max.unwrap_or(u64::MAX);
-    let by_length = message_count(&view.info) as f64 >= length_max as f64 * view.stats.fullness * 0.9;
-    let limit = if by_length { "length-max" } else { "bytes-max" };
+    let is_reached = |count: u64, max: Option<u64>| {
+        max.is_some_and(|max| count as f64 >= max as f64 * view.stats.fullness * 0.9)
+    };
+    let limit = if is_reached(message_count(&view.info), queue.settings.length_max) {
+        "length-max"
+    } else if is_reached(view.stats.waiting, view.info.extra.ready_max) {
+        "ready-max"
+    } else {
+        "bytes-max"
+    };
     let change = link("change-queue")
         .with("first", if view.stats.condition == QueueCondition::NearlyFull { limit } else { "" });
     html! {

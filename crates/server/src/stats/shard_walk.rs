@@ -167,12 +167,16 @@ impl CopiedQueue {
             |since_ms: Option<u64>| since_ms.map_or(0, |ms| context.machine_ms.saturating_sub(ms).max(1));
         let length =
             numbers.ready_count + numbers.leased_count + numbers.parked_count + numbers.leaving_count;
+        let waiting = numbers.ready_count.saturating_sub(numbers.delayed_count);
+        let bytes = (numbers.bytes, queue.bytes_max);
+        let ready_fullness =
+            if queue.ready_max == 0 { 0.0 } else { fullness((waiting, queue.ready_max), bytes) };
         let row = v1::QueueStats {
             name: numbers.name.to_owned(),
             uid: numbers.uid,
             shard: context.shard,
             is_subscription: queue.kind == QueueKind::Subscription,
-            waiting: numbers.ready_count.saturating_sub(numbers.delayed_count),
+            waiting,
             delayed: numbers.delayed_count,
             in_flight: numbers.leased_count,
             parked: numbers.parked_count,
@@ -180,7 +184,7 @@ impl CopiedQueue {
             groups: queue.group_count,
             oldest_age_ms: age_ms(numbers.oldest_enqueued_ms),
             consumers: reading.consumers,
-            fullness: fullness((length, queue.length_max), (numbers.bytes, queue.bytes_max)),
+            fullness: fullness((length, queue.length_max), bytes).max(ready_fullness),
             schedules: queue.schedule_count as u32,
             dead_letter: queue.dead_letter.to_owned(),
             is_dead_letter_target: context.dead_letter_targets.contains(&numbers.uid),

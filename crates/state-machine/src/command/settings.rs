@@ -107,6 +107,9 @@ pub struct QueueSettings {
     /// with `strict`.
     #[prost(string, tag = "23")]
     pub fair_by: String,
+    /// Most ready messages: those that are not leased, delayed, parked or leaving. 0 = no such limit.
+    #[prost(uint64, tag = "44")]
+    pub ready_max: u64,
 }
 
 /// What happens when a queue is full.
@@ -212,6 +215,7 @@ pub const SETTING_RULES: &[SettingRule] = {
         rule("overflow", Only(Queue), |s| s.overflow() as u64),
         rule("single_active", Consumers, |s| s.single_active.into()),
         rule("fair_by", Only(Queue), |s| text_value(&s.fair_by)),
+        rule("ready_max", Only(Queue), |s| s.ready_max).at_most(LENGTH_MAX).since_level(9),
     ]
 };
 
@@ -251,6 +255,7 @@ macro_rules! copy_settings {
             body_bytes_max: $from.body_bytes_max,
             fair_by: $from.fair_by.clone(),
             overflow: $from.overflow,
+            ready_max: $from.ready_max,
             $($rest)*
         })
     };
@@ -288,6 +293,7 @@ impl QueueSettings {
                 jitter_percent: backoff.jitter_percent.min(100),
             }),
             overflow: self.overflow().into(),
+            ready_max: self.ready_max.min(LENGTH_MAX),
             // In later settings 0 stays, also in `max_deliveries`: rows of older queues have it, too.
             ..self.clone()
         }

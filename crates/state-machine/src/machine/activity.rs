@@ -27,6 +27,8 @@ pub struct QueueActivity<'a> {
     pub length_max: u64,
     /// Most payload bytes, likewise.
     pub bytes_max: u64,
+    /// Most messages that wait for a consumer; 0: no such limit.
+    pub ready_max: u64,
     /// When it is full, it removes its oldest messages and refuses no send.
     pub drops_oldest: bool,
     /// Name of its dead-letter target; empty: none.

@@ -237,7 +237,8 @@ impl Queue {
         let expiry = self.messages.first_expiry().map(|(due, _)| due);
         let consumer = self.consumers.first_due().map(|(due, _)| due);
         let trial = self.consumers.first_trial_end_ms();
-        let at_once = self.is_untrimmed() || self.is_overfull() || self.needs_pull();
+        let at_once =
+            self.is_untrimmed() || self.is_overfull() || self.has_ready_surplus() || self.needs_pull();
         let own =
             [self.forget_due_ms(), self.retain_due_ms(), self.idle_expiry_due_ms(), at_once.then_some(0)];
         [lease, delay, expiry, consumer, trial].into_iter().chain(own).flatten().min()

@@ -254,6 +254,15 @@ pub static SETTINGS: &[Setting] = &[
         ..setting!(overflow, "overflow": Overflow of queue)
     },
     Setting {
+        label: "Most ready messages",
+        level: 9,
+        max: Some(1_000_000_000),
+        help: "Most messages that wait for a consumer, not counting those in flight, delayed or parked; 0 \
+            for no such limit [default: {default}]",
+        guide: "most messages that wait for a consumer ([more](latest-values.md#count-only-what-waits))",
+        ..setting!(ready_max in extra, "ready-max": Count of queue)
+    },
+    Setting {
         label: "Retain for",
         max: Some(3_653 * DAY_MS),
         help: "Keep messages for this long, even if all subscriptions have settled them, such as 7d; 0 for \

@@ -100,7 +100,7 @@ NODE_CHANGE_REPLACE: NodeChange
 NODE_CHANGE_REMOVE: NodeChange
 
 class QueueSettings(_message.Message):
-    __slots__ = ("lease_ms", "strict", "length_max", "bytes_max", "dedup_window_ms", "resume_ms", "body_bytes_max", "expires_ms", "exclusive", "auto_delete", "delay_ms", "group_delay_skip", "ttl_ms", "backoff", "max_deliveries", "exhausted_block", "count_all_deliveries", "dead_letter", "dead_letter_on", "overflow", "single_active", "fair_by")
+    __slots__ = ("lease_ms", "strict", "length_max", "bytes_max", "dedup_window_ms", "resume_ms", "body_bytes_max", "expires_ms", "exclusive", "auto_delete", "delay_ms", "group_delay_skip", "ttl_ms", "backoff", "max_deliveries", "exhausted_block", "count_all_deliveries", "dead_letter", "dead_letter_on", "overflow", "single_active", "fair_by", "ready_max")
     LEASE_MS_FIELD_NUMBER: _ClassVar[int]
     STRICT_FIELD_NUMBER: _ClassVar[int]
     LENGTH_MAX_FIELD_NUMBER: _ClassVar[int]
@@ -123,6 +123,7 @@ class QueueSettings(_message.Message):
     OVERFLOW_FIELD_NUMBER: _ClassVar[int]
     SINGLE_ACTIVE_FIELD_NUMBER: _ClassVar[int]
     FAIR_BY_FIELD_NUMBER: _ClassVar[int]
+    READY_MAX_FIELD_NUMBER: _ClassVar[int]
     lease_ms: int
     strict: bool
     length_max: int
@@ -145,7 +146,8 @@ class QueueSettings(_message.Message):
     overflow: Overflow
     single_active: bool
     fair_by: str
-    def __init__(self, lease_ms: _Optional[int] = ..., strict: bool = ..., length_max: _Optional[int] = ..., bytes_max: _Optional[int] = ..., dedup_window_ms: _Optional[int] = ..., resume_ms: _Optional[int] = ..., body_bytes_max: _Optional[int] = ..., expires_ms: _Optional[int] = ..., exclusive: bool = ..., auto_delete: bool = ..., delay_ms: _Optional[int] = ..., group_delay_skip: bool = ..., ttl_ms: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., max_deliveries: _Optional[int] = ..., exhausted_block: bool = ..., count_all_deliveries: bool = ..., dead_letter: _Optional[str] = ..., dead_letter_on: _Optional[_Iterable[_Union[DeadLetterReason, str]]] = ..., overflow: _Optional[_Union[Overflow, str]] = ..., single_active: bool = ..., fair_by: _Optional[str] = ...) -> None: ...
+    ready_max: int
+    def __init__(self, lease_ms: _Optional[int] = ..., strict: bool = ..., length_max: _Optional[int] = ..., bytes_max: _Optional[int] = ..., dedup_window_ms: _Optional[int] = ..., resume_ms: _Optional[int] = ..., body_bytes_max: _Optional[int] = ..., expires_ms: _Optional[int] = ..., exclusive: bool = ..., auto_delete: bool = ..., delay_ms: _Optional[int] = ..., group_delay_skip: bool = ..., ttl_ms: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., max_deliveries: _Optional[int] = ..., exhausted_block: bool = ..., count_all_deliveries: bool = ..., dead_letter: _Optional[str] = ..., dead_letter_on: _Optional[_Iterable[_Union[DeadLetterReason, str]]] = ..., overflow: _Optional[_Union[Overflow, str]] = ..., single_active: bool = ..., fair_by: _Optional[str] = ..., ready_max: _Optional[int] = ...) -> None: ...
 
 class Backoff(_message.Message):
     __slots__ = ("delay_ms", "growth", "delay_max_ms", "jitter_percent")

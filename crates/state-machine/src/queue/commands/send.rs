@@ -44,7 +44,7 @@ impl Queue {
             Err(rejection) => Reply::Rejected(rejection),
         };
         self.idempotency.remember_sent(send, &reply, context.now_ms);
-        self.assign(context);
+        self.assign_after_send(context, matches!(&reply, Reply::Sent(sent) if sent.count > 0));
         reply
     }
 
@@ -80,8 +80,14 @@ impl Queue {
     ) -> Sent {
         let sent = self.append(send, plan, context.now());
         self.evict_overflow(context.now_ms, DROPS_PER_COMMAND_MAX);
-        self.assign(context);
+        self.assign_after_send(context, sent.count > 0);
         sent
+    }
+
+    /// A send that was refused, or had only duplicates, pushes no ready message out.
+    #[inline]
+    fn assign_after_send(&mut self, context: &mut ApplyContext<'_>, has_appended: bool) {
+        if has_appended { self.assign_and_evict(context) } else { self.assign(context) }
     }
 
     /// Whether the message of a schedule could be sent, given enough room.
@@ -195,6 +201,7 @@ impl Queue {
             return Ok(());
         }
         self.check_eviction_backlog()?;
+        self.ready_room(plan.count)?;
         // The first messages of a batch may make room for its last one.
         let wanted = if self.evicts_oldest() { (1, plan.last_bytes) } else { (plan.count, plan.bytes) };
         let ((length, bytes), length_max) = (self.unevictable(), self.settings().length_max);

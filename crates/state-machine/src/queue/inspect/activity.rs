@@ -28,6 +28,7 @@ impl Queue {
             schedule_count: self.schedules.len(),
             length_max: limits.length_max,
             bytes_max: limits.bytes_max,
+            ready_max: limits.ready_max,
             drops_oldest: self.evicts_oldest(),
             dead_letter: &self.settings().dead_letter,
         }

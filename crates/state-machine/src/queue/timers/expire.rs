@@ -55,7 +55,7 @@ impl Queue {
         if self.is_untrimmed() {
             self.trim(0);
         }
-        self.assign(context);
+        self.assign_and_evict(context);
     }
 
     /// The first by time. At the same time leases come before delays, consumers and expired messages, in this

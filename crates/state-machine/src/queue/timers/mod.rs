@@ -4,5 +4,6 @@ pub mod delay;
 pub mod expire;
 pub mod idle_expiry;
 pub mod overflow;
+mod ready_limit;
 pub mod retry;
 pub mod ttl;

@@ -107,12 +107,17 @@ impl Queue {
     pub(in crate::queue) fn evict_overflow(&mut self, now_ms: TimestampMs, budget: usize) {
         for _ in 0..budget {
             let Some(oldest) = self.is_overfull().then(|| self.oldest_evictable()).flatten() else { break };
-            if self.dead_letters_oldest() {
-                self.dead_letter_or_drop(oldest, LeaveReason::Overflow, now_ms);
-            } else {
-                self.remove_unleased(oldest);
-                self.totals.dropped += 1;
-            }
+            self.evict(oldest, now_ms);
+        }
+    }
+
+    /// Removes a message that is not leased, to make room.
+    pub(super) fn evict(&mut self, sequence: Sequence, now_ms: TimestampMs) {
+        if self.dead_letters_oldest() {
+            self.dead_letter_or_drop(sequence, LeaveReason::Overflow, now_ms);
+        } else {
+            self.remove_unleased(sequence);
+            self.totals.dropped += 1;
         }
     }
 

@@ -29,8 +29,11 @@ impl Queue {
     /// Whether messages may be delivered: not while the queue has as many leases as it may, or expired
     /// messages that were not removed.
     pub(in crate::queue) fn may_lease(&self, now_ms: TimestampMs) -> bool {
-        let is_behind = self.messages.first_expiry().is_some_and(|(expires_ms, _)| expires_ms <= now_ms);
-        self.messages.leases().len() < LEASES_PER_QUEUE_MAX && !is_behind
+        self.messages.leases().len() < LEASES_PER_QUEUE_MAX && !self.has_expired_messages(now_ms)
+    }
+
+    pub(super) fn has_expired_messages(&self, now_ms: TimestampMs) -> bool {
+        self.messages.first_expiry().is_some_and(|(expires_ms, _)| expires_ms <= now_ms)
     }
 
     /// Expires a message that is not leased.

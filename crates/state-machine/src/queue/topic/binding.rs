@@ -179,7 +179,7 @@ impl Queue {
         let through = new[count - 1].sequence;
         self.inboxes.put(binding, through);
         self.evict_overflow(context.now_ms, DROPS_PER_COMMAND_MAX);
-        self.assign(context);
+        self.assign_and_evict(context);
         Ok(through)
     }
 
@@ -215,6 +215,7 @@ impl Queue {
     fn count_fitting(&self, messages: &[TransferMessage], from_queue: bool) -> Result<usize, Rejection> {
         self.check_eviction_backlog()?;
         self.check_outbox_backlog(from_queue)?;
+        let ready_room = usize::try_from(self.ready_room(1)?).unwrap_or(usize::MAX);
         // Messages in the outbox take no room from those that come the same way, or two full queues could
         // wait for each other.
         let (length, bytes) = self.unevictable();
@@ -227,7 +228,7 @@ impl Queue {
             bytes_then += message.payload.len() as u64;
             length_then <= length_max && (bytes_then <= bytes_max || is_first)
         };
-        match messages.iter().take_while(fits).count() {
+        match messages.iter().take(ready_room).take_while(fits).count() {
             0 => Err(Rejection::QueueFull(format!(
                 "{length} of {length_max} messages, {bytes} of {bytes_max} bytes"
             ))),

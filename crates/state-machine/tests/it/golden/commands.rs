@@ -48,6 +48,7 @@ fn name_of_put(put: &PutQueue) -> &'static str {
         _ if put.settings.single_active => "put-queue-consumers",
         _ if put.settings.auto_delete => "put-queue-temporary",
         _ if !put.settings.fair_by.is_empty() => "put-queue-fair",
+        _ if put.settings.ready_max != 0 => "put-queue-ready-max",
         _ if put.settings.dead_letter_on != 0 => "put-queue-dead-letter-on",
         _ if put.settings.dead_letter_uid != 0 => "put-queue-dead-letter",
         _ if put.first_token == 0 => "put-queue",
@@ -462,6 +463,7 @@ fn consumer_samples() -> Vec<CommandKind> {
     let settings = QueueSettings { overflow, single_active: true, ..QueueSettings::default() };
     let keeping = SettleItem { group_state: Some(bytes("paid")), ..SettleItem::default() };
     let temporary = QueueSettings { auto_delete: true, ..QueueSettings::default() };
+    let limited = QueueSettings { ready_max: 30_023, ..QueueSettings::default() };
     let fair = QueueSettings { fair_by: "tenant".into(), ..QueueSettings::default() };
     vec![
         CommandKind::PutQueue(PutQueue { uid: 3, version: 5, settings, ..PutQueue::default() }),
@@ -470,6 +472,7 @@ fn consumer_samples() -> Vec<CommandKind> {
         CommandKind::Receive(Receive { uid: 3, sequences: vec![30_021, 30_022], ..Receive::default() }),
         CommandKind::PutQueue(PutQueue { uid: 3, version: 5, settings: temporary, ..PutQueue::default() }),
         CommandKind::PutQueue(PutQueue { uid: 3, version: 5, settings: fair, ..PutQueue::default() }),
+        CommandKind::PutQueue(PutQueue { uid: 3, version: 5, settings: limited, ..PutQueue::default() }),
         CommandKind::Attach(Attach { uid: 3, priority: 20, auto_ack: true, ..Attach::default() }),
     ]
 }

@@ -58,6 +58,7 @@ impl Profile {
             count_all_deliveries: rng.chance(15),
             overflow: if rng.chance(30) { 1 + rng.below(2) as i32 } else { 0 },
             single_active: rng.chance(15),
+            ready_max: small(rng, 6),
             ..QueueSettings::default()
         };
         // Some histories combine everything.

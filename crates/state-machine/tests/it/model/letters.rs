@@ -110,7 +110,7 @@ impl Queue {
         }
         let mut taken = known;
         let (is_fair, first) = (self.is_fair(), self.next_sequence);
-        for message in new {
+        for message in new.into_iter().take(self.ready_room()) {
             let (is_first, size) = (length == 0, message.payload.len() as u64);
             if length >= self.settings.length_max || !(is_first || bytes + size <= self.settings.bytes_max) {
                 break;
@@ -184,8 +184,9 @@ impl Shard {
         };
         match reply {
             Reply::Transferred { through } => {
+                let sent_before = target.totals.sent;
                 target.take_transfer(now_ms, transfer, *through)?;
-                target.assign(now_ms, effects)?;
+                target.assign_after(sent_before, now_ms, effects)?;
                 if let Some(source) = self.queues.get_mut(&transfer.source) {
                     source.arrived(transfer.uid, *through);
                 }

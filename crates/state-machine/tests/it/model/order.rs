@@ -107,12 +107,42 @@ impl Queue {
     /// Drops old messages that nobody has while the queue is over its limits.
     pub fn evict_overflow(&mut self) {
         while let Some(oldest) = self.next_evicted() {
-            if self.dead_letters_oldest() {
-                self.move_to_outbox(oldest, LeaveReason::Overflow);
-            } else {
-                self.remove_message(oldest);
-                self.totals.dropped += 1;
-            }
+            self.evict(oldest);
+        }
+    }
+
+    fn evict(&mut self, place: usize) {
+        if self.dead_letters_oldest() {
+            self.move_to_outbox(place, LeaveReason::Overflow);
+        } else {
+            self.remove_message(place);
+            self.totals.dropped += 1;
+        }
+    }
+
+    fn ready(&self) -> impl Iterator<Item = &Message> {
+        self.messages.iter().filter(|message| message.state == MessageState::Ready)
+    }
+
+    /// How many more messages `ready_max` lets in.
+    pub fn ready_room(&self) -> usize {
+        match (self.settings.ready_max as usize, self.settings.overflow) {
+            (max @ 1.., 0) => max.saturating_sub(self.ready().count()),
+            _ => usize::MAX,
+        }
+    }
+
+    pub fn has_ready_surplus(&self) -> bool {
+        self.settings.overflow != 0 && (1..self.ready().count() as u64).contains(&self.settings.ready_max)
+    }
+
+    /// Drops the head of the queue while too many messages are ready.
+    pub fn evict_ready_surplus(&mut self) {
+        let has_groups = self.settings.strict || self.messages.iter().any(|one| !one.group.is_empty());
+        while self.has_ready_surplus() {
+            let head = if has_groups { self.ready().next() } else { self.first_for_anybody() };
+            let sequence = head.unwrap().sequence;
+            self.evict(self.messages.iter().position(|one| one.sequence == sequence).unwrap());
         }
     }
 

@@ -183,7 +183,7 @@ impl Queue {
         let last = fresh.last().map_or(0, |message| message.payload.len() as u64);
         let (count, bytes) =
             if self.settings.overflow == 0 { (fresh.len() as u64, bytes) } else { (1, last) };
-        let too_long = length + count > self.settings.length_max;
+        let too_long = length + count > self.settings.length_max || fresh.len() > self.ready_room();
         if !fresh.is_empty() && (too_long || kept_bytes + bytes > self.settings.bytes_max) {
             return full();
         }

@@ -155,8 +155,9 @@ impl Shard {
                     return Ok(());
                 };
                 let effects = effects.entry(queue.uid).or_default();
+                let sent_before = queue.totals.sent;
                 queue.command(now_ms, kind, reply, effects)?;
-                queue.assign(now_ms, effects)?;
+                queue.assign_after(sent_before, now_ms, effects)?;
             }
         }
         Ok(())
@@ -181,7 +182,9 @@ impl Shard {
         let said = machine.next_due_ms();
         ensure!(due.is_none_or(|due| said.is_some_and(|said| said <= due)), "due at {due:?}, not {said:?}");
         // Messages that returned to a full queue, or could not leave it, are dropped in the next entry.
-        let is_behind = |queue: &Queue| queue.is_behind(self.now_ms) || queue.next_evicted().is_some();
+        let is_behind = |queue: &Queue| {
+            queue.is_behind(self.now_ms) || queue.next_evicted().is_some() || queue.has_ready_surplus()
+        };
         ensure!(
             said.is_none_or(|said| said > self.now_ms) || self.queues.values().any(is_behind),
             "still due at {said:?} although it was just swept"

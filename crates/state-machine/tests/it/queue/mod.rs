@@ -17,6 +17,7 @@ mod looking;
 mod overflow;
 mod page_rewrites;
 mod priority;
+mod ready_limit;
 mod retry;
 mod schedules;
 mod searching;

@@ -1,0 +1,81 @@
+//! The `ready_max` setting: a limit on the messages that wait for a consumer.
+//!
+//! It is the length limit of RabbitMQ: consumers are served before anything is evicted, and the head of the
+//! queue goes first. Messages that return to a full queue make the sweep due at once.
+
+use crate::ids::Sequence;
+use crate::limits::DROPS_PER_COMMAND_MAX;
+use crate::queue::store::messages::SlotState;
+use crate::queue::{ApplyContext, Queue};
+use crate::reply::Rejection;
+
+/// Messages in other states that one search for the oldest ready message passes.
+const SEARCH_MESSAGES_MAX: usize = 4_096;
+
+impl Queue {
+    /// How many more messages the queue takes.
+    ///
+    /// # Errors
+    /// `QueueFull` if that is less than `wanted`.
+    #[inline]
+    pub(in crate::queue) fn ready_room(&self, wanted: u64) -> Result<u64, Rejection> {
+        let ready_max = self.settings().ready_max;
+        if ready_max == 0 || self.evicts_oldest() {
+            return Ok(u64::MAX);
+        }
+        let ready = self.ready_len();
+        match ready_max.saturating_sub(ready) {
+            room if room >= wanted => Ok(room),
+            _ => Err(Rejection::QueueFull(format!("{ready} of {ready_max} ready messages"))),
+        }
+    }
+
+    /// Whether a ready message must be evicted.
+    #[inline]
+    pub(in crate::queue) fn has_ready_surplus(&self) -> bool {
+        self.exceeds_ready_max() && (self.messages.has_unreserved() || self.oldest_ready(0).is_some())
+    }
+
+    /// Delivers what consumers have room for, and evicts what is beyond the limit then.
+    #[inline]
+    pub(in crate::queue) fn assign_and_evict(&mut self, context: &mut ApplyContext<'_>) {
+        self.assign(context);
+        // Expired messages must not push others out. The next sweep removes them.
+        if self.exceeds_ready_max() && !self.has_expired_messages(context.now_ms) {
+            self.evict_ready_surplus(context);
+        }
+    }
+
+    #[cold]
+    fn evict_ready_surplus(&mut self, context: &mut ApplyContext<'_>) {
+        // The backlog of a held group is offered to nobody else, and would push out all newer messages.
+        let has_groups = self.settings().strict || self.messages.groups().count() > 0;
+        let mut oldest = has_groups.then_some(0);
+        let surplus = self.ready_len() - self.settings().ready_max;
+        for _ in 0..surplus.min(DROPS_PER_COMMAND_MAX as u64) {
+            oldest = oldest.and_then(|from| self.oldest_ready(from));
+            let head = oldest.or_else(|| Some(self.messages.first_unreserved()?.sequence()));
+            let Some(sequence) = head else { break };
+            self.evict(sequence, context.now_ms);
+        }
+        // The new head may fit a window that the old one did not.
+        self.assign(context);
+    }
+
+    #[inline]
+    fn exceeds_ready_max(&self) -> bool {
+        let ready_max = self.settings().ready_max;
+        ready_max != 0 && self.evicts_oldest() && self.ready_len() > ready_max
+    }
+
+    fn ready_len(&self) -> u64 {
+        let messages = &self.messages;
+        let set_aside = messages.delayed().len() as u64 + messages.parked().len() + messages.outbox().len();
+        messages.len() - messages.leases().len() - set_aside
+    }
+
+    fn oldest_ready(&self, from: Sequence) -> Option<Sequence> {
+        let mut searched = self.messages.iter_from(from).take(SEARCH_MESSAGES_MAX);
+        searched.find(|(_, slot)| slot.state == SlotState::Ready).map(|(sequence, _)| sequence)
+    }
+}

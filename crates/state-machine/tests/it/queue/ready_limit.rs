@@ -1,0 +1,85 @@
+//! A limit on the messages that wait for a consumer.
+
+use phalanx_state_machine::command::{DeliveryOptions, NewMessage, Overflow, QueueSettings, Send};
+use phalanx_state_machine::reply::Rejection;
+
+use super::scenario::{Scenario, grouped};
+
+fn limited(ready_max: u64, overflow: Overflow) -> Scenario {
+    Scenario::with(QueueSettings { ready_max, overflow: overflow.into(), ..QueueSettings::default() })
+}
+
+fn one(text: &str, options: DeliveryOptions) -> Send {
+    let message = NewMessage { options: Some(Box::new(options)), ..grouped(text) };
+    Send { messages: vec![message], ..Send::default() }
+}
+
+#[test]
+fn consumers_are_served_first_and_what_they_hold_does_not_count() {
+    let mut queue = limited(1, Overflow::DropOldest);
+    queue.at(0).attach("ann", 1, 2).expect_empty();
+    queue.at(1).send(&["m1", "m2", "m3", "m4"]);
+    queue.delivered("ann").expect(&["m1", "m2"]);
+    queue.restart();
+    queue.at(2).send(&["m5"]);
+    assert_eq!(queue.info().dropped_total, 2);
+    queue.at(3).receive("bob", 9).expect(&["m5"]);
+}
+
+#[test]
+fn dead_letters_on_their_way_refuse_no_send() {
+    let mut queue = limited(1, Overflow::DeadLetterOldest);
+    queue.change(|settings| settings.dead_letter_uid = 9);
+    for text in ["m1", "m2", "m3", "m4"] {
+        queue.at(1).send(&[text]);
+    }
+    assert_eq!(queue.info().leaving_count, 3);
+    queue.at(2).receive("ann", 9).expect(&["m4"]);
+}
+
+#[test]
+fn delayed_and_parked_messages_neither_count_nor_make_room() {
+    let mut queue = limited(1, Overflow::DropOldest);
+    queue.change(|settings| settings.max_deliveries = 1);
+    queue
+        .at(0)
+        .send_as(one("later", DeliveryOptions { delay_ms: Some(1_000), ..DeliveryOptions::default() }));
+    queue.at(1).send(&["failing"]);
+    let token = queue.at(2).receive("ann", 1).expect(&["failing"]);
+    queue.at(3).nack("ann", &token, 0);
+    queue.at(4).send(&["m3", "m4"]);
+    assert_eq!(queue.info().parked_count, 1);
+    queue.at(5).receive("ann", 9).expect(&["m4"]);
+    queue.at(1_000).receive("ann", 9).expect(&["later"]);
+}
+
+#[test]
+fn the_message_that_would_be_delivered_next_makes_room() {
+    let mut queue = limited(2, Overflow::DropOldest);
+    queue.at(0).send(&["m1"]);
+    queue.at(1).send_as(one("urgent", DeliveryOptions { priority: 5, ..DeliveryOptions::default() }));
+    queue.at(2).send(&["m3"]);
+    queue.at(3).receive("ann", 9).expect(&["m1", "m3"]);
+}
+
+#[test]
+fn the_backlog_of_a_held_group_does_not_push_out_newer_messages() {
+    let mut queue = limited(2, Overflow::DropOldest);
+    queue.at(0).send(&["a:a1"]);
+    let held = queue.at(1).receive("ann", 1).expect(&["a1"]);
+    queue.at(2).send(&["a:a2", "a:a3", "b:b1"]);
+    queue.at(3).ack("ann", &held);
+    queue.at(4).receive("ann", 9).expect(&["a3", "b1"]);
+}
+
+#[test]
+fn a_queue_that_refuses_sends_keeps_what_returns() {
+    let mut queue = limited(1, Overflow::Reject);
+    queue.at(0).send(&["m1"]);
+    let refused = queue.at(1).try_send(one("m2", DeliveryOptions::default()));
+    assert_eq!(refused, Err(Rejection::QueueFull("1 of 1 ready messages".into())));
+    let held = queue.at(2).receive("ann", 1).expect(&["m1"]);
+    queue.at(3).send(&["m3"]);
+    queue.at(4).nack("ann", &held, 0);
+    queue.at(5).receive("ann", 9).expect(&["m1", "m3"]);
+}
