@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_client::limits::BATCH_MESSAGES_MAX;
-use phalanx_client::{Client, Error, Message};
+use phalanx_client::{Client, Error, Message, Overflow};
 use phalanx_gateway::KeyedBatcher;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::publication::{Outcome, Publication};
 use super::target::Target;
+use crate::error::{ReplyCode, ReplyError};
 use crate::limits::{BATCH_BYTES, SENDING_BYTES_MAX, SENDING_BYTES_MIN};
 
 /// Parts of the table of queues, each with a lock of its own.
@@ -96,6 +97,7 @@ impl Batcher {
     /// A queue refuses a batch as a whole. Halving it finds the message that is the cause.
     async fn store(&self, client: &Client, queue: &str, mut batch: &[Unsent]) {
         let mut count = batch.len();
+        let mut evictions_seen = None;
         while !batch.is_empty() {
             count = count.min(batch.len());
             let (outcome, finished) = match self.send(client, queue, &batch[..count]).await {
@@ -106,6 +108,18 @@ impl Batcher {
                 {
                     count /= 2;
                     continue;
+                }
+                Err(Error::QueueFull { .. })
+                    if is_making_room(client, queue, batch[0].bytes, &mut evictions_seen).await =>
+                {
+                    if self.shutdown.is_cancelled() {
+                        let error = ReplyError::new(ReplyCode::ConnectionForced, "the node is shutting down");
+                        (Outcome::Failed(error), batch.len())
+                    } else {
+                        tokio::time::sleep(RETRY_PAUSE).await;
+                        count = batch.len();
+                        continue;
+                    }
                 }
                 Err(Error::QueueFull { .. }) => {
                     // A smaller message may still fit.
@@ -165,6 +179,27 @@ fn fitting_count(waiting: &VecDeque<Unsent>) -> usize {
         bytes <= BATCH_BYTES
     });
     fitting.count()
+}
+
+/// Whether a full queue will take a message of this size when its oldest ones have left. `evictions_seen` is
+/// from the last look: they may have left between the refusal and this one.
+async fn is_making_room(
+    client: &Client,
+    queue: &str,
+    bytes: usize,
+    evictions_seen: &mut Option<(u64, u64)>,
+) -> bool {
+    let info = match Box::pin(client.admin().queue_info(queue)).await {
+        Ok(info) => info,
+        // The next send waits for a leader.
+        Err(error) => return error.is_retryable(),
+    };
+    let settings = &info.queue.settings;
+    if settings.overflow == Overflow::Reject || settings.bytes_max.is_some_and(|max| bytes as u64 > max) {
+        return false;
+    }
+    let evictions = (info.dead_lettered_total + info.dropped_total, info.leaving);
+    evictions_seen.replace(evictions) != Some(evictions) || info.leaving > 0
 }
 
 /// Whether a message is larger than all that a queue may hold. That is no mistake of its publisher.

@@ -12,7 +12,7 @@ use tokio_util::task::TaskTracker;
 use super::dead_letters::{self, DeadLetterRoutes};
 use super::errors::{ObjectName, Result};
 use super::policies::PolicyApplier;
-use super::queues::{DeclaredQueue, ExclusiveOwners, QueueStore};
+use super::queues::{DeclaredQueue, ExclusiveOwners, LengthLimits, QueueStore};
 use super::records::{KIND, RecordStore};
 use super::routing::Router;
 use super::sweep::Sweeper;
@@ -27,6 +27,7 @@ pub(super) struct VirtualHost {
     pub(super) owners: Arc<ExclusiveOwners>,
     pub(super) router: Router,
     pub(super) dead_letter_routes: Arc<DeadLetterRoutes>,
+    pub(super) length_limits: Arc<LengthLimits>,
     pub(super) policy_applier: PolicyApplier,
     pub(super) tasks: TaskTracker,
     /// The virtual host was deleted, or the gateway has stopped.
@@ -48,8 +49,13 @@ impl VirtualHost {
         let router = Router::new(Arc::clone(&records), Arc::clone(&queues));
         let dead_letter_routes =
             Arc::new(DeadLetterRoutes::new(client.clone(), Arc::clone(&records), Arc::clone(&queues)));
-        let policy_applier =
-            PolicyApplier::new(client.clone(), Arc::clone(&records), Arc::clone(&dead_letter_routes));
+        let length_limits = Arc::new(LengthLimits::new(client.clone()));
+        let policy_applier = PolicyApplier::new(
+            client.clone(),
+            Arc::clone(&records),
+            Arc::clone(&dead_letter_routes),
+            Arc::clone(&length_limits),
+        );
         let host = Arc::new(Self {
             name: name.to_owned(),
             callers,
@@ -59,6 +65,7 @@ impl VirtualHost {
             owners: Arc::new(owners),
             router,
             dead_letter_routes,
+            length_limits,
             policy_applier,
             tasks,
             closed,

@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
-use phalanx_client::{Client, Error, Queue};
+use phalanx_client::{Client, Error, Extended, Queue};
 
 use crate::topology::dead_letters::DeadLetterRoutes;
 use crate::topology::errors::Result;
 use crate::topology::for_each;
-use crate::topology::queues::DeclaredQueue;
+use crate::topology::queues::{DeclaredQueue, LENGTH_MAX, LengthLimits};
 use crate::topology::records::RecordStore;
 
 pub(in crate::topology) struct PolicyApplier {
     client: Client,
     records: Arc<RecordStore>,
     dead_letter_routes: Arc<DeadLetterRoutes>,
+    length_limits: Arc<LengthLimits>,
 }
 
 impl PolicyApplier {
@@ -21,32 +22,42 @@ impl PolicyApplier {
         client: Client,
         records: Arc<RecordStore>,
         dead_letter_routes: Arc<DeadLetterRoutes>,
+        length_limits: Arc<LengthLimits>,
     ) -> Self {
-        Self { client, records, dead_letter_routes }
+        Self { client, records, dead_letter_routes, length_limits }
     }
 
-    /// Changes the settings of the declared queues for which the policies now say something else.
-    pub(in crate::topology) async fn apply(&self, queues: Vec<Queue>) -> Result<()> {
+    /// Changes the settings of the declared queues for which the policies now say something else, and of
+    /// those whose length limit is from before an upgrade.
+    pub(in crate::topology) async fn apply(&self, queues: Vec<Extended<Queue>>) -> Result<()> {
         // The policies must not be older than the queues, or this would undo the work of another gateway.
         self.records.sync().await?;
-        for_each(queues, |queue| self.apply_to(queue)).await
+        let has_ready_max = self.length_limits.has_ready_max().await?;
+        for_each(queues, |queue| self.apply_to(queue, has_ready_max)).await
     }
 
-    async fn apply_to(&self, queue: Queue) -> Result<()> {
+    async fn apply_to(&self, queue: Extended<Queue>, has_ready_max: bool) -> Result<()> {
         let Some(mut declared) = DeclaredQueue::of(&queue) else { return Ok(()) };
         let definition = self.records.read().policies.definition(&queue.name, declared.is_quorum);
-        if definition == declared.policy {
+        let mut settings = queue.settings();
+        if definition != declared.policy {
+            declared.policy = definition;
+            settings = settings.map(|base| declared.with_limits(&queue.name, base));
+            self.dead_letter_routes.create_transit_queue(&settings).await?;
+            self.dead_letter_routes.update(&queue, &declared).await?;
+        } else if !has_ready_max || !declared.has_length_limit() || settings.extra.ready_max.is_some() {
             return Ok(());
+        } else if settings.length_max == Some(LENGTH_MAX) {
+            // A client that does not know `ready_max` has written the settings back without it.
+            settings.length_max = declared.settings(&queue.name).length_max;
         }
-        declared.policy = definition;
-        let settings = declared.with_limits(&queue.name, queue.settings.clone());
-        self.dead_letter_routes.create_transit_queue(&settings).await?;
-        self.dead_letter_routes.update(&queue, &declared).await?;
-        let annotations = Some(declared.annotate(queue.annotations));
+        self.length_limits.count_only_ready(&mut settings).await?;
+        let annotations = Some(declared.annotate(queue.annotations.clone()));
         match self
             .client
             .admin()
-            .update_queue_with(&queue.name, settings, annotations, Some(queue.version))
+            .extended()
+            .update_queue(&queue.name, settings, annotations, Some(queue.version))
             .await
         {
             // The next sweep looks at a queue that was changed meanwhile.

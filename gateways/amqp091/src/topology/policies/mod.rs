@@ -93,7 +93,7 @@ impl<'a> Policies<'a> {
     /// Puts changed policies into effect now, instead of with the next sweep.
     pub(crate) async fn apply(self) -> Result<()> {
         let host = &self.session.host;
-        host.policy_applier.apply(host.client.admin().list_queues().await?).await?;
+        host.policy_applier.apply(host.client.admin().extended().list_queues().await?).await?;
         host.records.wait_until_effective().await;
         Ok(())
     }

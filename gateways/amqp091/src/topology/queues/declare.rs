@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use phalanx_client::{AccessAction, Annotations, Error, Queue, QueueInfo};
+use phalanx_client::{AccessAction, Annotations, Error, Extended, Queue, QueueInfo};
 use tokio::time::Instant;
 
 use super::{DeclaredQueue, Lookup, QueueStatus, Queues, is_client_queue};
@@ -114,13 +114,15 @@ impl Queues<'_> {
         self.authorize_creation(name, &declared)?;
         host.records.sync_for(Instant::now()).await?;
         declared.policy = host.records.read().policies.definition(name, declared.is_quorum);
-        let settings = declared.settings(name);
+        let mut settings = Extended::from(declared.settings(name));
+        host.length_limits.count_only_ready(&mut settings).await?;
         let annotations = declared.annotate(Annotations::new());
         host.dead_letter_routes.create_transit_queue(&settings).await?;
         let created = if declared.connection.is_some() {
-            admin.create_owned_queue(name, &self.session.owner.add(name).await?, settings, annotations).await
+            let owner = self.session.owner.add(name).await?;
+            admin.extended().create_owned_queue(name, &owner, settings, annotations).await
         } else {
-            admin.create_queue_with(name, settings, annotations).await
+            admin.extended().create_queue(name, "", settings, annotations).await
         };
         let queue = match created {
             Err(Error::AlreadyExists { .. }) => return Ok(None),

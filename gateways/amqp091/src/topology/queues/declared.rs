@@ -32,7 +32,7 @@ const KNOWN_ARGUMENTS: [&str; 11] = [
 const DELIVERY_LIMIT_DEFAULT: u64 = 20;
 
 // The bounds of Phalanx's settings. RabbitMQ's queues have no limits by default.
-const LENGTH_MAX: u64 = 1_000_000_000;
+pub(in crate::topology) const LENGTH_MAX: u64 = 1_000_000_000;
 const BYTES_MAX: u64 = 64 << 40;
 const BODY_BYTES_MAX: u64 = 16 << 20;
 pub(crate) const LEASE_MAX: Duration = Duration::from_secs(12 * 3_600);
@@ -118,7 +118,7 @@ impl DeclaredQueue {
         object.check_same("x-queue-type", self.type_name(), current.type_name())
     }
 
-    /// The settings of a new queue.
+    /// The settings of a new queue, with `x-max-length` as its `length_max`.
     pub(in crate::topology) fn settings(&self, name: &str) -> QueueSettings {
         let single_active = self
             .arguments
@@ -164,6 +164,10 @@ impl DeclaredQueue {
             dead_letter,
             ..settings
         }
+    }
+
+    pub(in crate::topology) fn has_length_limit(&self) -> bool {
+        self.limit("max-length").is_some_and(|length| length < LENGTH_MAX)
     }
 
     pub(super) fn priority_max(&self) -> u8 {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use phalanx_client::{Client, Consumer, Queue, QueueSettings};
+use phalanx_client::{Client, Consumer, Extended, Queue, QueueSettings};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -109,7 +109,10 @@ impl ExclusiveOwners {
     }
 
     /// Deletes those of the queues that belonged to sessions of this gateway which have ended.
-    pub(in crate::topology) async fn delete_abandoned_queues(&self, queues: &[Queue]) -> Result<()> {
+    pub(in crate::topology) async fn delete_abandoned_queues(
+        &self,
+        queues: &[Extended<Queue>],
+    ) -> Result<()> {
         let Some(keep_alive) = self.keep_alive.lock().await.clone() else { return Ok(()) };
         for queue in queues {
             if queue.owner == keep_alive

@@ -3,6 +3,7 @@
 mod declare;
 mod declared;
 mod exclusive;
+mod length_limit;
 mod store;
 
 use std::sync::Arc;
@@ -14,9 +15,10 @@ use super::Session;
 use super::errors::{Result, is_valid_name, precondition_failed};
 use crate::error::ReplyError;
 pub(crate) use declare::QueueDeclaration;
-pub(super) use declared::check_argument;
 pub(crate) use declared::{DeclaredQueue, LEASE_MAX};
+pub(super) use declared::{LENGTH_MAX, check_argument};
 pub(super) use exclusive::{ExclusiveOwner, ExclusiveOwners};
+pub(super) use length_limit::LengthLimits;
 use store::Lookup;
 pub(super) use store::QueueStore;
 

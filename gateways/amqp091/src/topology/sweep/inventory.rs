@@ -3,14 +3,14 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use phalanx_client::Queue;
+use phalanx_client::{Extended, Queue};
 
 use crate::topology::errors::Result;
 use crate::topology::host::VirtualHost;
 use crate::topology::records::{Binding, Destination, Entry, StoredEntry, created_ms};
 
 pub(in crate::topology) struct Inventory {
-    pub(super) queues: Vec<Queue>,
+    pub(super) queues: Vec<Extended<Queue>>,
     live: Vec<Arc<StoredEntry>>,
     /// Records whose queue or exchange is gone.
     pub(super) orphans: Vec<Arc<StoredEntry>>,
@@ -22,7 +22,7 @@ impl Inventory {
         // Records are read first: their queues were created before, so they are listed unless gone.
         host.records.sync().await?;
         let entries: Vec<_> = host.records.read().entries.values().cloned().collect();
-        let queues = host.client.admin().list_queues().await?;
+        let queues = host.client.admin().extended().list_queues().await?;
         let created: HashMap<&String, u64> =
             queues.iter().map(|queue| (&queue.name, created_ms(queue))).collect();
         let table = host.records.read();
