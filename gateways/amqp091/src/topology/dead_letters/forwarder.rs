@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use phalanx_client::headers::amqp091::TRAIL;
-use phalanx_client::{AccessAction, Consumer, Delivery, Message};
+use phalanx_client::{AccessAction, Consumer, Delivery, Message, unix_ms};
 use phalanx_gateway::{Caller, Election, Resource};
 
 use super::history::Death;
@@ -30,6 +30,9 @@ const BATCH_LETTERS_MAX: usize = 512;
 const BATCH_QUEUES_MAX: usize = 63;
 /// All copies in one transaction, bytes.
 const BATCH_BYTES_MAX: usize = 4 << 20;
+
+/// Longest pause before a dead letter without a target is routed again, seconds: RabbitMQ's is always this.
+const REROUTE_PAUSE_SECS_MAX: u64 = 180;
 
 /// A dead letter for each of its targets.
 type Copies = Vec<(Arc<str>, Message)>;
@@ -88,7 +91,7 @@ impl Forwarder<'_> {
             let mut missing = HashSet::new();
             for delivery in deliveries {
                 let delivery = delivery?;
-                match self.copies(delivery.message(), &mut missing).await {
+                match self.copies(&delivery, &mut missing).await {
                     Ok((copies, None)) => self.forward(delivery, copies).await,
                     Ok((copies, refusal)) => self.send_each(delivery, copies, refusal).await,
                     Err(error) => self.settle(delivery, Err(error)),
@@ -103,9 +106,10 @@ impl Forwarder<'_> {
     /// `missing` has the queues that were not found since the message arrived.
     async fn copies(
         &self,
-        stored: &Message,
+        delivery: &Delivery,
         missing: &mut HashSet<Arc<str>>,
     ) -> Result<(Copies, Option<ReplyError>)> {
+        let stored = delivery.message();
         let death = Death::of(stored).ok_or_else(|| precondition_failed("the message is no dead letter"))?;
         let rule = self
             .host
@@ -149,7 +153,22 @@ impl Forwarder<'_> {
                 Message { priority, delay: route.delay(position), ..message.clone() },
             ));
         }
+        if copies.is_empty() && refusal.is_none() && self.is_at_least_once(&death.queue, missing).await? {
+            copies.push((self.transit_queue.into(), postponed(delivery, &death)));
+        }
         Ok((copies, refusal))
+    }
+
+    /// As in RabbitMQ, dead letters without a target end with their queue, or when it drops the strategy.
+    async fn is_at_least_once(&self, source: &str, missing: &mut HashSet<Arc<str>>) -> Result<bool> {
+        if missing.contains(source) {
+            return Ok(false);
+        }
+        let queue = self.host.queues.cached(source).await?;
+        if queue.is_none() {
+            missing.insert(source.into());
+        }
+        Ok(queue.is_some_and(|queue| queue.is_at_least_once()))
     }
 
     /// A dead letter goes only where the caller who declared its queue could send it.
@@ -222,6 +241,19 @@ impl Forwarder<'_> {
             tracing::warn!(%error, vhost, queue, attempt, "a dead letter cannot be routed, and is kept");
         }
         drop(delivery.nack(Duration::from_secs(attempt.into())));
+    }
+}
+
+/// A copy for the transit queue itself, which waits as long as the letter has so far. After a nack, the
+/// letter would be parked in the end.
+fn postponed(delivery: &Delivery, death: &Death) -> Message {
+    let waited_secs = (unix_ms(delivery.enqueued()) / 1_000).saturating_sub(death.time_secs);
+    Message {
+        delay: Some(Duration::from_secs(waited_secs.clamp(1, REROUTE_PAUSE_SECS_MAX))),
+        deliver_at: None,
+        ttl: None,
+        deduplication_id: String::new(),
+        ..delivery.message().clone()
     }
 }
 

@@ -13,11 +13,18 @@ use crate::topology::routing::ALTERNATE_EXCHANGE;
 pub(super) const ROUTING_KEYS: [&str; 3] =
     [ALTERNATE_EXCHANGE, "dead-letter-exchange", "dead-letter-routing-key"];
 /// The other keys that take effect.
-const LIMIT_KEYS: [&str; 6] =
-    ["message-ttl", "expires", "max-length", "max-length-bytes", "overflow", "delivery-limit"];
+const LIMIT_KEYS: [&str; 7] = [
+    "message-ttl",
+    "expires",
+    "max-length",
+    "max-length-bytes",
+    "overflow",
+    "delivery-limit",
+    "dead-letter-strategy",
+];
 /// Beginnings of keys on replication and storage, which are the same for all queues here.
-const NEEDLESS_KEYS: [&str; 6] =
-    ["ha-", "queue-", "max-in-memory-", "target-group-size", "initial-cluster-size", "dead-letter-strategy"];
+const NEEDLESS_KEYS: [&str; 5] =
+    ["ha-", "queue-", "max-in-memory-", "target-group-size", "initial-cluster-size"];
 /// Beginnings of keys that RabbitMQ knows, and that have no effect here.
 const IGNORED_KEYS: [&str; 4] = ["federation-", "consumer-timeout", "max-age", "stream-"];
 const APPLY_TO: [&str; 6] = ["all", "exchanges", "queues", "classic_queues", "quorum_queues", "streams"];

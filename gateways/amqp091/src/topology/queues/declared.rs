@@ -190,6 +190,13 @@ impl DeclaredQueue {
         }
     }
 
+    /// Whether dead letters wait until they have a target. With `drop-head`, RabbitMQ ignores the strategy.
+    pub(super) fn is_at_least_once(&self) -> bool {
+        self.is_quorum
+            && self.text("dead-letter-strategy") == Some("at-least-once")
+            && self.text("overflow") == Some("reject-publish")
+    }
+
     /// A negative limit means none.
     fn delivery_limit(&self) -> Option<u64> {
         let is_set = self.values("delivery-limit").next().is_some();
@@ -236,7 +243,9 @@ pub(in crate::topology) fn check_argument(key: &str, value: &Value) -> Result<()
             Err(format!("{{unacceptable_type,{}}}", type_name(value)))
         }
         ("overflow", Some("drop-head" | "reject-publish" | "reject-publish-dlx"))
+        | ("dead-letter-strategy", Some("at-most-once" | "at-least-once"))
         | ("queue-type", Some("classic" | "quorum")) => Ok(()),
+        ("dead-letter-strategy", _) => Err("invalid_dlx_strategy".to_owned()),
         ("overflow", _) => Err("invalid_overflow".to_owned()),
         ("queue-type", Some(kind)) => Err(format!("\"unsupported queue type '{kind}'\"")),
         (_, Some(text)) if text.len() > SHORT_STRING_BYTES_MAX => {

@@ -40,6 +40,11 @@ pub(super) enum Lookup {
 }
 
 impl CachedQueue {
+    /// Whether its dead letters wait until they have a target.
+    pub(in crate::topology) fn is_at_least_once(&self) -> bool {
+        self.declared.as_ref().is_some_and(DeclaredQueue::is_at_least_once)
+    }
+
     /// Queues of other protocols have all priorities.
     pub(in crate::topology) fn priority_max(&self) -> u8 {
         self.declared.as_ref().map_or(PRIORITY_MAX, DeclaredQueue::priority_max)

@@ -81,3 +81,31 @@ async fn each_target_gets_one_copy_although_one_was_full_and_the_source_was_repl
         assert_eq!(fixture.record_count().await, count + 1, "only the bindings are left");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn at_least_once_keeps_a_dead_letter_until_it_has_a_target() {
+    let fixture = Fixture::start().await;
+    for strategy in ["at-least-once", "at-most-once"] {
+        let arguments = json!({
+            "x-queue-type": "quorum",
+            "x-overflow": "reject-publish",
+            "x-dead-letter-strategy": strategy,
+            "x-dead-letter-exchange": "later",
+        });
+        fixture.queue(strategy, arguments).await;
+        let message = phalanx_client::Message::new(strategy).ttl(SWEPT).deduplication_id("once");
+        fixture.client.send(strategy, [message]).await.unwrap();
+        fixture.next(strategy).await.unwrap().reject().await.unwrap();
+    }
+    sleep(SWEPT).await;
+    fixture.exchange("later", "fanout", json!({})).await;
+    // Longer than all attempts for a target that refuses.
+    sleep(4 * SWEPT).await;
+    fixture.queue("dead", json!({})).await;
+    fixture.bind("later", "dead", "").await;
+    sleep(4 * SWEPT).await;
+    assert_eq!(fixture.one.queues().check("dead").await.unwrap().messages, 1);
+    let letter = AmqpMessage::from_message(fixture.next("dead").await.unwrap().message().clone(), "dead");
+    assert_eq!(letter.body, "at-least-once");
+    assert_eq!(arguments::from_table(&letter.properties.headers.unwrap())["x-death"][0]["count"], 1);
+}
