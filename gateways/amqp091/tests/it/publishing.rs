@@ -229,3 +229,16 @@ async fn a_message_that_does_not_fit_keeps_no_smaller_one_out() {
     }
     assert_eq!(client.confirms(6).await, [true, false, false, true, false, true]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_quorum_queue_has_two_priorities_and_one_of_the_default_type_none() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    for (kind, expected) in [("quorum", ["5", "9", "0", "4"]), ("undefined", ["0", "4", "5", "9"])] {
+        client.declare(kind, table([("x-queue-type", kind.into())])).await;
+        for priority in [0, 4, 5, 9] {
+            let properties = Properties { priority: Some(priority), ..Properties::default() };
+            client.publish_with(to(kind), &properties, &priority.to_string()).await;
+        }
+        assert_eq!(client.drain(kind).await, expected);
+    }
+}

@@ -147,7 +147,7 @@ impl Forwarder<'_> {
                 refusal = Some(error);
                 continue;
             }
-            let priority = message.priority.min(queue.priority_max().into());
+            let priority = queue.priority(u8::try_from(message.priority).unwrap_or(u8::MAX)).into();
             copies.push((
                 Arc::clone(name),
                 Message { priority, delay: route.delay(position), ..message.clone() },

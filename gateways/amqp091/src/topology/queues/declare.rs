@@ -72,8 +72,8 @@ impl Queues<'_> {
         let QueueDeclaration { durable, exclusive, auto_delete, arguments } = declaration;
         let arguments = arguments::from_table(arguments);
         let is_quorum = match arguments::text(&arguments, "x-queue-type") {
-            Some(kind) => kind == "quorum",
-            None => self.session.settings.is_quorum_default && durable && !exclusive && !auto_delete,
+            Some(kind) if kind != "undefined" => kind == "quorum",
+            _ => self.session.settings.is_quorum_default && durable && !exclusive && !auto_delete,
         };
         let connection = exclusive.then(|| self.session.owner.id.clone());
         DeclaredQueue { durable, auto_delete, is_quorum, connection, arguments, ..DeclaredQueue::default() }

@@ -30,6 +30,8 @@ const KNOWN_ARGUMENTS: [&str; 11] = [
 ];
 /// Returns after which a quorum queue gives a message up, unless it says otherwise.
 const DELIVERY_LIMIT_DEFAULT: u64 = 20;
+/// The quorum queues of RabbitMQ 4.2 have two priorities: normal below this one, and high.
+const HIGH_PRIORITY_MIN: u8 = 5;
 
 // The bounds of Phalanx's settings. RabbitMQ's queues have no limits by default.
 pub(in crate::topology) const LENGTH_MAX: u64 = 1_000_000_000;
@@ -170,8 +172,12 @@ impl DeclaredQueue {
         self.limit("max-length").is_some_and(|length| length < LENGTH_MAX)
     }
 
-    pub(super) fn priority_max(&self) -> u8 {
-        self.limit("max-priority").unwrap_or(0).min(PRIORITY_MAX.into()) as u8
+    /// The priority that a message has in this queue.
+    pub(super) fn priority(&self, wanted: u8) -> u8 {
+        match self.limit("max-priority") {
+            Some(max) => wanted.min(max.min(PRIORITY_MAX.into()) as u8),
+            None => u8::from(self.is_quorum && wanted >= HIGH_PRIORITY_MIN),
+        }
     }
 
     /// The dead-letter exchange that the declaration itself names.
@@ -244,7 +250,7 @@ pub(in crate::topology) fn check_argument(key: &str, value: &Value) -> Result<()
         }
         ("overflow", Some("drop-head" | "reject-publish" | "reject-publish-dlx"))
         | ("dead-letter-strategy", Some("at-most-once" | "at-least-once"))
-        | ("queue-type", Some("classic" | "quorum")) => Ok(()),
+        | ("queue-type", Some("classic" | "quorum" | "undefined")) => Ok(()),
         ("dead-letter-strategy", _) => Err("invalid_dlx_strategy".to_owned()),
         ("overflow", _) => Err("invalid_overflow".to_owned()),
         ("queue-type", Some(kind)) => Err(format!("\"unsupported queue type '{kind}'\"")),

@@ -142,7 +142,7 @@ impl<'a> Queues<'a> {
     /// The priority that a message has in a queue. If the queue cannot be read, the send reports why.
     pub(crate) async fn priority(self, queue: &str, wanted: u8) -> u8 {
         let queue = self.session.host.queues.cached(queue).await.ok().flatten();
-        queue.map_or(0, |queue| wanted.min(queue.priority_max()))
+        queue.map_or(0, |queue| queue.priority(wanted))
     }
 
     pub(super) async fn usable(self, name: &str) -> Result<Arc<QueueInfo>> {

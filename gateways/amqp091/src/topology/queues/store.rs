@@ -46,8 +46,8 @@ impl CachedQueue {
     }
 
     /// Queues of other protocols have all priorities.
-    pub(in crate::topology) fn priority_max(&self) -> u8 {
-        self.declared.as_ref().map_or(PRIORITY_MAX, DeclaredQueue::priority_max)
+    pub(in crate::topology) fn priority(&self, wanted: u8) -> u8 {
+        self.declared.as_ref().map_or(wanted.min(PRIORITY_MAX), |declared| declared.priority(wanted))
     }
 }
 
