@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use phalanx_client::{Delivery, Error, Message};
+use tokio::time::Instant;
 
 use super::consumer::QueueConsumer;
 use super::consumer_set::NextDelivery;
@@ -22,6 +24,8 @@ use crate::registry::ConsumerInfo;
 
 /// Deliveries that are sent before the client's methods have their turn.
 const DELIVERIES_PER_TURN: usize = 512;
+/// Pause before a consumer asks again for a queue that is in exclusive use.
+const EXCLUSIVE_PAUSE: Duration = Duration::from_millis(250);
 
 impl Channel {
     pub(super) fn set_qos(&mut self, qos: &BasicQos) -> Result<(), ReplyError> {
@@ -141,7 +145,19 @@ impl Channel {
         let status = self.connection.session.queues().check(&queue).await?;
         if !self.consumers.restart_exclusive(&queue, method, self.prefetch) {
             let prefetch = (self.prefetch, self.consumers.shared_prefetch());
-            let opened = QueueConsumer::open(&self.connection, method, status, prefetch, priority).await;
+            let queues = self.connection.session.queues();
+            let mut refused_at = None;
+            let opened = loop {
+                let opened =
+                    QueueConsumer::open(&self.connection, method, status.clone(), prefetch, priority).await;
+                // Clients that recover from the loss of a node try only once.
+                if !matches!(opened, Err(Error::Exclusive { .. }))
+                    || !queues.may_become_free(&queue, *refused_at.get_or_insert_with(Instant::now)).await?
+                {
+                    break opened;
+                }
+                tokio::time::sleep(EXCLUSIVE_PAUSE).await;
+            };
             self.consumers.add(opened.map_err(|error| self.refusal(&queue, error))?);
         }
         let BasicConsume { consumer_tag: tag, no_ack, exclusive, arguments, .. } = method.clone();

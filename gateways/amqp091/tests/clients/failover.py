@@ -11,6 +11,7 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
+import pika
 from phalanx_harness import Cluster, Program
 
 HERE = Path(__file__).parent
@@ -27,6 +28,13 @@ def check(client, *, ordered=True, once=True):
     assert not ordered or first == sorted(first), f"{client.name} got its messages out of order"
     assert not once or first == received, f"{client.name} got messages twice"
     print(f"{client.name}: {len(confirmed)} confirmed, none lost, {len(received) - len(first)} twice")
+
+
+def consume_alone(url):
+    channel = pika.BlockingConnection(pika.URLParameters(f"{url}?heartbeat=0")).channel()
+    channel.queue_declare("ledger", durable=True)
+    channel.basic_consume("ledger", print, exclusive=True)
+    return channel
 
 
 def run(cluster, stack):
@@ -51,7 +59,10 @@ def run(cluster, stack):
     clients = {name: stack.enter_context(Program(name, command, HERE)) for name, command in commands.items()}
     for client in clients.values():
         client.wait_for("received", PROGRESS)
+    _holder = consume_alone(killed)
     cluster.kill(leader)
+    # A client that recovers asks once, while the consumer of the dead node still counts.
+    consume_alone(other).connection.close()
     for client in clients.values():
         client.wait_for("received", len(client.numbers("received")) + PROGRESS)
     stop.touch()

@@ -18,8 +18,8 @@ const DECLARE: &str = "amqp/queue.declare";
 const NAME_WAIT: Duration = Duration::from_secs(20);
 /// Shortest pause between two looks at such a name. Pauses grow with the time waited.
 const NAME_PAUSE: Duration = Duration::from_millis(10);
-/// Time for a connection that has just broken to lose its exclusive queues, when its client is back already.
-const RECONNECT_WAIT: Duration = Duration::from_millis(500);
+/// Time for a connection that has just broken to lose what it has alone, when its client is back already.
+pub(super) const RECONNECT_WAIT: Duration = Duration::from_millis(500);
 
 /// What `queue.declare` asks for.
 #[derive(Clone, Copy)]

@@ -10,11 +10,14 @@ use std::sync::Arc;
 
 use phalanx_client::{AccessAction, PurgeOptions, Queue, QueueInfo};
 use phalanx_gateway::RESERVED_PREFIX;
+use tokio::time::Instant;
 
 use super::Session;
 use super::errors::{Result, is_valid_name, precondition_failed};
 use crate::error::ReplyError;
 pub(crate) use declare::QueueDeclaration;
+use declare::RECONNECT_WAIT;
+use declared::RESUME;
 pub(crate) use declared::{DeclaredQueue, LEASE_MAX};
 pub(super) use declared::{LENGTH_MAX, check_argument};
 pub(super) use exclusive::{ExclusiveOwner, ExclusiveOwners};
@@ -117,6 +120,14 @@ impl<'a> Queues<'a> {
             Ok(Lookup::Expired | Lookup::Missing) => self.session.owner.forget(queue),
             Err(error) => tracing::debug!(%error, queue, "bindings are left to the sweep"),
         }
+    }
+
+    /// Whether a consumer that was refused at `refused_at` may soon be let in: those in its way have lost
+    /// their streams, as when their gateway has died.
+    pub(crate) async fn may_become_free(self, name: &str, refused_at: Instant) -> Result<bool> {
+        let info = self.usable(name).await?;
+        let is_attached = info.consumers.iter().any(|consumer| consumer.attached);
+        Ok(refused_at.elapsed() < if is_attached { RECONNECT_WAIT } else { 2 * RESUME })
     }
 
     pub(crate) fn not_found(self, name: &str) -> ReplyError {
