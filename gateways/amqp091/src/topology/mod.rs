@@ -126,6 +126,11 @@ impl Topology {
     /// Creates or changes a virtual host. Returns whether it is new.
     pub(crate) async fn put_host(&self, caller: &Caller, name: &str, settings: HostSettings) -> Result<bool> {
         let root = &self.0.root;
+        if name == ROOT_NAMESPACE {
+            return Err(precondition_failed(format!(
+                "cannot create vhost '{name}': it would share its queues with '{ROOT}'. Choose another name"
+            )));
+        }
         let name = host_name(name);
         self.check_manages(caller, name, "amqp/vhost.put")?;
         errors::check_name("vhost", name)?;

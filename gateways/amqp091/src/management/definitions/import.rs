@@ -18,7 +18,7 @@ use crate::management::reply::{ApiError, Result};
 use crate::management::users::Users;
 use crate::management::{bindings, exchanges, hosts, permissions, policies, queues, users};
 use crate::topology::records::HostSettings;
-use crate::topology::{PARALLEL_CALLS, ROOT, Session, Topology};
+use crate::topology::{PARALLEL_CALLS, ROOT, Session, Topology, namespace_of};
 
 /// The lists of a file, each after those that it refers to.
 const SECTIONS: [&str; 10] = [
@@ -94,6 +94,7 @@ async fn import_document(
         let original = document.text("original_vhost_name")?.map(str::to_owned);
         let host = virtual_host.or(original.as_deref());
         if let Some(host) = host
+            && host != namespace_of(ROOT)
             && !topology.hosts(&caller).await?.contains_key(host)
         {
             topology.put_host(&caller, host, HostSettings::default()).await?;

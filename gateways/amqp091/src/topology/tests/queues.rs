@@ -84,3 +84,10 @@ async fn a_declaration_keeps_a_queue_from_expiring() {
     sleep(Duration::from_secs(3)).await;
     assert!(fixture.one.queues().check("q").await.is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_virtual_host_that_would_share_the_queues_of_the_root_is_refused() {
+    let fixture = Fixture::start().await;
+    let put = fixture.gateways[0].put_host(&Caller::default(), "default", HostSettings::default()).await;
+    assert!(put.unwrap_err().to_string().contains("share its queues with '/'"));
+}
