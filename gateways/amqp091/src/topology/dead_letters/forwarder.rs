@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use phalanx_client::headers::amqp091::TRAIL;
-use phalanx_client::{AccessAction, Consumer, Delivery, Message, unix_ms};
+use phalanx_client::{AccessAction, Consumer, Delivery, Message};
 use phalanx_gateway::{Caller, Election, Resource};
 
 use super::history::Death;
@@ -36,6 +36,15 @@ const REROUTE_PAUSE_SECS_MAX: u64 = 180;
 
 /// A dead letter for each of its targets.
 type Copies = Vec<(Arc<str>, Message)>;
+
+enum Routing {
+    /// Without copies, the letter is dropped.
+    To(Copies),
+    /// The copies for the allowed targets, and why another target is refused.
+    Refused(Copies, ReplyError),
+    /// It waits until it has a target.
+    Later,
+}
 
 /// Forwards dead letters for as long as one consumer of their transit queue lasts.
 pub(super) struct Forwarder<'a> {
@@ -89,27 +98,26 @@ impl Forwarder<'_> {
         while let Some(deliveries) = chunks.next().await {
             self.host.records.sync().await?;
             let mut missing = HashSet::new();
+            let mut without_target = Vec::new();
             for delivery in deliveries {
                 let delivery = delivery?;
-                match self.copies(&delivery, &mut missing).await {
-                    Ok((copies, None)) => self.forward(delivery, copies).await,
-                    Ok((copies, refusal)) => self.send_each(delivery, copies, refusal).await,
+                match self.route(delivery.message(), &mut missing).await {
+                    Ok(Routing::To(copies)) => self.forward(delivery, copies).await,
+                    Ok(Routing::Refused(copies, error)) => {
+                        self.send_each(delivery, copies, Some(error)).await
+                    }
+                    Ok(Routing::Later) => without_target.push(delivery),
                     Err(error) => self.settle(delivery, Err(error)),
                 }
             }
             self.commit().await;
+            self.postpone(without_target).await?;
         }
         Ok(())
     }
 
-    /// The copies for the allowed targets, and why another target is refused.
     /// `missing` has the queues that were not found since the message arrived.
-    async fn copies(
-        &self,
-        delivery: &Delivery,
-        missing: &mut HashSet<Arc<str>>,
-    ) -> Result<(Copies, Option<ReplyError>)> {
-        let stored = delivery.message();
+    async fn route(&self, stored: &Message, missing: &mut HashSet<Arc<str>>) -> Result<Routing> {
         let death = Death::of(stored).ok_or_else(|| precondition_failed("the message is no dead letter"))?;
         let rule = self
             .host
@@ -153,13 +161,16 @@ impl Forwarder<'_> {
                 Message { priority, delay: route.delay(position), ..message.clone() },
             ));
         }
-        if copies.is_empty() && refusal.is_none() && self.is_at_least_once(&death.queue, missing).await? {
-            copies.push((self.transit_queue.into(), postponed(delivery, &death)));
+        if let Some(error) = refusal {
+            return Ok(Routing::Refused(copies, error));
         }
-        Ok((copies, refusal))
+        if copies.is_empty() && self.is_at_least_once(&death.queue, missing).await? {
+            return Ok(Routing::Later);
+        }
+        Ok(Routing::To(copies))
     }
 
-    /// As in RabbitMQ, dead letters without a target end with their queue, or when it drops the strategy.
+    /// Dead letters without a target are kept while the queue of this name asks for that.
     async fn is_at_least_once(&self, source: &str, missing: &mut HashSet<Arc<str>>) -> Result<bool> {
         if missing.contains(source) {
             return Ok(false);
@@ -208,12 +219,41 @@ impl Forwarder<'_> {
         let send = |(queue, message): (Arc<str>, Message)| async move {
             match client.send(queue, [message.deduplication_id(id)]).await {
                 Err(error) if !error.is_queue_missing() => Err(error.into()),
-                _ => Ok(()),
+                sent => Ok(sent.is_ok()),
             }
         };
-        let outcomes: Vec<_> =
+        let outcomes: Vec<Result<bool>> =
             stream::iter(copies).map(send).buffer_unordered(PARALLEL_CALLS).collect().await;
-        self.settle(delivery, outcomes.into_iter().chain(refusal.map(Err)).collect());
+        // All targets have just gone. The next routing decides whether the letter is kept without one.
+        if !outcomes.is_empty() && outcomes.iter().all(|stored| *stored == Ok(false)) {
+            return drop(delivery.nack(Duration::from_secs(1)));
+        }
+        self.settle(
+            delivery,
+            outcomes.into_iter().map(|stored| stored.map(drop)).chain(refusal.map(Err)).collect(),
+        );
+    }
+
+    /// Lets letters wait, each time twice as long. A redrive renews their attempts before they run out.
+    async fn postpone(&self, letters: Vec<Delivery>) -> Result<()> {
+        let mut sequences = Vec::new();
+        let mut parked = Vec::new();
+        for letter in letters {
+            if letter.attempt() < ATTEMPTS_MAX / 2 {
+                let pause_secs = REROUTE_PAUSE_SECS_MAX.min(1 << letter.attempt());
+                drop(letter.nack(Duration::from_secs(pause_secs)));
+            } else {
+                sequences.push(letter.sequence());
+                parked.push(letter.defer());
+            }
+        }
+        // A redrive without sequences would be one of all parked letters.
+        if !sequences.is_empty() {
+            // A letter that could not be parked is delivered again.
+            futures::future::join_all(parked).await;
+            self.host.client.admin().redrive(self.transit_queue, &sequences).await?;
+        }
+        Ok(())
     }
 
     async fn commit(&mut self) {
@@ -241,19 +281,6 @@ impl Forwarder<'_> {
             tracing::warn!(%error, vhost, queue, attempt, "a dead letter cannot be routed, and is kept");
         }
         drop(delivery.nack(Duration::from_secs(attempt.into())));
-    }
-}
-
-/// A copy for the transit queue itself, which waits as long as the letter has so far. After a nack, the
-/// letter would be parked in the end.
-fn postponed(delivery: &Delivery, death: &Death) -> Message {
-    let waited_secs = (unix_ms(delivery.enqueued()) / 1_000).saturating_sub(death.time_secs);
-    Message {
-        delay: Some(Duration::from_secs(waited_secs.clamp(1, REROUTE_PAUSE_SECS_MAX))),
-        deliver_at: None,
-        ttl: None,
-        deduplication_id: String::new(),
-        ..delivery.message().clone()
     }
 }
 

@@ -17,7 +17,7 @@ pub(super) struct Death {
     pub(super) queue: String,
     queue_uid: Option<u64>,
     reason: &'static str,
-    pub(super) time_secs: u64,
+    time_secs: u64,
     /// The new value of [`TRAIL`]. Clients do not see that header, so a message that they publish again with
     /// its `x-death` is not taken for a cycle.
     pub(super) trail: String,

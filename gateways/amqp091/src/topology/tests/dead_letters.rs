@@ -93,19 +93,38 @@ async fn at_least_once_keeps_a_dead_letter_until_it_has_a_target() {
             "x-dead-letter-exchange": "later",
         });
         fixture.queue(strategy, arguments).await;
-        let message = phalanx_client::Message::new(strategy).ttl(SWEPT).deduplication_id("once");
-        fixture.client.send(strategy, [message]).await.unwrap();
+        fixture.client.send(strategy, [strategy]).await.unwrap();
         fixture.next(strategy).await.unwrap().reject().await.unwrap();
     }
     sleep(SWEPT).await;
     fixture.exchange("later", "fanout", json!({})).await;
-    // Longer than all attempts for a target that refuses.
-    sleep(4 * SWEPT).await;
+    // Long enough for its attempts to be renewed.
+    sleep(12 * SWEPT).await;
     fixture.queue("dead", json!({})).await;
     fixture.bind("later", "dead", "").await;
-    sleep(4 * SWEPT).await;
+    sleep(SWEPT).await;
     assert_eq!(fixture.one.queues().check("dead").await.unwrap().messages, 1);
     let letter = AmqpMessage::from_message(fixture.next("dead").await.unwrap().message().clone(), "dead");
     assert_eq!(letter.body, "at-least-once");
     assert_eq!(arguments::from_table(&letter.properties.headers.unwrap())["x-death"][0]["count"], 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn at_least_once_keeps_a_dead_letter_whose_target_has_just_gone() {
+    let fixture = Fixture::start().await;
+    let mut arguments = expiring_to("dead");
+    arguments["x-queue-type"] = "quorum".into();
+    arguments["x-overflow"] = "reject-publish".into();
+    arguments["x-dead-letter-strategy"] = "at-least-once".into();
+    fixture.queue("pay", arguments).await;
+    fixture.queue("dead", json!({})).await;
+    fixture.client.send("pay", ["first"]).await.unwrap();
+    fixture.next("dead").await.unwrap().ack().await.unwrap();
+    // The gateway still has it in its cache.
+    fixture.client.admin().delete_queue("dead").await.unwrap();
+    fixture.client.send("pay", ["second"]).await.unwrap();
+    sleep(Duration::from_secs(5)).await;
+    fixture.queue("dead", json!({})).await;
+    sleep(SWEPT).await;
+    assert_eq!(fixture.next("dead").await.unwrap().body(), "second");
 }
