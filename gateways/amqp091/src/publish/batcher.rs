@@ -20,6 +20,7 @@ use super::publication::{Outcome, Publication};
 use super::target::Target;
 use crate::error::{ReplyCode, ReplyError};
 use crate::limits::{BATCH_BYTES, SENDING_BYTES_MAX, SENDING_BYTES_MIN};
+use crate::topology::wait_for_dead_letters;
 
 /// Parts of the table of queues, each with a lock of its own.
 const STRIPES: usize = 32;
@@ -112,14 +113,13 @@ impl Batcher {
                 Err(Error::QueueFull { .. })
                     if is_making_room(client, queue, batch[0].bytes, &mut evictions_seen).await =>
                 {
-                    if self.shutdown.is_cancelled() {
-                        let error = ReplyError::new(ReplyCode::ConnectionForced, "the node is shutting down");
-                        (Outcome::Failed(error), batch.len())
-                    } else {
-                        tokio::time::sleep(RETRY_PAUSE).await;
+                    let wait = Box::pin(wait_for_dead_letters(client, queue));
+                    if self.shutdown.run_until_cancelled(wait).await.is_some() {
                         count = batch.len();
                         continue;
                     }
+                    let error = ReplyError::new(ReplyCode::ConnectionForced, "the node is shutting down");
+                    (Outcome::Failed(error), batch.len())
                 }
                 Err(Error::QueueFull { .. }) => {
                     // A smaller message may still fit.

@@ -80,3 +80,20 @@ async fn a_limit_that_an_older_gateway_or_client_has_written_counts_ready_messag
         assert_eq!(read().await, declared);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn dead_letters_arrive_although_their_queue_is_deleted_at_once() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    let arguments = [
+        ("x-max-length", 1.into()),
+        ("x-dead-letter-exchange", "".into()),
+        ("x-dead-letter-routing-key", "q".into()),
+    ];
+    client.declare("capped", table(arguments)).await;
+    for _ in 0..3_000 {
+        client.publish("capped", "m").await;
+    }
+    assert_eq!(client.call(QueueDelete::default()).await, QueueDeleteOk { message_count: 1 }.into());
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(client.ready_count("q").await, 2_999);
+}

@@ -201,7 +201,7 @@ impl Queue {
             return Ok(());
         }
         self.check_eviction_backlog()?;
-        self.ready_room(plan.count)?;
+        self.check_ready_room(plan.count)?;
         // The first messages of a batch may make room for its last one.
         let wanted = if self.evicts_oldest() { (1, plan.last_bytes) } else { (plan.count, plan.bytes) };
         let ((length, bytes), length_max) = (self.unevictable(), self.settings().length_max);

@@ -21,7 +21,7 @@ impl Queue {
         self.settings().overflow() != Overflow::Reject && self.topic().is_none()
     }
 
-    fn dead_letters_oldest(&self) -> bool {
+    pub(super) fn dead_letters_oldest(&self) -> bool {
         self.settings().overflow() == Overflow::DeadLetterOldest
             && self.dead_letter_target(LeaveReason::Overflow).is_some()
     }

@@ -11,13 +11,29 @@ use crate::reply::Rejection;
 
 /// Messages in other states that one search for the oldest ready message passes.
 const SEARCH_MESSAGES_MAX: usize = 4_096;
+/// Dead letters in the outbox at which sends are refused.
+const LEAVING_MESSAGES_MAX: u64 = 16_384;
 
 impl Queue {
+    /// Checks a send of `count` messages. Senders must not evict faster than dead letters leave.
+    ///
+    /// # Errors
+    /// `QueueFull`.
+    #[inline]
+    pub(in crate::queue) fn check_ready_room(&self, count: u64) -> Result<(), Rejection> {
+        if self.settings().ready_max == 0 {
+            return Ok(());
+        }
+        if self.dead_letters_oldest() && self.messages.outbox().len() >= LEAVING_MESSAGES_MAX {
+            return Err(Rejection::QueueFull("its own dead letters wait to leave".into()));
+        }
+        self.ready_room(count).map(drop)
+    }
+
     /// How many more messages the queue takes.
     ///
     /// # Errors
     /// `QueueFull` if that is less than `wanted`.
-    #[inline]
     pub(in crate::queue) fn ready_room(&self, wanted: u64) -> Result<u64, Rejection> {
         let ready_max = self.settings().ready_max;
         if ready_max == 0 || self.evicts_oldest() {

@@ -27,7 +27,7 @@ fn consumers_are_served_first_and_what_they_hold_does_not_count() {
 }
 
 #[test]
-fn dead_letters_on_their_way_refuse_no_send() {
+fn dead_letters_on_their_way_refuse_sends_only_when_they_pile_up() {
     let mut queue = limited(1, Overflow::DeadLetterOldest);
     queue.change(|settings| settings.dead_letter_uid = 9);
     for text in ["m1", "m2", "m3", "m4"] {
@@ -35,6 +35,9 @@ fn dead_letters_on_their_way_refuse_no_send() {
     }
     assert_eq!(queue.info().leaving_count, 3);
     queue.at(2).receive("ann", 9).expect(&["m4"]);
+    queue.at(3).send(&vec!["more"; 16_382]);
+    let refused = queue.at(4).try_send(one("last", DeliveryOptions::default()));
+    assert_eq!(refused, Err(Rejection::QueueFull("its own dead letters wait to leave".into())));
 }
 
 #[test]

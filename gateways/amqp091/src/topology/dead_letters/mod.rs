@@ -5,6 +5,7 @@
 
 mod forwarder;
 mod history;
+mod leaving;
 mod routes;
 
 use std::collections::HashSet;
@@ -16,6 +17,7 @@ use tokio::task::JoinSet;
 use super::host::VirtualHost;
 use super::records::KIND;
 use forwarder::Forwarder;
+pub(crate) use leaving::wait_for_dead_letters;
 pub(super) use routes::DeadLetterRoutes;
 
 /// Transit queues of a virtual host: one queue takes dead letters from at most 10,000 others.

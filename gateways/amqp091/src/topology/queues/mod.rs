@@ -7,13 +7,14 @@ mod length_limit;
 mod store;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use phalanx_client::{AccessAction, PurgeOptions, Queue, QueueInfo};
 use phalanx_gateway::RESERVED_PREFIX;
 use tokio::time::Instant;
 
-use super::Session;
 use super::errors::{Result, is_valid_name, precondition_failed};
+use super::{Session, wait_for_dead_letters};
 use crate::error::ReplyError;
 pub(crate) use declare::QueueDeclaration;
 use declare::RECONNECT_WAIT;
@@ -26,6 +27,8 @@ use store::Lookup;
 pub(super) use store::QueueStore;
 
 const LOOK_UP: &str = "amqp/queue.get";
+/// Longest wait of a deletion for the dead letters that are still in the queue.
+const LEAVING_WAIT: Duration = Duration::from_secs(20);
 
 /// What a channel needs to know of a queue.
 #[derive(Clone, Debug)]
@@ -107,6 +110,11 @@ impl<'a> Queues<'a> {
         }
         if if_unused && status.consumers > 0 {
             return Err(precondition_failed(format!("{object} in use")));
+        }
+        // For the client, they have left already.
+        let left = wait_for_dead_letters(&self.session.host.client, name);
+        if info.leaving > 0 && tokio::time::timeout(LEAVING_WAIT, left).await.is_err() {
+            return Err(precondition_failed(format!("{object} still has dead letters on their way")));
         }
         self.session.host.queues.delete(name).await?;
         self.session.owner.forget(name);

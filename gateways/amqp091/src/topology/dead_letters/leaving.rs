@@ -1,0 +1,30 @@
+//! Dead letters that are still in the queue that they come from.
+
+use std::time::Duration;
+
+use phalanx_client::Client;
+
+/// The pause between two looks at a queue doubles from the first value to the second.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Returns when the dead letters that a queue has now have left it, or when it cannot be read for good.
+pub(crate) async fn wait_for_dead_letters(client: &Client, queue: &str) {
+    let mut pause = PAUSE_MIN;
+    let mut first_total = None;
+    loop {
+        tokio::time::sleep(pause).await;
+        match client.admin().queue_info(queue).await {
+            Ok(info) => {
+                let total = info.dead_lettered_total;
+                let newer = total.saturating_sub(*first_total.get_or_insert(total));
+                if info.leaving <= newer {
+                    return;
+                }
+            }
+            Err(error) if error.is_retryable() => {}
+            Err(_) => return,
+        }
+        pause = PAUSE_MAX.min(2 * pause);
+    }
+}
