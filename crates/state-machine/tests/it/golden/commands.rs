@@ -167,7 +167,7 @@ fn name(kind: &CommandKind) -> &'static str {
 }
 
 /// Number of samples: one for each kind of command, and further ones for fields that were added later.
-const KINDS: usize = 101;
+const KINDS: usize = 102;
 
 fn samples() -> Vec<CommandKind> {
     let mut all = shard_samples();
