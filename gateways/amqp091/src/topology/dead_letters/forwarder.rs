@@ -31,7 +31,7 @@ const BATCH_QUEUES_MAX: usize = 63;
 /// All copies in one transaction, bytes.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
-/// Longest pause before a dead letter without a target is routed again, seconds: RabbitMQ's is always this.
+/// Longest pause before a dead letter without a target is routed again, seconds.
 const REROUTE_PAUSE_SECS_MAX: u64 = 180;
 
 /// A dead letter for each of its targets.

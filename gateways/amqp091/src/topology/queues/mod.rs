@@ -103,18 +103,25 @@ impl<'a> Queues<'a> {
     pub(crate) async fn delete(self, name: &str, if_unused: bool, if_empty: bool) -> Result<u32> {
         let object = self.session.host.queue(name);
         self.session.authorize(AccessAction::Manage, object, "amqp/queue.delete")?;
-        let Some(info) = self.find_usable(name).await? else { return Ok(0) };
+        let Some(mut info) = self.find_usable(name).await? else { return Ok(0) };
+        // For the client, these dead letters have left already.
+        if info.leaving > 0 {
+            let left = wait_for_dead_letters(&self.session.host.client, name);
+            if tokio::time::timeout(LEAVING_WAIT, left).await.is_err() {
+                return Err(precondition_failed(format!("{object} still has dead letters on their way")));
+            }
+            // Meanwhile it may have got consumers, or another queue its name.
+            match self.find_usable(name).await? {
+                Some(now) if now.queue.uid == info.queue.uid => info = now,
+                _ => return Ok(0),
+            }
+        }
         let status = QueueStatus::of(&info);
         if if_empty && info.ready + info.parked + info.leaving > 0 {
             return Err(precondition_failed(format!("{object} not empty")));
         }
         if if_unused && status.consumers > 0 {
             return Err(precondition_failed(format!("{object} in use")));
-        }
-        // For the client, they have left already.
-        let left = wait_for_dead_letters(&self.session.host.client, name);
-        if info.leaving > 0 && tokio::time::timeout(LEAVING_WAIT, left).await.is_err() {
-            return Err(precondition_failed(format!("{object} still has dead letters on their way")));
         }
         self.session.host.queues.delete(name).await?;
         self.session.owner.forget(name);

@@ -1,5 +1,7 @@
 //! Dead-letter exchanges.
 
+use phalanx_client::QueueSettings;
+
 use super::*;
 use crate::message::AmqpMessage;
 
@@ -127,4 +129,27 @@ async fn at_least_once_keeps_a_dead_letter_whose_target_has_just_gone() {
     fixture.queue("dead", json!({})).await;
     sleep(SWEPT).await;
     assert_eq!(fixture.next("dead").await.unwrap().body(), "second");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_that_waits_for_dead_letters_spares_the_next_queue_of_that_name() {
+    let fixture = Fixture::start().await;
+    let admin = fixture.client.admin();
+    let full = QueueSettings { length_max: Some(1), ..QueueSettings::default() };
+    admin.create_queue("full", full).await.unwrap();
+    let source = QueueSettings { dead_letter: Some("full".into()), ..QueueSettings::default() };
+    admin.create_queue("source", source).await.unwrap();
+    for queue in ["full", "source"] {
+        fixture.client.send(queue, ["old"]).await.unwrap();
+    }
+    fixture.next("source").await.unwrap().reject().await.unwrap();
+    let replace = async {
+        sleep(Duration::from_millis(2_500)).await;
+        admin.delete_queue("source").await.expect("the other deletion still waits");
+        admin.create_queue("source", QueueSettings::default()).await.unwrap();
+        fixture.client.send("source", ["new"]).await.unwrap();
+    };
+    let (deleted, ()) = tokio::join!(fixture.one.queues().delete("source", false, false), replace);
+    assert_eq!(deleted, Ok(0));
+    assert_eq!(fixture.next("source").await.unwrap().body(), "new");
 }
