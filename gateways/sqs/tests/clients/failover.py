@@ -45,7 +45,7 @@ def read_orders(program, orders, count):
     """Reads what a program has processed, until `orders` has so many different ones."""
     while len(set(orders)) < count:
         line = program.stdout.readline()
-        assert line, f"{program.args} ended after {len(orders)} orders"
+        assert line, f"{program.args} ended with status {program.wait()} after {len(orders)} orders"
         if line.startswith("processed "):
             _, customer, number = line.split()
             orders.append((customer, int(number)))
