@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 
 use crate::api::admin_call::{AdminApi, AdminCall, RequestTarget, submit, wait_founded};
 use crate::auth::access::GATEWAY_PREFIX;
-use crate::auth::authorize::{self, Rule, Target, TargetKind};
+use crate::auth::authorize::{self, Action, Rule, Target, TargetKind};
 use crate::auth::caller::Listener;
 use crate::convert;
 use crate::net::forward::CallKind;
@@ -34,6 +34,10 @@ const PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 const TOKEN_SEPARATOR: char = '\n';
 /// Most calls of `WatchRecords` at a time that clients make to a node.
 const WATCHES_MAX: usize = 1_000;
+/// Begins the kinds that only gateways and administrators of the cluster may read.
+const SECRET_PREFIX: &str = "~gateway.secret.";
+const WATCH_SECRETS: Rule =
+    Rule { action: Action::Browse, target: TargetKind::Queue, ..authorize::WATCH_RECORDS };
 
 /// The service, mounted on one listener.
 #[derive(Clone)]
@@ -87,6 +91,7 @@ impl Records for RecordsApi {
             .admin
             .admit(request, &authorize::GET_RECORD, |request| RequestTarget::Namespace(&request.namespace))?;
         let v1::GetRecordRequest { kind, key, .. } = &call.request;
+        admit_reader(&call, &authorize::GET_RECORD, kind)?;
         call.read_catalog(|replica| {
             let record = replica.group.read(|machine| {
                 let (version, row) = machine.catalog_state()?.record(&call.namespace, kind, key)?;
@@ -147,6 +152,7 @@ impl Records for RecordsApi {
             RequestTarget::Namespace(&request.namespace)
         })?;
         let v1::ListRecordsRequest { kind, prefix, page_token, page_size, .. } = &call.request;
+        admit_reader(&call, &authorize::LIST_RECORDS, kind)?;
         let selection = selection(&call.namespace, kind, prefix)?;
         let after = match page_token.split_once(TOKEN_SEPARATOR) {
             Some((kind, key)) => Some((kind.to_owned(), key.to_owned())),
@@ -164,6 +170,7 @@ impl Records for RecordsApi {
     ) -> Result<Response<Self::WatchRecordsStream>, Status> {
         let rule = &authorize::WATCH_RECORDS;
         let call = self.admin.admit(request, rule, |request| RequestTarget::Namespace(&request.namespace))?;
+        admit_reader(&call, rule, &call.request.kind)?;
         let selection = selection(&call.namespace, &call.request.kind, &call.request.prefix)?;
         let permit = Arc::clone(&self.watches).try_acquire_owned();
         let permit = permit.map_err(|_| {
@@ -171,7 +178,11 @@ impl Records for RecordsApi {
             status::overloaded(why, status::RETRY_FULL)
         })?;
         let frames = watch::open(call.state, &call.caller, call.request.clone(), (selection, permit)).await?;
-        let target = Target::Namespace(&call.namespace);
+        let kind = &call.request.kind;
+        let (rule, target) = match kind.starts_with(SECRET_PREFIX) {
+            true => (&WATCH_SECRETS, Target::Queue { namespace: &call.namespace, name: kind }),
+            false => (rule, Target::Namespace(&call.namespace)),
+        };
         let frames = call.state.while_allowed((&call.caller, rule), &target, frames);
         Ok(Response::new(match self.listener {
             Listener::Client => call.state.call_metrics.count_stream(frames, |_, _| {}),
@@ -187,6 +198,18 @@ fn admit_kind<Q>(call: &AdminCall<'_, Q>, rule: &Rule, kind: &str) -> Result<(),
     }
     let target = Target::Queue { namespace: &call.namespace, name: kind };
     call.state.admit(&call.caller, &Rule { target: TargetKind::Queue, ..*rule }, &target)
+}
+
+fn admit_reader<Q>(call: &AdminCall<'_, Q>, rule: &Rule, kind: &str) -> Result<(), Status> {
+    if !kind.starts_with(SECRET_PREFIX) {
+        return Ok(());
+    }
+    admit_kind(call, &Rule { action: Action::Browse, ..*rule }, kind)
+}
+
+/// A secret record is shown only to a caller who names its kind, and has been checked for it.
+fn is_shown(selection: &RecordSelection, row: &RecordRow) -> bool {
+    row.kind == selection.kind || !row.kind.starts_with(SECRET_PREFIX)
 }
 
 fn selection(namespace: &str, kind: &str, prefix: &str) -> Result<RecordSelection, Status> {
@@ -209,7 +232,9 @@ fn read_page(
         let Some(catalog) = machine.catalog_state() else { return page };
         page.version = catalog.record_version();
         let mut bytes = 0;
-        for (version, row) in catalog.list_records(selection, after) {
+        for (version, row) in
+            catalog.list_records(selection, after).filter(|(_, row)| is_shown(selection, row))
+        {
             if page.records.len() >= size as usize || bytes >= PAGE_BYTES_MAX {
                 let last =
                     page.records.last().map(|last| format!("{}{TOKEN_SEPARATOR}{}", last.kind, last.key));

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::record_to_proto;
+use super::{is_shown, record_to_proto};
 use crate::api::retry::time_left;
 use crate::auth::authorize;
 use crate::auth::caller::Caller;
@@ -165,7 +165,7 @@ impl RecordWatch {
                 }
                 frame.version = version;
                 let is_known = row.is_deleted && version <= self.began_at;
-                if self.selection.contains(row) && !is_known {
+                if self.selection.contains(row) && is_shown(&self.selection, row) && !is_known {
                     bytes += row.value.len();
                     let record = Some(record_to_proto(version, row));
                     frame.changes.push(v1::RecordChange { record, deleted: row.is_deleted });
