@@ -105,6 +105,10 @@ registry! {
         TOPIC_MESSAGE_ID = "sns-message-id",
         /// Subject of a published message.
         SUBJECT = "sns-subject",
+        /// The texts for other subscribers than queues: a JSON object, by protocol.
+        TEXTS = "sns-texts",
+        /// The form in which a subscription has delivered the message: a JSON object.
+        DELIVERY = "sns-delivery",
     }
 
     /// What the gateway for AMQP 0-9-1 keeps.

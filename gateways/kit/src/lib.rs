@@ -6,6 +6,7 @@
 //!   when its login has ended.
 //! - [`accept`] runs a task for each connection, up to a limit.
 //! - [`http`] serves protocols that use HTTP/1.1, within limits, and keeps other web sites out.
+//! - [`push`] delivers to the HTTP endpoints of clients.
 //! - [`sasl`] logs clients in with PLAIN or SCRAM.
 //! - A [`MemoryPool`] bounds what all connections hold together.
 //! - [`metrics`] collects what the node shows of its gateways on `/metrics`.
@@ -18,6 +19,7 @@
 //! | have all its records in memory, or hear of their changes | [`RecordMirror`] | rules for routing |
 //! | send in order, and in batches, to any number of targets | [`KeyedBatcher`] | publishing |
 //! | do a job on one node only, until another takes over | [`Election`] | coordinating clients |
+//! | store something that older nodes must not meet | [`FeatureLevel`] | a new kind of record |
 //!
 //! This crate knows the public API and no protocol. It does not know the server: `host` connects both.
 #![deny(missing_docs)]
@@ -26,6 +28,7 @@ mod access;
 mod caller;
 pub mod config;
 mod election;
+mod feature_level;
 mod gateway;
 pub mod http;
 mod keyed_batcher;
@@ -35,12 +38,14 @@ mod lookup_cache;
 mod memory;
 pub mod metrics;
 mod protocol;
+pub mod push;
 mod record_mirror;
 pub mod sasl;
 
 pub use access::{Caller, Credentials, LoginError, LoginOrigin, Resource};
 pub use caller::{AccessKey, Callers, Directory, OpenDirectory, RESERVED_PREFIX};
 pub use election::{Election, Standings};
+pub use feature_level::FeatureLevel;
 pub use gateway::{Gateway, GatewayContext, Listener, ListenerSpec, PART_MARK, Part, Records, Transport};
 pub use keyed_batcher::{KeyedBatcher, Lane};
 pub use listener::{Accepted, IncomingClients, Peer, Socket, accept};

@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use phalanx_client::{Client, Error, Id};
+use phalanx_client::{AccessAction, Client, Error, Id, Message};
+use phalanx_gateway::Resource;
 use ring::digest::{Context, SHA256};
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use crate::client_errors::NO_QUEUE;
 use crate::gateway::State;
-use crate::message::id::message_id;
+use crate::message::{headers, trace};
 use crate::queue::{Arn, StoredQueue, name};
 use crate::wire::Input;
-use crate::wire::errors::{ApiError, QUEUE_DOES_NOT_EXIST};
+use crate::wire::errors::{ACCESS_DENIED, ApiError, QUEUE_DOES_NOT_EXIST, SERVICE_UNAVAILABLE};
 use crate::wire::input::missing;
 
 /// Defines `run`, which calls the function of an action, and `NAMES`.
@@ -40,7 +41,7 @@ pub(crate) use define_actions;
 const NAME_BYTES_MAX: usize = 1_024;
 /// A queue whose messages have no higher sequences may have been created a moment ago. Each of them costs
 /// a linearizable read, which takes longer than the send, so the number is small.
-const YOUNG_SEQUENCE_MAX: u64 = 30;
+pub(crate) const YOUNG_SEQUENCE_MAX: u64 = 30;
 
 /// A call of an action.
 pub(crate) struct Call {
@@ -53,6 +54,8 @@ pub(crate) struct Call {
     pub(crate) revoked: CancellationToken,
     /// The caller's account.
     pub(crate) account: String,
+    /// The region in ARNs.
+    pub(crate) region: String,
     /// Begins the URLs of queues.
     pub(crate) base_url: String,
     /// The path, if it names the queue.
@@ -97,7 +100,7 @@ impl Call {
 
     /// The queue with this name in an account.
     pub(crate) fn address(&self, account: &str, name: &str) -> Result<QueueAddress, ApiError> {
-        let namespace = self.state.settings.accounts.namespace(account).ok_or_else(|| {
+        let namespace = self.state.settings.namespace(account).ok_or_else(|| {
             let text =
                 format!("The specified queue does not exist: no namespace belongs to the account {account}.");
             QUEUE_DOES_NOT_EXIST.with(text)
@@ -118,15 +121,70 @@ impl Call {
     pub(crate) fn arn(&self, service: &str, account: &str, resource: &str) -> Arn {
         Arn {
             service: service.to_owned(),
-            region: self.state.settings.region.clone(),
+            region: self.region.clone(),
             account: account.to_owned(),
             resource: resource.to_owned(),
         }
     }
 
-    /// The id of a message. It differs between clusters, because programs keep ids in databases.
-    pub(crate) fn message_id(&self, queue_uid: u64, sequence: u64) -> String {
-        message_id(queue_uid ^ self.state.settings.id_salt, sequence)
+    /// Whether access rules allow the caller this, in the namespace of `client`.
+    pub(crate) fn may(&self, action: AccessAction, client: &Client, name: &str) -> bool {
+        self.is_allowed(action, Resource::Name { namespace: client.namespace(), name }, None)
+    }
+
+    /// Checks a right before the gateway acts in its own name. The audit log records `operation`.
+    pub(crate) fn require(
+        &self,
+        action: AccessAction,
+        client: &Client,
+        name: &str,
+        operation: &'static str,
+    ) -> Result<(), ApiError> {
+        let namespace = client.namespace();
+        if self.is_allowed(action, Resource::Name { namespace, name }, Some(operation)) {
+            return Ok(());
+        }
+        if !self.state.callers.directory().is_current() {
+            return Err(
+                SERVICE_UNAVAILABLE.with("The node has just started, and does not know all rules yet.")
+            );
+        }
+        let caller = self.caller.as_deref().unwrap_or_default();
+        let right = format!("{action:?}").to_lowercase();
+        Err(ACCESS_DENIED
+            .with(format!("{caller} needs the right {right} for {name:?} in namespace {namespace:?}")))
+    }
+
+    /// The same for sending, where only a denial is recorded.
+    pub(crate) fn require_send(&self, client: &Client, name: &str) -> Result<(), ApiError> {
+        if self.may(AccessAction::Send, client, name) {
+            return Ok(());
+        }
+        self.require(AccessAction::Send, client, name, "sns.Send")
+    }
+
+    fn is_allowed(
+        &self,
+        action: AccessAction,
+        resource: Resource<'_>,
+        operation: Option<&'static str>,
+    ) -> bool {
+        let directory = self.state.callers.directory();
+        match &self.caller {
+            Some(caller) => directory.allows(caller, action, resource, operation),
+            None => !directory.is_proof_required(),
+        }
+    }
+
+    /// Notes in a message who sends it, and its trace: `trace_header`, or else that of the call.
+    pub(crate) fn write_sender_and_trace(&self, message: &mut Message, trace_header: Option<String>) {
+        if let Some(context) = trace_header.or_else(|| self.trace_header.clone()) {
+            message.traceparent = trace::to_traceparent(&context).unwrap_or_default();
+            message.headers.insert(headers::TRACE.to_owned(), context.into());
+        }
+        if let Some(name) = &self.caller {
+            message.headers.insert(headers::SENDER.to_owned(), name.clone().into());
+        }
     }
 
     /// What sends and receives need to know of a queue.

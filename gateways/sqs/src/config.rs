@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use http::Uri;
 use phalanx_gateway::config::{ConfigError, NodeSettings, require, require_namespace, split_list};
+use phalanx_gateway::push::AllowedHosts;
 use serde::{Deserialize, Serialize};
 
 /// The account of the namespace `default`.
 pub const DEFAULT_ACCOUNT: &str = "000000000000";
+pub(crate) const HTTP_HOSTS_KEY: &str = "gateway.sqs.http_hosts";
 /// Digits of an account.
 const ACCOUNT_DIGITS: usize = 12;
 
@@ -24,6 +26,14 @@ pub struct Settings {
     pub public_url: String,
     /// Which account stands for which namespace.
     pub accounts: Accounts,
+    /// The hosts that subscriptions of SNS may call, between commas.
+    pub http_hosts: String,
+    /// The same, as it was read.
+    #[serde(skip)]
+    pub allowed_hosts: AllowedHosts,
+    /// In `phalanx dev`, programs keep the region and the account that they have in AWS.
+    #[serde(skip)]
+    pub is_dev: bool,
     /// Whether clients connect with TLS.
     #[serde(skip)]
     pub is_tls: bool,
@@ -39,6 +49,9 @@ impl Default for Settings {
             region: "us-east-1".to_owned(),
             public_url: String::new(),
             accounts: Accounts::default(),
+            http_hosts: String::new(),
+            allowed_hosts: AllowedHosts::default(),
+            is_dev: false,
             is_tls: false,
             id_salt: 0,
         }
@@ -54,9 +67,7 @@ impl Settings {
                 .to_owned()
         })?;
         let region = &self.region;
-        let is_allowed =
-            |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-';
-        require(!region.is_empty() && region.chars().all(is_allowed), "gateway.sqs.region", || {
+        require(is_region(region), "gateway.sqs.region", || {
             format!("gateway.sqs.region is {region:?}, must be like us-east-1")
         })?;
         let url = &self.public_url;
@@ -66,8 +77,21 @@ impl Settings {
                  or a slash at its end"
             )
         })?;
+        AllowedHosts::parse(HTTP_HOSTS_KEY, &self.http_hosts, node)?;
         self.accounts.check()
     }
+
+    /// The namespace of the account in a URL or ARN.
+    pub(crate) fn namespace(&self, account: &str) -> Option<&str> {
+        let of_any =
+            || self.accounts.namespace(DEFAULT_ACCOUNT).filter(|_| self.is_dev && is_account(account));
+        self.accounts.namespace(account).or_else(of_any)
+    }
+}
+
+pub(crate) fn is_region(text: &str) -> bool {
+    let is_allowed = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-';
+    !text.is_empty() && text.chars().all(is_allowed)
 }
 
 /// Whether this is a scheme and a host, with a port or without.

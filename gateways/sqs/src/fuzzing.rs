@@ -12,7 +12,9 @@ use crate::actions::read_entries;
 use crate::auth::sigv4::Signature;
 use crate::message::{ReceiptHandle, attributes, body, trace};
 use crate::queue::redrive_policy::RedrivePolicy;
-use crate::sns::filter_policy;
+use crate::sns::bindings;
+use crate::sns::delivery_policy::DeliveryPolicy;
+use crate::sns::filter::{FilterPolicy, Scope};
 use crate::wire::request::read_request;
 use crate::wire::xml::{self, Dialect};
 use crate::wire::{ApiError, Input};
@@ -66,7 +68,7 @@ fn message(mut input: Input) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// A parameter with a syntax of its own: receipt handle, redrive policy, filter policy or trace header.
+/// A parameter with a syntax of its own: a receipt handle, a policy or a trace header.
 ///
 /// # Panics
 /// If a handle or a redrive policy does not read back as it is written.
@@ -76,6 +78,15 @@ pub fn parameter(data: &[u8]) -> bool {
     let handle = ReceiptHandle::decode(text).inspect(|handle| assert_eq!(handle.encode(), text.trim()));
     let policy = RedrivePolicy::parse(text)
         .inspect(|policy| assert_eq!(RedrivePolicy::parse(&policy.to_json()).as_ref(), Ok(policy)));
-    let (filter, trace) = (filter_policy::to_filter(text), trace::to_traceparent(text));
-    handle.is_some() || policy.is_ok() || filter.is_ok() || trace.is_some()
+    let filter = FilterPolicy::parse(text, Scope::Body).ok().flatten();
+    [
+        handle.is_some(),
+        policy.is_ok(),
+        // As a body, a policy has all the paths that it looks at.
+        filter.map(|filter| filter.matches(&Message::new(text.to_owned()))).is_some(),
+        bindings::filter::to_filter(text).is_ok(),
+        DeliveryPolicy::parse(text).is_ok(),
+        trace::to_traceparent(text).is_some(),
+    ]
+    .contains(&true)
 }

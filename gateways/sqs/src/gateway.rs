@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use phalanx_client::Client;
 use phalanx_gateway::http::{Guard, HttpLimits, Login, Refusal, ResponseBody, Surface};
 use phalanx_gateway::metrics::Metrics;
-use phalanx_gateway::{Callers, IncomingClients};
+use phalanx_gateway::{Callers, FeatureLevel, IncomingClients};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -18,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 use crate::auth::{self, Identity};
 use crate::call::{Answer, Call};
 use crate::client_errors::NO_QUEUE;
-use crate::config::{DEFAULT_ACCOUNT, Settings, is_account};
-use crate::message::id::uuid;
+use crate::config::{DEFAULT_ACCOUNT, Settings, is_account, is_region};
+use crate::message::id::{message_id, uuid};
 use crate::metrics::SqsMetrics;
 use crate::queue::cache::QueueCache;
 use crate::wire::errors::{ACCESS_DENIED, ApiError, QUEUE_DOES_NOT_EXIST, UNKNOWN_OPERATION};
@@ -33,7 +33,7 @@ const INVOCATION_ID: &str = "amz-sdk-invocation-id";
 /// The trace of a call, as programs with X-Ray send it.
 const TRACE_ID: &str = "x-amzn-trace-id";
 
-/// The gateway for clients of Amazon SQS, and of the part of SNS that feeds queues.
+/// The gateway for clients of Amazon SQS and SNS.
 #[derive(Clone)]
 pub struct SqsGateway(Arc<State>);
 
@@ -42,7 +42,8 @@ pub(crate) struct State {
     pub(crate) settings: Settings,
     pub(crate) callers: Callers,
     pub(crate) cache: QueueCache,
-    pub(crate) subscriptions: sns::delivery::SubscriptionCache,
+    pub(crate) level: FeatureLevel,
+    pub(crate) sns: sns::SnsState,
     /// Receives that may still wait for messages.
     pub(crate) long_polls: Arc<Semaphore>,
     /// Move tasks that may still be started.
@@ -52,6 +53,11 @@ pub(crate) struct State {
 }
 
 impl State {
+    /// The id of a message. It differs between clusters, because programs keep ids in databases.
+    pub(crate) fn message_id(&self, queue_uid: u64, sequence: u64) -> String {
+        message_id(queue_uid ^ self.settings.id_salt, sequence)
+    }
+
     /// Acts for the caller with this name in access rules.
     pub(crate) fn client_of(&self, caller: Option<&str>) -> Client {
         caller.map_or_else(|| self.callers.anonymous(), |name| self.callers.named(name))
@@ -63,10 +69,11 @@ impl SqsGateway {
     #[must_use]
     pub fn new(settings: Settings, callers: Callers, metrics: &Metrics, shutdown: CancellationToken) -> Self {
         Self(Arc::new(State {
+            level: FeatureLevel::new(callers.own()),
+            sns: sns::SnsState::new(callers.own(), settings.allowed_hosts.clone()),
             settings,
             callers,
             cache: QueueCache::default(),
-            subscriptions: sns::delivery::SubscriptionCache::default(),
             long_polls: Arc::new(Semaphore::new(limits::LONG_POLLS_MAX)),
             move_tasks: Arc::new(Semaphore::new(limits::MOVE_TASKS_MAX)),
             metrics: SqsMetrics::new(metrics),
@@ -74,7 +81,8 @@ impl SqsGateway {
         }))
     }
 
-    /// Serves connections, and continues the move tasks of nodes that have stopped, until the shutdown.
+    /// Serves connections, relays for SNS, and continues the move tasks of nodes that have stopped, until the
+    /// shutdown.
     pub async fn serve(self, incoming: IncomingClients) {
         let http_limits = HttpLimits {
             connections: limits::CONNECTIONS_MAX,
@@ -84,14 +92,13 @@ impl SqsGateway {
         let guard = Guard::new(Surface::SignedApi, Login::of(&self.0.callers), refuse);
         let shutdown = self.0.shutdown.clone();
         let adopting = move_runner::adopt_abandoned(Arc::clone(&self.0));
+        let relaying = sns::relay::run_all(Arc::clone(&self.0));
         let service = move |request| {
             let gateway = self.clone();
             async move { gateway.answer(request).await }
         };
-        tokio::select! {
-            () = phalanx_gateway::http::serve(incoming, service, guard, http_limits, shutdown) => {}
-            () = adopting => {}
-        }
+        let serving = phalanx_gateway::http::serve(incoming, service, guard, http_limits, shutdown.clone());
+        tokio::join!(serving, relaying, shutdown.run_until_cancelled(adopting));
     }
 
     /// Answers one request that the listener's guard has let pass.
@@ -99,6 +106,11 @@ impl SqsGateway {
         let started_at = Instant::now();
         let request_id = uuid(self.0.callers.anonymous().random_id().to_u128());
         let (head, body) = request.into_parts();
+        if let Some(file) =
+            head.uri.path().strip_prefix(sns::signing::CERTIFICATE_PATH).filter(|file| file.ends_with(".pem"))
+        {
+            return self.certificate(file).await;
+        }
         let (protocol, read) = read_request(&head, &body);
         let (action, result) = match read {
             Ok((action, input)) => {
@@ -114,6 +126,22 @@ impl SqsGateway {
         respond(protocol, &action, result, &request_id)
     }
 
+    /// Anybody may have the certificate that verifies notifications.
+    async fn certificate(&self, file: &str) -> Response<ResponseBody> {
+        let (status, text) = match self.0.sns.signer.certificate(file).await {
+            Ok(Some(pem)) => (StatusCode::OK, pem),
+            Ok(None) => {
+                let advice = "Messages in queues are signed only if their topic has a SignatureVersion.";
+                (StatusCode::NOT_FOUND, format!("There is no such certificate. {advice}\n"))
+            }
+            Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "The certificate cannot be read now.\n".to_owned()),
+        };
+        let mut response = Response::new(ResponseBody::from(text));
+        *response.status_mut() = status;
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+        response
+    }
+
     async fn run(
         &self,
         protocol: Protocol,
@@ -122,10 +150,17 @@ impl SqsGateway {
         head: &Parts,
         body: &[u8],
     ) -> Result<Answer, ApiError> {
-        let identity = auth::authenticate(head, body, &self.0.callers, SystemTime::now())?;
+        let identity = match (protocol, action) {
+            // Its token is the proof.
+            (Protocol::Query(Dialect::Sns), "ConfirmSubscription") => Identity::default(),
+            _ => auth::authenticate(head, body, &self.0.callers, SystemTime::now())?,
+        };
+        let own_region =
+            identity.region.as_ref().filter(|region| self.0.settings.is_dev && is_region(region));
         let client = self.0.client_of(identity.name.as_deref());
         let call = Call {
             account: self.account(&identity, head),
+            region: own_region.unwrap_or(&self.0.settings.region).clone(),
             client,
             caller: identity.name,
             revoked: identity.revoked,
@@ -137,7 +172,9 @@ impl SqsGateway {
         };
         match protocol {
             Protocol::Json | Protocol::Query(Dialect::Sqs) => actions::run(&call, action, input).await,
-            Protocol::Query(Dialect::Sns) => sns::run(&call, action, input).await,
+            Protocol::Query(Dialect::Sns) => {
+                sns::run(&call, action, input).await.map_err(sns::errors::translate)
+            }
         }
     }
 

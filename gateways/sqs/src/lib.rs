@@ -1,4 +1,4 @@
-//! A gateway for unmodified clients of Amazon SQS, and of the part of SNS that feeds queues.
+//! A gateway for unmodified clients of Amazon SQS and SNS.
 //!
 //! | Folder | What belongs there |
 //! |---|---|
@@ -7,8 +7,8 @@
 //! | `message/` | attributes, digests, ids and receipt handles of messages; pure |
 //! | `queue/` | names, ARNs and attributes of queues, and where they are kept |
 //! | `actions/` | the actions of SQS, a file for each group |
-//! | `sns/` | topics, and subscriptions of queues |
-//! | `move_runner.rs` | the only work outside of requests: move tasks |
+//! | `sns/` | topics, subscriptions, and the relays that deliver for them |
+//! | `move_runner.rs` | runs move tasks |
 //!
 //! [`SqsGateway`] reads a request, runs its action and writes the answer. It keeps nothing between requests
 //! but caches: a request names its queue, its caller and, by the receipt handle, its delivery. So any node
@@ -20,6 +20,7 @@ pub mod auth;
 mod call;
 mod client_errors;
 pub mod config;
+mod effect;
 pub mod fuzzing;
 mod gateway;
 pub mod limits;

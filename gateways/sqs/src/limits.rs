@@ -11,5 +11,9 @@ pub const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub const REQUEST_MEMORY_BYTES: usize = 128 * 1024 * 1024;
 /// Move tasks that one node runs at the same time.
 pub const MOVE_TASKS_MAX: usize = 100;
+/// Subscriptions of SNS in all accounts. Each has a relay, with a consumer, on every node.
+pub const SUBSCRIPTIONS_MAX: usize = 10_000;
+/// HTTP endpoints that one node is asking for a confirmation.
+pub const CONFIRMATIONS_MAX: usize = 1_000;
 /// Part of a wrong value that an error repeats, characters.
 pub const SHOWN_CHARS_MAX: usize = 512;

@@ -7,7 +7,18 @@ use phalanx_gateway::metrics::{HistogramVec, IntCounterVec, IntGauge, Metrics};
 use crate::wire::ApiError;
 use crate::{actions, sns};
 
+/// What has become of an attempt to deliver a published message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Delivered,
+    Retried,
+    DeadLettered,
+    Parked,
+    Dropped,
+}
+
 pub(crate) struct SqsMetrics {
+    notifications: IntCounterVec,
     calls: IntCounterVec,
     durations: HistogramVec,
     pub(crate) long_polls: IntGauge,
@@ -17,11 +28,27 @@ pub(crate) struct SqsMetrics {
 impl SqsMetrics {
     pub(crate) fn new(metrics: &Metrics) -> Self {
         Self {
+            notifications: metrics.counters(
+                "phalanx_sqs_notifications_total",
+                "Deliveries of SNS.",
+                &["protocol", "outcome"],
+            ),
             calls: metrics.counters("phalanx_sqs_calls_total", "Answered calls.", &["action", "code"]),
             durations: metrics.durations("phalanx_sqs_call_seconds", "Time to the answer.", &["action"]),
             long_polls: metrics.gauge("phalanx_sqs_long_polls", "Receives that wait for messages."),
             move_tasks: metrics.gauge("phalanx_sqs_move_tasks", "Move tasks that this node runs."),
         }
+    }
+
+    pub(crate) fn count_notifications(&self, protocol: &str, outcome: Outcome, count: usize) {
+        let outcome = match outcome {
+            Outcome::Delivered => "delivered",
+            Outcome::Retried => "retried",
+            Outcome::DeadLettered => "dead-lettered",
+            Outcome::Parked => "parked",
+            Outcome::Dropped => "dropped",
+        };
+        self.notifications.with_label_values(&[protocol, outcome]).inc_by(count as u64);
     }
 
     pub(crate) fn count_call(&self, action: &str, error: Option<&ApiError>, duration: Duration) {

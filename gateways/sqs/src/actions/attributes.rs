@@ -29,7 +29,7 @@ pub(super) async fn set(call: &Call, mut input: Input) -> Result<Answer, ApiErro
         return Err(INVALID_ATTRIBUTE_VALUE.with(text));
     }
     let values = attributes::check(given, is_fifo)?;
-    check_dead_letter_queue(&address, &values).await?;
+    check_dead_letter_queue(call, &address, &values).await?;
     let change = store::update(&address.client, &address.name, |settings, annotations| {
         attributes::apply(&values, settings, annotations)
     });
@@ -40,6 +40,7 @@ pub(super) async fn set(call: &Call, mut input: Input) -> Result<Answer, ApiErro
 
 /// Checks that the dead-letter queue of a redrive policy exists, and fits the queue.
 pub(super) async fn check_dead_letter_queue(
+    call: &Call,
     address: &QueueAddress,
     values: &AttributeValues,
 ) -> Result<(), ApiError> {
@@ -47,14 +48,15 @@ pub(super) async fn check_dead_letter_queue(
     let Some(policy) = attributes::read_redrive_policy(text)? else { return Ok(()) };
     let target = &policy.target;
     let refused = |reason: &str| Err(invalid_value("RedrivePolicy", text, reason));
-    if target.account != address.account {
+    if call.state.settings.namespace(&target.account) != Some(address.client.namespace()) {
         return refused("The dead-letter queue must be in the account of the queue.");
     }
     if name::is_fifo(&target.resource) != name::is_fifo(&address.name) {
         return refused("Dead-letter queue must be same type of queue as the source.");
     }
     match store::find(&address.client, &target.resource).await {
-        Ok(_) => Ok(()),
+        Ok(target) if target.takes_dead_letters_of(&address.name) => Ok(()),
+        Ok(_) => refused("The RedriveAllowPolicy of the dead-letter queue does not allow this queue."),
         Err(Error::QueueNotFound { .. }) => refused("Dead letter target does not exist."),
         Err(error) => Err(error.into()),
     }

@@ -2,6 +2,7 @@
 
 mod attributes;
 mod batch;
+mod identity;
 mod listing;
 mod move_tasks;
 mod permissions;
@@ -13,8 +14,8 @@ pub(crate) mod tags;
 
 use crate::call::define_actions;
 
-pub(crate) use batch::{failed, read_entries};
-pub(crate) use send::{check_group_id, deduplication};
+pub(crate) use batch::read_entries;
+pub(crate) use send::{check_group_id, deduplication, set_deduplication_id};
 
 define_actions! {
     "CreateQueue" => queues::create,
@@ -40,4 +41,5 @@ define_actions! {
     "StartMessageMoveTask" => move_tasks::start,
     "ListMessageMoveTasks" => move_tasks::list,
     "CancelMessageMoveTask" => move_tasks::cancel,
+    "GetCallerIdentity" => identity::get,
 }

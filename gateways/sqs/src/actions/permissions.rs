@@ -6,24 +6,13 @@ use crate::queue::policy::{self, Permission};
 use crate::queue::store;
 use crate::wire::Input;
 use crate::wire::errors::{ApiError, OVER_LIMIT};
-use crate::wire::input::missing;
 
 /// Actions of one permission.
 const ACTIONS_MAX: usize = 7;
 
 pub(super) async fn add(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let address = call.queue_address(&mut input)?;
-    let permission = Permission {
-        label: input.required("Label")?,
-        accounts: input.texts("AWSAccountIds")?,
-        actions: input.texts("Actions")?,
-    };
-    if permission.accounts.is_empty() {
-        return Err(missing("AWSAccountIds"));
-    }
-    if permission.actions.is_empty() {
-        return Err(missing("Actions"));
-    }
+    let permission = Permission::read(&mut input)?;
     if permission.actions.len() > ACTIONS_MAX {
         let text =
             format!("{} Actions were found, maximum allowed is {ACTIONS_MAX}.", permission.actions.len());

@@ -32,7 +32,7 @@ pub(super) async fn create(call: &Call, mut input: Input) -> Result<Answer, ApiE
     match store::find(&address.client, &queue_name).await {
         Ok(existing) => check_same(call, &address, &existing, &wanted)?,
         Err(Error::QueueNotFound { .. }) => {
-            check_dead_letter_queue(&address, &wanted).await?;
+            check_dead_letter_queue(call, &address, &wanted).await?;
             let (mut settings, mut annotations) = (attributes::new_settings(is_fifo), Annotations::new());
             attributes::apply(&wanted, &mut settings, &mut annotations)?;
             tags::add(tags, &mut annotations)?;

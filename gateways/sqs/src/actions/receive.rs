@@ -17,7 +17,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::auth;
 use crate::call::{Answer, Call, QueueAddress, hashed_id};
 use crate::message::origin::Origin;
-use crate::message::{ReceiptHandle, attributes, body, md5, system_attributes};
+use crate::message::{Attributes, ReceiptHandle, attributes, body, md5, system_attributes};
 use crate::queue::{StoredQueue, name};
 use crate::sns;
 use crate::wire::Input;
@@ -192,10 +192,16 @@ async fn show(
         attempt: received.attempt,
     };
     let address = &receive.address;
-    let text = body::to_text(&received.message.body);
-    let all_attributes = attributes::from_headers(&received.message);
-    let (text, all_attributes) =
-        sns::delivery::deliver(call, address, &received, origin, (text, all_attributes)).await?;
+    let message = &received.message;
+    let (text, all_attributes) = match sns::notification::in_envelope(call, address, message, origin).await? {
+        Some(envelope) => (envelope, Attributes::new()),
+        None => {
+            let mut all_attributes = attributes::from_headers(message);
+            let text = body::show(&message.body, &mut all_attributes);
+            attributes::add_properties(message, &mut all_attributes);
+            (text, all_attributes)
+        }
+    };
     let attributes = attributes::make_valid(attributes::select(all_attributes, &wanted.attributes));
     let context = system_attributes::MessageContext {
         is_fifo: name::is_fifo(&address.name),
@@ -210,7 +216,7 @@ async fn show(
     let shown: serde_json::Map<String, Value> =
         attributes.iter().map(|(name, value)| (name.clone(), value.to_json())).collect();
     Ok(json!({
-        "MessageId": call.message_id(origin.queue_uid, origin.sequence),
+        "MessageId": call.state.message_id(origin.queue_uid, origin.sequence),
         "ReceiptHandle": handle.encode(),
         "MD5OfBody": md5::of_body(&text),
         "Body": text,

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::batch::{failed, read_entries};
 use crate::auth::sigv4::sha256_hex;
 use crate::call::{Answer, Call};
-use crate::message::{Attributes, attributes, body, headers, id, md5, trace};
+use crate::message::{Attributes, attributes, body, headers, id, md5};
 use crate::queue::StoredQueue;
 use crate::queue::attributes::MESSAGE_BYTES_MAX;
 use crate::wire::Input;
@@ -126,13 +126,7 @@ impl NewMessage {
         attributes::write_headers(&attributes, &mut message.headers);
         let context = system_attributes.get(TRACE_HEADER);
         let context = context.map(|context| String::from_utf8_lossy(&context.value).into_owned());
-        if let Some(context) = context.or_else(|| call.trace_header.clone()) {
-            message.traceparent = trace::to_traceparent(&context).unwrap_or_default();
-            message.headers.insert(headers::TRACE.to_owned(), context.into());
-        }
-        if let Some(name) = &call.caller {
-            message.headers.insert(headers::SENDER.to_owned(), name.clone().into());
-        }
+        call.write_sender_and_trace(&mut message, context);
         set_delivery(queue, &mut message, &text, &mut input)?;
         let body_md5 = md5::of_body(&text);
         message.body = text.into();
@@ -150,7 +144,7 @@ impl NewMessage {
             "MD5OfMessageBody": self.body_md5,
             "MD5OfMessageAttributes": self.attributes_md5,
             "MD5OfMessageSystemAttributes": self.system_attributes_md5,
-            "MessageId": call.message_id(queue_uid, sent.sequence),
+            "MessageId": call.state.message_id(queue_uid, sent.sequence),
             "SequenceNumber": (!self.message.group.is_empty()).then(|| id::sequence_number(sent.sequence)),
         })
     }
@@ -199,7 +193,11 @@ pub(crate) fn deduplication(
     by_group: Option<&str>,
 ) -> Result<(), ApiError> {
     id.as_deref().map_or(Ok(()), |id| check_group_id("MessageDeduplicationId", id))?;
-    let id = id.unwrap_or_else(|| sha256_hex(body.as_bytes()));
+    set_deduplication_id(message, id.unwrap_or_else(|| sha256_hex(body.as_bytes())), by_group);
+    Ok(())
+}
+
+pub(crate) fn set_deduplication_id(message: &mut Message, id: String, by_group: Option<&str>) {
     message.deduplication_id = match by_group {
         None => id,
         Some(group) => {
@@ -208,7 +206,6 @@ pub(crate) fn deduplication(
             hash
         }
     };
-    Ok(())
 }
 
 /// Checks a message group or a deduplication id.

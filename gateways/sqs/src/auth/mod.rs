@@ -20,6 +20,8 @@ pub struct Identity {
     pub name: Option<String>,
     /// Id of the access key that the request names, whether it was checked or not.
     pub key_id: Option<String>,
+    /// The region that a signature names which nobody checks.
+    pub region: Option<String>,
     /// Cancelled when that key is revoked.
     pub revoked: CancellationToken,
 }
@@ -36,8 +38,10 @@ pub fn authenticate(
 ) -> Result<Identity, ApiError> {
     let directory = callers.directory();
     if !directory.is_proof_required() {
-        let key_id = Signature::read(request).ok().flatten().map(|signature| signature.key_id);
-        return Ok(Identity { key_id, ..Identity::default() });
+        let signature = Signature::read(request).ok().flatten();
+        let region = signature.as_ref().map(|signature| signature.region().to_owned());
+        let key_id = signature.map(|signature| signature.key_id);
+        return Ok(Identity { key_id, region, ..Identity::default() });
     }
     let refuse = |key_id: Option<&str>, error: ApiError| {
         callers.record_failed_login(key_id, LoginOrigin::of_request("sqs", &request.extensions));
@@ -56,7 +60,7 @@ pub fn authenticate(
         }
     })?;
     signature.verify(request, body, &key.secret, now).map_err(|error| refuse(key_id, error))?;
-    Ok(Identity { name: Some(key.name), key_id: Some(signature.key_id), revoked: key.revoked })
+    Ok(Identity { name: Some(key.name), key_id: Some(signature.key_id), region: None, revoked: key.revoked })
 }
 
 /// The error for an access key that is not valid, or no longer.

@@ -38,6 +38,10 @@ pub struct Signature {
 }
 
 impl Signature {
+    pub(super) fn region(&self) -> &str {
+        &self.scope[1]
+    }
+
     /// The signature of a request; `None` if it has none.
     ///
     /// # Errors

@@ -29,6 +29,7 @@ pub const ATTRIBUTES_BYTES_MAX: usize = HEADERS_BYTES_MAX - 8 * 1024;
 const TYPE_CHARS_MAX: usize = 256;
 /// The type that needs no mention.
 const STRING: &str = "String";
+const NUMBER_ARRAY: &str = "Number.Array";
 /// The attribute that holds, as a JSON object, those that SQS would not accept.
 const MORE_ATTRIBUTES: &str = "phalanx-more-attributes";
 
@@ -45,10 +46,19 @@ pub struct AttributeValue {
 }
 
 impl AttributeValue {
+    pub(crate) fn of_text(text: &str) -> Self {
+        Self { data_type: STRING.to_owned(), value: text.to_owned().into() }
+    }
+
     /// Whether the value is binary.
     #[must_use]
     pub fn is_binary(&self) -> bool {
         base_type(&self.data_type) == "Binary"
+    }
+
+    /// Whether the value should be a JSON array, whose elements SNS filters by.
+    pub(crate) fn is_array(&self) -> bool {
+        matches!(self.data_type.as_str(), "String.Array" | NUMBER_ARRAY)
     }
 
     /// Reads an attribute of a request.
@@ -70,7 +80,7 @@ impl AttributeValue {
         } else {
             let text = input.text("StringValue")?.unwrap_or_default();
             body::check(&text).map_err(|_| refused("contains invalid characters.".to_owned()))?;
-            if base == "Number" && !text.is_empty() && !is_number(&text) {
+            if base == "Number" && !text.is_empty() && !fits_type(text.as_bytes(), &data_type) {
                 return Err(refused(format!("has the type Number, but {text:?} is none.")));
             }
             Bytes::from(text)
@@ -104,6 +114,7 @@ fn is_number(text: &str) -> bool {
 fn fits_type(value: &[u8], data_type: &str) -> bool {
     let fits_base = match base_type(data_type) {
         STRING => body::as_text(value).is_some(),
+        _ if data_type == NUMBER_ARRAY && serde_json::from_slice::<Vec<f64>>(value).is_ok() => true,
         "Number" => body::as_text(value).is_some_and(is_number),
         other => other == "Binary",
     };
@@ -115,14 +126,23 @@ fn fits_type(value: &[u8], data_type: &str) -> bool {
 /// # Errors
 /// The text names the attribute that is wrong.
 pub fn read(input: BTreeMap<String, Input>) -> Result<Attributes, ApiError> {
-    if input.len() > ATTRIBUTES_MAX {
+    read_within(input, ATTRIBUTES_MAX, |_| false)
+}
+
+/// The same for a service with another limit, which defines names of its own.
+pub(crate) fn read_within(
+    input: BTreeMap<String, Input>,
+    count_max: usize,
+    is_defined: impl Fn(&str) -> bool,
+) -> Result<Attributes, ApiError> {
+    if input.len() > count_max {
         let text = format!(
-            "Number of message attributes [{}] exceeds the allowed maximum [{ATTRIBUTES_MAX}].",
+            "Number of message attributes [{}] exceeds the allowed maximum [{count_max}].",
             input.len()
         );
         return Err(INVALID_PARAMETER_VALUE.with(text));
     }
-    input.keys().try_for_each(|name| check_name(name))?;
+    input.keys().filter(|name| !is_defined(name)).try_for_each(|name| check_name(name))?;
     let attributes = read_values(input)?;
     let bytes = size(&attributes);
     if bytes > ATTRIBUTES_BYTES_MAX {
@@ -144,7 +164,7 @@ pub fn read_values(input: BTreeMap<String, Input>) -> Result<Attributes, ApiErro
     read.collect()
 }
 
-fn is_valid_name(name: &str) -> bool {
+pub(crate) fn is_valid_name(name: &str) -> bool {
     let lower = name.to_ascii_lowercase();
     !name.is_empty()
         && name.len() <= NAME_BYTES_MAX
@@ -198,6 +218,20 @@ pub fn from_headers(message: &Message) -> Attributes {
     attributes.collect()
 }
 
+/// Adds what other protocols know as properties of a message. It pushes out none of the sender's attributes.
+pub(crate) fn add_properties(message: &Message, attributes: &mut Attributes) {
+    let properties = [
+        ("phalanx-content-type", &message.content_type),
+        ("phalanx-correlation-id", &message.correlation_id),
+        ("phalanx-reply-to", &message.reply_to),
+    ];
+    for (name, text) in properties {
+        if !text.is_empty() && attributes.len() < ATTRIBUTES_MAX && body::check(text).is_ok() {
+            attributes.entry(name.to_owned()).or_insert_with(|| AttributeValue::of_text(text));
+        }
+    }
+}
+
 /// The attributes that a receive asks for: by name, by prefix (`app.*` also gives `apple`), or all.
 #[must_use]
 pub fn select(attributes: Attributes, asked: &[String]) -> Attributes {
@@ -228,12 +262,8 @@ pub fn make_valid(attributes: Attributes) -> Attributes {
             more.insert(name, attribute.to_json());
         }
     }
-    // JSON escapes all other characters that SQS refuses.
-    let text = Value::Object(more).to_string().replace('\u{FFFE}', r"\uFFFE").replace('\u{FFFF}', r"\uFFFF");
-    valid.insert(
-        MORE_ATTRIBUTES.to_owned(),
-        AttributeValue { data_type: STRING.to_owned(), value: text.into() },
-    );
+    let text = body::escape_noncharacters(&Value::Object(more).to_string());
+    valid.insert(MORE_ATTRIBUTES.to_owned(), AttributeValue::of_text(&text));
     valid
 }
 

@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
+use super::{AttributeValue, Attributes};
 use crate::wire::errors::{ApiError, INVALID_MESSAGE_CONTENTS};
 
 /// Checks that a text has only characters that SQS accepts.
@@ -24,6 +25,20 @@ pub fn check(text: &str) -> Result<(), ApiError> {
 #[must_use]
 pub fn to_text(body: &[u8]) -> String {
     as_text(body).map_or_else(|| STANDARD.encode(body), str::to_owned)
+}
+
+/// The same, and an attribute tells Base64 from a text that looks like it.
+pub(crate) fn show(body: &[u8], attributes: &mut Attributes) -> String {
+    let text = to_text(body);
+    if text.len() != body.len() {
+        attributes.insert("phalanx-body-encoding".to_owned(), AttributeValue::of_text("base64"));
+    }
+    text
+}
+
+/// Makes a JSON text valid for SQS. JSON has escaped all other characters that SQS refuses.
+pub(crate) fn escape_noncharacters(json: &str) -> String {
+    json.replace('\u{FFFE}', r"\uFFFE").replace('\u{FFFF}', r"\uFFFF")
 }
 
 /// The bytes as a text, if they are one that SQS accepts.

@@ -16,6 +16,23 @@ pub struct Arn {
     pub resource: String,
 }
 
+impl Arn {
+    /// A caller as a user of IAM. `name` is that in access rules, if the caller has proved one.
+    pub(crate) fn of_caller(account: &str, name: Option<&str>) -> Self {
+        Self {
+            service: "iam".to_owned(),
+            region: String::new(),
+            account: account.to_owned(),
+            resource: format!("user/{}", name.unwrap_or("anonymous").trim_start_matches("user:")),
+        }
+    }
+
+    /// A subscription has a slash in its name, and nobody can send to it.
+    pub(crate) fn is_queue(&self) -> bool {
+        self.service == "sqs" && !self.resource.contains('/')
+    }
+}
+
 impl FromStr for Arn {
     type Err = ();
 

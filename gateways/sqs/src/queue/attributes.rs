@@ -8,12 +8,14 @@ use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Annotations, DeadLetterReason, QueueSettings};
 
-use super::redrive_policy::RedrivePolicy;
+use super::redrive_policy::{AllowedSources, RedrivePolicy};
 use super::store::StoredQueue;
 use super::{Arn, name};
+use crate::effect::Effect::{self, AsInAws, Different, Irrelevant};
 use crate::message::headers;
 use crate::wire::errors::{ApiError, INVALID_ATTRIBUTE_NAME, INVALID_ATTRIBUTE_VALUE};
 use crate::wire::input::invalid_value;
+use crate::wire::json;
 
 /// Begins the annotation of an attribute.
 const ANNOTATION: &str = "sqs.attribute.";
@@ -42,7 +44,7 @@ const DELIVERIES_DEFAULT: u32 = 20;
 
 /// What values an attribute takes.
 #[derive(Clone, Copy, Debug)]
-enum Form {
+pub(crate) enum Form {
     /// A whole number within these bounds.
     Number(u64, u64),
     /// `true` or `false`.
@@ -59,33 +61,43 @@ enum Form {
 
 /// Which queues have an attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Of {
+pub(crate) enum Of {
     All,
     Fifo,
 }
 
-const ATTRIBUTES: &[(&str, Of, Form)] = &[
-    ("VisibilityTimeout", Of::All, Form::Number(0, 43_200)),
-    ("DelaySeconds", Of::All, Form::Number(0, 900)),
-    ("MessageRetentionPeriod", Of::All, Form::Number(60, RETENTION_MAX)),
-    ("MaximumMessageSize", Of::All, Form::Number(1_024, MESSAGE_BYTES_MAX)),
-    ("ReceiveMessageWaitTimeSeconds", Of::All, Form::Number(0, 20)),
-    ("Policy", Of::All, Form::Json),
-    ("RedrivePolicy", Of::All, Form::Json),
-    ("RedriveAllowPolicy", Of::All, Form::Json),
-    ("KmsMasterKeyId", Of::All, Form::Text),
-    ("KmsDataKeyReusePeriodSeconds", Of::All, Form::Number(60, 86_400)),
-    ("SqsManagedSseEnabled", Of::All, Form::Flag),
-    ("FifoQueue", Of::Fifo, Form::Flag),
-    ("ContentBasedDeduplication", Of::Fifo, Form::Flag),
-    ("DeduplicationScope", Of::Fifo, Form::Choice(&["queue", "messageGroup"])),
-    ("FifoThroughputLimit", Of::Fifo, Form::Choice(&["perQueue", "perMessageGroupId"])),
-    ("ApproximateNumberOfMessages", Of::All, Form::Computed),
-    ("ApproximateNumberOfMessagesNotVisible", Of::All, Form::Computed),
-    ("ApproximateNumberOfMessagesDelayed", Of::All, Form::Computed),
-    ("CreatedTimestamp", Of::All, Form::Computed),
-    ("LastModifiedTimestamp", Of::All, Form::Computed),
-    ("QueueArn", Of::All, Form::Computed),
+pub(crate) const ATTRIBUTES: &[(&str, Of, Form, Effect)] = &[
+    ("VisibilityTimeout", Of::All, Form::Number(0, 43_200), AsInAws),
+    ("DelaySeconds", Of::All, Form::Number(0, 900), AsInAws),
+    (
+        "MessageRetentionPeriod",
+        Of::All,
+        Form::Number(60, RETENTION_MAX),
+        Different("it counts anew in a dead-letter queue"),
+    ),
+    ("MaximumMessageSize", Of::All, Form::Number(1_024, MESSAGE_BYTES_MAX), AsInAws),
+    ("ReceiveMessageWaitTimeSeconds", Of::All, Form::Number(0, 20), AsInAws),
+    ("Policy", Of::All, Form::Json, Effect::ACCESS_POLICY),
+    ("RedrivePolicy", Of::All, Form::Json, Different("a message moves when its last timeout ends")),
+    ("RedriveAllowPolicy", Of::All, Form::Json, AsInAws),
+    ("KmsMasterKeyId", Of::All, Form::Text, Effect::ENCRYPTION),
+    ("KmsDataKeyReusePeriodSeconds", Of::All, Form::Number(60, 86_400), Effect::ENCRYPTION),
+    ("SqsManagedSseEnabled", Of::All, Form::Flag, Effect::ENCRYPTION),
+    ("FifoQueue", Of::Fifo, Form::Flag, AsInAws),
+    ("ContentBasedDeduplication", Of::Fifo, Form::Flag, AsInAws),
+    ("DeduplicationScope", Of::Fifo, Form::Choice(&["queue", "messageGroup"]), AsInAws),
+    (
+        "FifoThroughputLimit",
+        Of::Fifo,
+        Form::Choice(&["perQueue", "perMessageGroupId"]),
+        Irrelevant("there is no such quota"),
+    ),
+    ("ApproximateNumberOfMessages", Of::All, Form::Computed, AsInAws),
+    ("ApproximateNumberOfMessagesNotVisible", Of::All, Form::Computed, AsInAws),
+    ("ApproximateNumberOfMessagesDelayed", Of::All, Form::Computed, AsInAws),
+    ("CreatedTimestamp", Of::All, Form::Computed, AsInAws),
+    ("LastModifiedTimestamp", Of::All, Form::Computed, AsInAws),
+    ("QueueArn", Of::All, Form::Computed, AsInAws),
 ];
 
 /// Attributes with valid values.
@@ -104,6 +116,9 @@ pub fn check(given: BTreeMap<String, String>, is_fifo: bool) -> Result<Attribute
         })?;
         values.insert(name, checked);
     }
+    if let Some(text) = values.get("RedriveAllowPolicy") {
+        AllowedSources::parse(text).map_err(|reason| invalid_value("RedriveAllowPolicy", text, reason))?;
+    }
     if values.get("SqsManagedSseEnabled").is_some_and(|on| on == "true")
         && values.get("KmsMasterKeyId").is_some_and(|key| !key.is_empty())
     {
@@ -117,7 +132,7 @@ pub fn check(given: BTreeMap<String, String>, is_fifo: bool) -> Result<Attribute
 
 fn find(name: &str, is_fifo: bool, value: &str) -> Result<(&'static str, Form), ApiError> {
     let unknown = || INVALID_ATTRIBUTE_NAME.with(format!("Unknown Attribute {name}."));
-    let (known, of, form) = ATTRIBUTES.iter().find(|(known, ..)| *known == name).ok_or_else(unknown)?;
+    let (known, of, form, _) = ATTRIBUTES.iter().find(|(known, ..)| *known == name).ok_or_else(unknown)?;
     if matches!(form, Form::Computed) {
         return Err(unknown());
     }
@@ -132,7 +147,8 @@ fn find(name: &str, is_fifo: bool, value: &str) -> Result<(&'static str, Form), 
     Ok((known, *form))
 }
 
-fn check_value(form: Form, value: &str) -> Option<String> {
+/// The value in the form in which it is read back; `None` if it is not valid.
+pub(crate) fn check_value(form: Form, value: &str) -> Option<String> {
     let trimmed = value.trim();
     match form {
         Form::Number(min, max) => trimmed
@@ -143,7 +159,7 @@ fn check_value(form: Form, value: &str) -> Option<String> {
         Form::Flag => Some(trimmed.to_ascii_lowercase()).filter(|flag| flag == "true" || flag == "false"),
         Form::Choice(texts) => texts.contains(&trimmed).then(|| trimmed.to_owned()),
         Form::Json if trimmed.is_empty() => Some(String::new()),
-        Form::Json if crate::wire::json::check_size(value.as_bytes()).is_err() => None,
+        Form::Json if json::check_size(value.as_bytes()).is_err() => None,
         Form::Json => serde_json::from_str::<serde_json::Value>(value).is_ok().then(|| value.to_owned()),
         Form::Text => Some(value.to_owned()),
         Form::Computed => None,
@@ -264,7 +280,7 @@ pub fn read(stored: &StoredQueue, arn: &Arn) -> AttributeValues {
         ("ReceiveMessageWaitTimeSeconds", "0".to_owned()),
         ("SqsManagedSseEnabled", "true".to_owned()),
         ("ApproximateNumberOfMessages", info.ready.saturating_sub(info.delayed).to_string()),
-        ("ApproximateNumberOfMessagesNotVisible", info.leased.to_string()),
+        ("ApproximateNumberOfMessagesNotVisible", (info.leased + info.parked).to_string()),
         ("ApproximateNumberOfMessagesDelayed", info.delayed.to_string()),
         ("LastModifiedTimestamp", unix_seconds(info.queue.updated).to_string()),
         ("CreatedTimestamp", unix_seconds(info.queue.created).to_string()),
@@ -311,7 +327,7 @@ fn redrive_policy(stored: &StoredQueue, arn: &Arn) -> Option<String> {
 /// If this queue cannot have one of them.
 pub fn select(values: AttributeValues, asked: &[String], is_fifo: bool) -> Result<AttributeValues, ApiError> {
     for name in asked.iter().filter(|name| *name != "All") {
-        let is_known = ATTRIBUTES.iter().any(|(known, of, _)| known == name && (*of == Of::All || is_fifo));
+        let is_known = ATTRIBUTES.iter().any(|(known, of, ..)| known == name && (*of == Of::All || is_fifo));
         if !is_known {
             return Err(INVALID_ATTRIBUTE_NAME.with(format!("Unknown Attribute {name}.")));
         }
@@ -323,9 +339,13 @@ pub fn select(values: AttributeValues, asked: &[String], is_fifo: bool) -> Resul
 /// The first of the wanted attributes that the queue has with another value.
 #[must_use]
 pub fn first_difference(existing: &AttributeValues, wanted: &AttributeValues) -> Option<&'static str> {
-    let json = |text: &str| serde_json::from_str::<serde_json::Value>(text).ok();
+    let meaning = |text: &str| {
+        RedrivePolicy::parse(text).map(|policy| (policy.target.resource, policy.receive_count_max))
+    };
     let is_equal = |name: &str, value: &String| match existing.get(name) {
-        Some(existing) => existing == value || json(existing).is_some_and(|now| Some(now) == json(value)),
+        Some(existing) if name == "RedrivePolicy" => meaning(existing) == meaning(value),
+        Some(existing) => json::means_the_same(existing, value),
+        None if name == "KmsDataKeyReusePeriodSeconds" => value == KEY_REUSE_DEFAULT,
         None => value.is_empty() || value == "false",
     };
     wanted.iter().find(|(name, value)| !is_equal(name, value)).map(|(name, _)| *name)
@@ -365,6 +385,13 @@ impl StoredQueue {
     #[must_use]
     pub fn deduplicates_by_group(&self) -> bool {
         kept(self, "DeduplicationScope") == Some("messageGroup")
+    }
+
+    /// Whether the queue with this name may make this one its dead-letter queue.
+    pub(crate) fn takes_dead_letters_of(&self, source: &str) -> bool {
+        // Version 0.1 has stored any JSON.
+        let allowed = kept(self, "RedriveAllowPolicy").and_then(|text| AllowedSources::parse(text).ok());
+        allowed.is_none_or(|allowed| allowed.contains(source))
     }
 
     /// Largest message with its attributes, bytes.

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::wire::errors::ApiError;
-use crate::wire::input::invalid_value;
+use crate::wire::input::{Input, invalid_value, missing};
 
 /// Actions that a permission may name.
 const ACTIONS: [&str; 8] = [
@@ -29,6 +29,35 @@ pub struct Permission {
     pub actions: Vec<String>,
 }
 
+impl Permission {
+    pub(crate) fn read(input: &mut Input) -> Result<Self, ApiError> {
+        let permission = Self {
+            label: input.required("Label")?,
+            accounts: input.texts("AWSAccountIds")?,
+            actions: input.texts("Actions")?,
+        };
+        if permission.accounts.is_empty() {
+            return Err(missing("AWSAccountIds"));
+        }
+        if permission.actions.is_empty() {
+            return Err(missing("Actions"));
+        }
+        Ok(permission)
+    }
+
+    pub(crate) fn to_statement(&self, service: &str, resource: &str) -> Value {
+        let principals = self.accounts.iter().map(|account| format!("arn:aws:iam::{account}:root"));
+        let actions = self.actions.iter().map(|action| format!("{service}:{action}"));
+        json!({
+            "Sid": self.label,
+            "Effect": "Allow",
+            "Principal": { "AWS": one_or_all(principals.collect()) },
+            "Action": one_or_all(actions.collect()),
+            "Resource": resource,
+        })
+    }
+}
+
 /// The policy with one more permission. `policy` is empty if there is none.
 ///
 /// # Errors
@@ -47,15 +76,7 @@ pub fn add(policy: &str, queue_arn: &str, permission: &Permission) -> Result<Str
     if statements.iter().any(|statement| statement["Sid"] == *permission.label) {
         return Err(invalid_value("Label", &permission.label, "Already exists."));
     }
-    let principals = permission.accounts.iter().map(|account| format!("arn:aws:iam::{account}:root"));
-    let actions = permission.actions.iter().map(|action| format!("SQS:{action}"));
-    statements.push(json!({
-        "Sid": permission.label,
-        "Effect": "Allow",
-        "Principal": { "AWS": one_or_all(principals.collect()) },
-        "Action": one_or_all(actions.collect()),
-        "Resource": queue_arn,
-    }));
+    statements.push(permission.to_statement("SQS", queue_arn));
     Ok(policy.to_string())
 }
 
@@ -74,12 +95,12 @@ pub fn remove(policy: &str, label: &str) -> Result<String, ApiError> {
     Ok(if statements.is_empty() { String::new() } else { policy.to_string() })
 }
 
-fn read(policy: &str) -> Option<Value> {
+pub(crate) fn read(policy: &str) -> Option<Value> {
     serde_json::from_str(policy).ok().filter(Value::is_object)
 }
 
 /// The statements of a policy, which may have one without a list.
-fn statements(policy: &mut Value) -> &mut Vec<Value> {
+pub(crate) fn statements(policy: &mut Value) -> &mut Vec<Value> {
     let statements = &mut policy["Statement"];
     if !statements.is_array() {
         let single = statements.take();

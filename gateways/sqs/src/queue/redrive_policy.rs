@@ -1,4 +1,5 @@
-//! `RedrivePolicy`: where messages go that were received too often.
+//! `RedrivePolicy`: where messages go that were received too often. `RedriveAllowPolicy`: from where they
+//! may come.
 
 use serde_json::Value;
 
@@ -14,6 +15,30 @@ pub struct RedrivePolicy {
     pub target: Arn,
     /// Deliveries after which a message goes there.
     pub receive_count_max: u32,
+}
+
+/// The names of the queues that may use a dead-letter queue. `None`: all.
+pub(super) struct AllowedSources(Option<Vec<String>>);
+
+impl AllowedSources {
+    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
+        let policy = Value::from(crate::wire::json::object(text).map_err(|_| "It is not a valid JSON map.")?);
+        let name_in = |arn: &Value| Some(arn.as_str()?.parse::<Arn>().ok()?.resource);
+        match policy["redrivePermission"].as_str() {
+            None | Some("allowAll") => Ok(Self(None)),
+            Some("denyAll") => Ok(Self(Some(Vec::new()))),
+            Some("byQueue") => {
+                let names =
+                    policy["sourceQueueArns"].as_array().and_then(|arns| arns.iter().map(name_in).collect());
+                Ok(Self(Some(names.ok_or("With byQueue, sourceQueueArns must be a list of ARNs.")?)))
+            }
+            Some(_) => Err("redrivePermission must be allowAll, denyAll or byQueue."),
+        }
+    }
+
+    pub(super) fn contains(&self, queue: &str) -> bool {
+        self.0.as_ref().is_none_or(|names| names.iter().any(|name| name == queue))
+    }
 }
 
 impl RedrivePolicy {

@@ -1,50 +1,97 @@
-//! The part of Amazon SNS that feeds queues: topics, and subscriptions of queues.
+//! Amazon SNS: topics that feed queues and HTTP endpoints.
 //!
 //! An SNS topic `orders` is the Phalanx topic `orders.topic`, because in AWS a topic and a queue may have the
-//! same name. A subscription is a binding. Only the Query protocol is needed: no SDK speaks another one to
-//! SNS.
+//! same name. A subscription is a subscription of Phalanx, which a [relay] consumes (docs/adr/0053). Only the
+//! Query protocol is needed: no SDK speaks another one to SNS.
 
-pub(crate) mod delivery;
-pub(crate) mod filter_policy;
+pub(crate) mod bindings;
+pub(crate) mod delivery_policy;
+pub(crate) mod errors;
+pub(crate) mod filter;
+mod listing;
+mod message_attributes;
+pub(crate) mod notification;
 mod publish;
-mod subscriptions;
-mod topics;
+pub(crate) mod relay;
+pub(crate) mod signing;
+pub(crate) mod subscription;
+pub(crate) mod topic;
 
 use std::collections::BTreeMap;
 
-use phalanx_client::{Annotations, Client, Error};
+use phalanx_client::{Annotations, Client};
+use phalanx_gateway::push::{AllowedHosts, Pusher};
+use tokio_util::task::TaskTracker;
 
-use crate::call::{Call, define_actions};
+use crate::call::{Call, define_actions, hashed_id};
 use crate::queue::Arn;
-use crate::wire::Input;
-use crate::wire::errors::{ApiError, TOPIC_INVALID_PARAMETER, TOPIC_NOT_FOUND};
+use crate::wire::{ApiError, Input};
+use errors::{invalid, no_topic};
 
 /// End of the names of topics in Phalanx. No queue of SQS can have such a name.
 const TOPIC_SUFFIX: &str = ".topic";
-/// Begins the annotation of an attribute of a topic or subscription.
+/// Longest name that fits into Phalanx with that end, bytes.
+const PLAIN_NAME_BYTES_MAX: usize = 255 - TOPIC_SUFFIX.len();
+/// What stays of a longer name before its hash, characters.
+const SHORTENED_NAME_CHARS: usize = 100;
+/// Begins the annotation of an attribute of a topic or binding.
 const ANNOTATION: &str = "sns.attribute.";
+/// From this feature level on, all gateways have relays.
+const RELAY_LEVEL: u32 = 9;
 
 define_actions! {
-    "CreateTopic" => topics::create,
-    "DeleteTopic" => topics::delete,
-    "ListTopics" => topics::list,
-    "GetTopicAttributes" => topics::get_attributes,
-    "SetTopicAttributes" => topics::set_attributes,
-    "TagResource" => topics::tag,
-    "UntagResource" => topics::untag,
-    "ListTagsForResource" => topics::list_tags,
-    "Subscribe" => subscriptions::subscribe,
-    "Unsubscribe" => subscriptions::unsubscribe,
-    "ListSubscriptions" => subscriptions::list,
-    "ListSubscriptionsByTopic" => subscriptions::list_by_topic,
-    "GetSubscriptionAttributes" => subscriptions::get_attributes,
-    "SetSubscriptionAttributes" => subscriptions::set_attributes,
+    "CreateTopic" => topic::create,
+    "DeleteTopic" => topic::delete,
+    "ListTopics" => listing::topics,
+    "GetTopicAttributes" => topic::get_attributes,
+    "SetTopicAttributes" => topic::set_attributes,
+    "AddPermission" => topic::permissions::add,
+    "RemovePermission" => topic::permissions::remove,
+    "TagResource" => topic::tag,
+    "UntagResource" => topic::untag,
+    "ListTagsForResource" => topic::list_tags,
+    "Subscribe" => subscription::subscribe::subscribe,
+    "ConfirmSubscription" => subscription::confirmation::confirm,
+    "Unsubscribe" => subscription::actions::unsubscribe,
+    "ListSubscriptions" => listing::subscriptions,
+    "ListSubscriptionsByTopic" => listing::subscriptions_by_topic,
+    "GetSubscriptionAttributes" => subscription::actions::get_attributes,
+    "SetSubscriptionAttributes" => subscription::actions::set_attributes,
     "Publish" => publish::publish,
     "PublishBatch" => publish::publish_batch,
 }
 
+/// Attributes of a topic or subscription, by name.
+type AttributeTexts = BTreeMap<String, String>;
+
+/// What the calls and the relays of one gateway share.
+pub(crate) struct SnsState {
+    topics: topic::cache::TopicCache,
+    binding_forms: bindings::FormCache,
+    pub(crate) signer: signing::Signer,
+    pusher: Pusher,
+    /// One for each subscription.
+    relays: TaskTracker,
+    /// Requests for a confirmation that are on their way.
+    confirmations: TaskTracker,
+}
+
+impl SnsState {
+    pub(crate) fn new(own_client: Client, hosts: AllowedHosts) -> Self {
+        Self {
+            topics: topic::cache::TopicCache::default(),
+            binding_forms: bindings::FormCache::default(),
+            signer: signing::Signer::new(own_client),
+            pusher: Pusher::new(hosts),
+            relays: TaskTracker::new(),
+            confirmations: TaskTracker::new(),
+        }
+    }
+}
+
 /// A topic that a call names. It may not exist.
 struct TopicAddress {
+    /// Acts for the caller.
     client: Client,
     arn: Arn,
     /// The name in Phalanx.
@@ -53,35 +100,30 @@ struct TopicAddress {
 
 /// The topic that a parameter names by its ARN.
 fn topic_address(call: &Call, input: &mut Input, parameter: &str) -> Result<TopicAddress, ApiError> {
-    let text = input.text(parameter)?.unwrap_or_default();
-    let arn: Arn = text.parse().map_err(|()| {
-        let parts = text.split(':').count();
-        invalid(&format!("{parameter} Reason: An ARN must have at least 6 elements, not {parts}"))
-    })?;
-    topic_of_arn(call, arn)
+    topic_of_arn(call, read_arn(input, parameter)?)
+}
+
+fn read_arn(input: &mut Input, parameter: &str) -> Result<Arn, ApiError> {
+    let text = input.text(parameter)?;
+    let text =
+        text.ok_or_else(|| invalid(&format!("{parameter} Reason: no value for required parameter")))?;
+    text.parse().map_err(|()| match text.split(':').count() {
+        parts @ ..6 => {
+            invalid(&format!("{parameter} Reason: An ARN must have at least 6 elements, not {parts}"))
+        }
+        _ => invalid(parameter),
+    })
 }
 
 fn topic_of_arn(call: &Call, arn: Arn) -> Result<TopicAddress, ApiError> {
     let address = call.address(&arn.account, &arn.resource).map_err(|_| no_topic())?;
-    let name = format!("{}{TOPIC_SUFFIX}", arn.resource);
+    let name = if arn.resource.len() <= PLAIN_NAME_BYTES_MAX {
+        format!("{}{TOPIC_SUFFIX}", arn.resource)
+    } else {
+        let beginning: String = arn.resource.chars().take(SHORTENED_NAME_CHARS).collect();
+        format!("{beginning}.{}{TOPIC_SUFFIX}", hashed_id(&[&arn.resource]))
+    };
     Ok(TopicAddress { client: address.client, arn, name })
-}
-
-fn invalid(what: &str) -> ApiError {
-    TOPIC_INVALID_PARAMETER.with(format!("Invalid parameter: {what}"))
-}
-
-fn no_topic() -> ApiError {
-    TOPIC_NOT_FOUND.with("Topic does not exist")
-}
-
-/// An error of a call about a topic.
-fn topic_error(error: Error) -> ApiError {
-    match error {
-        _ if error.is_queue_missing() => no_topic(),
-        Error::Invalid { message } => invalid(&message),
-        other => other.into(),
-    }
 }
 
 /// Name and value of the attribute that a call sets.
@@ -91,8 +133,8 @@ fn read_new_attribute(input: &mut Input) -> Result<(String, String), ApiError> {
     Ok((name, input.text("AttributeValue")?.unwrap_or_default()))
 }
 
-/// The attributes among the annotations of a topic or subscription.
-fn read_attributes(annotations: &Annotations) -> BTreeMap<String, String> {
+/// The attributes among the annotations of a topic or binding.
+fn read_attributes(annotations: &Annotations) -> AttributeTexts {
     let attributes = annotations.iter().filter_map(|(key, value)| {
         Some((key.strip_prefix(ANNOTATION)?.to_owned(), String::from_utf8_lossy(value).into_owned()))
     });
@@ -100,7 +142,7 @@ fn read_attributes(annotations: &Annotations) -> BTreeMap<String, String> {
 }
 
 /// Writes attributes into annotations. An empty one is removed.
-fn write_attributes(attributes: &BTreeMap<String, String>, annotations: &mut Annotations) {
+fn write_attributes(attributes: &AttributeTexts, annotations: &mut Annotations) {
     for (name, value) in attributes {
         let key = format!("{ANNOTATION}{name}");
         if value.is_empty() {
@@ -109,9 +151,4 @@ fn write_attributes(attributes: &BTreeMap<String, String>, annotations: &mut Ann
             annotations.insert(key, value.clone().into());
         }
     }
-}
-
-/// Whether creating a topic or subscription again asks for nothing new. What was set since does not count.
-fn has_all(existing: &Annotations, given: &Annotations) -> bool {
-    given.iter().all(|(key, value)| existing.get(key) == Some(value))
 }

@@ -1,140 +1,230 @@
 //! `Publish` and `PublishBatch`.
 
-use phalanx_client::Message;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use phalanx_client::limits::HEADERS_BYTES_MAX;
+use phalanx_client::{Id, Message};
 use serde_json::{Value, json};
 
-use super::{TopicAddress, invalid, read_attributes, topic_address, topic_error};
-use crate::actions::{check_group_id, deduplication, failed, read_entries};
-use crate::call::{Answer, Call, QueueAddress, hashed_id};
+use super::errors::{invalid, topic_error};
+use super::subscription::{Protocol, store::Store};
+use super::topic::cache::KnownTopic;
+use super::{RELAY_LEVEL, TopicAddress, message_attributes, topic_address};
+use crate::actions::{check_group_id, deduplication, read_entries};
+use crate::call::{Answer, Call, QueueAddress, YOUNG_SEQUENCE_MAX, hashed_id};
 use crate::message::id::{sequence_number, uuid};
 use crate::message::{attributes, headers};
-use crate::queue::attributes::MESSAGE_BYTES_MAX;
 use crate::queue::name;
-use crate::wire::Input;
-use crate::wire::errors::ApiError;
+use crate::wire::errors::BATCH_REQUEST_TOO_LONG;
+use crate::wire::{ApiError, Input, json};
+
+/// Subject of a message, characters.
+const SUBJECT_CHARS_MAX: usize = 100;
+/// Headers of a published message, bytes. The rest is for the relay.
+const PUBLISHED_HEADERS_BYTES_MAX: usize = HEADERS_BYTES_MAX - 2 * 1024;
 
 pub(super) async fn publish(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
-    let parameter = if input.has("TopicArn") { "TopicArn" } else { "TargetArn" };
+    let parameter = if input.has("TargetArn") && !input.has("TopicArn") { "TargetArn" } else { "TopicArn" };
     let topic = topic_address(call, &mut input, parameter)?;
-    let publisher = Publisher::new(call, topic).await?;
-    let (id, message) = publisher.read("", input)?;
-    let sent = publisher.send(vec![message]).await?;
-    Ok(json!({ "MessageId": id, "SequenceNumber": publisher.sequence_number(sent[0]) }).into())
+    let mut publisher = Publisher::new(call, topic).await?;
+    publisher.add("", input).await?;
+    Ok(publisher.send().await?.remove(0).into())
 }
 
+/// One wrong entry fails the whole call, as in SNS.
 pub(super) async fn publish_batch(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let topic = topic_address(call, &mut input, "TopicArn")?;
     let entries = read_entries(&mut input, "PublishBatchRequestEntries")?;
-    let publisher = Publisher::new(call, topic).await?;
-    let (mut accepted, mut messages, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+    let mut publisher = Publisher::new(call, topic).await?;
+    let mut entry_ids = Vec::new();
     for (entry_id, entry) in entries {
-        match publisher.read(&entry_id, entry) {
-            Ok((id, message)) => {
-                accepted.push((entry_id, id));
-                messages.push(message);
-            }
-            Err(error) => failures.push(failed(&entry_id, &error)),
-        }
+        publisher.add(&entry_id, entry).await?;
+        entry_ids.push(entry_id);
     }
-    let sent = if messages.is_empty() { Vec::new() } else { publisher.send(messages).await? };
-    let results = accepted.into_iter().zip(sent).map(|((entry_id, id), sequence)| {
-        json!({ "Id": entry_id, "MessageId": id, "SequenceNumber": publisher.sequence_number(sequence) })
-    });
-    Ok(json!({ "Successful": results.collect::<Vec<Value>>(), "Failed": failures }).into())
+    if publisher.known.chosen_bytes_max().is_some_and(|bytes_max| publisher.bytes > bytes_max) {
+        return Err(BATCH_REQUEST_TOO_LONG
+            .with("The length of all the messages put together is more than the limit."));
+    }
+    let mut results = publisher.send().await?;
+    for (result, entry_id) in results.iter_mut().zip(entry_ids) {
+        result["Id"] = entry_id.into();
+    }
+    Ok(json!({ "Successful": results, "Failed": [] }).into())
 }
 
 /// Publishes the messages of one call.
-struct Publisher {
+struct Publisher<'a> {
+    call: &'a Call,
     topic: TopicAddress,
-    request_id: phalanx_client::Id,
+    known: Arc<KnownTopic>,
+    request_id: Id,
     is_fifo: bool,
-    has_content_deduplication: bool,
+    messages: Vec<Message>,
+    /// Their size, as SNS counts it.
+    bytes: usize,
 }
 
-impl Publisher {
-    async fn new(call: &Call, topic: TopicAddress) -> Result<Self, ApiError> {
-        let is_fifo = name::is_fifo(&topic.arn.resource);
-        // Only FIFO topics have attributes that matter here.
-        let has_content_deduplication = is_fifo && {
-            let info = topic.client.admin().topic_info(&topic.name).await.map_err(topic_error)?;
-            let attributes = read_attributes(&info.topic.annotations);
-            attributes.get("ContentBasedDeduplication").is_some_and(|on| on.eq_ignore_ascii_case("true"))
-        };
+impl<'a> Publisher<'a> {
+    async fn new(call: &'a Call, topic: TopicAddress) -> Result<Self, ApiError> {
         let address = QueueAddress {
             client: topic.client.clone(),
             account: topic.arn.account.clone(),
             name: topic.name.clone(),
         };
-        let request_id = call.request_id("Publish", &address);
-        Ok(Self { topic, request_id, is_fifo, has_content_deduplication })
+        // The cache is shared, and must not tell a stranger which topics there are.
+        call.require_send(&topic.client, &topic.name)?;
+        let known = call.state.sns.topics.find(&call.state, topic.client.namespace(), &topic.name).await;
+        Ok(Self {
+            call,
+            known: known.map_err(topic_error)?,
+            request_id: call.request_id("Publish", &address),
+            is_fifo: name::is_fifo(&topic.arn.resource),
+            topic,
+            messages: Vec::new(),
+            bytes: 0,
+        })
     }
 
-    /// A message of the call, and the id that its publisher gets.
-    fn read(&self, entry_id: &str, mut input: Input) -> Result<(String, Message), ApiError> {
+    /// Another node may have changed or replaced the cached topic.
+    async fn refresh(&mut self) -> Result<(), ApiError> {
+        let state = &self.call.state;
+        let known =
+            state.sns.topics.find_current(state, self.topic.client.namespace(), &self.topic.name).await;
+        self.known = known.map_err(topic_error)?;
+        Ok(())
+    }
+
+    async fn add(&mut self, entry_id: &str, mut input: Input) -> Result<(), ApiError> {
         let text =
             input.text("Message")?.filter(|text| !text.is_empty()).ok_or_else(|| invalid("Empty message"))?;
-        let text = match input.text("MessageStructure")?.as_deref() {
-            Some("json") => message_for_queues(&text)?,
-            _ => text,
+        let (text, other_texts) = match input.text("MessageStructure")?.as_deref() {
+            Some("json") => split_by_protocol(&text)?,
+            _ => (text, BTreeMap::new()),
         };
-        let attributes = attributes::read(input.structure_map("MessageAttributes")?)?;
-        if text.len() + attributes::size(&attributes) > MESSAGE_BYTES_MAX as usize {
+        let attributes = message_attributes::read(input.structure_map("MessageAttributes")?)?;
+        let bytes = text.len() + attributes::size(&attributes);
+        if bytes > self.known.bytes_max() {
             return Err(invalid("Message too long"));
         }
-        let id = uuid(hashed_id(&[&self.request_id.to_string(), entry_id]).to_u128());
-        let mut message = Message::default();
+        let mut message = Message::default().header(headers::TOPIC, self.topic.arn.to_string());
         attributes::write_headers(&attributes, &mut message.headers);
-        message.headers.insert(headers::TOPIC.to_owned(), self.topic.arn.to_string().into());
-        message.headers.insert(headers::TOPIC_MESSAGE_ID.to_owned(), id.clone().into());
-        match input.text("Subject")? {
-            Some(subject) if subject.is_empty() || subject.chars().count() > 100 => {
+        self.call.write_sender_and_trace(&mut message, None);
+        // A duplicate must get the id of its original. So where a relay can do it, the id follows from the
+        // sequence.
+        if !self.is_fifo || self.known.may_have_bindings {
+            let id = uuid(hashed_id(&[&self.request_id.to_string(), entry_id]).to_u128());
+            message = message.header(headers::TOPIC_MESSAGE_ID, id);
+        }
+        if let Some(subject) = input.text("Subject")? {
+            if !(1..=SUBJECT_CHARS_MAX).contains(&subject.chars().count()) {
                 return Err(invalid("Subject"));
             }
-            Some(subject) => drop(message.headers.insert(headers::SUBJECT.to_owned(), subject.into())),
-            None => {}
+            message = message.header(headers::SUBJECT, subject);
         }
+        self.set_order(&mut message, &text, &mut input).await?;
+        self.add_texts(&mut message, &other_texts).await?;
+        message.body = text.into();
+        self.messages.push(message);
+        self.bytes += bytes;
+        Ok(())
+    }
+
+    /// Sets the message group and the deduplication id.
+    async fn set_order(
+        &mut self,
+        message: &mut Message,
+        text: &str,
+        input: &mut Input,
+    ) -> Result<(), ApiError> {
         let group = input.text("MessageGroupId")?;
         group.as_deref().map_or(Ok(()), |group| check_group_id("MessageGroupId", group))?;
-        match group {
-            Some(group) if self.is_fifo => message.group = group.into(),
-            Some(group) => drop(message.headers.insert(headers::TENANT.to_owned(), group.into())),
-            None if self.is_fifo => {
-                return Err(invalid("The MessageGroupId parameter is required for FIFO topics"));
+        let id = input.text("MessageDeduplicationId")?;
+        if !self.is_fifo {
+            if id.is_some() {
+                return Err(invalid(
+                    "MessageDeduplicationId Reason: The request includes MessageDeduplicationId parameter \
+                     that is not valid for this topic type",
+                ));
             }
-            None => {}
+            message.headers.extend(group.map(|group| (headers::TENANT.to_owned(), group.into())));
+            return Ok(());
         }
-        if self.is_fifo {
-            let deduplication_id = input.text("MessageDeduplicationId")?;
-            if deduplication_id.is_none() && !self.has_content_deduplication {
+        let group =
+            group.ok_or_else(|| invalid("The MessageGroupId parameter is required for FIFO topics"))?;
+        if id.is_none() && !self.known.has_content_deduplication() {
+            self.refresh().await?;
+            if !self.known.has_content_deduplication() {
                 return Err(invalid(
                     "The topic should either have ContentBasedDeduplication enabled or \
                      MessageDeduplicationId provided explicitly",
                 ));
             }
-            deduplication(&mut message, deduplication_id, &text, None)?;
         }
-        message.body = text.into();
-        Ok((id, message))
+        deduplication(message, id, text, self.known.deduplicates_by_group().then_some(&group))?;
+        message.group = group.into();
+        Ok(())
     }
 
-    /// Returns the sequences in the topic.
-    async fn send(&self, messages: Vec<Message>) -> Result<Vec<u64>, ApiError> {
+    async fn add_texts(
+        &self,
+        message: &mut Message,
+        texts: &BTreeMap<Protocol, String>,
+    ) -> Result<(), ApiError> {
+        if texts.is_empty() || !self.call.state.level.has_reached(RELAY_LEVEL).await? {
+            return Ok(());
+        }
+        let header = json!(texts).to_string();
+        let used: usize = message.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+        let room = PUBLISHED_HEADERS_BYTES_MAX.saturating_sub(used);
+        if header.len() <= room {
+            message.headers.insert(headers::TEXTS.to_owned(), header.into());
+            return Ok(());
+        }
+        let subscriptions = Store::of(self.call, &self.topic).list(&self.topic.name).await?;
+        if subscriptions.iter().any(|subscription| texts.contains_key(&subscription.protocol)) {
+            return Err(invalid(&format!(
+                "Message Structure - The texts for http and https differ from that for sqs, and have {} \
+                 bytes together. There is room for {room}",
+                header.len()
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns what the publisher is told of each message.
+    async fn send(mut self) -> Result<Vec<Value>, ApiError> {
+        let messages = std::mem::take(&mut self.messages);
+        let id_of = |message| headers::text(message, headers::TOPIC_MESSAGE_ID).map(str::to_owned);
+        let ids: Vec<Option<String>> = messages.iter().map(id_of).collect();
         let sent = self.topic.client.send_with_id(&self.topic.name, messages, self.request_id).await;
-        Ok(sent.map_err(topic_error)?.iter().map(|sent| sent.sequence).collect())
-    }
-
-    fn sequence_number(&self, sequence: u64) -> Option<String> {
-        self.is_fifo.then(|| sequence_number(sequence))
+        let sent = sent.map_err(topic_error)?;
+        if ids.contains(&None) && sent[0].sequence <= YOUNG_SEQUENCE_MAX {
+            // The call has taken effect, and must not fail here.
+            let _ = self.refresh().await;
+        }
+        let results = ids.into_iter().zip(sent).map(|(id, sent)| {
+            json!({
+                "MessageId": id.unwrap_or_else(|| self.call.state.message_id(self.known.uid, sent.sequence)),
+                "SequenceNumber": self.is_fifo.then(|| sequence_number(self.known.sequence_base + sent.sequence)),
+            })
+        });
+        Ok(results.collect())
     }
 }
 
-/// The message for queues, of a JSON object with one for each kind of subscriber.
-fn message_for_queues(text: &str) -> Result<String, ApiError> {
-    crate::wire::json::check_size(text.as_bytes()).map_err(|why| invalid(&why))?;
-    let messages: Value = serde_json::from_str(text)
-        .map_err(|_| invalid("Message Structure - JSON message body failed to parse"))?;
-    let default = messages.get("default").and_then(Value::as_str);
+/// Of a JSON object with a text for each protocol: the text for queues, and those that differ from it.
+fn split_by_protocol(text: &str) -> Result<(String, BTreeMap<Protocol, String>), ApiError> {
+    let texts =
+        json::object(text).map_err(|_| invalid("Message Structure - JSON message body failed to parse"))?;
+    let default = texts.get("default").and_then(Value::as_str);
     let default =
         default.ok_or_else(|| invalid("Message Structure - No default entry in JSON message body"))?;
-    Ok(messages.get("sqs").and_then(Value::as_str).unwrap_or(default).to_owned())
+    let text_for =
+        |protocol: Protocol| texts.get(protocol.name()).and_then(Value::as_str).unwrap_or(default).to_owned();
+    let for_queues = text_for(Protocol::Sqs);
+    let mut others =
+        BTreeMap::from([Protocol::Http, Protocol::Https].map(|protocol| (protocol, text_for(protocol))));
+    others.retain(|_, text| *text != for_queues);
+    Ok((for_queues, others))
 }

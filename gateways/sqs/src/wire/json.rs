@@ -1,6 +1,6 @@
 //! AWS JSON 1.0, which SDKs since November 2023 speak.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::errors::{ApiError, SERIALIZATION};
 
@@ -23,6 +23,24 @@ pub fn decode(body: &[u8]) -> Result<Value, ApiError> {
     check_size(body).map_err(refused)?;
     // The parser refuses deep nesting itself.
     serde_json::from_slice(body).map_err(|error| refused(error.to_string()))
+}
+
+/// A parameter that is a JSON object. An empty text is an empty object.
+pub(crate) fn object(text: &str) -> Result<Map<String, Value>, String> {
+    if text.trim().is_empty() {
+        return Ok(Map::new());
+    }
+    check_size(text.as_bytes())?;
+    serde_json::from_str(text).map_err(|error| format!("failed to parse JSON. {error}"))
+}
+
+/// Whether two values of an attribute differ at most in the case of a flag, or in the layout of a policy.
+pub(crate) fn means_the_same(one: &str, other: &str) -> bool {
+    let are_both = |flag: &str| one.eq_ignore_ascii_case(flag) && other.eq_ignore_ascii_case(flag);
+    one == other
+        || are_both("true")
+        || are_both("false")
+        || object(one).is_ok_and(|one| object(other) == Ok(one))
 }
 
 /// Checks the number of values in a JSON text before it is parsed: a value of a few bytes may need hundreds

@@ -96,7 +96,11 @@ fn has_named_entries(entries: &Node) -> bool {
 fn items(node: Node, map: Option<(&str, &str)>) -> Value {
     let numbered = match node {
         Node::Text(text) => return Value::Array(vec![Value::String(text)]),
-        Node::Children(children) => children,
+        Node::Children(mut children) => match children.remove("member") {
+            // A list of SNS that has the name of one of SQS.
+            Some(list) => return items(list, map),
+            None => children,
+        },
     };
     let mut numbered: Vec<(u32, Node)> =
         numbered.into_iter().map(|(number, node)| (number.parse().unwrap_or(u32::MAX), node)).collect();

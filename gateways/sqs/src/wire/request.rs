@@ -1,5 +1,6 @@
 //! Which protocol a request speaks, and what it asks for.
 
+use http::HeaderValue;
 use http::request::Parts;
 
 use super::errors::{ApiError, INVALID_ACTION, SERIALIZATION, UNKNOWN_OPERATION};
@@ -21,7 +22,9 @@ pub(crate) enum Protocol {
 
 /// Protocol, action and parameters of a request.
 pub(crate) fn read_request(head: &Parts, body: &[u8]) -> (Protocol, Result<(String, Input), ApiError>) {
-    if let Some(target) = head.headers.get(TARGET) {
+    // Amazon::SQS::Simple for Perl sends a form, with a target of its own.
+    let is_of_form = |target: &&HeaderValue| target.as_bytes().starts_with(b"AmazonSQSv");
+    if let Some(target) = head.headers.get(TARGET).filter(|target| !is_of_form(target)) {
         let target = target.to_str().unwrap_or_default();
         let read = || {
             let action = target.strip_prefix(json::TARGET_PREFIX);
@@ -38,7 +41,9 @@ pub(crate) fn read_request(head: &Parts, body: &[u8]) -> (Protocol, Result<(Stri
         Err(error) => return (Protocol::Query(Dialect::Sqs), Err(error)),
     };
     let version = input.text("Version").ok().flatten().unwrap_or_default();
-    let dialect = if version.starts_with(SNS_VERSION) { Dialect::Sns } else { Dialect::Sqs };
+    // The URLs in notifications have no version.
+    let is_sns = version.starts_with(SNS_VERSION) || input.has("TopicArn") || input.has("SubscriptionArn");
+    let dialect = if is_sns { Dialect::Sns } else { Dialect::Sqs };
     let action = match input.text("Action") {
         Ok(Some(action)) if action.chars().all(|c| c.is_ascii_alphanumeric()) && !action.is_empty() => {
             Ok((action, input))

@@ -43,11 +43,12 @@ pub fn response(dialect: Dialect, action: &str, result: &Value, request_id: &str
 #[must_use]
 pub fn error(dialect: Dialect, error: &ApiError, request_id: &str) -> String {
     let fault = if error.error.is_sender_fault() { "Sender" } else { "Receiver" };
+    let detail = if dialect == Dialect::Sqs { "<Detail/>" } else { "" };
     let mut text = String::new();
     escape(&error.message, &mut text);
     format!(
         "<?xml version=\"1.0\"?><ErrorResponse xmlns=\"{}\"><Error><Type>{fault}</Type><Code>{}</Code>\
-         <Message>{text}</Message><Detail/></Error><RequestId>{request_id}</RequestId></ErrorResponse>",
+         <Message>{text}</Message>{detail}</Error><RequestId>{request_id}</RequestId></ErrorResponse>",
         dialect.namespace(),
         error.error.code,
     )

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::sns::queue_arn;
 use super::support::{Fixture, TIMEOUT, bodies, sleep_past_timeout};
 
 const DEAD: &str = "arn:aws:sqs:us-east-1:000000000000:dead";
@@ -103,4 +104,16 @@ async fn a_task_ends_when_it_is_cancelled_or_cannot_place_a_message() {
     fixture.ok("DeleteQueue", json!({ "QueueUrl": "dead" })).await;
     sleep_past_timeout().await;
     assert_eq!(fixture.client.records().list("", "").await.unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_letter_queue_chooses_its_sources() {
+    let fixture = Fixture::start().await;
+    let allowed = json!({ "redrivePermission": "byQueue", "sourceQueueArns": [queue_arn("listed")] });
+    fixture.queue("dead", json!({ "RedriveAllowPolicy": allowed.to_string() })).await;
+    let policy = json!({ "deadLetterTargetArn": queue_arn("dead"), "maxReceiveCount": 1 });
+    let attributes = json!({ "RedrivePolicy": policy.to_string() });
+    fixture.queue("listed", attributes.clone()).await;
+    let refused = fixture.refused("CreateQueue", json!({ "QueueName": "other", "Attributes": attributes }));
+    assert_eq!(refused.await, "InvalidParameterValue");
 }

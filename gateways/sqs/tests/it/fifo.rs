@@ -1,5 +1,6 @@
 //! FIFO queues.
 
+use phalanx_client::Message;
 use serde_json::{Value, json};
 
 use super::support::{Fixture, TIMEOUT, bodies, sleep_past_timeout};
@@ -118,4 +119,17 @@ async fn a_purge_forgets_the_deduplication_ids() {
     fixture.ok("PurgeQueue", json!({ "QueueUrl": url })).await;
     send(&fixture, &url, "a", "same").await;
     assert_eq!(bodies(&fixture.receive(&url).await), ["same"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_message_of_a_batch_can_be_returned() {
+    let fixture = Fixture::start().await;
+    let url = fixture.queue("q.fifo", json!({ "FifoQueue": "true" })).await;
+    fixture.client.send("q.fifo", ["1", "2", "3"].map(|body| Message::new(body).group("g"))).await.unwrap();
+    for message in fixture.receive(&url).await {
+        let input =
+            json!({ "QueueUrl": url, "ReceiptHandle": message["ReceiptHandle"], "VisibilityTimeout": 0 });
+        fixture.ok("ChangeMessageVisibility", input).await;
+    }
+    assert_eq!(bodies(&fixture.receive(&url).await), ["1", "2", "3"]);
 }

@@ -7,5 +7,7 @@ mod fifo;
 mod golden;
 mod messages;
 mod queues;
+mod sns;
+mod subscriptions;
 mod support;
 mod topics;

@@ -223,3 +223,16 @@ async fn calls_are_counted_by_action_and_code_and_the_guide_describes_every_metr
         assert!(guide.contains(&format!("| `{name}`")), "{name}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_receiver_learns_the_encoding_and_the_properties_of_a_foreign_message() {
+    let fixture = Fixture::start().await;
+    let url = fixture.queue("q", json!({})).await;
+    let binary = phalanx_client::Message::new(&b"\xff"[..]).content_type("image/png");
+    fixture.client.send("q", [binary, phalanx_client::Message::new("/w==")]).await.unwrap();
+    let received = fixture.receive(&url).await;
+    assert_eq!(bodies(&received), ["/w==", "/w=="]);
+    assert_eq!(received[0]["MessageAttributes"]["phalanx-body-encoding"]["StringValue"], "base64");
+    assert_eq!(received[0]["MessageAttributes"]["phalanx-content-type"]["StringValue"], "image/png");
+    assert!(received[1]["MessageAttributes"].is_null());
+}

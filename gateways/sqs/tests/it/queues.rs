@@ -115,3 +115,11 @@ async fn a_queue_of_another_client_is_a_queue_of_sqs() {
         "AWS.SimpleQueueService.NonExistentQueue"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_form_may_name_a_target_as_the_client_for_perl_does() {
+    let fixture = Fixture::start().await;
+    let request = http::Request::post("/").header("x-amz-target", "AmazonSQSv20121105.CreateQueue");
+    fixture.gateway.answer(request.body("Action=CreateQueue&QueueName=q".into()).unwrap()).await;
+    fixture.ok("GetQueueUrl", json!({ "QueueName": "q" })).await;
+}

@@ -13,6 +13,7 @@ use phalanx_gateway_testkit::{GatewayHandle, GatewayParts, MemoryBroker};
 use serde_json::{Value, json};
 
 const HOST: &str = "queues.test:9324";
+pub const OTHER_ACCOUNT: &str = "123456789012";
 
 pub struct Fixture {
     pub gateway: SqsGateway,
@@ -32,7 +33,8 @@ pub struct Answer {
 pub fn start_gateway(native: &Client, directory: impl Directory) -> (SqsGateway, GatewayHandle) {
     let (handle, GatewayParts { callers, metrics, shutdown, incoming }) =
         GatewayHandle::new(native, directory);
-    let gateway = SqsGateway::new(Settings::default(), callers, &metrics, shutdown);
+    let settings = Settings { accounts: format!("{OTHER_ACCOUNT}=other").into(), ..Settings::default() };
+    let gateway = SqsGateway::new(settings, callers, &metrics, shutdown);
     tokio::spawn(gateway.clone().serve(incoming));
     (gateway, handle)
 }

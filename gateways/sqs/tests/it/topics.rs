@@ -1,87 +1,168 @@
-//! Topics of SNS that feed queues.
+//! Topics of SNS, and what queues get from them.
 
+use phalanx_client::Message;
 use serde_json::{Value, json};
 
-use super::support::{Fixture, sleep_past_timeout};
+use super::sns::{RAW, colour, elements, envelope, queue_arn};
+use super::support::{Fixture, bodies};
 
-const TOPIC: &str = "arn:aws:sns:us-east-1:000000000000:orders";
-
-async fn sns(fixture: &Fixture, form: &str) -> String {
-    let (status, xml) = fixture.query("/", &format!("Version=2010-03-31&{form}")).await;
-    assert!(status.is_success(), "{form}: {xml}");
-    xml
-}
-
-fn subscribe(queue: &str, attributes: &str) -> String {
-    let queue = format!("arn:aws:sqs:us-east-1:000000000000:{queue}");
-    format!("Action=Subscribe&TopicArn={TOPIC}&Protocol=sqs&Endpoint={queue}{attributes}")
-}
+const FIFO: (&str, &str) = ("FifoTopic", "true");
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_gets_published_messages_in_an_envelope_or_as_they_are() {
     let fixture = Fixture::start().await;
+    let topic = fixture.topic("orders", &[]).await;
     // A queue may have the name of the topic.
-    for name in ["orders", "raw"] {
+    for (name, attributes) in [("orders", &[][..]), ("raw", &[RAW]), ("native", &[])] {
         fixture.queue(name, json!({})).await;
+        fixture.subscribe(&topic, name, attributes).await;
     }
-    assert!(sns(&fixture, "Action=CreateTopic&Name=orders").await.contains(TOPIC));
-    sns(&fixture, &subscribe("orders", "")).await;
-    let raw = "&Attributes.entry.1.key=RawMessageDelivery&Attributes.entry.1.value=true";
-    sns(&fixture, &subscribe("raw", raw)).await;
-    let publish = "Action=Publish&Message=hello&Subject=s&MessageAttributes.entry.1.Name=color\
-                   &MessageAttributes.entry.1.Value.DataType=String\
-                   &MessageAttributes.entry.1.Value.StringValue=red";
-    sns(&fixture, &format!("{publish}&TopicArn={TOPIC}")).await;
-    sleep_past_timeout().await;
+    let id =
+        fixture.publish(&topic, "hello", &[&colour("String", "red")[..], &[("Subject", "s")]].concat()).await;
+    fixture.client.send("orders.topic", [Message::new(&b"\xff"[..])]).await.unwrap();
 
-    let received = fixture.receive("orders").await;
-    let envelope: Value = serde_json::from_str(received[0]["Body"].as_str().unwrap()).unwrap();
-    assert_eq!((&envelope["Type"], &envelope["Message"]), (&json!("Notification"), &json!("hello")));
-    assert_eq!((&envelope["TopicArn"], &envelope["Subject"]), (&json!(TOPIC), &json!("s")));
-    assert_eq!(envelope["MessageAttributes"], json!({ "color": { "Type": "String", "Value": "red" } }));
+    let received = fixture.arrived("orders").await;
+    let first = envelope(&received[0]);
+    let members = ["Type", "Message", "TopicArn", "Subject", "MessageId"].map(|name| first[name].clone());
+    assert_eq!(members, ["Notification", "hello", &topic, "s", &id]);
+    assert_eq!(first["MessageAttributes"], json!({ "colour": { "Type": "String", "Value": "red" } }));
+    assert!(first["SigningCertURL"].as_str().unwrap().starts_with("http://queues.test"));
     assert_eq!(received[0]["MessageAttributes"], Value::Null);
+    assert_eq!(envelope(&received[1])["MessageAttributes"]["phalanx-body-encoding"]["Value"], "base64");
 
     let received = fixture.receive("raw").await;
-    assert_eq!(received[0]["Body"], "hello");
-    assert_eq!(received[0]["MessageAttributes"]["color"]["StringValue"], "red");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_filter_policy_decides_which_messages_a_queue_gets() {
-    let fixture = Fixture::start().await;
-    let url = fixture.queue("red", json!({})).await;
-    sns(&fixture, "Action=CreateTopic&Name=orders").await;
-    let policy =
-        "&Attributes.entry.1.key=FilterPolicy&Attributes.entry.1.value=%7B%22color%22%3A%5B%22red%22%5D%7D";
-    let xml = sns(&fixture, &subscribe("red", policy)).await;
-    let arn = xml.split("<SubscriptionArn>").nth(1).unwrap().split('<').next().unwrap().to_owned();
-    for color in ["red", "blue"] {
-        let attribute = format!(
-            "MessageAttributes.entry.1.Name=color&MessageAttributes.entry.1.Value.DataType=String\
-             &MessageAttributes.entry.1.Value.StringValue={color}"
-        );
-        sns(&fixture, &format!("Action=Publish&TopicArn={TOPIC}&Message={color}&{attribute}")).await;
-    }
-    sleep_past_timeout().await;
-    assert_eq!(fixture.attribute(&url, "ApproximateNumberOfMessages").await.as_deref(), Some("1"));
-    let attributes = sns(&fixture, &format!("Action=GetSubscriptionAttributes&SubscriptionArn={arn}")).await;
-    assert!(
-        attributes.contains("<key>FilterPolicy</key><value>{&quot;color&quot;:[&quot;red&quot;]}</value>")
+    assert_eq!(bodies(&received), ["hello", "/w=="]);
+    assert_eq!(
+        received[0]["MessageAttributes"],
+        json!({ "colour": { "DataType": "String", "StringValue": "red" } })
     );
-    sns(&fixture, &format!("Action=Unsubscribe&SubscriptionArn={arn}")).await;
-    assert!(!sns(&fixture, "Action=ListSubscriptions").await.contains(&arn));
+    let native = fixture.client.receiver("native").receive(1, Default::default()).await.unwrap();
+    assert_eq!(native[0].body(), "hello");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_takes_what_terraform_sets_and_can_be_created_again_afterwards() {
+async fn topic_and_queue_each_remove_duplicates_by_their_own_scope() {
     let fixture = Fixture::start().await;
-    let create = "Action=CreateTopic&Name=orders&Attributes.entry.1.key=DisplayName&Attributes.entry.1.value";
-    sns(&fixture, &format!("{create}=Orders")).await;
-    let rate = "AttributeName=LambdaSuccessFeedbackSampleRate&AttributeValue=0";
-    sns(&fixture, &format!("Action=SetTopicAttributes&TopicArn={TOPIC}&{rate}")).await;
-    let read = sns(&fixture, &format!("Action=GetTopicAttributes&TopicArn={TOPIC}")).await;
-    assert!(read.contains("LambdaSuccessFeedbackSampleRate") && read.contains("Statement"), "{read}");
-    sns(&fixture, &format!("{create}=Orders")).await;
-    let (_, refused) = fixture.query("/", &format!("Version=2010-03-31&{create}=Other")).await;
-    assert!(refused.contains("different attributes"), "{refused}");
+    let topic = fixture.topic("t.fifo", &[FIFO, ("FifoThroughputScope", "MessageGroup")]).await;
+    let other_topic = fixture.topic("other.fifo", &[FIFO]).await;
+    fixture.queue("group.fifo", json!({ "FifoQueue": "true", "DeduplicationScope": "messageGroup" })).await;
+    fixture.queue("queue.fifo", json!({ "FifoQueue": "true" })).await;
+    fixture.queue("standard", json!({})).await;
+    for (topic, queue) in [(&topic, "group.fifo"), (&topic, "queue.fifo"), (&other_topic, "group.fifo")] {
+        fixture.subscribe(topic, queue, &[RAW]).await;
+    }
+    fixture.subscribe(&topic, "standard", &[]).await;
+    let mut ids = Vec::new();
+    for (topic, group) in [(&topic, "a"), (&topic, "b"), (&topic, "a"), (&other_topic, "a")] {
+        ids.push(
+            fixture
+                .publish(topic, group, &[("MessageGroupId", group), ("MessageDeduplicationId", "1")])
+                .await,
+        );
+    }
+    assert_eq!(ids[2], ids[0]);
+    let by_group = fixture.arrived("group.fifo").await;
+    assert_eq!(bodies(&by_group), ["a", "b"]);
+    assert_eq!(by_group[1]["Attributes"]["MessageDeduplicationId"], "1");
+    assert_eq!(bodies(&fixture.receive("queue.fifo").await), ["a"]);
+    let standard = fixture.receive("standard").await;
+    assert_eq!(standard.iter().map(|one| envelope(one)["MessageId"].clone()).collect::<Vec<_>>(), ids[..2]);
+    assert_eq!(standard[0]["Attributes"]["MessageGroupId"], Value::Null);
+}
+
+#[tokio::test(start_paused = true)]
+async fn declaring_again_compares_meanings() {
+    let fixture = Fixture::start().await;
+    let topic = fixture.topic("orders", &[("DisplayName", "Orders")]).await;
+    // Terraform sets this for every topic.
+    let rate = "LambdaSuccessFeedbackSampleRate";
+    fixture
+        .sns("SetTopicAttributes", &[("TopicArn", &topic), ("AttributeName", rate), ("AttributeValue", "0")])
+        .await;
+    let read = fixture.sns("GetTopicAttributes", &[("TopicArn", &topic)]).await;
+    assert!(read.contains(rate) && read.contains("Statement"), "{read}");
+    fixture
+        .topic(
+            "orders",
+            &[("DisplayName", "Orders"), ("FifoTopic", "false"), ("ContentBasedDeduplication", "False")],
+        )
+        .await;
+    let refused = fixture.try_sns("CreateTopic", &[("Name", "orders")], &[("DisplayName", "Other")]).await;
+    assert!(refused.unwrap_err().contains("different attributes"));
+
+    fixture.queue("dead", json!({})).await;
+    for count in [json!("3"), json!(3)] {
+        let policy = json!({ "deadLetterTargetArn": queue_arn("dead"), "maxReceiveCount": count });
+        fixture.queue("q", json!({ "RedrivePolicy": policy.to_string() })).await;
+    }
+    let arn = fixture.subscribe(&topic, "q", &[("FilterPolicy", r#"{"a":["b"]}"#)]).await;
+    let same = [
+        ("FilterPolicy", r#"{ "a": [ "b" ] }"#),
+        ("RawMessageDelivery", "False"),
+        ("FilterPolicyScope", "MessageAttributes"),
+    ];
+    assert_eq!(fixture.subscribe(&topic, "q", &same).await, arn);
+    assert!(fixture.try_subscribe(&topic, &queue_arn("q"), &[RAW]).await.unwrap_err().contains("different"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn refusals_have_the_codes_of_sns_and_name_their_cause() {
+    let fixture = Fixture::start().await;
+    let topic = fixture.topic("t", &[("MaximumMessageSize", "1024")]).await;
+    let long = "m".repeat(1_025);
+    let twice =
+        [("PublishBatchRequestEntries.member.1.Id", "1"), ("PublishBatchRequestEntries.member.2.Id", "1")];
+    let cases: [(&str, &[(&str, &str)], &str); 8] = [
+        ("PublishBatch", &twice, "BatchEntryIdsNotDistinct: "),
+        ("PublishBatch", &twice[..1], "InvalidParameter: Empty message"),
+        (
+            "Publish",
+            &[&colour("Number", "red")[..], &[("Message", "m")]].concat(),
+            "ParameterValueInvalid: colour",
+        ),
+        ("Publish", &[("Message", "m"), ("MessageDeduplicationId", "1")], "InvalidParameter: topic type"),
+        ("Publish", &[("Message", &long)], "InvalidParameter: too long"),
+        ("Subscribe", &[("Protocol", "sqs"), ("Endpoint", &queue_arn("q.fifo"))], "InvalidParameter: FIFO"),
+        (
+            "Subscribe",
+            &[("Protocol", "http"), ("Endpoint", "http://127.0.0.1:1")],
+            "InvalidParameter: gateway.sqs.http_hosts",
+        ),
+        (
+            "SetTopicAttributes",
+            &[("AttributeName", "ArchivePolicy"), ("AttributeValue", r#"{"a":1}"#)],
+            "InvalidParameter: no archive",
+        ),
+    ];
+    for (action, parameters, expected) in cases {
+        let refusal =
+            fixture.try_sns(action, &[parameters, &[("TopicArn", &topic)]].concat(), &[]).await.unwrap_err();
+        let (code, cause) = expected.split_once(' ').unwrap();
+        assert!(refusal.starts_with(code) && refusal.contains(cause), "{refusal}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_longest_names_work() {
+    let fixture = Fixture::start().await;
+    let queue = "q".repeat(80);
+    fixture.queue(&queue, json!({})).await;
+    for length in [240, 250, 256] {
+        let topic = fixture.topic(&"t".repeat(length), &[]).await;
+        fixture.subscribe(&topic, &queue, &[]).await;
+        fixture.publish(&topic, "m", &[]).await;
+        assert_eq!(envelope(&fixture.arrived(&queue).await[0])["TopicArn"], topic);
+        assert!(elements(&fixture.sns("ListTopics", &[]).await, "TopicArn").contains(&topic));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pages_of_a_list_have_each_topic_once() {
+    let fixture = Fixture::start().await;
+    let names: Vec<String> = (100..202).map(|number| number.to_string()).collect();
+    let topics = futures::future::join_all(names.iter().map(|name| fixture.topic(name, &[]))).await;
+    let first = fixture.sns("ListTopics", &[]).await;
+    let second = fixture.sns("ListTopics", &[("NextToken", &elements(&first, "NextToken")[0])]).await;
+    assert!(!second.contains("NextToken"));
+    assert_eq!(elements(&(first + &second), "TopicArn"), topics);
 }

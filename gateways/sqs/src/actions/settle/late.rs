@@ -4,6 +4,8 @@
 //! it does only if the lease ended because an earlier message of the group was returned: in SQS that lease
 //! would still last. Deleting twice succeeds in both.
 
+use std::time::Duration;
+
 use futures::future::try_join_all;
 use phalanx_client::{Error, Peek, SettleItem, SettleOutcome};
 
@@ -41,6 +43,12 @@ async fn settle_one(
         Change::Delete if delete(call, address, queue.is_fifo(), handle).await? => Ok(()),
         Change::Delete => {
             Err(invalid_value("ReceiptHandle", &delivery.text, "The receipt handle has expired."))
+        }
+        // It has returned with an earlier message of its group, which is what the caller wants.
+        Change::Hide(Duration::ZERO)
+            if queue.is_fifo() && is_stored(call, address, handle.sequence).await? =>
+        {
+            Ok(())
         }
         Change::Hide(_) if !queue.is_fifo() && is_stored(call, address, handle.sequence).await? => Ok(()),
         Change::Hide(_) => Err(not_in_flight(delivery)),

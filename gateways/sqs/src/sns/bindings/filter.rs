@@ -89,7 +89,7 @@ fn number(value: &Value) -> Result<String, String> {
         .map_or_else(|| number.as_f64().unwrap_or_default().to_string(), |whole| whole.to_string()))
 }
 
-fn quote(text: &str) -> String {
+pub(in crate::sns) fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 

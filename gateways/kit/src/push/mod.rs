@@ -1,0 +1,157 @@
+//! Delivery to the HTTP endpoints that clients have named.
+//!
+//! Invariants: a request goes only to an [allowed host](AllowedHosts), so redirects are not followed and no
+//! proxy is used. Open requests and their duration are limited, and the body of a response is never kept.
+
+mod hosts;
+mod retry;
+#[cfg(test)]
+mod tests;
+
+use std::error::Error;
+use std::fmt;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, StatusCode};
+use reqwest::Url;
+use reqwest::redirect::Policy;
+use tokio::sync::Semaphore;
+
+pub use hosts::AllowedHosts;
+pub use retry::{Growth, RetrySchedule};
+
+/// Requests that one gateway has open. Further ones wait.
+pub const REQUESTS_MAX: usize = 256;
+/// URL of an endpoint, bytes.
+pub const URL_BYTES_MAX: usize = 2_048;
+/// Idle connections that are kept for each host.
+const IDLE_CONNECTIONS_MAX: usize = 8;
+/// How long they are kept. Many servers close theirs after 5 s, which would fail a request on its way.
+const IDLE_MAX: Duration = Duration::from_secs(3);
+
+/// Makes the requests of one gateway.
+#[derive(Debug)]
+pub struct Pusher {
+    hosts: AllowedHosts,
+    /// For `http`. It works on a system without certificates.
+    plain_client: OnceLock<Result<reqwest::Client, PushError>>,
+    tls_client: OnceLock<Result<reqwest::Client, PushError>>,
+    requests: Semaphore,
+}
+
+/// A URL that may be called. A user and a password in it are sent as basic authentication.
+#[derive(Clone)]
+pub struct Endpoint(Url);
+
+/// Why nothing was delivered. No text has the URL, which may hold a secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PushError {
+    /// The text is no URL of HTTP or HTTPS, or too long.
+    InvalidUrl,
+    /// The operator has not listed this host and port.
+    HostNotAllowed(String),
+    /// There was no response. The endpoint may have got the request.
+    NoResponse(String),
+    /// The response has another status than 2xx.
+    Status(StatusCode),
+}
+
+impl Pusher {
+    /// Calls these hosts, and no others.
+    #[must_use]
+    pub fn new(hosts: AllowedHosts) -> Self {
+        Self {
+            hosts,
+            plain_client: OnceLock::new(),
+            tls_client: OnceLock::new(),
+            requests: Semaphore::new(REQUESTS_MAX),
+        }
+    }
+
+    /// Checks a URL, without calling it.
+    ///
+    /// # Errors
+    /// [`PushError::InvalidUrl`], [`PushError::HostNotAllowed`].
+    pub fn endpoint(&self, text: &str) -> Result<Endpoint, PushError> {
+        let url = (text.len() <= URL_BYTES_MAX).then(|| Url::parse(text).ok()).flatten();
+        let url = url.filter(|url| matches!(url.scheme(), "http" | "https")).ok_or(PushError::InvalidUrl)?;
+        if !self.hosts.allows(&url) {
+            let host = url.host_str().unwrap_or_default();
+            let port = url.port_or_known_default().unwrap_or_default();
+            return Err(PushError::HostNotAllowed(format!("{host}:{port}")));
+        }
+        Ok(Endpoint(url))
+    }
+
+    /// Makes one `POST`. The time limit begins when it is this request's turn.
+    ///
+    /// # Errors
+    /// [`PushError::NoResponse`], [`PushError::Status`].
+    pub async fn post(
+        &self,
+        endpoint: &Endpoint,
+        headers: HeaderMap,
+        body: Bytes,
+        time_limit: Duration,
+    ) -> Result<(), PushError> {
+        let is_tls = endpoint.0.scheme() == "https";
+        let client = if is_tls { &self.tls_client } else { &self.plain_client };
+        let client = client.get_or_init(|| new_client(is_tls)).clone()?;
+        let _permit = self.requests.acquire().await;
+        let request = client.post(endpoint.0.clone()).headers(headers).body(body).timeout(time_limit);
+        let status = request.send().await.map_err(no_response)?.status();
+        if status.is_success() { Ok(()) } else { Err(PushError::Status(status)) }
+    }
+}
+
+/// A URL as others may see it.
+#[must_use]
+pub fn without_password(text: &str) -> String {
+    let Some(mut url) = Url::parse(text).ok().filter(|url| url.password().is_some()) else {
+        return text.to_owned();
+    };
+    url.set_password(Some("****")).map_or_else(|()| String::new(), |()| url.into())
+}
+
+fn new_client(is_tls: bool) -> Result<reqwest::Client, PushError> {
+    // Fails if a provider was installed before; that one is used then.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let builder = reqwest::Client::builder()
+        .redirect(Policy::none())
+        .no_proxy()
+        .http1_only()
+        .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+        .pool_idle_timeout(IDLE_MAX);
+    if is_tls { builder } else { builder.tls_certs_only([]) }.build().map_err(no_response)
+}
+
+fn no_response(error: reqwest::Error) -> PushError {
+    let error = error.without_url();
+    let mut cause: &dyn Error = &error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    PushError::NoResponse(cause.to_string())
+}
+
+impl fmt::Debug for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Endpoint").field(&self.0.host_str()).finish()
+    }
+}
+
+impl fmt::Display for PushError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::InvalidUrl => write!(f, "it is no HTTP or HTTPS URL of at most {URL_BYTES_MAX} bytes"),
+            Self::HostNotAllowed(host) => write!(f, "{host} is not among the hosts that may be called"),
+            Self::NoResponse(why) => write!(f, "the endpoint did not respond: {why}"),
+            Self::Status(status) => write!(f, "the endpoint responded with {status}"),
+        }
+    }
+}
+
+impl Error for PushError {}

@@ -1,0 +1,113 @@
+//! Subscriptions that are bindings: all that were made below feature level 9. Gateways of version 0.1 know no
+//! others. The cluster moves their messages, so they can do only what a binding can.
+
+pub(crate) mod filter;
+mod form;
+
+use phalanx_client::{Annotations, Binding, Conditions, Error, unix_ms};
+
+use super::errors::{invalid, topic_error};
+use super::filter::Scope;
+use super::subscription::attributes::FILTER_POLICY;
+use super::subscription::{Protocol, Subscription};
+use super::{TopicAddress, read_attributes, write_attributes};
+use crate::call::Call;
+use crate::message::id::uuid;
+use crate::wire::ApiError;
+pub(super) use form::FormCache;
+
+/// The bindings of a topic, as the caller may see them.
+pub(super) async fn list(call: &Call, topic: &TopicAddress) -> Result<Vec<Subscription>, ApiError> {
+    let bindings = topic.client.admin().list_bindings(&topic.name).await.map_err(topic_error)?;
+    Ok(bindings.iter().map(|binding| to_subscription(call, topic, binding)).collect())
+}
+
+/// `None`: somebody else has made it meanwhile.
+pub(super) async fn create(
+    call: &Call,
+    topic: &TopicAddress,
+    wanted: &Subscription,
+) -> Result<Option<Subscription>, ApiError> {
+    let queue = wanted.queue().filter(|queue| queue.account == topic.arn.account);
+    let queue =
+        queue.ok_or_else(|| needs_relay("the endpoint is no queue in the account of the topic"))?.resource;
+    let mut annotations = Annotations::new();
+    write_attributes(&wanted.attributes, &mut annotations);
+    let admin = topic.client.admin();
+    let created =
+        admin.create_binding_with(&topic.name, &queue, &queue, conditions(wanted)?, None, annotations).await;
+    call.state.sns.binding_forms.forget();
+    match created {
+        Ok(binding) => Ok(Some(to_subscription(call, topic, &binding))),
+        Err(Error::AlreadyExists { .. }) => Ok(None),
+        Err(error) => Err(topic_error(error)),
+    }
+}
+
+/// Stores the attribute `name` of `changed`.
+pub(super) async fn update(
+    call: &Call,
+    topic: &TopicAddress,
+    changed: &Subscription,
+    name: &str,
+) -> Result<(), ApiError> {
+    let admin = topic.client.admin();
+    let mut annotations =
+        admin.binding_info(&topic.name, &changed.name).await.map_err(topic_error)?.binding.annotations;
+    write_attributes(&[(name.to_owned(), changed.attribute(name).to_owned())].into(), &mut annotations);
+    let version = Some(changed.version);
+    let update = admin.update_binding_with(
+        &topic.name,
+        &changed.name,
+        conditions(changed)?,
+        Some(annotations),
+        version,
+    );
+    update.await.map_err(topic_error)?;
+    call.state.sns.binding_forms.forget();
+    Ok(())
+}
+
+pub(super) async fn delete(topic: &TopicAddress, subscription: &Subscription) -> Result<(), ApiError> {
+    topic.client.admin().delete_binding(&topic.name, &subscription.name).await.map_err(topic_error)
+}
+
+/// Whether its queue was deleted. A new queue of that name gets nothing from it.
+pub(super) async fn is_orphan(topic: &TopicAddress, subscription: &Subscription) -> Result<bool, ApiError> {
+    Ok(topic
+        .client
+        .admin()
+        .binding_info(&topic.name, &subscription.name)
+        .await
+        .map_err(topic_error)?
+        .target_gone)
+}
+
+fn conditions(subscription: &Subscription) -> Result<Conditions, ApiError> {
+    if subscription.scope() == Scope::Body {
+        return Err(needs_relay("FilterPolicyScope is MessageBody"));
+    }
+    let filter = filter::to_filter(subscription.attribute(FILTER_POLICY));
+    let filter = filter.map_err(|why| needs_relay(&format!("{FILTER_POLICY}: {why}")))?;
+    Ok(Conditions { filter, ..Conditions::default() })
+}
+
+fn needs_relay(why: &str) -> ApiError {
+    invalid(&format!("{why}. This needs a subscription that was made after `phalanx cluster upgrade`"))
+}
+
+fn to_subscription(call: &Call, topic: &TopicAddress, binding: &Binding) -> Subscription {
+    Subscription {
+        id: uuid(binding.uid.into()),
+        topic_arn: topic.arn.to_string(),
+        topic: topic.name.clone(),
+        name: binding.name.clone(),
+        protocol: Protocol::Sqs,
+        endpoint: call.arn("sqs", &topic.arn.account, &binding.target).to_string(),
+        attributes: read_attributes(&binding.annotations),
+        created_ms: unix_ms(binding.created),
+        is_binding: true,
+        version: binding.version,
+        ..Subscription::default()
+    }
+}

@@ -1,0 +1,107 @@
+//! What a subscription makes of a published message, whatever its protocol.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+
+use phalanx_client::{Delivery, Error, Message, unix_ms};
+use phalanx_gateway::LogLimit;
+
+use super::{Interruption, Relay};
+use crate::message::headers;
+use crate::metrics::Outcome;
+use crate::queue::name;
+use crate::sns::notification::Form;
+use crate::sns::subscription::attributes::Policies;
+use crate::sns::subscription::{Protocol, Subscription};
+use crate::sns::topic::cache::KnownTopic;
+
+/// One version of a subscription, ready for messages.
+pub(super) struct Route<'a> {
+    pub(super) relay: &'a Relay,
+    pub(super) subscription: &'a Subscription,
+    pub(super) policies: Policies,
+}
+
+/// A message that has passed the filter.
+pub(super) struct Notification {
+    pub(super) delivery: Delivery,
+    pub(super) message: Message,
+    pub(super) form: Form,
+}
+
+impl<'a> Route<'a> {
+    pub(super) async fn new(relay: &'a Relay, subscription: &'a Subscription) -> Result<Self, Interruption> {
+        // The cache may have an earlier topic of this name.
+        relay
+            .state
+            .sns
+            .topics
+            .find_current(&relay.state, relay.client.namespace(), &subscription.topic)
+            .await?;
+        Ok(Self { relay, subscription, policies: subscription.policies()? })
+    }
+
+    pub(super) async fn topic(&self) -> Result<Arc<KnownTopic>, Error> {
+        let Relay { state, client, .. } = self.relay;
+        state.sns.topics.find(state, client.namespace(), &self.subscription.topic).await
+    }
+
+    /// `None`: the filter has removed the message.
+    pub(super) async fn prepare(
+        &self,
+        mut delivery: Delivery,
+        topic: &KnownTopic,
+    ) -> Result<Option<Notification>, Interruption> {
+        let subscription = self.subscription;
+        let state = &self.relay.state;
+        let mut message = delivery.take_message();
+        if let Some(texts) = message.headers.remove(headers::TEXTS)
+            && let Ok(mut texts) = serde_json::from_slice::<BTreeMap<Protocol, String>>(&texts)
+            && let Some(text) = texts.remove(&subscription.protocol)
+        {
+            message.body = text.into();
+        }
+        if self.policies.filter.as_ref().is_some_and(|filter| !filter.matches(&message)) {
+            drop(delivery.ack());
+            return Ok(None);
+        }
+        let sequence = delivery.sequence();
+        message.headers.insert(headers::TOPIC.to_owned(), subscription.topic_arn.clone().into());
+        let id = message.headers.entry(headers::TOPIC_MESSAGE_ID.to_owned());
+        id.or_insert_with(|| state.message_id(topic.uid, sequence).into());
+        let mut form = Form {
+            is_raw: subscription.is_raw(),
+            subscription_id: subscription.id.clone(),
+            published_ms: unix_ms(delivery.enqueued()),
+            sequence: name::is_fifo(&subscription.topic_arn).then_some(sequence),
+            signature: None,
+        };
+        // A signature costs far more than a delivery to a queue, where few programs check it.
+        let version = topic.signature_version();
+        let wants_signature = version.is_some() || subscription.protocol != Protocol::Sqs;
+        if wants_signature && !form.is_raw && form.sequence.is_none() {
+            let envelope = form.envelope(&message, "");
+            form.signature = Some(state.sns.signer.sign(&envelope, version.unwrap_or_default()).await?);
+        }
+        Ok(Some(Notification { delivery, message, form }))
+    }
+
+    pub(super) fn count(&self, outcome: Outcome, count: usize) {
+        self.relay.state.metrics.count_notifications(self.subscription.protocol.name(), outcome, count);
+    }
+
+    /// Drops or parks messages that neither the endpoint nor a dead-letter queue takes.
+    pub(super) fn give_up(&self, batch: Vec<Notification>, outcome: Outcome, why: &dyn Display) {
+        static LOG_LIMIT: LogLimit = LogLimit::new();
+        let count = batch.len();
+        self.count(outcome, count);
+        if LOG_LIMIT.admit().is_some() {
+            let backlog = self.subscription.backlog();
+            tracing::warn!(backlog, count, ?outcome, %why, "messages of SNS are undeliverable");
+        }
+        for Notification { delivery, .. } in batch {
+            drop(if outcome == Outcome::Parked { delivery.defer() } else { delivery.ack() });
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Delivery to queues, one batch after the other, so that the order of the topic is kept.
+//!
+//! A transaction moves a batch exactly once. It can neither check deduplication ids on another shard nor
+//! reach another namespace. There, a batch is sent with deduplication ids and acknowledged afterwards.
+
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+use futures::future::try_join_all;
+use phalanx_client::{Client, Consumer, Error, Message};
+
+use super::Interruption;
+use super::route::{Notification, Route};
+use crate::actions::set_deduplication_id;
+use crate::message::headers;
+use crate::metrics::Outcome;
+use crate::queue::{Arn, StoredQueue};
+
+/// Messages that a relay holds: one batch on its way, and one that arrives meanwhile.
+pub(super) const WINDOW: u32 = 2 * BATCH_MESSAGES_MAX as u32;
+const BATCH_MESSAGES_MAX: usize = 256;
+
+/// Finds the message for which a queue has refused a batch, such as one that is too large for it.
+#[derive(Default)]
+pub(super) struct Refusals {
+    /// Messages up to this sequence are sent one by one.
+    alone_through: u64,
+    last: Option<Refusal>,
+}
+
+struct Refusal {
+    sequence: u64,
+    /// The queues of the subscription that need not be tried again.
+    target_count: usize,
+    why: String,
+}
+
+/// A queue that exists.
+pub(super) struct Target {
+    client: Client,
+    queue: Arc<StoredQueue>,
+}
+
+pub(super) async fn run(
+    route: &Route<'_>,
+    consumer: &mut Consumer,
+    refusals: &mut Refusals,
+) -> Result<(), Interruption> {
+    let mut batches = consumer.ready_chunks(BATCH_MESSAGES_MAX);
+    while let Some(deliveries) = route.relay.until_change(batches.next()).await {
+        let deliveries = deliveries.ok_or(Error::Closed)?.into_iter().collect::<Result<Vec<_>, _>>()?;
+        if !route.relay.is_current().await? {
+            break;
+        }
+        let topic = route.topic().await?;
+        let mut deliveries = deliveries.into_iter().peekable();
+        while let Some(first) = deliveries.peek() {
+            let count = if first.sequence() <= refusals.alone_through { 1 } else { BATCH_MESSAGES_MAX };
+            let mut batch = Vec::new();
+            for delivery in deliveries.by_ref().take(count) {
+                batch.extend(route.prepare(delivery, &topic).await?);
+            }
+            // A refused transaction has returned its messages, so those behind them must return, too.
+            if !deliver(route, batch, refusals).await? {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether the batch is settled.
+async fn deliver(
+    route: &Route<'_>,
+    batch: Vec<Notification>,
+    refusals: &mut Refusals,
+) -> Result<bool, Interruption> {
+    let Some(sequence) = batch.iter().map(|one| one.delivery.sequence()).max() else { return Ok(true) };
+    let count = batch.len();
+    let refusal = refusals.last.take().filter(|refusal| refusal.sequence == sequence);
+    let targets = [
+        (route.subscription.queue(), Outcome::Delivered),
+        (route.policies.dead_letter_queue.clone(), Outcome::DeadLettered),
+    ];
+    let skipped_count = refusal.as_ref().map_or(0, |refusal| refusal.target_count);
+    for (index, (arn, outcome)) in targets.into_iter().enumerate().skip(skipped_count) {
+        let Some(target) = Target::find(route, arn.as_ref()).await? else { continue };
+        match target.send(route, batch).await {
+            Err(Error::Invalid { message: why }) => {
+                refusals.alone_through = refusals.alone_through.max(sequence);
+                refusals.last = (count == 1).then_some(Refusal { sequence, target_count: index + 1, why });
+                return Ok(false);
+            }
+            // The whole batch may never fit.
+            Err(Error::QueueFull { .. }) if count > 1 => {
+                refusals.alone_through = refusals.alone_through.max(sequence);
+                return Ok(false);
+            }
+            sent => sent?,
+        }
+        route.count(outcome, count);
+        return Ok(true);
+    }
+    match refusal {
+        Some(refusal) => route.give_up(batch, Outcome::Parked, &refusal.why),
+        None => route.give_up(batch, Outcome::Dropped, &"the queue does not exist"),
+    }
+    Ok(true)
+}
+
+impl Target {
+    /// `None` is never from the cache.
+    pub(super) async fn find(route: &Route<'_>, arn: Option<&Arn>) -> Result<Option<Self>, Interruption> {
+        let Some(Arn { account, resource, .. }) = arn else { return Ok(None) };
+        let state = &route.relay.state;
+        let namespace = state.settings.namespace(account);
+        let client = route
+            .relay
+            .client
+            .in_namespace(namespace.ok_or_else(|| format!("gateway.sqs.accounts lacks {account}"))?);
+        let found = match state.cache.find(&client, None, resource).await {
+            // That may be the result of a read which began before the messages were published.
+            Err(error) if error.is_queue_missing() => state.cache.find_current(&client, None, resource).await,
+            found => found,
+        };
+        match found {
+            Err(error) if error.is_queue_missing() => Ok(None),
+            found => Ok(Some(Self { client, queue: found? })),
+        }
+    }
+
+    /// Moves the messages from the backlog to the queue.
+    async fn send(&self, route: &Route<'_>, batch: Vec<Notification>) -> Result<(), Error> {
+        if self.queue.is_fifo() || self.client.namespace() != route.relay.client.namespace() {
+            self.send_copies(route, &batch).await?;
+            let acks: Vec<_> = batch.into_iter().map(|one| one.delivery.ack()).collect();
+            return try_join_all(acks).await.map(drop);
+        }
+        let mut transaction = self.client.transaction();
+        for one in batch {
+            transaction = transaction.send(self.name(), [self.adapt(&one, true)]).ack(one.delivery);
+        }
+        transaction.commit().await.map(drop).inspect_err(|_| self.forget(route))
+    }
+
+    /// Sends the messages with deduplication ids, and leaves them in the backlog.
+    pub(super) async fn send_copies(&self, route: &Route<'_>, batch: &[Notification]) -> Result<(), Error> {
+        // After a long pause of this node, another may have sent them, and their ids may be forgotten.
+        if batch.iter().any(|one| one.delivery.is_lost()) {
+            return Err(Error::Closed);
+        }
+        let messages: Vec<Message> = batch.iter().map(|one| self.adapt(one, false)).collect();
+        self.client.send(self.name(), messages).await.map(drop).inspect_err(|_| self.forget(route))
+    }
+
+    fn name(&self) -> &str {
+        &self.queue.info.queue.name
+    }
+
+    /// The queue may be gone.
+    fn forget(&self, route: &Route<'_>) {
+        route.relay.state.cache.forget(&self.client, self.name());
+    }
+
+    /// Order and deduplication are those of the queue, not of the topic.
+    fn adapt(&self, notification: &Notification, is_atomic: bool) -> Message {
+        let Notification { delivery, form, message } = notification;
+        let form_header = serde_json::to_vec(form).expect("texts and numbers become JSON");
+        // A delay has passed in the backlog.
+        let message = Message { delay: None, deliver_at: None, ..message.clone() };
+        let mut message = message.header(headers::DELIVERY, form_header);
+        let stored_id = std::mem::take(&mut message.deduplication_id);
+        let given_id = message.headers.remove(headers::DEDUPLICATION_ID);
+        let given_id = given_id.map_or(stored_id, |id| String::from_utf8_lossy(&id).into_owned());
+        if self.queue.is_fifo() && !given_id.is_empty() {
+            let group = String::from_utf8_lossy(&message.group).into_owned();
+            set_deduplication_id(
+                &mut message,
+                given_id,
+                self.queue.deduplicates_by_group().then_some(&group),
+            );
+        } else if !is_atomic {
+            message.deduplication_id = format!("{}:{}", form.subscription_id, delivery.sequence());
+            // Receivers are not shown this id.
+            message.headers.insert(headers::DEDUPLICATION_ID.to_owned(), "".into());
+        }
+        if !self.queue.is_fifo() && form.sequence.is_some() {
+            message.group.clear();
+        }
+        message
+    }
+}

@@ -1,0 +1,112 @@
+//! `Unsubscribe`, `GetSubscriptionAttributes` and `SetSubscriptionAttributes`.
+
+use std::slice;
+
+use phalanx_client::AccessAction;
+use serde_json::json;
+
+use super::attributes::{FILTER_POLICY, FILTER_POLICY_SCOPE, RAW_DELIVERY, REDRIVE_POLICY};
+use super::store::Store;
+use super::subscribe::check_target;
+use super::{Protocol, Subscription};
+use crate::call::{Answer, Call};
+use crate::queue::Arn;
+use crate::sns::errors::{invalid, no_subscription};
+use crate::sns::{TopicAddress, bindings, read_arn, read_new_attribute, topic_of_arn};
+use crate::wire::errors::TOPIC_NOT_FOUND;
+use crate::wire::{ApiError, Input};
+
+pub(in crate::sns) async fn unsubscribe(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
+    let Some((topic, subscription)) = find(call, &mut input).await? else { return Ok(Answer::default()) };
+    if subscription.is_binding {
+        bindings::delete(&topic, &subscription).await?;
+    } else {
+        require_owner(call, &topic, &subscription, "sns.Unsubscribe")?;
+        let store = Store::of(call, &topic);
+        store.wait_for_relays(slice::from_ref(&subscription)).await;
+        store.delete(&subscription).await?;
+    }
+    Ok(Answer::default())
+}
+
+pub(in crate::sns) async fn get_attributes(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
+    let (topic, subscription) = find(call, &mut input).await?.ok_or_else(no_subscription)?;
+    let mut attributes = subscription.summary(&topic.arn);
+    attributes.extend(subscription.attributes.clone());
+    attributes.remove(FILTER_POLICY_SCOPE);
+    let mut show = |name: &str, value: &str| attributes.insert(name.to_owned(), value.to_owned());
+    show(RAW_DELIVERY, subscription.attribute(RAW_DELIVERY));
+    show("PendingConfirmation", &subscription.is_pending.to_string());
+    show("ConfirmationWasAuthenticated", &(subscription.protocol == Protocol::Sqs).to_string());
+    show(
+        "SubscriptionPrincipal",
+        &Arn::of_caller(&topic.arn.account, subscription.subscriber.as_deref()).to_string(),
+    );
+    if !subscription.attribute(FILTER_POLICY).is_empty() {
+        show(FILTER_POLICY_SCOPE, subscription.attribute(FILTER_POLICY_SCOPE));
+    }
+    if subscription.protocol != Protocol::Sqs
+        && let Ok(policies) = subscription.policies()
+    {
+        let known =
+            call.state.sns.topics.find_current(&call.state, topic.client.namespace(), &topic.name).await?;
+        show(
+            "EffectiveDeliveryPolicy",
+            &known.delivery_policy.apply(&policies.delivery).effective_json().to_string(),
+        );
+    }
+    Ok(json!({ "Attributes": attributes }).into())
+}
+
+pub(in crate::sns) async fn set_attributes(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
+    let (name, value) = read_new_attribute(&mut input)?;
+    let (topic, mut subscription) = find(call, &mut input).await?.ok_or_else(no_subscription)?;
+    subscription.set_attribute(&name, &value).map_err(|why| invalid(&why))?;
+    let policies = subscription.policies().map_err(|why| invalid(&why))?;
+    if subscription.is_binding {
+        return bindings::update(call, &topic, &subscription, &name).await.map(|()| Answer::default());
+    }
+    require_owner(call, &topic, &subscription, "sns.SetSubscriptionAttributes")?;
+    for queue in subscription.queue().iter().chain(&policies.dead_letter_queue) {
+        check_target(call, queue)?;
+    }
+    let store = Store::of(call, &topic);
+    // A dead-letter queue is to catch what waits, too.
+    if name != REDRIVE_POLICY {
+        store.wait_for_relays(slice::from_ref(&subscription)).await;
+    }
+    store.update(&subscription).await?;
+    Ok(Answer::default())
+}
+
+/// A subscription is for its subscriber to change, and for those who manage the topic.
+fn require_owner(
+    call: &Call,
+    topic: &TopicAddress,
+    subscription: &Subscription,
+    operation: &'static str,
+) -> Result<(), ApiError> {
+    let is_own =
+        subscription.subscriber == call.caller && call.may(AccessAction::Receive, &topic.client, &topic.name);
+    let action = if is_own { AccessAction::Receive } else { AccessAction::Manage };
+    call.require(action, &topic.client, &topic.name, operation)
+}
+
+/// The subscription that the parameter `SubscriptionArn` names.
+async fn find(call: &Call, input: &mut Input) -> Result<Option<(TopicAddress, Subscription)>, ApiError> {
+    let arn = read_arn(input, "SubscriptionArn")?;
+    let (topic_name, id) = arn.resource.rsplit_once(':').ok_or_else(|| invalid("SubscriptionId"))?;
+    let Ok(topic) = topic_of_arn(call, Arn { resource: topic_name.to_owned(), ..arn.clone() }) else {
+        return Ok(None);
+    };
+    // This also shows that the caller may see the topic.
+    let binding = match bindings::list(call, &topic).await {
+        Err(error) if error.error == TOPIC_NOT_FOUND => return Ok(None),
+        listed => listed?.into_iter().find(|binding| binding.id == id),
+    };
+    let found = match binding {
+        None => Store::of(call, &topic).get(&topic.name, id).await?,
+        binding => binding,
+    };
+    Ok(found.map(|subscription| (topic, subscription)))
+}

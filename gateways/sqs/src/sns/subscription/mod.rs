@@ -1,0 +1,100 @@
+//! Subscriptions: what is kept of them, and the actions on them.
+
+pub(super) mod actions;
+pub(crate) mod attributes;
+pub(super) mod confirmation;
+pub(super) mod store;
+pub(super) mod subscribe;
+
+use phalanx_gateway::push::without_password;
+use serde::{Deserialize, Serialize};
+
+use super::errors::topic_error;
+use super::{AttributeTexts, TopicAddress, bindings};
+use crate::call::Call;
+use crate::queue::Arn;
+use crate::wire::ApiError;
+use store::Store;
+
+/// Stored, as a record.
+#[derive(Clone, Default, Deserialize, Serialize)]
+pub(super) struct Subscription {
+    /// The UUID at the end of its ARN.
+    pub(super) id: String,
+    pub(super) topic_arn: String,
+    /// The topic's name in Phalanx.
+    pub(super) topic: String,
+    /// The name in Phalanx. No later subscription has it again.
+    pub(super) name: String,
+    pub(super) protocol: Protocol,
+    /// The ARN of a queue, or a URL. It may hold a password.
+    pub(super) endpoint: String,
+    pub(super) attributes: AttributeTexts,
+    /// Who made it, as access rules name callers.
+    pub(super) subscriber: Option<String>,
+    /// How the subscriber has addressed the gateway.
+    pub(super) base_url: String,
+    /// With this an HTTP endpoint confirms. Empty for a queue.
+    pub(super) token: String,
+    pub(super) is_pending: bool,
+    pub(super) created_ms: u64,
+    #[serde(skip)]
+    pub(super) is_binding: bool,
+    /// Of the record, or of the binding.
+    #[serde(skip)]
+    pub(super) version: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Protocol {
+    #[default]
+    Sqs,
+    Http,
+    Https,
+}
+
+impl Protocol {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Sqs => "sqs",
+            Self::Http => "http",
+            Self::Https => "https",
+        }
+    }
+}
+
+impl Subscription {
+    pub(super) fn arn(&self) -> String {
+        format!("{}:{}", self.topic_arn, self.id)
+    }
+
+    /// The queue of Phalanx in which its messages wait for the relay.
+    pub(super) fn backlog(&self) -> String {
+        format!("{}/{}", self.topic, self.name)
+    }
+
+    /// The endpoint, if that is a queue.
+    pub(super) fn queue(&self) -> Option<Arn> {
+        self.endpoint.parse().ok()
+    }
+
+    /// What lists show of it.
+    pub(super) fn summary(&self, topic: &Arn) -> AttributeTexts {
+        let members = [
+            ("SubscriptionArn", self.arn()),
+            ("TopicArn", self.topic_arn.clone()),
+            ("Owner", topic.account.clone()),
+            ("Protocol", self.protocol.name().to_owned()),
+            ("Endpoint", without_password(&self.endpoint)),
+        ];
+        members.map(|(name, value)| (name.to_owned(), value)).into()
+    }
+}
+
+/// The subscriptions of a topic, if the caller may see it.
+pub(super) async fn all(call: &Call, topic: &TopicAddress) -> Result<Vec<Subscription>, ApiError> {
+    let mut subscriptions = bindings::list(call, topic).await?;
+    subscriptions.extend(Store::of(call, topic).list(&topic.name).await.map_err(topic_error)?);
+    Ok(subscriptions)
+}

@@ -1,0 +1,225 @@
+//! Where a subscription is kept: in a record, and in a subscription of Phalanx for its backlog.
+//!
+//! It exists while both do. The backlog is made first and takes no messages until its record is there, so a
+//! call that breaks off leaves nothing that grows. Only gateways can read and write the record.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::{join_all, try_join_all};
+use phalanx_client::{Annotations, Client, Error, Record, SubscriptionSettings};
+use tokio::time::{sleep, timeout};
+
+use super::{Protocol, Subscription};
+use crate::call::Call;
+use crate::sns::TopicAddress;
+
+pub(in crate::sns) const RECORD_KIND: &str = "~gateway.secret.sns.subscription";
+/// Relays follow a changed record after this time, and the change is confirmed only then.
+pub(in crate::sns) const STALENESS_MAX: Duration = Duration::from_millis(100);
+/// So much of an id follows from the endpoint, characters. It is the key, so an endpoint has one record.
+pub(super) const KEY_CHARS: usize = 18;
+/// Has a backlog's filter once more, because reading a single subscription does not give it.
+const FILTER_ANNOTATION: &str = "sns.filter";
+const NO_MESSAGES: &str = "exists(pending) and not exists(pending)";
+/// After this time without a relay, that of another node takes over.
+const RELAY_RESUME: Duration = Duration::from_secs(2);
+/// Longest wait of a change for the messages before it: enough for a takeover.
+const DRAIN_WAIT: Duration = Duration::from_secs(15);
+const DRAIN_POLL: Duration = Duration::from_millis(20);
+/// Calls that are made at once for the subscriptions of a topic.
+const CALLS_MAX: usize = 32;
+
+/// The subscriptions of one namespace. It acts in the gateway's own name.
+pub(in crate::sns) struct Store(pub(in crate::sns) Client);
+
+impl Subscription {
+    pub(in crate::sns) fn decode(record: &Record) -> Option<Self> {
+        Some(Self { version: record.version, ..serde_json::from_slice(&record.value).ok()? })
+    }
+
+    fn key(&self) -> String {
+        key(&self.topic, &self.id)
+    }
+
+    fn backlog_filter(&self) -> String {
+        if self.is_pending {
+            return NO_MESSAGES.to_owned();
+        }
+        self.policies()
+            .ok()
+            .and_then(|policies| policies.filter)
+            .map(|filter| filter.prefilter())
+            .unwrap_or_default()
+    }
+}
+
+impl Store {
+    pub(in crate::sns) fn of(call: &Call, topic: &TopicAddress) -> Self {
+        Self(call.state.callers.own().in_namespace(topic.client.namespace()))
+    }
+
+    /// The record for the endpoint that this id is of. It may have another id, or have lost its backlog.
+    pub(super) async fn get_record(&self, topic: &str, id: &str) -> Result<Option<Subscription>, Error> {
+        let record = or_none_in_old_cluster(self.0.records().get(RECORD_KIND, &key(topic, id)).await)?;
+        Ok(record.as_ref().and_then(Subscription::decode))
+    }
+
+    pub(super) async fn get(&self, topic: &str, id: &str) -> Result<Option<Subscription>, Error> {
+        let Some(found) = self.get_record(topic, id).await?.filter(|found| found.id == id) else {
+            return Ok(None);
+        };
+        Ok(self.has_backlog(&found).await?.then_some(found))
+    }
+
+    pub(super) async fn has_backlog(&self, subscription: &Subscription) -> Result<bool, Error> {
+        match self.0.admin().queue_info(&subscription.backlog()).await {
+            Err(error) if error.is_queue_missing() => Ok(false),
+            found => found.map(|_| true),
+        }
+    }
+
+    /// Also those that have lost their backlog.
+    pub(in crate::sns) async fn list_records(&self, topic: &str) -> Result<Vec<Subscription>, Error> {
+        let records = or_none_in_old_cluster(self.0.records().list(RECORD_KIND, &key(topic, "")).await)?;
+        Ok(records.iter().filter_map(Subscription::decode).collect())
+    }
+
+    pub(in crate::sns) async fn list(&self, topic: &str) -> Result<Vec<Subscription>, Error> {
+        let mut subscriptions = self.list_records(topic).await?;
+        let backlogs = self.0.admin().list_subscriptions(topic).await?;
+        let names: BTreeSet<String> = backlogs.into_iter().map(|backlog| backlog.name).collect();
+        subscriptions.retain(|subscription| names.contains(&subscription.name));
+        Ok(subscriptions)
+    }
+
+    /// Its version is that of the record to replace, or 0. [`Self::update_filter`] must follow.
+    pub(super) async fn create(&self, new: &Subscription) -> Result<(), Error> {
+        let (settings, annotations) = backlog_settings(NO_MESSAGES);
+        self.0.admin().create_subscription_with(&new.topic, &new.name, settings, None, annotations).await?;
+        let outcome = self.put(new).await;
+        if outcome.as_ref().is_err_and(|error| !error.is_outcome_unknown()) {
+            self.delete_backlog(new).await?;
+        }
+        outcome
+    }
+
+    /// When this returns, the change counts for all messages that are published from then on.
+    pub(super) async fn update(&self, changed: &Subscription) -> Result<(), Error> {
+        self.put(changed).await?;
+        tokio::join!(self.update_filter(changed), sleep(STALENESS_MAX)).0
+    }
+
+    /// Gives the backlog the filter that the newest record asks for. Relays do it too, for calls that broke
+    /// off. Each writer reads again afterwards, so the last one leaves the right filter.
+    pub(in crate::sns) async fn update_filter(&self, subscription: &Subscription) -> Result<(), Error> {
+        let Subscription { topic, name, id, .. } = subscription;
+        let admin = self.0.admin();
+        loop {
+            let backlog = admin.queue_info(&subscription.backlog()).await?.queue;
+            let Some(newest) = self.get_record(topic, id).await?.filter(|newest| newest.id == *id) else {
+                return Ok(());
+            };
+            let (settings, annotations) = backlog_settings(&newest.backlog_filter());
+            if backlog.annotations.get(FILTER_ANNOTATION) == annotations.get(FILTER_ANNOTATION) {
+                return Ok(());
+            }
+            match admin
+                .update_subscription_with(topic, name, settings, Some(annotations), Some(backlog.version))
+                .await
+            {
+                Ok(_) | Err(Error::VersionMismatch { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    pub(in crate::sns) async fn delete(&self, subscription: &Subscription) -> Result<(), Error> {
+        self.delete_backlog(subscription).await?;
+        self.delete_record(subscription).await
+    }
+
+    pub(in crate::sns) async fn delete_records(&self, subscriptions: &[Subscription]) -> Result<(), Error> {
+        for some in subscriptions.chunks(CALLS_MAX) {
+            try_join_all(some.iter().map(|subscription| self.delete_record(subscription))).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until what was published before has been relayed, so that a change does not apply to it. A queue
+    /// may be full and an endpoint down, so the wait is limited.
+    pub(in crate::sns) async fn wait_for_relays(&self, subscriptions: &[Subscription]) {
+        let all = async {
+            for some in subscriptions.chunks(CALLS_MAX) {
+                join_all(some.iter().map(|subscription| self.wait_for_relay(subscription))).await;
+            }
+        };
+        if timeout(DRAIN_WAIT, all).await.is_err() {
+            let topic = subscriptions.first().map(|subscription| &subscription.topic);
+            tracing::warn!(topic, "a subscription of SNS is changed or deleted while messages wait in it");
+        }
+    }
+
+    async fn wait_for_relay(&self, subscription: &Subscription) -> Result<(), Error> {
+        let mut goal = u64::MAX;
+        loop {
+            let info = self.0.admin().queue_info(&subscription.backlog()).await?;
+            // Retries may be an hour away.
+            let retries = if subscription.protocol == Protocol::Sqs { 0 } else { info.delayed };
+            goal = goal.min(info.acked_total + info.leased + info.ready.saturating_sub(retries));
+            if info.acked_total >= goal {
+                return Ok(());
+            }
+            sleep(DRAIN_POLL).await;
+        }
+    }
+
+    async fn put(&self, subscription: &Subscription) -> Result<(), Error> {
+        let value = serde_json::json!(subscription).to_string();
+        self.0
+            .records()
+            .put(RECORD_KIND, &subscription.key(), value, Some(subscription.version))
+            .await
+            .map(drop)
+    }
+
+    async fn delete_backlog(&self, subscription: &Subscription) -> Result<(), Error> {
+        match self.0.admin().delete_subscription(&subscription.topic, &subscription.name).await {
+            Err(error) if error.is_queue_missing() => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    async fn delete_record(&self, subscription: &Subscription) -> Result<(), Error> {
+        match self.0.records().delete(RECORD_KIND, &subscription.key(), Some(subscription.version)).await {
+            // The endpoint was subscribed anew. Or else the relay removes the record later.
+            Err(Error::VersionMismatch { .. }) => Ok(()),
+            outcome => outcome,
+        }
+    }
+}
+
+fn key(topic: &str, id: &str) -> String {
+    format!("{topic}/{id:.KEY_CHARS$}")
+}
+
+fn backlog_settings(filter: &str) -> (SubscriptionSettings, Annotations) {
+    let settings = SubscriptionSettings {
+        filter: filter.to_owned(),
+        single_active: true,
+        resume: Some(RELAY_RESUME),
+        // The relay decides when to give up.
+        max_deliveries: Some(u32::MAX),
+        count_all_deliveries: true,
+        ..SubscriptionSettings::default()
+    };
+    let annotation = (!filter.is_empty()).then(|| (FILTER_ANNOTATION.to_owned(), filter.to_owned().into()));
+    (settings, annotation.into_iter().collect())
+}
+
+fn or_none_in_old_cluster<T: Default>(read: Result<T, Error>) -> Result<T, Error> {
+    match read {
+        Err(error) if error.needs_feature_level() || error.is_unsupported() => Ok(T::default()),
+        read => read,
+    }
+}

@@ -1,0 +1,197 @@
+//! `Subscribe`.
+
+use std::time::SystemTime;
+
+use phalanx_client::{AccessAction, Error, unix_ms};
+use phalanx_gateway::push::PushError;
+use serde_json::json;
+
+use super::store::{KEY_CHARS, Store};
+use super::{Protocol, Subscription, confirmation};
+use crate::call::{Answer, Call, hashed_id};
+use crate::config::HTTP_HOSTS_KEY;
+use crate::limits::SUBSCRIPTIONS_MAX;
+use crate::message::id::uuid;
+use crate::queue::{Arn, name};
+use crate::sns::errors::{invalid, topic_error};
+use crate::sns::{RELAY_LEVEL, TopicAddress, bindings, topic_address};
+use crate::wire::errors::{SERVICE_UNAVAILABLE, SUBSCRIPTION_LIMIT_EXCEEDED};
+use crate::wire::input::shortened;
+use crate::wire::{ApiError, Input};
+
+/// Attempts while others subscribe the same endpoint.
+const ATTEMPTS_MAX: usize = 3;
+/// So much of the end of its id is in the name of a backlog, characters.
+const NAME_ID_CHARS: usize = 12;
+/// The same for a topic with a long name.
+const SHORT_NAME_CHARS: usize = 8;
+/// The names of a topic and a subscription together, bytes.
+const NAMES_BYTES_MAX: usize = 254;
+
+pub(in crate::sns) async fn subscribe(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
+    let topic = topic_address(call, &mut input, "TopicArn")?;
+    let may_manage = call.may(AccessAction::Manage, &topic.client, &topic.name);
+    let action = if may_manage { AccessAction::Manage } else { AccessAction::Receive };
+    call.require(action, &topic.client, &topic.name, "sns.Subscribe")?;
+    let wanted = read(call, &topic, &mut input)?;
+    let wants_arn =
+        input.text("ReturnSubscriptionArn")?.is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
+    for _ in 0..ATTEMPTS_MAX {
+        let Some(subscription) = find_or_create(call, &topic, wanted.clone()).await? else { continue };
+        if !subscription.has_all_attributes_of(&wanted) {
+            return Err(invalid("Attributes Reason: Subscription already exists with different attributes"));
+        }
+        if subscription.is_pending {
+            confirmation::request(call, &topic, &subscription).await?;
+        }
+        let is_hidden = subscription.is_pending && !wants_arn;
+        let arn = if is_hidden { "pending confirmation".to_owned() } else { subscription.arn() };
+        return Ok(json!({ "SubscriptionArn": arn }).into());
+    }
+    Err(SERVICE_UNAVAILABLE.with("Others change this subscription at the same time."))
+}
+
+/// A relay sends in the gateway's name, so whoever names a queue must be allowed to. Returns its namespace.
+pub(super) fn check_target(call: &Call, queue: &Arn) -> Result<String, ApiError> {
+    let address = call.address(&queue.account, &queue.resource).map_err(|error| invalid(&error.message))?;
+    call.require_send(&address.client, &address.name)?;
+    Ok(address.client.namespace().to_owned())
+}
+
+fn read(call: &Call, topic: &TopicAddress, input: &mut Input) -> Result<Subscription, ApiError> {
+    let protocol = read_protocol(&input.required("Protocol")?)?;
+    let endpoint = input.required("Endpoint")?;
+    let (identity, label) = check_endpoint(call, topic, protocol, &endpoint)?;
+    let mut id = uuid(call.client.random_id().to_u128());
+    id.replace_range(..KEY_CHARS, &uuid(hashed_id(&[&identity]).to_u128())[..KEY_CHARS]);
+    let is_pending = protocol != Protocol::Sqs;
+    let mut wanted = Subscription {
+        name: backlog_name(topic, &label, &id),
+        token: if is_pending { confirmation::new_token(&id)? } else { String::new() },
+        id,
+        topic_arn: topic.arn.to_string(),
+        topic: topic.name.clone(),
+        protocol,
+        endpoint,
+        subscriber: call.caller.clone(),
+        base_url: call.base_url.clone(),
+        is_pending,
+        created_ms: unix_ms(SystemTime::now()),
+        ..Subscription::default()
+    };
+    let refused = |why: String| invalid(&format!("Attributes Reason: {why}"));
+    for (name, value) in input.text_map("Attributes")? {
+        wanted.set_attribute(&name, &value).map_err(refused)?;
+    }
+    if let Some(queue) = wanted.policies().map_err(refused)?.dead_letter_queue {
+        check_target(call, &queue)?;
+    }
+    Ok(wanted)
+}
+
+fn backlog_name(topic: &TopicAddress, label: &str, id: &str) -> String {
+    let name = format!("{label}-{}", &id[id.len() - NAME_ID_CHARS..]);
+    if topic.name.len() + name.len() <= NAMES_BYTES_MAX {
+        name
+    } else {
+        id[id.len() - SHORT_NAME_CHARS..].to_owned()
+    }
+}
+
+fn read_protocol(text: &str) -> Result<Protocol, ApiError> {
+    match text.to_ascii_lowercase().as_str() {
+        "sqs" => Ok(Protocol::Sqs),
+        "http" => Ok(Protocol::Http),
+        "https" => Ok(Protocol::Https),
+        "email" | "email-json" | "sms" | "application" | "lambda" | "firehose" => {
+            Err(invalid(&format!("Protocol Reason: Phalanx delivers to sqs, http and https, not to {text}")))
+        }
+        _ => Err(invalid(&format!("Amazon SNS does not support this protocol string: {}", shortened(text)))),
+    }
+}
+
+/// Returns a text that is the same for all ways to name this endpoint, and a word for people.
+fn check_endpoint(
+    call: &Call,
+    topic: &TopicAddress,
+    protocol: Protocol,
+    endpoint: &str,
+) -> Result<(String, String), ApiError> {
+    let is_fifo = name::is_fifo(&topic.arn.resource);
+    if protocol == Protocol::Sqs {
+        let queue = endpoint.parse().ok().filter(Arn::is_queue).ok_or_else(|| invalid("SQS endpoint ARN"))?;
+        if name::is_fifo(&queue.resource) && !is_fifo {
+            // SNS has the first words twice.
+            let reason = "FIFO SQS Queues can not be subscribed to standard SNS topics";
+            return Err(invalid(&format!("Invalid parameter: Endpoint Reason: {reason}")));
+        }
+        let identity = format!("{} {}", check_target(call, &queue)?, queue.resource);
+        return Ok((
+            identity,
+            if name::is_valid(&queue.resource) { queue.resource } else { "sqs".to_owned() },
+        ));
+    }
+    if is_fifo {
+        return Err(invalid("Protocol Reason: A FIFO topic delivers only to queues"));
+    }
+    if !endpoint.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case(protocol.name())) {
+        return Err(invalid("Endpoint must match the specified protocol"));
+    }
+    match call.state.sns.pusher.endpoint(endpoint) {
+        Ok(_) => Ok((endpoint.to_owned(), protocol.name().to_owned())),
+        Err(error @ PushError::HostNotAllowed(_)) => {
+            Err(invalid(&format!("Endpoint Reason: {error}: see {HTTP_HOSTS_KEY}")))
+        }
+        Err(error) => Err(invalid(&format!("Endpoint Reason: {error}"))),
+    }
+}
+
+/// `None`: somebody else came between.
+async fn find_or_create(
+    call: &Call,
+    topic: &TopicAddress,
+    mut wanted: Subscription,
+) -> Result<Option<Subscription>, ApiError> {
+    if let Some(binding) = find_binding(call, topic, &wanted).await? {
+        return Ok(Some(binding));
+    }
+    let store = Store::of(call, topic);
+    match store.get_record(&topic.name, &wanted.id).await? {
+        Some(existing) if store.has_backlog(&existing).await? => {
+            store.update_filter(&existing).await?;
+            return Ok(Some(existing));
+        }
+        Some(left_over) => wanted.version = left_over.version,
+        None if call.state.level.has_reached(RELAY_LEVEL).await? => {}
+        None => return bindings::create(call, topic, &wanted).await,
+    }
+    if call.state.sns.relays.len() >= SUBSCRIPTIONS_MAX {
+        return Err(SUBSCRIPTION_LIMIT_EXCEEDED
+            .with(format!("A cluster has at most {SUBSCRIPTIONS_MAX} subscriptions.")));
+    }
+    match store.create(&wanted).await {
+        Err(Error::VersionMismatch { .. }) => return Ok(None),
+        outcome => outcome.map_err(topic_error)?,
+    }
+    store.update_filter(&wanted).await?;
+    Ok(Some(wanted))
+}
+
+/// The binding to the wanted queue. One whose queue was deleted can never deliver again, and is removed.
+async fn find_binding(
+    call: &Call,
+    topic: &TopicAddress,
+    wanted: &Subscription,
+) -> Result<Option<Subscription>, ApiError> {
+    let locate = |subscription: &Subscription| {
+        subscription.queue().map(|queue| (call.state.settings.namespace(&queue.account), queue.resource))
+    };
+    let found =
+        bindings::list(call, topic).await?.into_iter().find(|binding| locate(binding) == locate(wanted));
+    if let Some(binding) = &found
+        && bindings::is_orphan(topic, binding).await?
+    {
+        return bindings::delete(topic, binding).await.map(|()| None);
+    }
+    Ok(found)
+}

@@ -1,0 +1,96 @@
+//! What publishes and relays need to know of a topic, kept for as long as a queue's attributes are.
+
+use std::sync::Arc;
+
+use phalanx_client::Error;
+use phalanx_gateway::{LookupCache, Retention};
+
+use super::attributes::{self, CONTENT_DEDUPLICATION, MESSAGE_SIZE, SIGNATURE_VERSION, THROUGHPUT_SCOPE};
+use crate::gateway::State;
+use crate::queue::attributes::MESSAGE_BYTES_MAX;
+use crate::queue::cache::AGE_MAX;
+use crate::sns::delivery_policy::TopicPolicy;
+use crate::sns::notification::TOPIC_SEQUENCE_BASE;
+use crate::sns::signing::SignatureVersion;
+use crate::sns::{AttributeTexts, RELAY_LEVEL, TopicAddress, read_attributes};
+
+/// Topics that are known.
+const TOPICS_MAX: usize = 10_000;
+
+type Found = Result<Arc<KnownTopic>, Error>;
+
+/// Topics by namespace and name, read in the gateway's own name.
+pub(in crate::sns) struct TopicCache(LookupCache<[String; 2], Found>);
+
+pub(in crate::sns) struct KnownTopic {
+    pub(in crate::sns) uid: u64,
+    /// Whether messages may reach a queue without passing a relay.
+    pub(in crate::sns) may_have_bindings: bool,
+    pub(in crate::sns) delivery_policy: TopicPolicy,
+    /// 0 while gateways of version 0.1 may answer publishers, too.
+    pub(in crate::sns) sequence_base: u64,
+    attributes: AttributeTexts,
+}
+
+impl TopicCache {
+    pub(in crate::sns) async fn find(&self, state: &State, namespace: &str, name: &str) -> Found {
+        self.0.get(&[namespace, name].map(str::to_owned), || read(state, namespace, name)).await
+    }
+
+    /// The topic that has the name now.
+    pub(in crate::sns) async fn find_current(&self, state: &State, namespace: &str, name: &str) -> Found {
+        self.0.get_fresh(&[namespace, name].map(str::to_owned), || read(state, namespace, name)).await
+    }
+
+    pub(super) fn forget(&self, topic: &TopicAddress) {
+        self.0.forget(&[topic.client.namespace(), &topic.name].map(str::to_owned));
+    }
+}
+
+impl Default for TopicCache {
+    fn default() -> Self {
+        let retention = |found: &Found| if found.is_ok() { Retention::Keep } else { Retention::Discard };
+        Self(LookupCache::new(TOPICS_MAX, AGE_MAX, retention))
+    }
+}
+
+impl KnownTopic {
+    pub(in crate::sns) fn has_content_deduplication(&self) -> bool {
+        self.attribute(CONTENT_DEDUPLICATION).eq_ignore_ascii_case("true")
+    }
+
+    pub(in crate::sns) fn deduplicates_by_group(&self) -> bool {
+        self.attribute(THROUGHPUT_SCOPE) == "MessageGroup"
+    }
+
+    pub(in crate::sns) fn chosen_bytes_max(&self) -> Option<usize> {
+        self.attribute(MESSAGE_SIZE).parse().ok()
+    }
+
+    pub(in crate::sns) fn bytes_max(&self) -> usize {
+        self.chosen_bytes_max().unwrap_or(MESSAGE_BYTES_MAX as usize)
+    }
+
+    /// `None`: its owner has not chosen one.
+    pub(in crate::sns) fn signature_version(&self) -> Option<SignatureVersion> {
+        serde_json::from_value(self.attribute(SIGNATURE_VERSION).into()).ok()
+    }
+
+    fn attribute(&self, name: &str) -> &str {
+        self.attributes.get(name).map_or("", String::as_str)
+    }
+}
+
+async fn read(state: &State, namespace: &str, name: &str) -> Found {
+    let admin = state.callers.own().in_namespace(namespace).admin();
+    let (info, bindings) = tokio::try_join!(admin.topic_info(name), admin.list_bindings(name))?;
+    let attributes = read_attributes(&info.topic.annotations);
+    let has_relays = state.level.has_reached(RELAY_LEVEL).await?;
+    Ok(Arc::new(KnownTopic {
+        uid: info.topic.uid,
+        may_have_bindings: !bindings.is_empty() || !has_relays,
+        sequence_base: if has_relays { TOPIC_SEQUENCE_BASE } else { 0 },
+        delivery_policy: attributes::delivery_policy(&attributes),
+        attributes,
+    }))
+}

@@ -1,0 +1,185 @@
+//! The actions on topics.
+
+pub(crate) mod attributes;
+pub(super) mod cache;
+pub(super) mod permissions;
+
+use std::collections::BTreeMap;
+
+use phalanx_client::{AccessAction, Annotations, Error, Topic, TopicSettings};
+use serde_json::{Value, json};
+
+use super::errors::{invalid, topic_error};
+use super::subscription::store::Store;
+use super::{
+    PLAIN_NAME_BYTES_MAX, TOPIC_SUFFIX, TopicAddress, read_attributes, read_new_attribute, subscription,
+    topic_address, topic_of_arn, write_attributes,
+};
+use crate::actions::tags;
+use crate::call::{Answer, Call};
+use crate::queue::name;
+use crate::wire::{ApiError, Input};
+
+/// Name of a topic, characters.
+const NAME_CHARS_MAX: usize = 256;
+/// Has the name of a topic whose name in Phalanx is shortened.
+const NAME_ANNOTATION: &str = "sns.name";
+
+/// If the topic exists, only what the caller gives is compared. That needs no right to manage it.
+pub(super) async fn create(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
+    let topic_name = input.text("Name")?.unwrap_or_default();
+    let mut given = input.text_map("Attributes")?;
+    let is_fifo =
+        given.remove(attributes::FIFO_TOPIC).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+    let is_valid = name::has_valid_characters(&topic_name) && topic_name.len() <= NAME_CHARS_MAX;
+    if !is_valid || is_fifo != name::is_fifo(&topic_name) {
+        return Err(invalid("Topic Name"));
+    }
+    let wanted =
+        attributes::check(given, is_fifo).map_err(|why| invalid(&format!("Attributes Reason: {why}")))?;
+    let topic = topic_of_arn(call, call.arn("sns", &call.account, &topic_name))?;
+    let mut annotations = Annotations::new();
+    write_attributes(&wanted, &mut annotations);
+    tags::add(read_tags(&mut input)?, &mut annotations)?;
+    if topic_name.len() > PLAIN_NAME_BYTES_MAX {
+        annotations.insert(NAME_ANNOTATION.to_owned(), topic_name.into());
+    }
+    let stored = find_or_create(&topic, &annotations).await.map_err(topic_error)?.annotations;
+    call.state.sns.topics.forget(&topic);
+    if !attributes::has_all(read_attributes(&stored), &wanted, &topic.arn) {
+        return Err(invalid("Attributes Reason: Topic already exists with different attributes"));
+    }
+    let stored_tags = tags::read(&stored);
+    if tags::read(&annotations).iter().any(|(key, value)| stored_tags.get(key) != Some(value)) {
+        return Err(invalid("Tags Reason: Topic already exists with different tags"));
+    }
+    Ok(json!({ "TopicArn": topic.arn.to_string() }).into())
+}
+
+async fn find_or_create(topic: &TopicAddress, annotations: &Annotations) -> Result<Topic, Error> {
+    let admin = topic.client.admin();
+    match admin.topic_info(&topic.name).await {
+        Err(error) if error.is_queue_missing() => {}
+        found => return Ok(found?.topic),
+    }
+    match admin.create_topic_with(&topic.name, TopicSettings::default(), annotations.clone()).await {
+        Err(Error::AlreadyExists { .. }) => Ok(admin.topic_info(&topic.name).await?.topic),
+        created => created,
+    }
+}
+
+pub(super) async fn delete(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
+    let topic = topic_address(call, &mut input, "TopicArn")?;
+    let store = Store::of(call, &topic);
+    let subscriptions = store.list_records(&topic.name).await?;
+    if call.may(AccessAction::Manage, &topic.client, &topic.name) {
+        store.wait_for_relays(&subscriptions).await;
+    }
+    match topic.client.admin().delete_topic(&topic.name).await {
+        // Deleting a topic that does not exist succeeds, as in SNS.
+        Ok(()) | Err(Error::QueueNotFound { .. }) => {}
+        Err(error) => return Err(topic_error(error)),
+    }
+    call.state.sns.topics.forget(&topic);
+    store.delete_records(&subscriptions).await?;
+    Ok(Answer::default())
+}
+
+/// All topics of the caller's account, by their names in Phalanx.
+pub(super) async fn all(call: &Call) -> Result<Vec<TopicAddress>, ApiError> {
+    let client = call.address(&call.account, "*")?.client;
+    let mut addresses = Vec::new();
+    for topic in client.admin().list_topics().await? {
+        if let Some(stem) = topic.name.strip_suffix(TOPIC_SUFFIX) {
+            let name = topic
+                .annotations
+                .get(NAME_ANNOTATION)
+                .map_or(stem.into(), |name| String::from_utf8_lossy(name));
+            addresses.extend(topic_of_arn(call, call.arn("sns", &call.account, &name)));
+        }
+    }
+    addresses.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(addresses)
+}
+
+pub(super) async fn get_attributes(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
+    let topic = topic_address(call, &mut input, "TopicArn")?;
+    let info = topic.client.admin().topic_info(&topic.name).await.map_err(topic_error)?;
+    let subscriptions = subscription::all(call, &topic).await?;
+    let pending_count = subscriptions.iter().filter(|subscription| subscription.is_pending).count();
+    let mut attributes = attributes::with_defaults(read_attributes(&info.topic.annotations), &topic.arn);
+    let known = [
+        ("TopicArn", topic.arn.to_string()),
+        ("Owner", topic.arn.account.clone()),
+        ("SubscriptionsConfirmed", (subscriptions.len() - pending_count).to_string()),
+        ("SubscriptionsPending", pending_count.to_string()),
+        ("SubscriptionsDeleted", "0".to_owned()),
+    ];
+    attributes.extend(known.map(|(name, value)| (name.to_owned(), value)));
+    Ok(json!({ "Attributes": attributes }).into())
+}
+
+pub(super) async fn set_attributes(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
+    let topic = topic_address(call, &mut input, "TopicArn")?;
+    let given = BTreeMap::from([read_new_attribute(&mut input)?]);
+    let values = attributes::check(given, name::is_fifo(&topic.arn.resource)).map_err(|why| invalid(&why))?;
+    let answer = edit(&topic, |annotations| {
+        write_attributes(&values, annotations);
+        Ok(())
+    })
+    .await;
+    call.state.sns.topics.forget(&topic);
+    answer
+}
+
+pub(super) async fn tag(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
+    let topic = topic_address(call, &mut input, "ResourceArn")?;
+    let tags = read_tags(&mut input)?;
+    edit(&topic, |annotations| tags::add(tags, annotations)).await
+}
+
+pub(super) async fn untag(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
+    let topic = topic_address(call, &mut input, "ResourceArn")?;
+    let keys = input.texts("TagKeys")?;
+    edit(&topic, |annotations| {
+        tags::remove(&keys, annotations);
+        Ok(())
+    })
+    .await
+}
+
+pub(super) async fn list_tags(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
+    let topic = topic_address(call, &mut input, "ResourceArn")?;
+    let info = topic.client.admin().topic_info(&topic.name).await.map_err(topic_error)?;
+    let tags: Vec<Value> = tags::read(&info.topic.annotations)
+        .into_iter()
+        .map(|(key, value)| json!({ "Key": key, "Value": value }))
+        .collect();
+    Ok(json!({ "Tags": tags }).into())
+}
+
+/// Changes the annotations of a topic. If somebody else changes it at the same time, the caller has to
+/// repeat.
+async fn edit(
+    topic: &TopicAddress,
+    change: impl FnOnce(&mut Annotations) -> Result<(), ApiError> + Send,
+) -> Result<Answer, ApiError> {
+    let admin = topic.client.admin();
+    let info = admin.extended().topic_info(&topic.name).await.map_err(topic_error)?.topic();
+    let mut annotations = info.annotations.clone();
+    change(&mut annotations)?;
+    let update =
+        admin.extended().update_topic(&topic.name, info.settings(), Some(annotations), Some(info.version));
+    update.await.map_err(topic_error)?;
+    Ok(Answer::default())
+}
+
+fn read_tags(input: &mut Input) -> Result<BTreeMap<String, String>, ApiError> {
+    let mut tags = BTreeMap::new();
+    for mut tag in input.structures("Tags")? {
+        if tags.insert(tag.required("Key")?, tag.text("Value")?.unwrap_or_default()).is_some() {
+            return Err(invalid("Duplicated keys are not allowed."));
+        }
+    }
+    Ok(tags)
+}

@@ -1,0 +1,197 @@
+//! Subscriptions of SNS while they, their queues and their gateways change.
+
+use std::time::Duration;
+
+use phalanx_client::{Annotations, Conditions, Message, QueueSettings, SubscriptionSettings};
+use serde_json::json;
+
+use super::sns::{RAW, colour, elements, envelope, queue_arn};
+use super::support::{Fixture, OTHER_ACCOUNT, bodies};
+
+const RECORD_KIND: &str = "~gateway.secret.sns.subscription";
+
+/// A topic `t`, and a queue `q` that is not subscribed yet.
+async fn start() -> (Fixture, String) {
+    let fixture = Fixture::start().await;
+    fixture.queue("q", json!({})).await;
+    let topic = fixture.topic("t", &[]).await;
+    (fixture, topic)
+}
+
+async fn add_dead_letter_queue(fixture: &Fixture, subscription: &str) {
+    fixture.queue("dead", json!({})).await;
+    let policy = json!({ "deadLetterTargetArn": queue_arn("dead") }).to_string();
+    fixture.change(subscription, ("RedrivePolicy", &policy)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_is_filtered_by_the_policy_of_its_time() {
+    let (fixture, topic) = start().await;
+    let arn = fixture.subscribe(&topic, "q", &[RAW, ("FilterPolicy", r#"{"colour":["red","it's"]}"#)]).await;
+    let other = fixture.another_node().await;
+    let array = r#" ["blue","red"]"#;
+    for (data_type, value) in
+        [("String", "it's"), ("String", "blue"), ("String.Array", array), ("String", array)]
+    {
+        other.publish(&topic, value, &colour(data_type, value)).await;
+    }
+    other.change(&arn, ("FilterPolicyScope", "MessageBody")).await.unwrap();
+    other.publish(&topic, r#"{"colour":"red"}"#, &[]).await;
+    other.publish(&topic, "red", &colour("String", "red")).await;
+    other.change(&arn, ("FilterPolicy", "{}")).await.unwrap();
+    other.publish(&topic, "any", &[]).await;
+    assert_eq!(bodies(&fixture.arrived("q").await), ["it's", array, r#"{"colour":"red"}"#, "any"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_keep_their_form_and_outlive_their_subscription_and_topic() {
+    let (fixture, topic) = start().await;
+    let arn = fixture.subscribe(&topic, "q", &[]).await;
+    fixture.publish(&topic, "1", &[]).await;
+    fixture.change(&arn, RAW).await.unwrap();
+    fixture.publish(&topic, "2", &[]).await;
+    fixture.sns("Unsubscribe", &[("SubscriptionArn", &arn)]).await;
+    fixture.publish(&topic, "to nobody", &[]).await;
+    assert_ne!(fixture.subscribe(&topic, "q", &[RAW]).await, arn);
+    fixture.publish(&topic, "3", &[]).await;
+    fixture.sns("DeleteTopic", &[("TopicArn", &topic)]).await;
+    let received = fixture.receive("q").await;
+    assert_eq!(envelope(&received[0])["Message"], "1");
+    assert_eq!(bodies(&received[1..]), ["2", "3"]);
+    assert_eq!(fixture.client.records().list(RECORD_KIND, "").await.unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_outlives_its_queue() {
+    let (fixture, topic) = start().await;
+    let arn = fixture.subscribe(&topic, "q", &[RAW]).await;
+    fixture.publish(&topic, "old", &[]).await;
+    fixture.until_relayed().await;
+    fixture.client.admin().delete_queue("q").await.unwrap();
+    fixture.publish(&topic, "dropped", &[]).await;
+    fixture.until_relayed().await;
+    assert_eq!(
+        fixture.handle.metric(r#"phalanx_sqs_notifications_total{outcome="dropped",protocol="sqs"}"#),
+        1
+    );
+    add_dead_letter_queue(&fixture, &arn).await;
+    fixture.publish(&topic, "undeliverable", &[]).await;
+    assert_eq!(bodies(&fixture.arrived("dead").await), ["undeliverable"]);
+    fixture.queue("q", json!({})).await;
+    fixture.publish(&topic, "new", &[]).await;
+    assert_eq!(bodies(&fixture.arrived("q").await), ["new"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_a_queue_refuses_is_kept_and_holds_up_no_other() {
+    let (fixture, topic) = start().await;
+    fixture.queue("small", json!({ "MaximumMessageSize": "1024" })).await;
+    let arn = fixture.subscribe(&topic, "small", &[RAW]).await;
+    let large = "m".repeat(2_000);
+    let send = || fixture.client.send("t.topic", ["1", &large, "2"].map(str::to_owned));
+    send().await.unwrap();
+    assert_eq!(bodies(&fixture.arrived("small").await), ["1", "2"]);
+    let admin = fixture.client.admin();
+    let backlog = admin.list_subscriptions("t.topic").await.unwrap().remove(0).queue;
+    assert_eq!(admin.queue_info(&backlog).await.unwrap().parked, 1);
+    add_dead_letter_queue(&fixture, &arn).await;
+    send().await.unwrap();
+    assert_eq!(bodies(&fixture.arrived("dead").await), [&large]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_queue_gets_each_message_once_and_in_order_while_its_gateway_is_replaced() {
+    let (mut fixture, topic) = start().await;
+    let settings = QueueSettings { length_max: Some(3), ..QueueSettings::default() };
+    fixture.client.admin().create_queue("short", settings).await.unwrap();
+    fixture.subscribe(&topic, "short", &[RAW]).await;
+    fixture.client.send("t.topic", (0..12).map(|number| number.to_string())).await.unwrap();
+    let receiver = fixture.client.receiver("short");
+    for number in 0..12 {
+        let delivery = receiver.receive(1, Duration::from_secs(20)).await.unwrap().remove(0);
+        assert_eq!(delivery.body(), &number.to_string());
+        delivery.ack().await.unwrap();
+        if number == 4 {
+            fixture.handle.shutdown.cancel();
+            fixture = fixture.another_node().await;
+        }
+    }
+    assert!(fixture.arrived("short").await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_of_another_account_can_subscribe() {
+    let (fixture, topic) = start().await;
+    fixture.query(&format!("/{OTHER_ACCOUNT}"), "Action=CreateQueue&QueueName=q").await;
+    fixture.try_subscribe(&topic, &format!("arn:aws:sqs:eu-west-1:{OTHER_ACCOUNT}:q"), &[RAW]).await.unwrap();
+    fixture.client.send("t.topic", ["same", "same"]).await.unwrap();
+    assert_eq!(bodies(&fixture.arrived(&format!("{OTHER_ACCOUNT}/q")).await), ["same", "same"]);
+    assert!(fixture.receive("q").await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_another_client_has_deleted_comes_back_without_subscriptions() {
+    let (fixture, topic) = start().await;
+    fixture.subscribe(&topic, "q", &[]).await;
+    fixture.client.admin().delete_topic("t.topic").await.unwrap();
+    fixture.topic("t", &[]).await;
+    assert!(!fixture.sns("ListSubscriptions", &[]).await.contains("Endpoint"));
+    let (one, other) =
+        tokio::join!(fixture.subscribe(&topic, "q", &[RAW]), fixture.subscribe(&topic, "q", &[RAW]));
+    assert_eq!(one, other);
+    fixture.publish(&topic, "m", &[]).await;
+    assert_eq!(bodies(&fixture.arrived("q").await), ["m"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_of_version_0_1_keeps_working_and_is_replaced_with_its_queue() {
+    let (fixture, topic) = start().await;
+    let annotations = Annotations::from([("sns.attribute.RawMessageDelivery".to_owned(), "True".into())]);
+    let admin = fixture.client.admin();
+    admin.create_binding_with("t.topic", "q", "q", Conditions::default(), None, annotations).await.unwrap();
+    let arn = fixture.subscribe(&topic, "q", &[RAW]).await;
+    assert_eq!(elements(&fixture.sns("ListSubscriptions", &[]).await, "SubscriptionArn"), [arn.as_str()]);
+    fixture.change(&arn, ("FilterPolicy", r#"{"colour":["red"]}"#)).await.unwrap();
+    assert!(
+        fixture.change(&arn, ("FilterPolicyScope", "MessageBody")).await.unwrap_err().contains("upgrade")
+    );
+    for value in ["red", "blue"] {
+        fixture.publish(&topic, value, &colour("String", value)).await;
+    }
+    assert_eq!(bodies(&fixture.arrived("q").await), ["red"]);
+
+    admin.delete_queue("q").await.unwrap();
+    fixture.queue("q", json!({})).await;
+    fixture.subscribe(&topic, "q", &[RAW]).await;
+    fixture.publish(&topic, "new", &[]).await;
+    assert_eq!(bodies(&fixture.arrived("q").await), ["new"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_stored_forms_of_level_9_are_read() {
+    let (fixture, topic) = start().await;
+    let id = "01234567-89ab-8def-8123-456789abcdef";
+    let stored = Message::new("waited").header("sns-topic", topic.clone());
+    fixture
+        .client
+        .send("q", [stored.header("sns-delivery", include_str!("../stored/sns-delivery-9.json"))])
+        .await
+        .unwrap();
+    fixture
+        .client
+        .admin()
+        .create_subscription("t.topic", "q-456789abcdef", SubscriptionSettings::default())
+        .await
+        .unwrap();
+    let record = include_str!("../stored/sns-subscription-9.json");
+    fixture.client.records().put(RECORD_KIND, "t.topic/01234567-89ab-8def", record, None).await.unwrap();
+    // It is for those who name its kind, which access rules check.
+    assert_eq!(fixture.client.records().list("", "").await.unwrap(), []);
+    fixture.sns("GetSubscriptionAttributes", &[("SubscriptionArn", &format!("{topic}:{id}"))]).await;
+    fixture.publish(&topic, "raw", &[]).await;
+    let received = fixture.arrived("q").await;
+    let members =
+        ["Timestamp", "SignatureVersion", "Signature"].map(|name| envelope(&received[0])[name].clone());
+    assert_eq!(members, ["2026-12-23T05:19:35.000Z", "2", "c2lnbmVk"]);
+    assert_eq!(received[1]["Body"], "raw");
+}
