@@ -1,6 +1,6 @@
 //! A record batch. Its offset and leader epoch are outside of its checksum, so it is sent on as it came.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 
 use bytes::{BufMut as _, Bytes};
 
@@ -142,6 +142,12 @@ impl RecordBatch {
         })
     }
 
+    /// Whether the time of its records is that of a broker: `LogAppendTime`.
+    #[must_use]
+    pub fn has_append_time(&self) -> bool {
+        self.attributes() & HAS_APPEND_TIME != 0
+    }
+
     /// Whether reading its records takes a decompression.
     #[must_use]
     pub fn is_compressed(&self) -> bool {
@@ -219,6 +225,22 @@ impl RecordBatch {
         Ok(found)
     }
 
+    /// The first time of a record that is not `allowed`. A record without a time has none.
+    ///
+    /// # Errors
+    /// As [`Self::summarize`].
+    pub fn find_time_outside(&self, allowed: &RangeInclusive<i64>) -> Result<Option<i64>, BatchError> {
+        let mut found = None;
+        self.walk(&self.open()?, |_, time_ms| {
+            if time_ms == -1 || allowed.contains(&time_ms) {
+                return ControlFlow::Continue(());
+            }
+            found = Some(time_ms);
+            ControlFlow::Break(())
+        })?;
+        Ok(found)
+    }
+
     /// The same batch, in which all records have this time.
     #[must_use]
     pub fn with_append_time(&self, time_ms: i64) -> Self {
@@ -252,8 +274,7 @@ impl RecordBatch {
         mut each: impl FnMut(&RecordView<'_>, i64) -> ControlFlow<()>,
     ) -> Result<(), BatchError> {
         let base_time_ms = i64::from_be_bytes(self.field(BASE_TIME));
-        let append_time_ms =
-            (self.attributes() & HAS_APPEND_TIME != 0).then(|| i64::from_be_bytes(self.field(HIGHEST_TIME)));
+        let append_time_ms = self.has_append_time().then(|| i64::from_be_bytes(self.field(HIGHEST_TIME)));
         for _ in 0..self.count() {
             let view =
                 RecordView::read(&mut opened).ok_or_else(|| invalid("a record is malformed or missing"))?;
@@ -280,6 +301,8 @@ pub struct BatchBuilder {
     base_offset: u64,
     last_offset: u64,
     base_time_ms: Option<i64>,
+    /// The time of all its records, if a broker has given it.
+    pub(crate) append_time_ms: Option<i64>,
     highest_time_ms: i64,
     count: u32,
     records: Vec<u8>,
@@ -295,6 +318,7 @@ impl BatchBuilder {
             base_offset,
             last_offset: base_offset,
             base_time_ms: None,
+            append_time_ms: None,
             highest_time_ms: -1,
             count: 0,
             records,
@@ -337,7 +361,8 @@ impl BatchBuilder {
         output.put_i32(-1);
         output.put_u8(2);
         output.put_u32(0);
-        output.put_i16(if stamp.is_transactional { IS_TRANSACTIONAL } else { 0 });
+        let time_type = if self.append_time_ms.is_some() { HAS_APPEND_TIME } else { 0 };
+        output.put_i16(time_type | if stamp.is_transactional { IS_TRANSACTIONAL } else { 0 });
         output.put_u32((self.last_offset - self.base_offset) as u32);
         output.put_i64(self.base_time_ms.unwrap_or(-1));
         output.put_i64(self.highest_time_ms);

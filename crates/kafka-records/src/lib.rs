@@ -14,6 +14,6 @@ mod unpack;
 pub use batch::{BatchBuilder, BatchSummary, CONTENT_TYPE, ProducerStamp, RecordBatch};
 pub use compression::OPENED_BYTES_MAX;
 pub use error::BatchError;
-pub use message::{append_page, to_message, whole_batch};
+pub use message::{append_page, mark_append_time, to_message, whole_batch};
 pub use record::Record;
 pub use unpack::{packed_count, unpack};

@@ -26,6 +26,8 @@ const HAS_TIME: u8 = 4;
 const HAS_KEY: u8 = 8;
 /// All headers, because their order, repetitions, nulls or names would be lost.
 const HAS_HEADERS: u8 = 16;
+/// The time is that of the broker: `LogAppendTime`.
+const IS_APPEND_TIME: u8 = 32;
 
 // Limits of a message, less room for `~kafka`.
 const HEADERS_MAX: usize = limits::HEADERS_MAX - 1;
@@ -77,6 +79,17 @@ pub fn to_message(record: &Record, is_compacted: bool) -> AppendMessage {
     AppendMessage::new(message, 1, u64::try_from(record.time_ms).ok())
 }
 
+/// Notes in a message of [`to_message`] that its time is a broker's: [`RecordBatch::has_append_time`].
+pub fn mark_append_time(message: &mut Message) {
+    let flags = flags_of(message) | IS_APPEND_TIME;
+    let extras = message.headers.entry(EXTRAS.to_owned()).or_default();
+    *extras = [&[flags], extras.get(1..).unwrap_or_default()].concat().into();
+}
+
+fn flags_of(message: &Message) -> u8 {
+    message.headers.get(EXTRAS).and_then(|extras| extras.first().copied()).unwrap_or(0)
+}
+
 fn readable_headers(record: &Record) -> BTreeMap<String, Bytes> {
     let readable = record.headers.iter().filter_map(|(name, value)| {
         let name = stored_name(str::from_utf8(name).ok()?);
@@ -87,8 +100,8 @@ fn readable_headers(record: &Record) -> BTreeMap<String, Bytes> {
 
 /// `time_ms` is the time that the message was appended with. One that was sent has none.
 fn to_record(mut message: Message, time_ms: Option<u64>, published_ms: u64, is_compacted: bool) -> Record {
+    let flags = flags_of(&message);
     let extras = message.headers.remove(EXTRAS);
-    let flags = extras.as_ref().and_then(|extras| extras.first().copied()).unwrap_or(0);
     let was_produced = time_ms.is_some() || flags & HAS_TIME != 0;
     let mut record = Record {
         time_ms: time_ms.unwrap_or(published_ms) as i64,
@@ -165,7 +178,13 @@ pub fn append_page(page: FetchPage, offset: u64, is_compacted: bool, output: &mu
     let mut open: Option<BatchBuilder> = None;
     for fetched in page.messages {
         let whole = whole_batch(&fetched);
-        if let Some(builder) = open.take_if(|builder| whole.is_some() || !builder.reaches(fetched.offset)) {
+        // A batch has one such time for all its records.
+        let is_append_time = flags_of(&fetched.message) & IS_APPEND_TIME != 0;
+        let append_time_ms = fetched.time_ms.filter(|_| is_append_time).map(|time_ms| time_ms as i64);
+        let ends = |builder: &mut BatchBuilder| {
+            whole.is_some() || !builder.reaches(fetched.offset) || builder.append_time_ms != append_time_ms
+        };
+        if let Some(builder) = open.take_if(ends) {
             builder.finish(None, output);
         }
         if let Some(batch) = whole {
@@ -173,7 +192,9 @@ pub fn append_page(page: FetchPage, offset: u64, is_compacted: bool, output: &mu
         } else {
             let record =
                 to_record(fetched.message, fetched.time_ms, unix_ms(fetched.published), is_compacted);
-            open.get_or_insert_with(|| BatchBuilder::new(fetched.offset)).push(fetched.offset, &record);
+            let builder = open.get_or_insert_with(|| BatchBuilder::new(fetched.offset));
+            builder.append_time_ms = append_time_ms;
+            builder.push(fetched.offset, &record);
         }
     }
     if let Some(builder) = open {
@@ -237,5 +258,8 @@ mod tests {
         assert_eq!(to_message(&plain, false).message, Message::new("v").group("k").header("a", "1"));
         let odd = Record { time_ms: -1, key: Some("".into()), value: None, headers: vec![header("a", None)] };
         assert_eq!(to_message(&odd, false).message.headers[EXTRAS], b"\x1d\x01\x00\x02\x02a\x01"[..]);
+        let mut marked = to_message(&odd, false).message;
+        mark_append_time(&mut marked);
+        assert_eq!(marked.headers[EXTRAS], b"\x3d\x01\x00\x02\x02a\x01"[..]);
     }
 }
