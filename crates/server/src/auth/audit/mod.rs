@@ -14,7 +14,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::auth::access::GATEWAY;
-use crate::auth::authorize::{Action, FETCH, PEEK, Principal, READ_LATEST, READ_LOG, Rule, Target};
+use crate::auth::authorize::{
+    APPEND, Action, FETCH, PEEK, Principal, READ_LATEST, READ_LOG, Rule, TRIM_TOPIC, Target,
+};
 use crate::auth::caller::Caller;
 use crate::platform::clock::Clock;
 use crate::status::Reason;
@@ -62,6 +64,10 @@ struct Refusals {
     count: u64,
 }
 
+fn is_gateway(caller: &Caller) -> bool {
+    matches!(&caller.principal, Principal::Named(name) if name == GATEWAY)
+}
+
 impl Audit {
     /// Begins to keep entries in memory. The node calls this before it accepts clients.
     pub(crate) fn start(&self, options: AuditOptions) {
@@ -70,7 +76,7 @@ impl Audit {
 
     /// Records a call if it was refused. Writes the event of an administrative one.
     pub(crate) fn record_call(&self, caller: &Caller, rule: &Rule, target: &Target<'_>, is_allowed: bool) {
-        if caller.is_forwarded || is_allowed && !self.is_recorded(rule) {
+        if caller.is_forwarded || is_allowed && !self.is_recorded(caller, rule) {
             return;
         }
         let silent = if is_allowed { Some(0) } else { self.count_refusal() };
@@ -96,7 +102,7 @@ impl Audit {
         target: &Target<'_>,
         describe: impl FnOnce(AuditEntry) -> Option<AuditEntry>,
     ) {
-        if let Some(slot) = caller.audit.slot.as_ref().filter(|_| self.is_recorded(rule)) {
+        if let Some(slot) = caller.audit.slot.as_ref().filter(|_| self.is_recorded(caller, rule)) {
             let entry = describe(self.new_entry(caller, rule, target));
             *slot.lock() = entry;
         }
@@ -111,7 +117,7 @@ impl Audit {
         is_allowed: bool,
     ) {
         self.record_call(caller, rule, target, is_allowed);
-        if is_allowed && self.is_recorded(rule) {
+        if is_allowed && self.is_recorded(caller, rule) {
             // Clients of RabbitMQ declare what they use each time they connect.
             self.remember(AuditEntry { is_repeatable: true, ..self.new_entry(caller, rule, target) });
         }
@@ -177,9 +183,10 @@ impl Audit {
     }
 
     /// Whether allowed calls of this RPC are recorded.
-    fn is_recorded(&self, rule: &Rule) -> bool {
+    fn is_recorded(&self, caller: &Caller, rule: &Rule) -> bool {
         match rule.action {
-            Action::Manage => true,
+            // A gateway makes these for each transaction of its clients.
+            Action::Manage => !(is_gateway(caller) && [APPEND.path, TRIM_TOPIC.path].contains(&rule.path)),
             Action::Browse
                 if [PEEK.path, READ_LOG.path, FETCH.path, READ_LATEST.path].contains(&rule.path) =>
             {
@@ -193,10 +200,9 @@ impl Audit {
         let (namespace, name) = names_of(target);
         let has_names = self.options.get().is_some_and(|options| options.has_names);
         let is_read = rule.action == Action::Browse;
-        let is_gateway = matches!(&caller.principal, Principal::Named(name) if name == GATEWAY);
         let method = rule.path.strip_prefix('/').and_then(|path| path.split_once('/'));
         AuditEntry {
-            kind: if is_read || is_gateway { EntryKind::Routine } else { EntryKind::Change },
+            kind: if is_read || is_gateway(caller) { EntryKind::Routine } else { EntryKind::Change },
             subject: if has_names { caller.principal.name().to_owned() } else { String::new() },
             address: caller.audit.address,
             call: method.map_or(rule.path, |(_, method)| method),
