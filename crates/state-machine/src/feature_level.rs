@@ -47,5 +47,9 @@ pub const MANY_QUEUES_LEVEL: u32 = 8;
 pub const LOST_BODIES_LEVEL: u32 = 9;
 /// Nodes write sparse pages again, and keep small pages in the value log.
 pub const PAGE_COMPACTION_LEVEL: u32 = 9;
+/// A compacted topic can keep tombstones, and its keys can expire.
+pub const KEY_RETENTION_LEVEL: u32 = 9;
+/// A batch of an `Append` can ignore the limits of its topic.
+pub const IGNORED_LIMITS_LEVEL: u32 = 9;
 /// A backup replaces internal queues and the records of gateways.
 pub const REPLACING_RESTORE_LEVEL: u32 = 9;

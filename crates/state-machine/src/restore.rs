@@ -12,7 +12,9 @@ use prost::Message;
 
 use crate::catalog::{QueueEntry, QueueState};
 use crate::command::{QueueKind, QueueSettings, RestoredRow, Source};
-use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, LAST_HOLDER_LEVEL, LEVEL, OFFSETS_LEVEL};
+use crate::feature_level::{
+    GATEWAY_OPTIONS_LEVEL, KEY_RETENTION_LEVEL, LAST_HOLDER_LEVEL, LEVEL, OFFSETS_LEVEL,
+};
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
 use crate::limits::{TOKENS_PER_QUEUE, first_token};
 use crate::machine::LoadError;
@@ -207,9 +209,14 @@ impl Translator {
     }
 
     fn translate_queue(&mut self, uid: QueueUid, mut row: QueueRow) -> Result<QueueRow, LoadError> {
-        if row.record_log.is_some() && self.level < OFFSETS_LEVEL {
+        let level = match row.record_log {
+            None => 0,
+            Some(log) if log.keys_from == 0 && log.tombstones_from == 0 => OFFSETS_LEVEL,
+            Some(_) => KEY_RETENTION_LEVEL,
+        };
+        if self.level < level {
             return Err(LoadError(format!(
-                "the offsets of topic {:?} need feature level {OFFSETS_LEVEL}: first run \
+                "the offsets of topic {:?} need feature level {level}: first run \
                  `phalanx cluster upgrade`",
                 row.name
             )));

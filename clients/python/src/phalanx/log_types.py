@@ -61,6 +61,8 @@ class AppendBatch:
     if_no_subscriptions: bool = False
     #: A producer that the topic does not know may begin with this batch, whatever its first number is.
     resumes_producer: bool = False
+    #: The topic's limits do not refuse the batch. Needs the permission to manage the topic, and feature level 9.
+    ignores_limits: bool = False
 
     def to_wire(self, sealed_for: str) -> pb.AppendBatch:
         """The protobuf form. `sealed_for` is the topic, if the messages get checksums."""
@@ -80,6 +82,7 @@ class AppendBatch:
             if_latest=[pb.IfLatest(key=key_bytes(key), offset=offset) for key, offset in self.if_latest.items()],
             if_no_subscriptions=self.if_no_subscriptions,
             resumes_producer=self.resumes_producer,
+            ignores_limits=self.ignores_limits,
         )
         seal((one.message for one in batch.messages), sealed_for)
         return batch

@@ -34,6 +34,13 @@ class TopicSettings:
     #: Keeps the newest message of each ordering key. A message without a body deletes its key. Cannot be
     #: changed after the topic was created.
     compact: bool = False
+    #: With `compact`: a message that deletes its key stays at least this long, and while it is the last message.
+    #: Needs feature level 9, like the next two.
+    tombstone: Optional[float] = None
+    #: With `compact`: a key expires this long after its newest message. Default: never.
+    key_ttl: Optional[float] = None
+    #: With `compact`: the oldest keys expire while the newest messages of all keys have more payload bytes.
+    compacted_bytes: Optional[int] = None
 
     def to_wire(self) -> pb.TopicSettings:
         """The protobuf form."""
@@ -45,6 +52,9 @@ class TopicSettings:
             retain_ms=millis(self.retain),
             retain_bytes=self.retain_bytes or 0,
             compact=self.compact,
+            tombstone_ms=millis(self.tombstone),
+            key_ttl_ms=millis(self.key_ttl),
+            compacted_bytes=self.compacted_bytes or 0,
         )
 
     @classmethod
@@ -58,6 +68,9 @@ class TopicSettings:
             retain=_seconds(settings.retain_ms),
             retain_bytes=settings.retain_bytes or None,
             compact=settings.compact,
+            tombstone=_seconds(settings.tombstone_ms),
+            key_ttl=_seconds(settings.key_ttl_ms),
+            compacted_bytes=settings.compacted_bytes or None,
         )
 
 

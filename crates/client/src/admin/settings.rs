@@ -201,7 +201,17 @@ pub struct ExtraSubscriptionSettings {}
 /// The settings of a topic that [`TopicSettings`] has no field for: see [`Extended`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct ExtraTopicSettings {}
+pub struct ExtraTopicSettings {
+    /// In a compacted topic, a message that deletes its key stays at least this long, and for as long as it
+    /// is the last message. Default: only retention keeps it. Needs feature level 9.
+    pub tombstone: Option<Duration>,
+    /// In a compacted topic, a key expires this long after its newest message. Default: never. Needs feature
+    /// level 9.
+    pub key_ttl: Option<Duration>,
+    /// In a compacted topic, the oldest keys expire while the newest messages of all keys have more payload
+    /// bytes than this. Default: no such limit. Needs feature level 9.
+    pub compacted_bytes: Option<u64>,
+}
 
 /// The protobuf form of settings, where 0 and empty texts stand for the default. `$own` are those that queues
 /// and subscriptions do not share.
@@ -320,6 +330,9 @@ impl Extended<TopicSettings> {
             retain_ms: millis(self.retain),
             retain_bytes: self.retain_bytes.unwrap_or(0),
             compact: self.compact,
+            tombstone_ms: millis(self.extra.tombstone),
+            key_ttl_ms: millis(self.extra.key_ttl),
+            compacted_bytes: self.extra.compacted_bytes.unwrap_or(0),
         }
     }
 }
@@ -335,6 +348,11 @@ impl TopicSettings {
             retain_bytes: non_zero(settings.retain_bytes),
             compact: settings.compact,
         };
-        Extended::new(base, ExtraTopicSettings {})
+        let extra = ExtraTopicSettings {
+            tombstone: span(settings.tombstone_ms),
+            key_ttl: span(settings.key_ttl_ms),
+            compacted_bytes: non_zero(settings.compacted_bytes),
+        };
+        Extended::new(base, extra)
     }
 }

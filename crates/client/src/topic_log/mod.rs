@@ -173,6 +173,15 @@ impl TopicLog {
         Ok(LogBounds::from_wire(self.find(None).await?.bounds.unwrap_or_default()))
     }
 
+    /// Whether the topic has reached its limit of messages or bytes. Linearizable. A node that does not know
+    /// feature level 9 always says no.
+    ///
+    /// # Errors
+    /// [`Error::QueueNotFound`].
+    pub async fn is_full(&self) -> Result<bool, Error> {
+        Ok(self.find(None).await?.is_full)
+    }
+
     /// The first message whose time is `time_ms` or later: the sender's time, or else when it was published.
     /// Linearizable.
     ///
@@ -220,7 +229,8 @@ impl TopicLog {
     /// they have not settled. Needs feature level 7.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] if the log ends earlier, or the topic is compacted.
+    /// [`Error::QueueNotFound`]; [`Error::Invalid`] if the log ends earlier, or the topic is compacted and its
+    /// keys do not expire.
     pub async fn trim(&self, before: u64) -> Result<LogBounds, Error> {
         let (namespace, topic) = self.names();
         let request = v1::TrimTopicRequest { namespace, topic, before_offset: before };

@@ -30,6 +30,9 @@ pub struct AppendBatch {
     /// A producer that the topic does not know may begin with this batch, whatever its first number is. For
     /// the oldest batch that was refused with [`Error::ProducerForgotten`].
     pub resumes_producer: bool,
+    /// The topic's limits of length, bytes and bodies do not refuse the batch. For one that was promised, such
+    /// as a part of a commit that is decided. Needs the permission to manage the topic, and feature level 9.
+    pub ignores_limits: bool,
 }
 
 impl AppendBatch {
@@ -66,6 +69,7 @@ impl AppendBatch {
                 .collect(),
             if_no_subscriptions: self.if_no_subscriptions,
             resumes_producer: self.resumes_producer,
+            ignores_limits: self.ignores_limits,
         }
     }
 }
@@ -152,7 +156,7 @@ pub struct Appended {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogBounds {
-    /// Records before this one were removed by retention or a trim. Always 0 in a compacted topic.
+    /// Records before this one were removed by retention or a trim. Compaction does not raise it.
     pub first_offset: u64,
     /// The offset of the next record that is published.
     pub end_offset: u64,

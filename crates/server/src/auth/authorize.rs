@@ -88,6 +88,12 @@ impl Rule {
     pub const fn as_send(self) -> Self {
         Self { action: Action::Send, target: TargetKind::Queue, ..self }
     }
+
+    /// The same call with an option that needs the right to manage its target.
+    #[must_use]
+    pub const fn as_manage(self) -> Self {
+        Self { action: Action::Manage, ..self }
+    }
 }
 
 /// `Messages.Send`.

@@ -59,6 +59,9 @@ pub fn topic_settings_from_proto(settings: v1::TopicSettings) -> QueueSettings {
         retain_ms: settings.retain_ms,
         retain_bytes: settings.retain_bytes,
         compact: settings.compact,
+        tombstone_ms: settings.tombstone_ms,
+        key_ttl_ms: settings.key_ttl_ms,
+        compacted_bytes: settings.compacted_bytes,
         ..QueueSettings::default()
     }
 }
@@ -74,6 +77,9 @@ pub fn topic_settings_to_proto(settings: &QueueSettings) -> v1::TopicSettings {
         retain_ms: settings.retain_ms,
         retain_bytes: settings.retain_bytes,
         compact: settings.compact,
+        tombstone_ms: settings.tombstone_ms,
+        key_ttl_ms: settings.key_ttl_ms,
+        compacted_bytes: settings.compacted_bytes,
     }
 }
 

@@ -142,7 +142,8 @@ pub fn check_offsets_level(state: &NodeState, call: &str) -> Result<(), Status> 
     check_supported(state, OFFSETS_LEVEL, call)
 }
 
-fn check_supported(state: &NodeState, needed: u32, what: &str) -> Result<(), Status> {
+/// Refuses `what` as `UNSUPPORTED` below the level `needed`.
+pub(crate) fn check_supported(state: &NodeState, needed: u32, what: &str) -> Result<(), Status> {
     let refusal = |why| status::new(Reason::Unsupported, format!("{what}: {why}"));
     missing_level(state, needed)?.map(refusal).map_or(Ok(()), Err)
 }

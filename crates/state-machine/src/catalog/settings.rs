@@ -107,6 +107,10 @@ pub fn check_kind(kind: QueueKind, settings: &QueueSettings) -> Result<(), Strin
     if settings.strict && !settings.fair_by.is_empty() {
         return Err("fair_by changes the order of messages, and a strict queue keeps it: choose one".into());
     }
+    let needs_keys = [settings.tombstone_ms, settings.key_ttl_ms, settings.compacted_bytes] != [0; 3];
+    if needs_keys && !settings.compact {
+        return Err("tombstone_ms, key_ttl_ms and compacted_bytes are settings of a compacted topic".into());
+    }
     let (meaningless, why): (&[SettingScope], _) = match kind {
         QueueKind::Queue => return Ok(()),
         QueueKind::Topic => (&[SettingScope::Consumers], "of a topic's subscriptions, not of the topic"),

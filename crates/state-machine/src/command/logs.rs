@@ -43,6 +43,10 @@ pub struct AppendBatch {
     /// An unknown producer may begin with this batch, whatever its first number is.
     #[prost(bool, tag = "7")]
     pub resumes_producer: bool,
+    /// The topic's limits of length, bytes and bodies do not refuse it. From
+    /// [`IGNORED_LIMITS_LEVEL`](crate::feature_level::IGNORED_LIMITS_LEVEL) on.
+    #[prost(bool, tag = "8")]
+    pub ignores_limits: bool,
 }
 
 /// What the sender says about the records in a message.

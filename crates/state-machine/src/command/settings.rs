@@ -110,6 +110,16 @@ pub struct QueueSettings {
     /// Most ready messages: those that are not leased, delayed, parked or leaving. 0 = no such limit.
     #[prost(uint64, tag = "44")]
     pub ready_max: u64,
+    /// Of a compacted topic: keeps a tombstone at least this long, and while it is the last message, ms.
+    #[prost(uint64, tag = "45")]
+    pub tombstone_ms: u64,
+    /// Of a compacted topic: a key expires this long after its newest message, ms; 0 = never.
+    #[prost(uint64, tag = "46")]
+    pub key_ttl_ms: u64,
+    /// Of a compacted topic: the oldest keys expire while the newest messages of all keys have more payload
+    /// bytes than this; 0 = no such limit.
+    #[prost(uint64, tag = "47")]
+    pub compacted_bytes: u64,
 }
 
 /// What happens when a queue is full.
@@ -216,6 +226,9 @@ pub const SETTING_RULES: &[SettingRule] = {
         rule("single_active", Consumers, |s| s.single_active.into()),
         rule("fair_by", Only(Queue), |s| text_value(&s.fair_by)),
         rule("ready_max", Only(Queue), |s| s.ready_max).at_most(LENGTH_MAX).since_level(9),
+        rule("tombstone_ms", Only(Topic), |s| s.tombstone_ms).since_level(9),
+        rule("key_ttl_ms", Only(Topic), |s| s.key_ttl_ms).since_level(9),
+        rule("compacted_bytes", Only(Topic), |s| s.compacted_bytes).since_level(9),
     ]
 };
 

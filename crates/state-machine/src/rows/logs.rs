@@ -14,6 +14,12 @@ pub struct RecordLogRow {
     /// Messages before this one hold only trimmed records, and are not retained.
     #[prost(uint64, tag = "3")]
     pub retain_from: Sequence,
+    /// Compaction holds no message before this one. At most `retain_from`.
+    #[prost(uint64, tag = "4")]
+    pub keys_from: Sequence,
+    /// Tombstones from here on are kept beyond their retention; 0 = the topic has never kept any.
+    #[prost(uint64, tag = "5")]
+    pub tombstones_from: Sequence,
 }
 
 /// The records of a message. Without this, a message is one record at the offset `sequence - 1`. Stored.

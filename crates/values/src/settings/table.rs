@@ -290,6 +290,30 @@ pub static SETTINGS: &[Setting] = &[
         guide: "keeps the newest message of each ordering key ([more](replay.md#the-newest-of-each-key))",
         ..setting!(compact, "compact": Switch of topic)
     },
+    Setting {
+        label: "Keep tombstones for",
+        level: 9,
+        help: "In a compacted topic, keep a message that deletes its key at least this long, and while it is \
+            the last one; 0 to leave that to retention [default: {default}]",
+        guide: "keeps deletions of keys for so long ([more](replay.md#how-long-keys-and-deletions-stay))",
+        ..setting!(tombstone in extra, "tombstone": Span of topic)
+    },
+    Setting {
+        label: "Keys expire after",
+        level: 9,
+        help: "In a compacted topic, a key expires this long after its newest message; 0 for never \
+            [default: {default}]",
+        guide: "a key of a compacted topic expires so long after its newest message",
+        ..setting!(key_ttl in extra, "key-ttl": Span of topic)
+    },
+    Setting {
+        label: "Compacted bytes",
+        level: 9,
+        help: "In a compacted topic, the oldest keys expire while the newest messages of all keys have more \
+            bytes than this; 0 for no such limit [default: {default}]",
+        guide: "the oldest keys of a compacted topic expire beyond so many bytes",
+        ..setting!(compacted_bytes in extra, "compacted-bytes": Size of topic)
+    },
 ];
 
 /// What a row has unless it says otherwise.

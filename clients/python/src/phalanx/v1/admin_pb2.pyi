@@ -773,7 +773,7 @@ class QueueGroup(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., messages: _Optional[int] = ..., leased: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., holder: _Optional[_Union[Holder, _Mapping]] = ..., first_sequence: _Optional[int] = ...) -> None: ...
 
 class TopicSettings(_message.Message):
-    __slots__ = ("length_max", "bytes_max", "dedup_window_ms", "body_bytes_max", "retain_ms", "retain_bytes", "compact")
+    __slots__ = ("length_max", "bytes_max", "dedup_window_ms", "body_bytes_max", "retain_ms", "retain_bytes", "compact", "tombstone_ms", "key_ttl_ms", "compacted_bytes")
     LENGTH_MAX_FIELD_NUMBER: _ClassVar[int]
     BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
     DEDUP_WINDOW_MS_FIELD_NUMBER: _ClassVar[int]
@@ -781,6 +781,9 @@ class TopicSettings(_message.Message):
     RETAIN_MS_FIELD_NUMBER: _ClassVar[int]
     RETAIN_BYTES_FIELD_NUMBER: _ClassVar[int]
     COMPACT_FIELD_NUMBER: _ClassVar[int]
+    TOMBSTONE_MS_FIELD_NUMBER: _ClassVar[int]
+    KEY_TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    COMPACTED_BYTES_FIELD_NUMBER: _ClassVar[int]
     length_max: int
     bytes_max: int
     dedup_window_ms: int
@@ -788,7 +791,10 @@ class TopicSettings(_message.Message):
     retain_ms: int
     retain_bytes: int
     compact: bool
-    def __init__(self, length_max: _Optional[int] = ..., bytes_max: _Optional[int] = ..., dedup_window_ms: _Optional[int] = ..., body_bytes_max: _Optional[int] = ..., retain_ms: _Optional[int] = ..., retain_bytes: _Optional[int] = ..., compact: bool = ...) -> None: ...
+    tombstone_ms: int
+    key_ttl_ms: int
+    compacted_bytes: int
+    def __init__(self, length_max: _Optional[int] = ..., bytes_max: _Optional[int] = ..., dedup_window_ms: _Optional[int] = ..., body_bytes_max: _Optional[int] = ..., retain_ms: _Optional[int] = ..., retain_bytes: _Optional[int] = ..., compact: bool = ..., tombstone_ms: _Optional[int] = ..., key_ttl_ms: _Optional[int] = ..., compacted_bytes: _Optional[int] = ...) -> None: ...
 
 class Place(_message.Message):
     __slots__ = ("earliest", "latest", "sequence", "time_ms", "mark")

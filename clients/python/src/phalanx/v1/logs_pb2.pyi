@@ -25,20 +25,22 @@ class AppendRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., topic: _Optional[str] = ..., batches: _Optional[_Iterable[_Union[AppendBatch, _Mapping]]] = ...) -> None: ...
 
 class AppendBatch(_message.Message):
-    __slots__ = ("messages", "producer", "request_id", "if_latest", "if_no_subscriptions", "resumes_producer")
+    __slots__ = ("messages", "producer", "request_id", "if_latest", "if_no_subscriptions", "resumes_producer", "ignores_limits")
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     PRODUCER_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     IF_LATEST_FIELD_NUMBER: _ClassVar[int]
     IF_NO_SUBSCRIPTIONS_FIELD_NUMBER: _ClassVar[int]
     RESUMES_PRODUCER_FIELD_NUMBER: _ClassVar[int]
+    IGNORES_LIMITS_FIELD_NUMBER: _ClassVar[int]
     messages: _containers.RepeatedCompositeFieldContainer[AppendMessage]
     producer: ProducerSequence
     request_id: bytes
     if_latest: _containers.RepeatedCompositeFieldContainer[IfLatest]
     if_no_subscriptions: bool
     resumes_producer: bool
-    def __init__(self, messages: _Optional[_Iterable[_Union[AppendMessage, _Mapping]]] = ..., producer: _Optional[_Union[ProducerSequence, _Mapping]] = ..., request_id: _Optional[bytes] = ..., if_latest: _Optional[_Iterable[_Union[IfLatest, _Mapping]]] = ..., if_no_subscriptions: bool = ..., resumes_producer: bool = ...) -> None: ...
+    ignores_limits: bool
+    def __init__(self, messages: _Optional[_Iterable[_Union[AppendMessage, _Mapping]]] = ..., producer: _Optional[_Union[ProducerSequence, _Mapping]] = ..., request_id: _Optional[bytes] = ..., if_latest: _Optional[_Iterable[_Union[IfLatest, _Mapping]]] = ..., if_no_subscriptions: bool = ..., resumes_producer: bool = ..., ignores_limits: bool = ...) -> None: ...
 
 class AppendMessage(_message.Message):
     __slots__ = ("message", "records", "time_ms")
@@ -149,12 +151,14 @@ class FindOffsetRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., topic: _Optional[str] = ..., time_ms: _Optional[int] = ..., highest_time: bool = ...) -> None: ...
 
 class FindOffsetResponse(_message.Message):
-    __slots__ = ("bounds", "found")
+    __slots__ = ("bounds", "found", "is_full")
     BOUNDS_FIELD_NUMBER: _ClassVar[int]
     FOUND_FIELD_NUMBER: _ClassVar[int]
+    IS_FULL_FIELD_NUMBER: _ClassVar[int]
     bounds: LogBounds
     found: FoundOffset
-    def __init__(self, bounds: _Optional[_Union[LogBounds, _Mapping]] = ..., found: _Optional[_Union[FoundOffset, _Mapping]] = ...) -> None: ...
+    is_full: bool
+    def __init__(self, bounds: _Optional[_Union[LogBounds, _Mapping]] = ..., found: _Optional[_Union[FoundOffset, _Mapping]] = ..., is_full: bool = ...) -> None: ...
 
 class FoundOffset(_message.Message):
     __slots__ = ("offset", "records", "sequence", "time_ms")

@@ -272,11 +272,16 @@ fn sequences(info: &TopicInfo) -> String {
     format!("all from {} to {}", info.first_sequence, info.next_sequence - 1)
 }
 
-fn retention(settings: &TopicSettings) -> String {
+fn retention(settings: &Extended<TopicSettings>) -> String {
     let time = settings.retain.map(|span| format!("for {}", duration(millis(span))));
     let size = settings.retain_bytes.map(|bytes| format!("up to {} bytes", thousands(bytes)));
     let compact = settings.compact.then(|| "the newest of each key".to_owned());
-    let parts: Vec<String> = [time, size, compact].into_iter().flatten().collect();
+    let extra = &settings.extra;
+    let key_time = extra.key_ttl.map(|span| format!("keys for {}", duration(millis(span))));
+    let key_size = extra.compacted_bytes.map(|bytes| format!("keys up to {} bytes", thousands(bytes)));
+    let tombstones = extra.tombstone.map(|span| format!("tombstones for {}", duration(millis(span))));
+    let parts: Vec<String> =
+        [time, size, compact, key_time, key_size, tombstones].into_iter().flatten().collect();
     if parts.is_empty() { "only what is not settled".to_owned() } else { parts.join(", ") }
 }
 

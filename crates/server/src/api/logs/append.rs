@@ -88,6 +88,7 @@ fn batch_from_proto(batch: &v1::AppendBatch, topic_path: &str) -> Result<AppendB
         if_no_subscriptions: batch.if_no_subscriptions,
         largest_body_bytes,
         resumes_producer: batch.resumes_producer,
+        ignores_limits: batch.ignores_limits,
     })
 }
 

@@ -9,6 +9,7 @@ mod wait;
 use phalanx_proto::v1;
 use phalanx_proto::v1::logs_server::Logs;
 use phalanx_state_machine::command::{CommandKind, QueueKind, TrimTopic};
+use phalanx_state_machine::feature_level::IGNORED_LIMITS_LEVEL;
 use phalanx_state_machine::machine::LogView;
 use phalanx_state_machine::reply::{LogBounds, Reply};
 use tonic::{Request, Response, Status};
@@ -17,7 +18,7 @@ use super::admin_call::{AdminApi, ExpectedQueue, topic};
 use super::queues::peek::queue_gone;
 use crate::auth::authorize::{self, Target};
 use crate::net::forward::CallKind;
-use crate::routing::catalog_reader::check_offsets_level;
+use crate::routing::catalog_reader::{check_offsets_level, check_supported};
 use crate::routing::router::LocalQueue;
 use crate::status::{self, Reason};
 
@@ -30,6 +31,12 @@ impl Logs for AdminApi {
         let call = self.admit(request, &authorize::APPEND, |asked| topic(&asked.namespace, &asked.topic))?;
         let asked = &call.request;
         check_offsets_level(call.state, "Append")?;
+        if asked.batches.iter().any(|batch| batch.ignores_limits) {
+            // Who may change the limits may also pass them.
+            let target = Target::Queue { namespace: &call.namespace, name: &asked.topic };
+            call.state.admit(&call.caller, &authorize::APPEND.as_manage(), &target)?;
+            check_supported(call.state, IGNORED_LIMITS_LEVEL, "ignores_limits")?;
+        }
         append::check_size(&asked.batches)?;
         let path = format!("{}/{}", call.namespace, asked.topic);
         let serve = |local| append::serve(local, &asked.batches, &path, call.deadline);

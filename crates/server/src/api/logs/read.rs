@@ -81,7 +81,7 @@ pub(super) async fn find_offset(
             sequence: message.sequence,
             time_ms: message.effective_time_ms(),
         });
-        v1::FindOffsetResponse { bounds: Some(bounds_to_proto(log.bounds())), found }
+        v1::FindOffsetResponse { bounds: Some(bounds_to_proto(log.bounds())), found, is_full: log.is_full() }
     })
 }
 

@@ -44,6 +44,7 @@ impl Topics for AdminApi {
             colocate_with: call.request.colocate_with.clone(),
             ..CreateQueue::default()
         };
+        call.admit_settings(&create.settings)?;
         let create = convert::create_command(create, call.request.annotations.clone());
         call.change_catalog(create, topics::topic_to_proto).await
     }
@@ -63,6 +64,7 @@ impl Topics for AdminApi {
             kind: QueueKind::Topic.into(),
             ..UpdateQueue::default()
         };
+        call.admit_settings(&update.settings)?;
         let update = convert::update_command(update, call.request.annotations.clone());
         call.change_catalog(update, topics::topic_to_proto).await
     }

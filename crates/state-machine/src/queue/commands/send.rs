@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use crate::command::{NewMessage, Send};
 use crate::ids::{Id128, Sequence, TimestampMs};
 use crate::limits::{
-    DROPS_PER_COMMAND_MAX, GROUP_KEY_BYTES_MAX, PAYLOAD_OVERHEAD_BYTES_MAX, PRIORITY_MAX, SEND_BYTES_MAX,
-    SEND_MESSAGES_MAX,
+    BODY_BYTES_MAX, DROPS_PER_COMMAND_MAX, GROUP_KEY_BYTES_MAX, PAYLOAD_OVERHEAD_BYTES_MAX, PRIORITY_MAX,
+    SEND_BYTES_MAX, SEND_MESSAGES_MAX,
 };
 use crate::queue::store::messages::{DueTime, IncomingMessage, MessageContent, PendingTransfer};
 use crate::queue::{ApplyContext, Queue, Routes};
@@ -96,7 +96,11 @@ impl Queue {
         message: &NewMessage,
         now: ApplyTime,
     ) -> Result<(), Rejection> {
-        self.check_batch(&Send { messages: vec![message.clone()], ..Send::default() }, now)
+        self.check_batch(
+            &Send { messages: vec![message.clone()], ..Send::default() },
+            self.settings().body_bytes_max,
+            now,
+        )
     }
 
     /// Appends the message of a schedule, if there is room.
@@ -132,7 +136,7 @@ impl Queue {
         if send.outbox_target != 0 && (self.topic().is_some() || send.outbox_target == self.uid()) {
             return Err(Rejection::Invalid("an outbox is a queue, and its messages go elsewhere".into()));
         }
-        self.check_batch(send, now)?;
+        self.check_batch(send, self.settings().body_bytes_max, now)?;
         let mut plan = SendPlan::default();
         // Most sends have no ids, and even an empty map costs something to drop.
         let mut in_batch: Option<BTreeMap<Id128, Sequence>> = None;
@@ -159,7 +163,22 @@ impl Queue {
         Ok(plan)
     }
 
-    fn check_batch(&self, send: &Send, now: ApplyTime) -> Result<(), Rejection> {
+    /// Like [`Self::plan`] for a publish without deduplication ids, whatever limits the topic has.
+    pub(in crate::queue) fn plan_beyond_limits(
+        &mut self,
+        send: &Send,
+        now: ApplyTime,
+    ) -> Result<SendPlan, Rejection> {
+        if send.outbox_target != 0 {
+            return Err(Rejection::Invalid("a topic is no outbox".into()));
+        }
+        self.check_batch(send, BODY_BYTES_MAX, now)?;
+        let plan = SendPlan { count: send.messages.len() as u64, ..SendPlan::default() };
+        self.check_room_for_ids(send, &plan, now.ms)?;
+        Ok(SendPlan { routes: self.route(send, &[])?, ..plan })
+    }
+
+    fn check_batch(&self, send: &Send, body_bytes_max: u64, now: ApplyTime) -> Result<(), Rejection> {
         let invalid = |text: String| Err(Rejection::Invalid(text));
         if send.messages.is_empty() {
             return invalid("a send needs at least one message".into());
@@ -167,7 +186,7 @@ impl Queue {
         if send.messages.len() > SEND_MESSAGES_MAX {
             return invalid(format!("{} messages, at most {SEND_MESSAGES_MAX}", send.messages.len()));
         }
-        let payload_max = self.settings().body_bytes_max + PAYLOAD_OVERHEAD_BYTES_MAX;
+        let payload_max = body_bytes_max + PAYLOAD_OVERHEAD_BYTES_MAX;
         let mut total = 0_u64;
         for message in &send.messages {
             let NewMessage { payload, group, dedup_hash: dedup, .. } = message;

@@ -4,10 +4,11 @@
 //! The topic itself holds the newest message of a key until a newer one replaces it. A message with an empty
 //! body is a tombstone: it deletes its key. It is held only while an older message of the key is there, so
 //! that no reader gets the older one without it. Invariant: `latest` has the last live message of every key,
-//! except for tombstones that are alone.
+//! except for keys that have expired, and tombstones that are alone and not kept: see `key_retention.rs`.
 
 use std::collections::BTreeMap;
 
+use super::role::Role;
 use crate::digest;
 use crate::ids::Sequence;
 use crate::queue::Queue;
@@ -17,6 +18,8 @@ use crate::queue::store::messages::NO_GROUP;
 #[derive(Debug, Default)]
 pub(super) struct LatestByKey {
     latest: BTreeMap<u32, Sequence>,
+    /// Their payload bytes.
+    pub(super) bytes: u64,
 }
 
 impl Queue {
@@ -28,18 +31,24 @@ impl Queue {
         self.topic()?.compact.as_ref()?.latest.get(&group).copied()
     }
 
-    fn set_latest(&mut self, group: u32, sequence: Option<Sequence>) -> Option<Sequence> {
-        let latest = &mut self.topic_mut()?.compact.as_mut()?.latest;
-        match sequence {
-            Some(sequence) => latest.insert(group, sequence),
-            None => latest.remove(&group),
-        }
+    pub(super) fn set_latest(&mut self, group: u32, sequence: Option<Sequence>) -> Option<Sequence> {
+        let Role::Topic(topic) = &mut self.role else { return None };
+        let compact = topic.compact.as_mut()?;
+        let before = match sequence {
+            Some(sequence) => compact.latest.insert(group, sequence),
+            None => compact.latest.remove(&group),
+        };
+        let bytes_of = |sequence| u64::from(self.messages.bytes_of(sequence));
+        compact.bytes += sequence.map_or(0, bytes_of);
+        compact.bytes -= before.map_or(0, bytes_of);
+        before
     }
 
     /// The newest message of a key, unless that deletes it.
     pub(super) fn latest_with_key(&self, key: &[u8]) -> Option<Sequence> {
         let latest = self.latest_of(self.messages.groups().find(key, digest::bytes(key))?)?;
-        (!self.messages.get(latest)?.is_tombstone()).then_some(latest)
+        let is_trimmed = latest < self.log_row().retain_from;
+        (!is_trimmed && !self.messages.get(latest)?.is_tombstone()).then_some(latest)
     }
 
     /// Whether a message is the newest of its key, and held for that.
@@ -83,7 +92,7 @@ impl Queue {
     pub(in crate::queue) fn release_lone_tombstone(&mut self, group: u32) {
         let Some(latest) = self.latest_of(group) else { return };
         let deletes = self.messages.get(latest).is_some_and(|slot| slot.is_tombstone());
-        if deletes && self.messages.groups().message_count(group) == 1 {
+        if deletes && self.messages.groups().message_count(group) == 1 && !self.keeps_tombstone(latest) {
             self.set_latest(group, None);
             self.release(latest);
         }
@@ -91,14 +100,19 @@ impl Queue {
 
     fn find_latest(&self) -> BTreeMap<u32, Sequence> {
         let mut latest = BTreeMap::new();
-        for (sequence, slot) in self.messages.iter().filter(|(_, slot)| slot.group != NO_GROUP) {
+        let unexpired = self.messages.iter_from(self.log_row().keys_from);
+        for (sequence, slot) in unexpired.filter(|(_, slot)| slot.group != NO_GROUP) {
             latest.insert(slot.group, sequence);
         }
         latest.retain(|group, sequence| {
             let deletes = self.messages.get(*sequence).is_some_and(|slot| slot.is_tombstone());
-            !deletes || self.messages.groups().message_count(*group) > 1
+            !deletes || self.messages.groups().message_count(*group) > 1 || self.keeps_tombstone(*sequence)
         });
         latest
+    }
+
+    fn bytes_of_all(&self, latest: &BTreeMap<u32, Sequence>) -> u64 {
+        latest.values().map(|sequence| u64::from(self.bytes_of(*sequence))).sum()
     }
 
     /// After a load: finds the newest messages.
@@ -107,15 +121,16 @@ impl Queue {
             return;
         }
         let latest = self.find_latest();
+        let bytes = self.bytes_of_all(&latest);
         let Some(topic) = self.topic_mut() else { return };
         latest.values().for_each(|sequence| topic.hold(*sequence));
-        topic.compact = Some(LatestByKey { latest });
+        topic.compact = Some(LatestByKey { latest, bytes });
     }
 
     /// See [`crate::invariants::check`]: counts what compaction holds.
     pub(in crate::queue) fn check_latest(&self, holds: &mut BTreeMap<Sequence, u32>) -> Result<(), String> {
         let Some(compact) = self.topic().and_then(|topic| topic.compact.as_ref()) else { return Ok(()) };
-        if compact.latest != self.find_latest() {
+        if compact.latest != self.find_latest() || compact.bytes != self.bytes_of_all(&compact.latest) {
             return Err(format!("the newest of each key are not {:?}", compact.latest));
         }
         compact.latest.values().for_each(|sequence| *holds.entry(*sequence).or_default() += 1);

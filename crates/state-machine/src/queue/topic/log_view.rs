@@ -53,6 +53,13 @@ impl LogView<'_> {
         self.topic.log_bounds()
     }
 
+    /// Whether the topic has reached its limit of messages or bytes.
+    #[must_use]
+    pub fn is_full(self) -> bool {
+        let (length, bytes) = self.topic.usage();
+        length >= self.topic.settings().length_max || bytes >= self.topic.settings().bytes_max
+    }
+
     /// Whether the topic is compacted.
     #[must_use]
     pub fn is_compact(self) -> bool {

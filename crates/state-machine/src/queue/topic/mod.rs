@@ -13,6 +13,7 @@ pub mod attributes;
 pub mod binding;
 pub mod compact;
 mod hold_counts;
+mod key_retention;
 pub mod latest_only;
 pub mod log_view;
 mod matches;

@@ -8,9 +8,10 @@ use std::ops::Range;
 use super::record_producers::RecordProducers;
 use crate::command::{AppendBatch, IfLatest};
 use crate::digest;
+use crate::feature_level::IGNORED_LIMITS_LEVEL;
 use crate::ids::{Offset, Sequence, TimestampMs};
 use crate::invariants::ensure;
-use crate::limits::{BATCH_RECORDS_END, COUNTER_END, MESSAGE_RECORDS_MAX};
+use crate::limits::{BATCH_RECORDS_END, BODY_BYTES_MAX, COUNTER_END, MESSAGE_RECORDS_MAX};
 use crate::machine::LoadError;
 use crate::queue::persist::rows::RowWriter;
 use crate::queue::{ApplyContext, Queue};
@@ -29,14 +30,17 @@ impl RecordLog {
     pub(super) fn of_row(row: RecordLogRow, next_sequence: Sequence) -> Result<Self, LoadError> {
         ensure(row.extra_records < COUNTER_END, "an offset beyond all bounds")?;
         let is_inside = row.retain_from <= next_sequence
+            && row.keys_from <= row.retain_from
+            && row.tombstones_from <= next_sequence
             && row.start_offset < next_sequence.saturating_add(row.extra_records);
         ensure(is_inside, "a log begins behind its end")?;
         Ok(Self { row, producers: RecordProducers::default() })
     }
 
     pub(super) fn hash(&self) -> u64 {
-        let RecordLogRow { extra_records, start_offset, retain_from } = self.row;
+        let RecordLogRow { extra_records, start_offset, retain_from, keys_from, tombstones_from } = self.row;
         digest::words(102, &[extra_records, start_offset, retain_from, self.producers.hash_sum])
+            ^ digest::words_if_used(145, &[keys_from, tombstones_from])
     }
 
     /// Writes the rows that changed.
@@ -84,7 +88,7 @@ impl Queue {
     }
 
     /// Creates the log if need be.
-    fn record_log_mut(&mut self) -> Option<&mut RecordLog> {
+    pub(super) fn record_log_mut(&mut self) -> Option<&mut RecordLog> {
         Some(self.topic_mut()?.log.get_or_insert_default())
     }
 
@@ -98,7 +102,7 @@ impl Queue {
         let end_offset = self.messages.next_sequence() - 1 + row.extra_records;
         if self.is_compact() {
             // A reader that is behind the first message has missed only what later messages replace.
-            return LogBounds { first_offset: 0, end_offset };
+            return LogBounds { first_offset: row.start_offset, end_offset };
         }
         let first = self.messages.iter_from(self.kept_from()).next();
         let kept = first.map_or(end_offset, |(first, _)| self.messages.span_of(first).offset(first));
@@ -115,8 +119,13 @@ impl Queue {
         if let Some(repeated) = self.earlier_append(batch, record_count, context.now_ms)? {
             return Ok(repeated);
         }
-        self.check_append(batch, record_count)?;
-        let plan = self.plan(&batch.send, context.now())?;
+        let plan = if batch.ignores_limits && context.level >= IGNORED_LIMITS_LEVEL {
+            self.check_append(batch, record_count, BODY_BYTES_MAX)?;
+            self.plan_beyond_limits(&batch.send, context.now())?
+        } else {
+            self.check_append(batch, record_count, self.settings().body_bytes_max)?;
+            self.plan(&batch.send, context.now())?
+        };
         let (first_offset, first_sequence) = (self.log_bounds().end_offset, self.messages.next_sequence());
         let mut extra_before = self.log_row().extra_records;
         for (sequence, records) in (first_sequence..).zip(&batch.contents) {
@@ -157,8 +166,8 @@ impl Queue {
     }
 
     /// Checks what depends on the topic's state, and what a send does not have.
-    fn check_append(&self, batch: &AppendBatch, record_count: u32) -> Result<(), Rejection> {
-        let (bytes, bytes_max) = (batch.largest_body_bytes, self.settings().body_bytes_max);
+    fn check_append(&self, batch: &AppendBatch, record_count: u32, bytes_max: u64) -> Result<(), Rejection> {
+        let bytes = batch.largest_body_bytes;
         if bytes > bytes_max {
             return invalid(format!("a body of {bytes} bytes, at most {bytes_max}"));
         }
@@ -191,7 +200,7 @@ impl Queue {
 
     /// Lets the log of a topic begin at an offset. Later entries remove the messages, if they are many.
     pub(crate) fn trim_log(&mut self, before: Offset, now_ms: TimestampMs) -> Result<LogBounds, Rejection> {
-        if self.is_compact() {
+        if self.is_compact() && !self.has_expiring_keys() {
             return invalid("a compacted topic cannot be trimmed: delete keys with empty messages");
         }
         let LogBounds { first_offset, end_offset } = self.log_bounds();

@@ -28,7 +28,7 @@ impl RetainedTail {
 
 impl Queue {
     fn retains(&self) -> bool {
-        self.settings().retain_ms > 0 || self.settings().retain_bytes > 0
+        self.settings().retain_ms > 0 || self.settings().retain_bytes > 0 || self.has_kept_tombstones()
     }
 
     /// The first retained message, its payload bytes, and whether its retention is over.
@@ -43,6 +43,7 @@ impl Queue {
     fn is_too_much(&self, retained: &RetainedTail) -> bool {
         retained.bytes > self.settings().retain_bytes
             || retained.count > self.settings().length_max
+            || (self.settings().retain_bytes == 0 && self.has_kept_tombstones())
             || retained.from < self.log_row().retain_from
     }
 
@@ -53,10 +54,19 @@ impl Queue {
     /// Ends the retention of messages that are too old or too many. Looks at no more than
     /// [`TRIM_PER_ENTRY_MAX`] messages and `more`.
     pub(crate) fn retain(&mut self, now_ms: TimestampMs, more: usize) {
+        let steps_max = TRIM_PER_ENTRY_MAX + more;
+        if self.is_compact() {
+            self.retain_compacted(now_ms, steps_max);
+        } else {
+            self.retain_tail(now_ms, steps_max);
+        }
+    }
+
+    pub(super) fn retain_tail(&mut self, now_ms: TimestampMs, steps_max: usize) {
         let Some(topic) = self.topic() else { return };
         let mut retained = topic.retained;
         if self.retains() {
-            for _ in 0..TRIM_PER_ENTRY_MAX + more {
+            for _ in 0..steps_max {
                 match self.first_retained(&retained, now_ms) {
                     Some((sequence, bytes, true)) => {
                         retained.from = sequence + 1;
@@ -76,13 +86,19 @@ impl Queue {
 
     /// When the retention of a message ends: in steps, so that it causes few ticks.
     pub(in crate::queue) fn retain_due_ms(&self) -> Option<TimestampMs> {
+        self.topic()?;
+        let due = [self.tail_due_ms(), self.keys_due_ms()];
+        let due_ms = due.into_iter().flatten().min()?;
+        Some(due_ms.div_ceil(RETAIN_STEP_MS).saturating_mul(RETAIN_STEP_MS))
+    }
+
+    fn tail_due_ms(&self) -> Option<TimestampMs> {
         let retained = self.topic()?.retained;
         let (_, slot) = self.messages.iter_from(retained.from).next()?;
         if self.is_too_much(&retained) {
             return Some(0);
         }
-        let until_ms = self.retained_until(slot.enqueued_ms)?;
-        Some(until_ms.div_ceil(RETAIN_STEP_MS).saturating_mul(RETAIN_STEP_MS))
+        self.retained_until(slot.enqueued_ms)
     }
 
     /// Messages and payload bytes that count in the limits of the queue.

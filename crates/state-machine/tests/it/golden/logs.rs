@@ -15,7 +15,10 @@ use crate::logs::{batch, put_topic};
 use crate::support::{Driver, Rows};
 
 /// The files of this module, without those of commands.
-pub const NAMES: [&str; 5] = [
+pub const NAMES: [&str; 8] = [
+    "batch-ignoring-limits",
+    "row-topic-key-cursors",
+    "row-topic-key-settings",
     "checkpoint-shard-offsets",
     "row-page-span",
     "row-record-producer",
@@ -33,6 +36,7 @@ pub fn log_samples() -> Vec<CommandKind> {
         if_no_subscriptions: true,
         largest_body_bytes: 11,
         resumes_producer: true,
+        ignores_limits: false,
     };
     vec![
         CommandKind::Append(Append { uid: 3, batches: vec![batch] }),
@@ -54,7 +58,8 @@ fn golden_rows_of_records() {
     };
     check("row-record-producer", &producer);
     check("row-result-offset", &SendResultRow { first_offset: Some(70), ..SendResultRow::default() });
-    let record_log = Some(RecordLogRow { extra_records: 70, start_offset: 30, retain_from: 4 });
+    let record_log =
+        Some(RecordLogRow { extra_records: 70, start_offset: 30, retain_from: 4, ..RecordLogRow::default() });
     check("row-topic-log", &QueueRow { record_log, ..QueueRow::default() });
 }
 
@@ -75,4 +80,14 @@ fn golden_checkpoint_of_a_topic_with_offsets_loads() {
     ]);
     rows.checkpoint(&mut driver.machine, true);
     checkpoint::check("checkpoint-shard-offsets", &[], MachineKind::Shard(2), (driver, rows));
+}
+
+#[test]
+fn golden_fields_of_level_9() {
+    check("batch-ignoring-limits", &AppendBatch { ignores_limits: true, ..AppendBatch::default() });
+    let record_log = Some(RecordLogRow { keys_from: 4, tombstones_from: 5, ..RecordLogRow::default() });
+    check("row-topic-key-cursors", &QueueRow { record_log, ..QueueRow::default() });
+    let settings =
+        QueueSettings { tombstone_ms: 1, key_ttl_ms: 2, compacted_bytes: 3, ..QueueSettings::default() };
+    check("row-topic-key-settings", &QueueRow { settings, ..QueueRow::default() });
 }

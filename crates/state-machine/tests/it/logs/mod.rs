@@ -3,6 +3,7 @@
 //!
 //! `PHALANX_LOG_HISTORIES` sets the number of histories, `PHALANX_LOG_SEED` the first seed.
 
+mod key_retention;
 mod model;
 mod rules;
 
@@ -80,6 +81,7 @@ pub fn any(random: &mut Rng, mut send: Send) -> CommandKind {
         if_no_subscriptions: random.chance(10),
         largest_body_bytes: random.below(3),
         resumes_producer: random.chance(10),
+        ignores_limits: random.chance(10),
     };
     CommandKind::Append(Append { uid, batches: vec![batch; random.below(3) as usize] })
 }

@@ -4,7 +4,7 @@ use phalanx_state_machine::command::{
     Append, AppendBatch, CommandKind, ProducerSequence, PutQueue, QueueSettings, Receive, Send, Tick,
     TrimTopic,
 };
-use phalanx_state_machine::feature_level::OFFSETS_LEVEL;
+use phalanx_state_machine::feature_level::{IGNORED_LIMITS_LEVEL, OFFSETS_LEVEL};
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::limits::{
     APPEND_BATCHES_MAX, FORGET_STEP_MS, MESSAGE_RECORDS_MAX, PRODUCER_IDLE_MS, PRODUCERS_PER_QUEUE_MAX,
@@ -208,4 +208,21 @@ fn an_append_beyond_its_limits_or_to_a_queue_does_nothing() {
         assert!(matches!(driver.one(refused), Reply::Rejected(Rejection::Invalid(_))));
     }
     assert_eq!(driver.machine.log_view(TOPIC).unwrap().bounds().end_offset, 0);
+}
+
+#[test]
+fn a_batch_ignores_the_limits_of_its_topic_only_from_its_level_on() {
+    for level in [IGNORED_LIMITS_LEVEL - 1, IGNORED_LIMITS_LEVEL] {
+        let mut driver = Driver { level, ..Driver::new(KIND) };
+        let settings = QueueSettings { length_max: 2, body_bytes_max: 10, ..QueueSettings::default() };
+        driver.apply(vec![put_topic(1, settings), put_subscription(2, TOPIC)]);
+        let promised = AppendBatch { ignores_limits: true, largest_body_bytes: 11, ..batch(&[1, 1, 1]) };
+        let is_known = level == IGNORED_LIMITS_LEVEL;
+        assert_eq!(append(&mut driver, promised).is_ok(), is_known);
+        driver.one(CommandKind::Tick(Tick {}));
+        let log = driver.machine.log_view(TOPIC).unwrap();
+        assert_eq!(log.is_full(), is_known);
+        assert_eq!(log.fetch(0, u64::MAX).0.len(), if is_known { 3 } else { 0 });
+        invariants::check(&driver.machine).unwrap();
+    }
 }
