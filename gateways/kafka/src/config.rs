@@ -18,6 +18,8 @@ const PARTITIONS_MAX: i128 = 10_000;
 const INITIAL_REBALANCE_DELAY_MS_MAX: i128 = 300_000;
 /// Most `connections`.
 const CONNECTIONS_MAX: i128 = 1_000_000;
+/// Most `transactional_ids`.
+const TRANSACTIONAL_IDS_MAX: i128 = 100_000;
 /// Least `memory_bytes`: room for two of the largest requests.
 const MEMORY_BYTES_MIN: i128 = 64 << 20;
 
@@ -55,6 +57,9 @@ pub struct Settings {
     /// How long a group without members waits for further ones after the first has joined.
     #[serde(rename = "initial_rebalance_delay_ms", with = "milliseconds")]
     pub initial_rebalance_delay: Duration,
+    /// Transactional ids that are kept. Each has a topic. Beyond it, the one that is idle longest goes.
+    #[serde(rename = "transactional_ids")]
+    pub transactional_ids_max: usize,
     /// Open connections. Further ones are closed at once.
     #[serde(rename = "connections")]
     pub connections_max: usize,
@@ -80,6 +85,7 @@ impl Default for Settings {
             creates_topics: true,
             partitions: 1,
             initial_rebalance_delay: Duration::from_secs(3),
+            transactional_ids_max: 10_000,
             connections_max: 16_384,
             memory_bytes: 256 * MIB,
             request_bytes_max: 21 * MIB,
@@ -119,6 +125,11 @@ impl Settings {
             "gateway.kafka.initial_rebalance_delay_ms",
             self.initial_rebalance_delay.as_millis() as i128,
             0..=INITIAL_REBALANCE_DELAY_MS_MAX,
+        )?;
+        require_within(
+            "gateway.kafka.transactional_ids",
+            self.transactional_ids_max as i128,
+            1..=TRANSACTIONAL_IDS_MAX,
         )?;
         require_within("gateway.kafka.connections", self.connections_max as i128, 1..=CONNECTIONS_MAX)?;
         require_within(

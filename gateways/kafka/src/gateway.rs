@@ -13,7 +13,8 @@ use tokio_util::sync::CancellationToken;
 use crate::brokers::Brokers;
 use crate::config::Settings;
 use crate::connection;
-use crate::coordinator::{self, CoordinatorSlot};
+use crate::coordinator::{self, ClosingTransactions, CoordinatorSlot};
+use crate::feature_level::FeatureLevel;
 use crate::metrics::KafkaMetrics;
 use crate::partitions::{BatchOpener, LogEnds};
 use crate::topics::Topics;
@@ -26,11 +27,13 @@ pub(crate) struct GatewayState {
     pub(crate) callers: Callers,
     /// Calls in the gateway's own name.
     pub(crate) own: Client,
+    pub(crate) level: Arc<FeatureLevel>,
     pub(crate) brokers: Brokers,
     pub(crate) topics: Topics,
     pub(crate) log_ends: LogEnds,
     pub(crate) opener: BatchOpener,
     pub(crate) coordinator: CoordinatorSlot,
+    pub(crate) closing: ClosingTransactions,
     pub(crate) request_memory: MemoryPool,
     pub(crate) response_memory: MemoryPool,
     /// For batches on their way to a partition that stores each record as a message.
@@ -47,9 +50,12 @@ impl KafkaGateway {
         let own = callers.own().in_namespace(&settings.namespace);
         let pool =
             |name, bytes| MemoryPool::new(bytes, Some(metrics.memory_bytes.with_label_values(&[name])));
+        let level = Arc::new(FeatureLevel::new(own.clone()));
         Self(Arc::new(GatewayState {
             brokers: Brokers::new(&settings),
-            topics: Topics::new(own.clone()),
+            topics: Topics::new(own.clone(), Arc::clone(&level)),
+            level,
+            closing: ClosingTransactions::default(),
             log_ends: LogEnds::new(own.clone(), shutdown.clone()),
             opener: BatchOpener::default(),
             coordinator: CoordinatorSlot::default(),
@@ -77,6 +83,7 @@ impl KafkaGateway {
             phalanx_gateway::accept(incoming, slots, &state.shutdown, serve),
             state.brokers.follow(&state.own, &state.shutdown),
             state.shutdown.run_until_cancelled(state.topics.follow()),
+            state.shutdown.run_until_cancelled(state.topics.keep_upgraded(&state.brokers)),
             state.shutdown.run_until_cancelled(coordinator::run(state)),
         );
     }

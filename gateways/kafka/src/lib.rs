@@ -21,6 +21,7 @@ mod config;
 mod connection;
 mod coordinator;
 mod error;
+mod feature_level;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;

@@ -40,8 +40,8 @@ pub(crate) const MEMBER_BYTES_MAX: usize = 8 * MIB;
 pub(crate) const TRANSACTION_OFFSETS_MAX: usize = 2048;
 /// Longest timeout of a transaction, ms.
 pub(crate) const TRANSACTION_TIMEOUT_MS_MAX: i32 = 900_000;
-/// Most transactional ids. Each has a topic.
-pub(crate) const TRANSACTIONAL_IDS_MAX: usize = 10_000;
+/// Most partitions that one transaction writes to.
+pub(crate) const TRANSACTION_PARTITIONS_MAX: usize = 32_768;
 /// The coordinator takes no further groups, members and offsets beyond about this many bytes.
 pub(crate) const COORDINATOR_BYTES_MAX: usize = 256 * MIB;
 /// Offsets of a group without members, and unused transactional ids, are kept this long, ms.
@@ -49,5 +49,7 @@ pub(crate) const RETENTION_MS: u64 = 7 * 24 * 3_600_000;
 
 // A group and a transaction are each stored as one message.
 const _: () = assert!(MEMBER_BYTES_MAX + REQUEST_BYTES_MAX < BATCH_BYTES_MAX);
-const _: () =
-    assert!(TRANSACTION_OFFSETS_MAX * (OFFSET_METADATA_BYTES_MAX + 2 * ID_BYTES_MAX) < BATCH_BYTES_MAX);
+const _: () = assert!(
+    TRANSACTION_OFFSETS_MAX * (OFFSET_METADATA_BYTES_MAX + 2 * ID_BYTES_MAX) + 8 * TRANSACTION_PARTITIONS_MAX
+        < BATCH_BYTES_MAX
+);

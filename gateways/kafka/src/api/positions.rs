@@ -9,6 +9,7 @@ use super::in_order;
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
+use crate::coordinator::Barrier;
 use crate::error::Refusal;
 use crate::topics::KafkaTopic;
 
@@ -17,12 +18,15 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const HIGHEST_TIME: i64 = -3;
 
+const READ_COMMITTED: i8 = 1;
+
 pub(crate) async fn list_offsets(session: &Session, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let mut response = ListOffsetsResponse::default();
+    let barrier = &Barrier::new(&session.gateway, request.isolation_level == READ_COMMITTED);
     for ListOffsetsTopic { name, partitions } in request.topics {
         let topic = &session.topic(&name).await;
         let list = |ListOffsetsPartition { index, time_ms, .. }| async move {
-            match find(session, topic, index, time_ms).await {
+            match find(session, barrier, topic, index, time_ms).await {
                 Ok((offset, time_ms)) => ListedOffset { index, offset, time_ms, ..Default::default() },
                 Err(refusal) => ListedOffset { index, error: refusal.code, ..Default::default() },
             }
@@ -37,14 +41,18 @@ pub(crate) async fn list_offsets(session: &Session, request: ListOffsetsRequest)
 /// The offset and the time of its record. -1: there is none.
 async fn find(
     session: &Session,
+    barrier: &Barrier<'_>,
     topic: &Result<Arc<KafkaTopic>, Refusal>,
     partition: i32,
     time_ms: i64,
 ) -> Result<(i64, i64), Refusal> {
-    let (_, name) = session.log_of(topic, partition, AccessAction::Observe)?;
+    let (topic, name) = session.log_of(topic, partition, AccessAction::Observe)?;
     let log = session.client.log(&name);
     let found = match time_ms {
-        LATEST => return Ok((log.bounds().await?.end_offset as i64, -1)),
+        LATEST => {
+            barrier.wait(&topic, partition).await?;
+            return Ok((log.bounds().await?.end_offset as i64, -1));
+        }
         EARLIEST => return Ok((log.bounds().await?.first_offset as i64, -1)),
         HIGHEST_TIME => log.find_highest_time().await?,
         0.. => log.find_time(time_ms as u64).await?,
@@ -105,7 +113,7 @@ async fn trim(
     offset: i64,
 ) -> Result<u64, Refusal> {
     let (topic, name) = session.log_of(topic, partition, AccessAction::Manage)?;
-    if topic.is_compacted {
+    if !topic.configs.deletes() {
         return Err(ErrorCode::PolicyViolation.into());
     }
     let log = session.client.log(name);

@@ -16,9 +16,9 @@ use crate::error::Refusal;
 use crate::partitions::{CheckedBatch, Destination};
 use crate::topics::KafkaTopic;
 
-/// The offsets of a transaction's records are not known before it commits. librdkafka counts up from what it
-/// is told, so -1 would give the second record the offset 0.
-const UNKNOWN_OFFSET_FOR_LIBRDKAFKA: i64 = -(1 << 40);
+/// The offsets of a transaction's records are not known before it commits. Most clients count up from what
+/// they are told, so -1 would give the second record the offset 0.
+const UNKNOWN_OFFSET: i64 = -(1 << 40);
 
 /// A batch that waits for its outcome.
 struct Enqueued {
@@ -107,7 +107,8 @@ async fn enqueue(
     let stamp = batch.producer();
     let producer =
         stamp.map(|stamp| ProducerSequence::new(stamp.id as u64, stamp.epoch as u32, stamp.sequence as u32));
-    let mut checked = CheckedBatch { batch, summary, producer, resumes_producer: false };
+    let mut checked =
+        CheckedBatch { batch, summary, producer, resumes_producer: false, ignores_limits: false };
     let mut to = Destination { topic, partition: partition.index, stage: None };
     let (mut client, mut staged_offset) = (&session.client, None);
     if let Some(stamp) = stamp.filter(|stamp| stamp.is_transactional) {
@@ -120,7 +121,7 @@ async fn enqueue(
             .map(|producer| ProducerSequence::new(stage::sequence_id(&log), producer.epoch, producer.first));
         to.stage = Some(stage::log_name(id, stamp.id, stamp.epoch));
         client = &gateway.own;
-        staged_offset = Some(if session.is_librdkafka { UNKNOWN_OFFSET_FOR_LIBRDKAFKA } else { -1 });
+        staged_offset = Some(if session.knows_unknown_offset { -1 } else { UNKNOWN_OFFSET });
     }
     let outcome = session.lanes.enqueue((gateway, client), to, checked, Arc::clone(memory));
     Ok(Enqueued { outcome, append_time_ms, staged_offset })

@@ -9,7 +9,7 @@ use super::offsets::{check_offsets, set_error, topic_error};
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
-use crate::coordinator::{Coordinator, MemberClaim, ProducerClaim, new_producer_id};
+use crate::coordinator::{Coordinator, MemberClaim, ProducerClaim, new_producer_id, stage};
 use crate::limits::TRANSACTION_TIMEOUT_MS_MAX;
 
 async fn coordinator_for(session: &Session, transactional_id: &str) -> Result<Arc<Coordinator>, ErrorCode> {
@@ -37,14 +37,15 @@ pub(crate) async fn init_producer_id(
     }
 }
 
-/// A staged batch names its partition, so the coordinator need not remember partitions.
 pub(crate) async fn add_partitions(
     session: &Session,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
     let mut topics = Vec::new();
+    let mut hashes = Vec::new();
     for TopicPartitions { name, partitions } in request.topics {
         let topic = session.topic(&name).await;
+        hashes.extend(partitions.iter().map(|index| stage::partition_hash(&name, *index)));
         let check = |index| {
             let error = code_of(session.log_of(&topic, index, AccessAction::Send).map_err(topic_error));
             PartitionError { index, error }
@@ -59,7 +60,7 @@ pub(crate) async fn add_partitions(
     let has_errors =
         topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.error != ErrorCode::None);
     let outcome =
-        if has_errors { Err(ErrorCode::OperationNotAttempted) } else { begin(session, claim).await };
+        if has_errors { Err(ErrorCode::OperationNotAttempted) } else { begin(session, claim, &hashes).await };
     set_error(&mut topics, outcome);
     AddPartitionsToTxnResponse { topics, ..Default::default() }
 }
@@ -72,14 +73,14 @@ pub(crate) async fn add_offsets(session: &Session, request: AddOffsetsToTxnReque
     };
     let added = async {
         session.check_group(AccessAction::Receive, &request.group, None)?;
-        begin(session, claim).await
+        begin(session, claim, &[]).await
     };
     TxnResponse { error: code_of(added.await), ..Default::default() }
 }
 
-async fn begin(session: &Session, claim: ProducerClaim<'_>) -> Result<(), ErrorCode> {
+async fn begin(session: &Session, claim: ProducerClaim<'_>, partitions: &[u64]) -> Result<(), ErrorCode> {
     let coordinator = coordinator_for(session, claim.id).await?;
-    let begun = coordinator.begin_transaction(&session.gateway, claim, session.number).await;
+    let begun = coordinator.begin_transaction(&session.gateway, claim, partitions, session.number).await;
     coordinator.confirm_fatal(begun).await
 }
 

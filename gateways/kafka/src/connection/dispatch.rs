@@ -116,7 +116,7 @@ fn api_versions(session: &mut Session, header: &RequestHeader, body: Bytes) -> R
         return Ok(respond(&session.gateway, &RequestHeader { version: 0, ..header.clone() }, &response));
     }
     let software = header.body::<ApiVersionsRequest>(body)?.software_name;
-    session.is_librdkafka = software.contains("rdkafka") || software.starts_with("confluent-kafka");
+    session.knows_unknown_offset = ["apache-kafka-java", "kafka-python"].contains(&software.as_str());
     Ok(respond(&session.gateway, header, &response))
 }
 

@@ -30,14 +30,15 @@ pub(crate) struct Session {
     pub(crate) lanes: AppendLanes,
     /// Fetches so far. Partitions take turns at being the first by it.
     pub(crate) fetch_count: usize,
-    pub(crate) is_librdkafka: bool,
+    /// The client reports -1 for all records of a batch whose offset is -1.
+    pub(crate) knows_unknown_offset: bool,
 }
 
 impl Session {
     pub(super) fn new(gateway: Arc<GatewayState>, peer: Peer, number: u64) -> Self {
         let client = gateway.callers.anonymous().in_namespace(&gateway.settings.namespace);
         let (caller, lanes) = Default::default();
-        Self { gateway, peer, number, caller, client, lanes, fetch_count: 0, is_librdkafka: false }
+        Self { gateway, peer, number, caller, client, lanes, fetch_count: 0, knows_unknown_offset: false }
     }
 
     pub(super) fn act_for(&mut self, caller: Caller) {

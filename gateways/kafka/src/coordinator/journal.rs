@@ -24,8 +24,8 @@ use super::stage::SEQUENCE_MODULUS;
 use crate::codec::ErrorCode;
 use crate::limits::BATCH_BYTES_MAX;
 
-const TOPIC: &str = "~gateway.kafka.coordinator";
-const OWNER_KEY: &str = "owner";
+pub(super) const TOPIC: &str = "~gateway.kafka.coordinator";
+pub(super) const OWNER_KEY: &str = "owner";
 /// Written only to find out whether this gateway is still the owner.
 const PROBE_KEY: &str = "probe";
 /// Rows of one write. Its first row may have any size.

@@ -4,6 +4,7 @@
 //! the memory, and is answered when the journal has all that was changed up to then. If a write fails, the
 //! memory is dropped and read again.
 
+mod barrier;
 mod group;
 mod groups;
 mod journal;
@@ -22,6 +23,7 @@ use phalanx_client::{Error, unix_ms};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+pub(crate) use self::barrier::{Barrier, ClosingTransactions};
 use self::group::Group;
 pub(crate) use self::group::MemberClaim;
 use self::journal::Journal;

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use super::stage::partition_hash;
+
 /// The body of a message. One of its fields is set. The ordering key is that of the field.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Row {
@@ -119,6 +121,16 @@ pub(super) struct TransactionRow {
     /// The uid that the journal had when the producer id was given; 0: not known.
     #[prost(uint64, tag = "13")]
     pub(super) journal_uid: u64,
+    /// The partitions that were added to the current transaction. Absent: not known, below feature level 9.
+    #[prost(message, optional, tag = "14")]
+    pub(super) partitions: Option<PartitionSet>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct PartitionSet {
+    /// [`partition_hash`] of each, rising.
+    #[prost(fixed64, repeated, tag = "1")]
+    pub(super) hashes: Vec<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -155,6 +167,11 @@ impl OffsetRow {
 }
 
 impl TransactionRow {
+    /// `None`: not known.
+    pub(super) fn has_partition(&self, topic: &str, partition: i32) -> Option<bool> {
+        Some(self.partitions.as_ref()?.hashes.binary_search(&partition_hash(topic, partition)).is_ok())
+    }
+
     pub(super) fn key(id: &str) -> Bytes {
         format!("transaction/{id}").into()
     }
@@ -211,6 +228,7 @@ mod tests {
             old_stages: vec![text("s")],
             resumable_epoch: Some(0),
             journal_uid: 0,
+            partitions: None,
         };
         let keys = [GroupRow::key("g"), offset.key(), TransactionRow::key("x")];
         assert_eq!(keys, ["group/g", "offset/g/t/4", "transaction/x"]);
@@ -224,5 +242,8 @@ mod tests {
         assert_eq!(row.encode_to_vec(), stored);
         assert_eq!(Row::decode(&stored[..]).unwrap(), row);
         assert_eq!(TransactionRow { journal_uid: 5, ..Default::default() }.encode_to_vec(), b"\x68\x05");
+        let partitions = Some(PartitionSet { hashes: vec![7] });
+        let stored = TransactionRow { partitions, ..Default::default() }.encode_to_vec();
+        assert_eq!(stored, b"\x72\x0a\x0a\x08\x07\0\0\0\0\0\0\0");
     }
 }

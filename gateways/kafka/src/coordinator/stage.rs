@@ -14,10 +14,11 @@ use super::rows::TransactionRow;
 use crate::api::in_order;
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
+use crate::feature_level::WHOLE_COMMITS_LEVEL;
 use crate::gateway::GatewayState;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::partitions::{CheckedBatch, Destination, append_all};
-use crate::topics::KafkaTopic;
+use crate::topics::{KafkaTopic, partition_name};
 
 /// Clients' producer ids are not negative, so they never have this bit.
 const CARRIER_BIT: u64 = 1 << 63;
@@ -45,6 +46,11 @@ pub(crate) fn log_name(transactional_id: &str, producer_id: i64, epoch: i16) -> 
 /// A producer numbers its records for each partition, so in the stage each partition counts as a producer.
 pub(crate) fn sequence_id(partition_log: &str) -> u64 {
     hash(partition_log)
+}
+
+/// Stands for a partition in the row of a transaction.
+pub(crate) fn partition_hash(topic: &str, partition: i32) -> u64 {
+    hash(&partition_name(topic, partition))
 }
 
 /// Checks what only the topic of another program could refuse later: a value that is too large.
@@ -77,6 +83,7 @@ pub(super) async fn carry_out(gateway: &GatewayState, row: &TransactionRow) -> R
     let stage = gateway.own.log(row.stage());
     let mut sequences: HashMap<StagedFor, u32> = HashMap::new();
     let mut offset = row.stage_start;
+    let ignores_limits = gateway.level.is_at_least(WHOLE_COMMITS_LEVEL).await;
     while offset < row.stage_end {
         let page = match stage.fetch(offset, 0).await {
             // A stage is deleted only after its commit. The journal of a backup may be older than that.
@@ -92,6 +99,11 @@ pub(super) async fn carry_out(gateway: &GatewayState, row: &TransactionRow) -> R
         for (position, batch) in
             page.messages.iter().filter(|one| one.offset < row.stage_end).filter_map(read_staged)
         {
+            if row.has_partition(&position.topic, position.partition) == Some(false) {
+                // Producers add a partition before they write to it, so this is of an aborted transaction.
+                tracing::warn!(transactional_id = row.id, position.topic, "a late batch is left out");
+                continue;
+            }
             let next = sequences.entry(position.clone()).or_default();
             let producer =
                 ProducerSequence::new(row.producer_id as u64 | CARRIER_BIT, row.commit_count, *next);
@@ -102,6 +114,7 @@ pub(super) async fn carry_out(gateway: &GatewayState, row: &TransactionRow) -> R
                 summary,
                 producer: Some(producer),
                 resumes_producer: false,
+                ignores_limits,
             });
         }
         let carried =
@@ -162,5 +175,6 @@ mod tests {
     fn the_names_of_stages_stay_the_same() {
         assert_eq!(log_name("abc", 255, 3), "~gateway.kafka.stage.ba7816bf8f01cfea.ff.3");
         assert_eq!(sequence_id("abc"), 0xba78_16bf_8f01_cfea);
+        assert_eq!(partition_hash("t", 1), sequence_id("t~1"));
     }
 }

@@ -12,13 +12,14 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::group::MemberClaim;
-use super::rows::{OffsetRow, Row, TransactionPhase, TransactionRow};
+use super::rows::{OffsetRow, PartitionSet, Row, TransactionPhase, TransactionRow};
 use super::{Coordinator, stage};
 use crate::api::in_order;
 use crate::codec::ErrorCode;
 use crate::error::{Refusal, ok_if_missing};
+use crate::feature_level::WHOLE_COMMITS_LEVEL;
 use crate::gateway::GatewayState;
-use crate::limits::{RETENTION_MS, TRANSACTION_OFFSETS_MAX, TRANSACTIONAL_IDS_MAX};
+use crate::limits::{RETENTION_MS, TRANSACTION_OFFSETS_MAX, TRANSACTION_PARTITIONS_MAX};
 
 /// How often unfinished and overdue transactions are looked for.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -67,6 +68,14 @@ impl Transaction {
         self.row.phase() == TransactionPhase::Open && self.deadline <= Instant::now()
     }
 
+    /// It has no transaction, and has begun none for as long as one may take.
+    fn is_idle(&self) -> bool {
+        let is_busy = matches!(self.row.phase(), TransactionPhase::Open | TransactionPhase::Committing);
+        // A new coordinator begins each deadline anew.
+        let is_old = self.row.since_ms + u64::from(self.row.timeout_ms) <= unix_ms(SystemTime::now());
+        !is_busy && self.row.old_stages.is_empty() && (is_old || self.deadline <= Instant::now())
+    }
+
     fn is_abandoned(&self) -> bool {
         self.row.since_ms + RETENTION_MS <= unix_ms(SystemTime::now())
     }
@@ -79,7 +88,22 @@ impl TransactionRow {
 
     fn enter(&mut self, phase: TransactionPhase) {
         self.set_phase(phase);
+        if phase != TransactionPhase::Committing {
+            self.partitions = None;
+        }
         self.since_ms = unix_ms(SystemTime::now());
+    }
+
+    fn add_partitions(&mut self, added: &[u64]) -> Result<(), ErrorCode> {
+        let Some(partitions) = &mut self.partitions else { return Ok(()) };
+        let mut hashes = [&partitions.hashes, added].concat();
+        hashes.sort_unstable();
+        hashes.dedup();
+        if hashes.len() > TRANSACTION_PARTITIONS_MAX {
+            return Err(ErrorCode::PolicyViolation);
+        }
+        partitions.hashes = hashes;
+        Ok(())
     }
 
     /// Fences the current epoch, and with it aborts its open transaction.
@@ -100,9 +124,12 @@ impl Coordinator {
         claim: ProducerClaim<'_>,
         timeout_ms: i32,
     ) -> Result<(i64, i16), ErrorCode> {
-        self.add_if_missing(claim.id)?;
+        while !self.add_if_missing(claim.id, timeout_ms, gateway.settings.transactional_ids_max) {
+            let (idle, _turn) = self.longest_idle().ok_or(ErrorCode::PolicyViolation)?;
+            self.remove(gateway, &idle).await?;
+        }
         let _turn = self.take_turn(gateway, claim.id).await?;
-        let row = self.change(claim.id, |Transaction { row, .. }| {
+        let row = self.change(claim.id, |Transaction { row, deadline, .. }| {
             let claimed = (claim.producer_id >= 0 && row.epoch >= 0).then_some(i32::from(claim.epoch));
             let is_current = claimed == Some(row.epoch) || claimed == row.resumable_epoch;
             if claimed.is_some() && !(is_current && claim.producer_id == row.producer_id) {
@@ -117,6 +144,7 @@ impl Coordinator {
                 row.journal_uid = self.journal.uid;
             }
             row.timeout_ms = timeout_ms as u32;
+            *deadline = Instant::now() + Duration::from_millis(row.timeout_ms.into());
             Ok(row.clone())
         })?;
         self.flush().await?;
@@ -127,26 +155,35 @@ impl Coordinator {
         Ok((row.producer_id, row.epoch as i16))
     }
 
-    /// Does nothing if the transaction is open already.
+    /// Opens a transaction unless one is open, and adds the partitions with these hashes.
     pub(crate) async fn begin_transaction(
         &self,
         gateway: &GatewayState,
         claim: ProducerClaim<'_>,
+        partitions: &[u64],
         connection: u64,
     ) -> Result<(), ErrorCode> {
         let _turn = self.take_turn(gateway, claim.id).await?;
-        let row = self.read(claim.id, |current| current.check(claim).map(|()| current.row.clone()))?;
-        let stage_start = match row.phase() {
-            // A successor may have ended it, and would not know of the next one.
-            TransactionPhase::Open => return self.journal.confirm().await,
-            // An append that the producer had given up may have arrived after the abort.
-            TransactionPhase::Aborted => stage_end(gateway, &row).await?,
-            _ => row.stage_start,
-        };
+        let mut row = self.read(claim.id, |current| current.check(claim).map(|()| current.row.clone()))?;
+        if row.phase() == TransactionPhase::Open {
+            // This write also fails if a successor has ended it, and would not know of the next one.
+            self.change(claim.id, |transaction| transaction.row.add_partitions(partitions))?;
+            return self.flush().await;
+        }
+        if row.phase() == TransactionPhase::Aborted {
+            // An append that the producer had given up may have arrived after the abort. It must be gone
+            // before a new batch can be taken for its repetition.
+            row.stage_start = stage_end(gateway, &row).await?;
+            self.journal.confirm().await?;
+            let trimmed = gateway.own.log(row.stage()).trim(row.stage_start).await;
+            trimmed.map_err(|error| unavailable(claim.id, error.into()))?;
+        }
+        row.enter(TransactionPhase::Open);
+        row.partitions = gateway.level.is_at_least(WHOLE_COMMITS_LEVEL).await.then(PartitionSet::default);
+        row.add_partitions(partitions)?;
         self.change(claim.id, |transaction| {
-            transaction.row.stage_start = stage_start;
-            transaction.row.enter(TransactionPhase::Open);
             transaction.deadline = Instant::now() + Duration::from_millis(row.timeout_ms.into());
+            transaction.row = row;
             transaction.connection = connection;
             Ok(())
         })?;
@@ -248,7 +285,8 @@ impl Coordinator {
             let finish = |(id, turn): (String, OwnedMutexGuard<()>)| async move {
                 let _turn = turn;
                 self.finish(gateway, &id).await?;
-                self.remove_if_abandoned(gateway, &id).await
+                let is_abandoned = self.read(&id, |current| Ok(current.is_abandoned()))?;
+                if is_abandoned { self.remove(gateway, &id).await } else { Ok(()) }
             };
             in_order(due.into_iter().map(finish)).await;
             sleep(INTERVAL).await;
@@ -306,37 +344,45 @@ impl Coordinator {
         self.store_transaction(&row);
     }
 
-    async fn remove_if_abandoned(&self, gateway: &GatewayState, id: &str) -> Result<(), ErrorCode> {
-        if let Some(stage) =
-            self.read(id, |current| Ok(current.is_abandoned().then(|| current.row.stage())))?
-        {
-            self.journal.confirm().await?;
-            ok_if_missing(gateway.own.admin().delete_topic(&stage).await)
-                .map_err(|error| unavailable(id, error.into()))?;
-            let mut state = self.state.lock();
-            state.transactions.remove(id);
-            self.journal.delete(TransactionRow::key(id));
-        }
+    /// Forgets an id. The caller has its turn.
+    async fn remove(&self, gateway: &GatewayState, id: &str) -> Result<(), ErrorCode> {
+        let stage = self.read(id, |current| Ok(current.row.stage()))?;
+        self.journal.confirm().await?;
+        ok_if_missing(gateway.own.admin().delete_topic(&stage).await)
+            .map_err(|error| unavailable(id, error.into()))?;
+        let mut state = self.state.lock();
+        state.transactions.remove(id);
+        self.journal.delete(TransactionRow::key(id));
         Ok(())
     }
 
-    fn add_if_missing(&self, id: &str) -> Result<(), ErrorCode> {
+    /// The id that is least likely to be used again, with its turn. Flink takes new ids for each checkpoint.
+    fn longest_idle(&self) -> Option<(String, OwnedMutexGuard<()>)> {
+        let state = self.state.lock();
+        let idle = state.transactions.values().filter(|one| one.is_idle() && one.turn.try_lock().is_ok());
+        let oldest = idle.min_by_key(|one| one.row.since_ms)?;
+        Some((oldest.row.id.clone(), Arc::clone(&oldest.turn).try_lock_owned().ok()?))
+    }
+
+    /// `false`: there is no room.
+    fn add_if_missing(&self, id: &str, timeout_ms: i32, ids_max: usize) -> bool {
         let transactions = &mut self.state.lock().transactions;
         if !transactions.contains_key(id) {
-            if transactions.len() >= TRANSACTIONAL_IDS_MAX {
-                return Err(ErrorCode::PolicyViolation);
+            if transactions.len() >= ids_max {
+                return false;
             }
             let mut row = TransactionRow {
                 id: id.to_owned(),
                 producer_id: new_producer_id(),
                 epoch: -1,
+                timeout_ms: timeout_ms as u32,
                 journal_uid: self.journal.uid,
                 ..Default::default()
             };
             row.enter(TransactionPhase::Unused);
             transactions.insert(id.to_owned(), Transaction::new(row));
         }
-        Ok(())
+        true
     }
 
     fn read<T>(

@@ -3,12 +3,16 @@
 use std::sync::Arc;
 
 use phalanx_client::limits::{APPEND_BATCHES_MAX, APPEND_MESSAGES_MAX};
-use phalanx_client::{AppendBatch, AppendMessage, Client, Error, Message, ProducerSequence, TopicLog};
-use phalanx_kafka_records::{BatchSummary, CONTENT_TYPE, RecordBatch, to_message};
+use phalanx_client::{
+    AppendBatch, AppendMessage, Appended, Client, Error, Message, ProducerSequence, TopicLog,
+};
+use phalanx_kafka_records::{BatchSummary, CONTENT_TYPE, RecordBatch, mark_append_time, to_message};
 
+use super::staging;
 use crate::codec::ErrorCode;
 use crate::coordinator::stage;
 use crate::error::Refusal;
+use crate::feature_level::APPEND_TIME_LEVEL;
 use crate::gateway::GatewayState;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::topics::KafkaTopic;
@@ -24,6 +28,8 @@ pub(crate) struct CheckedBatch {
     pub(crate) summary: BatchSummary,
     pub(crate) producer: Option<ProducerSequence>,
     pub(crate) resumes_producer: bool,
+    /// It is part of a commit that is decided.
+    pub(crate) ignores_limits: bool,
 }
 
 #[derive(Clone)]
@@ -71,6 +77,7 @@ impl CheckedBatch {
     fn with_messages(&self, messages: impl IntoIterator<Item = AppendMessage>) -> AppendBatch {
         let mut batch = AppendBatch::new(messages);
         (batch.producer, batch.resumes_producer) = (self.producer, self.resumes_producer);
+        batch.ignores_limits = self.ignores_limits;
         batch
     }
 }
@@ -82,6 +89,11 @@ pub(crate) async fn append_all(
     to: &Destination,
     batches: &[CheckedBatch],
 ) -> Vec<Result<u64, Refusal>> {
+    if to.stage.is_some()
+        && let Err(refusal) = staging::check_room(gateway, to).await
+    {
+        return vec![Err(refusal); batches.len()];
+    }
     let log = client.log(to.stage.clone().unwrap_or_else(|| to.topic.log_name(to.partition)));
     let (mut outcomes, bytes_max) = (Vec::with_capacity(batches.len()), gateway.settings.call_bytes_max());
     while outcomes.len() < batches.len() {
@@ -101,8 +113,10 @@ pub(crate) async fn append_all(
             if has_subscriptions && outcome.as_ref().is_err_and(|error| !error.is_outcome_unknown()) {
                 to.topic.note_subscription(to.partition);
                 outcomes.extend(append_messages(gateway, &log, false, std::slice::from_ref(one)).await);
+            } else if to.stage.is_some() {
+                outcomes.push(staging::confirm(gateway, &log, one, outcome).await);
             } else {
-                outcomes.push(outcome.map_err(refusal));
+                outcomes.push(outcome.map(|done| done.first_offset).map_err(refusal));
             }
         }
     }
@@ -137,28 +151,30 @@ async fn append_messages(
             one.check_as_messages()?;
             gateway.opener.run(&one.batch, RecordBatch::records).await
         };
+        let is_marked = one.batch.has_append_time() && gateway.level.is_at_least(APPEND_TIME_LEVEL).await;
         checks.push(records.await.map(|records| {
-            opened
-                .push(one.with_messages(records.iter().map(|(_, record)| to_message(record, is_compacted))));
+            let mut batch =
+                one.with_messages(records.iter().map(|(_, record)| to_message(record, is_compacted)));
+            if is_marked {
+                batch.messages.iter_mut().for_each(|one| mark_append_time(&mut one.message));
+            }
+            opened.push(batch);
         }));
     }
     let mut appended = append(log, opened).await.into_iter();
     let mut next = || appended.next().expect("each batch of a call has an outcome").map_err(refusal);
-    checks.into_iter().map(|check| check.and_then(|()| next())).collect()
+    checks.into_iter().map(|check| check.and_then(|()| Ok(next()?.first_offset))).collect()
 }
 
-async fn append(log: &TopicLog, batches: Vec<AppendBatch>) -> Vec<Result<u64, Error>> {
+async fn append(log: &TopicLog, batches: Vec<AppendBatch>) -> Vec<Result<Appended, Error>> {
     let count = batches.len();
     if count == 0 {
         return Vec::new();
     }
-    match log.append(batches).await {
-        Ok(outcomes) => outcomes.into_iter().map(|outcome| outcome.map(|done| done.first_offset)).collect(),
-        Err(error) => vec![Err(error); count],
-    }
+    log.append(batches).await.unwrap_or_else(|error| vec![Err(error); count])
 }
 
-fn refusal(error: Error) -> Refusal {
+pub(super) fn refusal(error: Error) -> Refusal {
     match error {
         Error::Invalid { message } => Refusal::new(ErrorCode::InvalidRecord, message),
         // Clients repeat this without asking for metadata.

@@ -5,6 +5,7 @@ mod lanes;
 mod log_ends;
 mod opener;
 mod resumption;
+mod staging;
 
 pub(crate) use append::{CheckedBatch, Destination, append_all};
 pub(crate) use lanes::AppendLanes;

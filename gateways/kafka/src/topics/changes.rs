@@ -38,7 +38,8 @@ impl Topics {
         }
         // JSON tools read up to 53 bits exactly.
         let id = rand::random::<u64>() >> 11;
-        let row = TopicRow { id, partitions, ready: 0, configs, changing: true, deleting: false };
+        let level = self.row_level().await;
+        let row = TopicRow { id, partitions, ready: 0, configs, changing: true, deleting: false, level };
         let version = self.put_row(name, &row, 0).await?.ok_or_else(exists)?;
         self.finish_change(name, row, version).await
     }
@@ -59,6 +60,7 @@ impl Topics {
             };
             edit(&mut row.partitions, &mut row.configs)?;
             row.changing = true;
+            row.level = row.level.max(self.row_level().await);
             if only_validates {
                 return Ok(());
             }
@@ -112,6 +114,10 @@ impl Topics {
                 }
                 Ok(()) => {}
                 Err(error) if error.is_retryable() || error.is_outcome_unknown() => return Err(error.into()),
+                // This node has not yet heard of the level at which the row was written.
+                Err(error) if row.level > 0 && error.needs_feature_level() => {
+                    return Err(Refusal::new(ErrorCode::RequestTimedOut, error.to_string()));
+                }
                 Err(error) => {
                     self.give_up(name, &row, version).await?;
                     return Err(Refusal::new(ErrorCode::PolicyViolation, error.to_string()));
@@ -139,20 +145,23 @@ impl Topics {
     }
 
     async fn make_partition(&self, name: &str, index: i32, row: &TopicRow) -> Result<(), Error> {
-        let (admin, log, settings) = (self.own.admin(), partition_name(name, index), row.configs.settings());
+        let admin = self.own.admin();
+        let log = partition_name(name, index);
+        let settings = row.configs.settings(row.level);
         let annotations = Annotations::from([(TOPIC_ID_ANNOTATION.to_owned(), row.id.to_string().into())]);
-        let taken = match admin.create_topic_with(&log, settings.clone(), annotations.clone()).await {
+        let taken = match admin.extended().create_topic(&log, "", settings.clone(), annotations.clone()).await
+        {
             Err(taken @ Error::AlreadyExists { .. }) => taken,
             outcome => return outcome.map(drop),
         };
         match self.ids_of(&log).await? {
             Some((id, uid)) if id == row.id => {
-                admin.only_uid(uid).update_topic(&log, settings, None).await.map(drop)
+                admin.only_uid(uid).extended().update_topic(&log, settings, None, None).await.map(drop)
             }
             // A gateway that was late for an earlier topic of this name has left it.
             Some((_, uid)) if self.read_row(name).await?.is_some_and(|(now, _)| now.id == row.id) => {
                 ok_if_missing(admin.only_uid(uid).delete_topic(&log).await)?;
-                admin.create_topic_with(&log, settings, annotations).await.map(drop)
+                admin.extended().create_topic(&log, "", settings, annotations).await.map(drop)
             }
             _ => Err(taken),
         }

@@ -1,19 +1,14 @@
-//! The settings of a topic by Kafka's names, and what they mean for its partitions.
+//! The settings of a topic by Kafka's names.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use phalanx_client::TopicSettings;
+use phalanx_client::{Extended, TopicSettings};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
 use crate::limits::{BATCH_BYTES_MAX, MIB};
 
-// The most that a topic of Phalanx allows.
-const RETAIN_MS_MAX: u64 = 3_653 * 24 * 3_600_000;
-const RETAIN_BYTES_MAX: u64 = 64 << 40;
-const LENGTH_MAX: u64 = 1_000_000_000;
 /// Longest value of a setting, bytes.
 const VALUE_BYTES_MAX: usize = 1024;
 
@@ -76,15 +71,19 @@ pub(crate) struct TopicConfigs(BTreeMap<String, String>);
 
 impl TopicConfigs {
     /// Shows the settings of a topic that another program has created.
-    pub(super) fn of_native(settings: &TopicSettings) -> Self {
-        let is_kept = settings.retain_bytes.is_some() || settings.compact;
-        let retention_ms =
-            settings.retain.map_or(if is_kept { -1 } else { 0 }, |time| time.as_millis() as i64);
+    pub(super) fn of_native(settings: &Extended<TopicSettings>) -> Self {
+        let (policy, time, bytes) = match (settings.extra.key_ttl, settings.extra.compacted_bytes) {
+            _ if !settings.compact => ("delete", settings.retain, settings.retain_bytes),
+            (None, None) => ("compact", settings.retain, settings.retain_bytes),
+            (time, bytes) => ("compact,delete", time, bytes),
+        };
+        let is_kept = bytes.is_some() || settings.compact;
+        let retention_ms = time.map_or(if is_kept { -1 } else { 0 }, |time| time.as_millis() as i64);
         let given = [
-            ("cleanup.policy", if settings.compact { "compact" } else { "delete" }.to_owned()),
+            ("cleanup.policy", policy.to_owned()),
             ("max.message.bytes", settings.body_bytes_max.unwrap_or(MIB as u64).to_string()),
             ("phalanx.messages", true.to_string()),
-            ("retention.bytes", settings.retain_bytes.map_or(-1, |bytes| bytes as i64).to_string()),
+            ("retention.bytes", bytes.map_or(-1, |bytes| bytes as i64).to_string()),
             ("retention.ms", retention_ms.to_string()),
         ];
         Self(given.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
@@ -121,32 +120,21 @@ impl TopicConfigs {
     }
 
     pub(crate) fn batch_bytes_max(&self) -> usize {
-        self.number("max.message.bytes").map_or(BATCH_BYTES_MAX, |bytes| BATCH_BYTES_MAX.min(bytes as usize))
+        self.limit("max.message.bytes").min(BATCH_BYTES_MAX as u64) as usize
     }
 
     pub(super) fn wants_messages(&self) -> bool {
         self.get("phalanx.messages").eq_ignore_ascii_case("true")
     }
 
-    /// The settings of each partition. The gateway itself checks the size of batches.
-    pub(super) fn settings(&self) -> TopicSettings {
-        let compact = self.is_compacted();
-        // In a compacted topic, retention is how long deletions and replaced records stay readable.
-        let retain_ms = self.number(if compact { "delete.retention.ms" } else { "retention.ms" });
-        let retain_bytes = self.number("retention.bytes").filter(|_| !compact).unwrap_or(RETAIN_BYTES_MAX);
-        TopicSettings {
-            length_max: Some(LENGTH_MAX),
-            body_bytes_max: Some(BATCH_BYTES_MAX as u64),
-            retain: retain_ms.filter(|time| *time <= RETAIN_MS_MAX).map(Duration::from_millis),
-            retain_bytes: Some(retain_bytes.clamp(1, RETAIN_BYTES_MAX)),
-            compact,
-            ..TopicSettings::default()
-        }
+    /// Whether records go for their age or size, and can be deleted.
+    pub(crate) fn deletes(&self) -> bool {
+        self.get("cleanup.policy").contains("delete")
     }
 
-    /// `None`: negative, which means no limit.
-    fn number(&self, name: &str) -> Option<u64> {
-        self.get(name).parse().ok()
+    /// A negative one means no limit.
+    pub(super) fn limit(&self, name: &str) -> u64 {
+        self.get(name).parse().unwrap_or(u64::MAX)
     }
 }
 

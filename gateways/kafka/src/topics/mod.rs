@@ -6,20 +6,24 @@
 mod cache;
 mod changes;
 pub(crate) mod configs;
+mod retention;
+mod upgrade;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use phalanx_client::{Client, Error, Record, Topic, unix_ms};
+use phalanx_client::{Client, Error, Extended, Record, Topic, unix_ms};
 use phalanx_gateway::RecordMirror;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use self::cache::TopicCache;
 pub use self::changes::TOPIC_ID_ANNOTATION;
 use self::configs::TopicConfigs;
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
+use crate::feature_level::FeatureLevel;
 
 /// The kind of the records. Their keys are the names of the topics.
 const KIND: &str = "~gateway.kafka.topic";
@@ -40,6 +44,9 @@ struct TopicRow {
     /// The partitions may not be as this row says yet. Whoever sees that finishes the change.
     changing: bool,
     deleting: bool,
+    /// The feature level for which the partitions have their settings; 0: below 9.
+    #[serde(skip_serializing_if = "is_zero")]
+    level: u32,
 }
 
 #[derive(Debug)]
@@ -54,10 +61,13 @@ pub(crate) struct KafkaTopic {
     is_changing: bool,
     /// Partitions that have refused whole batches. They are tried again when the topic is read again.
     subscribed: Mutex<HashSet<i32>>,
+    /// When each partition was last seen to have room for a transaction.
+    pub(crate) had_room_at: Mutex<HashMap<i32, Instant>>,
 }
 
 pub(crate) struct Topics {
     own: Client,
+    level: Arc<FeatureLevel>,
     cache: TopicCache,
     /// Drops topics from the cache when their records change.
     mirror: RecordMirror<TopicCache>,
@@ -97,11 +107,12 @@ impl KafkaTopic {
             is_native: false,
             is_changing: row.changing,
             subscribed: Mutex::default(),
+            had_room_at: Mutex::default(),
         }
     }
 
-    fn from_native(topic: &Topic) -> Self {
-        let configs = TopicConfigs::of_native(&topic.settings);
+    fn from_native(topic: &Extended<Topic>) -> Self {
+        let configs = TopicConfigs::of_native(&topic.settings());
         // A restore changes the uid, and keeps this time. Committed offsets must still belong to the topic.
         let row = TopicRow { id: unix_ms(topic.created), ready: 1, configs, ..TopicRow::default() };
         Self { is_native: true, ..Self::from_row(&topic.name, row) }
@@ -109,10 +120,10 @@ impl KafkaTopic {
 }
 
 impl Topics {
-    pub(crate) fn new(own: Client) -> Self {
+    pub(crate) fn new(own: Client, level: Arc<FeatureLevel>) -> Self {
         let cache = TopicCache::new();
         let mirror = RecordMirror::new(own.records(), KIND, cache.clone());
-        Self { own, cache, mirror, settling: tokio::sync::Mutex::default() }
+        Self { own, level, cache, mirror, settling: tokio::sync::Mutex::default() }
     }
 
     /// A topic as it was a moment ago. That it does not exist is never taken from the cache.
@@ -136,8 +147,8 @@ impl Topics {
         let topic = match self.read_row(name).await? {
             Some((row, _)) if row.deleting => None,
             Some((row, _)) => Some(KafkaTopic::from_row(name, row)),
-            None => match self.own.admin().topic_info(name).await {
-                Ok(info) => Some(KafkaTopic::from_native(&info.topic)),
+            None => match self.own.admin().extended().topic_info(name).await {
+                Ok(info) => Some(KafkaTopic::from_native(&info.topic())),
                 Err(error) if error.is_retryable() || error.is_outcome_unknown() => return Err(error.into()),
                 Err(_) => None,
             },
@@ -150,7 +161,7 @@ impl Topics {
     /// All topics, by name.
     pub(crate) async fn list(&self) -> Result<Vec<Arc<KafkaTopic>>, Error> {
         let mut topics = BTreeMap::new();
-        for topic in self.own.admin().list_topics().await? {
+        for topic in self.own.admin().extended().list_topics().await? {
             if topic.state == "live" && check_name(&topic.name).is_ok() {
                 topics.insert(topic.name.clone(), KafkaTopic::from_native(&topic));
             }
@@ -202,6 +213,10 @@ pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::InvalidTopic, rule))
 }
 
+fn is_zero(number: &u32) -> bool {
+    *number == 0
+}
+
 fn decode_row(record: &Record) -> Result<TopicRow, Error> {
     serde_json::from_slice(&record.value)
         .map_err(|error| Error::Invalid { message: format!("the record of topic {}: {error}", record.key) })
@@ -220,5 +235,7 @@ mod tests {
         let row: TopicRow = serde_json::from_str(stored).unwrap();
         assert_eq!((row.id, row.partitions, row.ready, row.changing), (7, 3, 2, true));
         assert_eq!(serde_json::to_string(&row).unwrap(), stored);
+        let upgraded = serde_json::to_string(&TopicRow { level: 9, ..row }).unwrap();
+        assert!(upgraded.ends_with(r#""deleting":false,"level":9}"#));
     }
 }

@@ -1,12 +1,14 @@
 //! The gateway with a node in memory. `../clients` has the tests with real clients.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod barriers;
 mod connections;
 mod fetching;
 mod golden;
 mod groups;
 mod producing;
 mod restoring;
+mod retention;
 mod support;
 mod topics;
 mod transactions;

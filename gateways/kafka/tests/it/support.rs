@@ -31,6 +31,14 @@ impl Fixture {
         (Self { _broker: broker, native, gateway }, client)
     }
 
+    /// Replaces the gateway by one with these keys of `[gateway.kafka]`, as JSON.
+    pub fn configured(&self, keys: &str) -> TestGateway {
+        self.gateway.shutdown.cancel();
+        let mut settings: Settings = serde_json::from_str(keys).unwrap();
+        settings.is_alone = true;
+        TestGateway::start(&self.native, settings, OpenDirectory)
+    }
+
     /// Connects to another gateway, which takes itself for the coordinator as the first one does.
     pub fn successor(&self) -> TestClient {
         TestGateway::start(&self.native, alone(), OpenDirectory).connect()
@@ -128,6 +136,23 @@ impl TestClient {
     /// The offsets and values in partition 0 of `t`, from the batch with this offset on.
     pub async fn read(&mut self, offset: i64) -> Vec<(i64, String)> {
         values(&self.call(fetch(&[(0, offset)], 0)).await.topics[0].partitions[0])
+    }
+
+    /// The end of a partition of `t`, for `read_uncommitted`.
+    pub async fn end_of(&mut self, index: i32) -> Result<i64, ErrorCode> {
+        let partitions = vec![ListOffsetsPartition { index, time_ms: -1, ..Default::default() }];
+        let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
+        let response = self.call(ListOffsetsRequest { topics, ..Default::default() }).await;
+        let partition = &response.topics[0].partitions[0];
+        outcome(partition.error, partition.offset)
+    }
+
+    /// Changes a setting of `t`.
+    pub async fn set(&mut self, name: &str, value: &str) -> ErrorCode {
+        let configs = vec![ConfigChange { name: name.into(), operation: 0, value: Some(value.into()) }];
+        let resources = vec![ChangedConfigs { kind: 2, name: "t".into(), configs }];
+        self.call(IncrementalAlterConfigsRequest { resources, only_validates: false }).await.resources[0]
+            .error
     }
 
     /// The offset that the group `g` has committed for partition 0 of `t`.

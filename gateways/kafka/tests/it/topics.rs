@@ -52,14 +52,8 @@ async fn what_a_gateway_has_left_half_done_is_finished_by_the_next() {
 #[tokio::test(start_paused = true)]
 async fn settings_reach_all_partitions_and_compaction_is_fixed() {
     let (fixture, mut client) = Fixture::start(&[]).await;
-    let mut set = async |name: &str, value: &str| {
-        let configs = vec![ConfigChange { name: name.into(), operation: 0, value: Some(value.into()) }];
-        let resources = vec![ChangedConfigs { kind: 2, name: "t".into(), configs }];
-        client.call(IncrementalAlterConfigsRequest { resources, only_validates: false }).await.resources[0]
-            .error
-    };
-    assert_eq!(set("retention.ms", "5000").await, ErrorCode::None);
-    assert_eq!(set("cleanup.policy", "compact").await, ErrorCode::InvalidConfig);
+    assert_eq!(client.set("retention.ms", "5000").await, ErrorCode::None);
+    assert_eq!(client.set("cleanup.policy", "compact").await, ErrorCode::InvalidConfig);
     for log in ["t~0", "t~1"] {
         let settings = fixture.native.admin().topic_info(log).await.unwrap().topic.settings;
         assert_eq!(settings.retain, Some(Duration::from_secs(5)));

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use phalanx_client::TopicSettings;
+use phalanx_client::{AppendBatch, Message, ProducerSequence, SubscriptionSettings, TopicSettings};
 use phalanx_gateway_kafka::codec::ErrorCode;
 use phalanx_gateway_kafka::codec::messages::*;
 use phalanx_kafka_records::ProducerStamp;
@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use crate::support::*;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A producer with the transactional id `x`.
 pub struct TestProducer {
@@ -28,9 +28,13 @@ impl TestProducer {
         Self { client, producer_id, epoch, sequences: [0; 2] }
     }
 
-    async fn begin(&mut self) {
+    pub async fn begin(&mut self) {
+        self.add(&[0, 1]).await;
+    }
+
+    pub async fn add(&mut self, partitions: &[i32]) {
         let (transactional_id, producer_id, epoch) = ("x".to_owned(), self.producer_id, self.epoch);
-        let topics = vec![TopicPartitions { name: "t".into(), partitions: vec![0, 1] }];
+        let topics = vec![TopicPartitions { name: "t".into(), partitions: partitions.into() }];
         let added = self
             .client
             .call(AddPartitionsToTxnRequest { transactional_id, producer_id, epoch, topics })
@@ -38,7 +42,7 @@ impl TestProducer {
         assert_eq!(added.topics[0].partitions[0].error, ErrorCode::None);
     }
 
-    async fn produce(&mut self, partition: usize, value: &str) -> Result<i64, ErrorCode> {
+    pub async fn produce(&mut self, partition: usize, value: &str) -> Result<i64, ErrorCode> {
         let sequence = self.sequences[partition];
         self.sequences[partition] += 1;
         let stamp =
@@ -49,8 +53,8 @@ impl TestProducer {
 
     /// Begins a transaction with a record for partition 0 and an offset for the group `g`.
     pub async fn stage(&mut self, value: &str, offset: i64) {
-        self.begin().await;
-        assert_eq!(self.produce(0, value).await, Ok(-1));
+        self.add(&[0]).await;
+        assert!(self.produce(0, value).await.unwrap() < 0);
         let partitions = vec![TxnCommitPartition { offset, ..Default::default() }];
         let request = TxnOffsetCommitRequest {
             transactional_id: "x".into(),
@@ -131,11 +135,13 @@ async fn the_next_coordinator_finishes_a_commit_that_was_half_carried_out() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     let admin = fixture.native.admin();
     let settings = admin.topic_info("t~1").await.unwrap().topic.settings;
-    admin
-        .update_topic("t~1", TopicSettings { body_bytes_max: Some(1), ..settings.clone() }, None)
-        .await
-        .unwrap();
     let mut producer = TestProducer::init(fixture.gateway.connect()).await;
+    // The partition expects another number of the coordinator, so it refuses the commit.
+    let mut obstacle = AppendBatch::new([Message::new("x")]);
+    obstacle.producer = Some(ProducerSequence::new(producer.producer_id as u64 | 1 << 63, 0, 100));
+    obstacle.resumes_producer = true;
+    fixture.native.log("t~1").append(vec![obstacle]).await.unwrap();
+    producer.begin().await;
     // More batches than a partition remembers the results of.
     for offset in 1..=20 {
         producer.stage("a", offset).await;
@@ -146,8 +152,10 @@ async fn the_next_coordinator_finishes_a_commit_that_was_half_carried_out() {
         (client.read(0).await.len(), client.committed().await),
         (20, Err(ErrorCode::UnstableOffsetCommit))
     );
+    assert_eq!(client.end_of(1).await, Err(ErrorCode::LeaderNotAvailable), "the commit is not there yet");
     fixture.gateway.shutdown.cancel();
-    admin.update_topic("t~1", settings, None).await.unwrap();
+    admin.delete_topic("t~1").await.unwrap();
+    admin.create_topic("t~1", settings).await.unwrap();
     producer.client = fixture.successor();
     assert_eq!((producer.end(true).await, producer.client.committed().await), (ErrorCode::None, Ok(20)));
     let response = producer.client.call(fetch(&[(0, 0), (1, 0)], 0)).await;
@@ -201,4 +209,114 @@ async fn records_for_a_deleted_topic_do_not_go_to_a_later_one_of_its_name() {
     client.recreate().await;
     producer.produce(0, "new").await.unwrap();
     assert_eq!((producer.end(true).await, client.read(0).await), (ErrorCode::None, log(&["new"])));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_is_whole_whatever_limit_a_partition_has_by_then() {
+    let unlimited = TopicSettings::default;
+    for limited in [
+        TopicSettings { length_max: Some(2), ..unlimited() },
+        TopicSettings { bytes_max: Some(10), body_bytes_max: Some(1), ..unlimited() },
+    ] {
+        let (fixture, mut client) = Fixture::start(&[]).await;
+        let mut producer = TestProducer::init(fixture.gateway.connect()).await;
+        producer.begin().await;
+        for (partition, value) in [(1, "debit"), (0, "credit"), (0, "credit"), (0, "credit")] {
+            producer.produce(partition, value).await.unwrap();
+        }
+        let admin = fixture.native.admin();
+        admin.create_subscription("t~0", "s", SubscriptionSettings::default()).await.unwrap();
+        admin.update_topic("t~0", limited, None).await.unwrap();
+        assert_eq!(producer.end(true).await, ErrorCode::None);
+        assert_eq!((client.read(0).await, client.end_of(1).await), (log(&["credit"; 3]), Ok(1)));
+
+        sleep(Duration::from_secs(2)).await;
+        producer.begin().await;
+        assert_eq!(producer.produce(0, "more").await, Err(ErrorCode::NotEnoughReplicas), "it is full");
+        assert_eq!(producer.end(false).await, ErrorCode::None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_with_the_numbers_of_an_aborted_one_is_not_taken_for_its_repetition() {
+    // The aborted batch arrives before the abort, after it, or within the next transaction.
+    for (arrival, value) in [(0, "new"), (0, "aborted"), (1, "aborted"), (2, "new")] {
+        let (fixture, _client) = Fixture::start(&[]).await;
+        let mut producer = TestProducer::init(fixture.gateway.connect()).await;
+        for step in 0..3 {
+            if step == 1 {
+                producer.end(false).await;
+            } else {
+                producer.begin().await;
+            }
+            if step == arrival {
+                producer.produce(0, "aborted").await.unwrap();
+            }
+        }
+        producer.sequences[0] = 0;
+        assert_eq!(producer.produce(0, value).await, Err(ErrorCode::UnknownProducerId), "{arrival}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_batch_is_committed_once_although_it_gets_another_append_time() {
+    let (fixture, mut client) = Fixture::start(&[("message.timestamp.type", "LogAppendTime")]).await;
+    let mut producer = TestProducer::init(fixture.gateway.connect()).await;
+    producer.stage("a", 1).await;
+    producer.sequences[0] = 0;
+    producer.produce(0, "a").await.unwrap();
+    assert_eq!((producer.end(true).await, client.read(0).await), (ErrorCode::None, log(&["a"])));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_batch_is_not_committed_by_a_transaction_without_its_partition() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let mut producer = TestProducer::init(fixture.gateway.connect()).await;
+    producer.begin().await;
+    producer.end(false).await;
+    producer.stage("a", 1).await;
+    producer.produce(1, "aborted").await.unwrap();
+    assert_eq!((producer.end(true).await, client.end_of(1).await), (ErrorCode::None, Ok(0)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_client_can_count_from_an_unknown_offset_up_to_a_real_one() {
+    let (fixture, _client) = Fixture::start(&[]).await;
+    let mut producer = TestProducer::init(fixture.gateway.connect()).await;
+    producer.begin().await;
+    assert!(producer.produce(0, "a").await.unwrap() + i64::from(i32::MAX) < 0);
+    let java = ApiVersionsRequest { software_name: "apache-kafka-java".into(), ..Default::default() };
+    producer.client.call(java).await;
+    assert_eq!(producer.produce(0, "b").await, Ok(-1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_transactional_id_makes_room_for_a_new_one_and_a_busy_one_does_not() {
+    let (fixture, _client) = Fixture::start(&[]).await;
+    let gateway = fixture.configured(r#"{"transactional_ids": 2}"#);
+    let init = async |id: &str| {
+        let request = InitProducerIdRequest {
+            transactional_id: Some(id.into()),
+            timeout_ms: 1000,
+            ..Default::default()
+        };
+        gateway.connect().call(request).await.error
+    };
+    let mut busy = TestProducer::init(gateway.connect()).await;
+    busy.stage("a", 1).await;
+    for checkpoint in ["1", "2", "3"] {
+        assert_eq!(init(checkpoint).await, ErrorCode::None);
+        sleep(Duration::from_secs(2)).await;
+    }
+    let lasting = |id: &str| InitProducerIdRequest {
+        transactional_id: Some(id.into()),
+        timeout_ms: 900_000,
+        ..Default::default()
+    };
+    for (id, error) in [("4", ErrorCode::None), ("5", ErrorCode::PolicyViolation)] {
+        assert_eq!(gateway.connect().call(lasting(id)).await.error, error);
+    }
+    assert_eq!(busy.end(true).await, ErrorCode::None);
+    let topics = fixture.native.admin().list_topics().await.unwrap();
+    assert_eq!(topics.iter().filter(|topic| topic.name.contains(".stage.")).count(), 2);
 }

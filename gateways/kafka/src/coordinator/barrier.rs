@@ -1,0 +1,152 @@
+//! Makes the end of a partition a barrier against transactions that are closing (ADR 0054).
+//!
+//! A transaction is *closing* once it has offsets of a group, or is committing. From then on it can commit
+//! although its member has lost its partitions. Their next owner restores its state up to the end of a
+//! changelog, so it is told that end only after the outcome. Any gateway finds these transactions in the
+//! journal.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use phalanx_client::{Error, Message, TopicLog};
+use prost::Message as _;
+use tokio::sync::{Mutex, OnceCell};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::journal::{OWNER_KEY, TOPIC};
+use super::rows::{Row, TransactionPhase, TransactionRow};
+use crate::codec::ErrorCode;
+use crate::gateway::GatewayState;
+use crate::topics::KafkaTopic;
+
+/// Longest wait of a request. Then its client is told to ask again.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+/// Pause between two looks at a transaction.
+const POLL: Duration = Duration::from_millis(20);
+
+/// What this gateway has read of the journal. It reads on only when a client asks for an end.
+#[derive(Default)]
+pub(crate) struct ClosingTransactions {
+    reader: Mutex<JournalReader>,
+    begun_reads: AtomicU64,
+}
+
+#[derive(Default)]
+struct JournalReader {
+    /// Changes with the coordinator, and so after a restore, when offsets mean something else.
+    owner: Bytes,
+    next_offset: u64,
+    /// By their keys.
+    closing: HashMap<Bytes, Arc<TransactionRow>>,
+    /// The number of the last read that has reached the end.
+    finished_read: u64,
+}
+
+/// The waits of one request.
+pub(crate) struct Barrier<'a> {
+    gateway: &'a GatewayState,
+    /// For `read_committed`, whose end in Kafka is before open transactions.
+    only_commits: bool,
+    deadline: Instant,
+    closing: OnceCell<Option<Vec<Arc<TransactionRow>>>>,
+}
+
+impl<'a> Barrier<'a> {
+    pub(crate) fn new(gateway: &'a GatewayState, only_commits: bool) -> Self {
+        Self { gateway, only_commits, deadline: Instant::now() + WAIT_MAX, closing: OnceCell::new() }
+    }
+
+    /// Returns when the transactions of this partition that were closing have ended.
+    pub(crate) async fn wait(&self, topic: &KafkaTopic, partition: i32) -> Result<(), ErrorCode> {
+        let journal = self.gateway.own.log(TOPIC);
+        let read = || async { self.gateway.closing.read(&journal).await.ok() };
+        for row in self.closing.get_or_init(read).await.as_ref().ok_or(ErrorCode::LeaderNotAvailable)? {
+            // Changelogs are compacted.
+            let is_concerned = row.has_partition(&topic.name, partition).unwrap_or(topic.is_compacted);
+            if is_concerned && (!self.only_commits || row.phase() == TransactionPhase::Committing) {
+                let ended = timeout_at(self.deadline, until_ended(&journal, row)).await;
+                ended.ok().and_then(Result::ok).ok_or(ErrorCode::LeaderNotAvailable)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl ClosingTransactions {
+    async fn read(&self, journal: &TopicLog) -> Result<Vec<Arc<TransactionRow>>, Error> {
+        let earlier_reads = self.begun_reads.load(Ordering::SeqCst);
+        let mut reader = self.reader.lock().await;
+        // All who wait for the lock share the next read.
+        if reader.finished_read <= earlier_reads {
+            let number = self.begun_reads.fetch_add(1, Ordering::SeqCst) + 1;
+            match reader.catch_up(journal).await {
+                Err(error) if error.is_queue_missing() => *reader = JournalReader::default(),
+                outcome => outcome?,
+            }
+            reader.finished_read = number;
+        }
+        Ok(reader.closing.values().cloned().collect())
+    }
+}
+
+impl JournalReader {
+    async fn catch_up(&mut self, journal: &TopicLog) -> Result<(), Error> {
+        // Compaction may have removed the deletion of a row, so the known ones are read by their keys.
+        let keys = [OWNER_KEY.into()].into_iter().chain(self.closing.keys().cloned()).collect();
+        let (latest, bounds) = tokio::try_join!(journal.latest(keys), journal.bounds())?;
+        let mut latest = latest.into_iter();
+        let owner = latest.next().flatten().map(|owner| owner.message.body).unwrap_or_default();
+        if owner != self.owner || bounds.end_offset < self.next_offset {
+            self.owner = Bytes::copy_from_slice(&owner);
+            self.next_offset = 0;
+        }
+        self.closing.clear();
+        latest.flatten().for_each(|fetched| self.note(&fetched.message));
+        let mut end = bounds.end_offset;
+        while self.next_offset < end {
+            let page = journal.fetch(self.next_offset, 0).await?;
+            if page.bounds.end_offset < self.next_offset {
+                return Err(Error::Unavailable { message: "the journal was replaced".to_owned() });
+            }
+            if page.next_offset == self.next_offset {
+                // A new leader has not applied everything yet.
+                sleep(POLL).await;
+                end = journal.bounds().await?.end_offset;
+            }
+            page.messages.iter().for_each(|fetched| self.note(&fetched.message));
+            self.next_offset = page.next_offset;
+            // A row that is written again meanwhile moves behind the end.
+            end = end.max(page.bounds.end_offset);
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, message: &Message) {
+        match closing_row(message) {
+            Some(row) => self.closing.insert(TransactionRow::key(&row.id), Arc::new(row)),
+            None => self.closing.remove(&message.group),
+        };
+    }
+}
+
+async fn until_ended(journal: &TopicLog, row: &TransactionRow) -> Result<(), Error> {
+    let identity = |row: &TransactionRow| (row.producer_id, row.epoch, row.commit_count, row.stage_start);
+    loop {
+        let latest = journal.latest(vec![TransactionRow::key(&row.id)]).await?.pop().flatten();
+        let current = latest.and_then(|fetched| closing_row(&fetched.message));
+        if current.is_none_or(|current| identity(&current) != identity(row)) {
+            return Ok(());
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// Without its offsets, which may be large.
+fn closing_row(message: &Message) -> Option<TransactionRow> {
+    let row = Row::decode(message.body.clone()).ok()?.transaction?;
+    let is_closing = row.phase() == TransactionPhase::Committing || !row.offsets.is_empty();
+    is_closing.then(|| TransactionRow { offsets: Vec::new(), ..row })
+}

@@ -1,0 +1,67 @@
+//! What the settings of a topic mean for its partitions.
+//!
+//! Kafka neither deletes by size nor compacts within its newest segment, and programs rely on that. There are
+//! no segments here, so a partition keeps that much more.
+
+use std::time::Duration;
+
+use phalanx_client::{Extended, TopicSettings};
+
+use super::configs::TopicConfigs;
+use crate::feature_level::KEY_RETENTION_LEVEL;
+use crate::limits::{BATCH_BYTES_MAX, MIB};
+
+// The most that a topic of Phalanx allows.
+const RETAIN_MS_MAX: u64 = 3_653 * DAY_MS;
+const RETAIN_BYTES_MAX: u64 = 64 << 40;
+const LENGTH_MAX: u64 = 1_000_000_000;
+
+const DAY_MS: u64 = 24 * 3_600_000;
+/// Room for the largest message, so that dropping one never leaves less than `retention.bytes`.
+const SEGMENT_BYTES_MIN: u64 = (BATCH_BYTES_MAX + MIB) as u64;
+/// A consumer that keeps up must see each record. In Kafka, the pauses of the cleaner give it that time.
+const UNCOMPACTED_MS_MIN: u64 = 10_000;
+
+impl TopicConfigs {
+    /// The settings of each partition at this feature level. The gateway itself checks the size of batches.
+    pub(super) fn settings(&self, level: u32) -> Extended<TopicSettings> {
+        let mut settings = Extended::from(TopicSettings {
+            length_max: Some(LENGTH_MAX),
+            body_bytes_max: Some(BATCH_BYTES_MAX as u64),
+            retain_bytes: Some(RETAIN_BYTES_MAX),
+            compact: self.is_compacted(),
+            ..TopicSettings::default()
+        });
+        let retention = span(self.limit("retention.ms"));
+        let segment_bytes = self.limit("segment.bytes").max(SEGMENT_BYTES_MIN);
+        let bytes = self.limit("retention.bytes").saturating_add(segment_bytes).min(RETAIN_BYTES_MAX);
+        // Kafka counts the time of a tombstone from its first compaction on.
+        let tombstone_ms = |lag_ms: u64| lag_ms.saturating_add(self.limit("delete.retention.ms"));
+        if !settings.compact {
+            settings.retain = retention;
+            settings.retain_bytes = Some(bytes);
+        } else if level < KEY_RETENTION_LEVEL {
+            settings.retain = span(tombstone_ms(self.limit("min.compaction.lag.ms")));
+        } else {
+            settings.retain = span(self.uncompacted_ms());
+            settings.extra.tombstone = span(tombstone_ms(self.uncompacted_ms()).min(RETAIN_MS_MAX));
+            if self.deletes() {
+                settings.extra.key_ttl = retention;
+                settings.extra.compacted_bytes = Some(bytes);
+            }
+        }
+        settings
+    }
+
+    /// How long a record stays although a later one has its key.
+    fn uncompacted_ms(&self) -> u64 {
+        let usual_ms = self.limit("delete.retention.ms").max(DAY_MS);
+        let longest_ms = self.limit("segment.ms").min(self.limit("max.compaction.lag.ms"));
+        usual_ms.min(longest_ms).max(self.limit("min.compaction.lag.ms")).max(UNCOMPACTED_MS_MIN)
+    }
+}
+
+/// `None`: no limit. For Phalanx, 0 would mean that, too.
+fn span(time_ms: u64) -> Option<Duration> {
+    (time_ms <= RETAIN_MS_MAX).then(|| Duration::from_millis(time_ms.max(1)))
+}

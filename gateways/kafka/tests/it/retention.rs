@@ -1,0 +1,128 @@
+//! What a partition keeps, and for how long.
+
+use std::time::Duration;
+
+use phalanx_client::TopicSettings;
+use phalanx_gateway_kafka::codec::ErrorCode;
+use phalanx_gateway_kafka::codec::messages::*;
+use phalanx_kafka_records::{BatchBuilder, Record, RecordBatch};
+use tokio::time::sleep;
+
+use crate::support::*;
+
+const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
+const SMALL_SEGMENTS: (&str, &str) = ("segment.ms", "1");
+const SHORT_TOMBSTONES: (&str, &str) = ("delete.retention.ms", "1000");
+
+async fn delete_key(client: &mut TestClient, key: &'static str) {
+    let mut builder = BatchBuilder::new(0);
+    builder.push(0, &Record { key: Some(key.into()), ..Record::default() });
+    let mut bytes = Vec::new();
+    builder.finish(None, &mut bytes);
+    client.produce(bytes.into()).await.unwrap();
+}
+
+async fn batches(client: &mut TestClient) -> Vec<RecordBatch> {
+    let mut rest = client.call(fetch(&[(0, 0)], 0)).await.topics[0].partitions[0].records.clone();
+    std::iter::from_fn(|| RecordBatch::split_from(&mut rest).ok()).collect()
+}
+
+async fn offsets_after(client: &mut TestClient, seconds: u64) -> Vec<i64> {
+    sleep(Duration::from_secs(seconds)).await;
+    let offsets = |batch: RecordBatch| {
+        batch.records().unwrap().into_iter().map(move |(delta, _)| batch.base_offset() + delta)
+    };
+    batches(client).await.into_iter().flat_map(offsets).collect()
+}
+
+async fn start_after(client: &mut TestClient, seconds: u64) -> i64 {
+    sleep(Duration::from_secs(seconds)).await;
+    client.call(fetch(&[(0, 0)], 0)).await.topics[0].partitions[0].start_offset
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_record_stays_even_if_it_is_an_old_tombstone() {
+    let (_fixture, mut client) = Fixture::start(&[COMPACT, SMALL_SEGMENTS, SHORT_TOMBSTONES]).await;
+    client.produce(batch(&["a", "b", "a"])).await.unwrap();
+    delete_key(&mut client, "b").await;
+    assert_eq!(offsets_after(&mut client, 15).await, [2, 3]);
+    client.produce(batch(&["c"])).await.unwrap();
+    assert_eq!(offsets_after(&mut client, 2).await, [2, 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_record_stays_for_the_least_lag() {
+    let lag = ("min.compaction.lag.ms", "20000");
+    let (_fixture, mut client) = Fixture::start(&[COMPACT, SMALL_SEGMENTS, SHORT_TOMBSTONES, lag]).await;
+    client.produce(batch(&["a", "a"])).await.unwrap();
+    assert_eq!(offsets_after(&mut client, 18).await, [0, 1]);
+    assert_eq!(offsets_after(&mut client, 5).await, [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_record_goes_after_the_longest_lag_and_its_tombstone_stays() {
+    let (_fixture, mut client) = Fixture::start(&[COMPACT, ("max.compaction.lag.ms", "12000")]).await;
+    client.produce(batch(&["a"])).await.unwrap();
+    delete_key(&mut client, "a").await;
+    client.produce(batch(&["b"])).await.unwrap();
+    assert_eq!(offsets_after(&mut client, 15).await, [1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_both_policies_keys_expire_and_can_be_deleted() {
+    let (_fixture, mut client) = Fixture::start(&[COMPACT, ("retention.ms", "20000")]).await;
+    client.produce(batch(&["a", "b", "c"])).await.unwrap();
+    let partitions = vec![DeleteRecordsPartition { index: 0, offset: 1 }];
+    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
+    let delete = DeleteRecordsRequest { topics, timeout_ms: 0 };
+    assert_eq!(client.call(delete.clone()).await.topics[0].partitions[0].error, ErrorCode::PolicyViolation);
+    assert_eq!(client.set("cleanup.policy", "compact,delete").await, ErrorCode::None);
+    assert_eq!(client.call(delete).await.topics[0].partitions[0].error, ErrorCode::None);
+    assert_eq!(start_after(&mut client, 15).await, 1);
+    client.produce(batch(&["b"])).await.unwrap();
+    assert_eq!(start_after(&mut client, 8).await, 3);
+    assert_eq!(client.read(3).await, [(3, "b".to_owned())]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_keeps_its_retention_bytes_and_a_segment() {
+    let (_fixture, mut client) = Fixture::start(&[("retention.bytes", "1000")]).await;
+    let large = batch(&[&"x".repeat(500_000)]);
+    for _ in 0..20 {
+        client.produce(large.clone()).await.unwrap();
+    }
+    assert_eq!(start_after(&mut client, 2).await, 0);
+    client.set("segment.bytes", "1048576").await;
+    assert_eq!(start_after(&mut client, 2).await, 3, "17 MiB stay");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_keeps_the_type_of_its_time_in_every_stored_form() {
+    for form in [("phalanx.messages", "false"), ("phalanx.messages", "true"), COMPACT] {
+        let (_fixture, mut client) = Fixture::start(&[form]).await;
+        let mut expected = Vec::new();
+        for kind in ["CreateTime", "LogAppendTime", "LogAppendTime", "CreateTime"] {
+            client.set("message.timestamp.type", kind).await;
+            let response = client.call(produce(0, batch(&["a"]))).await;
+            expected
+                .push((kind == "LogAppendTime", response.topics[0].partitions[0].append_time_ms.max(1000)));
+        }
+        let times = |batch: RecordBatch| {
+            batch.records().unwrap().into_iter().map(move |(_, one)| (batch.has_append_time(), one.time_ms))
+        };
+        assert_eq!(batches(&mut client).await.into_iter().flat_map(times).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_of_an_earlier_release_gets_what_its_settings_mean_today() {
+    let (fixture, _client) = Fixture::start(&[]).await;
+    let admin = fixture.native.admin();
+    let settings = TopicSettings { compact: true, ..TopicSettings::default() };
+    admin.create_topic_with("u~0", settings, [("kafka.topic-id".into(), "7".into())].into()).await.unwrap();
+    let row = r#"{"id":7,"partitions":1,"ready":1,"configs":{"cleanup.policy":"compact,delete"}}"#;
+    fixture.native.records().put("~gateway.kafka.topic", "u", row, None).await.unwrap();
+    sleep(Duration::from_secs(40)).await;
+    let extra = admin.extended().topic_info("u~0").await.unwrap().extra;
+    assert_eq!(extra.key_ttl, Some(Duration::from_secs(7 * 86_400)));
+}
