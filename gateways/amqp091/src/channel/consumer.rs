@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _};
-use phalanx_client::limits::MESSAGE_BYTES_MAX;
+use phalanx_client::limits::{BATCH_MESSAGES_MAX, MESSAGE_BYTES_MAX};
 use phalanx_client::{Consumer, Error, Settlement};
 use phalanx_gateway::metrics::GaugeGuard;
 
@@ -16,11 +16,15 @@ use super::read_ahead::ReadAhead;
 use crate::codec::method::BasicConsume;
 use crate::connection::Connection;
 use crate::limits::UNACKED_MAX;
-use crate::topology::QueueStatus;
+use crate::topology::{LEAVING_WAIT, QueueStatus, wait_for_dead_letters};
 
 /// The read-ahead is between one and four times this, so that the window seldom changes.
-const AHEAD_MESSAGES: u64 = 1024;
 const AHEAD_BYTES: u64 = 2 * 1024 * 1024;
+/// The same in messages is its bytes divided by this. It must hold the batches that are stored before the
+/// window moves: what is beyond it waits in the queue, where it expires or is cut by a length limit.
+const AHEAD_BYTES_PER_MESSAGE: u64 = 256;
+const AHEAD_MESSAGES_MIN: u64 = BATCH_MESSAGES_MAX as u64;
+const _: () = assert!(AHEAD_BYTES / AHEAD_BYTES_PER_MESSAGE >= 8 * BATCH_MESSAGES_MAX as u64);
 /// In place of [`AHEAD_BYTES`] while half of the node's memory for deliveries is used.
 const AHEAD_BYTES_MIN: u64 = 16 * 1024;
 /// Where that memory is small, the read-ahead is at most this fraction of it. Else a few consumers would fill
@@ -79,8 +83,9 @@ impl QueueConsumer {
         priority: u32,
     ) -> Result<Self, Error> {
         let (prefetch, shared_prefetch) = if method.no_ack { (0, 0) } else { (prefetch, shared_prefetch) };
-        let messages = limit(prefetch).min(limit(shared_prefetch)).min(2 * AHEAD_MESSAGES as u32);
-        let window = (messages, 2 * ahead_bytes(connection));
+        let ahead = ahead_bytes(connection);
+        let messages = limit(prefetch).min(limit(shared_prefetch)).min(2 * ahead_messages(ahead) as u32);
+        let window = (messages, 2 * ahead);
         let builder = connection
             .session
             .client()
@@ -147,9 +152,11 @@ impl QueueConsumer {
             ConsumerState::Active => limit(self.prefetch).min(limit(shared_prefetch)),
             ConsumerState::Paused { .. } | ConsumerState::Cancelled => 0,
         };
-        let messages = keep_ahead(self.window.0.into(), self.unacked_count.into(), AHEAD_MESSAGES) as u32;
+        let ahead = ahead_bytes(&self.connection);
+        let messages =
+            keep_ahead(self.window.0.into(), self.unacked_count.into(), ahead_messages(ahead)) as u32;
         let held_bytes = self.unacked_bytes + if self.is_widened { MESSAGE_BYTES_MAX as u64 } else { 0 };
-        let bytes = keep_ahead(self.window.1, held_bytes, ahead_bytes(&self.connection));
+        let bytes = keep_ahead(self.window.1, held_bytes, ahead);
         let window = (messages.min(messages_max), bytes);
         if std::mem::replace(&mut self.window, window) != window {
             self.stream.set_window(window.0, window.1);
@@ -177,6 +184,29 @@ impl QueueConsumer {
     pub(super) async fn close(mut self) {
         // A settle may take longer than a close would wait for it.
         self.flush(Waker::noop()).await;
+        if self.auto_delete && self.connection.session.queues().may_hold_dead_letters(&self.queue).await {
+            // The task goes on without the client. It counts as a consumer, which bounds their number.
+            let _ = tokio::time::timeout(LEAVING_WAIT, tokio::spawn(self.outlast_dead_letters())).await;
+        } else {
+            self.detach().await;
+        }
+    }
+
+    /// The cluster deletes an auto-delete queue with its last consumer, whatever is still in it.
+    async fn outlast_dead_letters(mut self) {
+        self.update_window(0);
+        // If the queue has ended the consumer, there is nothing to release.
+        let _ = self.receive(Waker::noop());
+        self.flush(Waker::noop()).await;
+        let mut left = Box::pin(wait_for_dead_letters(self.connection.session.own_client(), &self.queue));
+        if self.connection.gateway.shutdown.run_until_cancelled(&mut left).await.is_none() {
+            let _ = tokio::time::timeout(LEAVING_WAIT, &mut left).await;
+        }
+        drop(left);
+        self.detach().await;
+    }
+
+    async fn detach(self) {
         if let Err(error) = self.stream.close().await {
             tracing::debug!(queue = &*self.queue, %error, "a consumer was not closed cleanly");
         }
@@ -196,6 +226,10 @@ fn ahead_bytes(connection: &Connection) -> u64 {
         return AHEAD_BYTES_MIN;
     }
     (gateway.settings.memory_bytes as u64 / AHEAD_DIVISOR).clamp(AHEAD_BYTES_MIN, AHEAD_BYTES)
+}
+
+fn ahead_messages(ahead_bytes: u64) -> u64 {
+    AHEAD_MESSAGES_MIN.max(ahead_bytes / AHEAD_BYTES_PER_MESSAGE)
 }
 
 fn keep_ahead(window: u64, held: u64, ahead: u64) -> u64 {

@@ -80,7 +80,7 @@ pub(super) async fn open(
         blocked_count: Default::default(),
         failure: Default::default(),
     });
-    let publisher = Publisher::new(session.client().clone(), caller.name.as_deref().unwrap_or_default());
+    let publisher = Publisher::of(&session, caller.name.as_deref().unwrap_or_default());
     let output = Output::new(tuned.frame_max as usize, &gateway.delivery_memory, &caller.revoked);
     Ok(Arc::new(Connection {
         gateway,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use phalanx_client::Delivery;
+use phalanx_client::{Delivery, Error};
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
@@ -50,6 +50,15 @@ async fn publish(session: &Session, mut message: AmqpMessage) -> Result<bool> {
         match session.client().send(&target.queue, [target.copy_of(&message)]).await {
             Ok(_) => is_routed = true,
             Err(error) if error.is_queue_missing() => {}
+            Err(error @ Error::QueueFull { .. }) => {
+                let refused = session.refused_messages();
+                let Some(route) = refused.route(&target.queue).await? else { return Err(error.into()) };
+                // A queue that drops its head may only be waiting for room, so the caller shall try again.
+                if !route.is_confirmed {
+                    route.client.send(&route.transit_queue, [route.letter(&message)]).await?;
+                }
+                return Err(error.into());
+            }
             Err(error) => return Err(error.into()),
         }
     }

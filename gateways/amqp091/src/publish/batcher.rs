@@ -20,7 +20,7 @@ use super::publication::{Outcome, Publication};
 use super::target::Target;
 use crate::error::{ReplyCode, ReplyError};
 use crate::limits::{BATCH_BYTES, SENDING_BYTES_MAX, SENDING_BYTES_MIN};
-use crate::topology::wait_for_dead_letters;
+use crate::topology::{RefusedMessages, Session, wait_for_dead_letters};
 
 /// Parts of the table of queues, each with a lock of its own.
 const STRIPES: usize = 32;
@@ -33,16 +33,23 @@ const REPEAT_MAX: Duration = Duration::from_secs(75);
 const GONE_RETRIES: u32 = 3;
 
 /// A caller in a namespace.
+#[derive(Clone)]
 pub(crate) struct Publisher {
     client: Client,
     /// The same for publishers who may share a call.
     key: Arc<str>,
+    /// `None` for the gateway's own queues.
+    refused: Option<RefusedMessages>,
 }
 
 impl Publisher {
     /// `client` acts for the caller whom access rules call `name`.
     pub(crate) fn new(client: Client, name: &str) -> Self {
-        Self { key: format!("{}\n{name}", client.namespace()).into(), client }
+        Self { key: format!("{}\n{name}", client.namespace()).into(), client, refused: None }
+    }
+
+    pub(crate) fn of(session: &Session, name: &str) -> Self {
+        Self { refused: Some(session.refused_messages()), ..Self::new(session.client().clone(), name) }
     }
 }
 
@@ -87,21 +94,23 @@ impl Batcher {
         let key = BatchKey { publisher: Arc::clone(&publisher.key), queue: Arc::clone(&target.queue) };
         let Some(mut lane) = self.waiting.push(key, Unsent::new(publication, target)) else { return };
         let batcher = Arc::clone(self);
-        let client = publisher.client.clone();
+        let publisher = publisher.clone();
         tokio::spawn(async move {
             while let Some(batch) = lane.next_batch(fitting_count) {
-                batcher.store(&client, &lane.key().queue, &batch).await;
+                batcher.store(&publisher, &lane.key().queue, &batch).await;
             }
         });
     }
 
     /// A queue refuses a batch as a whole. Halving it finds the message that is the cause.
-    async fn store(&self, client: &Client, queue: &str, mut batch: &[Unsent]) {
+    async fn store(&self, publisher: &Publisher, queue: &str, mut batch: &[Unsent]) {
+        let client = &publisher.client;
+        let copy = |unsent: &Unsent| unsent.target.copy_of(&unsent.publication.message);
         let mut count = batch.len();
         let mut evictions_seen = None;
         while !batch.is_empty() {
             count = count.min(batch.len());
-            let (outcome, finished) = match self.send(client, queue, &batch[..count]).await {
+            let (mut outcome, finished) = match self.send(client, queue, &batch[..count], copy).await {
                 Ok(()) => (Outcome::Stored, count),
                 Err(error) if error.is_queue_missing() => (Outcome::Unroutable, batch.len()),
                 Err(Error::Invalid { .. } | Error::QueueFull { .. } | Error::DedupFull { .. })
@@ -130,6 +139,10 @@ impl Batcher {
                 }
                 Err(error) => (Outcome::Failed(error.into()), count),
             };
+            if let (Outcome::Full, Some(refused)) = (&outcome, &publisher.refused) {
+                let sent = Box::pin(self.dead_letter(refused, queue, &batch[..finished])).await;
+                outcome = sent.unwrap_or_else(Outcome::Failed);
+            }
             // A channel waits for its oldest message. Woken last, it confirms all with one frame.
             batch[..finished].iter().rev().for_each(|unsent| unsent.publication.report(&outcome));
             batch = &batch[finished..];
@@ -137,8 +150,27 @@ impl Batcher {
         }
     }
 
+    /// Makes dead letters of messages that their queue has no room for, if it asks for that.
+    async fn dead_letter(
+        &self,
+        refused: &RefusedMessages,
+        queue: &str,
+        batch: &[Unsent],
+    ) -> Result<Outcome, ReplyError> {
+        let Some(route) = refused.route(queue).await? else { return Ok(Outcome::Full) };
+        let letter = |unsent: &Unsent| route.letter(&unsent.publication.message);
+        self.send(route.client, &route.transit_queue, batch, letter).await?;
+        Ok(if route.is_confirmed { Outcome::Stored } else { Outcome::Full })
+    }
+
     /// Waits for as long as the cluster is unavailable or overloaded: publishers are blocked meanwhile.
-    async fn send(&self, client: &Client, queue: &str, batch: &[Unsent]) -> Result<(), Error> {
+    async fn send(
+        &self,
+        client: &Client,
+        queue: &str,
+        batch: &[Unsent],
+        copy: impl Fn(&Unsent) -> Message,
+    ) -> Result<(), Error> {
         let request_id = client.random_id();
         let bytes: usize = batch.iter().map(|unsent| unsent.bytes).sum();
         let mut unknown_since: Option<(Instant, Error)> = None;
@@ -148,8 +180,7 @@ impl Batcher {
             if let Some((_, error)) = unknown_since.take_if(|(since, _)| since.elapsed() > REPEAT_MAX) {
                 return Err(error);
             }
-            let messages: Vec<Message> =
-                batch.iter().map(|unsent| unsent.target.copy_of(&unsent.publication.message)).collect();
+            let messages: Vec<Message> = batch.iter().map(&copy).collect();
             let started = Instant::now();
             // Boxed, so that tasks that wait for a permit are small.
             let Err(error) = Box::pin(client.send_with_id(queue, messages, request_id)).await else {

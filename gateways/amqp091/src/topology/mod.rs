@@ -39,7 +39,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::error::{ReplyCode, ReplyError};
-pub(crate) use dead_letters::wait_for_dead_letters;
+pub(crate) use dead_letters::{LEAVING_WAIT, RefusedMessages, wait_for_dead_letters};
 use errors::{Result, precondition_failed};
 use host::VirtualHost;
 pub(crate) use pattern::NamePattern;

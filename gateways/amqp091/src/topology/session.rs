@@ -9,6 +9,7 @@ use std::sync::Arc;
 use phalanx_client::{AccessAction, Client};
 use phalanx_gateway::{Caller, Resource};
 
+use super::RefusedMessages;
 use super::errors::{ObjectName, Result, access_refused};
 use super::host::VirtualHost;
 use super::policies::Policies;
@@ -57,6 +58,10 @@ impl Session {
 
     pub(crate) fn policies(&self) -> Policies<'_> {
         Policies::new(self)
+    }
+
+    pub(crate) fn refused_messages(&self) -> RefusedMessages {
+        RefusedMessages(Arc::clone(&self.host))
     }
 
     /// Acts in the caller's name.

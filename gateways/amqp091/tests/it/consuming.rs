@@ -174,3 +174,16 @@ async fn an_exclusive_consumer_can_pause_and_resume_while_it_holds_a_delivery() 
     expect_method!(BasicConsumeOk, client.call(exclusive).await);
     assert_eq!(client.deliveries(1).await, ["b"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_consumer_gets_a_burst_that_expires_at_once() {
+    const COUNT: usize = 5_000;
+    let (fixture, mut client) = Fixture::with_queue(&[]).await;
+    client.declare("now", table([("x-message-ttl", 0.into())])).await;
+    client.consume("now").await;
+    let batches = (0..5).map(|_| fixture.native.send("now", vec!["m"; COUNT / 5]));
+    futures::future::try_join_all(batches).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(fixture.native.admin().queue_info("now").await.unwrap().expired_total, 0);
+    client.deliveries(COUNT).await;
+}

@@ -6,6 +6,7 @@ mod browsers;
 mod codec;
 mod connections;
 mod consuming;
+mod dead_letters;
 mod length_limits;
 mod publishing;
 mod support;

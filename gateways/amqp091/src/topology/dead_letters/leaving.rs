@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use phalanx_client::Client;
 
+/// Longest time for which a client waits for them.
+pub(crate) const LEAVING_WAIT: Duration = Duration::from_secs(20);
 /// The pause between two looks at a queue doubles from the first value to the second.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);

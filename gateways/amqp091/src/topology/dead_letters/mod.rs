@@ -6,6 +6,8 @@
 mod forwarder;
 mod history;
 mod leaving;
+mod refused;
+mod renewals;
 mod routes;
 
 use std::collections::HashSet;
@@ -17,7 +19,9 @@ use tokio::task::JoinSet;
 use super::host::VirtualHost;
 use super::records::KIND;
 use forwarder::Forwarder;
-pub(crate) use leaving::wait_for_dead_letters;
+pub(crate) use leaving::{LEAVING_WAIT, wait_for_dead_letters};
+pub(crate) use refused::RefusedMessages;
+pub(super) use renewals::Renewals;
 pub(super) use routes::DeadLetterRoutes;
 
 /// Transit queues of a virtual host: one queue takes dead letters from at most 10,000 others.

@@ -93,6 +93,7 @@ impl Queues<'_> {
             let may_be_freed = connection.is_some()
                 && wanted.connection.is_some()
                 && (began_at.elapsed() < RECONNECT_WAIT
+                    || (info.leaving > 0 && began_at.elapsed() < NAME_WAIT / 2)
                     || self.session.host.owners.is_gateway_away(&info.queue).await?);
             return if may_be_freed { Ok(None) } else { Err(object.locked()) };
         }

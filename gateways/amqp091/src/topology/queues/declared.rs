@@ -203,6 +203,10 @@ impl DeclaredQueue {
             && self.text("overflow") == Some("reject-publish")
     }
 
+    pub(in crate::topology) fn dead_letters_refused(&self) -> bool {
+        self.text("overflow") == Some("reject-publish-dlx")
+    }
+
     /// A negative limit means none.
     fn delivery_limit(&self) -> Option<u64> {
         let is_set = self.values("delivery-limit").next().is_some();

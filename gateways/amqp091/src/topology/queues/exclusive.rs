@@ -8,18 +8,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use phalanx_client::{Client, Consumer, Extended, Queue, QueueSettings};
+use phalanx_client::{Client, Consumer, Extended, Queue, QueueInfo, QueueSettings};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::declared::RESUME;
 use super::{DeclaredQueue, Lookup, QueueStore};
 use crate::topology::errors::{ObjectName, Result};
-use crate::topology::for_each;
 use crate::topology::records::KIND;
+use crate::topology::{LEAVING_WAIT, for_each, wait_for_dead_letters};
 
 /// Ends a keep-alive queue whose gateway died before it began to consume.
 const KEEP_ALIVE_EXPIRES: Duration = Duration::from_secs(60);
+/// Longest wait of the sweep for the dead letters of a queue. The next sweep tries again.
+const SWEEP_WAIT: Duration = Duration::from_secs(1);
 
 /// The sessions of this gateway that have exclusive queues in a virtual host.
 pub(in crate::topology) struct ExclusiveOwners {
@@ -79,7 +81,8 @@ impl ExclusiveOwner {
 
     pub(in crate::topology) async fn delete_queues(&self) {
         let queues = std::mem::take(&mut *self.queues.lock()).into_iter().collect();
-        let delete = |name: String| async move { self.owners.delete_exclusive(&name, &self.id).await };
+        let delete =
+            |name: String| async move { self.owners.delete_exclusive(&name, &self.id, LEAVING_WAIT).await };
         if let Err(error) = for_each(queues, delete).await {
             tracing::info!(%error, "exclusive queues of a closed connection are left to the sweep");
         }
@@ -114,26 +117,40 @@ impl ExclusiveOwners {
         queues: &[Extended<Queue>],
     ) -> Result<()> {
         let Some(keep_alive) = self.keep_alive.lock().await.clone() else { return Ok(()) };
+        let mut abandoned = Vec::new();
         for queue in queues {
             if queue.owner == keep_alive
                 && let Some(session) = DeclaredQueue::of(queue).and_then(|declared| declared.connection)
                 && !self.sessions.lock().contains_key(&session)
             {
-                self.delete_exclusive(&queue.name, &session).await?;
+                abandoned.push((queue.name.clone(), session));
             }
         }
-        Ok(())
+        for_each(abandoned, |(name, session)| async move {
+            self.delete_exclusive(&name, &session, SWEEP_WAIT).await
+        })
+        .await
+    }
+
+    /// A queue whose dead letters do not leave within `wait` is left to the sweep.
+    async fn delete_exclusive(&self, name: &str, session: &str, wait: Duration) -> Result<()> {
+        let Some(info) = self.find_exclusive(name, session).await? else { return Ok(()) };
+        if info.leaving > 0 {
+            // Nobody would read what arrives meanwhile.
+            self.queues.unbind(&info.queue).await?;
+            let left = tokio::time::timeout(wait, wait_for_dead_letters(&self.client, name)).await;
+            if left.is_err() || self.find_exclusive(name, session).await?.is_none() {
+                return Ok(());
+            }
+        }
+        self.queues.delete(name).await
     }
 
     /// The name may belong to somebody else's queue by now.
-    async fn delete_exclusive(&self, name: &str, session: &str) -> Result<()> {
-        if let Lookup::Found(info) = self.queues.look_up_and_tidy(name).await?
-            && DeclaredQueue::of(&info.queue)
-                .is_some_and(|declared| declared.connection.as_deref() == Some(session))
-        {
-            self.queues.delete(name).await?;
-        }
-        Ok(())
+    async fn find_exclusive(&self, name: &str, session: &str) -> Result<Option<Arc<QueueInfo>>> {
+        let Lookup::Found(info) = self.queues.look_up_and_tidy(name).await? else { return Ok(None) };
+        let owner = DeclaredQueue::of(&info.queue).and_then(|declared| declared.connection);
+        Ok((owner.as_deref() == Some(session)).then_some(info))
     }
 
     async fn start_keep_alive(self: &Arc<Self>) -> Result<String> {

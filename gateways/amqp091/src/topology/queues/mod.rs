@@ -7,14 +7,13 @@ mod length_limit;
 mod store;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use phalanx_client::{AccessAction, PurgeOptions, Queue, QueueInfo};
 use phalanx_gateway::RESERVED_PREFIX;
 use tokio::time::Instant;
 
 use super::errors::{Result, is_valid_name, precondition_failed};
-use super::{Session, wait_for_dead_letters};
+use super::{LEAVING_WAIT, Session, wait_for_dead_letters};
 use crate::error::ReplyError;
 pub(crate) use declare::QueueDeclaration;
 use declare::RECONNECT_WAIT;
@@ -27,8 +26,6 @@ use store::Lookup;
 pub(super) use store::QueueStore;
 
 const LOOK_UP: &str = "amqp/queue.get";
-/// Longest wait of a deletion for the dead letters that are still in the queue.
-const LEAVING_WAIT: Duration = Duration::from_secs(20);
 
 /// What a channel needs to know of a queue.
 #[derive(Clone, Debug)]
@@ -126,6 +123,12 @@ impl<'a> Queues<'a> {
         self.session.host.queues.delete(name).await?;
         self.session.owner.forget(name);
         Ok(status.messages)
+    }
+
+    /// Whether deleting the queue now could lose dead letters.
+    pub(crate) async fn may_hold_dead_letters(self, queue: &str) -> bool {
+        let info = self.session.host.queues.info(queue).await;
+        info.map_or(true, |info| info.is_some_and(|info| info.leaving > 0))
     }
 
     /// Removes the bindings of an auto-delete queue if that was its last consumer.

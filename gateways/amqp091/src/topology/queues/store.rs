@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_client::{Client, QueueInfo};
+use phalanx_client::{Client, Queue, QueueInfo};
 use phalanx_gateway::{LookupCache, Retention};
 
 use super::{DeclaredQueue, QueueStatus, is_client_queue};
 use crate::limits::PRIORITY_MAX;
 use crate::topology::errors::Result;
-use crate::topology::records::{Destination, RecordStore, StoredEntry};
+use crate::topology::records::{Destination, Entry, RecordStore, StoredEntry, created_ms};
 
 /// How long a lookup is used for work that is done for each message.
 const AGE_MAX: Duration = Duration::from_secs(1);
@@ -78,6 +78,16 @@ impl QueueStore {
             Err(error) if !error.is_queue_missing() => return Err(error.into()),
             _ => self.cache.forget(name),
         }
+        self.records.remove_entries(bindings).await
+    }
+
+    /// Removes the bindings of this queue, and not those of a later one of its name.
+    pub(super) async fn unbind(&self, queue: &Queue) -> Result<()> {
+        let mut bindings = self.bindings_to_queue(&queue.name).await?;
+        let created_ms = created_ms(queue);
+        bindings.retain(
+            |stored| matches!(&stored.entry, Entry::Binding(one) if one.queue_created_ms == created_ms),
+        );
         self.records.remove_entries(bindings).await
     }
 

@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::dead_letters::Renewals;
 use super::errors::Result;
 use super::host::VirtualHost;
 use super::records::Entry;
@@ -21,11 +22,12 @@ pub(super) struct Sweeper {
     host: Arc<VirtualHost>,
     /// Versions of the records that the last sweep found without their queue or exchange.
     orphan_versions: HashSet<u64>,
+    renewals: Renewals,
 }
 
 impl Sweeper {
     pub(super) fn new(host: Arc<VirtualHost>) -> Self {
-        Self { host, orphan_versions: HashSet::new() }
+        Self { host, orphan_versions: HashSet::new(), renewals: Renewals::default() }
     }
 
     /// Never returns.
@@ -62,6 +64,8 @@ impl Sweeper {
         host.records.remove_entries(removable).await?;
         host.owners.delete_abandoned_queues(&queues).await?;
         let queue_count = queues.len();
-        host.policy_applier.apply(queues).await.map(|()| queue_count)
+        host.policy_applier.apply(queues).await?;
+        self.renewals.finish(host).await?;
+        Ok(queue_count)
     }
 }

@@ -153,3 +153,18 @@ async fn a_deletion_that_waits_for_dead_letters_spares_the_next_queue_of_that_na
     assert_eq!(deleted, Ok(0));
     assert_eq!(fixture.next("source").await.unwrap().body(), "new");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_letter_arrives_although_its_gateway_died_while_renewing_it() {
+    let fixture = Fixture::start().await;
+    fixture.queue("source", expiring_to("dead")).await;
+    fixture.queue("dead", json!({})).await;
+    let source = fixture.client.admin().queue_info("source").await.unwrap().queue;
+    let transit = source.settings.dead_letter.unwrap();
+    let mut dying = fixture.client.consumer(&transit).priority(1).open().await.unwrap();
+    fixture.client.send("source", ["letter"]).await.unwrap();
+    dying.next().await.unwrap().unwrap().defer().await.unwrap();
+    dying.close().await.unwrap();
+    sleep(SWEPT).await;
+    assert_eq!(fixture.one.queues().check("dead").await.unwrap().messages, 1);
+}
