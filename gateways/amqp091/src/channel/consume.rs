@@ -143,6 +143,8 @@ impl Channel {
         self.receivers.flush().await;
         self.consumers.flush().await;
         let status = self.connection.session.queues().check(&queue).await?;
+        // Only in a quorum queue does a higher priority take over from the active consumer.
+        let priority = if status.is_single_active && !status.is_quorum { 0 } else { priority };
         if !self.consumers.restart_exclusive(&queue, method, self.prefetch) {
             let prefetch = (self.prefetch, self.consumers.shared_prefetch());
             let queues = self.connection.session.queues();

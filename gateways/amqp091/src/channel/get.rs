@@ -79,6 +79,7 @@ impl Channel {
         let receiver = self.receivers.receiver(session.client(), &queue, method.no_ack);
         let (receiver, received) = (receiver.id(), receiver.receive(1, Duration::ZERO).await);
         let Some(mut delivery) = received.map_err(|error| self.refusal(&queue, error))?.pop() else {
+            session.queues().check_none_reserved(&status).await?;
             self.send(BasicGetEmpty::default());
             return Ok(());
         };

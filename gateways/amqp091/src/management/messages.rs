@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use phalanx_client::{Delivery, Error};
+use phalanx_client::{Delivery, Error, Settlement};
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
@@ -66,10 +66,11 @@ async fn publish(session: &Session, mut message: AmqpMessage) -> Result<bool> {
 }
 
 async fn get(session: &Session, queue: &str, fields: &Fields) -> Result<Reply> {
-    let settle = match (fields.text("ackmode")?, fields.flag("requeue")?) {
-        (Some("ack_requeue_true" | "reject_requeue_true"), _) | (None, Some(true)) => Delivery::release,
-        (Some("ack_requeue_false"), _) | (None, Some(false)) => Delivery::ack,
-        (Some("reject_requeue_false"), _) => Delivery::reject,
+    let settle: Option<fn(Delivery) -> Settlement> = match (fields.text("ackmode")?, fields.flag("requeue")?)
+    {
+        (Some("ack_requeue_true" | "reject_requeue_true"), _) | (None, Some(true)) => None,
+        (Some("ack_requeue_false"), _) | (None, Some(false)) => Some(Delivery::ack),
+        (Some("reject_requeue_false"), _) => Some(Delivery::reject),
         _ => {
             return Err(ApiError::bad_request(
                 "'ackmode' must be like ack_requeue_true or reject_requeue_false",
@@ -79,14 +80,27 @@ async fn get(session: &Session, queue: &str, fields: &Fields) -> Result<Reply> {
     let count = fields.number("count")?.unwrap_or(1).min(GET_MESSAGES_MAX);
     let (truncate, is_base64) =
         (fields.number("truncate")?.unwrap_or(usize::MAX), fields.text("encoding")? == Some("base64"));
-    let ready_count = session.queues().check(queue).await?.messages;
+    let status = session.queues().check(queue).await?;
     if count == 0 {
         return Ok(Reply::list([]));
     }
     let receiver = session.client().receiver(queue).lease(GET_LEASE);
-    let deliveries = receiver.receive(count, Duration::ZERO).await?;
-    let reply = Reply::list(deliveries.iter().zip(1..).map(|(delivery, taken)| {
-        let message = AmqpMessage::from_message(delivery.message().clone(), queue);
+    let (deliveries, refusal) = match receiver.receive(count, Duration::ZERO).await {
+        Ok(none) if none.is_empty() => (none, session.queues().check_none_reserved(&status).await.err()),
+        Err(error @ Error::Exclusive { .. }) => (Vec::new(), Some(error.into())),
+        received => (received?, None),
+    };
+    let found: Vec<_> = match refusal {
+        None => deliveries.iter().map(|one| (one.message().clone(), one.attempt() > 1)).collect(),
+        // Messages that go back need no lease.
+        Some(_) if settle.is_none() && status.is_declared => {
+            let peeked = session.queues().peek_ready(queue, count).await?;
+            peeked.into_iter().map(|one| (one.message, one.attempts > 0)).collect()
+        }
+        Some(error) => return Err(error.into()),
+    };
+    let reply = Reply::list(found.into_iter().zip(1..).map(|((message, is_redelivered), taken)| {
+        let message = AmqpMessage::from_message(message, queue);
         let body = &message.body[..truncate.min(message.body.len())];
         let (payload, encoding) = match str::from_utf8(body) {
             Ok(text) if !is_base64 => (text.to_owned(), "string"),
@@ -95,12 +109,12 @@ async fn get(session: &Session, queue: &str, fields: &Fields) -> Result<Reply> {
         json!({
             "payload": payload, "payload_encoding": encoding, "payload_bytes": message.body.len(),
             "exchange": message.exchange, "routing_key": message.routing_key,
-            "redelivered": delivery.attempt() > 1, "message_count": ready_count.saturating_sub(taken),
+            "redelivered": is_redelivered, "message_count": status.messages.saturating_sub(taken),
             "properties": describe_properties(message.properties),
         })
     }));
     // The caller gets the messages in any case: some may be acknowledged even if others are not.
-    futures::future::join_all(deliveries.into_iter().map(settle)).await;
+    futures::future::join_all(deliveries.into_iter().map(settle.unwrap_or(Delivery::release))).await;
     Ok(reply)
 }
 

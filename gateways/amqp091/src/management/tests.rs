@@ -190,3 +190,43 @@ async fn a_delay_and_a_copy_key_take_effect_once() {
     let dead = reject_next().await;
     assert!(dead["x-death"].is_array() && dead["CC"].is_null(), "{dead}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_leaves_messages_that_wait_for_their_delay() {
+    let fixture = Fixture::start().await;
+    for line in [
+        r#"201 PUT exchanges/%2F/x {"type":"x-delayed-message","arguments":{"x-delayed-type":"fanout"}}"#,
+        r#"201 PUT queues/%2F/q"#,
+        r#"201 POST bindings/%2F/e/x/q/q"#,
+        r#"200 POST exchanges/%2F/x/publish {"payload":"","properties":{"headers":{"x-delay":60000}}}"#,
+        r#"200 POST exchanges/%2F/x/publish {"payload":""}"#,
+        r#"204 DELETE queues/%2F/q/contents"#,
+    ] {
+        fixture.call(line).await;
+    }
+    let queue = fixture.call("200 GET queues/%2F/q").await;
+    assert_eq!([&queue["messages"], &queue["messages_delayed"]], [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_are_shown_beside_a_consumer_that_has_the_queue_alone() {
+    let fixture = Fixture::start().await;
+    let client = fixture.api.gateway.callers().own();
+    for (queue, is_exclusive) in [("active", false), ("exclusive", true)] {
+        let body = json!({"arguments": {"x-single-active-consumer": !is_exclusive}});
+        fixture.call(&format!("201 PUT queues/%2F/{queue} {body}")).await;
+        let _consumer = client.consumer(queue).window(1).exclusive(is_exclusive).open().await.unwrap();
+        fixture.publish(queue, 3).await;
+        let got =
+            fixture.call(&format!(r#"200 POST queues/%2F/{queue}/get {{"requeue":true,"count":9}}"#)).await;
+        assert_eq!([&got[0]["payload"], &got[1]["payload"]], ["1", "2"]);
+        let status = if is_exclusive { 401 } else { 400 };
+        fixture.call(&format!(r#"{status} POST queues/%2F/{queue}/get {{"requeue":false}}"#)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_import_passes_over_names_that_a_broker_gave() {
+    let document = json!({"queues": [{"name": "amq.gen-1"}], "exchanges": [{"name": "amq.x"}, {"name": ""}]});
+    Fixture::start().await.call(&format!("204 POST definitions {document}")).await;
+}

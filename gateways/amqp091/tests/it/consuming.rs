@@ -187,3 +187,23 @@ async fn a_waiting_consumer_gets_a_burst_that_expires_at_once() {
     assert_eq!(fixture.native.admin().queue_info("now").await.unwrap().expired_total, 0);
     client.deliveries(COUNT).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_higher_priority_takes_over_from_the_active_consumer_only_in_a_quorum_queue() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    client.qos(1, false).await;
+    for (kind, takes_over) in [("classic", false), ("quorum", true)] {
+        client
+            .declare(kind, table([("x-queue-type", kind.into()), ("x-single-active-consumer", true.into())]))
+            .await;
+        let first = client.consume(kind).await;
+        client.call(BasicConsume { arguments: table([("x-priority", 5.into())]), ..from(kind) }).await;
+        client.publish(kind, "held").await;
+        assert_eq!(expect_method!(BasicDeliver, client.method().await).consumer_tag != first, takes_over);
+        client.content().await;
+    }
+    assert!(client.get("quorum", true).await.is_none());
+    client.publish("quorum", "waits").await;
+    client.send(BasicGet::default()).await;
+    assert!(client.channel_error().await.starts_with("RESOURCE_LOCKED"), "the queue is not empty");
+}

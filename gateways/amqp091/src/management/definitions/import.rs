@@ -172,6 +172,10 @@ impl<'a> Import<'a> {
             "global_parameters" => {
                 !item.required("name").is_ok_and(|name| CLUSTER_PARAMETERS.contains(&name))
             }
+            // As RabbitMQ does. Its exports have such names, which only a broker may give.
+            "queues" | "exchanges" => !item
+                .required("name")
+                .is_ok_and(|name| name.starts_with("amq.") || (name.is_empty() && section == "exchanges")),
             _ => true,
         }
     }

@@ -4,11 +4,13 @@ mod declare;
 mod declared;
 mod exclusive;
 mod length_limit;
+mod purge;
+mod reserved;
 mod store;
 
 use std::sync::Arc;
 
-use phalanx_client::{AccessAction, PurgeOptions, Queue, QueueInfo};
+use phalanx_client::{AccessAction, Queue, QueueInfo};
 use phalanx_gateway::RESERVED_PREFIX;
 use tokio::time::Instant;
 
@@ -36,6 +38,10 @@ pub(crate) struct QueueStatus {
     pub(crate) consumers: u32,
     pub(crate) is_quorum: bool,
     pub(crate) auto_delete: bool,
+    /// It was not created through another protocol.
+    pub(crate) is_declared: bool,
+    /// It was declared with `x-single-active-consumer`.
+    pub(crate) is_single_active: bool,
 }
 
 impl QueueStatus {
@@ -49,12 +55,14 @@ impl QueueStatus {
     }
 
     fn of_new(queue: &Queue) -> Self {
-        let is_quorum = DeclaredQueue::of(queue).is_some_and(|declared| declared.is_quorum);
+        let declared = DeclaredQueue::of(queue);
         Self {
             name: queue.name.clone(),
             messages: 0,
             consumers: 0,
-            is_quorum,
+            is_quorum: declared.as_ref().is_some_and(|declared| declared.is_quorum),
+            is_declared: declared.is_some(),
+            is_single_active: declared.is_some() && queue.settings.single_active,
             auto_delete: queue.settings.auto_delete,
         }
     }
@@ -86,14 +94,6 @@ impl<'a> Queues<'a> {
         let mut queues = self.session.client().admin().list_queues().await?;
         queues.retain(|queue| is_client_queue(&queue.name));
         Ok(queues)
-    }
-
-    /// Removes the messages that no consumer holds. Returns how many.
-    pub(crate) async fn purge(self, name: &str) -> Result<u32> {
-        self.usable(name).await?;
-        let mut options = PurgeOptions::default();
-        options.keep_in_flight = true;
-        Ok(self.session.client().admin().purge_queue_with(name, options).await? as u32)
     }
 
     /// Deletes a queue with its bindings, if it exists. Returns how many messages waited in it.

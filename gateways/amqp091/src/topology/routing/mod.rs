@@ -17,7 +17,7 @@ pub(super) use router::Router;
 /// Argument that names the exchange for messages which match no binding.
 pub(super) const ALTERNATE_EXCHANGE: &str = "alternate-exchange";
 /// The type of exchange that delays messages by their header `x-delay`.
-const DELAYED_KIND: &str = "x-delayed-message";
+pub(super) const DELAYED_KIND: &str = "x-delayed-message";
 /// Argument that says how such an exchange routes.
 const DELAYED_TYPE: &str = "x-delayed-type";
 
