@@ -68,12 +68,13 @@ impl<'a> Call<'a> {
 
     /// A parsed value takes hundreds of times the bytes of its text, so values are counted first.
     pub(super) fn fields_within(&self, values_max: usize) -> Result<Fields> {
-        if count_values(self.request.body()) > values_max {
+        let document = super::form::document(self.request)?;
+        if count_values(document) > values_max {
             return Err(ApiError::bad_request(format!(
                 "the body has more than {values_max} JSON values; `phalanx import` takes larger definitions"
             )));
         }
-        Fields::parse(self.request.body())
+        Fields::parse(document)
     }
 
     pub(super) async fn session(&self, host: &str) -> Result<Session> {

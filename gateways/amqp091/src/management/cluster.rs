@@ -1,12 +1,11 @@
-//! The overview, nodes and health checks.
+//! The overview, nodes, and lists of what Phalanx does not have.
 
-use http::StatusCode;
 use phalanx_client::AccessAction;
 use serde_json::{Value, json};
 
 use super::call::Call;
 use super::reply::{ApiError, Reply, Result};
-use super::{connections, queues};
+use super::{connections, health, queues, users};
 use crate::topology::QueueStatus;
 
 const EXCHANGE_TYPES: [&str; 5] = ["direct", "fanout", "headers", "topic", "x-delayed-message"];
@@ -46,18 +45,24 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
                 "desc": "", "doc_url": "", "provided_by": "phalanx",
             })
         }))),
-        ["aliveness-test", host] => {
-            call.session(host).await?;
-            health(call).await
-        }
-        ["health", "checks", "alarms" | "local-alarms" | "virtual-hosts"] | ["healthchecks", "node"] => {
-            health(call).await
-        }
+        ["nodes", name, "memory"] => memory(call, name).await.map(Reply::Json),
+        ["aliveness-test" | "health" | "healthchecks", ..] => health::answer(call, path).await,
         // Tools list these along with everything else. Phalanx never has any.
         [
             "parameters" | "global-parameters" | "topic-permissions" | "vhost-limits" | "user-limits"
             | "extensions",
-        ] => Ok(Reply::list([])),
+        ]
+        | ["parameters", _]
+        | ["deprecated-features"]
+        | ["deprecated-features", "used"] => Ok(Reply::list([])),
+        ["parameters", _, host] | ["vhost-limits", host] | ["vhosts", host, "topic-permissions"] => {
+            call.session(host).await.map(|_| Reply::list([]))
+        }
+        ["user-limits", user] | ["users", user, "topic-permissions"] => users::list(&call.admin())
+            .await?
+            .get(*user)
+            .map(|_| Reply::list([]))
+            .ok_or_else(ApiError::not_found),
         _ => Err(ApiError::unsupported()),
     }
 }
@@ -101,7 +106,7 @@ async fn nodes(call: &Call<'_>) -> Result<Vec<Value>> {
     let nodes = call.admin().status().await?.nodes.into_iter().map(|node| {
         let name = crate::config::node_name(node.node);
         // A gateway knows only that it blocks publishers, not for want of what.
-        let has_alarm = name == call.node_name() && blocks_publishers(call);
+        let has_alarm = name == call.node_name() && health::blocks_publishers(call);
         json!({
             "name": name, "type": "disc", "running": node.reachable, "partitions": [],
             "being_drained": node.state == "draining", "mem_alarm": has_alarm, "disk_free_alarm": has_alarm,
@@ -110,18 +115,14 @@ async fn nodes(call: &Call<'_>) -> Result<Vec<Value>> {
     Ok(nodes.collect())
 }
 
-async fn health(call: &Call<'_>) -> Result<Reply> {
-    // This reads from the catalog's leader, so it fails on a node that is cut off.
-    call.host_names().await?;
-    let status = call.gateway.callers().own().admin().status().await?;
-    let reason = match status.groups.iter().find(|group| group.leader_node.is_none()) {
-        Some(group) => format!("Raft group {} has no leader", group.group),
-        None if blocks_publishers(call) => "publishers are blocked for want of memory or disk".to_owned(),
-        None => return Ok(Reply::Json(json!({ "status": "ok" }))),
+/// Only the total: the parts that RabbitMQ names are those of Erlang.
+async fn memory(call: &Call<'_>, name: &str) -> Result<Value> {
+    let admin = call.admin();
+    let node =
+        admin.status().await?.nodes.into_iter().find(|node| crate::config::node_name(node.node) == name);
+    let status = admin.status_of(node.ok_or_else(ApiError::not_found)?.node).await;
+    let Some(bytes) = status.ok().and_then(|status| Some(status.resources?.memory_bytes)) else {
+        return Ok(json!({ "memory": "not_available" }));
     };
-    Ok(Reply::Failed(StatusCode::SERVICE_UNAVAILABLE, json!({ "status": "failed", "reason": reason })))
-}
-
-fn blocks_publishers(call: &Call<'_>) -> bool {
-    call.gateway.registry().connections().iter().any(|connection| connection.is_blocked())
+    Ok(json!({ "memory": { "strategy": "rss", "total": { "rss": bytes } } }))
 }

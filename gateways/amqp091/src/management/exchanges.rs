@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::call::Call;
 use super::fields::{Fields, merged};
+use super::rates::{INTERVAL_MIN, with_rate};
 use super::reply::{ApiError, Reply, Result};
 use crate::topology::records::Exchange;
 use crate::topology::{ExchangeDeclaration, PolicyTarget, Session};
@@ -60,5 +61,7 @@ pub(super) fn definition(session: &Session, exchange: &Exchange) -> Value {
 
 fn describe(session: &Session, exchange: &Exchange) -> Value {
     let policy = session.policies().name_for(&exchange.name, PolicyTarget::Exchange, false);
-    merged(definition(session, exchange), json!({ "policy": policy }))
+    let traffic = session.exchanges().traffic(&exchange.name, INTERVAL_MIN);
+    let stats: Value = ["publish_in", "publish_out"].into_iter().zip(traffic).flat_map(with_rate).collect();
+    merged(definition(session, exchange), json!({ "policy": policy, "message_stats": stats }))
 }

@@ -31,9 +31,8 @@ pub(super) fn shape(call: &Call<'_>, answer: Value) -> Result<Value> {
     let page_size = number(call, "page_size", PAGE_SIZE_MAX)?.unwrap_or(PAGE_SIZE_DEFAULT);
     let total_count = items.len();
     if let Some(name) = call.parameter("name") {
-        let text =
-            if call.flag("use_regex") { name.to_owned() } else { format!("(?i){}", regex::escape(name)) };
-        let pattern = NamePattern::new(&text).map_err(ApiError::bad_request)?;
+        let text = if call.flag("use_regex") { name.to_owned() } else { regex::escape(name) };
+        let pattern = NamePattern::ignoring_case(&text).map_err(ApiError::bad_request)?;
         items.retain(|item| item["name"].as_str().is_some_and(|name| pattern.matches(name)));
     }
     let (filtered_count, page_count) = (items.len(), items.len().div_ceil(page_size));

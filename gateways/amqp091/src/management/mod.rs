@@ -10,6 +10,8 @@ mod connections;
 mod definitions;
 mod exchanges;
 mod fields;
+mod form;
+mod health;
 mod hosts;
 mod listing;
 mod messages;
@@ -101,6 +103,7 @@ impl ManagementApi {
             ["permissions", ..] | ["vhosts" | "users", _, "permissions"] => {
                 permissions::answer(&call, &path).await
             }
+            ["vhosts" | "users", _, "topic-permissions"] => cluster::answer(&call, &path).await,
             ["users", rest @ ..] => users::answer(&call, rest).await,
             ["vhosts", rest @ ..] => hosts::answer(&call, rest).await,
             _ => cluster::answer(&call, &path).await,

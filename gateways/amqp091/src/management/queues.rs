@@ -1,13 +1,15 @@
 //! `/api/queues`.
 
+use chrono::{DateTime, SecondsFormat};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use phalanx_client::{Queue, QueueInfo};
+use phalanx_client::{MessageState, Peek, Queue, QueueInfo, unix_ms};
 use serde_json::{Value, json};
 
 use super::call::Call;
 use super::connections;
 use super::fields::{Fields, merged};
 use super::reply::{ApiError, Reply, Result};
+use crate::message::AmqpMessage;
 use crate::topology::{DeclaredQueue, PARALLEL_CALLS, PolicyTarget, QueueDeclaration, QueueStatus, Session};
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
@@ -24,6 +26,7 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
         ("GET", [], Some(info)) => {
             let mut described = describe(call, &session, &info);
             described["consumer_details"] = connections::consumers_of(call, session.vhost(), name);
+            described["head_message_timestamp"] = json!(head_timestamp(&session, &info).await);
             Ok(Reply::Json(described))
         }
         ("DELETE", [], _) => {
@@ -100,12 +103,19 @@ fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
         session.policies().name_for(name, target, is_operator).filter(|_| !declared.policy.is_empty())
     };
     let figures = call.rates.figures(std::slice::from_ref(info));
-    let state = json!({
+    let ready_bytes = share_of_bytes(info, info.ready.saturating_sub(info.delayed));
+    let mut serving = info.consumers.iter().filter(|consumer| consumer.attached && !consumer.stands_by);
+    let capacity = f64::from(serving.any(|consumer| consumer.in_hand < consumer.window_messages));
+    let mut state = json!({
         "exclusive": declared.connection.is_some(),
         "state": "running",
         "node": crate::config::node_name(info.leader_node),
         "consumers": QueueStatus::of(info).consumers,
         "message_bytes": info.bytes,
+        "message_bytes_ready": ready_bytes,
+        "message_bytes_unacknowledged": share_of_bytes(info, info.leased),
+        "consumer_capacity": capacity,
+        "consumer_utilisation": capacity,
         "messages_parked": info.parked,
         "messages_delayed": info.delayed,
         "message_stats": figures.message_stats(),
@@ -113,5 +123,28 @@ fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
         "operator_policy": policy(true),
         "effective_policy_definition": declared.policy,
     });
+    let idle_ms = call.rates.idle_since(info).map(|time| unix_ms(time).cast_signed());
+    if let Some(time) = idle_ms.and_then(DateTime::from_timestamp_millis) {
+        state["idle_since"] = time.to_rfc3339_opts(SecondsFormat::Millis, false).into();
+    }
     merged(merged(definition(session, name, &declared), state), figures.depths())
+}
+
+/// The cluster has one sum of bytes for each queue, so this takes all messages to be of one size.
+fn share_of_bytes(info: &QueueInfo, count: u64) -> u64 {
+    let all = info.ready + info.leased + info.parked + info.leaving;
+    (u128::from(info.bytes) * u128::from(count) / u128::from(all.max(1))) as u64
+}
+
+/// The property `timestamp` of the oldest ready message.
+async fn head_timestamp(session: &Session, info: &QueueInfo) -> Option<u64> {
+    DeclaredQueue::of(&info.queue).filter(|_| info.ready > info.delayed)?;
+    let peek = Peek {
+        max_messages: 1,
+        state: Some(MessageState::Ready),
+        body_bytes_max: Some(0),
+        ..Peek::default()
+    };
+    let head = session.own_client().admin().peek(&info.queue.name, peek).await.ok()?.messages.pop()?;
+    AmqpMessage::from_message(head.message, "").properties.timestamp
 }

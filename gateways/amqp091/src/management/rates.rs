@@ -1,7 +1,7 @@
 //! Counts and rates of queues. The cluster has only totals, so a rate is the change between two requests.
 
 use std::collections::HashMap;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use phalanx_client::QueueInfo;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 /// Shortest time over which a rate is taken, as in RabbitMQ.
-const INTERVAL_MIN: Duration = Duration::from_secs(5);
+pub(super) const INTERVAL_MIN: Duration = Duration::from_secs(5);
 /// Queues that are remembered: twice as many as a cluster may have.
 const SAMPLES_MAX: usize = 200_000;
 /// The names of [`Figures`]. The first [`DEPTH_COUNT`] are depths, the others totals.
@@ -19,7 +19,16 @@ const DEPTH_COUNT: usize = 3;
 
 /// The last sample of each queue, by uid.
 #[derive(Default)]
-pub(super) struct Rates(Mutex<HashMap<u64, (Instant, Figures)>>);
+pub(super) struct Rates(Mutex<HashMap<u64, Sample>>);
+
+struct Sample {
+    taken_at: Instant,
+    figures: Figures,
+    /// The time of the first sample that had these values.
+    changed: SystemTime,
+    /// A later sample had them, too, and so had every request since.
+    is_idle: bool,
+}
 
 /// Values of one queue or several, each with its change in a second.
 #[derive(Clone, Copy, Default)]
@@ -35,6 +44,11 @@ impl Rates {
             }
         }
         sum
+    }
+
+    /// Since when the requests for a queue's figures have found no change.
+    pub(super) fn idle_since(&self, info: &QueueInfo) -> Option<SystemTime> {
+        self.0.lock().get(&info.queue.uid).filter(|sample| sample.is_idle).map(|sample| sample.changed)
     }
 
     fn sample(&self, info: &QueueInfo) -> Figures {
@@ -53,14 +67,27 @@ impl Rates {
         if samples.len() >= SAMPLES_MAX {
             samples.clear();
         }
-        let (taken_at, last) = samples.entry(info.queue.uid).or_insert((Instant::now(), current));
-        let interval = Some(taken_at.elapsed()).filter(|interval| *interval >= INTERVAL_MIN);
-        for ((value, rate), (last_value, last_rate)) in current.0.iter_mut().zip(last.0) {
+        let first = || Sample {
+            taken_at: Instant::now(),
+            figures: current,
+            changed: SystemTime::now(),
+            is_idle: false,
+        };
+        let last = samples.entry(info.queue.uid).or_insert_with(first);
+        let interval = Some(last.taken_at.elapsed()).filter(|interval| *interval >= INTERVAL_MIN);
+        for ((value, rate), (last_value, last_rate)) in current.0.iter_mut().zip(last.figures.0) {
             *rate = interval
                 .map_or(last_rate, |interval| (*value as f64 - last_value as f64) / interval.as_secs_f64());
         }
+        if last.figures.0.map(|(value, _)| value) == values {
+            last.is_idle |= interval.is_some();
+        } else {
+            last.is_idle = false;
+            last.changed = SystemTime::now();
+        }
         if interval.is_some() {
-            (*taken_at, *last) = (Instant::now(), current);
+            last.taken_at = Instant::now();
+            last.figures = current;
         }
         current
     }
@@ -76,8 +103,11 @@ impl Figures {
     }
 
     fn members(&self) -> impl Iterator<Item = [(String, Value); 2]> {
-        NAMES.into_iter().zip(self.0).map(|(name, (value, rate))| {
-            [(name.to_owned(), json!(value)), (format!("{name}_details"), json!({ "rate": rate }))]
-        })
+        NAMES.into_iter().zip(self.0).map(with_rate)
     }
+}
+
+/// The two members that an answer has for a figure.
+pub(super) fn with_rate((name, (value, rate)): (&str, (u64, f64))) -> [(String, Value); 2] {
+    [(name.to_owned(), json!(value)), (format!("{name}_details"), json!({ "rate": rate }))]
 }

@@ -19,7 +19,8 @@ impl Fixture {
     async fn start() -> Self {
         let broker = MemoryBroker::start().await.unwrap();
         let callers = Callers::new(broker.client().await.unwrap(), OpenDirectory);
-        let settings = Settings::default();
+        let settings =
+            Settings { listeners: vec![("amqp", ([127, 0, 0, 1], 5672).into())], ..Settings::default() };
         let gateway = AmqpGateway::new(settings, callers, &Metrics::default(), CancellationToken::new());
         Self { api: ManagementApi { gateway, rates: Rates::default() }, _broker: broker }
     }
@@ -89,7 +90,7 @@ async fn monitors_get_depths_rates_and_pages() {
     tokio::time::sleep(Duration::from_secs(10)).await;
     let rate = &fixture.call("200 GET queues/%2f/a2").await["message_stats"]["publish_details"]["rate"];
     assert_eq!(rate.as_f64().unwrap().round(), 2.0);
-    let query = "page=1&page_size=1&use_regex=true&name=%5Ea&sort=messages&sort_reverse=true";
+    let query = "page=1&page_size=1&use_regex=true&name=%5EA&sort=messages&sort_reverse=true";
     let page = fixture.call(&format!("200 GET queues?{query}&columns=name,message_stats.publish")).await;
     assert_eq!(page["items"], json!([{"name": "a2", "message_stats": {"publish": 20}}]));
     assert_eq!([&page["total_count"], &page["filtered_count"], &page["page_count"]], [3, 2, 2]);
@@ -229,4 +230,56 @@ async fn messages_are_shown_beside_a_consumer_that_has_the_queue_alone() {
 async fn an_import_passes_over_names_that_a_broker_gave() {
     let document = json!({"queues": [{"name": "amq.gen-1"}], "exchanges": [{"name": "amq.x"}, {"name": ""}]});
     Fixture::start().await.call(&format!("204 POST definitions {document}")).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn health_checks_and_empty_lists_have_the_statuses_of_rabbitmq() {
+    let fixture = Fixture::start().await;
+    for line in [
+        "200 GET health/checks/port-listener/5672",
+        "503 GET health/checks/port-listener/1",
+        "400 GET health/checks/port-listener/x",
+        "200 GET health/checks/protocol-listener/amqp091",
+        "503 GET health/checks/protocol-listener/amqp,mqtt",
+        "200 GET health/checks/is-in-service",
+        "200 GET health/checks/ready-to-serve-clients",
+        "200 GET health/checks/node-is-quorum-critical",
+        "200 GET health/checks/below-node-connection-limit",
+        "200 GET health/checks/certificate-expiration/1/months",
+        "400 GET health/checks/certificate-expiration/1/x",
+        "200 GET healthchecks/node/phalanx@node-1",
+        "404 GET healthchecks/node/x",
+        "200 GET parameters/shovel",
+        "404 GET parameters/shovel/x",
+        "200 GET vhost-limits/%2F",
+        "200 GET vhosts/%2F/topic-permissions",
+        "404 GET user-limits/x",
+        "200 GET deprecated-features",
+    ] {
+        fixture.call(line).await;
+    }
+    assert!(fixture.call("200 GET nodes/phalanx@node-1/memory").await["memory"]["total"]["rss"].is_u64());
+}
+
+#[tokio::test(start_paused = true)]
+async fn monitors_see_the_traffic_of_exchanges_and_which_queues_are_idle() {
+    let fixture = Fixture::start().await;
+    for line in [
+        r#"201 PUT queues/%2F/q"#,
+        r#"201 POST bindings/%2F/e/amq.direct/q/q"#,
+        r#"200 POST exchanges/%2F/amq.direct/publish {"payload":"","properties":{"timestamp":7}}"#,
+        r#"200 POST exchanges/%2F/amq.direct/publish {"payload":"","routing_key":"nowhere"}"#,
+        r#"200 GET queues"#,
+    ] {
+        fixture.call(line).await;
+    }
+    let stats = &fixture.call("200 GET exchanges/%2F/amq.direct").await["message_stats"];
+    assert_eq!([&stats["publish_in"], &stats["publish_out"]], [2, 1]);
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    let queue = fixture.call("200 GET queues/%2F/q").await;
+    assert!(queue["idle_since"].is_string());
+    assert_eq!(queue["head_message_timestamp"], 7);
+    assert_eq!(queue["message_bytes_ready"], queue["message_bytes"]);
+    fixture.publish("q", 1).await;
+    assert!(fixture.call("200 GET queues/%2F/q").await["idle_since"].is_null());
 }

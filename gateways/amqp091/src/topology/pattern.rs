@@ -15,6 +15,14 @@ pub(crate) struct NamePattern {
 
 impl NamePattern {
     pub(crate) fn new(text: &str) -> Result<Self, String> {
+        Self::with_flags("", text)
+    }
+
+    pub(crate) fn ignoring_case(text: &str) -> Result<Self, String> {
+        Self::with_flags("(?i)", text)
+    }
+
+    fn with_flags(flags: &str, text: &str) -> Result<Self, String> {
         if text.len() > TEXT_BYTES_MAX {
             return Err(format!("a regular expression has at most {TEXT_BYTES_MAX} bytes"));
         }
@@ -23,10 +31,10 @@ impl NamePattern {
         // The look-ahead would not apply to a second alternative.
         Ok(match parts.filter(|(_, rest)| split_outside_groups(rest, '|').is_none()) {
             Some((excluded, rest)) => Self {
-                excluded: Some(compile(&format!("^(?:{excluded})")).map_err(invalid)?),
-                included: compile(&format!("^{rest}")).map_err(invalid)?,
+                excluded: Some(compile(&format!("{flags}^(?:{excluded})")).map_err(invalid)?),
+                included: compile(&format!("{flags}^{rest}")).map_err(invalid)?,
             },
-            None => Self { excluded: None, included: compile(text).map_err(invalid)? },
+            None => Self { excluded: None, included: compile(&format!("{flags}{text}")).map_err(invalid)? },
         })
     }
 

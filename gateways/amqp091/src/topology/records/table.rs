@@ -10,7 +10,7 @@ use super::{Binding, DeadLetterRoute, Destination, Entry, Exchange, HostSettings
 use crate::topology::arguments::Arguments;
 use crate::topology::dead_letters::transit_index;
 use crate::topology::policies::PolicySet;
-use crate::topology::routing::BindingIndex;
+use crate::topology::routing::{BindingIndex, Traffic};
 
 /// Names and types of the exchanges that every virtual host has.
 const PREDECLARED: [(&str, &str); 7] = [
@@ -35,6 +35,8 @@ pub(in crate::topology) struct Table {
     pub(in crate::topology) entries: HashMap<String, Arc<StoredEntry>>,
     pub(in crate::topology) hosts: BTreeMap<String, HostSettings>,
     pub(in crate::topology) exchanges: HashMap<String, Exchange>,
+    /// By exchange. It is here so that it ends with its exchange.
+    pub(in crate::topology) traffic: HashMap<String, Traffic>,
     pub(in crate::topology) by_source: HashMap<String, BindingIndex>,
     /// Keys of the bindings that lead to each destination.
     by_destination: HashMap<Destination, HashSet<String>>,
@@ -57,14 +59,18 @@ impl Table {
             };
             (name.to_owned(), exchange)
         });
-        Self { exchanges: exchanges.into(), ..Self::default() }
+        let traffic = PREDECLARED.map(|(name, _)| (name.to_owned(), Traffic::default())).into();
+        Self { exchanges: exchanges.into(), traffic, ..Self::default() }
     }
 
     fn insert(&mut self, key: String, version: u64, entry: Entry) {
         self.remove(&key);
         match entry.clone() {
             Entry::Host { name, settings } => drop(self.hosts.insert(name, settings)),
-            Entry::Exchange(exchange) => drop(self.exchanges.insert(exchange.name.clone(), exchange)),
+            Entry::Exchange(exchange) => {
+                self.traffic.insert(exchange.name.clone(), Traffic::default());
+                self.exchanges.insert(exchange.name.clone(), exchange);
+            }
             Entry::Binding(binding) => {
                 self.by_destination.entry(binding.destination.clone()).or_default().insert(key.clone());
                 self.by_source.entry(binding.source.clone()).or_default().insert(&key, binding);
@@ -127,7 +133,10 @@ impl RecordTable for Table {
         let Some(stored) = self.entries.remove(key) else { return };
         match &stored.entry {
             Entry::Host { name, .. } => drop(self.hosts.remove(name)),
-            Entry::Exchange(exchange) => drop(self.exchanges.remove(&exchange.name)),
+            Entry::Exchange(exchange) => {
+                self.traffic.remove(&exchange.name);
+                self.exchanges.remove(&exchange.name);
+            }
             Entry::Binding(binding) => self.remove_binding(key, binding),
             Entry::Policy(policy) => self.policies.remove(policy),
             Entry::DeadLetterRoute(_) => {}

@@ -1,9 +1,12 @@
 //! Declaring and deleting exchanges, and publishing to them.
 
+use std::time::Duration;
+
 use phalanx_client::AccessAction;
 use tokio::time::Instant;
 
 use super::router::Route;
+use super::traffic::TrafficFigures;
 use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, DELAYED_TYPE, Matching};
 use crate::codec::FieldTable;
 use crate::topology::errors::{ObjectName, Result, access_refused, precondition_failed};
@@ -63,7 +66,16 @@ impl<'a> Exchanges<'a> {
         for queue in &route.queues {
             self.session.authorize(AccessAction::Send, host.queue(queue), PUBLISH)?;
         }
+        if let Some(traffic) = host.records.read().traffic.get(exchange) {
+            traffic.count(route.queues.len());
+        }
         Ok(route)
+    }
+
+    /// What was published to an exchange through this gateway.
+    pub(crate) fn traffic(self, name: &str, interval_min: Duration) -> TrafficFigures {
+        let table = self.session.host.records.read();
+        table.traffic.get(name).map(|traffic| traffic.sample(interval_min)).unwrap_or_default()
     }
 
     /// Creates an exchange, or checks that the one with this name is equivalent.

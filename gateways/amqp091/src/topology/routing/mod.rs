@@ -5,6 +5,7 @@ mod exchanges;
 mod headers;
 mod index;
 mod router;
+mod traffic;
 
 use super::arguments;
 use super::records::Exchange;
@@ -13,6 +14,7 @@ pub(crate) use exchanges::ExchangeDeclaration;
 pub(super) use exchanges::Exchanges;
 pub(super) use index::BindingIndex;
 pub(super) use router::Router;
+pub(super) use traffic::Traffic;
 
 /// Argument that names the exchange for messages which match no binding.
 pub(super) const ALTERNATE_EXCHANGE: &str = "alternate-exchange";

@@ -1,0 +1,134 @@
+//! Health checks. Each is about the node that answers, unless its path names another.
+
+use http::StatusCode;
+use phalanx_client::ClusterStatus;
+use serde_json::{Value, json};
+
+use super::call::Call;
+use super::fields::merged;
+use super::reply::{ApiError, Reply, Result};
+use crate::config::node_name;
+
+pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
+    match path {
+        ["aliveness-test", host] => {
+            call.session(host).await?;
+            alarms(call).await
+        }
+        ["healthchecks", "node"] => alarms(call).await,
+        ["healthchecks", "node", name] if *name == call.node_name() => alarms(call).await,
+        ["healthchecks", "node", name] => {
+            let node = status(call).await?.nodes.into_iter().find(|node| node_name(node.node) == *name);
+            Ok(verdict(node.ok_or_else(ApiError::not_found)?.reachable, "the node does not answer"))
+        }
+        ["health", "checks", rest @ ..] => check(call, rest).await,
+        _ => Err(ApiError::unsupported()),
+    }
+}
+
+pub(super) fn blocks_publishers(call: &Call<'_>) -> bool {
+    call.gateway.registry().connections().iter().any(|connection| connection.is_blocked())
+}
+
+async fn check(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
+    let settings = call.gateway.settings();
+    let has_room = call.gateway.registry().connections().len() < settings.connections_max;
+    match path {
+        ["alarms" | "local-alarms" | "virtual-hosts"] => alarms(call).await,
+        ["port-listener", port] => port_listener(call, port),
+        ["protocol-listener", names] => Ok(protocol_listener(call, names)),
+        ["below-node-connection-limit" | "ready-to-serve-clients"] if !has_room => {
+            Ok(failed("node connection limit is reached", json!({})))
+        }
+        ["below-node-connection-limit"] => Ok(passed(json!({}))),
+        ["ready-to-serve-clients"]
+            if !settings.listeners.iter().any(|(name, _)| name.starts_with("amqp")) =>
+        {
+            Ok(failed("No active listener", json!({})))
+        }
+        ["is-in-service" | "ready-to-serve-clients"] => {
+            let status = status(call).await?;
+            let is_up = status.nodes.iter().any(|node| node.node == status.node && node.state == "up");
+            Ok(verdict(is_up, "the node is joining or being drained"))
+        }
+        ["metadata-store", "initialized"] => status(call).await.map(|_| passed(json!({}))),
+        ["node-is-quorum-critical"] => {
+            let is_critical = is_quorum_critical(&status(call).await?);
+            Ok(verdict(!is_critical, "a Raft group would lose its quorum without this node"))
+        }
+        ["certificate-expiration", count, unit] => {
+            if count.parse::<u32>().is_err() || !["days", "weeks", "months", "years"].contains(unit) {
+                return Err(ApiError::bad_request(
+                    "the time must be a number of days, weeks, months or years",
+                ));
+            }
+            // A gateway does not see the certificate of its node, so it cannot vouch for one.
+            let has_tls = settings.listeners.iter().any(|(name, _)| matches!(*name, "amqp/ssl" | "https"));
+            if has_tls { Err(ApiError::unsupported()) } else { Ok(passed(json!({}))) }
+        }
+        _ => Err(ApiError::unsupported()),
+    }
+}
+
+async fn alarms(call: &Call<'_>) -> Result<Reply> {
+    Ok(match status(call).await?.groups.iter().find(|group| group.leader_node.is_none()) {
+        Some(group) => failed(&format!("Raft group {} has no leader", group.group), json!({})),
+        None => verdict(!blocks_publishers(call), "publishers are blocked for want of memory or disk"),
+    })
+}
+
+async fn status(call: &Call<'_>) -> Result<ClusterStatus> {
+    // This reads from the catalog's leader, so it fails on a node that is cut off.
+    call.host_names().await?;
+    Ok(call.gateway.callers().own().admin().status().await?)
+}
+
+/// As in RabbitMQ, the only node of a cluster passes.
+fn is_quorum_critical(status: &ClusterStatus) -> bool {
+    let stays =
+        |id: &&u64| **id != status.node && status.nodes.iter().any(|one| one.node == **id && one.reachable);
+    let mut groups = status.groups.iter().map(|group| &group.voter_nodes);
+    status.nodes.len() > 1
+        && groups.any(|voters| {
+            voters.contains(&status.node) && 2 * voters.iter().filter(stays).count() <= voters.len()
+        })
+}
+
+fn port_listener(call: &Call<'_>, port: &str) -> Result<Reply> {
+    let port: u16 = port.parse().map_err(|_| ApiError::bad_request("Invalid port"))?;
+    let ports: Vec<_> = call.gateway.settings().listeners.iter().map(|(_, address)| address.port()).collect();
+    if ports.contains(&port) {
+        return Ok(passed(json!({ "port": port })));
+    }
+    Ok(failed("No active listener", json!({ "missing": port, "ports": ports })))
+}
+
+fn protocol_listener(call: &Call<'_>, names: &str) -> Reply {
+    let protocols: Vec<_> = call.gateway.settings().listeners.iter().map(|(name, _)| *name).collect();
+    let names = names.to_lowercase();
+    let wanted = names.split(',').map(|name| match name {
+        "amqp091" | "amqp0.9.1" | "amqp0-9-1" | "amqp0_9_1" => "amqp",
+        "amqps" => "amqp/ssl",
+        other => other,
+    });
+    let missing: Vec<_> = wanted.filter(|name| !protocols.contains(name)).collect();
+    if missing.is_empty() {
+        return passed(json!({ "protocols": protocols }));
+    }
+    failed("No active listener", json!({ "missing": missing, "protocols": protocols }))
+}
+
+fn verdict(is_healthy: bool, reason: &str) -> Reply {
+    if is_healthy { passed(json!({})) } else { failed(reason, json!({})) }
+}
+
+fn passed(details: Value) -> Reply {
+    Reply::Json(merged(json!({ "status": "ok" }), details))
+}
+
+fn failed(reason: &str, details: Value) -> Reply {
+    Reply::Failed(
+        StatusCode::SERVICE_UNAVAILABLE,
+        merged(json!({ "status": "failed", "reason": reason }), details),
+    )
+}
