@@ -44,6 +44,8 @@ pub struct Settings {
     /// that are still arriving, open transactions and direct replies may take as much again. Deliveries
     /// that wait for their clients have a limit of the same size.
     pub memory_bytes: usize,
+    /// How long a client may hold a delivery unless its queue says otherwise, ms; 0: without a limit.
+    pub consumer_timeout_ms: u64,
 }
 
 impl Default for Settings {
@@ -58,11 +60,16 @@ impl Default for Settings {
             heartbeat: Duration::from_secs(60),
             connections_max: 16_384,
             memory_bytes: 256 * 1024 * 1024,
+            consumer_timeout_ms: 0,
         }
     }
 }
 
 impl Settings {
+    pub(crate) fn consumer_timeout(&self) -> Option<Duration> {
+        (self.consumer_timeout_ms > 0).then(|| Duration::from_millis(self.consumer_timeout_ms))
+    }
+
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         for name in &self.virtual_hosts {
             require_namespace("gateway.amqp.virtual_hosts", name)?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use phalanx_gateway::Peer;
@@ -65,6 +65,8 @@ pub(crate) struct ConsumerInfo {
     pub(crate) exclusive: bool,
     pub(crate) prefetch: u16,
     pub(crate) arguments: FieldTable,
+    /// That of its queue when it began.
+    pub(crate) timeout: Option<Duration>,
 }
 
 /// Lists a connection until it is dropped.

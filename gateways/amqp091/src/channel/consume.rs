@@ -78,6 +78,8 @@ impl Channel {
             has_changed = true;
             ended.into_iter().try_for_each(|(tag, error)| self.report_cancelled(tag, error))?;
         }
+        // The clock is read once a turn.
+        let mut now = None;
         for _ in 0..DELIVERIES_PER_TURN {
             self.consumers.is_stalled = !self.connection.output.takes_deliveries();
             if self.consumers.is_stalled {
@@ -94,12 +96,18 @@ impl Channel {
                 let message = to_amqp(message, &delivery, &consumer.queue, consumer.is_quorum);
                 let (tag, queue, no_ack) =
                     (consumer.tag.clone(), Arc::clone(&consumer.queue), consumer.no_ack);
+                let timeout = consumer.timeout;
                 self.deliver(tag, message, delivery.redelivery().is_some());
                 if no_ack {
                     self.consumers.settle(credit, || Some(delivery.ack()));
                 } else {
-                    let unacked =
-                        Unacked { delivery: Box::new(delivery), queue, origin: Origin::Consumer(credit) };
+                    let unacked = Unacked {
+                        delivery: Box::new(delivery),
+                        queue,
+                        origin: Origin::Consumer(credit),
+                        delivered_at: *now.get_or_insert_with(Instant::now),
+                        timeout,
+                    };
                     self.unacked.insert(self.last_delivery_tag, unacked);
                 }
             } else {
@@ -163,7 +171,9 @@ impl Channel {
             self.consumers.add(opened.map_err(|error| self.refusal(&queue, error))?);
         }
         let BasicConsume { consumer_tag: tag, no_ack, exclusive, arguments, .. } = method.clone();
-        let info = ConsumerInfo { tag, queue, no_ack, exclusive, prefetch: self.prefetch, arguments };
+        let timeout = self.connection.session.queues().consumer_timeout(&queue, status.timeout);
+        let info =
+            ConsumerInfo { tag, queue, no_ack, exclusive, prefetch: self.prefetch, arguments, timeout };
         self.edit_listing(|entry| _ = entry.consumers.insert(info.tag.clone(), info));
         Ok(())
     }

@@ -16,7 +16,7 @@ use super::read_ahead::ReadAhead;
 use crate::codec::method::BasicConsume;
 use crate::connection::Connection;
 use crate::limits::UNACKED_MAX;
-use crate::topology::{LEAVING_WAIT, QueueStatus, wait_for_dead_letters};
+use crate::topology::{DeclaredTimeout, LEAVING_WAIT, QueueStatus, wait_for_dead_letters};
 
 /// The read-ahead is between one and four times this, so that the window seldom changes.
 const AHEAD_BYTES: u64 = 2 * 1024 * 1024;
@@ -52,6 +52,7 @@ pub(super) struct QueueConsumer {
     pub(super) queue: Arc<str>,
     pub(super) no_ack: bool,
     pub(super) is_quorum: bool,
+    pub(super) timeout: Option<DeclaredTimeout>,
     pub(super) state: ConsumerState,
     pub(super) waiting: ReadAhead,
     /// Deliveries that the client holds.
@@ -103,6 +104,7 @@ impl QueueConsumer {
             queue: queue.name.into(),
             no_ack: method.no_ack,
             is_quorum: queue.is_quorum,
+            timeout: queue.timeout,
             state: ConsumerState::Active,
             waiting: ReadAhead::new(connection.gateway.delivery_memory.empty_reservation()),
             unacked_count: 0,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use phalanx_client::{Client, Id, Receiver, SettleItem, Settlement};
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::consume::to_amqp;
@@ -101,7 +102,13 @@ impl Channel {
                 let client = self.connection.session.client().clone();
                 AbortOnDropHandle::new(tokio::spawn(extend_leases(client, Arc::clone(leases))))
             });
-            let unacked = Unacked { delivery: Box::new(delivery), queue, origin: Origin::Get(delivery_tag) };
+            let unacked = Unacked {
+                delivery: Box::new(delivery),
+                queue,
+                origin: Origin::Get(delivery_tag),
+                delivered_at: Instant::now(),
+                timeout: status.timeout,
+            };
             self.unacked.insert(delivery_tag, unacked);
         }
         Ok(())

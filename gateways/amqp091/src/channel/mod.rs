@@ -12,6 +12,7 @@ mod get;
 mod publish;
 mod read_ahead;
 mod settle;
+mod timeout;
 mod transaction;
 
 use std::collections::BTreeMap;
@@ -157,6 +158,7 @@ impl Channel {
     ) -> Result<ClosedBy, ReplyError> {
         let connection = Arc::clone(&self.connection);
         let mut tick = pin!(tokio::time::sleep(TICK));
+        let mut timeout_check = pin!(tokio::time::sleep(timeout::CHECK_INTERVAL));
         let mut is_ticking = false;
         loop {
             let has_room = connection.output.takes_deliveries();
@@ -178,6 +180,11 @@ impl Channel {
                     tokio::task::consume_budget().await;
                 }
                 () = connection.output.wait_for_delivery_room(), if !has_room => {}
+                // An ack that waits behind a slow method is not late.
+                () = &mut timeout_check, if !self.unacked.is_empty() && commands.is_empty() => {
+                    timeout_check.as_mut().reset(Instant::now() + timeout::CHECK_INTERVAL);
+                    self.check_consumer_timeout()?;
+                }
                 () = &mut tick, if is_ticking => {
                     is_ticking = false;
                     if !self.tick() {

@@ -4,16 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_client::{Delivery, Settlement};
+use tokio::time::Instant;
 
 use super::consumer_set::Credit;
 use super::{Channel, not_implemented, precondition_failed};
 use crate::error::ReplyError;
+use crate::topology::DeclaredTimeout;
 
 /// A delivery that the client holds. The gateway keeps its lease, not its message.
 pub(super) struct Unacked {
     pub(super) delivery: Box<Delivery>,
     pub(super) queue: Arc<str>,
     pub(super) origin: Origin,
+    pub(super) delivered_at: Instant,
+    pub(super) timeout: Option<DeclaredTimeout>,
 }
 
 /// How the client got a delivery.

@@ -1,6 +1,7 @@
 //! `/api/connections`, `/api/channels` and `/api/consumers`: those of the node that answers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::StatusCode;
 use phalanx_client::AccessAction;
@@ -10,7 +11,10 @@ use super::call::Call;
 use super::fields::merged;
 use super::reply::{ApiError, Reply, Result};
 use crate::registry::ConnectionEntry;
-use crate::topology::{LEASE_MAX, arguments};
+use crate::topology::arguments;
+
+/// Listed for a consumer without a timeout, because tools expect a number.
+const NO_TIMEOUT: Duration = Duration::from_secs(12 * 3_600);
 
 pub(super) fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     let mut found = visible(call);
@@ -114,9 +118,10 @@ fn consumers(call: &Call<'_>, connection: &ConnectionEntry, queue: Option<&str>)
         let consumers =
             channel.consumers.iter().filter(|consumer| queue.is_none_or(|queue| *queue == *consumer.queue));
         items.extend(consumers.map(|consumer| {
+            let timeout = consumer.timeout.or(call.gateway.settings().consumer_timeout());
             json!({
                 "consumer_tag": *consumer.tag, "ack_required": !consumer.no_ack,
-                "active": true, "consumer_timeout": LEASE_MAX.as_millis() as u64,
+                "active": true, "consumer_timeout": timeout.unwrap_or(NO_TIMEOUT).as_millis() as u64,
                 "exclusive": consumer.exclusive, "prefetch_count": consumer.prefetch,
                 "arguments": arguments::from_table(&consumer.arguments),
                 "queue": { "name": *consumer.queue, "vhost": connection.vhost },

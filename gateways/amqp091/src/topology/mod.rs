@@ -44,7 +44,7 @@ use errors::{Result, precondition_failed};
 use host::VirtualHost;
 pub(crate) use pattern::NamePattern;
 pub(crate) use policies::PolicyTarget;
-pub(crate) use queues::{DeclaredQueue, LEASE_MAX, QueueDeclaration, QueueStatus};
+pub(crate) use queues::{DeclaredQueue, DeclaredTimeout, QueueDeclaration, QueueStatus};
 pub(crate) use records::Destination;
 use records::{Entry, HostSettings};
 pub(crate) use routing::ExchangeDeclaration;

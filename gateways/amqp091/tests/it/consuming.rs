@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use phalanx_gateway::OpenDirectory;
+use phalanx_gateway_amqp091::Settings;
 use phalanx_gateway_amqp091::codec::method::*;
 
-use crate::support::{Fixture, expect_method, from, table};
+use crate::support::{Fixture, TestGateway, expect_method, from, table};
 
 #[tokio::test(start_paused = true)]
 async fn a_prefetch_count_holds_for_each_later_consumer() {
@@ -206,4 +208,27 @@ async fn a_higher_priority_takes_over_from_the_active_consumer_only_in_a_quorum_
     client.publish("quorum", "waits").await;
     client.send(BasicGet::default()).await;
     assert!(client.channel_error().await.starts_with("RESOURCE_LOCKED"), "the queue is not empty");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delivery_that_is_held_for_too_long_closes_its_channel_and_returns() {
+    let (fixture, _) = Fixture::with_queue(&["a"]).await;
+    let mut settings = Settings::default();
+    settings.consumer_timeout_ms = 1_000;
+    let gateway = TestGateway::start(&fixture.native, settings, OpenDirectory);
+    let mut client = gateway.connect().await;
+    client.declare("slow", table([("x-consumer-timeout", 12_000.into())])).await;
+    client.consume("slow").await;
+    for tag in 1..=2 {
+        client.publish("slow", "in time").await;
+        client.deliveries(1).await;
+        tokio::time::sleep(Duration::from_secs(11)).await;
+        client.ack(tag, false).await;
+    }
+    client.publish("slow", "late").await;
+    client.deliveries(1).await;
+    assert!(client.channel_error().await.contains("timed out. Timeout value used: 12000 ms"));
+    assert_eq!(client.drain("slow").await, ["late"]);
+    client.get("q", false).await.unwrap();
+    assert!(client.channel_error().await.contains("Timeout value used: 1000 ms"));
 }

@@ -13,7 +13,8 @@ use crate::topology::routing::ALTERNATE_EXCHANGE;
 pub(super) const ROUTING_KEYS: [&str; 3] =
     [ALTERNATE_EXCHANGE, "dead-letter-exchange", "dead-letter-routing-key"];
 /// The other keys that take effect.
-const LIMIT_KEYS: [&str; 7] = [
+const LIMIT_KEYS: [&str; 8] = [
+    "consumer-timeout",
     "message-ttl",
     "expires",
     "max-length",
@@ -26,7 +27,7 @@ const LIMIT_KEYS: [&str; 7] = [
 const NEEDLESS_KEYS: [&str; 5] =
     ["ha-", "queue-", "max-in-memory-", "target-group-size", "initial-cluster-size"];
 /// Beginnings of keys that RabbitMQ knows, and that have no effect here.
-const IGNORED_KEYS: [&str; 4] = ["federation-", "consumer-timeout", "max-age", "stream-"];
+const IGNORED_KEYS: [&str; 3] = ["federation-", "max-age", "stream-"];
 const APPLY_TO: [&str; 6] = ["all", "exchanges", "queues", "classic_queues", "quorum_queues", "streams"];
 
 /// What a policy is looked up for.

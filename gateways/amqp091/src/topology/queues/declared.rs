@@ -37,7 +37,7 @@ const HIGH_PRIORITY_MIN: u8 = 5;
 pub(in crate::topology) const LENGTH_MAX: u64 = 1_000_000_000;
 const BYTES_MAX: u64 = 64 << 40;
 const BODY_BYTES_MAX: u64 = 16 << 20;
-pub(crate) const LEASE_MAX: Duration = Duration::from_secs(12 * 3_600);
+const LEASE_MAX: Duration = Duration::from_secs(12 * 3_600);
 const EXPIRES_MS_MIN: u64 = 1_000;
 const EXPIRES_MS_MAX: u64 = 365 * 86_400_000;
 /// How long the consumers of a gateway that is away keep their messages. A change of leaders must fit.
@@ -231,7 +231,8 @@ impl DeclaredQueue {
 
 /// Checks a value of a policy, or of the argument with `x-` before this key. The error has RabbitMQ's words.
 pub(in crate::topology) fn check_argument(key: &str, value: &Value) -> Result<(), String> {
-    let is_integer = key.starts_with("max-") || matches!(key, "expires" | "message-ttl" | "delivery-limit");
+    let is_integer = key.starts_with("max-")
+        || matches!(key, "expires" | "message-ttl" | "delivery-limit" | "consumer-timeout");
     if is_integer {
         let number =
             value.as_i64().ok_or_else(|| format!("\"expected integer, got {}\"", type_name(value)))?;

@@ -1,5 +1,6 @@
 //! A queue of AMQP is a queue of Phalanx with an annotation. [`Queues`] has what a caller may do with them.
 
+mod consumer_timeout;
 mod declare;
 mod declared;
 mod exclusive;
@@ -17,10 +18,11 @@ use tokio::time::Instant;
 use super::errors::{Result, is_valid_name, precondition_failed};
 use super::{LEAVING_WAIT, Session, wait_for_dead_letters};
 use crate::error::ReplyError;
+pub(crate) use consumer_timeout::DeclaredTimeout;
 pub(crate) use declare::QueueDeclaration;
 use declare::RECONNECT_WAIT;
+pub(crate) use declared::DeclaredQueue;
 use declared::RESUME;
-pub(crate) use declared::{DeclaredQueue, LEASE_MAX};
 pub(super) use declared::{LENGTH_MAX, check_argument};
 pub(super) use exclusive::{ExclusiveOwner, ExclusiveOwners};
 pub(super) use length_limit::LengthLimits;
@@ -38,6 +40,7 @@ pub(crate) struct QueueStatus {
     pub(crate) consumers: u32,
     pub(crate) is_quorum: bool,
     pub(crate) auto_delete: bool,
+    pub(crate) timeout: Option<DeclaredTimeout>,
     /// It was not created through another protocol.
     pub(crate) is_declared: bool,
     /// It was declared with `x-single-active-consumer`.
@@ -61,6 +64,7 @@ impl QueueStatus {
             messages: 0,
             consumers: 0,
             is_quorum: declared.as_ref().is_some_and(|declared| declared.is_quorum),
+            timeout: declared.as_ref().map(DeclaredTimeout::of),
             is_declared: declared.is_some(),
             is_single_active: declared.is_some() && queue.settings.single_active,
             auto_delete: queue.settings.auto_delete,

@@ -1,0 +1,32 @@
+//! The consumer timeout: a channel is closed if it holds a delivery for too long, so that others get it.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use super::{Channel, precondition_failed};
+use crate::codec::MethodId;
+use crate::error::ReplyError;
+
+/// How often a channel that holds deliveries looks at their age. RabbitMQ does so once a minute.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+impl Channel {
+    pub(super) fn check_consumer_timeout(&mut self) -> Result<(), ReplyError> {
+        let of_node = self.connection.gateway.settings.consumer_timeout();
+        let queues = self.connection.session.queues();
+        let mut seen = HashSet::new();
+        for oldest in self.unacked.values().filter(|unacked| seen.insert(&unacked.queue)) {
+            let timeout = queues.consumer_timeout(&oldest.queue, oldest.timeout).or(of_node);
+            if let Some(timeout) = timeout.filter(|timeout| oldest.delivered_at.elapsed() > *timeout) {
+                self.current_method = MethodId::default();
+                return Err(precondition_failed(format!(
+                    "delivery acknowledgement on channel {} timed out. Timeout value used: {} ms. This \
+                     timeout value can be configured, see consumers doc guide to learn more",
+                    self.number,
+                    timeout.as_millis()
+                )));
+            }
+        }
+        Ok(())
+    }
+}
