@@ -8,7 +8,8 @@ use super::reply::{ApiError, Reply, Result};
 use super::{connections, health, queues, users};
 use crate::topology::QueueStatus;
 
-const EXCHANGE_TYPES: [&str; 5] = ["direct", "fanout", "headers", "topic", "x-delayed-message"];
+const EXCHANGE_TYPES: [&str; 6] =
+    ["direct", "fanout", "headers", "topic", "x-consistent-hash", "x-delayed-message"];
 /// NServiceBus does not start unless these are enabled, although it uses no streams.
 const FEATURE_FLAGS: [&str; 2] = ["quorum_queue", "stream_queue"];
 /// These are not counted, but version 2 of `rabbitmqadmin` cannot read an overview without them.

@@ -283,3 +283,30 @@ async fn monitors_see_the_traffic_of_exchanges_and_which_queues_are_idle() {
     fixture.publish("q", 1).await;
     assert!(fixture.call("200 GET queues/%2F/q").await["idle_since"].is_null());
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_exchange_hashes_the_header_or_property_that_it_names() {
+    let fixture = Fixture::start().await;
+    for name in ["hash-header", "hash-property"] {
+        let exchange = |value: Value| json!({"type": "x-consistent-hash", "arguments": {name: value}});
+        fixture.call(&format!("400 PUT exchanges/%2F/{name} {}", exchange(1.into()))).await;
+        fixture.call(&format!("201 PUT exchanges/%2F/{name} {}", exchange("message_id".into()))).await;
+        let queues = [format!("{name}.a"), format!("{name}.b")];
+        for queue in &queues {
+            fixture.call(&format!("201 PUT queues/%2F/{queue}")).await;
+            for (status, weight) in [(400, "x"), (400, "0"), (201, "1")] {
+                let binding = json!({"routing_key": weight});
+                fixture.call(&format!("{status} POST bindings/%2F/e/{name}/q/{queue} {binding}")).await;
+            }
+        }
+        for number in 0..12 {
+            let id = json!({"message_id": number.to_string()});
+            let properties = if name == "hash-header" { json!({"headers": id}) } else { id };
+            let message = json!({"payload": "", "properties": properties});
+            fixture.call(&format!("200 POST exchanges/%2F/{name}/publish {message}")).await;
+        }
+        for queue in queues {
+            assert_ne!(fixture.call(&format!("200 GET queues/%2F/{queue}")).await["messages"], 0);
+        }
+    }
+}

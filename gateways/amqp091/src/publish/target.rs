@@ -30,10 +30,9 @@ impl Target {
         received_at: Instant,
     ) -> Result<Vec<Self>, ReplyError> {
         let copy_keys = message.take_copy_keys()?;
-        let headers = || message.properties.headers.clone().unwrap_or_default();
         let route = session
             .exchanges()
-            .route(&message.exchange, &message.routing_key, headers, &copy_keys, received_at)
+            .route(&message.exchange, &message.routing_key, &message.properties, &copy_keys, received_at)
             .await?;
         route.mark_delayed(&mut message.properties);
         let deduplication_id = message.deduplication_id();

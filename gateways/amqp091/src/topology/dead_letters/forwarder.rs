@@ -137,8 +137,11 @@ impl Forwarder<'_> {
             copy_keys.clear();
             letter.properties.headers.get_or_insert_default().remove("CC");
         }
-        let headers = || letter.properties.headers.clone().unwrap_or_default();
-        let route = self.host.router.route(&rule.exchange, &letter.routing_key, &copy_keys, headers).await?;
+        let route = self
+            .host
+            .router
+            .route(&rule.exchange, &letter.routing_key, &copy_keys, &letter.properties)
+            .await?;
         route.mark_delayed(&mut letter.properties);
         let message = letter.into_message()?.header(TRAIL, death.trail.clone()).group(stored.group.clone());
         let mut copies = Vec::new();

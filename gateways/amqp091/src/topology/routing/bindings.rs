@@ -3,6 +3,7 @@
 use phalanx_client::AccessAction;
 
 use super::Matching;
+use super::consistent_hash::check_weight;
 use super::headers::check_match_argument;
 use crate::codec::{FieldTable, SHORT_STRING_BYTES_MAX};
 use crate::topology::errors::{Result, precondition_failed};
@@ -38,8 +39,10 @@ impl<'a> Bindings<'a> {
             }
             Destination::Exchange(name) => self.session.exchanges().check(name).await?,
         }
-        if Matching::of(&exchange) == Some(Matching::Headers) {
-            check_match_argument(&binding.arguments)?;
+        match Matching::of(&exchange) {
+            Some(Matching::Headers) => check_match_argument(&binding.arguments)?,
+            Some(Matching::ConsistentHash) => check_weight(key)?,
+            _ => {}
         }
         let entry = Entry::Binding(binding);
         loop {

@@ -5,15 +5,18 @@ use std::time::Duration;
 use phalanx_client::AccessAction;
 use tokio::time::Instant;
 
+use super::consistent_hash::{self, HASH_HEADER, HASH_PROPERTY};
 use super::router::Route;
 use super::traffic::TrafficFigures;
 use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, DELAYED_TYPE, Matching};
-use crate::codec::FieldTable;
+use crate::codec::{FieldTable, Properties};
 use crate::topology::errors::{ObjectName, Result, access_refused, precondition_failed};
 use crate::topology::records::{Entry, Exchange, exchange_key};
 use crate::topology::sweep::Inventory;
 use crate::topology::{Session, arguments};
 
+/// Gateways of older versions would drop all that is published to an exchange that hashes.
+const CONSISTENT_HASH_LEVEL: u32 = 9;
 const DECLARE: &str = "amqp/exchange.declare";
 const PUBLISH: &str = "amqp/basic.publish";
 
@@ -44,7 +47,7 @@ impl<'a> Exchanges<'a> {
         self,
         exchange: &str,
         key: &str,
-        headers: impl FnOnce() -> FieldTable,
+        properties: &Properties,
         extra_keys: &[String],
         received_at: Instant,
     ) -> Result<Route> {
@@ -62,7 +65,7 @@ impl<'a> Exchanges<'a> {
                 return Err(access_refused(format!("cannot publish to internal {object}")));
             }
         }
-        let route = host.router.route(exchange, key, extra_keys, headers).await?;
+        let route = host.router.route(exchange, key, extra_keys, properties).await?;
         for queue in &route.queues {
             self.session.authorize(AccessAction::Send, host.queue(queue), PUBLISH)?;
         }
@@ -101,6 +104,14 @@ impl<'a> Exchanges<'a> {
         }
         self.session.authorize(AccessAction::Manage, object, DECLARE)?;
         object.check_new()?;
+        if Matching::of(&wanted) == Some(Matching::ConsistentHash) {
+            consistent_hash::check_arguments(&wanted.arguments)?;
+            if host.client.admin().status().await?.feature_level < CONSISTENT_HASH_LEVEL {
+                return Err(precondition_failed(format!(
+                    "{object} needs feature level {CONSISTENT_HASH_LEVEL}: run `phalanx cluster upgrade`"
+                )));
+            }
+        }
         if let Some(alternate) = arguments::text(&wanted.arguments, ALTERNATE_EXCHANGE) {
             self.session.authorize(AccessAction::Receive, object, DECLARE)?;
             self.session.authorize(AccessAction::Send, host.exchange(alternate), DECLARE)?;
@@ -188,6 +199,14 @@ fn check_equivalent(object: ObjectName<'_>, received: &Exchange, current: &Excha
     object.check_same("durable", received.durable, current.durable)?;
     object.check_same("auto_delete", received.auto_delete, current.auto_delete)?;
     object.check_same("internal", received.internal, current.internal)?;
+    if Matching::of(current) == Some(Matching::ConsistentHash) {
+        arguments::check_same(
+            object,
+            &[HASH_HEADER, HASH_PROPERTY],
+            &received.arguments,
+            &current.arguments,
+        )?;
+    }
     arguments::check_same(
         object,
         &[ALTERNATE_EXCHANGE, DELAYED_TYPE],

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use super::consistent_hash::hash;
 use crate::topology::arguments::Arguments;
 use crate::topology::records::{Binding, Destination};
 
@@ -15,6 +16,9 @@ pub(super) struct Target {
     pub(super) name: Arc<str>,
     pub(super) is_queue: bool,
     pub(super) arguments: Arguments,
+    /// These two count in an exchange that hashes.
+    pub(super) name_hash: u64,
+    pub(super) weight: u64,
 }
 
 #[derive(Default)]
@@ -33,7 +37,13 @@ impl BindingIndex {
     pub(in crate::topology) fn insert(&mut self, key: &str, binding: Binding) {
         let is_queue = matches!(binding.destination, Destination::Queue(_));
         let (Destination::Queue(name) | Destination::Exchange(name)) = binding.destination;
-        let target = Arc::new(Target { name: name.into(), is_queue, arguments: binding.arguments });
+        let target = Arc::new(Target {
+            name_hash: hash(name.as_bytes()),
+            weight: binding.routing_key.parse().unwrap_or(1),
+            name: name.into(),
+            is_queue,
+            arguments: binding.arguments,
+        });
         let node = words(&binding.routing_key)
             .fold(&mut self.root, |node, word| node.children.entry(word.into()).or_default());
         let key = Arc::from(key);

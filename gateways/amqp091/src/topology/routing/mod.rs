@@ -1,6 +1,7 @@
 //! Exchanges and bindings, and which queues a message goes to.
 
 mod bindings;
+mod consistent_hash;
 mod exchanges;
 mod headers;
 mod index;
@@ -30,6 +31,7 @@ enum Matching {
     Fanout,
     Topic,
     Headers,
+    ConsistentHash,
 }
 
 impl Matching {
@@ -41,6 +43,7 @@ impl Matching {
             "fanout" => Some(Self::Fanout),
             "topic" => Some(Self::Topic),
             "headers" => Some(Self::Headers),
+            "x-consistent-hash" => Some(Self::ConsistentHash),
             _ => None,
         }
     }

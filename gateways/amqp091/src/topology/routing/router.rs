@@ -1,11 +1,10 @@
 //! Follows the bindings from an exchange to the queues.
 
-use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, Matching, headers, index};
+use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, Matching, consistent_hash, headers, index};
 use crate::codec::{FieldTable, Properties};
 use crate::topology::arguments;
 use crate::topology::errors::{Result, precondition_failed};
@@ -14,6 +13,9 @@ use crate::topology::records::{Exchange, RecordStore, Table};
 
 /// Routing keys in `CC` and `BCC`. Each costs a lookup in every exchange on the way.
 const COPY_KEYS_MAX: usize = 1_024;
+/// Queues that are gone, and that an exchange that hashes may choose for one message before it is refused.
+const GONE_CHOICES_MAX: usize = 1_024;
+static NO_HEADERS: FieldTable = FieldTable(Vec::new());
 
 /// Routes by this gateway's copy of the records. Its caller sees to it that the copy is new enough.
 pub(in crate::topology) struct Router {
@@ -32,6 +34,8 @@ pub(crate) struct Route {
     undelayed_count: usize,
     /// A binding kept the message from an alternate exchange.
     skips_alternate: bool,
+    /// The queues that an exchange chose in place of others.
+    chosen: Vec<Arc<str>>,
 }
 
 impl Route {
@@ -54,24 +58,39 @@ impl Router {
     }
 
     /// Routes by the table. Bindings of queues that are gone, and not swept yet, must not keep a message from
-    /// its alternate exchange, so they are removed here.
+    /// its alternate exchange, or from the other queues of an exchange that hashes, so they are removed here.
     pub(in crate::topology) async fn route(
         &self,
         exchange: &str,
         key: &str,
         extra_keys: &[String],
-        headers: impl FnOnce() -> FieldTable,
+        properties: &Properties,
     ) -> Result<Route> {
         if extra_keys.len() > COPY_KEYS_MAX {
             return Err(precondition_failed(format!("'CC' and 'BCC' have more than {COPY_KEYS_MAX} keys")));
         }
-        let headers = LazyCell::new(headers);
-        let route = follow_all(&self.records.read(), exchange, key, extra_keys, &headers);
+        let follow = || follow_all(&self.records.read(), exchange, key, extra_keys, properties);
+        let mut route = follow();
         // Boxed, because every publish carries this future.
         if route.skips_alternate && Box::pin(self.queues.tidy_if_all_gone(&route.queues)).await? {
-            return Ok(follow_all(&self.records.read(), exchange, key, extra_keys, &headers));
+            route = follow();
         }
-        Ok(route)
+        for _ in 0..GONE_CHOICES_MAX {
+            if route.chosen.is_empty() || !Box::pin(self.tidy_if_any_gone(&route.chosen)).await? {
+                return Ok(route);
+            }
+            route = follow();
+        }
+        Err(precondition_failed(format!("exchange '{exchange}' leads to too many queues that are gone")))
+    }
+
+    async fn tidy_if_any_gone(&self, queues: &[Arc<str>]) -> Result<bool> {
+        for queue in queues.chunks(1) {
+            if self.queues.tidy_if_all_gone(queue).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 
@@ -81,9 +100,10 @@ fn follow_all(
     exchange: &str,
     key: &str,
     extra_keys: &[String],
-    headers: &LazyCell<FieldTable, impl FnOnce() -> FieldTable>,
+    properties: &Properties,
 ) -> Route {
     let keys = std::iter::once(key).chain(extra_keys.iter().map(String::as_str));
+    let headers = properties.headers.as_ref().unwrap_or(&NO_HEADERS);
     let mut route = Route::default();
     let mut pending = Vec::new();
     let mut delaying = Vec::new();
@@ -96,7 +116,7 @@ fn follow_all(
             if found.kind == DELAYED_KIND && route.delay.is_none() && headers::delay(headers).is_some() {
                 delaying.push(name);
             } else {
-                follow(table, found, keys.clone(), headers, &mut route, &mut |other| {
+                follow(table, found, keys.clone(), properties, &mut route, &mut |other| {
                     if other != exchange && visited.insert(other) {
                         pending.push(other);
                     }
@@ -120,8 +140,8 @@ fn follow_all(
 fn follow<'a, 'k>(
     table: &'a Table,
     exchange: &'a Exchange,
-    keys: impl Iterator<Item = &'k str>,
-    headers: &LazyCell<FieldTable, impl FnOnce() -> FieldTable>,
+    mut keys: impl Iterator<Item = &'k str>,
+    properties: &Properties,
     route: &mut Route,
     visit_exchange: &mut impl FnMut(&'a str),
 ) {
@@ -141,7 +161,15 @@ fn follow<'a, 'k>(
             Matching::Direct => keys.flat_map(|key| index.equal_to(key)).for_each(visit),
             Matching::Topic => keys.for_each(|key| index.visit_matching(key, &mut visit)),
             Matching::Fanout => index.all().for_each(visit),
+            Matching::ConsistentHash => {
+                let key = keys.next().unwrap_or_default();
+                if let Some(target) = consistent_hash::choose(index, &exchange.arguments, key, properties) {
+                    visit(target);
+                    route.chosen.extend(target.is_queue.then(|| Arc::clone(&target.name)));
+                }
+            }
             Matching::Headers => {
+                let headers = properties.headers.as_ref().unwrap_or(&NO_HEADERS);
                 index.all().filter(|target| headers::matches(&target.arguments, headers)).for_each(visit)
             }
         }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::codec::FieldTable;
+use crate::codec::{FieldTable, Properties};
 
 /// Longer than two sweeps.
 const SWEPT: Duration = Duration::from_secs(50);
@@ -72,7 +72,7 @@ impl Fixture {
         let mut route = self
             .other
             .exchanges()
-            .route(exchange, key, FieldTable::default, &[], Instant::now())
+            .route(exchange, key, &Properties::default(), &[], Instant::now())
             .await
             .unwrap();
         route.queues.sort();

@@ -34,7 +34,7 @@ async fn a_gateway_without_the_catalog_does_not_route_by_its_old_copy() {
         fixture
             .other
             .exchanges()
-            .route("amq.fanout", "", FieldTable::default, &[], Instant::now())
+            .route("amq.fanout", "", &Properties::default(), &[], Instant::now())
             .await
             .is_err()
     );
@@ -85,11 +85,12 @@ async fn only_queues_behind_a_delaying_exchange_wait() {
         fixture.queue(queue, json!({})).await;
         fixture.bind(source, queue, "k").await;
     }
-    let headers = || table(&json!({"x-delay": "1500"}));
+    let properties =
+        Properties { headers: Some(table(&json!({"x-delay": "1500"}))), ..Properties::default() };
     let route = fixture
         .other
         .exchanges()
-        .route("amq.fanout", "", headers, &["k".into()], Instant::now())
+        .route("amq.fanout", "", &properties, &["k".into()], Instant::now())
         .await
         .unwrap();
     assert_eq!(route.queues.join(" "), "now then");
@@ -134,4 +135,29 @@ async fn a_deleted_virtual_host_ends_its_sessions_and_leaves_queues_of_other_pro
         Vec::from_iter(admin.list_queues().await.unwrap().into_iter().map(|queue| queue.name)),
         ["native"]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hash_shares_keys_by_weight_and_moves_only_those_of_a_queue_that_is_gone() {
+    let fixture = Fixture::start().await;
+    fixture.exchange("x", "x-consistent-hash", json!({})).await;
+    for (queue, weight) in [("a", "1"), ("b", "1"), ("c", "2")] {
+        fixture.queue(queue, json!({})).await;
+        fixture.bind("x", queue, weight).await;
+    }
+    let choices = async || {
+        let mut queues = String::new();
+        for key in 0..1_000 {
+            queues += &fixture.targets("x", &key.to_string()).await;
+        }
+        queues
+    };
+    let before = choices().await;
+    assert_eq!(&before[..24], "bcacbccccbcaabcccbcabbca", "all versions must choose alike");
+    assert_eq!(['a', 'b', 'c'].map(|queue| before.matches(queue).count()), [247, 230, 523]);
+    fixture.client.admin().delete_queue("a").await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    let after = choices().await;
+    assert_eq!(after.len(), before.len());
+    assert!(before.chars().zip(after.chars()).all(|(old, new)| (old == 'a') == (old != new)));
 }
