@@ -121,6 +121,7 @@ pub use error::Error;
 pub use id::{Id, ParseIdError};
 pub use message::{Message, Sent};
 pub use metrics::{HandlerOutcome, Metrics, QueueName, SettleKind, StreamKind};
+pub use phalanx_proto::FEEDS_ANNOTATION;
 pub use phalanx_proto::channel::Channel;
 pub use phalanx_proto::health::{ConditionKind, NodeCondition};
 pub use producer::{BatchConfirmation, Confirmation, NotEnqueued, Producer, ProducerBuilder, SendAll};

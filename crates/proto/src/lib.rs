@@ -51,3 +51,7 @@ pub mod raft {
 /// All proto files as an encoded `google.protobuf.FileDescriptorSet`, for reflection and for tests of the
 /// API.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// The annotation of a subscription whose consumer sends its messages on. Each line has the namespace of a
+/// target, a tab, and its name. Backups then lose none of these messages.
+pub const FEEDS_ANNOTATION: &str = "phalanx.feeds";

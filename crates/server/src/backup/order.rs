@@ -4,7 +4,7 @@
 //! would be in neither of them. So a topic is read before its targets, or at the same log entry. That means
 //! an earlier pass over all shards, or an earlier shard in the same pass. One pass is almost always enough. A
 //! target may then have messages that its topic still has; the restore drops these duplicates. The same
-//! applies to queues and their dead-letter targets, unless these form a cycle.
+//! applies to queues and their dead-letter targets, and to what a program relays, unless these form a cycle.
 //!
 //! A gateway's journal holds positions in other topics, such as the offsets that consumers have committed. A
 //! position behind the end of its restored topic would skip new messages, so shards with a journal come
@@ -13,8 +13,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use phalanx_proto::FEEDS_ANNOTATION;
 use phalanx_state_machine::catalog::{QueueEntry, is_access_key};
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
+use phalanx_state_machine::limits::OUTBOX_PREFIX;
 use phalanx_state_machine::rows::{self, QueueRow, RestoreRow, Table};
 use prost::Message as _;
 use tonic::Status;
@@ -47,7 +49,7 @@ pub(super) struct FeedEdge {
 }
 
 impl FeedEdge {
-    /// The edges of all bindings and dead-letter targets. Deleted targets are left out.
+    /// The edges of all bindings, dead-letter targets and relays. Deleted targets are left out.
     pub(super) fn all<'a>(entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> Vec<Self> {
         let groups: BTreeMap<QueueUid, RaftGroupId> =
             entries.clone().map(|entry| (entry.uid, entry.group)).collect();
@@ -63,13 +65,12 @@ impl FeedEdge {
         for edge in &edges {
             targets_of.entry(edge.from.0).or_default().push(edge.to.0);
         }
-        for entry in entries.filter(|entry| entry.settings.dead_letter_uid != 0) {
-            // A subscription is read together with its topic.
-            let from = entry.source.as_ref().map_or(entry.uid, |source| source.topic);
-            let (Some(from), Some(to)) = (with_shard(from), with_shard(entry.settings.dead_letter_uid))
-            else {
-                continue;
-            };
+        // A subscription is read together with its topic.
+        let dead_letters = entries.clone().filter(|entry| entry.settings.dead_letter_uid != 0).map(|entry| {
+            (entry.source.as_ref().map_or(entry.uid, |source| source.topic), entry.settings.dead_letter_uid)
+        });
+        for (from, to) in dead_letters.chain(relayed(entries.clone())) {
+            let (Some(from), Some(to)) = (with_shard(from), with_shard(to)) else { continue };
             if !is_reachable(&targets_of, to.0, from.0) {
                 targets_of.entry(from.0).or_default().push(to.0);
                 edges.push(Self { from, to });
@@ -77,6 +78,27 @@ impl FeedEdge {
         }
         edges
     }
+}
+
+/// The ways from topics to the queues that their subscriptions name in [`FEEDS_ANNOTATION`]. A transaction
+/// goes through the outbox of the topic's shard.
+fn relayed<'a>(entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> BTreeSet<(QueueUid, QueueUid)> {
+    let uids: BTreeMap<(&str, &str), QueueUid> =
+        entries.clone().map(|entry| ((entry.namespace.as_str(), entry.name.as_str()), entry.uid)).collect();
+    let mut ways = BTreeSet::new();
+    for entry in entries {
+        let (Some(source), Some(names)) = (&entry.source, entry.annotations.get(FEEDS_ANNOTATION)) else {
+            continue;
+        };
+        let outbox_name = format!("{OUTBOX_PREFIX}{}", entry.group);
+        let outbox = uids.get(&(entry.namespace.as_str(), outbox_name.as_str())).copied();
+        let names = String::from_utf8_lossy(names);
+        for target in names.lines().filter_map(|line| uids.get(&line.split_once('\t')?).copied()) {
+            ways.insert((source.topic, target));
+            ways.extend(outbox.into_iter().flat_map(|outbox| [(source.topic, outbox), (outbox, target)]));
+        }
+    }
+    ways
 }
 
 /// Whether messages can get from one queue to another.
@@ -260,6 +282,15 @@ mod tests {
         assert_eq!(order_of(&entries), [0, 1]);
         entries[1].settings.dead_letter_uid = 1;
         assert_eq!(order_of(&entries), [0, 1], "the way back is left out");
+    }
+
+    #[test]
+    fn a_topic_is_read_before_the_queues_that_a_program_relays_to() {
+        let mut entries = entries(&[(1, 2), (2, 1), (3, 1)], &[(1, 0)]);
+        entries[1].namespace = "shop".into();
+        entries[1].name = "billing".into();
+        entries[3].annotations.insert(FEEDS_ANNOTATION.into(), "shop\tgone\nshop\tbilling\n".into());
+        assert_eq!([1, 2, 3].map(|uid| order(&entries).pass(uid)), [0, 1, 0]);
     }
 
     #[test]

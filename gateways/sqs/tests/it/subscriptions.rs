@@ -95,6 +95,8 @@ async fn a_message_that_a_queue_refuses_is_kept_and_holds_up_no_other() {
     let backlog = admin.list_subscriptions("t.topic").await.unwrap().remove(0).queue;
     assert_eq!(admin.queue_info(&backlog).await.unwrap().parked, 1);
     add_dead_letter_queue(&fixture, &arn).await;
+    let annotations = admin.queue_info(&backlog).await.unwrap().queue.annotations;
+    assert_eq!(annotations["phalanx.feeds"], "default\tsmall\ndefault\tdead\n", "backups rely on it");
     send().await.unwrap();
     assert_eq!(bodies(&fixture.arrived("dead").await), [&large]);
 }
@@ -180,7 +182,11 @@ async fn the_stored_forms_of_level_9_are_read() {
     fixture
         .client
         .admin()
-        .create_subscription("t.topic", "q-456789abcdef", SubscriptionSettings::default())
+        .create_subscription(
+            "t.topic",
+            "q-456789abcdef",
+            SubscriptionSettings { strict: true, ..SubscriptionSettings::default() },
+        )
         .await
         .unwrap();
     let record = include_str!("../stored/sns-subscription-9.json");

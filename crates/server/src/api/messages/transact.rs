@@ -223,8 +223,10 @@ async fn build_transaction(
 ) -> Result<Transaction, Status> {
     let mut settles = Vec::with_capacity(request.settles.len());
     let mut takes = Vec::new();
+    let mut is_relayed = false;
     for settle in &request.settles {
         let entry = find_on_shard(state, local, namespace, &settle.queue).await?;
+        is_relayed |= entry.annotations.contains_key(phalanx_proto::FEEDS_ANNOTATION);
         if is_take(settle) {
             takes.push(take_from_proto(&entry, settle)?);
         } else {
@@ -233,7 +235,12 @@ async fn build_transaction(
     }
     let mut sends = Vec::with_capacity(request.sends.len());
     for send in &request.sends {
-        let entry = router::find_queue(state, namespace, convert::queue_name("queue", &send.queue)?).await?;
+        let name = convert::queue_name("queue", &send.queue)?;
+        let mut entry = router::find_queue(state, namespace, name).await?;
+        if is_relayed && entry.group != local.replica.id() {
+            // This node may not know yet that the name has another queue, and the outbox does not check it.
+            entry = router::find_queue_at_leader(state, namespace, name).await?;
+        }
         let messages = new_messages(&send.messages, entry.settings.body_bytes_max)?;
         sends.push(if entry.group == local.replica.id() {
             Send { uid: entry.uid, messages, mandatory: send.mandatory, ..Send::default() }

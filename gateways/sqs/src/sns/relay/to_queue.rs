@@ -85,6 +85,12 @@ async fn deliver(
     let skipped_count = refusal.as_ref().map_or(0, |refusal| refusal.target_count);
     for (index, (arn, outcome)) in targets.into_iter().enumerate().skip(skipped_count) {
         let Some(target) = Target::find(route, arn.as_ref()).await? else { continue };
+        // On its way to another shard a batch would wait in an outbox, which other queues need, too.
+        if target.was_full() {
+            target.forget(route);
+            batch.into_iter().for_each(|one| drop(one.delivery.release()));
+            return Err(format!("the queue {} is full", target.name()).into());
+        }
         match target.send(route, batch).await {
             Err(Error::Invalid { message: why }) => {
                 refusals.alone_through = refusals.alone_through.max(sequence);
@@ -151,6 +157,17 @@ impl Target {
         }
         let messages: Vec<Message> = batch.iter().map(|one| self.adapt(one, false)).collect();
         self.client.send(self.name(), messages).await.map(drop).inspect_err(|_| self.forget(route))
+    }
+
+    fn was_full(&self) -> bool {
+        let info = &self.queue.info;
+        let settings = &info.queue.settings;
+        let usage =
+            [(info.ready + info.leased + info.parked, settings.length_max), (info.bytes, settings.bytes_max)];
+        // A limit of bytes is seldom reached exactly.
+        let is_reached =
+            |(used, limit): (u64, Option<u64>)| limit.is_some_and(|limit| used >= limit - limit / 1_000);
+        settings.overflow == phalanx_client::Overflow::Reject && usage.into_iter().any(is_reached)
     }
 
     fn name(&self) -> &str {

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::attributes::{FILTER_POLICY, FILTER_POLICY_SCOPE, RAW_DELIVERY, REDRIVE_POLICY};
 use super::store::Store;
-use super::subscribe::check_target;
+use super::subscribe::set_targets;
 use super::{Protocol, Subscription};
 use crate::call::{Answer, Call};
 use crate::queue::Arn;
@@ -23,7 +23,7 @@ pub(in crate::sns) async fn unsubscribe(call: &Call, mut input: Input) -> Result
     } else {
         require_owner(call, &topic, &subscription, "sns.Unsubscribe")?;
         let store = Store::of(call, &topic);
-        store.wait_for_relays(slice::from_ref(&subscription)).await;
+        store.wait_for_relays(slice::from_ref(&subscription)).await?;
         store.delete(&subscription).await?;
     }
     Ok(Answer::default())
@@ -67,13 +67,11 @@ pub(in crate::sns) async fn set_attributes(call: &Call, mut input: Input) -> Res
         return bindings::update(call, &topic, &subscription, &name).await.map(|()| Answer::default());
     }
     require_owner(call, &topic, &subscription, "sns.SetSubscriptionAttributes")?;
-    for queue in subscription.queue().iter().chain(&policies.dead_letter_queue) {
-        check_target(call, queue)?;
-    }
+    set_targets(call, &mut subscription, policies.dead_letter_queue)?;
     let store = Store::of(call, &topic);
     // A dead-letter queue is to catch what waits, too.
     if name != REDRIVE_POLICY {
-        store.wait_for_relays(slice::from_ref(&subscription)).await;
+        store.wait_for_relays(slice::from_ref(&subscription)).await?;
     }
     store.update(&subscription).await?;
     Ok(Answer::default())

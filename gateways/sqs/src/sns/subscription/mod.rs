@@ -30,6 +30,8 @@ pub(super) struct Subscription {
     /// The ARN of a queue, or a URL. It may hold a password.
     pub(super) endpoint: String,
     pub(super) attributes: AttributeTexts,
+    /// Namespace and name of its queue and its dead-letter queue, for backups.
+    pub(super) targets: Vec<[String; 2]>,
     /// Who made it, as access rules name callers.
     pub(super) subscriber: Option<String>,
     /// How the subscriber has addressed the gateway.

@@ -6,13 +6,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::future::{join_all, try_join_all};
-use phalanx_client::{Annotations, Client, Error, Record, SubscriptionSettings};
-use tokio::time::{sleep, timeout};
+use futures::future::try_join_all;
+use phalanx_client::{Annotations, Client, Error, FEEDS_ANNOTATION, Record, SubscriptionSettings};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Protocol, Subscription};
 use crate::call::Call;
 use crate::sns::TopicAddress;
+use crate::wire::errors::{ApiError, SERVICE_UNAVAILABLE};
 
 pub(in crate::sns) const RECORD_KIND: &str = "~gateway.secret.sns.subscription";
 /// Relays follow a changed record after this time, and the change is confirmed only then.
@@ -24,8 +25,10 @@ const FILTER_ANNOTATION: &str = "sns.filter";
 const NO_MESSAGES: &str = "exists(pending) and not exists(pending)";
 /// After this time without a relay, that of another node takes over.
 const RELAY_RESUME: Duration = Duration::from_secs(2);
-/// Longest wait of a change for the messages before it: enough for a takeover.
-const DRAIN_WAIT: Duration = Duration::from_secs(15);
+/// Longest wait of a change for the messages before it. SDKs wait a minute for a response.
+const DRAIN_WAIT: Duration = Duration::from_secs(45);
+/// Longest wait for a backlog that does not move: enough for a takeover.
+const STALL_MAX: Duration = Duration::from_secs(15);
 const DRAIN_POLL: Duration = Duration::from_millis(20);
 /// Calls that are made at once for the subscriptions of a topic.
 const CALLS_MAX: usize = 32;
@@ -95,7 +98,7 @@ impl Store {
 
     /// Its version is that of the record to replace, or 0. [`Self::update_filter`] must follow.
     pub(super) async fn create(&self, new: &Subscription) -> Result<(), Error> {
-        let (settings, annotations) = backlog_settings(NO_MESSAGES);
+        let (settings, annotations) = backlog_settings(new, NO_MESSAGES);
         self.0.admin().create_subscription_with(&new.topic, &new.name, settings, None, annotations).await?;
         let outcome = self.put(new).await;
         if outcome.as_ref().is_err_and(|error| !error.is_outcome_unknown()) {
@@ -120,8 +123,11 @@ impl Store {
             let Some(newest) = self.get_record(topic, id).await?.filter(|newest| newest.id == *id) else {
                 return Ok(());
             };
-            let (settings, annotations) = backlog_settings(&newest.backlog_filter());
-            if backlog.annotations.get(FILTER_ANNOTATION) == annotations.get(FILTER_ANNOTATION) {
+            let (settings, annotations) = backlog_settings(&newest, &newest.backlog_filter());
+            if [FILTER_ANNOTATION, FEEDS_ANNOTATION]
+                .iter()
+                .all(|key| backlog.annotations.get(*key) == annotations.get(*key))
+            {
                 return Ok(());
             }
             match admin
@@ -146,32 +152,51 @@ impl Store {
         Ok(())
     }
 
-    /// Waits until what was published before has been relayed, so that a change does not apply to it. A queue
-    /// may be full and an endpoint down, so the wait is limited.
-    pub(in crate::sns) async fn wait_for_relays(&self, subscriptions: &[Subscription]) {
+    /// Waits until what was published before has been relayed, so that a change does not apply to it.
+    pub(in crate::sns) async fn wait_for_relays(
+        &self,
+        subscriptions: &[Subscription],
+    ) -> Result<(), ApiError> {
+        let deadline = Instant::now() + STALL_MAX;
         let all = async {
             for some in subscriptions.chunks(CALLS_MAX) {
-                join_all(some.iter().map(|subscription| self.wait_for_relay(subscription))).await;
+                try_join_all(some.iter().map(|subscription| self.wait_for_relay(subscription, deadline)))
+                    .await?;
             }
+            Ok(())
         };
-        if timeout(DRAIN_WAIT, all).await.is_err() {
-            let topic = subscriptions.first().map(|subscription| &subscription.topic);
-            tracing::warn!(topic, "a subscription of SNS is changed or deleted while messages wait in it");
-        }
+        timeout(DRAIN_WAIT, all)
+            .await
+            .map_err(|_| SERVICE_UNAVAILABLE.with("Earlier messages are still being delivered."))?
     }
 
-    async fn wait_for_relay(&self, subscription: &Subscription) -> Result<(), Error> {
+    /// A queue may be full and an endpoint slow, so this gives up at the deadline, unless a queue takes more.
+    async fn wait_for_relay(&self, subscription: &Subscription, mut deadline: Instant) -> Result<(), Error> {
+        let backlog = subscription.backlog();
+        let is_queue = subscription.protocol == Protocol::Sqs;
         let mut goal = u64::MAX;
-        loop {
-            let info = self.0.admin().queue_info(&subscription.backlog()).await?;
+        let mut acked_before = u64::MAX;
+        // Progress needs some time to show, also if the wait for others has used it all.
+        deadline = deadline.max(Instant::now() + RELAY_RESUME);
+        while Instant::now() < deadline {
+            let info = match self.0.admin().queue_info(&backlog).await {
+                Err(error) if error.is_queue_missing() => return Ok(()),
+                info => info?,
+            };
             // Retries may be an hour away.
-            let retries = if subscription.protocol == Protocol::Sqs { 0 } else { info.delayed };
+            let retries = if is_queue { 0 } else { info.delayed };
             goal = goal.min(info.acked_total + info.leased + info.ready.saturating_sub(retries));
             if info.acked_total >= goal {
                 return Ok(());
             }
+            if is_queue && info.acked_total > acked_before {
+                deadline = Instant::now() + STALL_MAX;
+            }
+            acked_before = info.acked_total;
             sleep(DRAIN_POLL).await;
         }
+        tracing::warn!(backlog, "a subscription of SNS is changed or deleted while messages wait in it");
+        Ok(())
     }
 
     async fn put(&self, subscription: &Subscription) -> Result<(), Error> {
@@ -203,18 +228,23 @@ fn key(topic: &str, id: &str) -> String {
     format!("{topic}/{id:.KEY_CHARS$}")
 }
 
-fn backlog_settings(filter: &str) -> (SubscriptionSettings, Annotations) {
+fn backlog_settings(subscription: &Subscription, filter: &str) -> (SubscriptionSettings, Annotations) {
     let settings = SubscriptionSettings {
         filter: filter.to_owned(),
         single_active: true,
+        // A message whose lease ends takes all later ones back with it.
+        strict: subscription.protocol == Protocol::Sqs,
         resume: Some(RELAY_RESUME),
         // The relay decides when to give up.
         max_deliveries: Some(u32::MAX),
         count_all_deliveries: true,
         ..SubscriptionSettings::default()
     };
-    let annotation = (!filter.is_empty()).then(|| (FILTER_ANNOTATION.to_owned(), filter.to_owned().into()));
-    (settings, annotation.into_iter().collect())
+    let feeds: String =
+        subscription.targets.iter().map(|[namespace, name]| format!("{namespace}\t{name}\n")).collect();
+    let texts = [(FILTER_ANNOTATION, filter.to_owned()), (FEEDS_ANNOTATION, feeds)];
+    let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
+    (settings, texts.map(|(key, text)| (key.to_owned(), text.into())).collect())
 }
 
 fn or_none_in_old_cluster<T: Default>(read: Result<T, Error>) -> Result<T, Error> {

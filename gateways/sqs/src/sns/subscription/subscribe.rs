@@ -51,8 +51,21 @@ pub(in crate::sns) async fn subscribe(call: &Call, mut input: Input) -> Result<A
     Err(SERVICE_UNAVAILABLE.with("Others change this subscription at the same time."))
 }
 
+/// Checks the queues of a subscription, and notes where they are.
+pub(super) fn set_targets(
+    call: &Call,
+    subscription: &mut Subscription,
+    dead_letter_queue: Option<Arn>,
+) -> Result<(), ApiError> {
+    subscription.targets.clear();
+    for queue in subscription.queue().into_iter().chain(dead_letter_queue) {
+        subscription.targets.push([check_target(call, &queue)?, queue.resource]);
+    }
+    Ok(())
+}
+
 /// A relay sends in the gateway's name, so whoever names a queue must be allowed to. Returns its namespace.
-pub(super) fn check_target(call: &Call, queue: &Arn) -> Result<String, ApiError> {
+fn check_target(call: &Call, queue: &Arn) -> Result<String, ApiError> {
     let address = call.address(&queue.account, &queue.resource).map_err(|error| invalid(&error.message))?;
     call.require_send(&address.client, &address.name)?;
     Ok(address.client.namespace().to_owned())
@@ -83,9 +96,8 @@ fn read(call: &Call, topic: &TopicAddress, input: &mut Input) -> Result<Subscrip
     for (name, value) in input.text_map("Attributes")? {
         wanted.set_attribute(&name, &value).map_err(refused)?;
     }
-    if let Some(queue) = wanted.policies().map_err(refused)?.dead_letter_queue {
-        check_target(call, &queue)?;
-    }
+    let policies = wanted.policies().map_err(refused)?;
+    set_targets(call, &mut wanted, policies.dead_letter_queue)?;
     Ok(wanted)
 }
 
@@ -120,11 +132,6 @@ fn check_endpoint(
     let is_fifo = name::is_fifo(&topic.arn.resource);
     if protocol == Protocol::Sqs {
         let queue = endpoint.parse().ok().filter(Arn::is_queue).ok_or_else(|| invalid("SQS endpoint ARN"))?;
-        if name::is_fifo(&queue.resource) && !is_fifo {
-            // SNS has the first words twice.
-            let reason = "FIFO SQS Queues can not be subscribed to standard SNS topics";
-            return Err(invalid(&format!("Invalid parameter: Endpoint Reason: {reason}")));
-        }
         let identity = format!("{} {}", check_target(call, &queue)?, queue.resource);
         return Ok((
             identity,
@@ -154,6 +161,14 @@ async fn find_or_create(
 ) -> Result<Option<Subscription>, ApiError> {
     if let Some(binding) = find_binding(call, topic, &wanted).await? {
         return Ok(Some(binding));
+    }
+    // Only here, because version 0.1 has allowed it, and programs subscribe again at each start.
+    if wanted.queue().is_some_and(|queue| name::is_fifo(&queue.resource))
+        && !name::is_fifo(&topic.arn.resource)
+    {
+        // SNS has the first words twice.
+        let reason = "FIFO SQS Queues can not be subscribed to standard SNS topics";
+        return Err(invalid(&format!("Invalid parameter: Endpoint Reason: {reason}")));
     }
     let store = Store::of(call, topic);
     match store.get_record(&topic.name, &wanted.id).await? {

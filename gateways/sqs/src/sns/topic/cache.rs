@@ -27,8 +27,8 @@ pub(in crate::sns) struct KnownTopic {
     /// Whether messages may reach a queue without passing a relay.
     pub(in crate::sns) may_have_bindings: bool,
     pub(in crate::sns) delivery_policy: TopicPolicy,
-    /// 0 while gateways of version 0.1 may answer publishers, too.
-    pub(in crate::sns) sequence_base: u64,
+    /// If not, gateways of version 0.1 may serve publishers, too, and all must agree on ids and numbers.
+    has_relays: bool,
     attributes: AttributeTexts,
 }
 
@@ -55,12 +55,16 @@ impl Default for TopicCache {
 }
 
 impl KnownTopic {
+    pub(in crate::sns) fn sequence_base(&self) -> u64 {
+        if self.has_relays { TOPIC_SEQUENCE_BASE } else { 0 }
+    }
+
     pub(in crate::sns) fn has_content_deduplication(&self) -> bool {
         self.attribute(CONTENT_DEDUPLICATION).eq_ignore_ascii_case("true")
     }
 
     pub(in crate::sns) fn deduplicates_by_group(&self) -> bool {
-        self.attribute(THROUGHPUT_SCOPE) == "MessageGroup"
+        self.has_relays && self.attribute(THROUGHPUT_SCOPE) == "MessageGroup"
     }
 
     pub(in crate::sns) fn chosen_bytes_max(&self) -> Option<usize> {
@@ -89,7 +93,7 @@ async fn read(state: &State, namespace: &str, name: &str) -> Found {
     Ok(Arc::new(KnownTopic {
         uid: info.topic.uid,
         may_have_bindings: !bindings.is_empty() || !has_relays,
-        sequence_base: if has_relays { TOPIC_SEQUENCE_BASE } else { 0 },
+        has_relays,
         delivery_policy: attributes::delivery_policy(&attributes),
         attributes,
     }))

@@ -73,7 +73,7 @@ pub(super) async fn delete(call: &Call, mut input: Input) -> Result<Answer, ApiE
     let store = Store::of(call, &topic);
     let subscriptions = store.list_records(&topic.name).await?;
     if call.may(AccessAction::Manage, &topic.client, &topic.name) {
-        store.wait_for_relays(&subscriptions).await;
+        store.wait_for_relays(&subscriptions).await?;
     }
     match topic.client.admin().delete_topic(&topic.name).await {
         // Deleting a topic that does not exist succeeds, as in SNS.
