@@ -21,6 +21,8 @@ use crate::limits::{CONSUMER_ARGUMENTS_BYTES_MAX, CONSUMERS_TOTAL_MAX};
 use crate::message::AmqpMessage;
 use crate::publish::REPLY_TO;
 use crate::registry::ConsumerInfo;
+use crate::topology::arguments::from_table;
+use crate::topology::keys::{self, Place};
 
 /// Deliveries that are sent before the client's methods have their turn.
 const DELIVERIES_PER_TURN: usize = 512;
@@ -147,6 +149,7 @@ impl Channel {
         }
         let queue = self.queue_name(method.queue.clone())?;
         let priority = read_priority(&method.arguments)?;
+        keys::check_arguments(Place::Consumer, &from_table(&method.arguments))?;
         // Publishes are not waited for: a consumer must be able to make room while they are blocked.
         self.receivers.flush().await;
         self.consumers.flush().await;

@@ -310,3 +310,23 @@ async fn an_exchange_hashes_the_header_or_property_that_it_names() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_would_lack_its_effect_is_refused() {
+    let fixture = Fixture::start().await;
+    let policy =
+        json!({"name": "p", "pattern": "", "definition": {"federation-upstream": "u", "expires": 9}});
+    for line in [
+        r#"400 PUT queues/%2F/q {"arguments":{"x-delivery-limit":3}}"#,
+        r#"400 PUT queues/%2F/q {"arguments":{"x-dead-letter-strategy":"at-least-once"}}"#,
+        r#"400 PUT queues/%2F/q {"arguments":{"x-max-age":"1D"}}"#,
+        r#"400 PUT queues/%2F/q {"arguments":{"x-consumer-timeout":"1"}}"#,
+        r#"201 PUT queues/%2F/q {"arguments":{"x-queue-mode":"lazy","x-mine":1,"max-age":1}}"#,
+        r#"400 PUT policies/%2F/p {"pattern":"","definition":{"queue-typo":1}}"#,
+        &format!("400 PUT policies/%2F/p {policy}"),
+        &format!(r#"200 POST definitions {{"policies":[{policy}]}}"#),
+    ] {
+        fixture.call(line).await;
+    }
+    assert_eq!(fixture.call("200 GET policies/%2F/p").await["definition"], json!({"expires": 9}));
+}

@@ -11,12 +11,14 @@
 //! | `routing/` | which queues a message goes to | `Router` | `Exchanges`, `Bindings` |
 //! | `dead_letters/` | dead-letter exchanges | `DeadLetterRoutes`, `Forwarder` | |
 //! | `policies/` | arguments for many queues at once | `PolicyApplier` | `Policies` |
+//! | `keys/` | which arguments and policy keys are taken | | |
 //! | `sweep/` | removing what was left behind | `Sweeper` | |
 
 pub(crate) mod arguments;
 mod dead_letters;
 mod errors;
 mod host;
+pub(crate) mod keys;
 mod pattern;
 mod policies;
 mod queues;

@@ -17,6 +17,7 @@ use crate::management::fields::Fields;
 use crate::management::reply::{ApiError, Result};
 use crate::management::users::Users;
 use crate::management::{bindings, exchanges, hosts, permissions, policies, queues, users};
+use crate::topology::keys::{Place, check_supported};
 use crate::topology::records::HostSettings;
 use crate::topology::{PARALLEL_CALLS, ROOT, Session, Topology, namespace_of};
 
@@ -241,10 +242,13 @@ impl<'a> Import<'a> {
     }
 
     async fn import_policy(&self, item: &Fields, fields: &Fields, is_operator: bool) -> ItemOutcome {
-        let policy = policies::read(item.required("name")?, fields, is_operator)?;
-        let ignored: Vec<_> = policy.ignored_keys().cloned().collect();
+        let mut policy = policies::read(item.required("name")?, fields, is_operator)?;
+        // The other keys may be what keeps messages, such as a dead-letter exchange.
+        let is_refused = |key: &&String| check_supported(Place::Policy, key).is_err();
+        let ignored: Vec<_> = policy.definition.keys().filter(is_refused).cloned().collect();
+        policy.definition.retain(|key, _| !ignored.contains(key));
         self.session(item).await?.policies().put(policy).await?;
-        Ok((!ignored.is_empty()).then(|| format!("without effect: {}", ignored.join(", "))))
+        Ok((!ignored.is_empty()).then(|| format!("not supported, and left out: {}", ignored.join(", "))))
     }
 
     async fn session(&self, item: &Fields) -> Result<Session> {

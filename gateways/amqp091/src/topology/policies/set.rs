@@ -5,29 +5,13 @@ use std::collections::BTreeMap;
 
 use crate::topology::NamePattern;
 use crate::topology::arguments::Arguments;
-use crate::topology::queues::check_argument;
+use crate::topology::keys::check_policy_key;
 use crate::topology::records::Policy;
 use crate::topology::routing::ALTERNATE_EXCHANGE;
 
 /// Keys that send messages elsewhere.
 pub(super) const ROUTING_KEYS: [&str; 3] =
     [ALTERNATE_EXCHANGE, "dead-letter-exchange", "dead-letter-routing-key"];
-/// The other keys that take effect.
-const LIMIT_KEYS: [&str; 8] = [
-    "consumer-timeout",
-    "message-ttl",
-    "expires",
-    "max-length",
-    "max-length-bytes",
-    "overflow",
-    "delivery-limit",
-    "dead-letter-strategy",
-];
-/// Beginnings of keys on replication and storage, which are the same for all queues here.
-const NEEDLESS_KEYS: [&str; 5] =
-    ["ha-", "queue-", "max-in-memory-", "target-group-size", "initial-cluster-size"];
-/// Beginnings of keys that RabbitMQ knows, and that have no effect here.
-const IGNORED_KEYS: [&str; 3] = ["federation-", "max-age", "stream-"];
 const APPLY_TO: [&str; 6] = ["all", "exchanges", "queues", "classic_queues", "quorum_queues", "streams"];
 
 /// What a policy is looked up for.
@@ -42,11 +26,6 @@ pub(crate) enum PolicyTarget {
 pub(in crate::topology) struct PolicySet(BTreeMap<(Reverse<i64>, String, bool), (Policy, NamePattern)>);
 
 impl Policy {
-    /// The keys of its definition that ask for something which the gateway does not do.
-    pub(crate) fn ignored_keys(&self) -> impl Iterator<Item = &String> {
-        self.definition.keys().filter(|key| IGNORED_KEYS.iter().any(|start| key.starts_with(start)))
-    }
-
     fn rank(&self) -> (Reverse<i64>, String, bool) {
         (Reverse(self.priority), self.name.clone(), self.is_operator)
     }
@@ -71,14 +50,7 @@ impl Policy {
                 APPLY_TO.join(", ")
             ));
         }
-        for (key, value) in &self.definition {
-            if ROUTING_KEYS.iter().chain(&LIMIT_KEYS).any(|known| known == key) {
-                check_argument(key, value).map_err(|why| format!("{value} is not a valid {key}: {why}"))?;
-            } else if !NEEDLESS_KEYS.iter().chain(&IGNORED_KEYS).any(|start| key.starts_with(start)) {
-                return Err(format!("'{key}' is not a recognised policy setting"));
-            }
-        }
-        Ok(())
+        self.definition.iter().try_for_each(|(key, value)| check_policy_key(key, value))
     }
 }
 

@@ -12,6 +12,7 @@ use crate::codec::FieldTable;
 use crate::error::{ReplyCode, ReplyError};
 use crate::topology::arguments;
 use crate::topology::errors::{Result, access_refused};
+use crate::topology::keys::{self, Place};
 
 const DECLARE: &str = "amqp/queue.declare";
 /// Longest wait for a name that is about to become free.
@@ -113,6 +114,9 @@ impl Queues<'_> {
             return Err(access_refused(format!("queue name '{name}' has a prefix that Phalanx reserves")));
         }
         self.authorize_creation(name, &declared)?;
+        // Only here, because a queue from an older version may have arguments that are refused now.
+        let place = if declared.is_quorum { Place::QuorumQueue } else { Place::Queue };
+        keys::check_arguments(place, &declared.arguments)?;
         host.records.sync_for(Instant::now()).await?;
         declared.policy = host.records.read().policies.definition(name, declared.is_quorum);
         let mut settings = Extended::from(declared.settings(name));

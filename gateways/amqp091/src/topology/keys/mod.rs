@@ -1,0 +1,125 @@
+//! Decides which arguments and policy keys are taken. The guide's table is made from the same rows. Pure.
+
+mod table;
+
+use serde_json::Value;
+
+use super::arguments::Arguments;
+use super::errors::{Result, precondition_failed};
+use super::queues::check_argument;
+use table::TABLE;
+
+/// Where a key is written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// An argument of a queue has `x-` before the name in the table.
+    Queue,
+    /// It also takes all that is for [`Self::Queue`].
+    QuorumQueue,
+    Policy,
+    Exchange,
+    Binding,
+    Consumer,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    Same,
+    Differs,
+    /// No client could tell whether it was followed.
+    Needless,
+    Refused,
+}
+
+/// Keys that are treated alike.
+struct Keys {
+    names: &'static [&'static str],
+    places: &'static [Place],
+    effect: Effect,
+    /// Clients get it as the reason of a refusal.
+    note: &'static str,
+}
+
+/// Checks the arguments of a new queue or consumer. Unknown ones are taken: RabbitMQ ignores them, too.
+pub(crate) fn check_arguments(place: Place, arguments: &Arguments) -> Result<()> {
+    for (name, value) in arguments {
+        let checked = match (place, name.strip_prefix("x-")) {
+            (Place::Queue, Some(key)) if find(Place::QuorumQueue, key).is_some() => {
+                Err("it is only for quorum queues".to_owned())
+            }
+            (Place::Queue | Place::QuorumQueue, Some(key @ "consumer-timeout")) => check_argument(key, value),
+            (Place::Queue | Place::QuorumQueue, key) => {
+                key.map_or(Ok(()), |key| check_supported(Place::Queue, key))
+            }
+            _ => check_supported(place, name),
+        };
+        checked.map_err(|why| precondition_failed(format!("invalid arg '{name}': {why}")))?;
+    }
+    Ok(())
+}
+
+pub(super) fn check_policy_key(key: &str, value: &Value) -> Result<(), String> {
+    let keys =
+        find(Place::Policy, key).ok_or_else(|| format!("'{key}' is not a recognised policy setting"))?;
+    match keys.effect {
+        Effect::Same | Effect::Differs => {
+            check_argument(key, value).map_err(|why| format!("{value} is not a valid {key}: {why}"))
+        }
+        Effect::Needless => Ok(()),
+        Effect::Refused => Err(format!("'{key}' is not supported. {}", keys.note)),
+    }
+}
+
+/// Fails, with the reason, if a key asks for what Phalanx does not have.
+pub(crate) fn check_supported(place: Place, key: &str) -> Result<(), String> {
+    let refused = find(place, key).filter(|keys| keys.effect == Effect::Refused);
+    refused.map_or(Ok(()), |keys| Err(keys.note.to_owned()))
+}
+
+fn find(place: Place, key: &str) -> Option<&'static Keys> {
+    TABLE.iter().find(|keys| keys.places.contains(&place) && keys.names.contains(&key))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PAGE: &str =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guide/gateways/rabbitmq-arguments.md");
+
+    fn row(keys: &Keys) -> String {
+        let prefix = if matches!(keys.places[0], Place::Queue | Place::QuorumQueue) { "x-" } else { "" };
+        let names: Vec<_> = keys.names.iter().map(|name| format!("`{prefix}{name}`")).collect();
+        let places = keys.places.iter().map(|place| match place {
+            Place::Queue => "queue",
+            Place::QuorumQueue => "quorum queue",
+            Place::Policy => "policy",
+            Place::Exchange => "exchange",
+            Place::Binding => "binding",
+            Place::Consumer => "consumer",
+        });
+        let effect = match keys.effect {
+            Effect::Same => "as in RabbitMQ",
+            Effect::Differs => "**with a difference**",
+            Effect::Needless => "none needed",
+            Effect::Refused => "**refused**",
+        };
+        format!(
+            "| {} | {} | {effect} | {} |\n",
+            names.join(", "),
+            Vec::from_iter(places).join(", "),
+            keys.note
+        )
+    }
+
+    #[test]
+    fn the_guide_has_the_table_of_the_code() {
+        let page = std::fs::read_to_string(PAGE).unwrap();
+        let (head, rows) = page.split_once("---|\n").unwrap();
+        let expected: String = TABLE.iter().map(row).collect();
+        if std::env::var_os("PHALANX_GOLDEN").is_some() {
+            return std::fs::write(PAGE, format!("{head}---|\n{expected}")).unwrap();
+        }
+        assert_eq!(rows, expected, "run this test with PHALANX_GOLDEN=add");
+    }
+}
