@@ -191,6 +191,12 @@ pub struct ExtraQueueSettings {
     /// another queue do not count. Beyond it, [`QueueSettings::overflow`] applies. Default: no such limit.
     /// Needs feature level 9.
     pub ready_max: Option<u64>,
+    /// A change of `ttl` also applies to the messages that wait, unless they have a time to live of their own.
+    /// Needs feature level 9.
+    pub ttl_retroactive: bool,
+    /// A receive takes all it can of the ordering groups that its consumer holds, before it takes another.
+    /// Needs feature level 9.
+    pub batch_by_group: bool,
 }
 
 /// The settings of a subscription that [`SubscriptionSettings`] has no field for: see [`Extended`].
@@ -283,7 +289,7 @@ impl Extended<QueueSettings> {
             body_bytes_max: self.body_bytes_max.unwrap_or(0),
             fair_by: self.fair_by.clone().unwrap_or_default(),
             overflow: self.overflow.to_wire(),
-            ready_max: self.extra.ready_max.unwrap_or(0),
+            ready_max: self.extra.ready_max.unwrap_or(0), ttl_retroactive: self.extra.ttl_retroactive, batch_by_group: self.extra.batch_by_group,
         })
     }
 }
@@ -298,7 +304,14 @@ impl QueueSettings {
             fair_by: non_empty(settings.fair_by),
             overflow: Overflow::from_wire(settings.overflow),
         });
-        Extended::new(base, ExtraQueueSettings { ready_max: non_zero(settings.ready_max) })
+        Extended::new(
+            base,
+            ExtraQueueSettings {
+                ready_max: non_zero(settings.ready_max),
+                ttl_retroactive: settings.ttl_retroactive,
+                batch_by_group: settings.batch_by_group,
+            },
+        )
     }
 }
 

@@ -120,6 +120,12 @@ pub struct QueueSettings {
     /// bytes than this; 0 = no such limit.
     #[prost(uint64, tag = "47")]
     pub compacted_bytes: u64,
+    /// A change of `ttl_ms` also applies to the messages that wait, unless they have one of their own.
+    #[prost(bool, tag = "48")]
+    pub ttl_retroactive: bool,
+    /// A receive takes all it can of the ordering groups that its consumer holds, before it takes another.
+    #[prost(bool, tag = "49")]
+    pub batch_by_group: bool,
 }
 
 /// What happens when a queue is full.
@@ -229,6 +235,8 @@ pub const SETTING_RULES: &[SettingRule] = {
         rule("tombstone_ms", Only(Topic), |s| s.tombstone_ms).since_level(9),
         rule("key_ttl_ms", Only(Topic), |s| s.key_ttl_ms).since_level(9),
         rule("compacted_bytes", Only(Topic), |s| s.compacted_bytes).since_level(9),
+        rule("ttl_retroactive", Only(Queue), |s| s.ttl_retroactive.into()).since_level(9),
+        rule("batch_by_group", Only(Queue), |s| s.batch_by_group.into()).since_level(9),
     ]
 };
 
@@ -269,6 +277,8 @@ macro_rules! copy_settings {
             fair_by: $from.fair_by.clone(),
             overflow: $from.overflow,
             ready_max: $from.ready_max,
+            ttl_retroactive: $from.ttl_retroactive,
+            batch_by_group: $from.batch_by_group,
             $($rest)*
         })
     };

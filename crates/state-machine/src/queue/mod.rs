@@ -234,7 +234,7 @@ impl Queue {
     pub(crate) fn due_ms(&self) -> Option<TimestampMs> {
         let lease = self.messages.leases().first_deadline().map(|(due, _)| due);
         let delay = self.messages.delayed().first().map(|(due, _)| due);
-        let expiry = self.messages.first_expiry().map(|(due, _)| due);
+        let expiry = self.first_expiry().map(|(due, _)| due);
         let consumer = self.consumers.first_due().map(|(due, _)| due);
         let trial = self.consumers.first_trial_end_ms();
         let at_once =

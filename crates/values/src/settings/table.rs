@@ -263,6 +263,21 @@ pub static SETTINGS: &[Setting] = &[
         ..setting!(ready_max in extra, "ready-max": Count of queue)
     },
     Setting {
+        label: "Retroactive time to live",
+        level: 9,
+        help: "A change of the time to live also applies to the messages that wait",
+        guide: "a change of `--ttl` also applies to [messages that wait](time-to-live.md#exact-behaviour)",
+        ..setting!(ttl_retroactive in extra, "ttl-retroactive": Switch of queue)
+    },
+    Setting {
+        label: "Batch by group",
+        level: 9,
+        help: "A receive takes all it can of one ordering group before it takes another",
+        guide: "a receive takes all it can of one [ordering group](ordering-groups.md) before it takes \
+            another, which leaves groups for other receivers. Streams are not affected",
+        ..setting!(batch_by_group in extra, "batch-by-group": Switch of queue)
+    },
+    Setting {
         label: "Retain for",
         max: Some(3_653 * DAY_MS),
         help: "Keep messages for this long, even if all subscriptions have settled them, such as 7d; 0 for \

@@ -1,7 +1,7 @@
 //! What SQS keeps with a queue: its settings in Phalanx, and annotations for everything that Phalanx does not
 //! know, such as tags.
 
-use phalanx_client::{Annotations, Client, Error, Extended, QueueInfo, QueueSettings};
+use phalanx_client::{Annotations, Client, Error, Extended, ExtraQueueSettings, QueueInfo, QueueSettings};
 
 use crate::wire::errors::ApiError;
 
@@ -42,7 +42,11 @@ pub async fn create(
     annotations: Annotations,
 ) -> Result<(), Error> {
     let admin = client.admin();
-    write_settings(settings, |settings| admin.create_queue_with(name, settings, annotations.clone())).await
+    let settings = Extended::new(settings, as_in_sqs(ExtraQueueSettings::default(), name));
+    write_settings(settings, |settings| {
+        admin.extended().create_queue(name, "", settings, annotations.clone())
+    })
+    .await
 }
 
 /// Changes settings and annotations of a queue. If others change them at the same time, `change` is called
@@ -63,8 +67,10 @@ pub async fn update(
         let mut annotations = queue.annotations.clone();
         change(&mut settings, &mut annotations)?;
         attempts_left -= 1;
-        let update = write_settings(settings, |settings| {
-            let settings = Extended::new(settings, queue.extra.clone());
+        // The queues of other clients keep their ways, unless their retention is set through SQS.
+        let is_of_sqs = settings.count_all_deliveries || settings.ttl != queue.settings.ttl;
+        let extra = if is_of_sqs { as_in_sqs(queue.extra.clone(), name) } else { queue.extra.clone() };
+        let update = write_settings(Extended::new(settings, extra), |settings| {
             admin.extended().update_queue(name, settings, Some(annotations.clone()), Some(queue.version))
         });
         match update.await {
@@ -74,18 +80,31 @@ pub async fn update(
     }
 }
 
-/// Writes settings. A cluster that is being upgraded gets them without those of feature level 5.
+fn as_in_sqs(mut extra: ExtraQueueSettings, name: &str) -> ExtraQueueSettings {
+    extra.ttl_retroactive = true;
+    extra.batch_by_group |= super::name::is_fifo(name);
+    extra
+}
+
+/// Writes settings. A cluster that is being upgraded gets them without those of feature level 9, or 5.
 async fn write_settings<T, F>(
-    settings: QueueSettings,
-    write: impl Fn(QueueSettings) -> F,
+    mut settings: Extended<QueueSettings>,
+    write: impl Fn(Extended<QueueSettings>) -> F,
 ) -> Result<(), Error>
 where
     F: Future<Output = Result<T, Error>>,
 {
     match write(settings.clone()).await {
+        Err(error) if error.needs_feature_level() => {}
+        outcome => return outcome.map(drop),
+    }
+    settings.extra.ttl_retroactive = false;
+    settings.extra.batch_by_group = false;
+    match write(settings.clone()).await {
         Err(error) if error.needs_feature_level() => {
-            let older = QueueSettings { dead_letter_on: Vec::new(), count_all_deliveries: false, ..settings };
-            write(older).await.map(drop)
+            settings.base.dead_letter_on.clear();
+            settings.base.count_all_deliveries = false;
+            write(settings).await.map(drop)
         }
         outcome => outcome.map(drop),
     }

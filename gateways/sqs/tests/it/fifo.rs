@@ -133,3 +133,18 @@ async fn each_message_of_a_batch_can_be_returned() {
     }
     assert_eq!(bodies(&fixture.receive(&url).await), ["1", "2", "3"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_receive_leaves_groups_for_other_workers() {
+    let fixture = Fixture::start().await;
+    let url = fixture.queue("q.fifo", json!({ "FifoQueue": "true" })).await;
+    let groups = ["a", "b", "c"];
+    fixture
+        .client
+        .send("q.fifo", groups.repeat(10).into_iter().map(|group| Message::new(group).group(group)))
+        .await
+        .unwrap();
+    for group in groups {
+        assert_eq!(bodies(&fixture.receive(&url).await), [group; 10]);
+    }
+}

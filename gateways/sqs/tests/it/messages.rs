@@ -236,3 +236,17 @@ async fn a_receiver_learns_the_encoding_and_the_properties_of_a_foreign_message(
     assert_eq!(received[0]["MessageAttributes"]["phalanx-content-type"]["StringValue"], "image/png");
     assert!(received[1]["MessageAttributes"].is_null());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_longer_retention_saves_the_messages_that_wait() {
+    let fixture = Fixture::start().await;
+    for name in ["raised", "left"] {
+        fixture.queue(name, json!({ "MessageRetentionPeriod": "60" })).await;
+        fixture.ok("SendMessage", json!({ "QueueUrl": name, "MessageBody": "m" })).await;
+    }
+    let longer = json!({ "QueueUrl": "raised", "Attributes": { "MessageRetentionPeriod": "1209600" } });
+    fixture.ok("SetQueueAttributes", longer).await;
+    tokio::time::sleep(std::time::Duration::from_secs(75)).await;
+    assert_eq!(bodies(&fixture.receive("raised").await), ["m"]);
+    assert!(fixture.receive("left").await.is_empty());
+}

@@ -43,8 +43,12 @@ impl DueSet {
 
     /// The earliest; of several the lowest number.
     pub(in crate::queue) fn first(&self) -> Option<(TimestampMs, u64)> {
-        let ((due_ms, chunk), run) = self.runs.first_key_value()?;
-        Some((*due_ms, first_in_chunk(*chunk) + u64::from(run.trailing_zeros())))
+        self.runs.first_key_value().map(first_of_run)
+    }
+
+    /// The same among those that are due at this time or later.
+    pub(in crate::queue) fn first_from(&self, from_ms: TimestampMs) -> Option<(TimestampMs, u64)> {
+        self.runs.range((from_ms, 0)..).next().map(first_of_run)
     }
 
     /// The highest number.
@@ -61,6 +65,11 @@ impl DueSet {
     pub(in crate::queue) fn clear(&mut self) {
         self.runs.clear();
     }
+}
+
+#[inline]
+fn first_of_run(((due_ms, chunk), run): (&(TimestampMs, u64), &u64)) -> (TimestampMs, u64) {
+    (*due_ms, first_in_chunk(*chunk) + u64::from(run.trailing_zeros()))
 }
 
 impl FromIterator<(TimestampMs, u64)> for DueSet {

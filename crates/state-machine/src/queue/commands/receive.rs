@@ -144,6 +144,9 @@ impl Queue {
             return None;
         }
         let own = consumer.and_then(|consumer| consumer.reserved.first().copied());
+        if own.is_some() && self.settings().batch_by_group {
+            return own.map(Rank::sequence);
+        }
         [own, self.messages.first_unreserved()].into_iter().flatten().min().map(Rank::sequence)
     }
 

@@ -122,7 +122,11 @@ impl Pager<'_> {
             return_reason: slot.losses.reason(),
             state: self.queue.message_state(slot),
             park_reason: slot.park_reason(),
-            expires_ms: self.queue.messages.expires_ms(sequence),
+            expires_ms: self
+                .queue
+                .messages
+                .expires_ms(sequence)
+                .and_then(|stored_ms| self.queue.expiry_of(stored_ms)),
             past_deliveries: self.queue.messages.past_deliveries(sequence).to_vec(),
             payload: self.queue.payload(sequence, slot, self.topic),
         };

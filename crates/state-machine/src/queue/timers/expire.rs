@@ -73,8 +73,7 @@ impl Queue {
         });
         let consumer =
             self.consumers.first_due().map(|(due, number)| (due, 2, 0, DueTimer::Consumer(number)));
-        let expiry =
-            self.messages.first_expiry().map(|(due, sequence)| (due, 3, 0, DueTimer::Expiry(sequence)));
+        let expiry = self.first_expiry().map(|(due, sequence)| (due, 3, 0, DueTimer::Expiry(sequence)));
         let first = [lease, delay, date, consumer, expiry]
             .into_iter()
             .flatten()

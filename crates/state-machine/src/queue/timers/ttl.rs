@@ -11,6 +11,14 @@ use crate::limits::LEASES_PER_QUEUE_MAX;
 use crate::queue::Queue;
 use crate::reply::LeaveReason;
 
+/// With `ttl_retroactive`, a message is stored as if it had this time to live, which stands for whatever the
+/// queue's is. So a change of the setting rewrites nothing. Stored.
+const OPEN_TTL_MS: u64 = 0x5a << 56;
+/// Stored times between these count as marked; a restore may shift them back. A real one would be 200
+/// million years away.
+const OPEN_FROM_MS: TimestampMs = OPEN_TTL_MS - (1 << 44);
+const OPEN_END_MS: TimestampMs = OPEN_TTL_MS + (1 << 48);
+
 impl Queue {
     /// When a message expires that is offered from `offered_ms` on: by its own time to live or the queue's,
     /// whichever is over first.
@@ -20,10 +28,37 @@ impl Queue {
         offered_ms: TimestampMs,
     ) -> Option<TimestampMs> {
         let own = options.map_or(0, |options| options.ttl_ms);
+        let requested = options.map(|options| options.expires_ms).filter(|expires_ms| *expires_ms != 0);
+        if self.settings().ttl_retroactive && own == 0 && requested.is_none() {
+            return Some(offered_ms.saturating_add(OPEN_TTL_MS));
+        }
         let by_ttl = [own, self.settings().ttl_ms].into_iter().filter(|ttl_ms| *ttl_ms != 0).min();
         let by_ttl = by_ttl.map(|ttl_ms| offered_ms.saturating_add(ttl_ms));
-        let requested = options.map(|options| options.expires_ms).filter(|expires_ms| *expires_ms != 0);
         [by_ttl, requested].into_iter().flatten().min()
+    }
+
+    /// When a message with this stored time expires, by the current settings.
+    pub(in crate::queue) fn expiry_of(&self, stored_ms: TimestampMs) -> Option<TimestampMs> {
+        let settings = self.settings();
+        if !(OPEN_FROM_MS..OPEN_END_MS).contains(&stored_ms) {
+            return Some(stored_ms);
+        }
+        let expires = settings.ttl_retroactive && settings.ttl_ms != 0;
+        expires.then(|| stored_ms.saturating_add(settings.ttl_ms).saturating_sub(OPEN_TTL_MS))
+    }
+
+    /// The next message to expire, and when.
+    #[inline]
+    pub(in crate::queue) fn first_expiry(&self) -> Option<(TimestampMs, Sequence)> {
+        let first = self.messages.first_expiry()?;
+        if self.settings().ttl_retroactive { self.first_retroactive_expiry(first) } else { Some(first) }
+    }
+
+    fn first_retroactive_expiry(&self, first: (TimestampMs, Sequence)) -> Option<(TimestampMs, Sequence)> {
+        let first_open =
+            (first.0 < OPEN_FROM_MS).then(|| self.messages.first_expiry_from(OPEN_FROM_MS)).flatten();
+        let stored = first_open.into_iter().chain([first]);
+        stored.filter_map(|(stored_ms, sequence)| Some((self.expiry_of(stored_ms)?, sequence))).min()
     }
 
     /// Whether messages may be delivered: not while the queue has as many leases as it may, or expired
@@ -33,7 +68,7 @@ impl Queue {
     }
 
     pub(super) fn has_expired_messages(&self, now_ms: TimestampMs) -> bool {
-        self.messages.first_expiry().is_some_and(|(expires_ms, _)| expires_ms <= now_ms)
+        self.first_expiry().is_some_and(|(expires_ms, _)| expires_ms <= now_ms)
     }
 
     /// Expires a message that is not leased.

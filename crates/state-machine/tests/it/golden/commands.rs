@@ -48,6 +48,7 @@ fn name_of_put(put: &PutQueue) -> &'static str {
         _ if put.settings.single_active => "put-queue-consumers",
         _ if put.settings.auto_delete => "put-queue-temporary",
         _ if !put.settings.fair_by.is_empty() => "put-queue-fair",
+        _ if put.settings.ttl_retroactive => "put-queue-retroactive",
         _ if put.settings.ready_max != 0 => "put-queue-ready-max",
         _ if put.settings.dead_letter_on != 0 => "put-queue-dead-letter-on",
         _ if put.settings.dead_letter_uid != 0 => "put-queue-dead-letter",
@@ -167,7 +168,7 @@ fn name(kind: &CommandKind) -> &'static str {
 }
 
 /// Number of samples: one for each kind of command, and further ones for fields that were added later.
-const KINDS: usize = 102;
+const KINDS: usize = 103;
 
 fn samples() -> Vec<CommandKind> {
     let mut all = shard_samples();
@@ -463,10 +464,13 @@ fn consumer_samples() -> Vec<CommandKind> {
     let settings = QueueSettings { overflow, single_active: true, ..QueueSettings::default() };
     let keeping = SettleItem { group_state: Some(bytes("paid")), ..SettleItem::default() };
     let temporary = QueueSettings { auto_delete: true, ..QueueSettings::default() };
+    let retroactive =
+        QueueSettings { ttl_retroactive: true, batch_by_group: true, ..QueueSettings::default() };
     let limited = QueueSettings { ready_max: 30_023, ..QueueSettings::default() };
     let fair = QueueSettings { fair_by: "tenant".into(), ..QueueSettings::default() };
     vec![
         CommandKind::PutQueue(PutQueue { uid: 3, version: 5, settings, ..PutQueue::default() }),
+        CommandKind::PutQueue(PutQueue { uid: 3, settings: retroactive, ..PutQueue::default() }),
         CommandKind::Receive(Receive { uid: 3, auto_ack: true, ..Receive::default() }),
         CommandKind::Settle(Settle { uid: 3, consumer: id(2), items: vec![keeping] }),
         CommandKind::Receive(Receive { uid: 3, sequences: vec![30_021, 30_022], ..Receive::default() }),

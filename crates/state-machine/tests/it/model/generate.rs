@@ -59,6 +59,7 @@ impl Profile {
             overflow: if rng.chance(30) { 1 + rng.below(2) as i32 } else { 0 },
             single_active: rng.chance(15),
             ready_max: small(rng, 6),
+            batch_by_group: rng.chance(20),
             ..QueueSettings::default()
         };
         // Some histories combine everything.

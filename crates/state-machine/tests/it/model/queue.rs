@@ -270,6 +270,7 @@ fn with_defaults(settings: &QueueSettings) -> QueueSettings {
         dead_letter_on: settings.dead_letter_on,
         overflow: settings.overflow,
         ready_max: settings.ready_max,
+        batch_by_group: settings.batch_by_group,
         single_active: settings.single_active,
         fair_by: settings.fair_by.clone(),
         ..QueueSettings::default()

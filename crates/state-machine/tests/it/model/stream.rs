@@ -47,7 +47,9 @@ impl Queue {
         for place in 0..receive.messages_max.max(1) as usize {
             let next = if receive.sequences.is_empty() {
                 let own = self.first_for(receive.consumer);
-                self.first_for_anybody().into_iter().chain(own).min_by_key(|message| message.rank())
+                let free =
+                    self.first_for_anybody().filter(|_| own.is_none() || !self.settings.batch_by_group);
+                free.into_iter().chain(own).min_by_key(|message| message.rank())
             } else {
                 chosen.find_map(|sequence| self.parked(*sequence))
             };

@@ -91,6 +91,10 @@ impl Expiries {
         self.due.first()
     }
 
+    pub(super) fn first_from(&self, from_ms: TimestampMs) -> Option<(TimestampMs, Sequence)> {
+        self.due.first_from(from_ms)
+    }
+
     /// Frees one; `false` if there was none.
     pub(super) fn pop(&mut self) -> bool {
         self.times.drop_first_chunk() | self.due.pop()

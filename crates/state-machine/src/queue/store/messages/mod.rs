@@ -211,6 +211,14 @@ impl Messages {
         self.table.expiries.first()
     }
 
+    /// The same among those with this stored time or a later one.
+    pub(in crate::queue) fn first_expiry_from(
+        &self,
+        from_ms: TimestampMs,
+    ) -> Option<(TimestampMs, Sequence)> {
+        self.table.expiries.first_from(from_ms)
+    }
+
     /// The rounds that a fair queue has reached. Part of the queue's row.
     pub(in crate::queue) fn reached_rounds(&self) -> Vec<RoundRow> {
         self.table.rounds.reached_rows()
