@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use phalanx_client::Client;
 use phalanx_gateway::metrics::Metrics;
-use phalanx_gateway::{Callers, IncomingClients, MemoryPool};
+use phalanx_gateway::{Callers, FeatureLevel, IncomingClients, MemoryPool};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +14,6 @@ use crate::brokers::Brokers;
 use crate::config::Settings;
 use crate::connection;
 use crate::coordinator::{self, ClosingTransactions, CoordinatorSlot};
-use crate::feature_level::FeatureLevel;
 use crate::metrics::KafkaMetrics;
 use crate::partitions::{BatchOpener, LogEnds};
 use crate::topics::Topics;

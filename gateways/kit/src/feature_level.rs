@@ -1,21 +1,32 @@
 //! Whether all nodes understand what a gateway is about to store.
 
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use phalanx_client::{Client, Error};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+
+/// How long [`FeatureLevel::is_at_least`] goes by a level that was too low.
+const AGE_MAX: Duration = Duration::from_secs(1);
+const READ_WAIT_MAX: Duration = Duration::from_secs(3);
+/// How often, and after which pause, a node that may not know its cluster yet is asked again.
+const FOUNDING_LOOKS_MAX: u32 = 50;
+const FOUNDING_PAUSE: Duration = Duration::from_millis(50);
 
 /// The feature level of a cluster. It never falls, so a level that was reached costs no further call.
 #[derive(Debug)]
 pub struct FeatureLevel {
     client: Client,
     known: AtomicU32,
+    refreshed_at: Mutex<Option<Instant>>,
 }
 
 impl FeatureLevel {
     /// The client must be allowed to observe the cluster, as [`Callers::own`](crate::Callers::own) is.
     #[must_use]
     pub fn new(client: Client) -> Self {
-        Self { client, known: AtomicU32::new(0) }
+        Self { client, known: AtomicU32::new(0), refreshed_at: Mutex::default() }
     }
 
     /// Whether the cluster has this level or a higher one.
@@ -23,9 +34,48 @@ impl FeatureLevel {
     /// # Errors
     /// If its status cannot be read.
     pub async fn has_reached(&self, level: u32) -> Result<bool, Error> {
-        if self.known.load(Ordering::Relaxed) < level {
-            self.known.fetch_max(self.client.admin().status().await?.feature_level, Ordering::Relaxed);
+        if !self.knows(level) {
+            Box::pin(self.read()).await?;
         }
-        Ok(self.known.load(Ordering::Relaxed) >= level)
+        Ok(self.knows(level))
+    }
+
+    /// The same for the path of messages: it asks at most once a second, and says `false` in doubt.
+    pub async fn is_at_least(&self, level: u32) -> bool {
+        if !self.knows(level) {
+            Box::pin(self.refresh()).await;
+        }
+        self.knows(level)
+    }
+
+    /// Takes note of a level, because the caller has seen something that needs it.
+    pub fn note(&self, level: u32) {
+        self.known.fetch_max(level, Ordering::Relaxed);
+    }
+
+    fn knows(&self, level: u32) -> bool {
+        self.known.load(Ordering::Relaxed) >= level
+    }
+
+    async fn read(&self) -> Result<(), Error> {
+        let mut level = 0;
+        for _ in 0..FOUNDING_LOOKS_MAX {
+            level = self.client.admin().status().await?.feature_level;
+            // A node that does not know its cluster yet says 1. Only the first question waits for it.
+            if level > 1 || self.knows(1) {
+                break;
+            }
+            sleep(FOUNDING_PAUSE).await;
+        }
+        self.note(level);
+        Ok(())
+    }
+
+    async fn refresh(&self) {
+        let mut refreshed_at = self.refreshed_at.lock().await;
+        if refreshed_at.is_none_or(|at| at.elapsed() >= AGE_MAX) {
+            let _ = timeout(READ_WAIT_MAX, self.read()).await;
+            *refreshed_at = Some(Instant::now());
+        }
     }
 }

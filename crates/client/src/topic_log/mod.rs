@@ -229,8 +229,8 @@ impl TopicLog {
     /// they have not settled. Needs feature level 7.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] if the log ends earlier, or the topic is compacted and its
-    /// keys do not expire.
+    /// [`Error::QueueNotFound`]; [`Error::Invalid`] if the log ends earlier, or the topic is compacted and
+    /// its keys do not expire.
     pub async fn trim(&self, before: u64) -> Result<LogBounds, Error> {
         let (namespace, topic) = self.names();
         let request = v1::TrimTopicRequest { namespace, topic, before_offset: before };

@@ -30,8 +30,8 @@ pub struct AppendBatch {
     /// A producer that the topic does not know may begin with this batch, whatever its first number is. For
     /// the oldest batch that was refused with [`Error::ProducerForgotten`].
     pub resumes_producer: bool,
-    /// The topic's limits of length, bytes and bodies do not refuse the batch. For one that was promised, such
-    /// as a part of a commit that is decided. Needs the permission to manage the topic, and feature level 9.
+    /// The topic's limits of length, bytes and bodies do not refuse the batch. For one that was promised,
+    /// such as a part of a commit that is decided. Needs the permission to manage the topic, and feature level 9.
     pub ignores_limits: bool,
 }
 

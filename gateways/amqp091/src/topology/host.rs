@@ -6,6 +6,7 @@ use std::sync::{Arc, Once};
 
 use phalanx_client::Client;
 use phalanx_gateway::Callers;
+use phalanx_gateway::FeatureLevel;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -27,6 +28,7 @@ pub(super) struct VirtualHost {
     pub(super) owners: Arc<ExclusiveOwners>,
     pub(super) router: Router,
     pub(super) dead_letter_routes: Arc<DeadLetterRoutes>,
+    pub(super) level: Arc<FeatureLevel>,
     pub(super) length_limits: Arc<LengthLimits>,
     pub(super) policy_applier: PolicyApplier,
     pub(super) tasks: TaskTracker,
@@ -49,7 +51,8 @@ impl VirtualHost {
         let router = Router::new(Arc::clone(&records), Arc::clone(&queues));
         let dead_letter_routes =
             Arc::new(DeadLetterRoutes::new(client.clone(), Arc::clone(&records), Arc::clone(&queues)));
-        let length_limits = Arc::new(LengthLimits::new(client.clone()));
+        let level = Arc::new(FeatureLevel::new(client.clone()));
+        let length_limits = Arc::new(LengthLimits::new(Arc::clone(&level)));
         let policy_applier = PolicyApplier::new(
             client.clone(),
             Arc::clone(&records),
@@ -65,6 +68,7 @@ impl VirtualHost {
             owners: Arc::new(owners),
             router,
             dead_letter_routes,
+            level,
             length_limits,
             policy_applier,
             tasks,

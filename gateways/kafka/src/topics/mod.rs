@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use phalanx_client::{Client, Error, Extended, Record, Topic, unix_ms};
+use phalanx_gateway::FeatureLevel;
 use phalanx_gateway::RecordMirror;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -23,7 +24,6 @@ pub use self::changes::TOPIC_ID_ANNOTATION;
 use self::configs::TopicConfigs;
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
-use crate::feature_level::FeatureLevel;
 
 /// The kind of the records. Their keys are the names of the topics.
 const KIND: &str = "~gateway.kafka.topic";

@@ -13,7 +13,7 @@ use crate::codec::{FieldTable, Properties};
 use crate::topology::errors::{ObjectName, Result, access_refused, precondition_failed};
 use crate::topology::records::{Entry, Exchange, exchange_key};
 use crate::topology::sweep::Inventory;
-use crate::topology::{Session, arguments, feature_level};
+use crate::topology::{Session, arguments};
 
 /// Gateways of older versions would drop all that is published to an exchange that hashes.
 const CONSISTENT_HASH_LEVEL: u32 = 9;
@@ -106,7 +106,7 @@ impl<'a> Exchanges<'a> {
         object.check_new()?;
         if Matching::of(&wanted) == Some(Matching::ConsistentHash) {
             consistent_hash::check_arguments(&wanted.arguments)?;
-            if feature_level(&host.client.admin()).await? < CONSISTENT_HASH_LEVEL {
+            if !host.level.has_reached(CONSISTENT_HASH_LEVEL).await? {
                 return Err(precondition_failed(format!(
                     "{object} needs feature level {CONSISTENT_HASH_LEVEL}: run `phalanx cluster upgrade`"
                 )));
