@@ -12,6 +12,7 @@ pub mod codec;
 pub mod encoder;
 pub mod framing;
 pub mod health;
+pub mod lineage;
 pub mod queue_stats;
 mod serve;
 

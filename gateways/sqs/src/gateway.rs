@@ -19,7 +19,8 @@ use crate::auth::{self, Identity};
 use crate::call::{Answer, Call};
 use crate::client_errors::NO_QUEUE;
 use crate::config::{DEFAULT_ACCOUNT, Settings, is_account, is_region};
-use crate::message::id::{message_id, uuid};
+use crate::message::id::uuid;
+use crate::message::lineage::MessageIds;
 use crate::metrics::SqsMetrics;
 use crate::queue::cache::QueueCache;
 use crate::wire::errors::{ACCESS_DENIED, ApiError, QUEUE_DOES_NOT_EXIST, UNKNOWN_OPERATION};
@@ -42,6 +43,7 @@ pub(crate) struct State {
     pub(crate) settings: Settings,
     pub(crate) callers: Callers,
     pub(crate) cache: QueueCache,
+    pub(crate) ids: MessageIds,
     pub(crate) level: FeatureLevel,
     pub(crate) sns: sns::SnsState,
     /// Receives that may still wait for messages.
@@ -53,11 +55,6 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// The id of a message. It differs between clusters, because programs keep ids in databases.
-    pub(crate) fn message_id(&self, queue_uid: u64, sequence: u64) -> String {
-        message_id(queue_uid ^ self.settings.id_salt, sequence)
-    }
-
     /// Acts for the caller with this name in access rules.
     pub(crate) fn client_of(&self, caller: Option<&str>) -> Client {
         caller.map_or_else(|| self.callers.anonymous(), |name| self.callers.named(name))
@@ -69,6 +66,7 @@ impl SqsGateway {
     #[must_use]
     pub fn new(settings: Settings, callers: Callers, metrics: &Metrics, shutdown: CancellationToken) -> Self {
         Self(Arc::new(State {
+            ids: MessageIds::new(&callers.own(), settings.id_salt),
             level: FeatureLevel::new(callers.own()),
             sns: sns::SnsState::new(callers.own(), settings.allowed_hosts.clone()),
             settings,

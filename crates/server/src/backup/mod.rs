@@ -7,6 +7,7 @@
 
 mod create;
 pub mod from_disks;
+mod lineage;
 mod order;
 mod read;
 mod restore;

@@ -19,12 +19,15 @@ use phalanx_state_machine::command::{
 };
 use phalanx_state_machine::feature_level::RECORDS_LEVEL;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
-use phalanx_state_machine::limits::GATEWAY_PREFIX;
+use phalanx_state_machine::limits::{
+    GATEWAY_PREFIX, RECORD_BYTES_PER_NAMESPACE_MAX, RECORDS_PER_NAMESPACE_MAX,
+};
 use phalanx_state_machine::machine::LoadError;
 use phalanx_state_machine::restore::{Translator, restored_shard};
 use phalanx_state_machine::rows::{self, Table};
 use tonic::Status;
 
+use super::lineage::{LINEAGE_LEVEL, RestoredLineage};
 use super::order::is_journal;
 use crate::net::frames::FrameStream;
 use crate::replica::CATALOG;
@@ -119,6 +122,7 @@ struct RestoreProgress<'a> {
     targets: BTreeMap<RaftGroupId, ShardRows>,
     entries: Vec<QueueEntry>,
     records: Vec<RecordRow>,
+    lineage: RestoredLineage,
     /// The newest version of a record in the backup; 0: it has none.
     record_version: u64,
 }
@@ -149,6 +153,7 @@ impl<'a> RestoreProgress<'a> {
             targets: BTreeMap::new(),
             entries: Vec::new(),
             records: Vec::new(),
+            lineage: RestoredLineage::new(&state.cluster().to_bytes(), &begin.cluster, after),
             record_version: 0,
         })
     }
@@ -202,6 +207,7 @@ impl<'a> RestoreProgress<'a> {
         let target = self.targets.entry(group).or_default();
         if row.key.get(9) == Some(&(Table::Queue as u8)) {
             target.queues.extend(rows::row_uid_of(&row.key));
+            self.lineage.add(&row);
         }
         target.bytes += size;
         target.rows.push(row);
@@ -263,6 +269,20 @@ impl<'a> RestoreProgress<'a> {
         Err(status::invalid("backup", why))
     }
 
+    /// Those of the backup, and its lineage. That must not keep a nearly full catalog from being restored.
+    fn all_records(&self) -> Vec<RecordRow> {
+        let mut all = self.records.clone();
+        if feature_level(self.state) >= LINEAGE_LEVEL {
+            all.extend(self.lineage.records(&self.entries));
+        }
+        let bytes: u64 = all.iter().map(|row| prost::Message::encoded_len(row) as u64).sum();
+        if all.len() as u64 > RECORDS_PER_NAMESPACE_MAX || bytes > RECORD_BYTES_PER_NAMESPACE_MAX {
+            tracing::warn!("the backup has too many records for gateways to keep the ids of its messages");
+            all.truncate(self.records.len());
+        }
+        all
+    }
+
     /// Adds the queues and records to the catalog. From here on the restore completes, even if this node
     /// fails.
     async fn add_to_catalog(&mut self) -> Result<(), Status> {
@@ -272,7 +292,8 @@ impl<'a> RestoreProgress<'a> {
             let is_with_gateway = entry.name.starts_with(GATEWAY_PREFIX);
             (is_with_gateway, is_with_gateway && entry.source.is_some(), is_journal(entry))
         });
-        let (mut remaining, mut remaining_records) = (&self.entries[..], &self.records[..]);
+        let all_records = self.all_records();
+        let (mut remaining, mut remaining_records) = (&self.entries[..], &all_records[..]);
         // The log takes no entry that is larger than a request may be.
         let bytes_max = CATALOG_COMMAND_BYTES_MAX.min(self.state.config.limits.request_bytes as usize);
         let record_versions_through = self.record_version.saturating_add(RECORD_CHANGES_SINCE_BACKUP_MAX);

@@ -193,7 +193,9 @@ async fn show(
     };
     let address = &receive.address;
     let message = &received.message;
-    let (text, all_attributes) = match sns::notification::in_envelope(call, address, message, origin).await? {
+    let id = call.state.ids.of_stored(uid, received.sequence, Origin::of_dead_letter(message)).await?;
+    let envelope = sns::notification::in_envelope(call, address, message, origin, &id).await?;
+    let (text, all_attributes) = match envelope {
         Some(envelope) => (envelope, Attributes::new()),
         None => {
             let mut all_attributes = attributes::from_headers(message);
@@ -216,7 +218,7 @@ async fn show(
     let shown: serde_json::Map<String, Value> =
         attributes.iter().map(|(name, value)| (name.clone(), value.to_json())).collect();
     Ok(json!({
-        "MessageId": call.state.message_id(origin.queue_uid, origin.sequence),
+        "MessageId": id,
         "ReceiptHandle": handle.encode(),
         "MD5OfBody": md5::of_body(&text),
         "Body": text,

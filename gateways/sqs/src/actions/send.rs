@@ -144,7 +144,7 @@ impl NewMessage {
             "MD5OfMessageBody": self.body_md5,
             "MD5OfMessageAttributes": self.attributes_md5,
             "MD5OfMessageSystemAttributes": self.system_attributes_md5,
-            "MessageId": call.state.message_id(queue_uid, sent.sequence),
+            "MessageId": call.state.ids.of_new(queue_uid, sent.sequence),
             "SequenceNumber": (!self.message.group.is_empty()).then(|| id::sequence_number(sent.sequence)),
         })
     }

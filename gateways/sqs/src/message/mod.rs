@@ -4,6 +4,7 @@ pub mod attributes;
 pub mod body;
 pub mod headers;
 pub mod id;
+pub(crate) mod lineage;
 pub mod md5;
 pub mod origin;
 pub mod receipt_handle;

@@ -22,9 +22,11 @@ impl Origin {
     #[must_use]
     pub fn of(received: &ReceivedMessage, queue_uid: u64) -> Self {
         let here = Self { queue_uid, sequence: received.sequence, sent_ms: received.enqueued_ms };
-        dead_letter_header(&received.message, headers::DEAD_LETTER_ORIGIN)
-            .and_then(Self::parse)
-            .unwrap_or(here)
+        Self::of_dead_letter(&received.message).unwrap_or(here)
+    }
+
+    pub(crate) fn of_dead_letter(message: &Message) -> Option<Self> {
+        dead_letter_header(message, headers::DEAD_LETTER_ORIGIN).and_then(Self::parse)
     }
 
     fn parse(header: &str) -> Option<Self> {

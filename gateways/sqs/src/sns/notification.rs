@@ -41,6 +41,7 @@ pub(crate) async fn in_envelope(
     address: &QueueAddress,
     message: &Message,
     origin: Origin,
+    message_id: &str,
 ) -> Result<Option<String>, ApiError> {
     let Some(topic) = headers::text(message, headers::TOPIC) else { return Ok(None) };
     let stored = message.headers.get(headers::DELIVERY).and_then(|form| serde_json::from_slice(form).ok());
@@ -58,7 +59,7 @@ pub(crate) async fn in_envelope(
     }
     let mut envelope = form.envelope(message, &call.base_url);
     if envelope["MessageId"].is_null() {
-        envelope["MessageId"] = call.state.message_id(origin.queue_uid, origin.sequence).into();
+        envelope["MessageId"] = message_id.into();
     }
     Ok(Some(body::escape_noncharacters(&envelope.to_string())))
 }

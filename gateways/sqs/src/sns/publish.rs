@@ -205,7 +205,7 @@ impl<'a> Publisher<'a> {
         }
         let results = ids.into_iter().zip(sent).map(|(id, sent)| {
             json!({
-                "MessageId": id.unwrap_or_else(|| self.call.state.message_id(self.known.uid, sent.sequence)),
+                "MessageId": id.unwrap_or_else(|| self.call.state.ids.of_new(self.known.uid, sent.sequence)),
                 "SequenceNumber": self.is_fifo.then(|| sequence_number(self.known.sequence_base() + sent.sequence)),
             })
         });

@@ -7,6 +7,7 @@ mod fifo;
 mod golden;
 mod messages;
 mod queues;
+mod restore;
 mod sns;
 mod subscriptions;
 mod support;

@@ -31,9 +31,14 @@ pub struct Answer {
 }
 
 pub fn start_gateway(native: &Client, directory: impl Directory) -> (SqsGateway, GatewayHandle) {
+    start_salted(native, directory, 0)
+}
+
+fn start_salted(native: &Client, directory: impl Directory, id_salt: u64) -> (SqsGateway, GatewayHandle) {
     let (handle, GatewayParts { callers, metrics, shutdown, incoming }) =
         GatewayHandle::new(native, directory);
-    let settings = Settings { accounts: format!("{OTHER_ACCOUNT}=other").into(), ..Settings::default() };
+    let settings =
+        Settings { accounts: format!("{OTHER_ACCOUNT}=other").into(), id_salt, ..Settings::default() };
     let gateway = SqsGateway::new(settings, callers, &metrics, shutdown);
     tokio::spawn(gateway.clone().serve(incoming));
     (gateway, handle)
@@ -51,7 +56,8 @@ impl Fixture {
 
     pub async fn with(broker: Rc<MemoryBroker>) -> Self {
         let client = broker.client().await.unwrap();
-        let (gateway, handle) = start_gateway(&client, OpenDirectory);
+        let cluster = client.admin().status().await.unwrap().cluster_id.unwrap();
+        let (gateway, handle) = start_salted(&client, OpenDirectory, cluster.to_u128() as u64);
         Self { gateway, client, handle, broker }
     }
 

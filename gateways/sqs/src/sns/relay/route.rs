@@ -68,8 +68,10 @@ impl<'a> Route<'a> {
         }
         let sequence = delivery.sequence();
         message.headers.insert(headers::TOPIC.to_owned(), subscription.topic_arn.clone().into());
-        let id = message.headers.entry(headers::TOPIC_MESSAGE_ID.to_owned());
-        id.or_insert_with(|| state.message_id(topic.uid, sequence).into());
+        if !message.headers.contains_key(headers::TOPIC_MESSAGE_ID) {
+            let id = state.ids.of_stored(topic.uid, sequence, None).await?;
+            message.headers.insert(headers::TOPIC_MESSAGE_ID.to_owned(), id.into());
+        }
         let mut form = Form {
             is_raw: subscription.is_raw(),
             subscription_id: subscription.id.clone(),

@@ -1,0 +1,44 @@
+//! Message ids after a restore.
+
+use futures::TryStreamExt as _;
+use serde_json::{Value, json};
+
+use super::sns::queue_arn;
+use super::support::{Fixture, TIMEOUT, sleep_past_timeout};
+
+async fn restored(from: &Fixture) -> Fixture {
+    let to = Fixture::start().await;
+    let chunks: Vec<_> = from.client.admin().create_backup().await.unwrap().try_collect().await.unwrap();
+    to.client.admin().restore_backup(futures::stream::iter(chunks.into_iter().map(Ok))).await.unwrap();
+    to
+}
+
+async fn send(fixture: &Fixture) -> Value {
+    fixture.ok("SendMessage", json!({ "QueueUrl": "orders", "MessageBody": "m" })).await["MessageId"].take()
+}
+
+async fn received_ids(fixture: &Fixture, queue: &str) -> Vec<Value> {
+    fixture.receive(queue).await.iter().map(|message| message["MessageId"].clone()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_keep_their_ids_through_two_restores_and_new_ones_get_unused_ids() {
+    let first = Fixture::start().await;
+    first.queue("dead", json!({})).await;
+    let policy = json!({ "deadLetterTargetArn": queue_arn("dead"), "maxReceiveCount": 1 }).to_string();
+    first.queue("orders", json!({ "RedrivePolicy": policy, "VisibilityTimeout": TIMEOUT.to_string() })).await;
+    let mut ids = vec![send(&first).await];
+    assert_eq!(received_ids(&first, "orders").await, ids);
+    sleep_past_timeout().await;
+    ids.push(send(&first).await);
+
+    let second = restored(&first).await;
+    let not_in_backup = send(&first).await;
+    ids.push(send(&second).await);
+    assert!(!ids.contains(&not_in_backup));
+
+    let third = restored(&second).await;
+    assert_eq!(received_ids(&third, "orders").await, ids[1..]);
+    sleep_past_timeout().await;
+    assert_eq!(received_ids(&third, "dead").await, ids);
+}
