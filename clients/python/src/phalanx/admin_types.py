@@ -141,6 +141,8 @@ class QueueSettings:
     #: Most messages that wait for a consumer. Those that are in flight, delayed, parked or on their way to
     #: another queue do not count. Beyond it, `overflow` applies. Default: no such limit.
     ready_max: Optional[int] = None
+    #: The same for the bytes of those messages, with their headers.
+    ready_bytes_max: Optional[int] = None
     #: A change of `ttl` also applies to the messages that wait, unless they have a time to live of their own.
     ttl_retroactive: bool = False
     #: A receive takes all it can of the ordering groups that its consumer holds, before it takes another.
@@ -172,6 +174,7 @@ class QueueSettings:
             fair_by=self.fair_by or "",
             overflow=f"OVERFLOW_{self.overflow.upper()}",
             ready_max=self.ready_max or 0,
+            ready_bytes_max=self.ready_bytes_max or 0,
             ttl_retroactive=self.ttl_retroactive,
             batch_by_group=self.batch_by_group,
         )
@@ -203,6 +206,7 @@ class QueueSettings:
             fair_by=settings.fair_by or None,
             overflow=pb.Overflow.Name(settings.overflow)[len("OVERFLOW_") :].lower(),
             ready_max=settings.ready_max or None,
+            ready_bytes_max=settings.ready_bytes_max or None,
             ttl_retroactive=settings.ttl_retroactive,
             batch_by_group=settings.batch_by_group,
         )

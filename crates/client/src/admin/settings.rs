@@ -191,6 +191,8 @@ pub struct ExtraQueueSettings {
     /// another queue do not count. Beyond it, [`QueueSettings::overflow`] applies. Default: no such limit.
     /// Needs feature level 9.
     pub ready_max: Option<u64>,
+    /// The same for the bytes of those messages, with their headers.
+    pub ready_bytes_max: Option<u64>,
     /// A change of `ttl` also applies to the messages that wait, unless they have a time to live of their own.
     /// Needs feature level 9.
     pub ttl_retroactive: bool,
@@ -289,7 +291,7 @@ impl Extended<QueueSettings> {
             body_bytes_max: self.body_bytes_max.unwrap_or(0),
             fair_by: self.fair_by.clone().unwrap_or_default(),
             overflow: self.overflow.to_wire(),
-            ready_max: self.extra.ready_max.unwrap_or(0), ttl_retroactive: self.extra.ttl_retroactive, batch_by_group: self.extra.batch_by_group,
+            ready_max: self.extra.ready_max.unwrap_or(0), ready_bytes_max: self.extra.ready_bytes_max.unwrap_or(0), ttl_retroactive: self.extra.ttl_retroactive, batch_by_group: self.extra.batch_by_group,
         })
     }
 }
@@ -308,6 +310,7 @@ impl QueueSettings {
             base,
             ExtraQueueSettings {
                 ready_max: non_zero(settings.ready_max),
+                ready_bytes_max: non_zero(settings.ready_bytes_max),
                 ttl_retroactive: settings.ttl_retroactive,
                 batch_by_group: settings.batch_by_group,
             },

@@ -126,6 +126,9 @@ pub struct QueueSettings {
     /// A receive takes all it can of the ordering groups that its consumer holds, before it takes another.
     #[prost(bool, tag = "49")]
     pub batch_by_group: bool,
+    /// Like `ready_max`, for payload bytes.
+    #[prost(uint64, tag = "50")]
+    pub ready_bytes_max: u64,
 }
 
 /// What happens when a queue is full.
@@ -232,6 +235,7 @@ pub const SETTING_RULES: &[SettingRule] = {
         rule("single_active", Consumers, |s| s.single_active.into()),
         rule("fair_by", Only(Queue), |s| text_value(&s.fair_by)),
         rule("ready_max", Only(Queue), |s| s.ready_max).at_most(LENGTH_MAX).since_level(9),
+        rule("ready_bytes_max", Only(Queue), |s| s.ready_bytes_max).at_most(BYTES_MAX).since_level(9),
         rule("tombstone_ms", Only(Topic), |s| s.tombstone_ms).since_level(9),
         rule("key_ttl_ms", Only(Topic), |s| s.key_ttl_ms).since_level(9),
         rule("compacted_bytes", Only(Topic), |s| s.compacted_bytes).since_level(9),
@@ -277,6 +281,7 @@ macro_rules! copy_settings {
             fair_by: $from.fair_by.clone(),
             overflow: $from.overflow,
             ready_max: $from.ready_max,
+            ready_bytes_max: $from.ready_bytes_max,
             ttl_retroactive: $from.ttl_retroactive,
             batch_by_group: $from.batch_by_group,
             $($rest)*
@@ -317,6 +322,7 @@ impl QueueSettings {
             }),
             overflow: self.overflow().into(),
             ready_max: self.ready_max.min(LENGTH_MAX),
+            ready_bytes_max: self.ready_bytes_max.min(BYTES_MAX),
             // In later settings 0 stays, also in `max_deliveries`: rows of older queues have it, too.
             ..self.clone()
         }

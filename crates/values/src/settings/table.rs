@@ -263,6 +263,14 @@ pub static SETTINGS: &[Setting] = &[
         ..setting!(ready_max in extra, "ready-max": Count of queue)
     },
     Setting {
+        label: "Most ready bytes",
+        level: 9,
+        max: Some(64 * TIB),
+        help: "Most bytes of the messages that wait for a consumer; 0 for no such limit [default: {default}]",
+        guide: "most bytes of those messages, with their headers",
+        ..setting!(ready_bytes_max in extra, "ready-bytes-max": Size of queue)
+    },
+    Setting {
         label: "Retroactive time to live",
         level: 9,
         help: "A change of the time to live also applies to the messages that wait",

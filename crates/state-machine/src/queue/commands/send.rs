@@ -220,7 +220,7 @@ impl Queue {
             return Ok(());
         }
         self.check_eviction_backlog()?;
-        self.check_ready_room(plan.count)?;
+        self.check_ready_room(plan.count, plan.bytes)?;
         // The first messages of a batch may make room for its last one.
         let wanted = if self.evicts_oldest() { (1, plan.last_bytes) } else { (plan.count, plan.bytes) };
         let ((length, bytes), length_max) = (self.unevictable(), self.settings().length_max);

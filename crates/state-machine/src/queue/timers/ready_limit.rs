@@ -1,7 +1,7 @@
-//! The `ready_max` setting: a limit on the messages that wait for a consumer.
+//! The settings `ready_max` and `ready_bytes_max`: limits on the messages that wait for a consumer.
 //!
-//! It is the length limit of RabbitMQ: consumers are served before anything is evicted, and the head of the
-//! queue goes first. Messages that return to a full queue make the sweep due at once.
+//! They are the length limits of RabbitMQ: consumers are served before anything is evicted, and the head
+//! of the queue goes first. Messages that return to a full queue make the sweep due at once.
 
 use crate::ids::Sequence;
 use crate::limits::DROPS_PER_COMMAND_MAX;
@@ -15,19 +15,36 @@ const SEARCH_MESSAGES_MAX: usize = 4_096;
 const LEAVING_MESSAGES_MAX: u64 = 16_384;
 
 impl Queue {
-    /// Checks a send of `count` messages. Senders must not evict faster than dead letters leave.
+    /// Checks a send of `count` messages with `bytes`. Senders must not evict faster than dead letters leave.
     ///
     /// # Errors
     /// `QueueFull`.
     #[inline]
-    pub(in crate::queue) fn check_ready_room(&self, count: u64) -> Result<(), Rejection> {
-        if self.settings().ready_max == 0 {
+    pub(in crate::queue) fn check_ready_room(&self, count: u64, bytes: u64) -> Result<(), Rejection> {
+        if !self.has_ready_limit() {
             return Ok(());
         }
         if self.dead_letters_oldest() && self.messages.outbox().len() >= LEAVING_MESSAGES_MAX {
             return Err(Rejection::QueueFull("its own dead letters wait to leave".into()));
         }
-        self.ready_room(count).map(drop)
+        self.ready_room(count)?;
+        self.ready_bytes_room(bytes).map(drop)
+    }
+
+    /// How many more bytes the queue takes.
+    ///
+    /// # Errors
+    /// `QueueFull` if that is less than `wanted`.
+    pub(in crate::queue) fn ready_bytes_room(&self, wanted: u64) -> Result<u64, Rejection> {
+        let bytes_max = self.settings().ready_bytes_max;
+        if bytes_max == 0 || self.evicts_oldest() {
+            return Ok(u64::MAX);
+        }
+        let ready = self.ready_bytes();
+        match bytes_max.saturating_sub(ready) {
+            room if room >= wanted => Ok(room),
+            _ => Err(Rejection::QueueFull(format!("{ready} of {bytes_max} ready bytes"))),
+        }
     }
 
     /// How many more messages the queue takes.
@@ -67,11 +84,16 @@ impl Queue {
         // The backlog of a held group is offered to nobody else, and would push out all newer messages.
         let has_groups = self.settings().strict || self.messages.groups().count() > 0;
         let mut oldest = has_groups.then_some(0);
-        let surplus = self.ready_len() - self.settings().ready_max;
-        for _ in 0..surplus.min(DROPS_PER_COMMAND_MAX as u64) {
+        let (mut surplus, mut surplus_bytes) = self.ready_surplus();
+        for _ in 0..DROPS_PER_COMMAND_MAX {
+            if surplus == 0 && surplus_bytes == 0 {
+                break;
+            }
             oldest = oldest.and_then(|from| self.oldest_ready(from));
             let head = oldest.or_else(|| Some(self.messages.first_unreserved()?.sequence()));
             let Some(sequence) = head else { break };
+            surplus = surplus.saturating_sub(1);
+            surplus_bytes = surplus_bytes.saturating_sub(self.messages.bytes_of(sequence).into());
             self.evict(sequence, context.now_ms);
         }
         // The new head may fit a window that the old one did not.
@@ -80,8 +102,32 @@ impl Queue {
 
     #[inline]
     fn exceeds_ready_max(&self) -> bool {
-        let ready_max = self.settings().ready_max;
-        ready_max != 0 && self.evicts_oldest() && self.ready_len() > ready_max
+        self.has_ready_limit() && self.evicts_oldest() && self.ready_surplus() != (0, 0)
+    }
+
+    #[inline]
+    fn has_ready_limit(&self) -> bool {
+        self.settings().ready_max != 0 || self.settings().ready_bytes_max != 0
+    }
+
+    /// The messages and the bytes beyond the limits.
+    fn ready_surplus(&self) -> (u64, u64) {
+        let messages = match self.settings().ready_max {
+            0 => 0,
+            max => self.ready_len().saturating_sub(max),
+        };
+        let bytes = match self.settings().ready_bytes_max {
+            max if max == 0 || self.messages.bytes() <= max => 0,
+            max => self.ready_bytes().saturating_sub(max),
+        };
+        (messages, bytes)
+    }
+
+    fn ready_bytes(&self) -> u64 {
+        let messages = &self.messages;
+        let in_flight: u64 = self.consumers.iter().map(|(_, consumer)| consumer.in_flight_bytes).sum();
+        let set_aside = messages.delayed().bytes() + messages.parked().bytes() + messages.outbox().bytes();
+        messages.bytes().saturating_sub(in_flight + set_aside)
     }
 
     fn ready_len(&self) -> u64 {

@@ -216,6 +216,7 @@ impl Queue {
         self.check_eviction_backlog()?;
         self.check_outbox_backlog(from_queue)?;
         let ready_room = usize::try_from(self.ready_room(1)?).unwrap_or(usize::MAX);
+        let ready_bytes_room = self.ready_bytes_room(1)?;
         // Messages in the outbox take no room from those that come the same way, or two full queues could
         // wait for each other.
         let (length, bytes) = self.unevictable();
@@ -226,7 +227,8 @@ impl Queue {
             let is_first = length_then == 0;
             length_then += 1;
             bytes_then += message.payload.len() as u64;
-            length_then <= length_max && (bytes_then <= bytes_max || is_first)
+            let has_room = bytes_then <= bytes_max && bytes_then - bytes <= ready_bytes_room;
+            length_then <= length_max && (has_room || is_first)
         };
         match messages.iter().take(ready_room).take_while(fits).count() {
             0 => Err(Rejection::QueueFull(format!(

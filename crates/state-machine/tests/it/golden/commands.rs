@@ -464,8 +464,12 @@ fn consumer_samples() -> Vec<CommandKind> {
     let settings = QueueSettings { overflow, single_active: true, ..QueueSettings::default() };
     let keeping = SettleItem { group_state: Some(bytes("paid")), ..SettleItem::default() };
     let temporary = QueueSettings { auto_delete: true, ..QueueSettings::default() };
-    let retroactive =
-        QueueSettings { ttl_retroactive: true, batch_by_group: true, ..QueueSettings::default() };
+    let retroactive = QueueSettings {
+        ttl_retroactive: true,
+        ready_bytes_max: 30_029,
+        batch_by_group: true,
+        ..QueueSettings::default()
+    };
     let limited = QueueSettings { ready_max: 30_023, ..QueueSettings::default() };
     let fair = QueueSettings { fair_by: "tenant".into(), ..QueueSettings::default() };
     vec![

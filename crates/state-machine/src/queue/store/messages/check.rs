@@ -173,7 +173,7 @@ impl Messages {
             SlotState::Ready => {}
             SlotState::Delayed | SlotState::DelayedByWallClock => {
                 let until = slot.until().ok_or("a delayed message waits for nothing")?;
-                expected.delayed.insert(until, sequence);
+                expected.delayed.insert(until, sequence, slot.payload_bytes);
             }
             SlotState::Parked => {
                 expected.parked.insert(sequence, slot.payload_bytes);

@@ -146,7 +146,8 @@ impl Messages {
             }
         }
         if let Some(due_ms) = due_ms {
-            self.delayed.insert(DueTime::Machine(due_ms), sequence);
+            let payload_bytes = self.bytes_of(sequence);
+            self.delayed.insert(DueTime::Machine(due_ms), sequence, payload_bytes);
         }
         later
     }

@@ -293,7 +293,7 @@ impl MessagesLoader {
             messages.load_outbox_entry(sequence, row)?;
         }
         if let Some(until) = until.filter(|_| waits_here) {
-            messages.delayed.insert(until, sequence);
+            messages.delayed.insert(until, sequence, payload_bytes);
         }
         if message.expires_ms != 0 {
             let is_running = waits_here && state.ttl_runs();

@@ -103,7 +103,8 @@ impl Messages {
             return;
         }
         if let Some(until) = new.until {
-            self.delayed.insert(until, sequence);
+            let payload_bytes = self.bytes_of(sequence);
+            self.delayed.insert(until, sequence, payload_bytes);
         }
         match chain_id {
             Some(chain_id) if flags.is_overtaken() => self.overtaken.insert(chain_id, sequence, false),
@@ -141,7 +142,8 @@ impl Messages {
         sequence: Sequence,
         is_fair: bool,
     ) {
-        self.delayed.remove(&(due_ms, sequence));
+        let payload_bytes = self.bytes_of(sequence);
+        self.delayed.remove(&(due_ms, sequence), payload_bytes);
         self.restore_round(sequence, is_fair);
         self.offer_again(consumers, sequence);
     }
@@ -186,7 +188,7 @@ impl Messages {
         let (rank, share) = (self.table.rank_of(sequence)?, self.table.rounds.share_of(sequence));
         let slot = self.table.remove(sequence)?;
         if let Some(due_ms) = slot.due_ms() {
-            self.delayed.remove(&(due_ms, sequence));
+            self.delayed.remove(&(due_ms, sequence), slot.payload_bytes);
         }
         match slot.state {
             SlotState::Parked => _ = self.parked.remove(sequence, slot.payload_bytes),

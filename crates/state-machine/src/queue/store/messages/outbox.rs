@@ -185,7 +185,7 @@ impl Messages {
         let (is_overtaken, links) = (slot.is_overtaken(), (slot.prev, slot.next));
         let rank = self.table.rounds.rank(sequence, &slot);
         if let Some(due_ms) = due_ms {
-            self.delayed.remove(&(due_ms, sequence));
+            self.delayed.remove(&(due_ms, sequence), payload_bytes);
         }
         self.parked.remove(sequence, payload_bytes);
         match self.chain_of(group) {
