@@ -221,15 +221,20 @@ async fn j7_a_body_that_the_leader_cannot_read_costs_no_attempt_and_no_message_i
 async fn j7_a_flipped_bit_in_each_kind_of_file_is_repaired_on_leader_and_follower_without_a_restart() {
     let _beside_others = crate::MACHINE_LOCK.read().await;
     let mut rig = Rig::start(3).await;
-    rig.create("jobs", false).await;
+    rig.shell.run("queue create jobs --max-deliveries 1").ok();
     // Large rows that are no pages: one of the shard, one of the catalog.
     let large = |name: &str| format!("{:.<4000}", label(name, 0));
     rig.shell
         .run(&format!("schedule create jobs yearly --cron @yearly {}", large("schedule").replace(' ', "-")))
         .ok();
+    // Otherwise the leader may plan the next firing later, and so replace the damaged row by a sound one.
+    rig.shell.run("schedule pause jobs yearly").ok();
     rig.shell.run(&format!("record put kind key {}", large("record").replace(' ', "-"))).ok();
+    rig.fill("jobs").await;
     let leader = rig.lead_from_disk("jobs").await;
     for node in [leader, leader % 3 + 1] {
+        // The last version of the schedule is stored no later than this.
+        rig.find_value(node, label("jobs", MESSAGES - 50).as_bytes()).await;
         for name in ["schedule", "record"] {
             let text = label(name, 0).replace(' ', "-");
             rig.find_value(node, text.as_bytes()).await;
