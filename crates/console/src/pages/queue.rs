@@ -91,6 +91,8 @@ fn head(request: &PageRequest, view: &QueueView) -> Markup {
         "length-max"
     } else if is_reached(view.stats.waiting, view.info.extra.ready_max) {
         "ready-max"
+    } else if is_reached(view.info.bytes, view.info.extra.ready_bytes_max) {
+        "ready-bytes-max"
     } else {
         "bytes-max"
     };

@@ -169,8 +169,11 @@ impl CopiedQueue {
             numbers.ready_count + numbers.leased_count + numbers.parked_count + numbers.leaving_count;
         let waiting = numbers.ready_count.saturating_sub(numbers.delayed_count);
         let bytes = (numbers.bytes, queue.bytes_max);
-        let ready_fullness =
-            if queue.ready_max == 0 { 0.0 } else { fullness((waiting, queue.ready_max), bytes) };
+        let if_limited = |used: u64, max: u64| if max == 0 { (0, 1) } else { (used, max) };
+        let ready_fullness = fullness(
+            if_limited(waiting, queue.ready_max),
+            if_limited(queue.ready_bytes, queue.ready_bytes_max),
+        );
         let row = v1::QueueStats {
             name: numbers.name.to_owned(),
             uid: numbers.uid,

@@ -29,6 +29,10 @@ pub struct QueueActivity<'a> {
     pub bytes_max: u64,
     /// Most messages that wait for a consumer; 0: no such limit.
     pub ready_max: u64,
+    /// The same for their payload bytes.
+    pub ready_bytes_max: u64,
+    /// What counts towards that limit; 0 if there is none.
+    pub ready_bytes: u64,
     /// When it is full, it removes its oldest messages and refuses no send.
     pub drops_oldest: bool,
     /// Name of its dead-letter target; empty: none.

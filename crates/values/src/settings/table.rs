@@ -282,7 +282,9 @@ pub static SETTINGS: &[Setting] = &[
         level: 9,
         help: "A receive takes all it can of one ordering group before it takes another",
         guide: "a receive takes all it can of one [ordering group](ordering-groups.md) before it takes \
-            another, which leaves groups for other receivers. Streams are not affected",
+            another, which leaves groups for other receivers. With each failed attempt, a group lets those \
+            pass that begin within 1,024 more messages; up to 63 groups do so at once. Streams are not \
+            affected",
         ..setting!(batch_by_group in extra, "batch-by-group": Switch of queue)
     },
     Setting {

@@ -148,3 +148,21 @@ async fn a_receive_leaves_groups_for_other_workers() {
         assert_eq!(bodies(&fixture.receive(&url).await), [group; 10]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_always_fails_does_not_keep_the_only_worker_from_the_others() {
+    let fixture = Fixture::start().await;
+    let url = fixture.queue("q.fifo", json!({ "FifoQueue": "true" })).await;
+    fixture
+        .client
+        .send("q.fifo", ["bad", "a", "b"].map(|group| Message::new(group).group(group)))
+        .await
+        .unwrap();
+    for expected in ["bad", "a", "b", "bad"] {
+        let message = fixture.ok("ReceiveMessage", json!({ "QueueUrl": url })).await["Messages"][0].take();
+        assert_eq!(message["Body"], expected);
+        let action = if expected == "bad" { "ChangeMessageVisibility" } else { "DeleteMessage" };
+        let handle = &message["ReceiptHandle"];
+        fixture.ok(action, json!({ "QueueUrl": url, "ReceiptHandle": handle, "VisibilityTimeout": 0 })).await;
+    }
+}

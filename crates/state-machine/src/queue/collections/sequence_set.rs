@@ -67,6 +67,17 @@ impl SequenceSet {
         Some((number * LEAF_WORDS as u64 + u64::from(word)) * WORD_BITS + u64::from(bit))
     }
 
+    /// In ascending order.
+    pub(in crate::queue) fn iter(&self) -> impl Iterator<Item = Sequence> {
+        let words =
+            self.leaves.iter().flat_map(|(number, leaf)| (number * LEAF_WORDS as u64..).zip(leaf.words));
+        words.filter(|(_, bits)| *bits != 0).flat_map(|(word, bits)| {
+            let rests =
+                std::iter::successors(Some(bits), |bits| Some(bits & (bits - 1)).filter(|rest| *rest != 0));
+            rests.map(move |rest| word * WORD_BITS + u64::from(rest.trailing_zeros()))
+        })
+    }
+
     /// Frees a leaf; `false` if there was none.
     pub(in crate::queue) fn pop(&mut self) -> bool {
         self.leaves.pop_first().is_some()

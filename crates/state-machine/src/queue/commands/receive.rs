@@ -46,7 +46,7 @@ impl Queue {
         let finds = self.may_receive(number, context.now_ms)
             && match receive.sequences.as_slice() {
                 [] if self.is_held_back(number) => false,
-                [] => self.has_waiting() || self.next_for(number, context.now_ms).is_some(),
+                [] => self.has_waiting() || self.next_for(number, false, context.now_ms).is_some(),
                 chosen => chosen.iter().any(|sequence| self.may_receive_parked(*sequence)),
             };
         (!finds && !receive.remember_empty).then_some(nothing)
@@ -137,15 +137,16 @@ impl Queue {
         number.and_then(|number| self.consumers.get(number)).is_some_and(Consumer::is_held_back)
     }
 
-    /// The message that this consumer would get next, whether it has a window or not.
-    fn next_for(&mut self, number: Option<u64>, now_ms: TimestampMs) -> Option<Sequence> {
+    /// The message that this consumer would get next, whether it has a window or not. `by_group`: for a
+    /// receive with `batch_by_group`.
+    fn next_for(&mut self, number: Option<u64>, by_group: bool, now_ms: TimestampMs) -> Option<Sequence> {
         let consumer = number.and_then(|number| self.consumers.get(number));
         if !self.may_deliver_to(number, consumer, now_ms) || consumer.is_some_and(Consumer::is_held_back) {
             return None;
         }
         let own = consumer.and_then(|consumer| consumer.reserved.first().copied());
-        if own.is_some() && self.settings().batch_by_group {
-            return own.map(Rank::sequence);
+        if by_group {
+            return own.map(Rank::sequence).or_else(|| self.messages.first_by_attempts());
         }
         [own, self.messages.first_unreserved()].into_iter().flatten().min().map(Rank::sequence)
     }
@@ -156,9 +157,10 @@ impl Queue {
         context: &mut ApplyContext<'_>,
         number: Option<u64>,
         budget: &mut usize,
+        by_group: bool,
     ) -> Option<Sequence> {
         loop {
-            if let Some(next) = self.next_for(number, context.now_ms) {
+            if let Some(next) = self.next_for(number, by_group, context.now_ms) {
                 return Some(next);
             }
             let may_receive = self.may_receive(number, context.now_ms) && !self.is_held_back(number);

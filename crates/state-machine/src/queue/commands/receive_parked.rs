@@ -39,7 +39,7 @@ impl Queue {
         source: &mut ReceiveSource<'_>,
     ) -> Option<Sequence> {
         let Some(chosen) = &mut source.chosen else {
-            return self.next_or_pull(context, number, &mut source.budget);
+            return self.next_or_pull(context, number, &mut source.budget, self.settings().batch_by_group);
         };
         let may = self.may_receive(number, context.now_ms);
         chosen.find(|sequence| may && self.may_receive_parked(**sequence)).copied()

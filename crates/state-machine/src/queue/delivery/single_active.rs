@@ -28,7 +28,7 @@ impl Queue {
         if self.is_active_consumer(Some(number)) && self.may_lease(context.now_ms) {
             self.pull_prioritized(context, &mut budget);
         }
-        while let Some(next) = self.next_or_pull(context, Some(number), &mut budget) {
+        while let Some(next) = self.next_or_pull(context, Some(number), &mut budget, false) {
             let payload_bytes = self.messages.bytes_of(next);
             if !self.consumers.get(number).is_some_and(|consumer| consumer.has_room(payload_bytes)) {
                 break;

@@ -123,7 +123,7 @@ impl Queue {
         (messages, bytes)
     }
 
-    fn ready_bytes(&self) -> u64 {
+    pub(in crate::queue) fn ready_bytes(&self) -> u64 {
         let messages = &self.messages;
         let in_flight: u64 = self.consumers.iter().map(|(_, consumer)| consumer.in_flight_bytes).sum();
         let set_aside = messages.delayed().bytes() + messages.parked().bytes() + messages.outbox().bytes();

@@ -43,18 +43,18 @@ impl Queue {
         if !(OPEN_FROM_MS..OPEN_END_MS).contains(&stored_ms) {
             return Some(stored_ms);
         }
-        let expires = settings.ttl_retroactive && settings.ttl_ms != 0;
+        // Also without `ttl_retroactive`: a client that does not know it clears it with any update.
+        let expires = settings.ttl_ms != 0;
         expires.then(|| stored_ms.saturating_add(settings.ttl_ms).saturating_sub(OPEN_TTL_MS))
     }
 
     /// The next message to expire, and when.
     #[inline]
     pub(in crate::queue) fn first_expiry(&self) -> Option<(TimestampMs, Sequence)> {
-        let first = self.messages.first_expiry()?;
-        if self.settings().ttl_retroactive { self.first_retroactive_expiry(first) } else { Some(first) }
+        self.earlier_of_fixed_and_open(self.messages.first_expiry()?)
     }
 
-    fn first_retroactive_expiry(&self, first: (TimestampMs, Sequence)) -> Option<(TimestampMs, Sequence)> {
+    fn earlier_of_fixed_and_open(&self, first: (TimestampMs, Sequence)) -> Option<(TimestampMs, Sequence)> {
         let first_open =
             (first.0 < OPEN_FROM_MS).then(|| self.messages.first_expiry_from(OPEN_FROM_MS)).flatten();
         let stored = first_open.into_iter().chain([first]);

@@ -216,7 +216,10 @@ impl Queue {
         self.check_eviction_backlog()?;
         self.check_outbox_backlog(from_queue)?;
         let ready_room = usize::try_from(self.ready_room(1)?).unwrap_or(usize::MAX);
-        let ready_bytes_room = self.ready_bytes_room(1)?;
+        // One that is larger than that limit waits until nothing is ready.
+        let first_bytes = messages.first().map_or(0, |message| message.payload.len() as u64);
+        let ready_bytes_room =
+            self.ready_bytes_room(first_bytes.min(self.settings().ready_bytes_max))?.max(first_bytes);
         // Messages in the outbox take no room from those that come the same way, or two full queues could
         // wait for each other.
         let (length, bytes) = self.unevictable();

@@ -151,6 +151,19 @@ impl Queue {
         self.messages.iter().filter(|message| self.offer(message) == Some(None)).min_by_key(|one| one.rank())
     }
 
+    /// The same, but groups that have failed let others pass.
+    pub fn first_by_attempts(&self) -> Option<&Message> {
+        let is_plain_head = |one: &&Message| {
+            self.offer(one) == Some(None) && one.priority == 0 && one.rank().1 == 0 && !one.group.is_empty()
+        };
+        let first = self.first_for_anybody()?;
+        if !is_plain_head(&first) {
+            return Some(first);
+        }
+        let heads = self.messages.iter().filter(is_plain_head).take(64);
+        heads.min_by_key(|one| one.sequence + u64::from(one.attempts) * 1_024)
+    }
+
     /// The first message that only this consumer may get.
     pub fn first_for(&self, consumer: Id128) -> Option<&Message> {
         let own = self.messages.iter().filter(|message| self.offer(message) == Some(Some(consumer)));

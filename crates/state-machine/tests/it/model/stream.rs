@@ -47,9 +47,11 @@ impl Queue {
         for place in 0..receive.messages_max.max(1) as usize {
             let next = if receive.sequences.is_empty() {
                 let own = self.first_for(receive.consumer);
-                let free =
-                    self.first_for_anybody().filter(|_| own.is_none() || !self.settings.batch_by_group);
-                free.into_iter().chain(own).min_by_key(|message| message.rank())
+                if self.settings.batch_by_group {
+                    own.or_else(|| self.first_by_attempts())
+                } else {
+                    self.first_for_anybody().into_iter().chain(own).min_by_key(|message| message.rank())
+                }
             } else {
                 chosen.find_map(|sequence| self.parked(*sequence))
             };

@@ -32,3 +32,12 @@ fn a_message_keeps_its_own_time_beside_those_that_follow_the_queue() {
         queue.at(now_ms).receive("ann", 9).expect(&[left]);
     }
 }
+
+#[test]
+fn messages_still_expire_after_an_older_client_has_cleared_the_setting() {
+    let mut queue = with_ttl(100);
+    queue.at(1).send(&["m1"]);
+    queue.change(|settings| settings.ttl_retroactive = false);
+    queue.at(50).send(&["m2"]);
+    queue.at(101).receive("ann", 9).expect(&["m2"]);
+}

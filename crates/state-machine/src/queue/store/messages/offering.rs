@@ -12,6 +12,11 @@ use crate::ids::{Sequence, TimestampMs};
 use crate::limits::PRIORITY_MAX;
 use crate::queue::store::consumers::Consumers;
 
+/// With `batch_by_group`: how far each failed attempt sets a group back, and among how many the next is
+/// chosen. Replicas must agree on both.
+const PASSING_MESSAGES_PER_ATTEMPT: u64 = 1_024;
+const GROUPS_COMPARED_MAX: usize = 64;
+
 /// A message that was sent, or that a subscription takes from its topic, without its content. All messages of
 /// a run have it in common.
 #[derive(Debug)]
@@ -176,6 +181,18 @@ impl Messages {
     /// The same as [`Self::first_unreserved`], without remembering where to go on.
     pub(in crate::queue) fn peek_first_unreserved(&self) -> Option<Rank> {
         (0..=PRIORITY_MAX).rev().find_map(|priority| self.first_unreserved_of(priority))
+    }
+
+    /// The same as [`Self::first_unreserved`], but a group whose next message has failed lets later groups
+    /// pass. So it cannot keep a single receiver from them, and still gets its turn.
+    pub(in crate::queue) fn first_by_attempts(&mut self) -> Option<Sequence> {
+        let first = self.first_unreserved()?;
+        let attempts = |sequence| self.table.get(sequence).map_or(0, |slot| u64::from(slot.attempts));
+        if attempts(first.sequence()) == 0 || !first.is_plain() || self.group_heads.first() != Some(first) {
+            return Some(first.sequence());
+        }
+        let heads = self.group_heads.plain().take(GROUPS_COMPARED_MAX);
+        heads.min_by_key(|head| head + attempts(*head) * PASSING_MESSAGES_PER_ATTEMPT)
     }
 
     /// Whether a message is offered to any consumer.

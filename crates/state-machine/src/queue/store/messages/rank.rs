@@ -107,6 +107,11 @@ impl RankSet {
         without_round.or_else(|| self.in_rounds.range(Rank::in_rounds_of(priority)).next().copied())
     }
 
+    /// The sequences of those without a priority and a round, ascending.
+    pub(super) fn plain(&self) -> impl Iterator<Item = Sequence> {
+        self.by_priority.get(&PRIORITY_MAX).into_iter().flat_map(SequenceSet::iter)
+    }
+
     /// Frees a few; `false` if there was none.
     pub(super) fn pop(&mut self) -> bool {
         let Some(mut entry) = self.by_priority.first_entry() else {
@@ -162,6 +167,8 @@ mod tests {
                     prop_assert_eq!(set.remove(rank), expected.remove(&rank));
                 }
                 prop_assert_eq!(set.first(), expected.first().copied());
+                let plain = expected.iter().filter(|rank| rank.is_plain()).map(|rank| rank.sequence());
+                prop_assert!(set.plain().eq(plain));
                 prop_assert_eq!(set.is_empty(), expected.is_empty());
                 for priority in 0..=PRIORITY_MAX {
                     let first = expected.iter().find(|rank| rank.priority() == priority);
