@@ -20,7 +20,7 @@ use crate::call::{Answer, Call};
 use crate::client_errors::NO_QUEUE;
 use crate::config::{DEFAULT_ACCOUNT, Settings, is_account, is_region};
 use crate::message::id::uuid;
-use crate::message::lineage::MessageIds;
+use crate::message::lineage::LineageCache;
 use crate::metrics::SqsMetrics;
 use crate::queue::cache::QueueCache;
 use crate::wire::errors::{ACCESS_DENIED, ApiError, QUEUE_DOES_NOT_EXIST, UNKNOWN_OPERATION};
@@ -43,7 +43,7 @@ pub(crate) struct State {
     pub(crate) settings: Settings,
     pub(crate) callers: Callers,
     pub(crate) cache: QueueCache,
-    pub(crate) ids: MessageIds,
+    pub(crate) lineage: LineageCache,
     pub(crate) level: FeatureLevel,
     pub(crate) sns: sns::SnsState,
     /// Receives that may still wait for messages.
@@ -66,7 +66,7 @@ impl SqsGateway {
     #[must_use]
     pub fn new(settings: Settings, callers: Callers, metrics: &Metrics, shutdown: CancellationToken) -> Self {
         Self(Arc::new(State {
-            ids: MessageIds::new(&callers.own(), settings.id_salt),
+            lineage: LineageCache::new(&callers.own(), settings.id_salt),
             level: FeatureLevel::new(callers.own()),
             sns: sns::SnsState::new(callers.own(), settings.allowed_hosts.clone()),
             settings,

@@ -30,10 +30,14 @@ pub(super) async fn set(call: &Call, mut input: Input) -> Result<Answer, ApiErro
     }
     let values = attributes::check(given, is_fifo)?;
     check_dead_letter_queue(call, &address, &values).await?;
-    let change = store::update(&address.client, &address.name, |settings, annotations| {
-        attributes::apply(&values, settings, annotations)
-    });
-    change.await?;
+    let apply = |settings: &mut _, annotations: &mut _| attributes::apply(&values, settings, annotations);
+    // The queues of other clients keep their ways, unless their retention is set through SQS.
+    let change = if values.contains_key("MessageRetentionPeriod") {
+        store::update_and_adopt(&address.client, &address.name, apply).await
+    } else {
+        store::update(&address.client, &address.name, apply).await
+    };
+    change?;
     call.state.cache.forget(&address.client, &address.name);
     Ok(Answer::default())
 }

@@ -9,6 +9,7 @@ use crate::wire::errors::{
     ApiError, BATCH_ENTRY_IDS_NOT_DISTINCT, EMPTY_BATCH_REQUEST, INVALID_BATCH_ENTRY_ID,
     TOO_MANY_ENTRIES_IN_BATCH_REQUEST,
 };
+use crate::wire::input::shortened;
 
 /// Entries of one batch.
 pub(crate) const ENTRIES_MAX: usize = 10;
@@ -20,6 +21,30 @@ const ID_CHARS_MAX: usize = 80;
 /// # Errors
 /// If there are none or too many, or an id is not valid or not unique.
 pub(crate) fn read_entries(input: &mut Input, member: &str) -> Result<Vec<(String, Input)>, ApiError> {
+    read_entries_with(input, member, |_| {
+        "A batch entry id can only contain alphanumeric characters, hyphens and underscores. It can be at \
+         most 80 letters long."
+            .to_owned()
+    })
+}
+
+/// The same for `PublishBatch`, which names the id that it refuses.
+pub(crate) fn read_published_entries(input: &mut Input) -> Result<Vec<(String, Input)>, ApiError> {
+    read_entries_with(input, "PublishBatchRequestEntries", |id| {
+        let fault = match id.len() {
+            0 => "is empty",
+            1..=ID_CHARS_MAX => "contains an impermissible character",
+            _ => "is too long",
+        };
+        format!("The Id of a batch entry in the batch request {fault}: {}", shortened(id))
+    })
+}
+
+fn read_entries_with(
+    input: &mut Input,
+    member: &str,
+    describe_invalid_id: fn(&str) -> String,
+) -> Result<Vec<(String, Input)>, ApiError> {
     let entries = input.structures(member)?;
     if entries.is_empty() {
         return Err(EMPTY_BATCH_REQUEST.with("There should be at least one entry in the request."));
@@ -35,10 +60,7 @@ pub(crate) fn read_entries(input: &mut Input, member: &str) -> Result<Vec<(Strin
         let id = entry.text("Id")?.unwrap_or_default();
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
         if id.is_empty() || id.len() > ID_CHARS_MAX || !id.chars().all(is_allowed) {
-            return Err(INVALID_BATCH_ENTRY_ID.with(
-                "A batch entry id can only contain alphanumeric characters, hyphens and underscores. It can \
-                 be at most 80 letters long.",
-            ));
+            return Err(INVALID_BATCH_ENTRY_ID.with(describe_invalid_id(&id)));
         }
         if !ids.insert(id.clone()) {
             return Err(BATCH_ENTRY_IDS_NOT_DISTINCT.with(format!("Id {id} repeated.")));

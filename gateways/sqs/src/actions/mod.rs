@@ -14,7 +14,7 @@ pub(crate) mod tags;
 
 use crate::call::define_actions;
 
-pub(crate) use batch::read_entries;
+pub(crate) use batch::{read_entries, read_published_entries};
 pub(crate) use send::{check_group_id, deduplication, set_deduplication_id};
 
 define_actions! {

@@ -39,6 +39,7 @@ struct Wanted {
 pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let address = call.queue_address(&mut input)?;
     let queue = call.find_queue(&address).await?;
+    let ids = call.state.lineage.ids(queue.info.queue.uid).await?;
     let messages = input.integer("MaxNumberOfMessages", 1..=10)?.unwrap_or(1);
     let wait = input.integer("WaitTimeSeconds", 0..=20)?;
     let wait = wait.map_or_else(|| queue.receive_wait(), |seconds| Duration::from_secs(seconds as u64));
@@ -91,7 +92,7 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
     let uid = call.current_uid(&receive.address, &queue, first.sequence).await;
     let mut shown = Vec::new();
     for message in received {
-        shown.push(show(call, uid, &receive, message, &wanted).await?);
+        shown.push(show(call, uid, ids.of_received(uid, &message), &receive, message, &wanted).await?);
     }
     Ok(Answer { value: json!({ "Messages": shown }), if_unsent: Some(receive.into_undo()) })
 }
@@ -179,6 +180,7 @@ impl Drop for PendingReceive {
 async fn show(
     call: &Call,
     uid: u64,
+    id: String,
     receive: &PendingReceive,
     received: ReceivedMessage,
     wanted: &Wanted,
@@ -193,7 +195,6 @@ async fn show(
     };
     let address = &receive.address;
     let message = &received.message;
-    let id = call.state.ids.of_stored(uid, received.sequence, Origin::of_dead_letter(message)).await?;
     let envelope = sns::notification::in_envelope(call, address, message, origin, &id).await?;
     let (text, all_attributes) = match envelope {
         Some(envelope) => (envelope, Attributes::new()),

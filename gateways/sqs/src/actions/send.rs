@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::batch::{failed, read_entries};
 use crate::auth::sigv4::sha256_hex;
 use crate::call::{Answer, Call};
+use crate::message::lineage::MessageIds;
 use crate::message::{Attributes, attributes, body, headers, id, md5};
 use crate::queue::StoredQueue;
 use crate::queue::attributes::MESSAGE_BYTES_MAX;
@@ -36,10 +37,11 @@ pub(super) async fn send(call: &Call, mut input: Input) -> Result<Answer, ApiErr
     let queue = call.find_queue(&address).await?;
     check_fifo_parameters(&queue, &input)?;
     let new = NewMessage::read(call, &queue, input)?;
+    let ids = call.state.lineage.ids(queue.info.queue.uid).await?;
     let request_id = call.request_id("SendMessage", &address);
     let sent = address.client.send_with_id(&address.name, [new.message.clone()], request_id).await?;
     let uid = call.current_uid(&address, &queue, sent[0].sequence).await;
-    Ok(new.result(call, uid, sent[0]).into())
+    Ok(new.result(&ids, uid, sent[0]).into())
 }
 
 /// Sends the valid messages of a batch. Phalanx stores all of them or none.
@@ -76,12 +78,13 @@ pub(super) async fn send_batch(call: &Call, mut input: Input) -> Result<Answer, 
         return Ok(json!({ "Failed": failures }).into());
     }
     let messages: Vec<Message> = accepted.iter().map(|(_, new)| new.message.clone()).collect();
+    let ids = call.state.lineage.ids(queue.info.queue.uid).await?;
     let request_id = call.request_id("SendMessageBatch", &address);
     // A refusal is about the queue or the caller, so the call fails: many programs never read `Failed`.
     let sent = address.client.send_with_id(&address.name, messages, request_id).await?;
     let uid = call.current_uid(&address, &queue, sent[0].sequence).await;
     let results = accepted.iter().zip(sent).map(|((id, new), sent)| {
-        let mut result = new.result(call, uid, sent);
+        let mut result = new.result(&ids, uid, sent);
         result["Id"] = json!(id);
         result
     });
@@ -112,7 +115,7 @@ impl NewMessage {
             .filter(|text| !text.is_empty())
             .ok_or_else(|| missing("MessageBody"))?;
         body::check(&text)?;
-        let attributes = attributes::read(input.structure_map("MessageAttributes")?)?;
+        let mut attributes = attributes::read(input.structure_map("MessageAttributes")?)?;
         let system_attributes = read_system_attributes(input.structure_map("MessageSystemAttributes")?)?;
         let size = text.len() + attributes::size(&attributes);
         let bytes_max = queue.message_bytes_max();
@@ -123,6 +126,9 @@ impl NewMessage {
             );
         }
         let mut message = Message::default();
+        // The sender checks the digest of what it has sent.
+        let attributes_md5 = md5::of_attributes(&attributes);
+        attributes.values_mut().for_each(attributes::AttributeValue::trim_zeroes);
         attributes::write_headers(&attributes, &mut message.headers);
         let context = system_attributes.get(TRACE_HEADER);
         let context = context.map(|context| String::from_utf8_lossy(&context.value).into_owned());
@@ -134,17 +140,17 @@ impl NewMessage {
             message,
             size,
             body_md5,
-            attributes_md5: md5::of_attributes(&attributes),
+            attributes_md5,
             system_attributes_md5: md5::of_attributes(&system_attributes),
         })
     }
 
-    fn result(&self, call: &Call, queue_uid: u64, sent: Sent) -> Value {
+    fn result(&self, ids: &MessageIds, queue_uid: u64, sent: Sent) -> Value {
         json!({
             "MD5OfMessageBody": self.body_md5,
             "MD5OfMessageAttributes": self.attributes_md5,
             "MD5OfMessageSystemAttributes": self.system_attributes_md5,
-            "MessageId": call.state.ids.of_new(queue_uid, sent.sequence),
+            "MessageId": ids.of(queue_uid, sent.sequence),
             "SequenceNumber": (!self.message.group.is_empty()).then(|| id::sequence_number(sent.sequence)),
         })
     }

@@ -61,6 +61,21 @@ impl AttributeValue {
         matches!(self.data_type.as_str(), "String.Array" | NUMBER_ARRAY)
     }
 
+    /// Removes the zeroes that do not change a `Number`, as SQS does. One with an exponent stays as it is.
+    pub(crate) fn trim_zeroes(&mut self) {
+        if base_type(&self.data_type) != "Number" {
+            return;
+        }
+        let Ok(text) = std::str::from_utf8(&self.value) else { return };
+        let (sign, digits) = text.split_at(usize::from(text.starts_with(['-', '+'])));
+        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+        if whole.bytes().chain(fraction.bytes()).all(|digit| digit.is_ascii_digit()) {
+            let trimmed =
+                format!("{sign}{:0>1}.{}", whole.trim_start_matches('0'), fraction.trim_end_matches('0'));
+            self.value = trimmed.trim_end_matches('.').to_owned().into();
+        }
+    }
+
     /// Reads an attribute of a request.
     fn read(name: &str, mut input: Input) -> Result<Self, ApiError> {
         let refused =

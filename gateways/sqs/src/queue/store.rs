@@ -59,6 +59,24 @@ pub async fn update(
     name: &str,
     change: impl Fn(&mut QueueSettings, &mut Annotations) -> Result<(), ApiError>,
 ) -> Result<(), ApiError> {
+    update_with(client, name, |extra, _| extra, change).await
+}
+
+/// The same, and the queue gets the settings of feature level 9 that a new one has.
+pub(crate) async fn update_and_adopt(
+    client: &Client,
+    name: &str,
+    change: impl Fn(&mut QueueSettings, &mut Annotations) -> Result<(), ApiError>,
+) -> Result<(), ApiError> {
+    update_with(client, name, as_in_sqs, change).await
+}
+
+async fn update_with(
+    client: &Client,
+    name: &str,
+    change_extra: fn(ExtraQueueSettings, &str) -> ExtraQueueSettings,
+    change: impl Fn(&mut QueueSettings, &mut Annotations) -> Result<(), ApiError>,
+) -> Result<(), ApiError> {
     let admin = client.admin();
     let mut attempts_left = UPDATE_ATTEMPTS_MAX;
     loop {
@@ -67,9 +85,7 @@ pub async fn update(
         let mut annotations = queue.annotations.clone();
         change(&mut settings, &mut annotations)?;
         attempts_left -= 1;
-        // The queues of other clients keep their ways, unless their retention is set through SQS.
-        let is_of_sqs = settings.count_all_deliveries || settings.ttl != queue.settings.ttl;
-        let extra = if is_of_sqs { as_in_sqs(queue.extra.clone(), name) } else { queue.extra.clone() };
+        let extra = change_extra(queue.extra.clone(), name);
         let update = write_settings(Extended::new(settings, extra), |settings| {
             admin.extended().update_queue(name, settings, Some(annotations.clone()), Some(queue.version))
         });

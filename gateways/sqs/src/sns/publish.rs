@@ -11,7 +11,7 @@ use super::errors::{invalid, topic_error};
 use super::subscription::{Protocol, store::Store};
 use super::topic::cache::KnownTopic;
 use super::{RELAY_LEVEL, TopicAddress, message_attributes, topic_address};
-use crate::actions::{check_group_id, deduplication, read_entries};
+use crate::actions::{check_group_id, deduplication, read_published_entries};
 use crate::call::{Answer, Call, QueueAddress, YOUNG_SEQUENCE_MAX, hashed_id};
 use crate::message::id::{sequence_number, uuid};
 use crate::message::{attributes, headers};
@@ -35,7 +35,7 @@ pub(super) async fn publish(call: &Call, mut input: Input) -> Result<Answer, Api
 /// One wrong entry fails the whole call, as in SNS.
 pub(super) async fn publish_batch(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let topic = topic_address(call, &mut input, "TopicArn")?;
-    let entries = read_entries(&mut input, "PublishBatchRequestEntries")?;
+    let entries = read_published_entries(&mut input)?;
     let mut publisher = Publisher::new(call, topic).await?;
     let mut entry_ids = Vec::new();
     for (entry_id, entry) in entries {
@@ -197,6 +197,7 @@ impl<'a> Publisher<'a> {
         let messages = std::mem::take(&mut self.messages);
         let id_of = |message| headers::text(message, headers::TOPIC_MESSAGE_ID).map(str::to_owned);
         let ids: Vec<Option<String>> = messages.iter().map(id_of).collect();
+        let by_sequence = self.call.state.lineage.ids(self.known.uid).await?;
         let sent = self.topic.client.send_with_id(&self.topic.name, messages, self.request_id).await;
         let sent = sent.map_err(topic_error)?;
         if ids.contains(&None) && sent[0].sequence <= YOUNG_SEQUENCE_MAX {
@@ -205,7 +206,7 @@ impl<'a> Publisher<'a> {
         }
         let results = ids.into_iter().zip(sent).map(|(id, sent)| {
             json!({
-                "MessageId": id.unwrap_or_else(|| self.call.state.ids.of_new(self.known.uid, sent.sequence)),
+                "MessageId": id.unwrap_or_else(|| by_sequence.of(self.known.uid, sent.sequence)),
                 "SequenceNumber": self.is_fifo.then(|| sequence_number(self.known.sequence_base() + sent.sequence)),
             })
         });

@@ -250,3 +250,26 @@ async fn a_longer_retention_saves_the_messages_that_wait() {
     assert_eq!(bodies(&fixture.receive("raised").await), ["m"]);
     assert!(fixture.receive("left").await.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_number_loses_only_the_zeroes_that_do_not_change_it() {
+    let fixture = Fixture::start().await;
+    let url = fixture.queue("q", json!({})).await;
+    for (data_type, sent, received) in [
+        ("Number.AccountId", "000123456", "123456"),
+        ("Number", "-00.0500", "-0.05"),
+        ("Number", "100.0", "100"),
+        ("Number", "0", "0"),
+        ("Number", "1.0e10", "1.0e10"),
+        ("String", "007", "007"),
+    ] {
+        let attributes = json!({ "a": { "DataType": data_type, "StringValue": sent } });
+        fixture
+            .ok(
+                "SendMessage",
+                json!({ "QueueUrl": url, "MessageBody": "m", "MessageAttributes": attributes }),
+            )
+            .await;
+        assert_eq!(fixture.receive(&url).await[0]["MessageAttributes"]["a"]["StringValue"], received);
+    }
+}

@@ -42,3 +42,12 @@ async fn messages_keep_their_ids_through_two_restores_and_new_ones_get_unused_id
     sleep_past_timeout().await;
     assert_eq!(received_ids(&third, "dead").await, ids);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_send_that_is_repeated_after_a_restore_gets_the_id_of_the_first() {
+    let first = Fixture::start().await;
+    first.queue("q.fifo", json!({ "FifoQueue": "true", "ContentBasedDeduplication": "true" })).await;
+    let input = json!({ "QueueUrl": "q.fifo", "MessageBody": "m", "MessageGroupId": "g" });
+    let sent = first.ok("SendMessage", input.clone()).await;
+    assert_eq!(restored(&first).await.ok("SendMessage", input).await, sent);
+}

@@ -112,7 +112,7 @@ async fn refusals_have_the_codes_of_sns_and_name_their_cause() {
     let long = "m".repeat(1_025);
     let twice =
         [("PublishBatchRequestEntries.member.1.Id", "1"), ("PublishBatchRequestEntries.member.2.Id", "1")];
-    let cases: [(&str, &[(&str, &str)], &str); 8] = [
+    let cases: [(_, &[(&str, &str)], _); 8] = [
         ("PublishBatch", &twice, "BatchEntryIdsNotDistinct: "),
         ("PublishBatch", &twice[..1], "InvalidParameter: Empty message"),
         (
