@@ -28,6 +28,12 @@ impl HistoryBuilder {
         story
     }
 
+    /// With a queue that is used through a gateway.
+    pub fn driven(class: &str) -> Self {
+        let facts = Facts { note: Some(class.into()), driver: Some("test".into()), ..queue_facts(QUEUE) };
+        Self::default().note(Function::Queue, Kind::Info, facts).clone()
+    }
+
     pub fn queue(&mut self, queue: &str, class: &str) -> &mut Self {
         self.note(Function::Queue, Kind::Info, Facts { note: Some(class.to_owned()), ..queue_facts(queue) })
     }
@@ -61,6 +67,20 @@ impl HistoryBuilder {
 
     pub fn end(&mut self, begun: OpenOperation, kind: Kind, value: Option<u64>, facts: Facts) -> &mut Self {
         self.add(kind, Process::Client(begun.0), begun.1, value.or(begun.2), facts);
+        self
+    }
+
+    pub fn done(&mut self, f: Function, value: Option<u64>, kind: Kind, facts: Facts) -> &mut Self {
+        let begun = self.begin(f, value, facts);
+        self.end(begun, kind, None, Facts::default())
+    }
+
+    /// A stream gets these messages. Their sequences are their numbers.
+    pub fn streamed(&mut self, stream: u64, values: &[u64]) -> &mut Self {
+        for value in values {
+            let facts = Facts { stream: Some(stream), sequence: Some(*value), ..Facts::default() };
+            self.done(Function::Dequeue, Some(*value), Kind::Ok, facts);
+        }
         self
     }
 
@@ -113,13 +133,21 @@ impl HistoryBuilder {
         &self.events
     }
 
-    /// Asserts that the checker comes to this verdict.
+    /// Asserts that the checker comes to this verdict. Returns its reasons.
     #[track_caller]
-    pub fn expect(&self, checker: &str, verdict: Verdict) {
+    pub fn expect(&self, checker: &str, verdict: Verdict) -> Vec<String> {
         let results = check(&self.events);
         let finding = results.findings.iter().find(|finding| finding.name == checker);
         let finding = finding.unwrap_or_else(|| panic!("no {checker} in {results:?}"));
         assert_eq!(finding.verdict, verdict, "{finding:?}");
+        finding.faults.clone()
+    }
+
+    /// Asserts that the checker finds faults, and that each has these words.
+    #[track_caller]
+    pub fn finds(&self, checker: &str, words: &str) {
+        let faults = self.expect(checker, Verdict::Invalid);
+        assert!(faults.iter().all(|fault| fault.contains(words)), "{faults:?}");
     }
 
     #[track_caller]

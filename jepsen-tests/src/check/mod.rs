@@ -16,6 +16,8 @@ pub mod fairness;
 mod fan_out;
 pub mod fifo;
 pub mod fifo_by_search;
+pub mod gateway_coverage;
+mod group_batches;
 mod group_states;
 mod groups;
 pub mod health;
@@ -24,6 +26,7 @@ mod high_water;
 mod history_builder;
 mod incarnations;
 mod lease_exclusivity;
+mod logs;
 mod nothing_lost;
 mod one_active;
 pub mod overflow;
@@ -31,8 +34,10 @@ mod reads;
 mod recovery;
 mod schedules;
 pub mod self_healing;
+mod stream_order;
 mod tally;
 mod totals;
+mod transactions;
 
 pub use fan_out::source_of;
 pub use recovery::{LeaderlessPeriod, gaps};
@@ -196,12 +201,17 @@ pub fn check(events: &[Event]) -> CheckResults {
         dead_letters::check(&index),
         incarnations::check(&index),
         reads::check(&index),
+        stream_order::check(&index),
+        group_batches::check(&index),
+        logs::check(&index),
+        transactions::check(&index),
         cluster::digests(&index),
         cluster::liveness(&index),
         cluster::unplanned_stops(&index),
         self_healing::check(&index),
         health::check(&index),
         cluster::coverage(&index),
+        gateway_coverage::check(&index),
         recovery::check(&index),
         tally::strikes(&index),
         tally::operations(&index),

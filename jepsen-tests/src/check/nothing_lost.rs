@@ -20,12 +20,17 @@ pub(super) fn check(index: &Index) -> Finding {
     for queue in index.queues_of(&DIRECT) {
         check_queue(index, queue, &mut finding);
     }
-    for queue in index.queues_of(&DIRECT).chain(index.queues_of(&VANISHING_CLASSES)) {
+    for queue in
+        index.queues_of(&DIRECT).chain(index.queues_of(&VANISHING_CLASSES)).chain(index.queues_of(&["log"]))
+    {
         only_what_was_sent(index, queue, &mut finding);
     }
     let others = index.queues_of(&["subscription", "bound", "dying", "grave", "scheduled"]);
     for queue in index.queues_of(&DIRECT).chain(index.queues_of(&VANISHING_CLASSES)).chain(others) {
         acknowledged_never_returns(index, queue, &mut finding);
+    }
+    for queue in index.driven_queues() {
+        acknowledged_is_gone(index, queue, &mut finding);
     }
     finding
 }
@@ -136,6 +141,20 @@ fn acknowledged_never_returns(index: &Index, queue: &str, finding: &mut Finding)
     finding.count("acknowledged", acked.len());
 }
 
+/// The same without tokens: a consumer that asks after an ack was confirmed does not get the message.
+fn acknowledged_is_gone(index: &Index, queue: &str, finding: &mut Finding) {
+    let mut gone_ns = BTreeMap::new();
+    for ack in index.of(queue, Function::Ack).filter(|ack| ack.is_ok()) {
+        gone_ns.entry(ack.value).or_insert(ack.ended_ns);
+    }
+    for op in index.deliveries(queue) {
+        if gone_ns.get(&op.value).is_some_and(|gone_ns| Some(*gone_ns) < op.facts.asked_ns) {
+            finding.fault(format!("duplicated: {:?} of {queue} came again after its ack", op.value));
+            finding.count("duplicated", 1);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
@@ -148,6 +167,14 @@ mod tests {
         let mut story = HistoryBuilder::of_class("plain");
         story.sent(1, 1);
         story
+    }
+
+    #[test]
+    fn an_ack_without_a_token_is_final_for_whoever_asks_later() {
+        let mut story = HistoryBuilder::driven("plain");
+        story.sent(1, 1).streamed(1, &[1]).done(Function::Ack, Some(1), Kind::Ok, Facts::default());
+        story.streamed(2, &[1]).valid("total-queue");
+        story.delivered(1, 1, 5, 3).finds("total-queue", "after its ack");
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use crate::net::{Network, PORTS};
+use crate::net::{Gateway, Network, PORTS};
 
 /// A node may take this long to start, also after a fault.
 pub const START_DEADLINE: Duration = Duration::from_secs(60);
@@ -32,6 +32,8 @@ pub struct ClusterConfig {
     pub copies: usize,
     /// Checkpoint engine: `sled` or `redb`.
     pub engine: &'static str,
+    /// The gateways of each node.
+    pub gateways: Vec<Gateway>,
 }
 
 /// Logs are small, so that segments are recycled and checkpoints made all the time. Little memory for bodies
@@ -65,6 +67,13 @@ fn config(spec: &ClusterConfig, network: &Network, id: u64) -> String {
             text,
             "\n[[peers]]\nid = {node}\npeer = \"{host}:{peer}\"\nclient = \"{host}:{client}\"\n"
         );
+    }
+    for gateway @ Gateway { name, port } in &spec.gateways {
+        let _ = writeln!(text, "\n[gateway.{name}]\nlisten = \"{host}:{port}\"");
+        if *gateway == Gateway::KAFKA {
+            let _ = writeln!(text, "advertise = \"{}:{port}\"", network.host(id));
+            text.push_str("initial_rebalance_delay_ms = 0\n");
+        }
     }
     text.push('\n');
     text.push_str(CONFIG);

@@ -28,6 +28,8 @@ const BINARY: &str = "phalanx-canaries";
 const SEEDS_MAX: u64 = 8;
 /// Length of each run, s.
 const SECONDS: u64 = 45;
+/// Canaries that must also be caught through a gateway, with their workloads and faults.
+const THROUGH_GATEWAYS: [(Canary, (&str, &str)); 1] = [(Canary::LeaseByWallClock, ("sqs", "skew,strobe"))];
 
 /// The workload and the faults that show a canary.
 fn workload_and_faults(canary: Canary) -> (&'static str, &'static str) {
@@ -99,12 +101,12 @@ pub fn canaries(only: &[String], place: &ClusterOptions) -> Result<Verdict, Stri
     let dir = place.out.clone().unwrap_or_else(|| results_dir("canaries"));
     let mut worst = Verdict::Valid;
     interrupt::listen()?;
-    for canary in Canary::ALL {
+    let native = Canary::ALL.map(|canary| (canary, workload_and_faults(canary)));
+    for (canary, (workload, nemesis)) in native.into_iter().chain(THROUGH_GATEWAYS) {
         let name = canary.name();
         if !only.is_empty() && !only.iter().any(|word| word == name) {
             continue;
         }
-        let (workload, nemesis) = workload_and_faults(canary);
         let faults = nemesis.split(',').map(Fault::parse).collect::<Result<Vec<_>, _>>()?.concat();
         if let Some(why) = faults.iter().find_map(|fault| obstacle(fault.needs(), &place)) {
             say(&format!("{name}: cannot be run here: {why}\n"));
@@ -112,7 +114,7 @@ pub fn canaries(only: &[String], place: &ClusterOptions) -> Result<Verdict, Stri
             continue;
         }
         if !is_caught(name, workload, nemesis, &dir, &place)? {
-            say(&format!("{name}: NOT CAUGHT in {SEEDS_MAX} runs\n"));
+            say(&format!("{name}: NOT CAUGHT in {SEEDS_MAX} runs of {workload}\n"));
             worst = Verdict::Invalid;
         }
     }
@@ -137,12 +139,12 @@ fn is_caught(
             time: SECONDS,
             seed,
             rounds: None,
-            dir: dir.join(format!("{name}-{seed}")),
+            dir: dir.join(format!("{name}-{workload}-{seed}")),
         };
         let (verdict, results) =
             part.run(&ClusterOptions { canary: Some(name.to_owned()), ..place.clone() })?;
         if verdict == Verdict::Invalid {
-            say(&format!("{name}: caught by {} with seed {seed}\n", caught_by(&results)));
+            say(&format!("{name}: caught by {} in {workload} with seed {seed}\n", caught_by(&results)));
             return Ok(true);
         }
     }

@@ -54,7 +54,7 @@ enum Command {
     /// 45 minutes on, there must also have been enough strikes of each kind.
     Soak(SoakArgs),
     /// What every change must pass: three runs of half a minute each, with several workloads, kills,
-    /// partitions and pauses.
+    /// partitions and pauses; and one through the gateways.
     Smoke(ClusterOptions),
     /// Check that nodes heal while they run, and that `phalanx check` tells the truth meanwhile: five runs,
     /// about eight minutes.
@@ -127,6 +127,9 @@ struct RunArgs {
     /// End earlier, when every fault has struck this often.
     #[arg(long)]
     rounds: Option<u64>,
+    /// Pause between two messages of a producer, ms. Default: 8; 40 for `mixed`; 50 with a gateway.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1000))]
+    send_interval_ms: Option<u64>,
     #[command(flatten)]
     place: ClusterOptions,
 }

@@ -3,20 +3,26 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use super::list::obstacle;
 use super::run::{fresh_seed, results_dir};
 use super::{CHILD, ClusterOptions, interrupt, say};
 use crate::check::Verdict;
 use crate::edn::Edn;
+use crate::nemesis::Needs;
 
 /// Faults of the smoke level. Each strikes as often as it is named.
 const SMOKE: &str = "kill,kill,kill-majority,halves,one-way,isolated-leader,ring,pause,pause";
 /// A run of the smoke level ends when every fault has had its turn: long before this, s.
-const SMOKE_SECONDS_MAX: u64 = 120;
+const SMOKE_SECONDS_MAX: u64 = 300;
 /// Workloads of each run of the smoke level. Those of one run work at once.
 const SMOKE_WORKLOADS: [&str; 3] =
     ["queue,expiry,deferral", "groups,states,schedules", "fifo,overflow,tenants,owned"];
 /// Fewest strikes of each kind in a run of the smoke level.
 const SMOKE_LEAST: [(&str, u64); 3] = [("kill", 3), ("partition", 3), ("pause", 2)];
+/// The last run of the smoke level. The gateways share a cluster, and so the time of its faults.
+const SMOKE_GATEWAYS: &str = "kafka,amqp,sqs";
+/// Fewest strikes of each kind in that run.
+const SMOKE_GATEWAYS_LEAST: [(&str, u64); 3] = [("kill", 1), ("partition", 1), ("pause", 1)];
 
 /// One run of several.
 pub(super) struct ChildRun {
@@ -80,13 +86,19 @@ pub fn smoke(place: &ClusterOptions) -> Result<Verdict, String> {
     let first = fresh_seed();
     let mut worst = Verdict::Valid;
     interrupt::listen()?;
-    for (number, workload) in SMOKE_WORKLOADS.into_iter().enumerate() {
+    let outage = obstacle(Needs::Fuse, place).map_or("power-cut-all", |why| {
+        say(&format!("{SMOKE_GATEWAYS}: a kill stands in for the power cut: {why}\n"));
+        "kill-all"
+    });
+    let native = SMOKE_WORKLOADS.map(|workload| (workload, SMOKE.to_owned(), SMOKE_LEAST));
+    let gateways = (SMOKE_GATEWAYS, format!("kill,isolated-leader,pause,{outage}"), SMOKE_GATEWAYS_LEAST);
+    for (number, (workload, nemesis, quotas)) in native.into_iter().chain([gateways]).enumerate() {
         if interrupt::is_interrupted() {
             return Ok(worst.max(Verdict::Unknown));
         }
         let part = ChildRun {
             workload: workload.to_owned(),
-            nemesis: SMOKE.to_owned(),
+            nemesis,
             nodes: 3,
             time: SMOKE_SECONDS_MAX,
             seed: first + number as u64,
@@ -94,7 +106,7 @@ pub fn smoke(place: &ClusterOptions) -> Result<Verdict, String> {
             dir: dir.join(workload),
         };
         let (mut verdict, results) = part.run(place)?;
-        for (kind, least) in SMOKE_LEAST {
+        for (kind, least) in quotas {
             let seen = figure(&results, "coverage", kind);
             if seen < least {
                 say(&format!("{workload}: {seen} of {kind}, {least} are needed\n"));

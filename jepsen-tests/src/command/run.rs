@@ -13,7 +13,7 @@ use crate::nemesis::{Fault, Needs};
 use crate::net;
 use crate::report;
 use crate::run::{Settings, run as run_once};
-use crate::workload;
+use crate::workload::{self, gateways};
 
 /// Three replicas need three nodes beside the one that leaves.
 const SPARES_NODES_MIN: u64 = 4;
@@ -110,6 +110,7 @@ pub(super) fn settings_of(
         nodes,
         time: Duration::ZERO,
         rounds: None,
+        send_interval: None,
         seed,
         cli: place.cli.clone().unwrap_or_else(|| binary.clone()),
         binary,
@@ -133,13 +134,14 @@ fn settings(args: &RunArgs, seed: u64, dir: PathBuf) -> Result<Settings, String>
     for (name, number) in [("--nodes", args.nodes), ("--time", args.time), ("--seed", seed)] {
         words.extend([name.to_owned(), number.to_string()]);
     }
-    if let Some(rounds) = args.rounds {
-        words.extend(["--rounds".to_owned(), rounds.to_string()]);
+    for (name, number) in [("--rounds", args.rounds), ("--send-interval-ms", args.send_interval_ms)] {
+        words.extend(number.into_iter().flat_map(|number| [name.to_owned(), number.to_string()]));
     }
     Ok(Settings {
         faults: faults(args)?,
         time: Duration::from_secs(args.time),
         rounds: args.rounds,
+        send_interval: args.send_interval_ms.map(Duration::from_millis),
         ..settings_of(&args.place, &args.workload, args.nodes, seed, dir, words)?
     })
 }
@@ -154,6 +156,9 @@ pub fn run(args: &RunArgs) -> Result<Verdict, String> {
     let seed = args.seed.unwrap_or_else(fresh_seed);
     let dir = args.place.out.clone().unwrap_or_else(|| results_dir(&format!("{}-{seed}", args.workload)));
     let settings = settings(args, seed, dir.clone())?;
+    if !net::is_inside() && !gateways::needed_by(&args.workload).is_empty() {
+        gateways::install()?;
+    }
     enter_namespaces(&args.place);
     let results = execute(&settings, "s", args.time, async |watch, interrupted| {
         run_once(&settings, watch, interrupted).await

@@ -122,6 +122,21 @@ impl Index {
         known.filter(|(_, class)| classes.contains(&class.as_str())).map(|(queue, _)| queue.as_str())
     }
 
+    /// Queues that are used through a gateway.
+    pub fn driven_queues(&self) -> impl Iterator<Item = &str> {
+        let driven = self.noted(Function::Queue).filter(|note| note.facts.driver.is_some());
+        driven.filter_map(|note| note.facts.queue.as_deref())
+    }
+
+    /// Deliveries of a queue to each stream, in their order.
+    pub fn streams<'a>(&'a self, queue: &'a str) -> BTreeMap<u64, Vec<&'a Op>> {
+        let mut streams: BTreeMap<u64, Vec<&Op>> = BTreeMap::new();
+        for (stream, op) in self.deliveries(queue).filter_map(|op| Some((op.facts.stream?, op))) {
+            streams.entry(stream).or_default().push(op);
+        }
+        streams
+    }
+
     /// Notes of one kind.
     pub fn noted(&self, f: Function) -> impl Iterator<Item = &Event> {
         self.notes.iter().map(|(_, event)| event).filter(move |event| event.f == f)

@@ -48,6 +48,8 @@ pub enum Function {
     Ack,
     /// A delivery is nacked.
     Nack,
+    /// A transaction is committed.
+    Commit,
     /// A queue is created; `uid`: which one it is.
     Create,
     /// A queue is deleted; `:ok`: no queue has its name now.
@@ -66,6 +68,8 @@ pub enum Function {
     Heal,
     /// All faults are over, for good.
     Healed,
+    /// The clients of a gateway did not get back to work on a queue within `took_ms`.
+    Stall,
     /// What a fault did to stored bytes.
     Damage,
     /// Every group has a leader again (`:ok`), after `took_ms`, or has not (`:fail`).
@@ -91,11 +95,12 @@ pub enum Function {
 }
 
 impl Function {
-    const ALL: [(Self, &'static str); 24] = [
+    const ALL: [(Self, &'static str); 26] = [
         (Self::Enqueue, "enqueue"),
         (Self::Dequeue, "dequeue"),
         (Self::Ack, "ack"),
         (Self::Nack, "nack"),
+        (Self::Commit, "commit"),
         (Self::Create, "create"),
         (Self::Delete, "delete"),
         (Self::Read, "read"),
@@ -105,6 +110,7 @@ impl Function {
         (Self::Fault, "fault"),
         (Self::Heal, "heal"),
         (Self::Healed, "healed"),
+        (Self::Stall, "stall"),
         (Self::Damage, "damage"),
         (Self::Leader, "leader"),
         (Self::Drain, "drain"),
@@ -195,6 +201,18 @@ facts! {
     state = "state",
     /// Number of the consumer that has the lease.
     holder = "holder",
+    /// Number of a consumer of a gateway, which gets messages one after the other.
+    stream = "stream",
+    /// Number of a receive that may get several messages.
+    batch = "batch",
+    /// Number of the transaction.
+    transaction = "transaction",
+    /// 1: another producer had taken over the transactional id before the commit.
+    fenced = "fenced",
+    /// 1: a worker must turn the message into one result.
+    input = "input",
+    /// The input whose result the message is.
+    source = "source",
     /// Uid of the queue.
     uid = "uid",
     /// Messages that were ever sent.
@@ -239,6 +257,8 @@ facts! {
     planned = "planned";
     /// The queue.
     queue = "queue",
+    /// The workload whose driver uses the queue through a gateway.
+    driver = "driver",
     /// Sequences, as ranges: `1-3 7`.
     seen = "seen",
     /// Why it failed.

@@ -113,6 +113,14 @@ impl Recorder {
         later.find(|event| event.f == Function::Enqueue && event.kind == Kind::Ok).map(|event| event.time_ns)
     }
 
+    /// How many messages of a queue were the subject of a successful `f` since this time, ns.
+    pub fn count_since(&self, ns: u64, queue: &str, f: Function) -> usize {
+        let inner = self.inner.lock();
+        let later = inner.events.iter().rev().take_while(|event| event.time_ns >= ns);
+        let done = later.filter(|event| event.f == f && event.kind == Kind::Ok && event.value.is_some());
+        done.filter(|event| event.facts.queue.as_deref() == Some(queue)).count()
+    }
+
     /// Whether the run must stop, because the history has `EVENTS_MAX` events.
     pub fn is_full(&self) -> bool {
         self.inner.lock().events.len() >= EVENTS_MAX

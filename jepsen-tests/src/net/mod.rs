@@ -15,6 +15,26 @@ use std::io;
 /// Ports of a node on its own address: clients, other nodes, health checks.
 pub const PORTS: [u16; 3] = [7420, 7520, 7620];
 
+/// A gateway of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Gateway {
+    /// Its name in the configuration.
+    pub name: &'static str,
+    /// Its port on the node's address.
+    pub port: u16,
+}
+
+impl Gateway {
+    /// For clients of RabbitMQ.
+    pub const AMQP: Self = Self { name: "amqp", port: 7820 };
+    /// For clients of Apache Kafka.
+    pub const KAFKA: Self = Self { name: "kafka", port: 7821 };
+    /// For clients of Amazon SQS.
+    pub const SQS: Self = Self { name: "sqs", port: 7822 };
+    /// Every gateway.
+    pub const ALL: [Self; 3] = [Self::AMQP, Self::KAFKA, Self::SQS];
+}
+
 /// One end of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinkEnd {

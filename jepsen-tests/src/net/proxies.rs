@@ -17,7 +17,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use super::{LinkEnd, LinkFaults, PORTS};
+use super::{Gateway, LinkEnd, LinkFaults, PORTS};
 
 /// How often a connection on a cut link checks whether it may go on.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -46,7 +46,7 @@ impl Proxies {
         let state = Arc::new(Mutex::new(State::default()));
         let mut tasks = JoinSet::new();
         for node in 1..=nodes {
-            for port in [PORTS[0], PORTS[1]] {
+            for port in [PORTS[0], PORTS[1]].into_iter().chain(Gateway::ALL.map(|gateway| gateway.port)) {
                 let listener = TcpListener::bind((format!("127.77.{node}.1"), port)).await?;
                 tasks.spawn(serve(listener, node, port, state.clone()));
             }

@@ -153,6 +153,7 @@ async fn act(
         stop: stopped,
         send_interval: SEND_INTERVAL,
         cli: order.settings.cli.clone(),
+        dir: order.settings.dir.clone(),
     };
     let mut consumers = Clients::new(shared, order.settings.seed);
     (0..2).try_for_each(|_| consumers.add(QUEUE, consume_all))?;

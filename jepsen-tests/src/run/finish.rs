@@ -60,7 +60,11 @@ pub async fn wait_for_leaders(nemesis: &mut Nemesis, client: &Client) {
 /// Queues from which messages are received, and their classes, without those that end by themselves.
 fn queues(nemesis: &Nemesis) -> Vec<(String, String)> {
     let index = Index::new(&nemesis.recorder.events()).unwrap_or_default();
-    index.queues.into_iter().filter(|(_, class)| !matches!(class.as_str(), "topic" | "owned")).collect()
+    index
+        .queues
+        .into_iter()
+        .filter(|(_, class)| !matches!(class.as_str(), "topic" | "log" | "owned"))
+        .collect()
 }
 
 /// Empties the queues, compares the replicas, stops all nodes, and reads their logs. All clients must have

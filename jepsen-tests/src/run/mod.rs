@@ -13,17 +13,20 @@ use std::time::{Duration, Instant};
 use phalanx_client::Client;
 use tokio::sync::watch;
 
+use crate::check::gateway_coverage::{MESSAGES_MIN, STRIKES_IN_A_ROW};
 use crate::check::{self, CheckResults};
-use crate::history::{Facts, Function, Kind, Recorder};
+use crate::history::{Facts, Function, Index, Kind, Recorder};
 use crate::nemesis::{Fault, Nemesis, Plan};
 use crate::report;
 use crate::workload::client::{LONGEST_DEADLINE, connect};
-use crate::workload::{Clients, SharedContext};
+use crate::workload::{Clients, SharedContext, gateways};
 
 /// How often the run checks whether a process has ended by itself.
 const SUPERVISE: Duration = Duration::from_millis(200);
 /// Pause before the first fault.
 const WARM_UP: Duration = Duration::from_secs(2);
+/// The clients of the gateways must be back at work this long after a fault, also on an overloaded machine.
+const STALL_DEADLINE: Duration = Duration::from_secs(240);
 
 /// The settings of a run.
 #[derive(Clone, Debug)]
@@ -38,6 +41,8 @@ pub struct Settings {
     pub time: Duration,
     /// Ends the run earlier, after this many rounds of faults.
     pub rounds: Option<u64>,
+    /// Pause between two messages of a producer, if not the usual one of the workload.
+    pub send_interval: Option<Duration>,
     /// Decides faults and clients.
     pub seed: u64,
     /// The server.
@@ -139,13 +144,18 @@ async fn act(settings: &Settings, recorder: &Recorder, watch: &mut dyn Watch) ->
     let started = nemesis.cluster.start_all().await;
     started.map_err(|error| format!("the cluster does not start: {error}"))?;
     let (stop, stopped) = watch::channel(false);
-    let busy = if settings.workload == "mixed" { 40 } else { 8 };
+    let usual_interval = match settings.workload.as_str() {
+        workload if !gateways::needed_by(workload).is_empty() => gateways::SEND_INTERVAL,
+        "mixed" => Duration::from_millis(40),
+        _ => Duration::from_millis(8),
+    };
     let shared = SharedContext {
         addresses,
         recorder: recorder.clone(),
         stop: stopped,
-        send_interval: Duration::from_millis(busy),
+        send_interval: settings.send_interval.unwrap_or(usual_interval),
         cli: settings.cli.clone(),
+        dir: settings.dir.clone(),
     };
     let mut clients = Clients::new(shared, settings.seed);
     prepare(&mut clients, &client, &settings.workload).await?;
@@ -184,9 +194,14 @@ async fn strike_until_time_is_over(
     let mut rounds = 0;
     let mut plan = Plan::new(&settings.faults, settings.seed);
     supervise_for(nemesis, WARM_UP, begin, faults, watch, "warming up").await?;
+    let declared = Index::new(&nemesis.recorder.events()).unwrap_or_default();
+    let (mut strikes, mut calm_since_ns) = (0, 0);
     while let Some(strike) = plan.next() {
         supervise_for(nemesis, strike.pause, begin, faults, watch, "calm").await?;
         if begin.elapsed() >= settings.time {
+            break;
+        }
+        if strikes % STRIKES_IN_A_ROW == 0 && !wait_for_drivers(nemesis, &declared, calm_since_ns).await? {
             break;
         }
         let names: Vec<&str> = strike.faults.iter().map(|fault| fault.name()).collect();
@@ -194,17 +209,36 @@ async fn strike_until_time_is_over(
         faults += strike.faults.len() as u64;
         supervise_for(nemesis, strike.duration, begin, faults, watch, &names.join(" + ")).await?;
         nemesis.heal().await?;
+        (strikes, calm_since_ns) = (strikes + 1, nemesis.recorder.now_ns());
         rounds += u64::from(plan.is_round_over());
         if settings.rounds == Some(rounds) {
             break;
         }
     }
-    while settings.rounds.is_none() && begin.elapsed() < settings.time {
+    while settings.faults.is_empty() && settings.rounds.is_none() && begin.elapsed() < settings.time {
         supervise_for(nemesis, SUPERVISE, begin, faults, watch, "calm").await?;
     }
     nemesis.heal().await?;
     nemesis.recorder.note(Function::Healed, Kind::Info, Facts::default());
     Ok(())
+}
+
+/// Waits until messages have gone into and out of each queue of the gateways. Returns whether they have.
+async fn wait_for_drivers(nemesis: &mut Nemesis, declared: &Index, since_ns: u64) -> std::io::Result<bool> {
+    let (begin, recorder) = (Instant::now(), nemesis.recorder.clone());
+    for queue in declared.driven_queues() {
+        let count = |f| recorder.count_since(since_ns, queue, f);
+        while count(Function::Enqueue).min(count(Function::Dequeue)) < MESSAGES_MIN {
+            if begin.elapsed() > STALL_DEADLINE {
+                let (queue, took_ms) = (Some(queue.to_owned()), Some(begin.elapsed().as_millis() as u64));
+                recorder.note(Function::Stall, Kind::Info, Facts { queue, took_ms, ..Facts::default() });
+                return Ok(false);
+            }
+            nemesis.supervise()?;
+            tokio::time::sleep(SUPERVISE).await;
+        }
+    }
+    Ok(true)
 }
 
 async fn supervise_for(

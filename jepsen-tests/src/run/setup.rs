@@ -7,6 +7,7 @@ use crate::cluster::{Cluster, ClusterConfig, Node};
 use crate::machine::{ControlledMachines, Machines};
 use crate::nemesis::{DESCRIPTORS_MAX, Fault, Needs, SLOW_COPY_LOG_BYTES};
 use crate::net::{self, Namespaces, Network, Proxies};
+use crate::workload::gateways;
 
 /// Number of shards: few, so that each has work.
 pub const SHARDS: u64 = 2;
@@ -44,8 +45,15 @@ pub async fn build(settings: &Settings) -> Result<(Cluster, Box<dyn Machines>), 
     let nodes = data_dirs.len();
     // A node that leaves needs others that take over its replicas.
     let copies = if needs(Needs::SpareNodes) { COPIES_WITH_SPARES } else { nodes };
-    let spec =
-        ClusterConfig { binary: settings.binary.clone(), dir, data_dirs, shards: SHARDS, copies, engine };
+    let spec = ClusterConfig {
+        binary: settings.binary.clone(),
+        dir,
+        data_dirs,
+        shards: SHARDS,
+        copies,
+        engine,
+        gateways: gateways::needed_by(&settings.workload),
+    };
     let mut cluster = Cluster::prepare(&spec, network).map_err(|error| error.to_string())?;
     if needs(Needs::FakeTime) {
         let dirs: Vec<PathBuf> = cluster.nodes().iter().map(|node| node.dir().to_owned()).collect();

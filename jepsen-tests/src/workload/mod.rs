@@ -10,6 +10,7 @@ mod client_mix;
 mod consume;
 mod deferral;
 mod exclusive;
+pub mod gateways;
 mod group_states;
 mod health;
 mod incarnations;
@@ -32,7 +33,7 @@ use client::{AbandonedAttempts, RecordedCalls};
 use queues::{DELIVERIES_MAX, lease};
 
 /// Every workload, and its description.
-pub const ALL: [(&str, &str); 25] = [
+pub const ALL: [(&str, &str); 29] = [
     ("queue", "producers, pipelined and by call; consumers that sometimes nack"),
     ("fifo", "one message at a time, by calls, with receives of an empty queue"),
     ("groups", "ordering groups and a strict queue, with consumers that nack"),
@@ -64,6 +65,10 @@ pub const ALL: [(&str, &str); 25] = [
     ),
     ("archive", "the same, with 24 MiB at rest"),
     ("health", "`phalanx check` every second, and sends to each shard through each node"),
+    ("amqp", "pika: confirms, consumers, dead letters, and transactions that consume and publish"),
+    ("amqp-get", "pika: one message at a time, by `basic.get`"),
+    ("kafka", "confluent-kafka: idempotence, transactions, and a group that consumes and produces"),
+    ("sqs", "boto3: a FIFO queue with repeated sends, through all nodes"),
 ];
 
 /// Most queues that are created for a binding, until one is on another shard than its topic.
@@ -82,6 +87,8 @@ pub struct SharedContext {
     pub send_interval: Duration,
     /// The program that has the command `check`.
     pub cli: PathBuf,
+    /// The directory of the run.
+    pub dir: PathBuf,
 }
 
 /// The clients of a run.
@@ -89,6 +96,7 @@ pub struct Clients {
     shared: SharedContext,
     random: SmallRng,
     tasks: JoinSet<()>,
+    drivers: JoinSet<Result<(), String>>,
     holders: u64,
 }
 
@@ -120,7 +128,13 @@ impl Actor {
 impl Clients {
     /// A group without clients.
     pub fn new(shared: SharedContext, seed: u64) -> Self {
-        Self { shared, random: SmallRng::seed_from_u64(seed), tasks: JoinSet::new(), holders: 0 }
+        Self {
+            shared,
+            random: SmallRng::seed_from_u64(seed),
+            tasks: JoinSet::new(),
+            drivers: JoinSet::new(),
+            holders: 0,
+        }
     }
 
     /// Adds a client that connects to a random node first.
@@ -154,10 +168,13 @@ impl Clients {
     /// Waits until all clients have stopped. They must have been told to.
     ///
     /// # Errors
-    /// When one of them panicked.
+    /// When one of them panicked, or a driver failed.
     pub async fn join(mut self) -> Result<(), String> {
         while let Some(left) = self.tasks.join_next().await {
             left.map_err(|error| format!("a client of the test: {error}"))?;
+        }
+        while let Some(left) = self.drivers.join_next().await {
+            left.map_err(|error| format!("a driver: {error}"))??;
         }
         Ok(())
     }
@@ -303,7 +320,7 @@ impl Clients {
                 }
                 Ok(())
             }
-            other => Err(format!("there is no workload {other:?}")),
+            other => gateways::start(self, client, other).await,
         }
     }
 }
