@@ -82,6 +82,10 @@ impl AmqpGateway {
         &self.0.topology
     }
 
+    pub(crate) fn metrics(&self) -> &AmqpMetrics {
+        &self.0.metrics
+    }
+
     pub(crate) fn registry(&self) -> &Registry {
         &self.0.registry
     }

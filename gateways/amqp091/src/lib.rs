@@ -19,6 +19,7 @@ pub mod codec;
 mod config;
 mod connection;
 mod error;
+mod events;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;

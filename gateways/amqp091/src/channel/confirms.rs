@@ -14,6 +14,7 @@ use super::{TICK, precondition_failed};
 use crate::codec::method::{BasicAck, BasicNack, BasicReturn};
 use crate::connection::{BlockedGuard, Connection};
 use crate::error::{ReplyCode, ReplyError};
+use crate::events::Event;
 use crate::limits::BLOCKED_AFTER;
 use crate::message::AmqpMessage;
 use crate::publish::{Outcome, Publication};
@@ -87,11 +88,13 @@ impl Confirms {
                 Outcome::Unroutable => {
                     metrics.unroutable.inc();
                     if publish.is_mandatory {
+                        self.connection.count(Event::UnroutableReturned, 1);
                         // A return has no sequence. Clients match it with the next ack.
                         self.send_ack(ack.take());
                         self.send_return(&publish);
                         continue;
                     }
+                    self.connection.count(Event::UnroutableDropped, 1);
                 }
                 Outcome::Full | Outcome::Failed(_) => {
                     metrics.refused.inc();
@@ -100,6 +103,7 @@ impl Confirms {
                     continue;
                 }
             }
+            self.connection.count(Event::Confirmed, publish.sequence.is_some().into());
             ack = publish.sequence.map(|delivery_tag| BasicAck { delivery_tag, multiple: ack.is_some() });
         }
         self.send_ack(ack);
@@ -169,6 +173,7 @@ impl Confirms {
             AmqpMessage::from_message(publish.publication.message.clone(), "");
         let method =
             BasicReturn { reply_code: NO_ROUTE, reply_text: "NO_ROUTE".to_owned(), exchange, routing_key };
+        self.connection.count(Event::Confirmed, publish.sequence.is_some().into());
         self.connection.output.send_message(self.channel, method, &properties, &body);
         self.send_ack(publish.sequence.map(|delivery_tag| BasicAck { delivery_tag, multiple: false }));
     }

@@ -17,6 +17,7 @@ use crate::codec::method::{
 };
 use crate::connection::Account;
 use crate::error::{ReplyCode, ReplyError};
+use crate::events::Event;
 use crate::limits::{CONSUMER_ARGUMENTS_BYTES_MAX, CONSUMERS_TOTAL_MAX};
 use crate::message::AmqpMessage;
 use crate::publish::REPLY_TO;
@@ -91,6 +92,7 @@ impl Channel {
                 && let Poll::Ready(Some(reply)) = inbox.poll_next(cx)
             {
                 let tag = tag.clone();
+                self.connection.count(Event::ConsumeAutoAck, 1);
                 self.deliver(tag, AmqpMessage::from_message(reply, ""), false);
             } else if let Some(NextDelivery { consumer, credit, delivery, message }) =
                 self.consumers.next_delivery()
@@ -100,6 +102,8 @@ impl Channel {
                     (consumer.tag.clone(), Arc::clone(&consumer.queue), consumer.no_ack);
                 let timeout = consumer.timeout;
                 self.deliver(tag, message, delivery.redelivery().is_some());
+                self.connection
+                    .count(if no_ack { Event::ConsumeAutoAck } else { Event::ConsumeManualAck }, 1);
                 if no_ack {
                     self.consumers.settle(credit, || Some(delivery.ack()));
                 } else {
@@ -210,6 +214,7 @@ impl Channel {
     fn deliver(&mut self, consumer_tag: String, message: AmqpMessage, redelivered: bool) {
         let AmqpMessage { exchange, routing_key, properties, body } = message;
         let delivery_tag = self.next_delivery_tag();
+        self.connection.count(Event::Redelivered, redelivered.into());
         let method = BasicDeliver { consumer_tag, delivery_tag, redelivered, exchange, routing_key };
         self.connection.output.send_message(self.number, method, &properties, &body);
     }

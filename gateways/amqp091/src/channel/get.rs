@@ -15,6 +15,7 @@ use super::settle::{Origin, Unacked};
 use super::{Channel, precondition_failed};
 use crate::codec::method::{BasicGet, BasicGetEmpty, BasicGetOk};
 use crate::error::ReplyError;
+use crate::events::Event;
 use crate::limits::UNACKED_MAX;
 use crate::message::AmqpMessage;
 
@@ -81,6 +82,7 @@ impl Channel {
         let (receiver, received) = (receiver.id(), receiver.receive(1, Duration::ZERO).await);
         let Some(mut delivery) = received.map_err(|error| self.refusal(&queue, error))?.pop() else {
             session.queues().check_none_reserved(&status).await?;
+            self.connection.count(Event::GetEmpty, 1);
             self.send(BasicGetEmpty::default());
             return Ok(());
         };
@@ -92,6 +94,8 @@ impl Channel {
             to_amqp(delivery.take_message(), &delivery, &queue, status.is_quorum);
         let delivery_tag = self.next_delivery_tag();
         let redelivered = delivery.redelivery().is_some();
+        self.connection.count(if method.no_ack { Event::GetAutoAck } else { Event::GetManualAck }, 1);
+        self.connection.count(Event::Redelivered, redelivered.into());
         let message_count = u32::try_from(delivery.ready_count()).unwrap_or(u32::MAX);
         let answer = BasicGetOk { delivery_tag, redelivered, exchange, routing_key, message_count };
         self.connection.output.send_message(self.number, answer, &properties, &body);

@@ -33,6 +33,7 @@ use crate::codec::method::{
 use crate::codec::{Method, MethodId};
 use crate::connection::{Charge, Connection};
 use crate::error::{ReplyCode, ReplyError, precondition_failed};
+use crate::events::Event;
 use crate::limits::BODY_BYTES_MAX;
 use crate::publish::ReplyInbox;
 use crate::registry::{ChannelEntry, ChannelInfo};
@@ -110,6 +111,7 @@ impl Channel {
             _counted: GaugeGuard::new(&connection.gateway.metrics.channels),
             connection,
         };
+        channel.connection.count(Event::ChannelOpened, 1);
         channel.update_listing();
         channel.send(ChannelOpenOk::default());
         channel
@@ -125,6 +127,7 @@ impl Channel {
         Box::pin(self.return_everything()).await;
         let flushed = self.confirms.flush().await.map_err(|error| (error, BasicPublish::ID));
         self.connection.entry.channel_entries.lock().remove(&self.number);
+        self.connection.count(Event::ChannelClosed, 1);
         let mut owes_close_ok = matches!(served, Ok(ClosedBy::Client));
         if let Err((error, method)) = served.and(flushed) {
             if error.code.closes_connection() {

@@ -7,6 +7,7 @@ use crate::codec::Properties;
 use crate::codec::method::ConfirmSelectOk;
 use crate::connection::Charge;
 use crate::error::ReplyError;
+use crate::events::Event;
 use crate::message::AmqpMessage;
 use crate::publish::{Publication, REPLY_TO, ReplyAddress, Target};
 
@@ -53,6 +54,9 @@ impl Channel {
             Target::find_all(session, &mut message, received_at).await?
         };
         let message = message.into_message()?;
+        self.connection.count(Event::Received, 1);
+        self.connection.count(Event::ReceivedConfirm, self.confirms.is_selected().into());
+        self.connection.count(Event::Routed, targets.len());
         charge.add((targets.len() + message.headers.len()) * ENTRY_BYTES);
         let routed = RoutedMessage { message, targets, requester, is_mandatory: method.mandatory, charge };
         match &mut self.transaction {

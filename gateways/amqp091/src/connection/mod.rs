@@ -32,6 +32,7 @@ use crate::codec::method::{
 };
 use crate::codec::{self, FieldTable, Method, MethodId};
 use crate::error::{ReplyCode, ReplyError};
+use crate::events::Event;
 use crate::gateway::GatewayState;
 use crate::limits::{CLEANUP_TIMEOUT, CLOSE_TIMEOUT};
 use crate::publish::Publisher;
@@ -113,6 +114,10 @@ impl Connection {
         has_capability(&self.entry.client_properties, name)
     }
 
+    pub(crate) fn count(&self, event: Event, count: usize) {
+        self.gateway.metrics.events.add(event, count);
+    }
+
     pub(crate) fn block(self: &Arc<Self>) -> BlockedGuard {
         let mut count = self.entry.blocked_count.lock();
         *count += 1;
@@ -142,6 +147,7 @@ impl Connection {
     ) -> ConnectionEnd {
         let _listed = self.gateway.registry.register(&self.entry);
         let _counted = GaugeGuard::new(&self.gateway.metrics.connections);
+        self.count(Event::ConnectionOpened, 1);
         self.output.send(0, ConnectionOpenOk::default());
         let mut dispatcher = Dispatcher::new(Arc::clone(&self));
         let serve = async {
@@ -153,6 +159,7 @@ impl Connection {
                 Err(end) = dispatcher.read(input) => end,
             };
             Box::pin(self.finish(dispatcher, &end)).await;
+            self.count(Event::ConnectionClosed, 1);
             end
         };
         let write = async {

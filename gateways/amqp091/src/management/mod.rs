@@ -17,6 +17,7 @@ mod listing;
 mod messages;
 mod permissions;
 mod policies;
+mod prometheus;
 mod queues;
 mod rates;
 mod reply;
@@ -81,6 +82,9 @@ impl ManagementApi {
 
     async fn answer(&self, request: &Request<Bytes>) -> Result<Reply> {
         let path = request.uri().path().trim_start_matches('/');
+        if let Some(rest) = path.strip_prefix("metrics") {
+            return prometheus::answer(&Call::log_in(self, request).await?, rest).await;
+        }
         let path = path.strip_prefix("api/").ok_or_else(ApiError::unsupported)?;
         let segments = path.strip_suffix('/').unwrap_or(path).split('/');
         let segments: Vec<_> =

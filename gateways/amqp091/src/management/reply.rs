@@ -11,6 +11,8 @@ pub(super) type Result<T, E = ApiError> = std::result::Result<T, E>;
 
 pub(super) enum Reply {
     Json(Value),
+    /// In Prometheus's text format.
+    Metrics(String),
     /// Something is new. The address, if any, is relative to the request's and percent-encoded.
     Created(Option<String>),
     NoContent,
@@ -41,6 +43,10 @@ impl Reply {
     pub(super) fn into_response(self) -> Response<Bytes> {
         let builder = Response::builder();
         let (builder, body) = match self {
+            Self::Metrics(text) => {
+                let builder = builder.header(CONTENT_TYPE, "text/plain; version=0.0.4");
+                return builder.body(text.into()).expect("the header is printable ASCII");
+            }
             Self::Json(value) => (builder, Some(value)),
             Self::Created(Some(location)) => {
                 (builder.status(StatusCode::CREATED).header(LOCATION, location), None)

@@ -330,3 +330,20 @@ async fn a_key_that_would_lack_its_effect_is_refused() {
     }
     assert_eq!(fixture.call("200 GET policies/%2F/p").await["definition"], json!({"expires": 9}));
 }
+
+#[tokio::test(start_paused = true)]
+async fn prometheus_gets_the_queues_of_clients_under_the_names_of_rabbitmq() {
+    let fixture = Fixture::start().await;
+    fixture.call(r#"201 PUT queues/%2F/a%22b {"arguments":{"x-dead-letter-exchange":"x"}}"#).await;
+    fixture.publish("a\"b", 3).await;
+    for (path, line) in [
+        ("", "rabbitmq_queues 1"),
+        ("", "rabbitmq_queue_messages_ready 3"),
+        ("/per-object", r#"rabbitmq_queue_messages{vhost="/",queue="a\"b"} 3"#),
+        ("/detailed?family=queue_metrics", r#"rabbitmq_detailed_queue_consumers{vhost="/",queue="a\"b"} 0"#),
+    ] {
+        let request = Request::get(format!("/metrics{path}")).header("authorization", "Basic YTpi");
+        let page = fixture.api.respond(request.body(Bytes::new()).unwrap()).await.into_body();
+        assert!(str::from_utf8(&page).unwrap().lines().any(|one| one == line), "{line} is not in {page:?}");
+    }
+}

@@ -46,7 +46,7 @@ use errors::{Result, precondition_failed};
 use host::VirtualHost;
 pub(crate) use pattern::NamePattern;
 pub(crate) use policies::PolicyTarget;
-pub(crate) use queues::{DeclaredQueue, DeclaredTimeout, QueueDeclaration, QueueStatus};
+pub(crate) use queues::{DeclaredQueue, DeclaredTimeout, QueueDeclaration, QueueStatus, is_client_queue};
 pub(crate) use records::Destination;
 use records::{Entry, HostSettings};
 pub(crate) use routing::ExchangeDeclaration;

@@ -73,7 +73,7 @@ impl QueueStatus {
 }
 
 /// Whether a queue of this name could be one for clients. They do not see those of gateways and transactions.
-pub(super) fn is_client_queue(name: &str) -> bool {
+pub(crate) fn is_client_queue(name: &str) -> bool {
     is_valid_name(name) && !name.starts_with(RESERVED_PREFIX) && !name.starts_with("~outbox.")
 }
 

@@ -1,0 +1,170 @@
+//! `/metrics`, `/metrics/per-object` and `/metrics/detailed`, under the names of RabbitMQ's plugin.
+//!
+//! Dashboards add the nodes up, so each node reports only the queues that it leads.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use http::StatusCode;
+use phalanx_client::{AccessAction, ClusterStatus, QueueOrder, QueueStats, QueueStatsQuery};
+
+use super::call::Call;
+use super::health::blocks_publishers;
+use super::reply::{ApiError, Reply, Result};
+use crate::topology::is_client_queue;
+
+/// Queues of one call to the cluster.
+const PAGE_QUEUES_MAX: u32 = 1_000;
+
+/// A name without its prefix, the `family` that selects it, and its value.
+type QueueMetric = (&'static str, &'static str, fn(&QueueStats) -> u64);
+
+const QUEUE_METRICS: [QueueMetric; 5] = [
+    ("queue_messages", "queue_coarse_metrics", |queue| queue.waiting + queue.in_flight),
+    ("queue_messages_ready", "queue_coarse_metrics", |queue| queue.waiting),
+    ("queue_messages_unacked", "queue_coarse_metrics", |queue| queue.in_flight),
+    ("queue_consumers", "queue_consumer_count", |queue| queue.consumers.into()),
+    ("queue_messages_bytes", "queue_metrics", |queue| queue.bytes),
+];
+
+/// The values of [`QUEUE_METRICS`], by the labels of their queue.
+type QueueValues = BTreeMap<String, [u64; QUEUE_METRICS.len()]>;
+
+/// Prometheus's text format.
+#[derive(Default)]
+struct Page(String);
+
+impl Page {
+    fn family<'a>(&mut self, name: &str, samples: impl IntoIterator<Item = (&'a str, u64)>) {
+        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+        // Writing to a string cannot fail.
+        let _ = writeln!(self.0, "# TYPE rabbitmq_{name} {kind}");
+        for (labels, value) in samples {
+            let _ = writeln!(self.0, "rabbitmq_{name}{labels} {value}");
+        }
+    }
+
+    fn value(&mut self, name: &str, value: u64) {
+        self.family(name, [("", value)]);
+    }
+}
+
+/// `path` is what follows `/metrics`.
+pub(super) async fn answer(call: &Call<'_>, path: &str) -> Result<Reply> {
+    let endpoint = match (call.method, path.trim_end_matches('/')) {
+        ("GET", "") => "aggregated",
+        ("GET", "/per-object") => "per-object",
+        ("GET", "/detailed") => "detailed",
+        _ => return Err(ApiError::unsupported()),
+    };
+    if !call.has_cluster_right(AccessAction::Observe) {
+        return Err(ApiError::new(StatusCode::UNAUTHORIZED, "Not monitor user"));
+    }
+    let status = call.admin().status().await?;
+    let queues = led_queues(call, &status).await?;
+    let mut page = Page::default();
+    add_identity(&mut page, call, &status, endpoint);
+    let families = repeated(call, "family");
+    for (place, (name, family, _)) in QUEUE_METRICS.into_iter().enumerate() {
+        let samples = queues.iter().map(|(labels, values)| (labels.as_str(), values[place]));
+        let includes =
+            |asked: &String| asked == family || (asked == "queue_metrics" && name == "queue_consumers");
+        match endpoint {
+            "aggregated" => page.value(name, samples.map(|(_, value)| value).sum()),
+            "per-object" => page.family(name, samples),
+            _ if families.iter().any(includes) => page.family(&format!("detailed_{name}"), samples),
+            _ => {}
+        }
+    }
+    if endpoint != "detailed" {
+        page.value("queues", queues.len() as u64);
+        add_node(&mut page, &status);
+        add_gateway(&mut page, call);
+    }
+    Ok(Reply::Metrics(page.0))
+}
+
+async fn led_queues(call: &Call<'_>, status: &ClusterStatus) -> Result<QueueValues> {
+    let led = status.groups.iter().filter(|group| group.leader_node == Some(status.node));
+    let shards: Vec<u64> = led.map(|group| group.group).collect();
+    let mut queues = QueueValues::new();
+    // A node that is cut off leads nothing, and must still report its peers.
+    if shards.is_empty() {
+        return Ok(queues);
+    }
+    let hosts = repeated(call, "vhost");
+    let mut sessions = call.sessions(None).await?;
+    sessions.retain(|session| hosts.is_empty() || hosts.iter().any(|host| host == session.vhost()));
+    for session in sessions {
+        let mut query = QueueStatsQuery::default();
+        query.order = QueueOrder::Name;
+        query.limit = PAGE_QUEUES_MAX;
+        loop {
+            let page = session.client().admin().queue_stats(&query).await?;
+            // A backlog that is left out would look like one that is gone.
+            if page.missing_shards.iter().any(|shard| shards.contains(shard)) {
+                return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "a shard did not answer in time"));
+            }
+            for queue in &page.queues {
+                if shards.contains(&queue.shard) && !queue.is_subscription && is_client_queue(&queue.name) {
+                    let labels = labels(&[("vhost", session.vhost()), ("queue", &queue.name)]);
+                    queues.insert(labels, QUEUE_METRICS.map(|(.., value)| value(queue)));
+                }
+            }
+            query.offset += PAGE_QUEUES_MAX;
+            if u64::from(query.offset) >= page.matching {
+                break;
+            }
+        }
+    }
+    Ok(queues)
+}
+
+fn add_identity(page: &mut Page, call: &Call<'_>, status: &ClusterStatus, endpoint: &str) {
+    let settings = call.gateway.settings();
+    let identity = labels(&[
+        ("rabbitmq_node", &settings.node_name),
+        ("rabbitmq_cluster", &settings.cluster_name),
+        ("rabbitmq_cluster_permanent_id", &status.cluster_id.map(|id| id.to_string()).unwrap_or_default()),
+        ("rabbitmq_endpoint", endpoint),
+    ]);
+    page.family("identity_info", [(identity.as_str(), 1)]);
+    page.family("build_info", [(labels(&[("rabbitmq_version", &settings.version)]).as_str(), 1)]);
+}
+
+fn add_node(page: &mut Page, status: &ClusterStatus) {
+    let unreachable = status.nodes.iter().filter(|node| !node.reachable).count();
+    page.value("unreachable_cluster_peers_count", unreachable as u64);
+    let Some(resources) = &status.resources else { return };
+    page.value("process_resident_memory_bytes", resources.memory_bytes);
+    page.value("alarms_free_disk_space_watermark", resources.is_disk_nearly_full.into());
+    let uptime = resources.started.and_then(|started| started.elapsed().ok());
+    page.family("erlang_uptime_seconds", uptime.map(|uptime| ("", uptime.as_secs())));
+    page.family("disk_space_available_bytes", resources.disk_free_bytes.map(|bytes| ("", bytes)));
+}
+
+fn add_gateway(page: &mut Page, call: &Call<'_>) {
+    const PROTOCOL: &str = r#"{protocol="amqp091"}"#;
+    let metrics = call.gateway.metrics();
+    page.value("alarms_memory_used_watermark", blocks_publishers(call).into());
+    page.value("connections", metrics.connections.get().unsigned_abs());
+    page.value("channels", metrics.channels.get().unsigned_abs());
+    page.value("consumers", metrics.consumers.get().unsigned_abs());
+    page.family("global_consumers", [(PROTOCOL, metrics.consumers.get().unsigned_abs())]);
+    page.family("global_messages_delivered_total", [(PROTOCOL, metrics.delivered.get())]);
+    for (name, value) in metrics.events.totals() {
+        page.family(name, [(if name.starts_with("global_") { PROTOCOL } else { "" }, value)]);
+    }
+}
+
+fn repeated(call: &Call<'_>, name: &str) -> Vec<String> {
+    let query = form_urlencoded::parse(call.request.uri().query().unwrap_or_default().as_bytes());
+    query.filter(|(key, _)| key == name).map(|(_, value)| value.into_owned()).collect()
+}
+
+/// Names have no control characters.
+fn labels(pairs: &[(&str, &str)]) -> String {
+    let escape = |value: &str| value.replace('\\', r"\\").replace('"', r#"\""#);
+    let pairs: Vec<_> = pairs.iter().map(|(name, value)| format!(r#"{name}="{}""#, escape(value))).collect();
+    format!("{{{}}}", pairs.join(","))
+}
