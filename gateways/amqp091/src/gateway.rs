@@ -14,6 +14,7 @@ use crate::metrics::AmqpMetrics;
 use crate::publish::{Batcher, DirectReplies};
 use crate::registry::Registry;
 use crate::topology::Topology;
+use crate::users::Logins;
 
 /// Serves clients of RabbitMQ. Clones share everything.
 #[derive(Clone)]
@@ -22,6 +23,7 @@ pub struct AmqpGateway(Arc<GatewayState>);
 pub(crate) struct GatewayState {
     pub(crate) settings: Settings,
     pub(crate) callers: Callers,
+    pub(crate) logins: Logins,
     pub(crate) topology: Topology,
     pub(crate) registry: Registry,
     pub(crate) metrics: AmqpMetrics,
@@ -46,6 +48,7 @@ impl AmqpGateway {
         let metrics = AmqpMetrics::register(metrics);
         Self(Arc::new(GatewayState {
             topology: Topology::start(callers.clone(), settings.virtual_hosts.clone(), shutdown.clone()),
+            logins: Logins::start(callers.clone(), shutdown.clone()),
             registry: Registry::default(),
             batcher: Arc::new(Batcher::new(shutdown.clone())),
             replies: DirectReplies::new(callers.own(), shutdown.clone()),
@@ -76,6 +79,10 @@ impl AmqpGateway {
 
     pub(crate) fn callers(&self) -> &Callers {
         &self.0.callers
+    }
+
+    pub(crate) fn logins(&self) -> &Logins {
+        &self.0.logins
     }
 
     pub(crate) fn topology(&self) -> &Topology {

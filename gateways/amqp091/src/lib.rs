@@ -8,6 +8,7 @@
 //! | `channel/` | the methods of a channel: confirms, consumers, acks and transactions |
 //! | `publish/` | batches on their way to queues, and direct replies |
 //! | `topology/` | virtual hosts, exchanges, bindings and declared queues, and where a message goes |
+//! | `users/` | logins with passwords from RabbitMQ, and tags and permissions as they were written |
 //! | `management/` | the HTTP API, a file for each kind of resource, and the import of definitions |
 //!
 //! A publish is a send to the queues that the exchange leads to. What must outlive a connection is in the
@@ -31,6 +32,7 @@ mod publish;
 mod registry;
 mod start;
 mod topology;
+mod users;
 
 pub use config::Settings;
 pub use error::{ReplyCode, ReplyError};

@@ -121,7 +121,7 @@ impl Dispatcher {
             ));
         };
         let current = caller.borrow().clone();
-        let renewed = login::renew(&gateway.callers, &entry.peer, &current, &update.new_secret).await?;
+        let renewed = login::renew(&gateway.logins, &entry.peer, &current, &update.new_secret).await?;
         output.deliver_until(&renewed.revoked);
         caller.send_replace(renewed);
         output.send(0, ConnectionUpdateSecretOk {});

@@ -17,6 +17,7 @@ use crate::gateway::GatewayState;
 use crate::limits::{CHANNEL_MAX, FRAME_BYTES_MAX, HANDSHAKE_TIMEOUT};
 use crate::publish::Publisher;
 use crate::registry::ConnectionEntry;
+use crate::users::LoggedIn;
 
 const CAPABILITIES: [&str; 9] = [
     "publisher_confirms",
@@ -42,10 +43,11 @@ pub(super) async fn open(
         Method::ConnectionStartOk(started) => started,
         other => return Err(unexpected(&other, "connection.start-ok")),
     };
-    let caller = login::log_in(&gateway.callers, peer, &started).await.map_err(|error| {
-        let hears_why = has_capability(&started.client_properties, "authentication_failure_close");
-        if hears_why { error.into() } else { ConnectionEnd::Lost(error.text) }
-    })?;
+    let LoggedIn { caller, imported_tags } =
+        login::log_in(&gateway, peer, &started).await.map_err(|error| {
+            let hears_why = has_capability(&started.client_properties, "authentication_failure_close");
+            if hears_why { error.into() } else { ConnectionEnd::Lost(error.text) }
+        })?;
 
     let heartbeat = u16::try_from(gateway.settings.heartbeat.as_secs()).unwrap_or(u16::MAX);
     write_now(socket, ConnectionTune { channel_max: CHANNEL_MAX, frame_max: FRAME_BYTES_MAX, heartbeat })
@@ -58,7 +60,9 @@ pub(super) async fn open(
     input.frame_max = FRAME_BYTES_MAX as usize;
 
     let session = match input.next_method(HANDSHAKE_TIMEOUT).await? {
-        Method::ConnectionOpen(open) => gateway.topology.open(&caller, &open.virtual_host).await,
+        Method::ConnectionOpen(open) => {
+            gateway.topology.open_as(&caller, imported_tags.is_some(), &open.virtual_host).await
+        }
         other => return Err(unexpected(&other, "connection.open")),
     };
     let session = session.map_err(|error| ConnectionEnd::Failed(error, ConnectionOpen::ID))?;

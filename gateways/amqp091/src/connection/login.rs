@@ -1,10 +1,12 @@
 //! The mechanisms PLAIN, AMQPLAIN and EXTERNAL.
 
-use phalanx_gateway::{Caller, Callers, Credentials, LoginError, LoginOrigin, Peer, sasl};
+use phalanx_gateway::{Caller, Credentials, LoginError, LoginOrigin, Peer, sasl};
 
 use crate::codec::FieldTable;
 use crate::codec::method::ConnectionStartOk;
 use crate::error::{ReplyCode, ReplyError};
+use crate::gateway::GatewayState;
+use crate::users::{LoggedIn, Logins};
 
 /// The mechanisms that a client may use, separated by spaces.
 pub(super) fn mechanisms(peer: &Peer) -> &'static str {
@@ -12,10 +14,10 @@ pub(super) fn mechanisms(peer: &Peer) -> &'static str {
 }
 
 pub(super) async fn log_in(
-    callers: &Callers,
+    gateway: &GatewayState,
     peer: &Peer,
     start: &ConnectionStartOk,
-) -> Result<Caller, ReplyError> {
+) -> Result<LoggedIn, ReplyError> {
     let table;
     let credentials = match start.mechanism.as_str() {
         "PLAIN" => sasl::read_plain(&start.response),
@@ -34,13 +36,13 @@ pub(super) async fn log_in(
         ReplyError::new(ReplyCode::AccessRefused, text)
     };
     let Some(credentials) = credentials else {
-        callers.record_failed_login(None, origin(peer));
+        gateway.callers.record_failed_login(None, origin(peer));
         return Err(refused(&format!(
             "The response is malformed, or the mechanism is none of {}.",
             mechanisms(peer)
         )));
     };
-    callers.log_in(credentials, origin(peer)).await.map_err(|error| match error {
+    gateway.logins.log_in(credentials, origin(peer)).await.map_err(|error| match error {
         LoginError::Refused(_) => refused("For details see the broker logfile."),
         // Clients give up after a refusal, but try again after this.
         LoginError::Unavailable(reason) => ReplyError::new(ReplyCode::ConnectionForced, reason),
@@ -49,14 +51,14 @@ pub(super) async fn log_in(
 
 /// Checks the secret of `connection.update-secret`, which must prove the same caller.
 pub(super) async fn renew(
-    callers: &Callers,
+    logins: &Logins,
     peer: &Peer,
     caller: &Caller,
     secret: &[u8],
 ) -> Result<Caller, ReplyError> {
     let password = &String::from_utf8_lossy(secret);
-    match callers.log_in(Credentials::Password { user: &caller.user, password }, origin(peer)).await {
-        Ok(renewed) if renewed.name == caller.name => Ok(renewed),
+    match logins.log_in(Credentials::Password { user: &caller.user, password }, origin(peer)).await {
+        Ok(renewed) if renewed.caller.name == caller.name => Ok(renewed.caller),
         Err(LoginError::Unavailable(reason)) => Err(ReplyError::new(ReplyCode::ConnectionForced, reason)),
         _ => Err(ReplyError::new(
             ReplyCode::NotAllowed,

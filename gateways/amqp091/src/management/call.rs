@@ -12,8 +12,10 @@ use super::ManagementApi;
 use super::fields::{Fields, count_values};
 use super::rates::Rates;
 use super::reply::{ApiError, Result};
+use super::users::Users;
 use crate::AmqpGateway;
 use crate::topology::Session;
+use crate::users::LoggedIn;
 
 /// JSON values in the body of an ordinary request.
 const JSON_VALUES_MAX: usize = 10_000;
@@ -22,6 +24,8 @@ pub(super) struct Call<'a> {
     pub(super) gateway: &'a AmqpGateway,
     pub(super) rates: &'a Rates,
     pub(super) caller: Caller,
+    /// See [`LoggedIn::imported_tags`].
+    pub(super) imported_tags: Option<Vec<String>>,
     /// `HEAD` is answered like `GET`.
     pub(super) method: &'a str,
     pub(super) request: &'a Request<Bytes>,
@@ -37,8 +41,8 @@ impl<'a> Call<'a> {
             callers.record_failed_login(None, origin);
             return Err(refused());
         };
-        let login = callers.log_in(shown.as_credentials(), origin);
-        let caller = login.await.map_err(|error| match error {
+        let login = api.gateway.logins().log_in(shown.as_credentials(), origin);
+        let LoggedIn { caller, imported_tags } = login.await.map_err(|error| match error {
             LoginError::Refused(_) => refused(),
             LoginError::Unavailable(why) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why),
         })?;
@@ -48,6 +52,7 @@ impl<'a> Call<'a> {
             gateway: &api.gateway,
             rates: &api.rates,
             caller,
+            imported_tags,
             method,
             request,
             query: query.into_owned().collect(),
@@ -78,7 +83,7 @@ impl<'a> Call<'a> {
     }
 
     pub(super) async fn session(&self, host: &str) -> Result<Session> {
-        Ok(self.gateway.topology().open(&self.caller, host).await?)
+        Ok(self.gateway.topology().open_as(&self.caller, self.imported_tags.is_some(), host).await?)
     }
 
     /// A session in the named virtual host. Without a name, one in each that the caller may use.
@@ -97,6 +102,10 @@ impl<'a> Call<'a> {
     /// Administers the cluster in the caller's name.
     pub(super) fn admin(&self) -> Admin {
         self.gateway.callers().client_of(&self.caller).admin()
+    }
+
+    pub(super) fn users(&self) -> Users {
+        Users::new(self.admin(), self.gateway.topology())
     }
 
     /// Whether the caller may observe, or manage, the whole cluster.

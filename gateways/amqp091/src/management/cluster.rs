@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::call::Call;
 use super::reply::{ApiError, Reply, Result};
-use super::{connections, health, queues, users};
+use super::{connections, health, queues};
 use crate::topology::QueueStatus;
 
 const EXCHANGE_TYPES: [&str; 6] =
@@ -38,7 +38,8 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
                 .into_iter()
                 .find(|(action, _)| call.has_cluster_right(*action))
                 .map_or("management", |(_, tag)| tag);
-            Ok(Reply::Json(json!({ "name": call.caller.user, "tags": [tag] })))
+            let tags = call.imported_tags.clone().unwrap_or_else(|| vec![tag.to_owned()]);
+            Ok(Reply::Json(json!({ "name": call.caller.user, "tags": tags })))
         }
         ["feature-flags"] => Ok(Reply::list(FEATURE_FLAGS.map(|name| {
             json!({
@@ -59,11 +60,9 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
         ["parameters", _, host] | ["vhost-limits", host] | ["vhosts", host, "topic-permissions"] => {
             call.session(host).await.map(|_| Reply::list([]))
         }
-        ["user-limits", user] | ["users", user, "topic-permissions"] => users::list(&call.admin())
-            .await?
-            .get(*user)
-            .map(|_| Reply::list([]))
-            .ok_or_else(ApiError::not_found),
+        ["user-limits", user] | ["users", user, "topic-permissions"] => {
+            call.users().list().await?.get(*user).map(|_| Reply::list([])).ok_or_else(ApiError::not_found)
+        }
         _ => Err(ApiError::unsupported()),
     }
 }

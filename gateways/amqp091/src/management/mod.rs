@@ -21,6 +21,7 @@ mod prometheus;
 mod queues;
 mod rates;
 mod reply;
+mod tags;
 #[cfg(test)]
 mod tests;
 mod users;
@@ -91,6 +92,7 @@ impl ManagementApi {
             segments.map(|segment| percent_decode_str(segment).decode_utf8_lossy()).collect();
         let path: Vec<&str> = segments.iter().map(AsRef::as_ref).collect();
         let call = Call::log_in(self, request).await?;
+        tags::admit(&call, &path)?;
         let reply = match path.as_slice() {
             ["queues" | "exchanges", _, _, "bindings", ..] | ["bindings", ..] => {
                 bindings::answer(&call, &path).await

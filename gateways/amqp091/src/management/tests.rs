@@ -131,12 +131,10 @@ async fn definitions_of_rabbitmq_come_out_as_they_went_in() {
         serde_json::from_str(include_str!("../../tests/golden/definitions-rabbitmq-4.2.5.json")).unwrap();
     for _ in 0..2 {
         let report = fixture.call(&format!("200 POST definitions {original}")).await;
-        assert!(
-            report["warnings"][0]["reason"].as_str().unwrap().contains("phalanx access password user:ann")
-        );
+        assert!(report["warnings"].to_string().contains("phalanx access password user:guest"));
     }
     let exported = fixture.call("200 GET definitions").await;
-    for section in ["vhosts", "queues", "exchanges", "bindings", "policies", "parameters"] {
+    for section in ["vhosts", "queues", "exchanges", "bindings", "policies", "parameters", "permissions"] {
         let [before, after] = [&original, &exported].map(|document| document[section].as_array().unwrap());
         assert_eq!(before.len(), after.len(), "{section}");
         for item in before {
@@ -145,7 +143,7 @@ async fn definitions_of_rabbitmq_come_out_as_they_went_in() {
             assert!(after.iter().any(is_same), "{item} is not in {after:?}");
         }
     }
-    assert_eq!(fixture.call("200 GET permissions/shop/ann").await["read"], "^a$|^b$");
+    assert_eq!(fixture.call("200 GET users/ann").await["tags"], json!(["management"]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -346,4 +344,48 @@ async fn prometheus_gets_the_queues_of_clients_under_the_names_of_rabbitmq() {
         let page = fixture.api.respond(request.body(Bytes::new()).unwrap()).await.into_body();
         assert!(str::from_utf8(&page).unwrap().lines().any(|one| one == line), "{line} is not in {page:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn tags_and_permissions_are_read_back_as_written_until_their_rules_change() {
+    let fixture = Fixture::start().await;
+    fixture.call("201 PUT users/ann").await;
+    for tags in [json!(["policymaker", "monitoring", "management"]), json!(["administrator"]), json!([])] {
+        fixture.call(&format!("204 PUT users/ann {}", json!({"tags": tags}))).await;
+        fixture.call(r#"400 PUT users/ann {"tags":"other","password":"short"}"#).await;
+        assert_eq!(fixture.call("200 GET users/ann").await["tags"], tags);
+    }
+    fixture.call(r#"201 PUT permissions/%2F/ann {"read":".*"}"#).await;
+    for pattern in [".+", "^$", r"^(a|b)\.(c|d)$", r"^(?!amq\.).*", "^a.+", "^shop-"] {
+        let written = json!({"user": "ann", "vhost": "/", "configure": "", "write": "^$", "read": pattern});
+        fixture.call(&format!("204 PUT permissions/%2F/ann {written}")).await;
+        assert_eq!(fixture.call("200 GET permissions/%2F/ann").await, written);
+    }
+    let client = fixture.api.gateway.callers().own();
+    let mut access = client.admin().access_list().await.unwrap().remove(0);
+    assert_eq!(access.rules.len(), 1, "the exclusions went with their permissions");
+    access.rules[0].names = phalanx_client::AccessNames::Exactly("other".into());
+    client.admin().put_access(access, None).await.unwrap();
+    assert_eq!(fixture.call("200 GET permissions/%2F/ann").await["read"], "^other$");
+    fixture.call("204 DELETE users/ann").await;
+    assert!(client.records().list("~gateway.secret.amqp", "").await.unwrap().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_import_narrows_a_permission_and_it_says_what_a_user_lacks() {
+    let fixture = Fixture::start().await;
+    let document = json!({
+        "users": [{"name": "ann", "password_hash": "A".repeat(48)}],
+        "topic_permissions": [{"user": "ann"}],
+        "permissions": [{"user": "ann", "read": "shop"}],
+        "queues": [{"name": "my-shop"}, {"name": "other"}],
+    });
+    let warnings =
+        fixture.call(&format!("400 POST definitions {document}")).await["report"]["warnings"].to_string();
+    assert!(warnings.contains("hash is not taken") && warnings.contains("only '^shop.*|^my-shop$'"));
+    fixture.call(r#"400 PUT users/ann {"password_hash":"c2hvcnQ="}"#).await;
+    fixture.call(r#"400 PUT permissions/%2F/ann {"read":"other"}"#).await;
+    fixture.call(r#"204 PUT permissions/%2F/ann {"read":"shop","write":".*"}"#).await;
+    let shown = fixture.call("200 GET permissions/%2F/ann").await;
+    assert_eq!([&shown["read"], &shown["narrowed_to"]["read"]], ["shop", "^shop.*|^my-shop$"]);
 }

@@ -1,76 +1,135 @@
-//! `/api/users`: the access entries `user:NAME`, read and changed in the caller's name.
+//! `/api/users`: the access entries `user:NAME`, read and changed in the caller's name, with their records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
-use phalanx_client::{Access, AccessAction, AccessRule, Admin};
+use phalanx_client::{Access, Admin, Error};
 use serde_json::{Value, json};
 
 use super::call::Call;
 use super::fields::Fields;
 use super::reply::{ApiError, Reply, Result};
+use super::tags;
+use crate::topology::Topology;
+use crate::users::{PasswordHash, USER_RECORDS_LEVEL, UserRecord, UserRecords, WrittenPermission};
 
 const PREFIX: &str = "user:";
 
-/// Access entries by the names of their users.
-pub(super) type Users = BTreeMap<String, Access>;
+/// Users by name. Only who may change users gets this list.
+pub(super) type UserList = BTreeMap<String, User>;
+
+pub(super) struct User {
+    pub(super) name: String,
+    pub(super) access: Access,
+    record: UserRecord,
+    /// By virtual host.
+    pub(super) permissions: HashMap<String, WrittenPermission>,
+}
+
+pub(super) struct Users {
+    pub(super) admin: Admin,
+    pub(super) records: UserRecords,
+}
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
-    let admin = call.admin();
-    let users = list(&admin).await?;
+    let users = call.users();
+    let known = users.list().await?;
     match (call.method, path) {
-        ("GET", []) => Ok(Reply::list(users.iter().map(describe))),
-        ("GET", [name]) => Reply::first(users.get_key_value(*name).map(describe)),
+        ("GET", []) => Ok(Reply::list(known.values().map(describe))),
+        ("GET", [name]) => Reply::first(known.get(*name).map(describe)),
         ("PUT", [name]) => {
             let fields = call.fields()?;
-            if has_only_hash(&fields)? {
-                return Err(ApiError::bad_request(
-                    "RabbitMQ's password hashes cannot be used: give 'password'",
-                ));
-            }
-            put(&admin, &users, name, &fields).await?;
-            Ok(Reply::stored(!users.contains_key(*name)))
+            users.put(&known, name, &fields, users.read_hash(name, &fields).await?).await?;
+            Ok(Reply::stored(!known.contains_key(*name)))
         }
         ("DELETE", [name]) => {
-            admin.delete_access(&users.get(*name).ok_or_else(ApiError::not_found)?.name).await?;
+            users.admin.delete_access(&known.get(*name).ok_or_else(ApiError::not_found)?.access.name).await?;
+            users.records.forget(name).await?;
             Ok(Reply::NoContent)
         }
         _ => Err(ApiError::unsupported()),
     }
 }
 
-pub(super) async fn list(admin: &Admin) -> Result<Users> {
-    let entries = admin.access_list().await?.into_iter();
-    Ok(entries.filter_map(|access| Some((access.name.strip_prefix(PREFIX)?.to_owned(), access))).collect())
-}
-
-/// Creates or changes a user. Without a password in `fields`, the user keeps the one that it has.
-pub(super) async fn put(admin: &Admin, users: &Users, name: &str, fields: &Fields) -> Result<()> {
-    let new = || Access { name: format!("{PREFIX}{name}"), ..Access::default() };
-    let (mut access, tags) = (users.get(name).cloned().unwrap_or_else(new), fields.tags()?);
-    for (tag, rule) in tag_rules() {
-        access.rules.retain(|other| *other != rule);
-        access.rules.extend(tags.iter().any(|other| other == tag).then_some(rule));
+impl Users {
+    pub(super) fn new(admin: Admin, topology: &Topology) -> Self {
+        Self { admin, records: topology.user_records() }
     }
-    Ok(admin.put_access(access, password(fields)?).await?)
+
+    pub(super) async fn list(&self) -> Result<UserList> {
+        let entries = self.admin.access_list().await?;
+        let mut records = self.records.users().await?;
+        let mut users = UserList::new();
+        for access in entries {
+            let Some(name) = access.name.strip_prefix(PREFIX).map(str::to_owned) else { continue };
+            let record = records.remove(&name).unwrap_or_default();
+            users.insert(name.clone(), User { name, access, record, permissions: HashMap::new() });
+        }
+        for (name, host, written) in self.records.permissions().await? {
+            if let Some(user) = users.get_mut(&name) {
+                user.permissions.insert(host, written);
+            }
+        }
+        Ok(users)
+    }
+
+    /// Creates or changes a user. Without a `hash` or a password in `fields`, it keeps the one that it has.
+    pub(super) async fn put(
+        &self,
+        known: &UserList,
+        name: &str,
+        fields: &Fields,
+        hash: Option<PasswordHash>,
+    ) -> Result<()> {
+        if name.contains('/') {
+            return Err(ApiError::bad_request("the name of a user has no '/'"));
+        }
+        let (mut access, before) = if let Some(user) = known.get(name) {
+            (user.access.clone(), user.record.clone())
+        } else {
+            // Another API may have deleted an earlier user of this name.
+            self.records.forget(name).await?;
+            (Access { name: format!("{PREFIX}{name}"), ..Access::default() }, UserRecord::default())
+        };
+        let plain = password(fields)?;
+        let (derivation, derived) =
+            hash.map(|hash| hash.take_over(before.password.as_ref(), rand::random())).unzip();
+        let kept = before.password.clone().filter(|_| plain.is_none());
+        let record = UserRecord { tags: fields.tags()?, password: derivation.or(kept) };
+        tags::set_rules(&mut access, &record.tags);
+        // The record goes first: without it, a repeated import would keep a password that nobody knows.
+        self.records.put_user(name, &record).await?;
+        let stored = self.admin.put_access(access, derived.as_deref().or(plain)).await;
+        if stored.as_ref().is_err_and(|error| !matches!(error, Error::OutcomeUnknown { .. })) {
+            self.records.put_user(name, &before).await?;
+        }
+        Ok(stored?)
+    }
+
+    /// The hash that stands in place of a password.
+    pub(super) async fn read_hash(&self, name: &str, fields: &Fields) -> Result<Option<PasswordHash>> {
+        let hash = fields.text("password_hash")?.filter(|hash| !hash.is_empty());
+        let (Some(hash), None) = (hash, password(fields)?) else { return Ok(None) };
+        let refusal = |why: &str| ApiError::bad_request(hash_refusal(name, why));
+        // Most exports have this administrator, with the password that everybody knows.
+        if name == "guest" {
+            return Err(refusal("RabbitMQ lets 'guest' in only on loopback, and Phalanx has no such limit"));
+        }
+        if !self.records.are_kept().await? {
+            return Err(refusal(&format!("it needs feature level {USER_RECORDS_LEVEL}")));
+        }
+        PasswordHash::parse(hash, fields.text("hashing_algorithm")?).map(Some).map_err(refusal)
+    }
 }
 
-pub(super) fn has_only_hash(fields: &Fields) -> Result<bool> {
-    Ok(password(fields)?.is_none() && fields.text("password_hash")?.is_some_and(|hash| !hash.is_empty()))
+pub(super) fn hash_refusal(user: &str, why: &str) -> String {
+    format!("the password hash is not taken ({why}): run `phalanx access password user:{user}`")
 }
 
-pub(super) fn describe((name, access): (&String, &Access)) -> Value {
-    let tags = tag_rules().into_iter().filter(|(_, rule)| access.rules.contains(rule)).map(|(tag, _)| tag);
-    json!({ "name": name, "tags": tags.collect::<Value>(), "password_hash": "", "limits": {} })
+pub(super) fn describe(user: &User) -> Value {
+    let tags = tags::shown(&user.access, &user.record.tags);
+    json!({ "name": user.name, "tags": tags, "password_hash": "", "limits": {} })
 }
 
 fn password(fields: &Fields) -> Result<Option<&str>> {
     Ok(fields.text("password")?.filter(|password| !password.is_empty()))
-}
-
-/// The tags that stand for rights. Every user may use this API, so `management` needs no rule.
-fn tag_rules() -> [(&'static str, AccessRule); 2] {
-    [
-        ("administrator", AccessRule::everywhere(AccessAction::ALL)),
-        ("monitoring", AccessRule::everywhere([AccessAction::Observe])),
-    ]
 }

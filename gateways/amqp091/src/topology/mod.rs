@@ -41,6 +41,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::error::{ReplyCode, ReplyError};
+use crate::users::UserRecords;
 pub(crate) use dead_letters::{LEAVING_WAIT, RefusedMessages, wait_for_dead_letters};
 use errors::{Result, precondition_failed};
 use host::VirtualHost;
@@ -104,6 +105,11 @@ impl Topology {
 
     /// Lets a caller into a virtual host.
     pub(crate) async fn open(&self, caller: &Caller, name: &str) -> Result<Session> {
+        self.open_as(caller, false, name).await
+    }
+
+    /// The same for a caller who may have logged in with a password from RabbitMQ.
+    pub(crate) async fn open_as(&self, caller: &Caller, is_imported: bool, name: &str) -> Result<Session> {
         let root = &self.0.root;
         let name = host_name(name);
         if !self.allows(caller, AccessAction::Observe, name, Some("amqp/connection.open")) {
@@ -115,7 +121,11 @@ impl Topology {
         let settings = settings.or_else(|| self.is_permanent(name).then(HostSettings::default));
         let settings = settings
             .ok_or_else(|| ReplyError::new(ReplyCode::NotAllowed, format!("vhost {name} not found")))?;
-        Ok(Session::new(self.host(name), caller.clone(), settings))
+        Ok(Session::new(self.host(name), caller.clone(), is_imported, settings))
+    }
+
+    pub(crate) fn user_records(&self) -> UserRecords {
+        UserRecords::new(self.0.root.client.records(), Arc::clone(&self.0.root.level))
     }
 
     /// The virtual hosts that a caller may use.

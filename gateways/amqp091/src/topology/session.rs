@@ -26,6 +26,8 @@ pub(crate) struct SessionState {
     pub(super) caller: Caller,
     pub(crate) settings: HostSettings,
     pub(super) owner: ExclusiveOwner,
+    /// The caller has logged in with a password from RabbitMQ.
+    is_imported: bool,
     client: Client,
 }
 
@@ -38,10 +40,15 @@ impl Deref for Session {
 }
 
 impl Session {
-    pub(super) fn new(host: Arc<VirtualHost>, caller: Caller, settings: HostSettings) -> Self {
+    pub(super) fn new(
+        host: Arc<VirtualHost>,
+        caller: Caller,
+        is_imported: bool,
+        settings: HostSettings,
+    ) -> Self {
         let client = host.callers.client_of(&caller).in_namespace(host.client.namespace());
         let owner = ExclusiveOwner::new(Arc::clone(&host.owners));
-        Self(Arc::new(SessionState { host, caller, settings, owner, client }))
+        Self(Arc::new(SessionState { host, caller, settings, owner, is_imported, client }))
     }
 
     pub(crate) fn queues(&self) -> Queues<'_> {
@@ -97,7 +104,24 @@ impl Session {
 
     /// Checks that the caller may send direct replies.
     pub(crate) fn check_reply(&self) -> Result<()> {
+        self.authorize_default_exchange("amqp/basic.publish")?;
         self.authorize(AccessAction::Send, self.host.queue("amq.rabbitmq.reply-to"), "amqp/basic.publish")
+    }
+
+    /// In RabbitMQ, `write` on a queue only allows to bind it. Publishing needs `write` on the exchange.
+    pub(super) fn authorize_default_exchange(&self, operation: &'static str) -> Result<()> {
+        if !self.is_imported {
+            return Ok(());
+        }
+        self.authorize(AccessAction::Send, self.host.exchange("amq.default"), operation)
+    }
+
+    /// RabbitMQ lets only those purge a queue who may read it.
+    pub(super) fn authorize_purge(&self, queue: &str, operation: &'static str) -> Result<()> {
+        if !self.is_imported {
+            return Ok(());
+        }
+        self.authorize(AccessAction::Receive, self.host.queue(queue), operation)
     }
 
     /// Checks a right. `operation` is for the audit log.

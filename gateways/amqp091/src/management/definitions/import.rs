@@ -13,10 +13,11 @@ use phalanx_gateway::{Caller, Callers, OpenDirectory};
 use serde::Serialize;
 
 use super::OPERATOR_POLICY;
+use super::access::AccessImport;
 use crate::management::fields::Fields;
 use crate::management::reply::{ApiError, Result};
 use crate::management::users::Users;
-use crate::management::{bindings, exchanges, hosts, permissions, policies, queues, users};
+use crate::management::{bindings, exchanges, hosts, policies, queues};
 use crate::topology::keys::{Place, check_supported};
 use crate::topology::records::HostSettings;
 use crate::topology::{PARALLEL_CALLS, ROOT, Session, Topology, namespace_of};
@@ -113,12 +114,10 @@ type ItemOutcome = Result<Option<String>>;
 pub(super) struct Import<'a> {
     topology: &'a Topology,
     caller: &'a Caller,
-    admin: Admin,
     /// Takes the place of the virtual hosts that items name.
     host: Option<&'a str>,
     sessions: Mutex<HashMap<String, Session>>,
-    /// Entries as they were read. One that is changed is taken out, because its version is then old.
-    users: tokio::sync::Mutex<Option<Users>>,
+    access: tokio::sync::Mutex<AccessImport>,
 }
 
 impl<'a> Import<'a> {
@@ -128,7 +127,8 @@ impl<'a> Import<'a> {
         admin: Admin,
         host: Option<&'a str>,
     ) -> Self {
-        Self { topology, caller, admin, host, sessions: Mutex::default(), users: Default::default() }
+        let access = AccessImport::new(Users::new(admin, topology)).into();
+        Self { topology, caller, host, sessions: Mutex::default(), access }
     }
 
     pub(super) async fn run(&self, mut document: Fields) -> Result<ImportReport> {
@@ -139,10 +139,14 @@ impl<'a> Import<'a> {
         }
         let lists: Vec<_> =
             SECTIONS.iter().map(|section| document.take_objects(section)).collect::<Result<_>>()?;
+        for (section, items) in SECTIONS.into_iter().zip(&lists) {
+            let mut access = self.access.lock().await;
+            items.iter().for_each(|item| access.note(section, item));
+        }
         let mut report = ImportReport::default();
         for (section, mut items) in SECTIONS.into_iter().zip(lists) {
             items.retain(|item| self.is_wanted(section, item));
-            *self.users.lock().await = None;
+            self.access.lock().await.begin_section();
             let import = |item: Fields| async move { (label(&item), self.import(section, &item).await) };
             let mut outcomes = stream::iter(items).map(import).buffered(PARALLEL_CALLS);
             while let Some((item, outcome)) = outcomes.next().await {
@@ -185,8 +189,11 @@ impl<'a> Import<'a> {
         let name = item.required("name");
         match section {
             "vhosts" => drop(self.topology.put_host(self.caller, name?, hosts::read(item)?).await?),
-            "users" => return self.import_user(name?, item).await,
-            "permissions" => return self.import_permissions(item).await,
+            "users" => return self.access.lock().await.user(name?, item).await.map(warning),
+            "permissions" => {
+                let session = self.session(item).await?;
+                return self.access.lock().await.permission(session.vhost(), item).await.map(warning);
+            }
             "parameters" if item.text("component")? == Some(OPERATOR_POLICY) => {
                 return self.import_policy(item, &item.object("value")?, true).await;
             }
@@ -207,38 +214,6 @@ impl<'a> Import<'a> {
             _ => return Err(ApiError::bad_request("Phalanx has no such feature")),
         }
         Ok(None)
-    }
-
-    async fn import_user(&self, name: &str, item: &Fields) -> ItemOutcome {
-        let mut cached = self.users.lock().await;
-        let known = match &mut *cached {
-            Some(known) => known,
-            None => cached.insert(users::list(&self.admin).await?),
-        };
-        users::put(&self.admin, known, name, item).await?;
-        let mut lacks = Vec::new();
-        if users::has_only_hash(item)? && !known.get(name).is_some_and(|access| access.has_password) {
-            lacks.push(format!(
-                "RabbitMQ's password hash cannot be used: run `phalanx access password user:{name}`"
-            ));
-        }
-        if !item.object("limits")?.0.is_empty() {
-            lacks.push("the limits have no effect".to_owned());
-        }
-        Ok((!lacks.is_empty()).then(|| lacks.join("; ")))
-    }
-
-    async fn import_permissions(&self, item: &Fields) -> ItemOutcome {
-        let (name, mut cached) = (item.required("user")?, self.users.lock().await);
-        let access = match cached.as_mut().and_then(|known| known.remove(name)) {
-            Some(access) => Some(access),
-            None => cached.insert(users::list(&self.admin).await?).remove(name),
-        };
-        let mut access = access.ok_or_else(|| ApiError::bad_request("there is no such user"))?;
-        permissions::replace(&mut access, self.session(item).await?.vhost(), item)?;
-        self.admin.put_access(access, None).await?;
-        let is_partial = !matches!(item.text("write")?, None | Some("" | "^$" | ".*" | "^.*" | "^.*$"));
-        Ok(is_partial.then(|| "'write' must also match the queues that published messages reach".to_owned()))
     }
 
     async fn import_policy(&self, item: &Fields, fields: &Fields, is_operator: bool) -> ItemOutcome {
@@ -266,6 +241,10 @@ impl<'a> Import<'a> {
         self.sessions.lock().insert(host.to_owned(), session.clone());
         Ok(session)
     }
+}
+
+fn warning(lacks: Vec<String>) -> Option<String> {
+    (!lacks.is_empty()).then(|| lacks.join("; "))
 }
 
 fn label(item: &Fields) -> String {

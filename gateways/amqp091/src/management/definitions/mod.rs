@@ -1,5 +1,6 @@
 //! `/api/definitions`: a whole set-up as one JSON document, without messages.
 
+mod access;
 mod import;
 
 use http::StatusCode;
@@ -69,9 +70,9 @@ async fn export(call: &Call<'_>, host: Option<&&str>) -> Result<Value> {
         document["vhosts"] =
             sessions.iter().map(|session| hosts::definition(session.vhost(), &session.settings)).collect();
         if call.has_cluster_right(AccessAction::Manage) {
-            let users = users::list(&call.admin()).await?;
+            let users = call.users().list().await?;
             document["permissions"] = permissions::list(&users, &call.host_names().await?).into();
-            document["users"] = users.iter().map(users::describe).collect();
+            document["users"] = users.values().map(users::describe).collect();
         }
     }
     Ok(document)

@@ -158,6 +158,9 @@ impl Queues<'_> {
         self.session.authorize(AccessAction::Manage, host.queue(name), DECLARE)?;
         let Some(exchange) = declared.own_dead_letter_exchange() else { return Ok(()) };
         self.session.authorize(AccessAction::Receive, host.queue(name), DECLARE)?;
+        if exchange.is_empty() {
+            self.session.authorize_default_exchange(DECLARE)?;
+        }
         match (exchange, declared.dead_letter_key()) {
             ("", None) => Ok(()),
             ("", Some(queue)) => self.session.authorize(AccessAction::Send, host.queue(queue), DECLARE),

@@ -12,6 +12,7 @@ impl Queues<'_> {
     /// Those that wait for their `x-delay` stay: in RabbitMQ they are still in their exchange.
     pub(crate) async fn purge(self, name: &str) -> Result<u32> {
         let host = &self.session.host;
+        self.session.authorize_purge(name, "amqp/queue.purge")?;
         let info = self.usable(name).await?;
         // A delayed message may also arrive between this look and the purge.
         let has_delays =

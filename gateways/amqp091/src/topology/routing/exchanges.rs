@@ -53,7 +53,9 @@ impl<'a> Exchanges<'a> {
     ) -> Result<Route> {
         let host = &self.session.host;
         let object = host.exchange(exchange);
-        if !exchange.is_empty() {
+        if exchange.is_empty() {
+            self.session.authorize_default_exchange(PUBLISH)?;
+        } else {
             self.session.authorize(AccessAction::Send, object, PUBLISH)?;
             host.records.sync_for(received_at).await?;
             let is_internal = || host.records.read().exchanges.get(exchange).map(|found| found.internal);
@@ -113,6 +115,9 @@ impl<'a> Exchanges<'a> {
             }
         }
         if let Some(alternate) = arguments::text(&wanted.arguments, ALTERNATE_EXCHANGE) {
+            if alternate.is_empty() {
+                self.session.authorize_default_exchange(DECLARE)?;
+            }
             self.session.authorize(AccessAction::Receive, object, DECLARE)?;
             self.session.authorize(AccessAction::Send, host.exchange(alternate), DECLARE)?;
         }

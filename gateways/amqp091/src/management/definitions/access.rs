@@ -1,0 +1,96 @@
+//! Imports users and their permissions.
+
+use std::collections::{HashMap, HashSet};
+
+use http::StatusCode;
+
+use crate::management::fields::Fields;
+use crate::management::permissions;
+use crate::management::reply::{ApiError, Result};
+use crate::management::users::{UserList, Users, hash_refusal};
+use crate::topology::ROOT;
+
+/// Names that permissions are about, and that no file lists.
+const BUILT_IN: [&str; 7] = [
+    "amq.default",
+    "amq.direct",
+    "amq.fanout",
+    "amq.headers",
+    "amq.match",
+    "amq.topic",
+    "amq.rabbitmq.reply-to",
+];
+
+/// Its methods return what an item lacks.
+pub(super) struct AccessImport {
+    users: Users,
+    /// Users as they were read. One that is changed is taken out, because its version is then old.
+    known: Option<UserList>,
+    /// The queues and exchanges of the file, by virtual host.
+    names: HashMap<String, Vec<String>>,
+    with_topic_permissions: HashSet<String>,
+}
+
+impl AccessImport {
+    pub(super) fn new(users: Users) -> Self {
+        Self { users, known: None, names: HashMap::new(), with_topic_permissions: HashSet::new() }
+    }
+
+    /// To be called with every item before the first is imported.
+    pub(super) fn note(&mut self, section: &str, item: &Fields) {
+        let member = |name| item.required(name).ok().map(str::to_owned);
+        match section {
+            "queues" | "exchanges" => {
+                let names = self.names.entry(member("vhost").unwrap_or_else(|| ROOT.to_owned())).or_default();
+                names.extend(member("name").filter(|name| !name.is_empty()));
+            }
+            "topic_permissions" => self.with_topic_permissions.extend(member("user")),
+            _ => {}
+        }
+    }
+
+    pub(super) fn begin_section(&mut self) {
+        self.known = None;
+    }
+
+    pub(super) async fn user(&mut self, name: &str, item: &Fields) -> Result<Vec<String>> {
+        let known = match &mut self.known {
+            Some(known) => known,
+            None => self.known.insert(self.users.list().await?),
+        };
+        let hash = match self.users.read_hash(name, item).await {
+            Err(error) if error.status != StatusCode::BAD_REQUEST => return Err(error),
+            Ok(None) => Ok(None),
+            // An import that is repeated must not bring back a password that was changed since.
+            _ if known.get(name).is_some_and(|user| user.access.has_password) => {
+                Err("the user keeps the password that it has".to_owned())
+            }
+            _ if self.with_topic_permissions.contains(name) => {
+                Err(hash_refusal(name, "without its topic permissions, the user may do more than before"))
+            }
+            hash => hash.map_err(|error| error.reason),
+        };
+        let mut lacks = Vec::from_iter(hash.as_ref().err().cloned());
+        self.users.put(known, name, item, hash.unwrap_or_default()).await?;
+        if !item.object("limits")?.0.is_empty() {
+            lacks.push("the limits have no effect".to_owned());
+        }
+        Ok(lacks)
+    }
+
+    pub(super) async fn permission(&mut self, host: &str, item: &Fields) -> Result<Vec<String>> {
+        let name = item.required("user")?;
+        let user = match self.known.as_mut().and_then(|known| known.remove(name)) {
+            Some(user) => Some(user),
+            None => self.known.insert(self.users.list().await?).remove(name),
+        };
+        let user = user.ok_or_else(|| ApiError::bad_request("there is no such user"))?;
+        let mut names = Vec::from(BUILT_IN.map(str::to_owned));
+        names.extend(self.names.get(host).into_iter().flatten().cloned());
+        let mut lacks = permissions::replace(&self.users, &user, host, Some(item), Some(&names)).await?;
+        if !matches!(item.text("write")?, None | Some("" | "^$" | ".*" | ".+" | "^.*" | "^.*$")) {
+            lacks.push("'write' must also match the queues that published messages reach".to_owned());
+        }
+        Ok(lacks)
+    }
+}
