@@ -64,11 +64,14 @@ async fn a_message_without_room_is_a_dead_letter_unless_the_queue_only_rejects()
         arguments.set(limit, value);
         client.declare(overflow, arguments).await;
         client.call(ConfirmSelect::default()).await;
-        client.publish(overflow, "kept").await;
-        let expiring = Properties { expiration: Some("0".into()), ..Properties::default() };
+        client.publish(overflow, "first").await;
+        let expiring = Properties { expiration: Some("1000".into()), ..Properties::default() };
         client.publish_with(to(overflow), &expiring, &large).await;
         assert_eq!(client.confirms(2).await, [true, is_acked], "{overflow}");
         sleep(Duration::from_secs(2)).await;
+        if is_acked {
+            assert_eq!(client.get("q", true).await.unwrap().2, "first", "the head goes first");
+        }
         assert_eq!(client.ready_count("q").await, usize::from(is_dead), "{overflow}");
         if let Some((_, properties, body)) = client.get("q", true).await {
             assert_eq!(body, large);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use phalanx_client::Access;
 use phalanx_gateway_amqp091::codec::method::*;
 
 use crate::support::{Fixture, table};
@@ -35,19 +36,22 @@ async fn a_full_queue_takes_every_publish_and_its_oldest_become_dead_letters() {
 
 #[tokio::test(start_paused = true)]
 async fn the_latest_value_waits_while_a_consumer_holds_an_older_one() {
-    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
-    client.declare("latest", table([("x-max-length", 1.into())])).await;
-    client.qos(1, false).await;
-    client.consume("latest").await;
-    client.publish("latest", "0").await;
-    assert_eq!(client.deliveries(1).await, ["0"]);
-    client.call(ConfirmSelect::default()).await;
-    for body in ["1", "2", "3"] {
-        client.publish("latest", body).await;
+    for limit in [("x-max-length", 1.into()), ("x-max-length-bytes", 999.into())] {
+        let bodies = numbers(4);
+        let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+        client.declare("latest", table([limit])).await;
+        client.qos(1, false).await;
+        client.consume("latest").await;
+        client.publish("latest", &bodies[0]).await;
+        assert_eq!(client.deliveries(1).await, bodies[..1]);
+        client.call(ConfirmSelect::default()).await;
+        for body in &bodies[1..] {
+            client.publish("latest", body).await;
+        }
+        assert_eq!(client.confirms(3).await, [true; 3]);
+        client.ack(1, false).await;
+        assert_eq!(client.deliveries(1).await, bodies[3..]);
     }
-    assert_eq!(client.confirms(3).await, [true; 3]);
-    client.ack(1, false).await;
-    assert_eq!(client.deliveries(1).await, ["3"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -67,14 +71,16 @@ async fn an_idle_consumer_gets_a_burst_that_is_longer_than_the_limit() {
 #[tokio::test(start_paused = true)]
 async fn a_limit_that_an_older_gateway_or_client_has_written_counts_ready_messages_again() {
     let (fixture, mut client) = Fixture::with_queue(&[]).await;
-    client.declare("capped", table([("x-max-length", 3.into())])).await;
+    client.declare("capped", table([("x-max-length", 3.into()), ("x-max-length-bytes", 99.into())])).await;
     let admin = fixture.native.admin();
     let read = async || admin.extended().queue_info("capped").await.unwrap().queue().settings();
     let declared = read().await;
-    assert_eq!(declared.extra.ready_max, Some(3));
-    for length_max in [Some(3), declared.length_max] {
+    assert_eq!((declared.extra.ready_max, declared.extra.ready_bytes_max), (Some(3), Some(99)));
+    for (length_max, bytes_max) in [(Some(3), Some(99)), (declared.length_max, declared.bytes_max)] {
         let mut older = declared.base.clone();
         older.length_max = length_max;
+        older.bytes_max = bytes_max;
+        older.body_bytes_max = Some(99);
         admin.update_queue("capped", older, None).await.unwrap();
         tokio::time::sleep(SWEPT).await;
         assert_eq!(read().await, declared);
@@ -96,4 +102,24 @@ async fn dead_letters_arrive_although_their_queue_is_deleted_at_once() {
     assert_eq!(client.call(QueueDelete::default()).await, QueueDeleteOk { message_count: 1 }.into());
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(client.ready_count("q").await, 2_999);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_limit_of_bytes_keeps_a_queue_within_the_quota_of_its_namespace() {
+    let (fixture, mut client) = Fixture::with_queue(&[]).await;
+    let admin = fixture.native.admin();
+    let mut access = Access { name: "namespace:default".into(), ..Access::default() };
+    // `q` has no limit, so it counts with 64 TiB.
+    access.quota.bytes = 65 << 40;
+    admin.put_access(access, None).await.unwrap();
+    let arguments = [
+        ("x-max-length-bytes", 100.into()),
+        ("x-dead-letter-exchange", "".into()),
+        ("x-dead-letter-routing-key", "q".into()),
+    ];
+    client.declare("capped", table(arguments)).await;
+    client.publish("capped", &numbers(1)[0]).await;
+    tokio::time::sleep(SWEPT).await;
+    assert_eq!(admin.queue_info("capped").await.unwrap().queue.settings.bytes_max, Some(100));
+    assert_eq!(client.drain("q").await, numbers(1), "what is too large for it is a dead letter");
 }

@@ -7,7 +7,7 @@ use phalanx_client::{Client, Error, Extended, Queue};
 use crate::topology::dead_letters::DeadLetterRoutes;
 use crate::topology::errors::Result;
 use crate::topology::for_each;
-use crate::topology::queues::{DeclaredQueue, LENGTH_MAX, LengthLimits};
+use crate::topology::queues::{DeclaredQueue, LengthLimits, within_quota};
 use crate::topology::records::RecordStore;
 
 pub(in crate::topology) struct PolicyApplier {
@@ -42,24 +42,20 @@ impl PolicyApplier {
         let mut settings = queue.settings();
         if definition != declared.policy {
             declared.policy = definition;
+            self.length_limits.clear(&mut settings);
             settings = settings.map(|base| declared.with_limits(&queue.name, base));
             self.dead_letter_routes.create_transit_queue(&settings).await?;
             self.dead_letter_routes.update(&queue, &declared).await?;
-        } else if !has_ready_max || !declared.has_length_limit() || settings.extra.ready_max.is_some() {
+        } else if !has_ready_max || !LengthLimits::restore(&mut settings, &declared.settings(&queue.name)) {
             return Ok(());
-        } else if settings.length_max == Some(LENGTH_MAX) {
-            // A client that does not know `ready_max` has written the settings back without it.
-            settings.length_max = declared.settings(&queue.name).length_max;
         }
         self.length_limits.count_only_ready(&mut settings).await?;
         let annotations = Some(declared.annotate(queue.annotations.clone()));
-        match self
-            .client
-            .admin()
-            .extended()
-            .update_queue(&queue.name, settings, annotations, Some(queue.version))
-            .await
-        {
+        let admin = self.client.admin();
+        let admin = admin.extended();
+        let update =
+            |settings| admin.update_queue(&queue.name, settings, annotations.clone(), Some(queue.version));
+        match within_quota(settings, update).await {
             // The next sweep looks at a queue that was changed meanwhile.
             Ok(_) | Err(Error::VersionMismatch { .. }) => Ok(()),
             Err(error) if error.is_queue_missing() => Ok(()),

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use phalanx_client::{AccessAction, Annotations, Error, Extended, Queue, QueueInfo};
 use tokio::time::Instant;
 
-use super::{DeclaredQueue, Lookup, QueueStatus, Queues, is_client_queue};
+use super::{DeclaredQueue, Lookup, QueueStatus, Queues, is_client_queue, within_quota};
 use crate::codec::FieldTable;
 use crate::error::{ReplyCode, ReplyError};
 use crate::topology::arguments;
@@ -110,6 +110,7 @@ impl Queues<'_> {
     async fn create_queue(self, name: &str, mut declared: DeclaredQueue) -> Result<Option<QueueStatus>> {
         let host = &self.session.host;
         let admin = host.client.admin();
+        let admin = admin.extended();
         if !is_client_queue(name) {
             return Err(access_refused(format!("queue name '{name}' has a prefix that Phalanx reserves")));
         }
@@ -125,9 +126,13 @@ impl Queues<'_> {
         host.dead_letter_routes.create_transit_queue(&settings).await?;
         let created = if declared.connection.is_some() {
             let owner = self.session.owner.add(name).await?;
-            admin.extended().create_owned_queue(name, &owner, settings, annotations).await
+            within_quota(settings, |settings| {
+                admin.create_owned_queue(name, &owner, settings, annotations.clone())
+            })
+            .await
         } else {
-            admin.extended().create_queue(name, "", settings, annotations).await
+            within_quota(settings, |settings| admin.create_queue(name, "", settings, annotations.clone()))
+                .await
         };
         let queue = match created {
             Err(Error::AlreadyExists { .. }) => return Ok(None),

@@ -34,9 +34,9 @@ const DELIVERY_LIMIT_DEFAULT: u64 = 20;
 const HIGH_PRIORITY_MIN: u8 = 5;
 
 // The bounds of Phalanx's settings. RabbitMQ's queues have no limits by default.
-pub(in crate::topology) const LENGTH_MAX: u64 = 1_000_000_000;
-const BYTES_MAX: u64 = 64 << 40;
-const BODY_BYTES_MAX: u64 = 16 << 20;
+pub(super) const LENGTH_MAX: u64 = 1_000_000_000;
+pub(super) const BYTES_MAX: u64 = 64 << 40;
+pub(super) const BODY_BYTES_MAX: u64 = 16 << 20;
 const LEASE_MAX: Duration = Duration::from_secs(12 * 3_600);
 const EXPIRES_MS_MIN: u64 = 1_000;
 const EXPIRES_MS_MAX: u64 = 365 * 86_400_000;
@@ -166,10 +166,6 @@ impl DeclaredQueue {
             dead_letter,
             ..settings
         }
-    }
-
-    pub(in crate::topology) fn has_length_limit(&self) -> bool {
-        self.limit("max-length").is_some_and(|length| length < LENGTH_MAX)
     }
 
     /// The priority that a message has in this queue.

@@ -1,11 +1,12 @@
-//! `x-max-length` is the setting `ready_max`. A cluster that does not know it yet has `length_max` instead.
+//! `x-max-length` and `x-max-length-bytes` are the settings `ready_max` and `ready_bytes_max`. A cluster that
+//! does not know these yet has `length_max` and `bytes_max` instead.
 
 use std::sync::Arc;
 
 use phalanx_client::{Error, Extended, QueueSettings};
 use phalanx_gateway::FeatureLevel;
 
-use super::declared::LENGTH_MAX;
+use super::declared::{BODY_BYTES_MAX, BYTES_MAX, LENGTH_MAX};
 use crate::topology::errors::Result;
 
 const READY_MAX_LEVEL: u32 = 9;
@@ -28,17 +29,63 @@ impl LengthLimits {
         }
     }
 
-    /// Makes `length_max` the limit of ready messages, if the cluster can.
+    /// Removes the limits of ready messages, to make room for new ones.
+    pub(in crate::topology) fn clear(&self, settings: &mut Extended<QueueSettings>) {
+        if settings.extra.ready_max.take().or(settings.extra.ready_bytes_max.take()).is_some() {
+            self.level.note(READY_MAX_LEVEL);
+        }
+    }
+
+    /// Whether a limit of the declaration does not count only ready messages yet. If a client that does not
+    /// know the setting has written the others back without it, this restores the limit.
+    pub(in crate::topology) fn restore(
+        settings: &mut Extended<QueueSettings>,
+        declared: &QueueSettings,
+    ) -> bool {
+        let Extended { base, extra, .. } = settings;
+        let mut is_outdated = false;
+        for (ready, all, wanted, unlimited) in [
+            (extra.ready_max, &mut base.length_max, declared.length_max, Some(LENGTH_MAX)),
+            (extra.ready_bytes_max, &mut base.bytes_max, declared.bytes_max, Some(BYTES_MAX)),
+        ] {
+            if ready.is_none() && wanted != unlimited {
+                is_outdated = true;
+                *all = if *all == unlimited { wanted } else { *all };
+            }
+        }
+        is_outdated
+    }
+
+    /// Makes `length_max` and `bytes_max` limits of ready messages, if the cluster can.
     pub(in crate::topology) async fn count_only_ready(
         &self,
         settings: &mut Extended<QueueSettings>,
     ) -> Result<()> {
-        if settings.extra.ready_max.take().is_some() {
-            self.level.note(READY_MAX_LEVEL);
+        let Extended { base, extra, .. } = settings;
+        if extra.ready_max.is_none() && base.length_max != Some(LENGTH_MAX) && self.has_ready_max().await? {
+            extra.ready_max = base.length_max.replace(LENGTH_MAX);
         }
-        if settings.length_max != Some(LENGTH_MAX) && self.has_ready_max().await? {
-            settings.extra.ready_max = settings.length_max.replace(LENGTH_MAX);
+        if extra.ready_bytes_max.is_none()
+            && base.bytes_max != Some(BYTES_MAX)
+            && self.has_ready_max().await?
+        {
+            extra.ready_bytes_max = base.bytes_max.replace(BYTES_MAX);
+            base.body_bytes_max = Some(BODY_BYTES_MAX);
         }
         Ok(())
     }
+}
+
+/// Stores settings. The quota of a namespace counts `bytes_max`, so under a quota, the limit of bytes must
+/// bound all messages.
+pub(in crate::topology) async fn within_quota<T, F: Future<Output = Result<T, Error>>>(
+    mut settings: Extended<QueueSettings>,
+    store: impl Fn(Extended<QueueSettings>) -> F,
+) -> Result<T, Error> {
+    let outcome = store(settings.clone()).await;
+    let is_over = matches!(&outcome, Err(Error::Other { reason, .. }) if reason == "QUOTA_EXCEEDED");
+    let Some(bytes) = settings.extra.ready_bytes_max.filter(|_| is_over) else { return outcome };
+    settings.bytes_max = Some(bytes);
+    settings.body_bytes_max = Some(bytes.min(BODY_BYTES_MAX));
+    store(settings).await
 }

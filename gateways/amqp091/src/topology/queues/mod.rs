@@ -23,9 +23,9 @@ pub(crate) use declare::QueueDeclaration;
 use declare::RECONNECT_WAIT;
 pub(crate) use declared::DeclaredQueue;
 use declared::RESUME;
-pub(super) use declared::{LENGTH_MAX, check_argument};
+pub(super) use declared::check_argument;
 pub(super) use exclusive::{ExclusiveOwner, ExclusiveOwners};
-pub(super) use length_limit::LengthLimits;
+pub(super) use length_limit::{LengthLimits, within_quota};
 use store::Lookup;
 pub(super) use store::QueueStore;
 
