@@ -11,9 +11,10 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use phalanx_client::headers::amqp091::TRAIL;
 use phalanx_client::{AccessAction, Consumer, Delivery, Message};
-use phalanx_gateway::{Caller, Election, Resource};
+use phalanx_gateway::{Caller, Election, LogLimit, Resource};
 
 use super::history::Death;
+use super::served::ServedTargets;
 use crate::error::ReplyError;
 use crate::message::AmqpMessage;
 use crate::topology::PARALLEL_CALLS;
@@ -51,6 +52,9 @@ pub(super) struct Forwarder<'a> {
     host: &'a VirtualHost,
     transit_queue: &'a str,
     batch: Batch,
+    /// Letters of this turn that wait for a target, however long that takes.
+    waiting: Vec<Delivery>,
+    served: ServedTargets,
     /// Letters before this sequence were in a transaction that failed. They go one by one, so that one with a
     /// full target does not hold up the others. It outlasts the consumer.
     failed_before: &'a AtomicU64,
@@ -86,6 +90,8 @@ impl Forwarder<'_> {
                 host: &host,
                 transit_queue: &transit_queue,
                 batch: Batch::default(),
+                waiting: Vec::new(),
+                served: ServedTargets::default(),
                 failed_before: &failed_before,
             };
             forwarder.consume(consumer)
@@ -98,7 +104,6 @@ impl Forwarder<'_> {
         while let Some(deliveries) = chunks.next().await {
             self.host.records.sync().await?;
             let mut missing = HashSet::new();
-            let mut without_target = Vec::new();
             for delivery in deliveries {
                 let delivery = delivery?;
                 match self.route(delivery.message(), &mut missing).await {
@@ -106,12 +111,12 @@ impl Forwarder<'_> {
                     Ok(Routing::Refused(copies, error)) => {
                         self.send_each(delivery, copies, Some(error)).await
                     }
-                    Ok(Routing::Later) => without_target.push(delivery),
-                    Err(error) => self.settle(delivery, Err(error)),
+                    Ok(Routing::Later) => self.waiting.push(delivery),
+                    Err(error) => self.keep(delivery, &error).await,
                 }
             }
             self.commit().await;
-            self.postpone(without_target).await?;
+            self.postpone().await?;
         }
         Ok(())
     }
@@ -204,8 +209,9 @@ impl Forwarder<'_> {
     }
 
     async fn forward(&mut self, delivery: Delivery, copies: Copies) {
-        let has_failed =
-            delivery.attempt() > 1 || delivery.sequence() < self.failed_before.load(Ordering::Relaxed);
+        let has_failed = delivery.attempt() > 1
+            || delivery.sequence() < self.failed_before.load(Ordering::Relaxed)
+            || self.served.of(delivery.sequence()).next().is_some();
         if has_failed || !self.batch.has_room(&copies) {
             self.commit().await;
         }
@@ -216,32 +222,41 @@ impl Forwarder<'_> {
     }
 
     /// Sends to every target that takes its copy. With a `refusal`, the dead letter is kept in any case.
-    async fn send_each(&self, delivery: Delivery, copies: Copies, refusal: Option<ReplyError>) {
+    async fn send_each(&mut self, delivery: Delivery, mut copies: Copies, mut refusal: Option<ReplyError>) {
         let client = &self.host.client;
         let id = &format!("{}/{}", self.transit_queue, delivery.sequence());
+        let had_targets = !copies.is_empty();
+        let mut served = self.served.take(delivery.sequence());
+        copies.retain(|(queue, _)| !served.contains(queue));
         let send = |(queue, message): (Arc<str>, Message)| async move {
-            match client.send(queue, [message.deduplication_id(id)]).await {
-                Err(error) if !error.is_queue_missing() => Err(error.into()),
-                sent => Ok(sent.is_ok()),
-            }
+            client.send(&queue, [message.deduplication_id(id)]).await.map(|_| queue)
         };
-        let outcomes: Vec<Result<bool>> =
+        let outcomes: Vec<_> =
             stream::iter(copies).map(send).buffer_unordered(PARALLEL_CALLS).collect().await;
-        // All targets have just gone. The next routing decides whether the letter is kept without one.
-        if !outcomes.is_empty() && outcomes.iter().all(|stored| *stored == Ok(false)) {
-            return drop(delivery.nack(Duration::from_secs(1)));
+        for outcome in outcomes {
+            match outcome {
+                Ok(queue) => drop(served.insert(queue)),
+                Err(error) if error.is_queue_missing() => {}
+                Err(error) => refusal = Some(error.into()),
+            }
         }
-        self.settle(
-            delivery,
-            outcomes.into_iter().map(|stored| stored.map(drop)).chain(refusal.map(Err)).collect(),
-        );
+        // If the settlement is lost, the dead letter is delivered again.
+        match refusal {
+            Some(error) => {
+                served.into_iter().for_each(|queue| self.served.add(delivery.sequence(), queue));
+                self.keep(delivery, &error).await;
+            }
+            // All targets have just gone. The next routing decides whether the letter is kept without one.
+            None if had_targets && served.is_empty() => drop(delivery.nack(Duration::from_secs(1))),
+            None => drop(delivery.ack()),
+        }
     }
 
     /// Lets letters wait, each time twice as long. A redrive renews their attempts before they run out.
-    async fn postpone(&self, letters: Vec<Delivery>) -> Result<()> {
+    async fn postpone(&mut self) -> Result<()> {
         let mut sequences = Vec::new();
         let mut parked = Vec::new();
-        for letter in letters {
+        for letter in std::mem::take(&mut self.waiting) {
             if letter.attempt() < ATTEMPTS_MAX / 2 {
                 let pause_secs = REROUTE_PAUSE_SECS_MAX.min(1 << letter.attempt());
                 drop(letter.nack(Duration::from_secs(pause_secs)));
@@ -274,14 +289,20 @@ impl Forwarder<'_> {
         }
     }
 
-    /// If the settlement is lost, the dead letter is delivered again.
-    fn settle(&self, delivery: Delivery, outcome: Result<()>) {
-        let Err(error) = outcome else { return drop(delivery.ack()) };
+    /// Tries again later. In the end the letter is parked, unless its queue promises at least once.
+    async fn keep(&mut self, delivery: Delivery, error: &ReplyError) {
         let attempt = delivery.attempt();
-        if attempt == 1 || attempt == ATTEMPTS_MAX {
+        static LOG_LIMIT: LogLimit = LogLimit::new();
+        if attempt == ATTEMPTS_MAX || (attempt == 1 && LOG_LIMIT.admit().is_some()) {
             let vhost = &self.host.name;
             let queue = self.transit_queue;
             tracing::warn!(%error, vhost, queue, attempt, "a dead letter cannot be routed, and is kept");
+        }
+        if attempt >= ATTEMPTS_MAX / 2
+            && let Some(death) = Death::of(delivery.message())
+            && self.is_at_least_once(&death.queue, &mut HashSet::new()).await.unwrap_or(true)
+        {
+            return self.waiting.push(delivery);
         }
         drop(delivery.nack(Duration::from_secs(attempt.into())));
     }

@@ -9,6 +9,7 @@ mod leaving;
 mod refused;
 mod renewals;
 mod routes;
+mod served;
 
 use std::collections::HashSet;
 use std::sync::Arc;

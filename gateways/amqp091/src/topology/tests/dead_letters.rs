@@ -168,3 +168,29 @@ async fn a_dead_letter_arrives_although_its_gateway_died_while_renewing_it() {
     sleep(SWEPT).await;
     assert_eq!(fixture.one.queues().check("dead").await.unwrap().messages, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn at_least_once_outwaits_a_full_target_and_the_others_get_one_copy() {
+    let fixture = Fixture::start().await;
+    let arguments = json!({
+        "x-queue-type": "quorum",
+        "x-overflow": "reject-publish",
+        "x-dead-letter-strategy": "at-least-once",
+        "x-dead-letter-exchange": "amq.fanout",
+    });
+    fixture.queue("pay", arguments).await;
+    fixture.queue("full", json!({"x-max-length": 1, "x-overflow": "reject-publish"})).await;
+    fixture.queue("other", json!({})).await;
+    fixture.client.send("full", ["first"]).await.unwrap();
+    fixture.client.send("pay", ["dead"]).await.unwrap();
+    fixture.next("pay").await.unwrap().reject().await.unwrap();
+    // A letter that has waited goes without a transaction, whose outbox could wait in its place.
+    sleep(Duration::from_secs(1)).await;
+    fixture.bind("amq.fanout", "full", "").await;
+    fixture.bind("amq.fanout", "other", "").await;
+    sleep(8 * SWEPT).await;
+    fixture.next("full").await.unwrap().ack().await.unwrap();
+    sleep(SWEPT).await;
+    assert_eq!(fixture.next("full").await.unwrap().body(), "dead");
+    assert_eq!(fixture.one.queues().check("other").await.unwrap().messages, 1);
+}

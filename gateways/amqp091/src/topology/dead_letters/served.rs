@@ -1,0 +1,33 @@
+//! The targets that have a dead letter which still waits for another. Queues remember its id for only five
+//! minutes, so they would get it again and again. This is in memory: the next forwarder repeats it once.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Copies that are remembered. Beyond that, those of the oldest letters are forgotten.
+const COPIES_MAX: usize = 65_536;
+
+/// Sequences in the transit queue, each with a target.
+#[derive(Default)]
+pub(super) struct ServedTargets(BTreeSet<(u64, Arc<str>)>);
+
+impl ServedTargets {
+    pub(super) fn add(&mut self, sequence: u64, queue: Arc<str>) {
+        self.0.insert((sequence, queue));
+        if self.0.len() > COPIES_MAX {
+            self.0.pop_first();
+        }
+    }
+
+    pub(super) fn of(&self, sequence: u64) -> impl Iterator<Item = &Arc<str>> {
+        self.0.range((sequence, Arc::default())..(sequence + 1, Arc::default())).map(|(_, queue)| queue)
+    }
+
+    pub(super) fn take(&mut self, sequence: u64) -> BTreeSet<Arc<str>> {
+        let queues: BTreeSet<_> = self.of(sequence).cloned().collect();
+        for queue in &queues {
+            self.0.remove(&(sequence, Arc::clone(queue)));
+        }
+        queues
+    }
+}
