@@ -15,6 +15,8 @@ use crate::topology::errors::{Result, access_refused};
 use crate::topology::keys::{self, Place};
 
 const DECLARE: &str = "amqp/queue.declare";
+/// Older gateways would not delete an exclusive queue that outlasts its own.
+const OUTLASTING_LEVEL: u32 = 9;
 /// Longest wait for a name that is about to become free.
 const NAME_WAIT: Duration = Duration::from_secs(20);
 /// Shortest pause between two looks at such a name. Pauses grow with the time waited.
@@ -91,6 +93,9 @@ impl Queues<'_> {
         let current = DeclaredQueue::of(&info.queue);
         let connection = current.as_ref().and_then(|current| current.connection.as_ref());
         if connection != wanted.connection.as_ref() {
+            if self.session.host.owners.delete_if_orphaned(&info.queue).await? {
+                return Ok(None);
+            }
             let may_be_freed = connection.is_some()
                 && wanted.connection.is_some()
                 && (began_at.elapsed() < RECONNECT_WAIT
@@ -122,10 +127,15 @@ impl Queues<'_> {
         declared.policy = host.records.read().policies.definition(name, declared.is_quorum);
         let mut settings = Extended::from(declared.settings(name));
         host.length_limits.count_only_ready(&mut settings).await?;
-        let annotations = declared.annotate(Annotations::new());
         host.dead_letter_routes.create_transit_queue(&settings).await?;
-        let created = if declared.connection.is_some() {
-            let owner = self.session.owner.add(name).await?;
+        let mut owner = None;
+        if declared.connection.is_some() {
+            let outlasts = settings.dead_letter.is_some() && host.level.has_reached(OUTLASTING_LEVEL).await?;
+            owner = Some(self.session.owner.add(name).await?);
+            declared.keep_alive = owner.take_if(|_| outlasts);
+        }
+        let annotations = declared.annotate(Annotations::new());
+        let created = if let Some(owner) = owner {
             within_quota(settings, |settings| {
                 admin.create_owned_queue(name, &owner, settings, annotations.clone())
             })

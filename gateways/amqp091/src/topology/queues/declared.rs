@@ -52,6 +52,9 @@ pub(crate) struct DeclaredQueue {
     pub(crate) is_quorum: bool,
     /// The session that has the queue exclusively.
     pub(crate) connection: Option<String>,
+    /// The keep-alive queue of that session's gateway, if it does not own this queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) keep_alive: Option<String>,
     pub(crate) arguments: Arguments,
     /// What the policies said when the settings were last set.
     pub(crate) policy: Arguments,

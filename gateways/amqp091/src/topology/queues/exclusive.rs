@@ -2,6 +2,9 @@
 //!
 //! The gateway consumes from one auto-delete queue in each virtual host, its keep-alive queue, which owns all
 //! exclusive queues of its connections. When that consumer is gone, the cluster deletes them.
+//!
+//! The cluster would delete dead letters that have not left, too. So a queue with a dead-letter exchange only
+//! names the keep-alive queue, and any gateway deletes it when that is gone.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -107,25 +110,46 @@ impl ExclusiveOwners {
 
     /// Whether the gateway that has this exclusive queue is not connected to the cluster.
     pub(super) async fn is_gateway_away(&self, queue: &Queue) -> Result<bool> {
-        let keep_alive = self.queues.info(&queue.owner).await?;
+        let keep_alive = self.queues.info(&keep_alive_of(queue)).await?;
         Ok(keep_alive.is_none_or(|info| !info.consumers.iter().any(|consumer| consumer.attached)))
     }
 
-    /// Deletes those of the queues that belonged to sessions of this gateway which have ended.
+    /// Whether the queue has outlasted its gateway. It is then deleted, once its dead letters have left.
+    pub(super) async fn delete_if_orphaned(&self, queue: &Queue) -> Result<bool> {
+        let Some(DeclaredQueue { connection: Some(session), keep_alive: Some(keep_alive), .. }) =
+            DeclaredQueue::of(queue)
+        else {
+            return Ok(false);
+        };
+        let is_orphaned = self.queues.info(&keep_alive).await?.is_none();
+        if is_orphaned {
+            self.delete_exclusive(&queue.name, &session, SWEEP_WAIT).await?;
+        }
+        Ok(is_orphaned)
+    }
+
+    /// Deletes those of the queues whose session at this gateway has ended, or whose gateway is gone.
     pub(in crate::topology) async fn delete_abandoned_queues(
         &self,
         queues: &[Extended<Queue>],
     ) -> Result<()> {
-        let Some(keep_alive) = self.keep_alive.lock().await.clone() else { return Ok(()) };
+        let own = self.keep_alive.lock().await.clone();
+        let listed: BTreeSet<_> =
+            queues.iter().map(|queue| &queue.name).filter(|name| name.starts_with(KIND)).collect();
         let mut abandoned = Vec::new();
+        let mut orphans = Vec::new();
         for queue in queues {
-            if queue.owner == keep_alive
-                && let Some(session) = DeclaredQueue::of(queue).and_then(|declared| declared.connection)
-                && !self.sessions.lock().contains_key(&session)
-            {
+            let Some(session) = DeclaredQueue::of(queue).and_then(|declared| declared.connection) else {
+                continue;
+            };
+            let keep_alive = keep_alive_of(queue);
+            if !listed.contains(&keep_alive) {
+                orphans.push(queue.base.clone());
+            } else if own == Some(keep_alive) && !self.sessions.lock().contains_key(&session) {
                 abandoned.push((queue.name.clone(), session));
             }
         }
+        for_each(orphans, |queue| async move { self.delete_if_orphaned(&queue).await.map(drop) }).await?;
         for_each(abandoned, |(name, session)| async move {
             self.delete_exclusive(&name, &session, SWEEP_WAIT).await
         })
@@ -143,7 +167,7 @@ impl ExclusiveOwners {
                 return Ok(());
             }
         }
-        self.queues.delete(name).await
+        self.queues.delete_exactly(&info.queue).await
     }
 
     /// The name may belong to somebody else's queue by now.
@@ -181,4 +205,8 @@ impl ExclusiveOwners {
             tracing::debug!(%error, "the keep-alive queue is gone, or ends by itself");
         }
     }
+}
+
+fn keep_alive_of(queue: &Queue) -> String {
+    DeclaredQueue::of(queue).and_then(|declared| declared.keep_alive).unwrap_or_else(|| queue.owner.clone())
 }

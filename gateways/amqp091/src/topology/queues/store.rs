@@ -81,6 +81,15 @@ impl QueueStore {
         self.records.remove_entries(bindings).await
     }
 
+    /// The same for a queue that others may delete and declare again meanwhile.
+    pub(super) async fn delete_exactly(&self, queue: &Queue) -> Result<()> {
+        match self.client.admin().only_uid(queue.uid).delete_queue(&queue.name).await {
+            Err(error) if !error.is_queue_missing() => return Err(error.into()),
+            _ => self.cache.forget(&queue.name),
+        }
+        self.unbind(queue).await
+    }
+
     /// Removes the bindings of this queue, and not those of a later one of its name.
     pub(super) async fn unbind(&self, queue: &Queue) -> Result<()> {
         let mut bindings = self.bindings_to_queue(&queue.name).await?;

@@ -194,3 +194,27 @@ async fn at_least_once_outwaits_a_full_target_and_the_others_get_one_copy() {
     assert_eq!(fixture.next("full").await.unwrap().body(), "dead");
     assert_eq!(fixture.one.queues().check("other").await.unwrap().messages, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_exclusive_queue_outlasts_its_gateway_until_its_dead_letters_have_left() {
+    let fixture = Fixture::start().await;
+    let admin = fixture.client.admin();
+    fixture.queue("dead", json!({})).await;
+    for name in ["brief", "again"] {
+        declare(&fixture.other, name, "exclusive", expiring_to("dead")).await.unwrap();
+    }
+    let transit = admin.queue_info("brief").await.unwrap().queue.settings.dead_letter.unwrap();
+    let open = admin.queue_info(&transit).await.unwrap().queue.settings;
+    admin.update_queue(&transit, QueueSettings { length_max: Some(1), ..open.clone() }, None).await.unwrap();
+    fixture.client.send(&transit, ["in the way"]).await.unwrap();
+    fixture.client.send("brief", ["letter"]).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    fixture.gateways[1].stop().await;
+    declare(&fixture.one, "again", "exclusive", expiring_to("dead")).await.unwrap();
+    sleep(SWEPT).await;
+    admin.update_queue(&transit, open, None).await.unwrap();
+    sleep(SWEPT).await;
+    assert_eq!(fixture.next("dead").await.unwrap().body(), "letter");
+    assert!(admin.queue_info("brief").await.unwrap_err().is_queue_missing());
+    fixture.one.queues().check("again").await.expect("its gateway lives");
+}

@@ -91,3 +91,11 @@ async fn a_virtual_host_that_would_share_the_queues_of_the_root_is_refused() {
     let put = fixture.gateways[0].put_host(&Caller::default(), "default", HostSettings::default()).await;
     assert!(put.unwrap_err().to_string().contains("share its queues with '/'"));
 }
+
+#[test]
+fn stored_annotations_are_written_back_as_they_were() {
+    for line in include_str!("../../../tests/golden/queue-annotations.txt").lines() {
+        let declared: DeclaredQueue = serde_json::from_str(line).unwrap();
+        assert_eq!(serde_json::to_string(&declared).unwrap(), line);
+    }
+}
