@@ -5,6 +5,7 @@
 use bytes::Bytes;
 
 use super::field::{DecodeError, Field, Reader, Writer};
+use super::routing_key;
 use super::table::FieldTable;
 
 /// Names a method. In an error, the default stands for none.
@@ -14,8 +15,22 @@ pub struct MethodId {
     pub method: u16,
 }
 
+/// The function that reads or writes a field: that of its type, or of the module behind `as`.
+macro_rules! coder {
+    ($function:ident) => {
+        Field::$function
+    };
+    ($function:ident $module:ident) => {
+        $module::$function
+    };
+}
+
 macro_rules! methods {
-    ($($class:literal $method:literal $text:literal $name:ident { $($field:ident: $kind:ty),* })*) => {
+    ($(
+        $class:literal $method:literal $text:literal $name:ident {
+            $($field:ident: $kind:ty $(as $module:ident)?),*
+        }
+    )*) => {
         /// Any method.
         #[derive(Clone, Debug, PartialEq)]
         #[non_exhaustive]
@@ -62,7 +77,9 @@ macro_rules! methods {
         impl Field for Method {
             fn read(reader: &mut Reader) -> Result<Self, DecodeError> {
                 match (reader.read()?, reader.read()?) {
-                    $(($class, $method) => Ok(Self::$name($name { $($field: reader.read()?,)* })),)*
+                    $(($class, $method) => Ok(Self::$name($name {
+                        $($field: coder!(read $($module)?)(reader)?,)*
+                    })),)*
                     (class, method) => Err(DecodeError::UnknownMethod { class, method }),
                 }
             }
@@ -72,7 +89,7 @@ macro_rules! methods {
                 writer.write(&id.class).write(&id.method);
                 match self {
                     $(Self::$name($name { $($field,)* }) => {
-                        $(writer.write($field);)*
+                        $(coder!(write $($module)?)($field, writer);)*
                     })*
                 }
             }
@@ -163,17 +180,19 @@ methods! {
     60 30 "basic.cancel" BasicCancel { consumer_tag: String, no_wait: bool }
     60 31 "basic.cancel-ok" BasicCancelOk { consumer_tag: String }
     60 40 "basic.publish" BasicPublish {
-        ticket: u16, exchange: String, routing_key: String, mandatory: bool, immediate: bool
+        ticket: u16, exchange: String, routing_key: String as routing_key, mandatory: bool, immediate: bool
     }
     60 50 "basic.return" BasicReturn {
-        reply_code: u16, reply_text: String, exchange: String, routing_key: String
+        reply_code: u16, reply_text: String, exchange: String, routing_key: String as routing_key
     }
     60 60 "basic.deliver" BasicDeliver {
-        consumer_tag: String, delivery_tag: u64, redelivered: bool, exchange: String, routing_key: String
+        consumer_tag: String, delivery_tag: u64, redelivered: bool, exchange: String,
+        routing_key: String as routing_key
     }
     60 70 "basic.get" BasicGet { ticket: u16, queue: String, no_ack: bool }
     60 71 "basic.get-ok" BasicGetOk {
-        delivery_tag: u64, redelivered: bool, exchange: String, routing_key: String, message_count: u32
+        delivery_tag: u64, redelivered: bool, exchange: String, routing_key: String as routing_key,
+        message_count: u32
     }
     60 72 "basic.get-empty" BasicGetEmpty { cluster_id: String }
     60 80 "basic.ack" BasicAck { delivery_tag: u64, multiple: bool }

@@ -6,6 +6,7 @@ mod field;
 mod frame;
 pub mod method;
 mod properties;
+pub(crate) mod routing_key;
 mod table;
 
 pub use field::{DecodeError, SHORT_STRING_BYTES_MAX};

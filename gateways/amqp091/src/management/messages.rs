@@ -13,7 +13,7 @@ use super::call::Call;
 use super::exchanges::name_in_path;
 use super::fields::Fields;
 use super::reply::{ApiError, Reply, Result};
-use crate::codec::{Properties, SHORT_STRING_BYTES_MAX};
+use crate::codec::{Properties, SHORT_STRING_BYTES_MAX, routing_key};
 use crate::message::AmqpMessage;
 use crate::publish::Target;
 use crate::topology::{Session, arguments};
@@ -108,7 +108,7 @@ async fn get(session: &Session, queue: &str, fields: &Fields) -> Result<Reply> {
         };
         json!({
             "payload": payload, "payload_encoding": encoding, "payload_bytes": message.body.len(),
-            "exchange": message.exchange, "routing_key": message.routing_key,
+            "exchange": message.exchange, "routing_key": routing_key::text(&message.routing_key),
             "redelivered": is_redelivered, "message_count": status.messages.saturating_sub(taken),
             "properties": describe_properties(message.properties),
         })

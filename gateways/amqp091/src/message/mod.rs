@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use phalanx_client::Message;
 
-use crate::codec::{FieldTable, FieldValue, Properties, SHORT_STRING_BYTES_MAX};
+use crate::codec::{FieldTable, FieldValue, Properties, SHORT_STRING_BYTES_MAX, routing_key};
 use crate::error::{ReplyError, precondition_failed};
 use crate::limits::{EXPIRATION_MS_MAX, PRIORITY_MAX, PROPERTIES_BYTES_MAX};
 
@@ -19,11 +19,14 @@ use crate::limits::{EXPIRATION_MS_MAX, PRIORITY_MAX, PROPERTIES_BYTES_MAX};
 const PERSISTENT: u8 = 2;
 /// The name is that of RabbitMQ's plugin for deduplication.
 const DEDUPLICATION_HEADER: &str = "x-deduplication-header";
+/// In the header of the exchange, this byte and the routing key follow if that is not UTF-8. No text has it.
+const BINARY_KEY_SEPARATOR: u8 = 0xff;
 
 /// A message as it is published and delivered.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct AmqpMessage {
     pub(crate) exchange: String,
+    /// In the form of [`routing_key`].
     pub(crate) routing_key: String,
     pub(crate) properties: Properties,
     pub(crate) body: Bytes,
@@ -77,7 +80,12 @@ impl AmqpMessage {
         }
         // Set after the comparison, because the stored priority may be lower than the published one.
         message.priority = properties.priority.unwrap_or(0).min(PRIORITY_MAX).into();
-        if !exchange.is_empty() || message.routing_key.is_empty() {
+        if let Some(key) = routing_key::binary(&message.routing_key) {
+            let text = String::from_utf8_lossy(&key);
+            text[..text.floor_char_boundary(SHORT_STRING_BYTES_MAX)].clone_into(&mut message.routing_key);
+            let both = [exchange.as_bytes(), &key].join(&BINARY_KEY_SEPARATOR);
+            message.headers.insert(headers::EXCHANGE.to_owned(), both.into());
+        } else if !exchange.is_empty() || message.routing_key.is_empty() {
             message.headers.insert(headers::EXCHANGE.to_owned(), exchange.into());
         }
         if let Some(table) = properties.headers {
@@ -90,8 +98,15 @@ impl AmqpMessage {
     /// A stored message of `queue`. One that another protocol sent came through the default exchange.
     pub(crate) fn from_message(mut message: Message, queue: &str) -> Self {
         // The API stores any value in these headers, so they may be malformed.
-        let exchange =
-            message.headers.remove(headers::EXCHANGE).filter(|name| name.len() <= SHORT_STRING_BYTES_MAX);
+        let mut exchange = message.headers.remove(headers::EXCHANGE);
+        if let Some(both) = &mut exchange
+            && let Some(at) = both.iter().position(|byte| *byte == BINARY_KEY_SEPARATOR)
+            && both.len() - at - 1 <= SHORT_STRING_BYTES_MAX
+            && str::from_utf8(&both[at + 1..]).is_err()
+        {
+            message.routing_key = routing_key::from_bytes(&both.split_off(at)[1..]);
+        }
+        let exchange = exchange.filter(|name| name.len() <= SHORT_STRING_BYTES_MAX);
         let properties = match message.headers.remove(headers::PROPERTIES).map(Properties::decode) {
             Some(Ok(mut published)) => {
                 headers::add_unpublished(&message, &mut published.headers);
@@ -143,5 +158,24 @@ fn parse_expiration(digits: &[u8]) -> Result<Duration, ReplyError> {
         _ => Err(precondition_failed(format!(
             "invalid expiration '{digits}': must be whole milliseconds from 0 to {EXPIRATION_MS_MAX}"
         ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_routing_key_that_is_no_text_is_stored_beside_the_exchange() {
+        let golden = include_bytes!("../../tests/golden/exchange-with-binary-key.bin");
+        for (key, header, text) in
+            [(&b"red.\xff\xfe"[..], &golden[..], "red.\u{fffd}\u{fffd}"), (b"red", b"events", "red")]
+        {
+            let routing_key = routing_key::from_bytes(key);
+            let published = AmqpMessage { exchange: "events".into(), routing_key, ..AmqpMessage::default() };
+            let stored = published.clone().into_message().unwrap();
+            assert_eq!((&stored.headers[headers::EXCHANGE][..], &stored.routing_key[..]), (header, text));
+            assert_eq!(AmqpMessage::from_message(stored, "q"), published);
+        }
     }
 }

@@ -4,7 +4,7 @@ use phalanx_client::Message;
 use phalanx_client::headers::amqp091::TRAIL;
 use phalanx_client::headers::dead_letter;
 
-use crate::codec::{FieldTable, FieldValue};
+use crate::codec::{FieldTable, FieldValue, routing_key};
 use crate::message::AmqpMessage;
 use crate::topology::records::DeadLetterRoute;
 
@@ -71,12 +71,13 @@ impl Death {
             deaths.iter().position(|death| self.is_like(death)).map(|position| deaths.remove(position));
         let mut death = earlier.as_ref().and_then(FieldValue::as_table).cloned().unwrap_or_else(|| {
             let keys = std::iter::once(&message.routing_key).chain(copy_keys);
+            let keys = keys.map(|key| routing_key::binary(key).unwrap_or_else(|| key.clone().into()).into());
             let mut death = FieldTable::default();
             death.set("reason", self.reason);
             death.set("queue", self.queue.as_str());
             death.set("time", FieldValue::Timestamp(self.time_secs));
             death.set("exchange", message.exchange.as_str());
-            death.set("routing-keys", FieldValue::Array(keys.map(|key| key.as_str().into()).collect()));
+            death.set("routing-keys", FieldValue::Array(keys.map(FieldValue::LongString).collect()));
             if let Some(expiration) = expiration {
                 death.set("original-expiration", FieldValue::LongString(expiration));
             }

@@ -9,7 +9,7 @@ use super::consistent_hash::{self, HASH_HEADER, HASH_PROPERTY};
 use super::router::Route;
 use super::traffic::TrafficFigures;
 use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, DELAYED_TYPE, Matching};
-use crate::codec::{FieldTable, Properties};
+use crate::codec::{FieldTable, Properties, routing_key};
 use crate::topology::errors::{ObjectName, Result, access_refused, precondition_failed};
 use crate::topology::records::{Entry, Exchange, exchange_key};
 use crate::topology::sweep::Inventory;
@@ -17,6 +17,8 @@ use crate::topology::{Session, arguments};
 
 /// Gateways of older versions would drop all that is published to an exchange that hashes.
 const CONSISTENT_HASH_LEVEL: u32 = 9;
+/// They would deliver a routing key that is not UTF-8 changed.
+const BINARY_KEY_LEVEL: u32 = 9;
 const DECLARE: &str = "amqp/exchange.declare";
 const PUBLISH: &str = "amqp/basic.publish";
 
@@ -66,6 +68,11 @@ impl<'a> Exchanges<'a> {
             if is_internal().ok_or_else(|| object.not_found())? {
                 return Err(access_refused(format!("cannot publish to internal {object}")));
             }
+        }
+        if routing_key::binary(key).is_some() && !host.level.has_reached(BINARY_KEY_LEVEL).await? {
+            return Err(precondition_failed(format!(
+                "a routing key that is not UTF-8 needs feature level {BINARY_KEY_LEVEL}"
+            )));
         }
         let route = host.router.route(exchange, key, extra_keys, properties).await?;
         for queue in &route.queues {

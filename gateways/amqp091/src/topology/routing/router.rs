@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, Matching, consistent_hash, headers, index};
-use crate::codec::{FieldTable, Properties};
+use crate::codec::{FieldTable, Properties, routing_key};
 use crate::topology::arguments;
 use crate::topology::errors::{Result, precondition_failed};
 use crate::topology::queues::{QueueStore, is_client_queue};
@@ -69,6 +69,7 @@ impl Router {
         if extra_keys.len() > COPY_KEYS_MAX {
             return Err(precondition_failed(format!("'CC' and 'BCC' have more than {COPY_KEYS_MAX} keys")));
         }
+        let key = &routing_key::text(key);
         let follow = || follow_all(&self.records.read(), exchange, key, extra_keys, properties);
         let mut route = follow();
         // Boxed, because every publish carries this future.
