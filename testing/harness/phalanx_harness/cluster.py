@@ -57,7 +57,7 @@ class Cluster:
 
         `gateway` names a section of `[gateway]`, which each node then serves on its `gateway_ports`. With a name
         in `console`, each serves the console on its `console_ports`. `gateway_config` and `console_config` have
-        further keys of these sections.
+        further keys of these sections. In the first, `{second_port}` stands for the node's `second_ports`.
         """
         self.binary = Path(binary).resolve()
         self.gateway = gateway
@@ -72,11 +72,12 @@ class Cluster:
         #: Whose commands these are, unless a call names somebody else.
         self._login: Login | None = None
 
-        free = iter(free_ports(5 * len(NODES)))
+        free = iter(free_ports(6 * len(NODES)))
         self.client_ports = dict(zip(NODES, free))
         self.peer_ports = dict(zip(NODES, free))
         self.admin_ports = dict(zip(NODES, free))
         self.gateway_ports = dict(zip(NODES, free))
+        self.second_ports = dict(zip(NODES, free))
         self.console_ports = dict(zip(NODES, free))
         #: Where the other nodes call a node. Set it before the start to put a relay between them.
         self.advertised_peer_ports = dict(self.peer_ports)
@@ -212,7 +213,8 @@ class Cluster:
             text += f"[[peers]]\nid = {peer}\npeer = '127.0.0.1:{self.advertised_peer_ports[peer]}'\n"
             text += f"client = '127.0.0.1:{self.client_ports[peer]}'\n"
         if self.gateway:
-            text += f"[gateway.{self.gateway}]\nlisten = '{self.gateway_addresses[node]}'\n{self._gateway_config}\n"
+            keys = self._gateway_config.replace("{second_port}", str(self.second_ports[node]))
+            text += f"[gateway.{self.gateway}]\nlisten = '{self.gateway_addresses[node]}'\n{keys}\n"
         if self._console:
             text += f"[console]\nlisten = '127.0.0.1:{self.console_ports[node]}'\nname = '{self._console}'\n"
             text += f"{self._console_config}\n"

@@ -4,6 +4,7 @@
   install npm PACKAGE...             a folder with node_modules. The one package may be a package.json
   install wheel REQUIREMENT GLOB...  a folder with the matching files of that wheel, without their paths
   install cargo CRATE@VERSION        a folder with bin/; the program is not optimised, to build it quickly
+  install conda PACKAGE=VERSION...   an environment from conda-forge; needs micromamba
   install debian PACKAGE...          into the system, if they are missing; prints nothing
 
 A folder is kept in the cache under the hash of what was asked for, and is used only once it is complete. Several
@@ -109,6 +110,16 @@ def cargo(crate: str) -> Path:
     return kept("cargo", [crate], fill)
 
 
+def conda(*packages: str) -> Path:
+    def fill(installation: Installation) -> None:
+        downloads = installation.folder / "downloads"
+        places = [f"--root-prefix={downloads}", f"--prefix={installation.folder / 'environment'}"]
+        installation.run("micromamba", "create", "-qy", *places, "--channel=conda-forge", *packages)
+        shutil.rmtree(downloads, ignore_errors=True)
+
+    return kept("conda", ["conda-forge", packages], fill) / "environment"
+
+
 def debian(*packages: str) -> None:
     if all(map(_is_installed, packages)):
         return
@@ -198,6 +209,7 @@ def main(arguments: Sequence[str]) -> int:
         "npm": npm,
         "wheel": wheel,
         "cargo": cargo,
+        "conda": conda,
         "debian": debian,
     }
     if len(arguments) < 2 or arguments[0] not in commands:

@@ -1,30 +1,72 @@
 """One node of a real RabbitMQ, on loopback, with its files in a temporary folder."""
 
+import base64
+import json
 import os
 import subprocess
 import tempfile
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pika
-from phalanx_harness import free_ports, wait_until
+from phalanx_harness import free_ports, install, wait_until
+
+PACKAGE = "rabbitmq-server=4.2.5"
 
 
-def accepts(url):
-    try:
-        pika.BlockingConnection(pika.URLParameters(url)).close()
-    except pika.exceptions.AMQPConnectionError:
-        return False
-    return True
+@dataclass
+class Broker:
+    """RabbitMQ or a node of Phalanx, by its ports on loopback."""
+
+    port: int
+    api_port: int
+    metrics_port: int
+    login: tuple[str, str] = ("guest", "guest")
+
+    def connect(self):
+        credentials = pika.PlainCredentials(*self.login)
+        parameters = pika.ConnectionParameters("127.0.0.1", self.port, credentials=credentials, heartbeat=0)
+        return pika.BlockingConnection(parameters)
+
+    def accepts(self):
+        try:
+            self.connect().close()
+        except pika.exceptions.AMQPConnectionError:
+            return False
+        return True
+
+    def api(self, method, path, body=None):
+        """The status and the JSON with which the management API answers."""
+        status, text = self.request(self.api_port, method, f"/api/{path}", None if body is None else json.dumps(body))
+        return status, json.loads(text or "null")
+
+    def request(self, port, method, path, body=None):
+        login = base64.b64encode(":".join(self.login).encode()).decode()
+        headers = {"authorization": f"Basic {login}", "content-type": "application/json"}
+        with closing(HTTPConnection("127.0.0.1", port)) as connection:
+            connection.request(method, path, body, headers)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
 
 
 @contextmanager
-def rabbitmq(prefix):
-    """Yields the node's URL. `prefix` is a conda environment with the package `rabbitmq-server`."""
-    port, peer_port, mapper_port = free_ports(3)
+def rabbitmq():
+    """Installs and starts the node, and yields it as a `Broker`."""
+    prefix = install.conda(PACKAGE)
+    port, api_port, metrics_port, peer_port, mapper_port = free_ports(5)
     with ExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        (home / "plugins").write_text("[].\n")
+        (home / "plugins").write_text("[rabbitmq_management, rabbitmq_prometheus].\n")
+        settings = [
+            "management.tcp.ip = 127.0.0.1",
+            f"management.tcp.port = {api_port}",
+            "collect_statistics_interval = 1000",
+            "prometheus.tcp.ip = 127.0.0.1",
+            f"prometheus.tcp.port = {metrics_port}",
+        ]
+        (home / "rabbitmq.conf").write_text("\n".join([*settings, ""]))
         environment = {
             "PATH": f"{prefix}/bin:{os.environ['PATH']}",
             "HOME": home,
@@ -33,6 +75,7 @@ def rabbitmq(prefix):
             "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1",
             "RABBITMQ_NODE_PORT": str(port),
             "RABBITMQ_DIST_PORT": str(peer_port),
+            "RABBITMQ_CONFIG_FILE": home / "rabbitmq.conf",
             "RABBITMQ_ENABLED_PLUGINS_FILE": home / "plugins",
             "RABBITMQ_MNESIA_BASE": home / "data",
             "RABBITMQ_LOG_BASE": home / "log",
@@ -45,6 +88,7 @@ def rabbitmq(prefix):
             process = subprocess.Popen(command, env=environment, cwd=home, stdout=subprocess.DEVNULL)
             stack.callback(process.wait)
             stack.callback(process.kill)
-        url = f"amqp://guest:guest@127.0.0.1:{port}/%2f"
-        wait_until("RabbitMQ accepts clients", lambda: accepts(url))
-        yield url
+        broker = Broker(port, api_port, metrics_port)
+        wait_until("RabbitMQ accepts clients", lambda: process.poll() is not None or broker.accepts())
+        assert process.poll() is None, "RabbitMQ did not start"
+        yield broker
