@@ -67,7 +67,8 @@ pub(super) const TABLE: &[Keys] = &[
         places: &[Queue],
         effect: Differs,
         note: "Priorities above 31 count as 31. Without it, a quorum queue delivers priorities from 5 on \
-               before the others; RabbitMQ 4.2 lets one of the others through after every two.",
+               strictly before the others, which may starve. RabbitMQ 4.2 lets one of these through after \
+               every two; 4.3 is strict, too, with 32 priorities.",
     },
     Keys {
         names: &["single-active-consumer"],
