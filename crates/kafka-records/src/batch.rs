@@ -15,7 +15,7 @@ pub const CONTENT_TYPE: &str = "application/x-kafka-batch";
 // Where the fields of the header begin.
 const LENGTH: usize = 8;
 const LEADER_EPOCH: usize = 12;
-const MAGIC: usize = 16;
+pub(crate) const MAGIC: usize = 16;
 const CHECKSUM: usize = 17;
 const ATTRIBUTES: usize = 21;
 const LAST_OFFSET_DELTA: usize = 23;
@@ -28,8 +28,8 @@ const COUNT: usize = 57;
 const RECORDS: usize = 61;
 
 // Bits of the attributes.
-const CODEC: i16 = 0b111;
-const HAS_APPEND_TIME: i16 = 1 << 3;
+pub(crate) const CODEC: i16 = 0b111;
+pub(crate) const HAS_APPEND_TIME: i16 = 1 << 3;
 const IS_TRANSACTIONAL: i16 = 1 << 4;
 const IS_CONTROL: i16 = 1 << 5;
 
@@ -385,6 +385,6 @@ fn seal(batch: &mut [u8]) {
     (&mut batch[CHECKSUM..]).put_u32(checksum);
 }
 
-fn invalid(why: &str) -> BatchError {
+pub(crate) fn invalid(why: &str) -> BatchError {
     BatchError::Invalid(why.to_owned())
 }

@@ -8,6 +8,7 @@ mod batch;
 mod compression;
 mod error;
 mod message;
+mod message_set;
 mod record;
 mod unpack;
 
@@ -15,5 +16,6 @@ pub use batch::{BatchBuilder, BatchSummary, CONTENT_TYPE, ProducerStamp, RecordB
 pub use compression::OPENED_BYTES_MAX;
 pub use error::BatchError;
 pub use message::{append_page, mark_append_time, to_message, whole_batch};
+pub use message_set::{MessageFormat, MessageSetWriter, from_message_set, is_message_set};
 pub use record::Record;
 pub use unpack::{packed_count, unpack};

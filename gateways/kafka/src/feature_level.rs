@@ -6,3 +6,5 @@ pub(crate) const KEY_RETENTION_LEVEL: u32 = 9;
 pub(crate) const APPEND_TIME_LEVEL: u32 = 9;
 /// The row of a transaction names its partitions, and their limits do not refuse its commit.
 pub(crate) const WHOLE_COMMITS_LEVEL: u32 = 9;
+/// A committed offset keeps the leader epoch and the retention that came with it.
+pub(crate) const OFFSET_DETAILS_LEVEL: u32 = 9;

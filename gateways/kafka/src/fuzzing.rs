@@ -1,7 +1,7 @@
 //! The checks that `phalanx-decoders` and `fuzz/` run with arbitrary bytes.
 
 use bytes::Bytes;
-use phalanx_kafka_records::{RecordBatch, to_message};
+use phalanx_kafka_records::{MessageFormat, MessageSetWriter, RecordBatch, from_message_set, to_message};
 
 use crate::codec::{DecodeError, RequestHeader};
 
@@ -23,14 +23,17 @@ pub fn request(data: &[u8]) -> bool {
     true
 }
 
-/// Opens a record batch whatever its checksum is, and returns whether it was accepted.
+/// Opens a message set, or a record batch whatever its checksum is, and returns whether it was accepted.
 ///
 /// # Panics
 /// When a batch that was accepted does not have the records that it claims.
 #[must_use]
 pub fn batch(data: &[u8]) -> bool {
     const SMALL_BYTES: usize = 256;
-    let Ok(batch) = RecordBatch::split_from(&mut Bytes::copy_from_slice(data)) else { return false };
+    let mut data = Bytes::copy_from_slice(data);
+    let batch =
+        from_message_set(data.clone(), crate::limits::MIB).or_else(|_| RecordBatch::split_from(&mut data));
+    let Ok(batch) = batch else { return false };
     let _ = RecordBatch::accept(batch.bytes().clone());
     let (summary, small) = (batch.summarize(), batch.summarize_within(SMALL_BYTES));
     assert!(small.is_none_or(|small| small.is_ok() == summary.is_ok()), "a limit changed the verdict");
@@ -39,6 +42,9 @@ pub fn batch(data: &[u8]) -> bool {
         let records = batch.records().expect("the batch was checked");
         assert_eq!(records.len(), batch.count() as usize);
         records.iter().for_each(|(_, record)| drop(to_message(record, true)));
+        let writer = MessageSetWriter::new(MessageFormat::WithTime, i64::MIN, usize::MAX);
+        let set = writer.convert(batch.bytes().clone()).expect("the batch was checked");
+        assert_eq!(from_message_set(set.into(), 0).map_or(0, |again| again.count()), batch.count());
     }
     true
 }

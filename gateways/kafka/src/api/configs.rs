@@ -56,6 +56,7 @@ pub(super) fn describe_topic(configs: &TopicConfigs) -> impl Iterator<Item = Des
     KNOWN.iter().map(|(name, _, value_type)| DescribedConfig {
         name: (*name).to_owned(),
         value: Some(configs.get(name).to_owned()),
+        is_default: configs.given(name).is_none(),
         source: if configs.given(name).is_some() { FROM_TOPIC } else { FROM_DEFAULT },
         value_type: value_type.code(),
         ..Default::default()

@@ -9,11 +9,11 @@ use futures::future::{join_all, select_all};
 use phalanx_client::{AccessAction, Error, FetchPage, LogBounds};
 use phalanx_gateway::Reservation;
 use phalanx_gateway::metrics::GaugeGuard;
-use phalanx_kafka_records::append_page;
+use phalanx_kafka_records::{MessageFormat, MessageSetWriter, append_page};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use crate::codec::ErrorCode;
 use crate::codec::messages::*;
+use crate::codec::{ErrorCode, Uuid};
 use crate::connection::Session;
 use crate::error::Refusal;
 use crate::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MAX};
@@ -38,6 +38,15 @@ struct Reader {
     offset: u64,
     bytes_max: usize,
     bounds: Option<LogBounds>,
+    /// `None`: record batches.
+    format: Option<MessageFormat>,
+}
+
+/// What was read of a partition, in the consumer's format.
+struct Page {
+    records: Vec<u8>,
+    bounds: LogBounds,
+    has_more: bool,
 }
 
 /// What reading the partitions once has brought.
@@ -54,6 +63,7 @@ struct Round {
 /// The reservation is for the records in the response.
 pub(crate) async fn fetch(
     session: &mut Session,
+    version: i16,
     request: FetchRequest,
 ) -> (FetchResponse, Option<Reservation>) {
     if request.session_id != 0 {
@@ -61,7 +71,7 @@ pub(crate) async fn fetch(
     }
     let deadline = Instant::now() + Duration::from_millis(request.wait_ms.max(0) as u64).min(FETCH_WAIT_MAX);
     let bytes_max = (request.bytes_max.max(1) as usize).min(FETCH_BYTES_MAX);
-    let (mut response, mut readers, mut has_errors) = resolve(session, request.topics).await;
+    let (mut response, mut readers, mut has_errors) = resolve(session, version, request.topics).await;
     session.fetch_count += 1;
     let first = session.fetch_count % readers.len().max(1);
     readers.rotate_left(first);
@@ -93,14 +103,32 @@ pub(crate) async fn fetch(
 }
 
 /// The response without records, the partitions to read, and whether others were refused.
-async fn resolve(session: &Session, topics: Vec<FetchTopic>) -> (FetchResponse, Vec<Reader>, bool) {
+async fn resolve(
+    session: &Session,
+    version: i16,
+    topics: Vec<FetchTopic>,
+) -> (FetchResponse, Vec<Reader>, bool) {
     let (mut response, mut readers, mut has_errors) = (FetchResponse::default(), Vec::new(), false);
-    for FetchTopic { name, partitions: wanted } in topics {
-        let (topic, mut partitions) = (session.topic(&name).await, Vec::new());
+    let ids: Vec<Uuid> = topics.iter().filter(|_| version >= 13).map(|topic| topic.id).collect();
+    let mut by_id = session.topics_by_id(&ids).await.into_iter();
+    let format = match version {
+        0 | 1 => Some(MessageFormat::WithoutTime),
+        2 | 3 => Some(MessageFormat::WithTime),
+        _ => None,
+    };
+    for FetchTopic { name, id, partitions: wanted } in topics {
+        let topic = match by_id.next() {
+            Some(topic) => topic,
+            None => session.topic(&name).await,
+        };
+        let mut partitions = Vec::new();
         for FetchPartition { index, offset, bytes_max, .. } in wanted {
             let position = (response.topics.len(), partitions.len());
             let reader = session.log_of(&topic, index, AccessAction::Browse).and_then(|(topic, log)| {
                 let offset = u64::try_from(offset).map_err(|_| ErrorCode::OffsetOutOfRange)?;
+                if format.is_some() && !topic.configs.converts_down() {
+                    return Err(ErrorCode::UnsupportedVersion.into());
+                }
                 Ok(Reader {
                     position,
                     topic,
@@ -108,13 +136,14 @@ async fn resolve(session: &Session, topics: Vec<FetchTopic>) -> (FetchResponse, 
                     offset,
                     bytes_max: bytes_max.max(1) as usize,
                     bounds: None,
+                    format,
                 })
             });
             has_errors |= reader.is_err();
             let (error, _) = Refusal::split(reader.map(|reader| readers.push(reader)));
             partitions.push(FetchedPartition { index, error, ..Default::default() });
         }
-        response.topics.push(FetchedTopic { name, partitions });
+        response.topics.push(FetchedTopic { name, id, partitions });
     }
     (response, readers, has_errors)
 }
@@ -189,7 +218,20 @@ async fn in_time<T>(read: impl Future<Output = Result<T, Error>>) -> Result<T, E
 }
 
 impl Reader {
-    async fn read(&self, session: &Session, share: usize) -> Result<FetchPage, ErrorCode> {
+    async fn read(&self, session: &Session, share: usize) -> Result<Page, ErrorCode> {
+        let page = self.read_messages(session, share).await?;
+        let (bounds, has_more) = (page.bounds, page.next_offset < page.bounds.end_offset);
+        let mut records = Vec::with_capacity(page.messages.iter().map(|one| one.message.body.len()).sum());
+        append_page(page, self.offset, self.topic.is_compacted, &mut records);
+        if let Some(format) = self.format {
+            let writer = MessageSetWriter::new(format, self.offset as i64, self.bytes_max.min(share));
+            let converted = session.gateway.opener.spawn(move || writer.convert(records.into())).await;
+            records = converted.map_err(|refusal| refusal.code)?;
+        }
+        Ok(Page { records, bounds, has_more })
+    }
+
+    async fn read_messages(&self, session: &Session, share: usize) -> Result<FetchPage, ErrorCode> {
         let log = session.client.log(&self.log);
         let read = async {
             let mut offset = self.offset;
@@ -212,7 +254,7 @@ impl Reader {
 
     fn take(
         &mut self,
-        page: Result<FetchPage, ErrorCode>,
+        page: Result<Page, ErrorCode>,
         bytes_max: usize,
         round: &mut Round,
         response: &mut FetchResponse,
@@ -222,16 +264,14 @@ impl Reader {
             let is_in_range = (page.bounds.first_offset..=page.bounds.end_offset).contains(&self.offset);
             if is_in_range { Ok(page) } else { Err(ErrorCode::OffsetOutOfRange) }
         });
-        let page = match page {
+        let Page { records, has_more, .. } = match page {
             Ok(page) => page,
             Err(error) => {
                 (self.slot(response).error, round.is_final) = (error, true);
                 return;
             }
         };
-        round.is_final |= page.next_offset < page.bounds.end_offset;
-        let mut records = Vec::with_capacity(page.messages.iter().map(|one| one.message.body.len()).sum());
-        append_page(page, self.offset, self.topic.is_compacted, &mut records);
+        round.is_final |= has_more;
         // The first batch comes however large it is, or the consumer would stand still for ever (KIP-74).
         if round.bytes == 0 || round.bytes + records.len() <= bytes_max {
             round.bytes += records.len();

@@ -33,9 +33,12 @@ pub(crate) async fn list(session: &Session, request: ListGroupsRequest) -> ListG
         Err(ErrorCode::NotCoordinator) => Vec::new(),
         Err(error) => return ListGroupsResponse { error, ..Default::default() },
     };
+    let has = |wanted: &[String], word: &str| {
+        wanted.is_empty() || wanted.iter().any(|one| one.eq_ignore_ascii_case(word))
+    };
     groups.retain(|listed| {
-        (request.states.is_empty()
-            || request.states.iter().any(|state| state.eq_ignore_ascii_case(&listed.state)))
+        has(&request.states, &listed.state)
+            && has(&request.kinds, &listed.kind)
             && session.check_group(AccessAction::Observe, &listed.group, None).is_ok()
     });
     ListGroupsResponse { groups, ..Default::default() }

@@ -53,12 +53,14 @@ pub(crate) async fn sync(
     memory: Option<Arc<Reservation>>,
     request: SyncGroupRequest,
 ) -> SyncGroupResponse {
-    let SyncGroupRequest { group, generation, member, instance, assignments } = request;
+    let SyncGroupRequest { group, generation, member, instance, protocol_type, protocol, assignments } =
+        request;
     let synced = async {
         let coordinator = coordinator_for(session, &group).await?;
         let claim = MemberClaim { member: &member, instance: instance.as_deref(), generation };
-        let held =
-            coordinator.with_members(&group, |group| group.sync(claim, assignments, Instant::now()))?;
+        let held = coordinator.with_members(&group, |group| {
+            group.sync(claim, [protocol_type, protocol], assignments, Instant::now())
+        })?;
         drop(memory);
         session.while_member(&group, coordinator.when_stored(held)).await
     };
@@ -77,11 +79,11 @@ pub(crate) async fn heartbeat(session: &Session, request: HeartbeatRequest) -> H
 pub(crate) async fn leave(session: &Session, version: i16, request: LeaveGroupRequest) -> LeaveGroupResponse {
     let LeaveGroupRequest { group, member, mut members } = request;
     if version < 3 {
-        members.push(LeavingMember { member, instance: None });
+        members.push(LeavingMember { member, ..Default::default() });
     }
     let left = async {
         let coordinator = coordinator_for(session, &group).await?;
-        let leave = |LeavingMember { member, instance }| {
+        let leave = |LeavingMember { member, instance, .. }| {
             let left = coordinator
                 .with_members(&group, |group| group.leave(&member, instance.as_deref(), Instant::now()));
             LeftMember { member, instance, error: code_of(left) }

@@ -7,8 +7,8 @@ use phalanx_client::AccessAction;
 
 use super::in_order;
 use crate::brokers::BrokerView;
-use crate::codec::ErrorCode;
 use crate::codec::messages::*;
+use crate::codec::{ErrorCode, Uuid};
 use crate::connection::Session;
 use crate::error::Refusal;
 use crate::topics::configs::TopicConfigs;
@@ -26,19 +26,11 @@ pub(crate) async fn metadata(
 ) -> Option<MetadataResponse> {
     let gateway = &session.gateway;
     let found = match request.topics.filter(|names| version > 0 || !names.is_empty()) {
-        Some(names) => {
-            let mut seen = BTreeSet::new();
-            let names = names.into_iter().filter(|topic| seen.insert(topic.name.clone()));
-            let find = |topic: TopicName| async move {
-                let found = find_or_create(session, &topic.name, request.allows_creation).await;
-                (topic.name, found)
-            };
-            in_order(names.map(find)).await
-        }
+        Some(wanted) => find_all(session, wanted, request.allows_creation).await,
         None => {
             let visible =
                 gateway.topics.list().await.ok()?.into_iter().filter(|topic| session.may_see(topic));
-            visible.map(|topic| (topic.name.clone(), Ok(topic))).collect()
+            visible.map(|topic| (TopicName::default(), Ok(topic))).collect()
         }
     };
     let view = gateway.brokers.view().await;
@@ -47,13 +39,18 @@ pub(crate) async fn metadata(
     } else {
         Arc::default()
     };
-    let topics = found.into_iter().map(|(name, topic)| match topic {
+    let topics = found.into_iter().map(|(TopicName { name, id }, topic)| match topic {
         Ok(topic) => {
             let partitions =
                 (0..topic.partitions).map(|index| partition(session, &topic, index, &view, &shards));
-            TopicMetadata { name, partitions: partitions.collect(), ..Default::default() }
+            TopicMetadata {
+                name: topic.name.clone(),
+                id: topic.uuid,
+                partitions: partitions.collect(),
+                ..Default::default()
+            }
         }
-        Err(error) => TopicMetadata { name, error, ..Default::default() },
+        Err(error) => TopicMetadata { name, id, error, ..Default::default() },
     });
     let brokers = view.brokers.iter().map(|broker| BrokerMetadata {
         id: broker.id,
@@ -70,6 +67,23 @@ pub(crate) async fn metadata(
     })
 }
 
+async fn find_all(
+    session: &Session,
+    mut wanted: Vec<TopicName>,
+    may_create: bool,
+) -> Vec<(TopicName, Result<Arc<KafkaTopic>, ErrorCode>)> {
+    let mut seen = BTreeSet::new();
+    wanted
+        .retain(|topic| seen.insert((topic.name.clone(), if topic.name.is_empty() { topic.id } else { 0 })));
+    let (by_id, by_name): (Vec<_>, Vec<_>) =
+        wanted.into_iter().partition(|topic| topic.name.is_empty() && topic.id != 0);
+    let ids: Vec<Uuid> = by_id.iter().map(|topic| topic.id).collect();
+    let mut found =
+        in_order(by_name.iter().map(|topic| find_or_create(session, &topic.name, may_create))).await;
+    found.extend(session.topics_by_id(&ids).await.into_iter().map(if_ready));
+    by_name.into_iter().chain(by_id).zip(found).collect()
+}
+
 async fn find_or_create(
     session: &Session,
     name: &str,
@@ -84,13 +98,17 @@ async fn find_or_create(
         if logs.clone().all(|log| session.allows(AccessAction::Manage, &log, None)) {
             session.check_manages(logs, "kafka/CreateTopics").map_err(|refusal| refusal.code)?;
             found = match topics.create(name, settings.partitions, TopicConfigs::default()).await {
-                Ok(()) | Err(Refusal { code: ErrorCode::TopicAlreadyExists, .. }) => {
+                Ok(_) | Err(Refusal { code: ErrorCode::TopicAlreadyExists, .. }) => {
                     topics.read_settled(name).await
                 }
                 Err(refusal) => Err(refusal),
             };
         }
     }
+    if_ready(found)
+}
+
+fn if_ready(found: Result<Arc<KafkaTopic>, Refusal>) -> Result<Arc<KafkaTopic>, ErrorCode> {
     match found.map_err(|refusal| refusal.code) {
         Err(ErrorCode::NotLeaderOrFollower | ErrorCode::RequestTimedOut) => {
             Err(ErrorCode::LeaderNotAvailable)

@@ -12,11 +12,12 @@ use crate::codec::messages::*;
 use crate::connection::Session;
 use crate::coordinator::{MemberClaim, OffsetRow};
 use crate::error::Refusal;
+use crate::feature_level::OFFSET_DETAILS_LEVEL;
 use crate::limits::OFFSET_METADATA_BYTES_MAX;
 
 pub(crate) async fn commit(session: &Session, request: OffsetCommitRequest) -> OffsetCommitResponse {
-    let OffsetCommitRequest { group, generation, member, instance, topics, .. } = request;
-    let (rows, mut topics) = check_offsets(session, &group, topics).await;
+    let OffsetCommitRequest { group, generation, member, instance, retention_ms, topics } = request;
+    let (rows, mut topics) = check_offsets(session, &group, topics, u64::try_from(retention_ms).ok()).await;
     let committed = async {
         let coordinator = coordinator_for(session, &group).await?;
         coordinator.commit(
@@ -35,19 +36,34 @@ pub(super) async fn check_offsets(
     session: &Session,
     group: &str,
     topics: Vec<CommitTopic>,
+    retention_ms: Option<u64>,
 ) -> (Vec<OffsetRow>, Vec<TopicErrors>) {
     let (mut rows, mut answers, committed_ms) = (Vec::new(), Vec::new(), unix_ms(SystemTime::now()));
     let is_group_valid = session.check_group(AccessAction::Receive, group, None);
+    let has_epochs = topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.leader_epoch >= 0);
+    let keeps_details = (has_epochs || retention_ms.is_some())
+        && session.gateway.level.is_at_least(OFFSET_DETAILS_LEVEL).await;
     for CommitTopic { name, partitions } in topics {
         let topic = session.topic(&name).await;
-        let mut check = |CommitPartition { index, offset, metadata, .. }| {
+        let mut check = |CommitPartition { index, offset, leader_epoch, metadata, .. }| {
             is_group_valid?;
             let (topic, _) = session.log_of(&topic, index, AccessAction::Browse).map_err(topic_error)?;
             if metadata.len() > OFFSET_METADATA_BYTES_MAX {
                 return Err(ErrorCode::OffsetMetadataTooLarge);
             }
             let (group, topic, topic_id) = (group.to_owned(), topic.name.clone(), topic.id);
-            rows.push(OffsetRow { group, topic, topic_id, partition: index, offset, metadata, committed_ms });
+            rows.push(OffsetRow {
+                group,
+                topic,
+                topic_id,
+                partition: index,
+                offset,
+                metadata,
+                committed_ms,
+                leader_epoch: (keeps_details && leader_epoch >= 0).then_some(leader_epoch),
+                // 0 is what a client sends that has left the field unset.
+                retention_ms: retention_ms.filter(|time_ms| keeps_details && *time_ms > 0),
+            });
             Ok(())
         };
         let partitions =
@@ -83,7 +99,7 @@ pub(crate) async fn fetch(
         match fetch_group(session, &group, topics.as_deref(), requires_stable).await {
             Ok(topics) => response.topics = topics,
             Err(error) => {
-                // Version 1 has room for an error only in the partitions.
+                // Versions 0 and 1 have room for an error only in the partitions.
                 let refuse = |TopicPartitions { name, partitions }| {
                     let partitions = partitions.into_iter().map(|index| PartitionOffset {
                         index,
@@ -97,7 +113,7 @@ pub(crate) async fn fetch(
             }
         }
     }
-    for OffsetFetchGroup { group, topics } in groups {
+    for OffsetFetchGroup { group, topics, .. } in groups {
         if seen.insert(group.clone()) {
             response.groups.push(
                 match fetch_group(session, &group, topics.as_deref(), requires_stable).await {
@@ -142,9 +158,12 @@ async fn fetch_group(
                 _ if requires_stable && topic_id.is_some() && pending.contains(&key) => {
                     Some(PartitionOffset { error: ErrorCode::UnstableOffsetCommit, ..none })
                 }
-                Some(row) => {
-                    Some(PartitionOffset { offset: row.offset, metadata: row.metadata.clone(), ..none })
-                }
+                Some(row) => Some(PartitionOffset {
+                    offset: row.offset,
+                    leader_epoch: row.leader_epoch.unwrap_or(-1),
+                    metadata: row.metadata.clone(),
+                    ..none
+                }),
                 None => wanted.map(|_| none),
             }
         };

@@ -17,6 +17,8 @@ use crate::topics::KafkaTopic;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const HIGHEST_TIME: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
 
 const READ_COMMITTED: i8 = 1;
 
@@ -25,9 +27,12 @@ pub(crate) async fn list_offsets(session: &Session, request: ListOffsetsRequest)
     let barrier = &Barrier::new(&session.gateway, request.isolation_level == READ_COMMITTED);
     for ListOffsetsTopic { name, partitions } in request.topics {
         let topic = &session.topic(&name).await;
-        let list = |ListOffsetsPartition { index, time_ms, .. }| async move {
+        let list = |ListOffsetsPartition { index, time_ms, offsets_max, .. }| async move {
             match find(session, barrier, topic, index, time_ms).await {
-                Ok((offset, time_ms)) => ListedOffset { index, offset, time_ms, ..Default::default() },
+                Ok((offset, time_ms)) => {
+                    let offsets = Vec::from_iter((offset >= 0 && offsets_max > 0).then_some(offset));
+                    ListedOffset { index, offsets, offset, time_ms, ..Default::default() }
+                }
                 Err(refusal) => ListedOffset { index, error: refusal.code, ..Default::default() },
             }
         };
@@ -53,7 +58,8 @@ async fn find(
             barrier.wait(&topic, partition).await?;
             return Ok((log.bounds().await?.end_offset as i64, -1));
         }
-        EARLIEST => return Ok((log.bounds().await?.first_offset as i64, -1)),
+        LATEST_TIERED => None,
+        EARLIEST | EARLIEST_LOCAL => return Ok((log.bounds().await?.first_offset as i64, -1)),
         HIGHEST_TIME => log.find_highest_time().await?,
         0.. => log.find_time(time_ms as u64).await?,
         _ => return Err(ErrorCode::UnsupportedVersion.into()),

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use bytes::Bytes;
 use phalanx_client::{AccessAction, ProducerSequence, unix_ms};
 use phalanx_gateway::Reservation;
-use phalanx_kafka_records::RecordBatch;
+use phalanx_kafka_records::{RecordBatch, from_message_set, is_message_set};
 use tokio::sync::oneshot;
 
 use crate::codec::ErrorCode;
@@ -13,6 +14,7 @@ use crate::codec::messages::*;
 use crate::connection::Session;
 use crate::coordinator::stage;
 use crate::error::Refusal;
+use crate::limits::BATCH_BYTES_MAX;
 use crate::partitions::{CheckedBatch, Destination};
 use crate::topics::KafkaTopic;
 
@@ -38,9 +40,7 @@ pub(crate) async fn begin(
     let transactional_id = request.transactional_id.as_deref();
     let mut pending = Vec::new();
     for ProduceTopic { name, partitions } in request.topics {
-        let topic = if version < 3 {
-            Err(ErrorCode::UnsupportedVersion.into())
-        } else if !(-1..=1).contains(&request.acks) {
+        let topic = if !(-1..=1).contains(&request.acks) {
             Err(ErrorCode::InvalidRequiredAcks.into())
         } else {
             session.topic(&name).await
@@ -49,7 +49,7 @@ pub(crate) async fn begin(
         for partition in partitions {
             enqueued.push((
                 partition.index,
-                enqueue(session, &topic, partition, transactional_id, &memory).await,
+                enqueue(session, version, &topic, partition, transactional_id, &memory).await,
             ));
         }
         pending.push((name, enqueued));
@@ -80,6 +80,7 @@ pub(crate) async fn begin(
 
 async fn enqueue(
     session: &Session,
+    version: i16,
     topic: &Result<Arc<KafkaTopic>, Refusal>,
     partition: ProducePartition,
     transactional_id: Option<&str>,
@@ -92,7 +93,12 @@ async fn enqueue(
         let message = format!("the batch has {bytes} bytes, and max.message.bytes is {bytes_max}");
         return Err(Refusal::new(ErrorCode::MessageTooLarge, message));
     }
-    let (mut batch, mut append_time_ms) = (RecordBatch::accept(partition.records)?, -1);
+    let (mut batch, memory) = if version < 3 && is_message_set(&partition.records) {
+        Box::pin(convert(session, partition.records)).await?
+    } else {
+        (RecordBatch::accept(partition.records)?, Arc::clone(memory))
+    };
+    let mut append_time_ms = -1;
     if topic.configs.has_append_time() {
         append_time_ms = unix_ms(SystemTime::now()) as i64;
         batch = batch.with_append_time(append_time_ms);
@@ -123,8 +129,19 @@ async fn enqueue(
         client = &gateway.own;
         staged_offset = Some(if session.knows_unknown_offset { -1 } else { UNKNOWN_OFFSET });
     }
-    let outcome = session.lanes.enqueue((gateway, client), to, checked, Arc::clone(memory));
+    let outcome = session.lanes.enqueue((gateway, client), to, checked, memory);
     Ok(Enqueued { outcome, append_time_ms, staged_offset })
+}
+
+/// The request has memory only for the compressed form, and could wait for ever for more of its own pool.
+async fn convert(session: &Session, message_set: Bytes) -> Result<(RecordBatch, Arc<Reservation>), Refusal> {
+    let mut memory = session.gateway.response_memory.reserve(BATCH_BYTES_MAX).await;
+    let batch = session.gateway.opener.spawn(move || from_message_set(message_set, BATCH_BYTES_MAX)).await?;
+    if batch.bytes().len() > BATCH_BYTES_MAX {
+        return Err(ErrorCode::MessageTooLarge.into());
+    }
+    memory.shrink_to(batch.bytes().len());
+    Ok((batch, Arc::new(memory)))
 }
 
 async fn stored(enqueued: Result<Enqueued, Refusal>) -> Result<ProducedPartition, Refusal> {

@@ -2,8 +2,8 @@
 
 use super::configs::{check_manages, configs_from, describe_topic};
 use super::metadata::REPLICAS_MAX;
-use crate::codec::ErrorCode;
 use crate::codec::messages::*;
+use crate::codec::{ErrorCode, Uuid};
 use crate::connection::Session;
 use crate::error::Refusal;
 use crate::limits::PARTITIONS_MAX;
@@ -46,7 +46,7 @@ async fn create_one(
     let described = describe_topic(&configs).map(|DescribedConfig { name, value, source, .. }| {
         CreatedConfig { name, value, source, ..Default::default() }
     });
-    let created = CreatedTopic {
+    let mut created = CreatedTopic {
         partitions,
         replicas: REPLICAS_MAX as i16,
         configs: described.collect(),
@@ -54,7 +54,7 @@ async fn create_one(
     };
     session.check_manages((0..partitions).map(|index| partition_name(name, index)), "kafka/CreateTopics")?;
     if !only_validates {
-        gateway.topics.create(name, partitions, configs).await?;
+        created.id = gateway.topics.create(name, partitions, configs).await?;
     } else if gateway.topics.read(name).await.is_ok() {
         return Err(Refusal::new(ErrorCode::TopicAlreadyExists, format!("Topic '{name}' already exists.")));
     }
@@ -63,12 +63,24 @@ async fn create_one(
 
 pub(crate) async fn delete(session: &Session, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let mut response = DeleteTopicsResponse::default();
-    for name in request.names {
+    let by_name = request.names.into_iter().map(|name| TopicToDelete { name: Some(name), id: 0 });
+    let wanted: Vec<TopicToDelete> = by_name.chain(request.topics).collect();
+    let ids: Vec<Uuid> = wanted.iter().map(|topic| topic.id).collect();
+    for (TopicToDelete { mut name, mut id }, by_id) in
+        wanted.into_iter().zip(session.topics_by_id(&ids).await)
+    {
         let deleted = async {
-            check_manages(session, &name, 0, "kafka/DeleteTopics").await?;
-            session.gateway.topics.delete(&name).await
+            let name = match &name {
+                Some(name) if id == 0 => name,
+                None if id != 0 => name.insert(by_id?.name.clone()),
+                _ => return Err(Refusal::new(ErrorCode::InvalidRequest, "give a name or an id")),
+            };
+            check_manages(session, name, 0, "kafka/DeleteTopics").await?;
+            id = session.gateway.topics.delete(name, (id != 0).then_some(id)).await?;
+            Ok(())
         };
-        response.topics.push(NamedError { error: Refusal::split(deleted.await).0, name });
+        let (error, message) = Refusal::split(deleted.await);
+        response.topics.push(DeletedTopic { name, id, error, message });
     }
     response
 }

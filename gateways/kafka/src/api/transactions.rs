@@ -39,8 +39,22 @@ pub(crate) async fn init_producer_id(
 
 pub(crate) async fn add_partitions(
     session: &Session,
+    version: i16,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
+    let AddPartitionsToTxnRequest { transactions, transactional_id, producer_id, epoch, topics } = request;
+    let mut response = AddPartitionsToTxnResponse::default();
+    if version < 4 {
+        let only = TxnPartitions { transactional_id, producer_id, epoch, only_verifies: false, topics };
+        response.topics = add_to_one(session, only).await.topics;
+    }
+    for transaction in transactions {
+        response.transactions.push(add_to_one(session, transaction).await);
+    }
+    response
+}
+
+async fn add_to_one(session: &Session, request: TxnPartitions) -> TxnErrors {
     let mut topics = Vec::new();
     let mut hashes = Vec::new();
     for TopicPartitions { name, partitions } in request.topics {
@@ -59,10 +73,30 @@ pub(crate) async fn add_partitions(
     };
     let has_errors =
         topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.error != ErrorCode::None);
-    let outcome =
-        if has_errors { Err(ErrorCode::OperationNotAttempted) } else { begin(session, claim, &hashes).await };
+    let outcome = if has_errors {
+        Err(ErrorCode::OperationNotAttempted)
+    } else if request.only_verifies {
+        verify(session, claim, &mut topics).await
+    } else {
+        begin(session, claim, &hashes).await
+    };
     set_error(&mut topics, outcome);
-    AddPartitionsToTxnResponse { topics, ..Default::default() }
+    TxnErrors { transactional_id: request.transactional_id, topics }
+}
+
+/// Gives an error to the partitions that the open transaction does not have.
+async fn verify(
+    session: &Session,
+    claim: ProducerClaim<'_>,
+    topics: &mut [TopicErrors],
+) -> Result<(), ErrorCode> {
+    let coordinator = coordinator_for(session, claim.id).await?;
+    for TopicErrors { name, partitions } in topics {
+        for one in partitions {
+            one.error = code_of(coordinator.check_added(claim, name, one.index));
+        }
+    }
+    Ok(())
 }
 
 pub(crate) async fn add_offsets(session: &Session, request: AddOffsetsToTxnRequest) -> TxnResponse {
@@ -101,12 +135,12 @@ pub(crate) async fn commit_offsets(
     let as_commit = |TxnCommitTopic { name, partitions }| {
         let partitions =
             partitions.into_iter().map(|TxnCommitPartition { index, offset, leader_epoch, metadata }| {
-                CommitPartition { index, offset, leader_epoch, metadata }
+                CommitPartition { index, offset, leader_epoch, metadata, ..Default::default() }
             });
         CommitTopic { name, partitions: partitions.collect() }
     };
     let (rows, mut topics) =
-        check_offsets(session, &group, topics.into_iter().map(as_commit).collect()).await;
+        check_offsets(session, &group, topics.into_iter().map(as_commit).collect(), None).await;
     let staged = async {
         let coordinator = coordinator_for(session, &transactional_id).await?;
         let producer = ProducerClaim { id: &transactional_id, producer_id, epoch };

@@ -61,36 +61,36 @@ macro_rules! api_keys {
 
 const NEVER: i16 = i16::MAX;
 
-// Key, name, versions, first flexible version.
+// Key, name, versions, first flexible version. The versions are those of Kafka 3.9, since many clients choose
+// theirs by a setting that names a release.
 api_keys! {
-    // Versions 0 to 2 are refused. librdkafka before 2.11.1 compresses only if version 0 is announced.
-    0 Produce 0..=9, 9, ProduceRequest => ProduceResponse;
-    1 Fetch 4..=11, NEVER, FetchRequest => FetchResponse;
-    2 ListOffsets 1..=7, 6, ListOffsetsRequest => ListOffsetsResponse;
-    3 Metadata 0..=9, 9, MetadataRequest => MetadataResponse;
-    8 OffsetCommit 2..=8, 8, OffsetCommitRequest => OffsetCommitResponse;
-    9 OffsetFetch 1..=8, 6, OffsetFetchRequest => OffsetFetchResponse;
-    10 FindCoordinator 0..=4, 3, FindCoordinatorRequest => FindCoordinatorResponse;
-    11 JoinGroup 0..=6, 6, JoinGroupRequest => JoinGroupResponse;
+    0 Produce 0..=11, 9, ProduceRequest => ProduceResponse;
+    1 Fetch 0..=17, 12, FetchRequest => FetchResponse;
+    2 ListOffsets 0..=9, 6, ListOffsetsRequest => ListOffsetsResponse;
+    3 Metadata 0..=12, 9, MetadataRequest => MetadataResponse;
+    8 OffsetCommit 0..=9, 8, OffsetCommitRequest => OffsetCommitResponse;
+    9 OffsetFetch 0..=9, 6, OffsetFetchRequest => OffsetFetchResponse;
+    10 FindCoordinator 0..=6, 3, FindCoordinatorRequest => FindCoordinatorResponse;
+    11 JoinGroup 0..=9, 6, JoinGroupRequest => JoinGroupResponse;
     12 Heartbeat 0..=4, 4, HeartbeatRequest => HeartbeatResponse;
-    13 LeaveGroup 0..=4, 4, LeaveGroupRequest => LeaveGroupResponse;
-    14 SyncGroup 0..=4, 4, SyncGroupRequest => SyncGroupResponse;
+    13 LeaveGroup 0..=5, 4, LeaveGroupRequest => LeaveGroupResponse;
+    14 SyncGroup 0..=5, 4, SyncGroupRequest => SyncGroupResponse;
     15 DescribeGroups 0..=5, 5, DescribeGroupsRequest => DescribeGroupsResponse;
-    16 ListGroups 0..=4, 3, ListGroupsRequest => ListGroupsResponse;
+    16 ListGroups 0..=5, 3, ListGroupsRequest => ListGroupsResponse;
     17 SaslHandshake 0..=1, NEVER, SaslHandshakeRequest => SaslHandshakeResponse;
-    18 ApiVersions 0..=3, 3, ApiVersionsRequest => ApiVersionsResponse;
-    19 CreateTopics 2..=5, 5, CreateTopicsRequest => CreateTopicsResponse;
-    20 DeleteTopics 1..=4, 4, DeleteTopicsRequest => DeleteTopicsResponse;
+    18 ApiVersions 0..=4, 3, ApiVersionsRequest => ApiVersionsResponse;
+    19 CreateTopics 0..=7, 5, CreateTopicsRequest => CreateTopicsResponse;
+    20 DeleteTopics 0..=6, 4, DeleteTopicsRequest => DeleteTopicsResponse;
     21 DeleteRecords 0..=2, 2, DeleteRecordsRequest => DeleteRecordsResponse;
-    22 InitProducerId 0..=4, 2, InitProducerIdRequest => InitProducerIdResponse;
-    24 AddPartitionsToTxn 0..=3, 3, AddPartitionsToTxnRequest => AddPartitionsToTxnResponse;
-    25 AddOffsetsToTxn 0..=3, 3, AddOffsetsToTxnRequest => TxnResponse;
-    26 EndTxn 0..=3, 3, EndTxnRequest => TxnResponse;
-    28 TxnOffsetCommit 0..=3, 3, TxnOffsetCommitRequest => TxnOffsetCommitResponse;
-    32 DescribeConfigs 1..=4, 4, DescribeConfigsRequest => DescribeConfigsResponse;
+    22 InitProducerId 0..=5, 2, InitProducerIdRequest => InitProducerIdResponse;
+    24 AddPartitionsToTxn 0..=5, 3, AddPartitionsToTxnRequest => AddPartitionsToTxnResponse;
+    25 AddOffsetsToTxn 0..=4, 3, AddOffsetsToTxnRequest => TxnResponse;
+    26 EndTxn 0..=4, 3, EndTxnRequest => TxnResponse;
+    28 TxnOffsetCommit 0..=4, 3, TxnOffsetCommitRequest => TxnOffsetCommitResponse;
+    32 DescribeConfigs 0..=4, 4, DescribeConfigsRequest => DescribeConfigsResponse;
     33 AlterConfigs 0..=2, 2, AlterConfigsRequest => AlterConfigsResponse;
     36 SaslAuthenticate 0..=2, 2, SaslAuthenticateRequest => SaslAuthenticateResponse;
-    37 CreatePartitions 0..=2, 2, CreatePartitionsRequest => CreatePartitionsResponse;
+    37 CreatePartitions 0..=3, 2, CreatePartitionsRequest => CreatePartitionsResponse;
     42 DeleteGroups 0..=2, 2, DeleteGroupsRequest => DeleteGroupsResponse;
     44 IncrementalAlterConfigs 0..=1, 1, IncrementalAlterConfigsRequest => AlterConfigsResponse;
     47 OffsetDelete 0..=0, NEVER, OffsetDeleteRequest => OffsetDeleteResponse;

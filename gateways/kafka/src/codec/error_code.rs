@@ -82,6 +82,7 @@ error_codes! {
     GroupSubscribedToTopic = 86,
     InvalidRecord = 87,
     UnstableOffsetCommit = 88,
+    UnknownTopicId = 100,
 }
 
 #[allow(clippy::derivable_impls, reason = "the variants come from a macro")]

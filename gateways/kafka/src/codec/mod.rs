@@ -10,4 +10,4 @@ mod wire;
 
 pub use api_key::{ApiKey, Request, RequestHeader, decode_response, encode_request, encode_response};
 pub use error_code::ErrorCode;
-pub use wire::{DecodeError, Decoder, Encoder, Wire};
+pub use wire::{DecodeError, Decoder, Encoder, Uuid, Wire};

@@ -11,6 +11,9 @@ use super::ErrorCode;
 /// memory.
 const ELEMENTS_MAX: usize = 100_000;
 
+/// The id of a topic; 0: none.
+pub type Uuid = u128;
+
 /// Why bytes are not a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed: {0}")]
@@ -160,7 +163,7 @@ macro_rules! integers {
         }
     )*};
 }
-integers!(i8: try_get_i8, i16: try_get_i16, i32: try_get_i32, i64: try_get_i64);
+integers!(i8: try_get_i8, i16: try_get_i16, i32: try_get_i32, i64: try_get_i64, Uuid: try_get_u128);
 
 impl Wire for bool {
     fn decode(decoder: &mut Decoder) -> Result<Self, DecodeError> {

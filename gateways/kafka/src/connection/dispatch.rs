@@ -61,7 +61,7 @@ pub(super) async fn answer(
             Response { is_last: response.error != ErrorCode::None, ..respond(&gateway, header, &response) }
         }
         ApiKey::Fetch => {
-            let (response, memory) = Box::pin(fetch::fetch(session, header.body(body)?)).await;
+            let (response, memory) = Box::pin(fetch::fetch(session, version, header.body(body)?)).await;
             Response { _memory: memory, ..respond(&gateway, header, &response) }
         }
         ApiKey::Metadata => {
@@ -88,7 +88,7 @@ pub(super) async fn answer(
         ApiKey::AlterConfigs => call!(configs::replace),
         ApiKey::IncrementalAlterConfigs => call!(configs::change),
         ApiKey::InitProducerId => call!(transactions::init_producer_id),
-        ApiKey::AddPartitionsToTxn => call!(transactions::add_partitions),
+        ApiKey::AddPartitionsToTxn => call!(transactions::add_partitions, version),
         ApiKey::AddOffsetsToTxn => call!(transactions::add_offsets),
         ApiKey::TxnOffsetCommit => call!(transactions::commit_offsets),
         ApiKey::EndTxn => {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use phalanx_client::{AccessAction, Client};
 use phalanx_gateway::{Caller, LoginOrigin, Peer, Resource};
 
-use crate::codec::ErrorCode;
+use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
 use crate::gateway::GatewayState;
 use crate::limits::ID_BYTES_MAX;
@@ -67,6 +67,28 @@ impl Session {
     /// A topic that the caller may see. Others do not learn whether it exists.
     pub(crate) async fn topic(&self, name: &str) -> Result<Arc<KafkaTopic>, Refusal> {
         self.if_visible(name, self.gateway.topics.get(name).await)
+    }
+
+    /// The same for each of these ids.
+    pub(crate) async fn topics_by_id(&self, ids: &[Uuid]) -> Vec<Result<Arc<KafkaTopic>, Refusal>> {
+        let mut topics = Vec::with_capacity(ids.len());
+        for (id, name) in ids.iter().zip(self.gateway.topics.names_of(ids).await) {
+            topics.push(async { self.topic_with_id(&name?, *id).await }.await);
+        }
+        topics
+    }
+
+    async fn topic_with_id(&self, name: &str, id: Uuid) -> Result<Arc<KafkaTopic>, Refusal> {
+        let mut found = self.topic(name).await;
+        // The cache may still have an earlier topic of that name.
+        if found.as_ref().is_ok_and(|topic| topic.uuid != id) {
+            found = self.if_visible(name, Box::pin(self.gateway.topics.read(name)).await);
+        }
+        match found {
+            Ok(topic) if topic.uuid == id => Ok(topic),
+            Err(refusal) if refusal.code != ErrorCode::UnknownTopicOrPartition => Err(refusal),
+            _ => Err(ErrorCode::UnknownTopicId.into()),
+        }
     }
 
     pub(crate) fn if_visible(

@@ -123,6 +123,7 @@ impl Coordinator {
             group: group.row.id.clone(),
             protocol_type: group.row.protocol_type.clone(),
             state: group.state().to_owned(),
+            kind: "classic".to_owned(),
         };
         self.state.lock().groups.values().map(list).collect()
     }
@@ -152,8 +153,10 @@ impl Coordinator {
                 return true;
             }
             let changed_ms = group.row.changed_ms;
-            let is_old =
-                |_: &Position, row: &mut OffsetRow| row.committed_ms.max(changed_ms) + RETENTION_MS <= now_ms;
+            let is_old = |_: &Position, row: &mut OffsetRow| {
+                row.committed_ms.max(changed_ms).saturating_add(row.retention_ms.unwrap_or(RETENTION_MS))
+                    <= now_ms
+            };
             group.offsets.extract_if(.., is_old).for_each(|(_, row)| self.journal.delete(row.key()));
             let is_kept = !group.offsets.is_empty() || changed_ms + EMPTY_GROUP_MS > now_ms;
             if !is_kept {

@@ -104,13 +104,19 @@ impl Group {
     pub(crate) fn sync(
         &mut self,
         claim: MemberClaim<'_>,
+        [protocol_type, protocol]: [Option<String>; 2],
         assignments: Vec<MemberAssignment>,
         now: Instant,
     ) -> Result<oneshot::Receiver<SyncGroupResponse>, ErrorCode> {
         let (phase, (held, response)) = (self.phase, oneshot::channel());
+        let is_other_protocol = protocol_type.is_some_and(|named| named != self.row.protocol_type)
+            || protocol.is_some_and(|named| named != self.row.protocol);
         let member = self.hear(claim, now)?;
         if matches!(phase, GroupPhase::Joining { .. }) {
             return Err(ErrorCode::RebalanceInProgress);
+        }
+        if is_other_protocol {
+            return Err(ErrorCode::InconsistentGroupProtocol);
         }
         member.held_sync = Some(held);
         if phase != GroupPhase::Stable && claim.member == self.row.leader {
@@ -126,6 +132,8 @@ impl Group {
                 if let Some(held) = member.held_sync.take() {
                     member.heard_at = now;
                     let _ = held.send(SyncGroupResponse {
+                        protocol_type: Some(self.row.protocol_type.clone()),
+                        protocol: Some(self.row.protocol.clone()),
                         assignment: member.row.assignment.clone(),
                         ..Default::default()
                     });
@@ -288,6 +296,7 @@ impl Group {
         let (members, generation) = (members.collect(), self.row.generation);
         JoinGroupResponse {
             generation,
+            protocol_type: Some(self.row.protocol_type.clone()),
             protocol,
             leader,
             member: id.to_owned(),

@@ -82,6 +82,12 @@ pub(crate) struct OffsetRow {
     /// Milliseconds since 1970.
     #[prost(uint64, tag = "7")]
     pub(crate) committed_ms: u64,
+    /// What the client has sent with the offset. From feature level 9 on, like the next.
+    #[prost(int32, optional, tag = "8")]
+    pub(crate) leader_epoch: Option<i32>,
+    /// How long the client wants it kept, in place of the gateway's setting.
+    #[prost(uint64, optional, tag = "9")]
+    pub(crate) retention_ms: Option<u64>,
 }
 
 /// A transactional id and its current transaction.
@@ -194,6 +200,8 @@ mod tests {
             offset: 5,
             metadata: text("m"),
             committed_ms: 7,
+            leader_epoch: None,
+            retention_ms: None,
         };
         let member = MemberRow {
             id: text("a"),
@@ -242,6 +250,8 @@ mod tests {
         assert_eq!(row.encode_to_vec(), stored);
         assert_eq!(Row::decode(&stored[..]).unwrap(), row);
         assert_eq!(TransactionRow { journal_uid: 5, ..Default::default() }.encode_to_vec(), b"\x68\x05");
+        let offset = OffsetRow { leader_epoch: Some(0), retention_ms: Some(9), ..Default::default() };
+        assert_eq!(offset.encode_to_vec(), b"\x40\x00\x48\x09");
         let partitions = Some(PartitionSet { hashes: vec![7] });
         let stored = TransactionRow { partitions, ..Default::default() }.encode_to_vec();
         assert_eq!(stored, b"\x72\x0a\x0a\x08\x07\0\0\0\0\0\0\0");

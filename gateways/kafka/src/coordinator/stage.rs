@@ -161,7 +161,7 @@ fn read_staged(staged: &FetchedMessage) -> Option<(StagedFor, RecordBatch)> {
     Some((StagedFor { topic: header("topic")?.to_owned(), topic_id, partition }, whole_batch(staged)?))
 }
 
-fn hash(text: &str) -> u64 {
+pub(crate) fn hash(text: &str) -> u64 {
     u64::from_be_bytes(
         *digest(&SHA256, text.as_bytes()).as_ref().first_chunk().expect("a digest has 32 bytes"),
     )

@@ -190,6 +190,20 @@ impl Coordinator {
         self.flush().await
     }
 
+    pub(crate) fn check_added(
+        &self,
+        claim: ProducerClaim<'_>,
+        topic: &str,
+        partition: i32,
+    ) -> Result<(), ErrorCode> {
+        self.read(claim.id, |current| {
+            current.check(claim)?;
+            let is_added = current.row.phase() == TransactionPhase::Open
+                && current.row.has_partition(topic, partition) != Some(false);
+            if is_added { Ok(()) } else { Err(ErrorCode::InvalidTxnState) }
+        })
+    }
+
     pub(crate) fn stage_offsets(
         &self,
         producer: ProducerClaim<'_>,

@@ -39,10 +39,19 @@ impl BatchOpener {
         if !batch.is_compressed() {
             return Ok(read(batch)?);
         }
-        let (slot, batch) = (Arc::clone(&self.0).acquire_owned().await, batch.clone());
+        let batch = batch.clone();
+        self.spawn(move || read(&batch)).await
+    }
+
+    /// Runs work that decompresses one batch at a time.
+    pub(crate) async fn spawn<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, BatchError> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let slot = Arc::clone(&self.0).acquire_owned().await;
         let task = tokio::task::spawn_blocking(move || {
             let _slot = slot;
-            Ok(read(&batch)?)
+            Ok(work()?)
         });
         task.await
             .map_err(|_| Refusal::new(ErrorCode::InvalidRecord, "the records cannot be decompressed"))?

@@ -13,7 +13,7 @@ use crate::codec::ErrorCode;
 use crate::error::Refusal;
 
 /// Topics that are known.
-const TOPICS_MAX: usize = 100_000;
+pub(super) const TOPICS_MAX: usize = 100_000;
 /// How long what was read is used. Changes of records end that sooner.
 const AGE_MAX: Duration = Duration::from_secs(10);
 /// What is older is used after all if the catalog does not answer within this time.

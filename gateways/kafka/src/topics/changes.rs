@@ -11,8 +11,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use phalanx_client::{Annotations, Error};
 
 use super::configs::TopicConfigs;
-use super::{KIND, KafkaTopic, TopicRow, Topics, partition_name};
-use crate::codec::ErrorCode;
+use super::{KIND, KafkaTopic, TopicRow, Topics, partition_name, uuid_of};
+use crate::codec::{ErrorCode, Uuid};
 use crate::error::{Refusal, ok_if_missing};
 use crate::limits::CALLS_PER_REQUEST_MAX;
 
@@ -27,7 +27,7 @@ impl Topics {
         name: &str,
         partitions: i32,
         configs: TopicConfigs,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Uuid, Refusal> {
         let exists =
             || Refusal::new(ErrorCode::TopicAlreadyExists, format!("Topic '{name}' already exists."));
         match self.read_row(name).await? {
@@ -41,7 +41,7 @@ impl Topics {
         let level = self.row_level().await;
         let row = TopicRow { id, partitions, ready: 0, configs, changing: true, deleting: false, level };
         let version = self.put_row(name, &row, 0).await?.ok_or_else(exists)?;
-        self.finish_change(name, row, version).await
+        self.finish_change(name, row, version).await.map(|()| uuid_of(name, id))
     }
 
     /// Changes the number of partitions and the settings. `edit` may run several times.
@@ -71,17 +71,22 @@ impl Topics {
         Err(contended())
     }
 
-    pub(crate) async fn delete(&self, name: &str) -> Result<(), Refusal> {
+    /// With an id, a later topic of that name stays. Returns the id.
+    pub(crate) async fn delete(&self, name: &str, only_id: Option<Uuid>) -> Result<Uuid, Refusal> {
+        let check =
+            |id| if only_id.is_none_or(|only| only == id) { Ok(id) } else { Err(ErrorCode::UnknownTopicId) };
         for _ in 0..ATTEMPTS_MAX {
             let Some((row, version)) = self.read_row(name).await? else {
-                self.read(name).await?;
+                let id = check(self.read(name).await?.uuid)?;
                 self.own.admin().delete_topic(name).await?;
                 self.cache.forget(name);
-                return Ok(());
+                return Ok(id);
             };
+            let id = check(uuid_of(name, row.id))?;
             let row = TopicRow { deleting: true, ..row };
             if let Some(version) = self.put_row(name, &row, version).await? {
-                return Ok(self.finish_deletion(name, &row, version).await?);
+                self.finish_deletion(name, &row, version).await?;
+                return Ok(id);
             }
         }
         Err(contended())

@@ -44,7 +44,7 @@ pub(crate) const KNOWN: &[(&str, &str, ValueType)] = &[
     ("local.retention.ms", "-2", Long(-2)),
     ("max.compaction.lag.ms", FOREVER, Long(1)),
     ("max.message.bytes", "1048588", Long(0)),
-    ("message.downconversion.enable", "false", Boolean),
+    ("message.downconversion.enable", "true", Boolean),
     ("message.format.version", "3.0-IV1", List(&[])),
     ("message.timestamp.after.max.ms", FOREVER, Long(0)),
     ("message.timestamp.before.max.ms", FOREVER, Long(0)),
@@ -121,6 +121,11 @@ impl TopicConfigs {
 
     pub(crate) fn batch_bytes_max(&self) -> usize {
         self.limit("max.message.bytes").min(BATCH_BYTES_MAX as u64) as usize
+    }
+
+    /// Whether consumers from before Kafka 0.11 are served.
+    pub(crate) fn converts_down(&self) -> bool {
+        self.get("message.downconversion.enable").eq_ignore_ascii_case("true")
     }
 
     pub(super) fn wants_messages(&self) -> bool {

@@ -6,6 +6,7 @@
 mod cache;
 mod changes;
 pub(crate) mod configs;
+mod ids;
 mod retention;
 mod upgrade;
 
@@ -22,7 +23,8 @@ use tokio::time::Instant;
 use self::cache::TopicCache;
 pub use self::changes::TOPIC_ID_ANNOTATION;
 use self::configs::TopicConfigs;
-use crate::codec::ErrorCode;
+use self::ids::{TopicNames, uuid_of};
+use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
 
 /// The kind of the records. Their keys are the names of the topics.
@@ -53,6 +55,8 @@ struct TopicRow {
 pub(crate) struct KafkaTopic {
     pub(crate) name: String,
     pub(crate) id: u64,
+    /// The id that clients know.
+    pub(crate) uuid: Uuid,
     pub(crate) partitions: i32,
     pub(crate) configs: TopicConfigs,
     pub(crate) is_compacted: bool,
@@ -69,6 +73,7 @@ pub(crate) struct Topics {
     own: Client,
     level: Arc<FeatureLevel>,
     cache: TopicCache,
+    names: TopicNames,
     /// Drops topics from the cache when their records change.
     mirror: RecordMirror<TopicCache>,
     /// Held while a change that another call has begun is finished.
@@ -101,6 +106,7 @@ impl KafkaTopic {
         Self {
             name: name.to_owned(),
             id: row.id,
+            uuid: uuid_of(name, row.id),
             partitions: row.ready,
             is_compacted: row.configs.is_compacted(),
             configs: row.configs,
@@ -123,7 +129,14 @@ impl Topics {
     pub(crate) fn new(own: Client, level: Arc<FeatureLevel>) -> Self {
         let cache = TopicCache::new();
         let mirror = RecordMirror::new(own.records(), KIND, cache.clone());
-        Self { own, level, cache, mirror, settling: tokio::sync::Mutex::default() }
+        Self {
+            own,
+            level,
+            cache,
+            names: TopicNames::default(),
+            mirror,
+            settling: tokio::sync::Mutex::default(),
+        }
     }
 
     /// A topic as it was a moment ago. That it does not exist is never taken from the cache.
@@ -155,7 +168,7 @@ impl Topics {
         };
         let unknown =
             || Refusal::new(ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}"));
-        topic.map(Arc::new).ok_or_else(unknown)
+        topic.inspect(|topic| self.names.note(topic)).map(Arc::new).ok_or_else(unknown)
     }
 
     /// All topics, by name.
@@ -171,6 +184,7 @@ impl Topics {
                 topics.insert(record.key.clone(), KafkaTopic::from_row(&record.key, row));
             }
         }
+        self.names.replace(topics.values());
         Ok(topics.into_values().map(Arc::new).collect())
     }
 

@@ -81,7 +81,7 @@ async fn a_time_finds_the_record_within_its_batch() {
 #[tokio::test(start_paused = true)]
 async fn compaction_leaves_offsets_as_they_were() {
     let (fixture, mut client) = Fixture::start(&[]).await;
-    client.call(DeleteTopicsRequest { names: vec!["t".into()], timeout_ms: 0 }).await;
+    client.call(DeleteTopicsRequest { names: vec!["t".into()], ..Default::default() }).await;
     let compacted = TopicSettings { compact: true, ..TopicSettings::default() };
     fixture.native.admin().create_topic("t", compacted).await.unwrap();
     client.produce(batch(&["a", "b", "a", "c"])).await.unwrap();

@@ -33,6 +33,7 @@ impl TestMember {
                 instance: self.instance.clone(),
                 protocol_type: "consumer".into(),
                 protocols: vec![GroupProtocol { name: "range".into(), metadata: "topics".into() }],
+                reason: None,
             };
             self.joined = self.client.call(request).await;
             self.joined.error == ErrorCode::MemberIdRequired
@@ -46,7 +47,14 @@ impl TestMember {
         let (assignments, instance) = (members.into_iter().map(assign).collect(), self.instance.clone());
         let synced = self
             .client
-            .call(SyncGroupRequest { group: "g".into(), generation, member, instance, assignments })
+            .call(SyncGroupRequest {
+                group: "g".into(),
+                generation,
+                member,
+                instance,
+                assignments,
+                ..Default::default()
+            })
             .await;
         assert!(synced.error == ErrorCode::None && !synced.assignment.is_empty(), "{synced:?}");
         generation
@@ -166,7 +174,7 @@ async fn lag_is_reported_and_offsets_end_with_their_topic() {
         .gateway
         .until_metric(r#"kafka_consumergroup_lag{consumergroup="g",partition="0",topic="t"}"#, 2)
         .await;
-    client.call(DeleteTopicsRequest { names: vec!["t".into()], timeout_ms: 0 }).await;
+    client.call(DeleteTopicsRequest { names: vec!["t".into()], ..Default::default() }).await;
     client.create("t", 1, &[]).await;
     assert_eq!(client.committed().await, Ok(-1));
 }
@@ -179,7 +187,7 @@ async fn a_deleted_group_stays_deleted() {
     member.commit(5).await;
     let delete = DeleteGroupsRequest { groups: vec!["g".into()] };
     assert_eq!(client.call(delete.clone()).await.groups[0].error, ErrorCode::NonEmptyGroup);
-    let members = vec![LeavingMember { member: member.joined.member, instance: None }];
+    let members = vec![LeavingMember { member: member.joined.member, ..Default::default() }];
     client.call(LeaveGroupRequest { group: "g".into(), members, ..Default::default() }).await;
     assert_eq!(client.call(delete).await.groups[0].error, ErrorCode::None);
     assert_eq!(fixture.successor().call(ListGroupsRequest::default()).await.groups, []);

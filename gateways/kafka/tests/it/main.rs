@@ -12,3 +12,4 @@ mod retention;
 mod support;
 mod topics;
 mod transactions;
+mod versions;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use phalanx_client::Client;
 use phalanx_gateway::{Directory, OpenDirectory, Peer};
 use phalanx_gateway_kafka::codec::messages::*;
-use phalanx_gateway_kafka::codec::{ErrorCode, Request, decode_response, encode_request};
+use phalanx_gateway_kafka::codec::{ApiKey, ErrorCode, Request, decode_response, encode_request};
 use phalanx_gateway_kafka::{KafkaGateway, Settings};
 pub use phalanx_gateway_testkit::PATIENCE;
 use phalanx_gateway_testkit::{GatewayHandle, GatewayParts, MemoryBroker, start_node};
@@ -86,21 +86,32 @@ pub struct TestClient {
 }
 
 impl TestClient {
-    /// Calls in the highest version.
     pub async fn call<R: Request>(&mut self, request: R) -> R::Response {
-        self.send(request).await;
-        self.receive::<R>().await
+        self.call_in(usual_version(R::KEY), request).await
+    }
+
+    pub async fn call_in<R: Request>(&mut self, version: i16, request: R) -> R::Response {
+        self.send_in(version, request).await;
+        self.receive_in::<R>(version).await
     }
 
     pub async fn send<R: Request>(&mut self, request: R) {
+        self.send_in(usual_version(R::KEY), request).await;
+    }
+
+    async fn send_in<R: Request>(&mut self, version: i16, request: R) {
         self.sent_count += 1;
-        let frame = encode_request(*R::KEY.versions().end(), self.sent_count, "test", &request);
+        let frame = encode_request(version, self.sent_count, "test", &request);
         self.socket.write_all(&frame).await.unwrap();
     }
 
     pub async fn receive<R: Request>(&mut self) -> R::Response {
+        self.receive_in::<R>(usual_version(R::KEY)).await
+    }
+
+    async fn receive_in<R: Request>(&mut self, version: i16) -> R::Response {
         let frame = self.frame().await.expect("the connection is open");
-        let (correlation_id, response) = decode_response::<R>(*R::KEY.versions().end(), frame).unwrap();
+        let (correlation_id, response) = decode_response::<R>(version, frame).unwrap();
         self.answered_count += 1;
         assert_eq!(correlation_id, self.answered_count, "responses keep the order of requests");
         response
@@ -120,6 +131,15 @@ impl TestClient {
         let topic =
             NewTopic { name: name.into(), partitions, configs: configs.collect(), ..Default::default() };
         self.call(CreateTopicsRequest { topics: vec![topic], ..Default::default() }).await.topics[0].error
+    }
+
+    /// A topic by its name, or without one by its id.
+    pub async fn metadata(&mut self, name: &str, id: u128) -> TopicMetadata {
+        let topics = Some(vec![TopicName { name: name.into(), id }]);
+        self.call(MetadataRequest { topics, allows_creation: false, ..Default::default() })
+            .await
+            .topics
+            .remove(0)
     }
 
     /// Deletes `t`, and creates it again.
@@ -158,12 +178,22 @@ impl TestClient {
     /// The offset that the group `g` has committed for partition 0 of `t`.
     pub async fn committed(&mut self) -> Result<i64, ErrorCode> {
         let topics = Some(vec![TopicPartitions { name: "t".into(), partitions: vec![0] }]);
-        let groups = vec![OffsetFetchGroup { group: "g".into(), topics }];
+        let groups = vec![OffsetFetchGroup { group: "g".into(), topics, ..Default::default() }];
         let response =
             self.call(OffsetFetchRequest { groups, requires_stable: true, ..Default::default() }).await;
         outcome(response.groups[0].error, ())?;
         let partition = &response.groups[0].topics[0].partitions[0];
         outcome(partition.error, partition.offset)
+    }
+}
+
+/// The highest version that names topics, and has one transaction.
+fn usual_version(key: ApiKey) -> i16 {
+    match key {
+        ApiKey::Fetch => 12,
+        ApiKey::DeleteTopics => 5,
+        ApiKey::AddPartitionsToTxn => 3,
+        _ => *key.versions().end(),
     }
 }
 
@@ -207,7 +237,7 @@ pub fn fetch(positions: &[(i32, i64)], wait_ms: i32) -> FetchRequest {
         bytes_max: 1 << 20,
         ..Default::default()
     });
-    let topics = vec![FetchTopic { name: "t".into(), partitions: partitions.collect() }];
+    let topics = vec![FetchTopic { name: "t".into(), id: 0, partitions: partitions.collect() }];
     FetchRequest { wait_ms, bytes_min: 1, bytes_max: 50 << 20, topics, ..Default::default() }
 }
 

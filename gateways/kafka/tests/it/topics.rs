@@ -7,7 +7,7 @@ use phalanx_gateway_kafka::codec::messages::*;
 use crate::support::*;
 
 async fn partitions(client: &mut TestClient, name: &str, allows_creation: bool) -> Result<usize, ErrorCode> {
-    let topics = Some(vec![TopicName { name: name.into() }]);
+    let topics = Some(vec![TopicName { name: name.into(), id: 0 }]);
     let topic =
         &client.call(MetadataRequest { topics, allows_creation, ..Default::default() }).await.topics[0];
     outcome(topic.error, topic.partitions.len())

@@ -37,7 +37,13 @@ impl TestProducer {
         let topics = vec![TopicPartitions { name: "t".into(), partitions: partitions.into() }];
         let added = self
             .client
-            .call(AddPartitionsToTxnRequest { transactional_id, producer_id, epoch, topics })
+            .call(AddPartitionsToTxnRequest {
+                transactional_id,
+                producer_id,
+                epoch,
+                topics,
+                ..Default::default()
+            })
             .await;
         assert_eq!(added.topics[0].partitions[0].error, ErrorCode::None);
     }
@@ -319,4 +325,21 @@ async fn an_idle_transactional_id_makes_room_for_a_new_one_and_a_busy_one_does_n
     assert_eq!(busy.end(true).await, ErrorCode::None);
     let topics = fixture.native.admin().list_topics().await.unwrap();
     assert_eq!(topics.iter().filter(|topic| topic.name.contains(".stage.")).count(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_can_be_verified_without_being_added() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let TestProducer { producer_id, epoch, .. } = TestProducer::init(fixture.gateway.connect()).await;
+    let step = |only_verifies| TxnPartitions {
+        transactional_id: "x".into(),
+        producer_id,
+        epoch,
+        only_verifies,
+        topics: vec![TopicPartitions { name: "t".into(), partitions: vec![1] }],
+    };
+    let transactions = [true, true, false, true].map(step).into();
+    let response = client.call_in(5, AddPartitionsToTxnRequest { transactions, ..Default::default() }).await;
+    let errors: Vec<_> = response.transactions.iter().map(|one| one.topics[0].partitions[0].error).collect();
+    assert_eq!(errors, [[ErrorCode::InvalidTxnState; 2], [ErrorCode::None; 2]].concat());
 }

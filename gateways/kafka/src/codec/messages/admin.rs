@@ -1,11 +1,10 @@
 //! Administration of topics and their settings.
 
-use super::NamedError;
-use crate::codec::ErrorCode;
 use crate::codec::wire::messages;
+use crate::codec::{ErrorCode, Uuid};
 
 messages! {
-    CreateTopicsRequest { topics: Vec<NewTopic>, timeout_ms: i32, only_validates: bool }
+    CreateTopicsRequest { topics: Vec<NewTopic>, timeout_ms: i32, only_validates: bool [1..] }
     NewTopic {
         name: String,
         partitions: i32 = -1,
@@ -15,19 +14,22 @@ messages! {
     }
     ReplicaAssignment { index: i32, brokers: Vec<i32> }
     ConfigValue { name: String, value: Option<String> }
-    CreateTopicsResponse { throttle_ms: i32, topics: Vec<CreatedTopic> }
+    CreateTopicsResponse { throttle_ms: i32 [2..], topics: Vec<CreatedTopic> }
     CreatedTopic {
         name: String,
+        id: Uuid [7..],
         error: ErrorCode,
-        message: Option<String>,
+        message: Option<String> [1..],
         partitions: i32 [5..] = -1,
         replicas: i16 [5..] = -1,
         configs: Vec<CreatedConfig> [5..],
     }
     CreatedConfig { name: String, value: Option<String>, is_read_only: bool, source: i8, is_sensitive: bool }
 
-    DeleteTopicsRequest { names: Vec<String>, timeout_ms: i32 }
-    DeleteTopicsResponse { throttle_ms: i32, topics: Vec<NamedError> }
+    DeleteTopicsRequest { topics: Vec<TopicToDelete> [6..], names: Vec<String> [..6], timeout_ms: i32 }
+    TopicToDelete { name: Option<String>, id: Uuid }
+    DeleteTopicsResponse { throttle_ms: i32 [1..], topics: Vec<DeletedTopic> }
+    DeletedTopic { name: Option<String>, id: Uuid [6..], error: ErrorCode, message: Option<String> [5..] }
 
     CreatePartitionsRequest { topics: Vec<NewPartitions>, timeout_ms: i32, only_validates: bool }
     NewPartitions { name: String, count: i32, assignments: Option<Vec<BrokerList>> }
@@ -37,7 +39,7 @@ messages! {
 
     DescribeConfigsRequest {
         resources: Vec<ConfigQuery>,
-        with_synonyms: bool,
+        with_synonyms: bool [1..],
         with_documentation: bool [3..],
     }
     ConfigQuery { kind: i8, name: String, keys: Option<Vec<String>> }
@@ -53,9 +55,10 @@ messages! {
         name: String,
         value: Option<String>,
         is_read_only: bool,
-        source: i8,
+        is_default: bool [..1],
+        source: i8 [1..],
         is_sensitive: bool,
-        synonyms: Vec<ConfigSynonym>,
+        synonyms: Vec<ConfigSynonym> [1..],
         value_type: i8 [3..],
         documentation: Option<String> [3..],
     }

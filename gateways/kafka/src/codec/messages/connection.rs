@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use crate::codec::ErrorCode;
 use crate::codec::wire::messages;
+use crate::codec::{ErrorCode, Uuid};
 
 messages! {
     ApiVersionsRequest { software_name: String [3..], software_version: String [3..] }
@@ -23,22 +23,23 @@ messages! {
     MetadataRequest {
         topics: Option<Vec<TopicName>>,
         allows_creation: bool [4..] = true,
-        with_cluster_operations: bool [8..],
+        with_cluster_operations: bool [8..11],
         with_topic_operations: bool [8..],
     }
-    TopicName { name: String }
+    TopicName { id: Uuid [10..], name: String }
     MetadataResponse {
         throttle_ms: i32 [3..],
         brokers: Vec<BrokerMetadata>,
         cluster_id: Option<String> [2..],
         controller: i32 [1..],
         topics: Vec<TopicMetadata>,
-        cluster_operations: i32 [8..] = i32::MIN,
+        cluster_operations: i32 [8..11] = i32::MIN,
     }
     BrokerMetadata { id: i32, host: String, port: i32, rack: Option<String> [1..] }
     TopicMetadata {
         error: ErrorCode,
         name: String,
+        id: Uuid [10..],
         is_internal: bool [1..],
         partitions: Vec<PartitionMetadata>,
         operations: i32 [8..] = i32::MIN,

@@ -15,14 +15,17 @@ messages! {
         instance: Option<String> [5..],
         protocol_type: String,
         protocols: Vec<GroupProtocol>,
+        reason: Option<String> [8..],
     }
     GroupProtocol { name: String, metadata: Bytes }
     JoinGroupResponse {
         throttle_ms: i32 [2..],
         error: ErrorCode,
         generation: i32 = -1,
+        protocol_type: Option<String> [7..],
         protocol: String,
         leader: String,
+        skips_assignment: bool [9..],
         member: String,
         members: Vec<JoinedMember>,
     }
@@ -33,29 +36,43 @@ messages! {
         generation: i32,
         member: String,
         instance: Option<String> [3..],
+        protocol_type: Option<String> [5..],
+        protocol: Option<String> [5..],
         assignments: Vec<MemberAssignment>,
     }
     MemberAssignment { member: String, assignment: Bytes }
-    SyncGroupResponse { throttle_ms: i32 [1..], error: ErrorCode, assignment: Bytes }
+    SyncGroupResponse {
+        throttle_ms: i32 [1..],
+        error: ErrorCode,
+        protocol_type: Option<String> [5..],
+        protocol: Option<String> [5..],
+        assignment: Bytes,
+    }
 
     HeartbeatRequest { group: String, generation: i32, member: String, instance: Option<String> [3..] }
     HeartbeatResponse { throttle_ms: i32 [1..], error: ErrorCode }
 
     LeaveGroupRequest { group: String, member: String [..3], members: Vec<LeavingMember> [3..] }
-    LeavingMember { member: String, instance: Option<String> }
+    LeavingMember { member: String, instance: Option<String>, reason: Option<String> [5..] }
     LeaveGroupResponse { throttle_ms: i32 [1..], error: ErrorCode, members: Vec<LeftMember> [3..] }
     LeftMember { member: String, instance: Option<String>, error: ErrorCode }
 
     OffsetCommitRequest {
         group: String,
-        generation: i32 = -1,
-        member: String,
+        generation: i32 [1..] = -1,
+        member: String [1..],
         instance: Option<String> [7..],
-        retention_ms: i64 [..5] = -1,
+        retention_ms: i64 [2..5] = -1,
         topics: Vec<CommitTopic>,
     }
     CommitTopic { name: String, partitions: Vec<CommitPartition> }
-    CommitPartition { index: i32, offset: i64, leader_epoch: i32 [6..] = -1, metadata: String }
+    CommitPartition {
+        index: i32,
+        offset: i64,
+        leader_epoch: i32 [6..] = -1,
+        time_ms: i64 [1..2] = -1,
+        metadata: String,
+    }
     OffsetCommitResponse { throttle_ms: i32 [3..], topics: Vec<TopicErrors> }
     TopicErrors { name: String, partitions: Vec<PartitionError> }
     PartitionError { index: i32, error: ErrorCode }
@@ -66,7 +83,12 @@ messages! {
         groups: Vec<OffsetFetchGroup> [8..],
         requires_stable: bool [7..],
     }
-    OffsetFetchGroup { group: String, topics: Option<Vec<TopicPartitions>> }
+    OffsetFetchGroup {
+        group: String,
+        member: Option<String> [9..],
+        epoch: i32 [9..] = -1,
+        topics: Option<Vec<TopicPartitions>>,
+    }
     OffsetFetchResponse {
         throttle_ms: i32 [3..],
         topics: Vec<TopicOffsets> [..8],
@@ -106,9 +128,9 @@ messages! {
         assignment: Bytes,
     }
 
-    ListGroupsRequest { states: Vec<String> [4..] }
+    ListGroupsRequest { states: Vec<String> [4..], kinds: Vec<String> [5..] }
     ListGroupsResponse { throttle_ms: i32 [1..], error: ErrorCode, groups: Vec<ListedGroup> }
-    ListedGroup { group: String, protocol_type: String, state: String [4..] }
+    ListedGroup { group: String, protocol_type: String, state: String [4..], kind: String [5..] }
 
     DeleteGroupsRequest { groups: Vec<String> }
     DeleteGroupsResponse { throttle_ms: i32, groups: Vec<NamedError> }

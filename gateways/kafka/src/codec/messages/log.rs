@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use crate::codec::ErrorCode;
 use crate::codec::wire::messages;
+use crate::codec::{ErrorCode, Uuid};
 
 messages! {
     ProduceRequest {
@@ -28,40 +28,42 @@ messages! {
     RecordError { index: i32, message: Option<String> }
 
     FetchRequest {
-        replica: i32 = -1,
+        replica: i32 [..15] = -1,
         wait_ms: i32,
         bytes_min: i32,
-        bytes_max: i32,
-        isolation_level: i8,
+        bytes_max: i32 [3..] = i32::MAX,
+        isolation_level: i8 [4..],
         session_id: i32 [7..],
         session_epoch: i32 [7..] = -1,
         topics: Vec<FetchTopic>,
-        forgotten: Vec<TopicPartitions> [7..],
+        forgotten: Vec<ForgottenTopic> [7..],
         rack: String [11..],
     }
-    FetchTopic { name: String, partitions: Vec<FetchPartition> }
+    FetchTopic { name: String [..13], id: Uuid [13..], partitions: Vec<FetchPartition> }
     FetchPartition {
         index: i32,
         leader_epoch: i32 [9..] = -1,
         offset: i64,
+        last_fetched_epoch: i32 [12..] = -1,
         start_offset: i64 [5..],
         bytes_max: i32,
     }
+    ForgottenTopic { name: String [..13], id: Uuid [13..], partitions: Vec<i32> }
     TopicPartitions { name: String, partitions: Vec<i32> }
     FetchResponse {
-        throttle_ms: i32,
+        throttle_ms: i32 [1..],
         error: ErrorCode [7..],
         session_id: i32 [7..],
         topics: Vec<FetchedTopic>,
     }
-    FetchedTopic { name: String, partitions: Vec<FetchedPartition> }
+    FetchedTopic { name: String [..13], id: Uuid [13..], partitions: Vec<FetchedPartition> }
     FetchedPartition {
         index: i32,
         error: ErrorCode,
         high_watermark: i64 = -1,
-        last_stable_offset: i64 = -1,
+        last_stable_offset: i64 [4..] = -1,
         start_offset: i64 [5..] = -1,
-        aborted: Vec<AbortedTransaction>,
+        aborted: Vec<AbortedTransaction> [4..],
         preferred_replica: i32 [11..] = -1,
         records: Bytes,
     }
@@ -69,14 +71,15 @@ messages! {
 
     ListOffsetsRequest { replica: i32 = -1, isolation_level: i8 [2..], topics: Vec<ListOffsetsTopic> }
     ListOffsetsTopic { name: String, partitions: Vec<ListOffsetsPartition> }
-    ListOffsetsPartition { index: i32, leader_epoch: i32 [4..] = -1, time_ms: i64 }
+    ListOffsetsPartition { index: i32, leader_epoch: i32 [4..] = -1, time_ms: i64, offsets_max: i32 [..1] = 1 }
     ListOffsetsResponse { throttle_ms: i32 [2..], topics: Vec<ListedTopic> }
     ListedTopic { name: String, partitions: Vec<ListedOffset> }
     ListedOffset {
         index: i32,
         error: ErrorCode,
-        time_ms: i64 = -1,
-        offset: i64 = -1,
+        offsets: Vec<i64> [..1],
+        time_ms: i64 [1..] = -1,
+        offset: i64 [1..] = -1,
         leader_epoch: i32 [4..] = -1,
     }
 

@@ -1,0 +1,152 @@
+//! Message sets: the formats 0 and 1 of records, from before Kafka 0.11. They are converted, and never stored.
+
+use std::ops::ControlFlow;
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+
+use crate::batch::{BatchBuilder, CODEC, HAS_APPEND_TIME, MAGIC, RecordBatch, invalid};
+use crate::compression::decompress;
+use crate::error::BatchError;
+use crate::record::{Record, RecordView};
+
+// Where the fields of a message begin.
+const LENGTH: usize = 8;
+const CHECKSUM: usize = 12;
+
+const CUT_OFF: BatchError = BatchError::Corrupt("a message is not as long as it says");
+
+/// The format of a message set. Neither has headers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MessageFormat {
+    /// Up to Kafka 0.9.
+    WithoutTime = 0,
+    /// Kafka 0.10.
+    WithTime = 1,
+}
+
+/// Whether these bytes begin with a message of the format 0 or 1.
+#[must_use]
+pub fn is_message_set(bytes: &[u8]) -> bool {
+    bytes.get(MAGIC).is_some_and(|magic| *magic < 2)
+}
+
+/// The records of a message set as a batch without compression.
+///
+/// # Errors
+/// It is malformed, or its compressed messages together grow to more than `opened_bytes_max`.
+pub fn from_message_set(mut set: Bytes, opened_bytes_max: usize) -> Result<RecordBatch, BatchError> {
+    let (mut builder, mut count, mut room) = (BatchBuilder::new(0), 0, opened_bytes_max);
+    let mut push = |record: &Record| {
+        builder.push(count, record);
+        count += 1;
+    };
+    while !set.is_empty() {
+        let (codec, record) = split_message(&mut set)?;
+        if codec == 0 {
+            push(&record);
+            continue;
+        }
+        let mut inner = decompress(codec, record.value.unwrap_or_default(), room)?;
+        room -= inner.len();
+        while !inner.is_empty() {
+            match split_message(&mut inner)? {
+                (0, record) => push(&record),
+                _ => return Err(invalid("a compressed message is inside another")),
+            }
+        }
+    }
+    let mut bytes = Vec::new();
+    builder.finish(None, &mut bytes);
+    RecordBatch::accept(bytes.into())
+}
+
+/// The codec and the contents of the first message.
+fn split_message(set: &mut Bytes) -> Result<(i16, Record), BatchError> {
+    set.try_get_i64().map_err(|_| CUT_OFF)?;
+    let mut message = split_sized(set)?.ok_or(CUT_OFF)?;
+    if message.try_get_u32().map_err(|_| CUT_OFF)? != checksum(&message) {
+        return Err(BatchError::Corrupt("a message does not match its checksum"));
+    }
+    let [magic, attributes] = message.try_get_u16().map_err(|_| CUT_OFF)?.to_be_bytes();
+    let time_ms = match magic {
+        0 => -1,
+        1 => message.try_get_i64().map_err(|_| CUT_OFF)?,
+        _ => return Err(invalid("a message set has only the formats 0 and 1")),
+    };
+    let (key, value) = (split_sized(&mut message)?, split_sized(&mut message)?);
+    Ok((i16::from(attributes) & CODEC, Record { time_ms, key, value, headers: Vec::new() }))
+}
+
+fn split_sized(input: &mut Bytes) -> Result<Option<Bytes>, BatchError> {
+    match usize::try_from(input.try_get_i32().map_err(|_| CUT_OFF)?) {
+        Ok(length) if length > input.len() => Err(CUT_OFF),
+        length => Ok(length.ok().map(|length| input.split_to(length))),
+    }
+}
+
+fn checksum(bytes: &[u8]) -> u32 {
+    let mut crc = flate2::Crc::new();
+    crc.update(bytes);
+    crc.sum()
+}
+
+/// Writes records as messages without compression.
+#[derive(Debug)]
+pub struct MessageSetWriter {
+    format: MessageFormat,
+    first_offset: i64,
+    bytes_max: usize,
+    is_full: bool,
+    output: Vec<u8>,
+}
+
+impl MessageSetWriter {
+    /// It takes the records from `first_offset` on, up to `bytes_max` but at least one.
+    #[must_use]
+    pub fn new(format: MessageFormat, first_offset: i64, bytes_max: usize) -> Self {
+        Self { format, first_offset, bytes_max, is_full: false, output: Vec::new() }
+    }
+
+    /// The message set for batches that follow each other.
+    ///
+    /// # Errors
+    /// As [`RecordBatch::summarize`].
+    pub fn convert(mut self, mut batches: Bytes) -> Result<Vec<u8>, BatchError> {
+        while !batches.is_empty() && !self.is_full {
+            let batch = RecordBatch::split_from(&mut batches)?;
+            batch.walk(&batch.open()?, |view, time_ms| self.push(&batch, view, time_ms))?;
+        }
+        Ok(self.output)
+    }
+
+    fn push(&mut self, batch: &RecordBatch, view: &RecordView<'_>, time_ms: i64) -> ControlFlow<()> {
+        let offset = batch.base_offset().wrapping_add(view.offset_delta);
+        if offset < self.first_offset {
+            return ControlFlow::Continue(());
+        }
+        let (start, output) = (self.output.len(), &mut self.output);
+        let has_time = self.format == MessageFormat::WithTime;
+        output.put_i64(offset);
+        output.put_bytes(0, MAGIC - LENGTH);
+        output.put_u8(self.format as u8);
+        output.put_u8(if has_time && batch.has_append_time() { HAS_APPEND_TIME as u8 } else { 0 });
+        if has_time {
+            output.put_i64(time_ms);
+        }
+        for bytes in [view.key, view.value] {
+            output.put_i32(bytes.map_or(-1, |bytes| bytes.len() as i32));
+            output.put_slice(bytes.unwrap_or_default());
+        }
+        if start > 0 && output.len() > self.bytes_max {
+            output.truncate(start);
+            self.is_full = true;
+            return ControlFlow::Break(());
+        }
+        let message = &mut output[start..];
+        let (length, sum) = (message.len() - CHECKSUM, checksum(&message[MAGIC..]));
+        (&mut message[LENGTH..]).put_u32(length as u32);
+        (&mut message[CHECKSUM..]).put_u32(sum);
+        ControlFlow::Continue(())
+    }
+}

@@ -1,0 +1,71 @@
+//! The ids by which clients name topics (KIP-516).
+//!
+//! An id is a hash of the name, followed by what tells a topic from earlier ones of that name. So nothing more
+//! is stored, and the name that was once found for an id stays right.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use parking_lot::RwLock;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use super::cache::TOPICS_MAX;
+use super::{KafkaTopic, Topics};
+use crate::codec::{ErrorCode, Uuid};
+use crate::coordinator::stage::hash;
+
+/// Longest wait for the list of topics. The other topics of a request must not be held up for long.
+const LIST_WAIT_MAX: Duration = Duration::from_secs(3);
+
+#[derive(Default)]
+pub(super) struct TopicNames {
+    by_hash: RwLock<HashMap<u64, String>>,
+    /// Held while topics are listed, so that all consumers of a new topic share one list.
+    listing: Mutex<()>,
+}
+
+pub(super) fn uuid_of(name: &str, id: u64) -> Uuid {
+    // Without its first bit, its Base64 does not begin with a dash, which tools take for an option.
+    Uuid::from(hash(name) >> 1) << 64 | Uuid::from(id)
+}
+
+fn name_hash(id: Uuid) -> u64 {
+    (id >> 64) as u64
+}
+
+impl TopicNames {
+    pub(super) fn note(&self, topic: &KafkaTopic) {
+        let mut by_hash = self.by_hash.write();
+        if by_hash.len() < TOPICS_MAX {
+            by_hash.insert(name_hash(topic.uuid), topic.name.clone());
+        }
+    }
+
+    pub(super) fn replace<'a>(&self, all: impl Iterator<Item = &'a KafkaTopic>) {
+        *self.by_hash.write() = all.map(|topic| (name_hash(topic.uuid), topic.name.clone())).collect();
+    }
+}
+
+impl Topics {
+    /// For each id, the only name under which its topic can be. It lists the topics at most once.
+    pub(crate) async fn names_of(&self, ids: &[Uuid]) -> Vec<Result<String, ErrorCode>> {
+        let is_known = |id: &Uuid| *id == 0 || self.names.by_hash.read().contains_key(&name_hash(*id));
+        let learn = async {
+            let _alone = self.names.listing.lock().await;
+            ids.iter().all(is_known) || Box::pin(self.list()).await.is_ok()
+        };
+        let is_sure = ids.iter().all(is_known) || timeout(LIST_WAIT_MAX, learn).await == Ok(true);
+        let error = if is_sure { ErrorCode::UnknownTopicId } else { ErrorCode::NotLeaderOrFollower };
+        let by_hash = self.names.by_hash.read();
+        ids.iter().map(|id| by_hash.get(&name_hash(*id)).cloned().ok_or(error)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_id_of_a_topic_stays_the_same() {
+        assert_eq!(super::uuid_of("abc", 7), 0x5d3c_0b5f_c780_e7f5_0000_0000_0000_0007);
+    }
+}

@@ -1,0 +1,91 @@
+//! What only the oldest or the newest versions of calls have.
+
+use std::time::Duration;
+
+use phalanx_client::TopicSettings;
+use phalanx_gateway_kafka::codec::messages::*;
+use phalanx_gateway_kafka::codec::{ApiKey, ErrorCode};
+use phalanx_kafka_records::{MessageFormat, MessageSetWriter, from_message_set};
+
+use crate::support::*;
+
+async fn fetch_in(client: &mut TestClient, version: i16, id: u128, offset: i64) -> FetchedPartition {
+    let mut request = fetch(&[(0, offset)], 0);
+    request.topics[0].id = id;
+    client.call_in(version, request).await.topics.remove(0).partitions.remove(0)
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_version_of_fetch_reads_what_each_version_of_produce_wrote() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    for version in ApiKey::Produce.versions() {
+        let mut records = batch(&["a"]);
+        if version < 3 {
+            let format = if version < 2 { MessageFormat::WithoutTime } else { MessageFormat::WithTime };
+            records = MessageSetWriter::new(format, 0, 0).convert(records).unwrap().into();
+        }
+        assert_eq!(produced(&client.call_in(version, produce(0, records)).await), Ok(version.into()));
+    }
+    let id = client.metadata("t", 0).await.id;
+    for version in ApiKey::Fetch.versions() {
+        // This gateway has not heard of the topic yet.
+        let mut partition = fetch_in(&mut fixture.successor(), version, id, 0).await;
+        if version < 4 {
+            partition.records = from_message_set(partition.records, 0).unwrap().bytes().clone();
+        }
+        assert_eq!(values(&partition), log(&["a"; 12]), "version {version}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_consumer_gets_records_from_its_offset_within_its_limit_unless_the_topic_forbids_it() {
+    let (_fixture, mut client) = Fixture::start(&[]).await;
+    client.produce(batch(&["a", "b", "c"])).await.unwrap();
+    let response = client.call_in(3, FetchRequest { bytes_max: 1, ..fetch(&[(0, 1)], 0) }).await;
+    let set = response.topics[0].partitions[0].records.clone();
+    assert_eq!(set[..8], 1_i64.to_be_bytes());
+    assert_eq!(from_message_set(set.clone(), 0).unwrap().count(), 1);
+    for damaged in [set.slice(..set.len() - 1), [&set[..set.len() - 1], b"x"].concat().into()] {
+        assert_eq!(produced(&client.call_in(2, produce(0, damaged)).await), Err(ErrorCode::CorruptMessage));
+    }
+    assert_eq!(client.set("message.downconversion.enable", "false").await, ErrorCode::None);
+    assert_eq!(fetch_in(&mut client, 3, 0, 0).await.error, ErrorCode::UnsupportedVersion);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_id_names_one_topic_and_no_later_one_of_its_name() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    fixture.native.admin().create_topic("native", TopicSettings::default()).await.unwrap();
+    let old = client.metadata("t", 0).await.id;
+    client.recreate().await;
+    let delete =
+        |id| DeleteTopicsRequest { topics: vec![TopicToDelete { name: None, id }], ..Default::default() };
+    for id in [old, 1 << 100] {
+        assert_eq!(client.metadata("", id).await.error, ErrorCode::UnknownTopicId);
+        assert_eq!(fetch_in(&mut client, 13, id, 0).await.error, ErrorCode::UnknownTopicId);
+        assert_eq!(client.call_in(6, delete(id)).await.topics[0].error, ErrorCode::UnknownTopicId);
+    }
+    for name in ["t", "native"] {
+        let id = client.metadata(name, 0).await.id;
+        assert_eq!(fixture.successor().metadata("", id).await.name, name);
+        assert_eq!(client.call_in(6, delete(id)).await.topics[0].error, ErrorCode::None);
+        assert_eq!(client.metadata(name, 0).await.error, ErrorCode::UnknownTopicOrPartition);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_offset_keeps_its_leader_epoch_and_its_own_retention() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let partitions = vec![CommitPartition { offset: 5, leader_epoch: 3, ..Default::default() }];
+    let topics = vec![CommitTopic { name: "t".into(), partitions }];
+    let commit = OffsetCommitRequest { group: "g".into(), retention_ms: 1, topics, ..Default::default() };
+    client.call(commit.clone()).await;
+    let mut client = fixture.configured("{}").connect();
+    let fetched = client.call_in(5, OffsetFetchRequest { group: "g".into(), ..Default::default() }).await;
+    assert_eq!(fetched.topics[0].partitions[0].leader_epoch, 3);
+    client.call_in(2, commit).await;
+    // Retention goes by the clock of the machine.
+    std::thread::sleep(Duration::from_millis(2));
+    tokio::time::sleep(Duration::from_secs(11)).await;
+    assert_eq!(client.committed().await, Ok(-1));
+}
