@@ -8,7 +8,8 @@ use phalanx_gateway::config::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::limits::MIB;
+use crate::limits::{BATCH_BYTES_MAX, MIB, RETENTION_MS};
+use crate::topics::configs::TopicConfigs;
 
 /// Longest advertised host, bytes. With an id and a port it must fit the name of a consumer.
 const HOST_BYTES_MAX: usize = 235;
@@ -54,6 +55,15 @@ pub struct Settings {
     pub creates_topics: bool,
     /// Partitions of a topic whose creator names no number.
     pub partitions: i32,
+    /// `retention.ms` of a topic whose creator names none; -1: no limit.
+    pub retention_ms: i64,
+    /// Its `retention.bytes`; -1: no limit.
+    pub retention_bytes: i64,
+    /// Its `max.message.bytes`.
+    #[serde(rename = "message_bytes")]
+    pub message_bytes_max: usize,
+    /// How long the offsets of a group without members are kept.
+    pub offsets_retention_ms: u64,
     /// How long a group without members waits for further ones after the first has joined.
     #[serde(rename = "initial_rebalance_delay_ms", with = "milliseconds")]
     pub initial_rebalance_delay: Duration,
@@ -84,6 +94,10 @@ impl Default for Settings {
             namespace: "default".to_owned(),
             creates_topics: true,
             partitions: 1,
+            retention_ms: RETENTION_MS as i64,
+            retention_bytes: -1,
+            message_bytes_max: 1_048_588,
+            offsets_retention_ms: RETENTION_MS,
             initial_rebalance_delay: Duration::from_secs(3),
             transactional_ids_max: 10_000,
             connections_max: 16_384,
@@ -97,6 +111,14 @@ impl Settings {
     /// Batches, or rows of the coordinator, share a call up to this many bytes.
     pub(crate) fn call_bytes_max(&self) -> usize {
         (self.request_bytes_max / 2).min(4 * MIB)
+    }
+
+    /// The settings of a new topic.
+    pub(crate) fn with_defaults(&self, mut configs: TopicConfigs) -> TopicConfigs {
+        configs.inherit("retention.ms", self.retention_ms.to_string());
+        configs.inherit("retention.bytes", self.retention_bytes.to_string());
+        configs.inherit("max.message.bytes", self.message_bytes_max.to_string());
+        configs
     }
 
     /// The host and the port that clients are told: `advertise`, or else `listen`. If that names all
@@ -121,6 +143,15 @@ impl Settings {
         })?;
         require_namespace("gateway.kafka.namespace", &self.namespace)?;
         require_within("gateway.kafka.partitions", self.partitions.into(), 1..=PARTITIONS_MAX)?;
+        let any = i128::from(i64::MAX);
+        require_within("gateway.kafka.retention_ms", self.retention_ms.into(), -1..=any)?;
+        require_within("gateway.kafka.retention_bytes", self.retention_bytes.into(), -1..=any)?;
+        require_within(
+            "gateway.kafka.message_bytes",
+            self.message_bytes_max as i128,
+            1..=BATCH_BYTES_MAX as i128,
+        )?;
+        require_within("gateway.kafka.offsets_retention_ms", self.offsets_retention_ms.into(), 1..=any)?;
         require_within(
             "gateway.kafka.initial_rebalance_delay_ms",
             self.initial_rebalance_delay.as_millis() as i128,
@@ -170,6 +201,10 @@ mod tests {
             ("namespace", json!(""), "gateway.kafka.namespace"),
             ("partitions", json!(0), "gateway.kafka.partitions"),
             ("initial_rebalance_delay_ms", json!(300_001), "gateway.kafka.initial_rebalance_delay_ms"),
+            ("retention_ms", json!(-2), "gateway.kafka.retention_ms"),
+            ("retention_bytes", json!(-2), "gateway.kafka.retention_bytes"),
+            ("message_bytes", json!(17 * MIB), "gateway.kafka.message_bytes"),
+            ("offsets_retention_ms", json!(0), "gateway.kafka.offsets_retention_ms"),
             ("connections", json!(0), "gateway.kafka.connections"),
             ("memory_bytes", json!(1000), "gateway.kafka.memory_bytes"),
         ] {

@@ -44,7 +44,7 @@ pub(crate) const TRANSACTION_TIMEOUT_MS_MAX: i32 = 900_000;
 pub(crate) const TRANSACTION_PARTITIONS_MAX: usize = 32_768;
 /// The coordinator takes no further groups, members and offsets beyond about this many bytes.
 pub(crate) const COORDINATOR_BYTES_MAX: usize = 256 * MIB;
-/// Offsets of a group without members, and unused transactional ids, are kept this long, ms.
+/// Unused transactional ids are kept this long, and by default records and offsets, too, ms.
 pub(crate) const RETENTION_MS: u64 = 7 * 24 * 3_600_000;
 
 // A group and a transaction are each stored as one message.

@@ -1,13 +1,16 @@
 //! `DescribeConfigs`, `AlterConfigs` and `IncrementalAlterConfigs`.
 
+use super::metadata::REPLICAS_MAX;
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::config::Settings;
 use crate::connection::Session;
 use crate::error::Refusal;
 use crate::limits::{RETENTION_MS, TRANSACTION_TIMEOUT_MS_MAX};
-use crate::topics::configs::{KNOWN, TopicConfigs, ValueType};
+use crate::topics::configs::TopicConfigs;
+use crate::topics::known::{self, KNOWN, ValueType};
 
+pub(super) const IN_SYNC: &str = "min.insync.replicas";
 // Kinds of resources.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -46,6 +49,9 @@ pub(crate) async fn describe(session: &Session, request: DescribeConfigsRequest)
         if let Some(keys) = keys.filter(|keys| !keys.is_empty()) {
             configs.retain(|config| keys.contains(&config.name));
         }
+        if !request.with_documentation {
+            configs.iter_mut().for_each(|config| config.documentation = None);
+        }
         let (error, message) = Refusal::split(outcome);
         response.resources.push(DescribedResource { error, message, kind, name, configs });
     }
@@ -53,31 +59,39 @@ pub(crate) async fn describe(session: &Session, request: DescribeConfigsRequest)
 }
 
 pub(super) fn describe_topic(configs: &TopicConfigs) -> impl Iterator<Item = DescribedConfig> {
-    KNOWN.iter().map(|(name, _, value_type)| DescribedConfig {
+    KNOWN.iter().map(|(name, _, value_type, effect)| DescribedConfig {
         name: (*name).to_owned(),
         value: Some(configs.get(name).to_owned()),
-        is_default: configs.given(name).is_none(),
-        source: if configs.given(name).is_some() { FROM_TOPIC } else { FROM_DEFAULT },
+        is_default: configs.given(name).is_none() || configs.is_inherited(name),
+        source: match configs.given(name) {
+            None => FROM_DEFAULT,
+            Some(_) if configs.is_inherited(name) => FROM_BROKER,
+            Some(_) => FROM_TOPIC,
+        },
+        documentation: Some(effect.text()),
         value_type: value_type.code(),
         ..Default::default()
     })
 }
 
 fn describe_broker(settings: &Settings) -> Vec<DescribedConfig> {
-    let default = |name| TopicConfigs::default().get(name).to_owned();
+    let defaults = settings.with_defaults(TopicConfigs::default());
+    let default = |name| defaults.get(name).to_owned();
     let values = [
         ("auto.create.topics.enable", settings.creates_topics.to_string()),
         ("broker.id", settings.broker_id.to_string()),
-        ("default.replication.factor", super::metadata::REPLICAS_MAX.to_string()),
+        ("default.replication.factor", REPLICAS_MAX.to_string()),
         ("delete.topic.enable", true.to_string()),
         ("group.initial.rebalance.delay.ms", settings.initial_rebalance_delay.as_millis().to_string()),
         ("log.cleanup.policy", default("cleanup.policy")),
+        ("log.retention.bytes", default("retention.bytes")),
         ("log.retention.ms", default("retention.ms")),
         ("message.max.bytes", default("max.message.bytes")),
         ("min.insync.replicas", default("min.insync.replicas")),
         ("num.partitions", settings.partitions.to_string()),
-        ("offsets.retention.minutes", (RETENTION_MS / 60_000).to_string()),
+        ("offsets.retention.minutes", (settings.offsets_retention_ms / 60_000).to_string()),
         ("transaction.max.timeout.ms", TRANSACTION_TIMEOUT_MS_MAX.to_string()),
+        ("transactional.id.expiration.ms", RETENTION_MS.to_string()),
     ];
     let describe = |(name, value): (&str, String)| DescribedConfig {
         name: name.to_owned(),
@@ -118,7 +132,7 @@ pub(crate) async fn change(
 
 fn apply(change: &ConfigChange, configs: &mut TopicConfigs) -> Result<(), Refusal> {
     let value = change.value.as_deref();
-    let is_list = KNOWN.iter().any(|known| known.0 == change.name && matches!(known.2, ValueType::List(_)));
+    let is_list = known::find(&change.name).is_some_and(|known| matches!(known.2, ValueType::List(_)));
     match change.operation {
         SET => configs.set(&change.name, value),
         DELETE => configs.set(&change.name, None),
@@ -152,15 +166,11 @@ async fn alter(
             return Err(invalid("only topics can be changed: the rest is in the configuration of the nodes"));
         }
         check_manages(session, &name, 0, "kafka/AlterConfigs").await?;
-        let replace = |_: &mut i32, configs: &mut TopicConfigs| {
-            let edited = edit(configs)?;
-            if edited.is_compacted() != configs.is_compacted() {
-                let message = "cleanup.policy: whether a topic is compacted is fixed when it is created";
-                return Err(Refusal::new(ErrorCode::InvalidConfig, message));
-            }
-            *configs = edited;
-            Ok(())
-        };
+        let current = &session.topic(&name).await?.configs;
+        let edited = edit(current)?;
+        check_in_sync(session, edited.given(IN_SYNC).filter(|value| *value != current.get(IN_SYNC))).await?;
+        let defaults = session.gateway.settings.with_defaults(TopicConfigs::default());
+        let replace = |_: &mut i32, configs: &mut TopicConfigs| configs.change_to(edit(configs)?, &defaults);
         session.gateway.topics.change(&name, only_validates, replace).await
     };
     let (error, message) = Refusal::split(altered.await);
@@ -171,6 +181,25 @@ pub(super) fn configs_from(values: &[ConfigValue]) -> Result<TopicConfigs, Refus
     let mut configs = TopicConfigs::default();
     values.iter().try_for_each(|config| configs.set(&config.name, config.value.as_deref()))?;
     Ok(configs)
+}
+
+/// A record is acknowledged when a majority has it, so more cannot be promised.
+pub(super) async fn check_in_sync(session: &Session, value: Option<&str>) -> Result<(), Refusal> {
+    let wanted: usize = value.and_then(|value| value.parse().ok()).unwrap_or(0);
+    let exceeds_majority_of = |replicas: usize| wanted > replicas / 2 + 1;
+    if exceeds_majority_of(REPLICAS_MAX) && exceeds_majority_of(replica_count(session).await?) {
+        let message =
+            format!("{IN_SYNC}: a record is acknowledged by a majority, which is less than {wanted}");
+        return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+    }
+    Ok(())
+}
+
+/// The replicas that each shard has at least. Up to [`REPLICAS_MAX`] are not checked, so that the usual
+/// settings of production work on a developer's one node.
+pub(super) async fn replica_count(session: &Session) -> Result<usize, Refusal> {
+    let groups = session.gateway.own.admin().status().await?.groups;
+    Ok(groups.iter().map(|group| group.voter_nodes.len()).filter(|count| *count > 0).min().unwrap_or(0))
 }
 
 /// Checks that the caller may manage all partitions of a topic, and at least so many.

@@ -12,7 +12,7 @@ use crate::codec::{ErrorCode, Uuid};
 use crate::connection::Session;
 use crate::error::Refusal;
 use crate::topics::configs::TopicConfigs;
-use crate::topics::{KafkaTopic, partition_name};
+use crate::topics::{KafkaTopic, is_reserved, partition_name};
 
 /// Brokers that are named as the replicas of a partition.
 pub(super) const REPLICAS_MAX: usize = 3;
@@ -92,12 +92,15 @@ async fn find_or_create(
     let (topics, settings) = (&session.gateway.topics, &session.gateway.settings);
     let mut found = session.if_visible(name, topics.read_settled(name).await);
     let is_missing = found.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::UnknownTopicOrPartition);
-    if is_missing && may_create && settings.creates_topics {
+    if is_missing && may_create && settings.creates_topics && !is_reserved(name) {
         let logs = (0..settings.partitions).map(|index| partition_name(name, index));
         // Clients ask again and again for a topic that is missing, so only a creation is audited.
         if logs.clone().all(|log| session.allows(AccessAction::Manage, &log, None)) {
             session.check_manages(logs, "kafka/CreateTopics").map_err(|refusal| refusal.code)?;
-            found = match topics.create(name, settings.partitions, TopicConfigs::default()).await {
+            found = match topics
+                .create(name, settings.partitions, settings.with_defaults(TopicConfigs::default()))
+                .await
+            {
                 Ok(_) | Err(Refusal { code: ErrorCode::TopicAlreadyExists, .. }) => {
                     topics.read_settled(name).await
                 }

@@ -1,5 +1,6 @@
 //! `Produce`. Whatever `acks` says, a batch is answered when it is on disk on a majority.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -102,9 +103,11 @@ async fn enqueue(
     if topic.configs.has_append_time() {
         append_time_ms = unix_ms(SystemTime::now()) as i64;
         batch = batch.with_append_time(append_time_ms);
+    } else if let Some(skew_ms) = topic.configs.allowed_skew_ms() {
+        check_times(session, &batch, skew_ms).await?;
     }
     let summary = gateway.opener.summarize(&batch).await?;
-    if topic.is_compacted && !summary.has_keys {
+    if topic.is_compacted && !summary.has_keys && topic.configs.is_compacted() {
         return Err(Refusal::new(
             ErrorCode::InvalidRecord,
             "a compacted topic takes no record without a key",
@@ -142,6 +145,21 @@ async fn convert(session: &Session, message_set: Bytes) -> Result<(RecordBatch, 
     }
     memory.shrink_to(batch.bytes().len());
     Ok((batch, Arc::new(memory)))
+}
+
+async fn check_times(
+    session: &Session,
+    batch: &RecordBatch,
+    skew_ms: RangeInclusive<i64>,
+) -> Result<(), Refusal> {
+    let now_ms = unix_ms(SystemTime::now()) as i64;
+    let (first_ms, last_ms) =
+        (now_ms.saturating_add(*skew_ms.start()), now_ms.saturating_add(*skew_ms.end()));
+    let find = move |batch: &RecordBatch| batch.find_time_outside(&(first_ms..=last_ms));
+    let Some(time_ms) = session.gateway.opener.run(batch, find).await? else { return Ok(()) };
+    let message =
+        format!("a record has the timestamp {time_ms}, and the topic takes {first_ms} to {last_ms}");
+    Err(Refusal::new(ErrorCode::InvalidTimestamp, message))
 }
 
 async fn stored(enqueued: Result<Enqueued, Refusal>) -> Result<ProducedPartition, Refusal> {

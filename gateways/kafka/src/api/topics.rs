@@ -1,13 +1,13 @@
 //! `CreateTopics`, `DeleteTopics` and `CreatePartitions`.
 
-use super::configs::{check_manages, configs_from, describe_topic};
+use super::configs::{IN_SYNC, check_in_sync, check_manages, configs_from, describe_topic, replica_count};
 use super::metadata::REPLICAS_MAX;
 use crate::codec::messages::*;
 use crate::codec::{ErrorCode, Uuid};
 use crate::connection::Session;
 use crate::error::Refusal;
 use crate::limits::PARTITIONS_MAX;
-use crate::topics::{check_name, partition_name};
+use crate::topics::{check_name, is_reserved, partition_name};
 
 pub(crate) async fn create(session: &Session, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let mut response = CreateTopicsResponse::default();
@@ -29,6 +29,10 @@ async fn create_one(
 ) -> Result<CreatedTopic, Refusal> {
     let (gateway, name) = (&session.gateway, &topic.name);
     check_name(name)?;
+    if is_reserved(name) {
+        let message = "this is the name of an internal topic of Kafka, which Phalanx does not have";
+        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    }
     // The cluster places replicas itself, so of assignments only their number counts.
     let partitions = match topic.partitions {
         -1 if topic.assignments.is_empty() => gateway.settings.partitions,
@@ -36,13 +40,9 @@ async fn create_one(
         count => count,
     };
     check_count(partitions)?;
-    if topic.replicas == 0 || topic.replicas < -1 {
-        return Err(Refusal::new(
-            ErrorCode::InvalidReplicationFactor,
-            "the replication factor must be positive or -1",
-        ));
-    }
-    let configs = configs_from(&topic.configs)?;
+    check_replicas(session, topic).await?;
+    let configs = gateway.settings.with_defaults(configs_from(&topic.configs)?);
+    check_in_sync(session, configs.given(IN_SYNC)).await?;
     let described = describe_topic(&configs).map(|DescribedConfig { name, value, source, .. }| {
         CreatedConfig { name, value, source, ..Default::default() }
     });
@@ -108,6 +108,20 @@ pub(crate) async fn create_partitions(
         response.topics.push(GrownTopic { name, error, message });
     }
     response
+}
+
+/// The cluster's own number of replicas holds, so a topic cannot have more.
+async fn check_replicas(session: &Session, topic: &NewTopic) -> Result<(), Refusal> {
+    let invalid = |why: &str| Err(Refusal::new(ErrorCode::InvalidReplicationFactor, why));
+    if topic.replicas == 0 || topic.replicas < -1 {
+        return invalid("the replication factor must be positive or -1");
+    }
+    let assigned = topic.assignments.iter().map(|one| one.brokers.len());
+    let wanted = assigned.fold(topic.replicas.max(0) as usize, usize::max);
+    if wanted > REPLICAS_MAX && wanted > replica_count(session).await? {
+        return invalid("the cluster keeps fewer replicas than this replication factor");
+    }
+    Ok(())
 }
 
 fn check_count(partitions: i32) -> Result<(), Refusal> {

@@ -13,7 +13,7 @@ use super::rows::{GroupRow, OffsetRow, Row};
 use super::{Coordinator, CoordinatorState};
 use crate::codec::ErrorCode;
 use crate::codec::messages::{DescribedGroup, JoinGroupRequest, JoinGroupResponse, ListedGroup};
-use crate::limits::{ID_BYTES_MAX, RETENTION_MS};
+use crate::limits::ID_BYTES_MAX;
 
 /// A topic and a partition.
 type Position = (String, i32);
@@ -144,7 +144,7 @@ impl Coordinator {
     }
 
     /// Deletes old offsets of groups without members, and such groups once they have no offsets.
-    pub(super) fn sweep_groups(&self, now_ms: u64) {
+    pub(super) fn sweep_groups(&self, now_ms: u64, retention_ms: u64) {
         /// Tools can still see a group for this long after its last member has left without a commit.
         const EMPTY_GROUP_MS: u64 = 600_000;
         let mut state = self.state.lock();
@@ -154,7 +154,7 @@ impl Coordinator {
             }
             let changed_ms = group.row.changed_ms;
             let is_old = |_: &Position, row: &mut OffsetRow| {
-                row.committed_ms.max(changed_ms).saturating_add(row.retention_ms.unwrap_or(RETENTION_MS))
+                row.committed_ms.max(changed_ms).saturating_add(row.retention_ms.unwrap_or(retention_ms))
                     <= now_ms
             };
             group.offsets.extract_if(.., is_old).for_each(|(_, row)| self.journal.delete(row.key()));

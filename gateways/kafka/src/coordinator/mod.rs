@@ -33,6 +33,7 @@ use self::rows::Row;
 use self::transactions::Transaction;
 pub(crate) use self::transactions::{ProducerClaim, new_producer_id};
 use crate::codec::ErrorCode;
+use crate::config::Settings;
 use crate::gateway::GatewayState;
 use crate::limits::COORDINATOR_BYTES_MAX;
 
@@ -112,7 +113,7 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
     tokio::select! {
         error = coordinator.journal.write(gateway.settings.call_bytes_max()) => Err(error),
         () = Journal::until_replaced(&gateway.own, Some(coordinator.journal.uid)) => Ok(()),
-        () = coordinator.keep_time() => Ok(()),
+        () = coordinator.keep_time(&gateway.settings) => Ok(()),
         () = coordinator.finish_transactions(gateway) => Ok(()),
         () = coordinator.report_lag(gateway) => Ok(()),
     }
@@ -147,7 +148,7 @@ impl Coordinator {
         self.flush().await.map(|()| response)
     }
 
-    async fn keep_time(&self) {
+    async fn keep_time(&self, settings: &Settings) {
         loop {
             for _ in 0..TICKS_PER_SWEEP {
                 sleep(TICK).await;
@@ -157,7 +158,7 @@ impl Coordinator {
                     self.store_if_changed(group);
                 }
             }
-            self.sweep_groups(unix_ms(SystemTime::now()));
+            self.sweep_groups(unix_ms(SystemTime::now()), settings.offsets_retention_ms);
         }
     }
 }

@@ -26,7 +26,7 @@ impl Topics {
         &self,
         name: &str,
         partitions: i32,
-        configs: TopicConfigs,
+        mut configs: TopicConfigs,
     ) -> Result<Uuid, Refusal> {
         let exists =
             || Refusal::new(ErrorCode::TopicAlreadyExists, format!("Topic '{name}' already exists."));
@@ -39,6 +39,9 @@ impl Topics {
         // JSON tools read up to 53 bits exactly.
         let id = rand::random::<u64>() >> 11;
         let level = self.row_level().await;
+        if level == 0 {
+            configs.fit_older_nodes()?;
+        }
         let row = TopicRow { id, partitions, ready: 0, configs, changing: true, deleting: false, level };
         let version = self.put_row(name, &row, 0).await?.ok_or_else(exists)?;
         self.finish_change(name, row, version).await.map(|()| uuid_of(name, id))
@@ -61,6 +64,9 @@ impl Topics {
             edit(&mut row.partitions, &mut row.configs)?;
             row.changing = true;
             row.level = row.level.max(self.row_level().await);
+            if row.level == 0 {
+                row.configs.fit_older_nodes()?;
+            }
             if only_validates {
                 return Ok(());
             }

@@ -1,73 +1,30 @@
 //! The settings of a topic by Kafka's names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Not, RangeInclusive};
 
 use phalanx_client::{Extended, TopicSettings};
 use serde::{Deserialize, Serialize};
 
+use super::known::{self, Effect, FOREVER};
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
 use crate::limits::{BATCH_BYTES_MAX, MIB};
 
-/// Longest value of a setting, bytes.
-const VALUE_BYTES_MAX: usize = 1024;
-
-#[derive(Clone, Copy)]
-pub(crate) enum ValueType {
-    Boolean,
-    /// With its lowest value.
-    Long(i64),
-    Double,
-    OneOf(&'static [&'static str]),
-    /// Of these words; of any if there are none.
-    List(&'static [&'static str]),
-}
-use ValueType::{Boolean, Double, List, Long, OneOf};
-
-const FOREVER: &str = "9223372036854775807";
-
-/// Name, default and type. Those that no function of this file reads are kept and shown, and do nothing.
-pub(crate) const KNOWN: &[(&str, &str, ValueType)] = &[
-    ("cleanup.policy", "delete", List(&["delete", "compact"])),
-    ("compression.gzip.level", "-1", Long(-1)),
-    ("compression.lz4.level", "9", Long(1)),
-    ("compression.type", "producer", OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"])),
-    ("compression.zstd.level", "3", Long(i64::MIN)),
-    ("delete.retention.ms", "86400000", Long(0)),
-    ("file.delete.delay.ms", "60000", Long(0)),
-    ("flush.messages", "1", Long(1)),
-    ("flush.ms", "0", Long(0)),
-    ("follower.replication.throttled.replicas", "", List(&[])),
-    ("index.interval.bytes", "4096", Long(0)),
-    ("leader.replication.throttled.replicas", "", List(&[])),
-    ("local.retention.bytes", "-2", Long(-2)),
-    ("local.retention.ms", "-2", Long(-2)),
-    ("max.compaction.lag.ms", FOREVER, Long(1)),
-    ("max.message.bytes", "1048588", Long(0)),
-    ("message.downconversion.enable", "true", Boolean),
-    ("message.format.version", "3.0-IV1", List(&[])),
-    ("message.timestamp.after.max.ms", FOREVER, Long(0)),
-    ("message.timestamp.before.max.ms", FOREVER, Long(0)),
-    ("message.timestamp.difference.max.ms", FOREVER, Long(0)),
-    ("message.timestamp.type", "CreateTime", OneOf(&["CreateTime", "LogAppendTime"])),
-    ("min.cleanable.dirty.ratio", "0.5", Double),
-    ("min.compaction.lag.ms", "0", Long(0)),
-    ("min.insync.replicas", "2", Long(1)),
-    ("phalanx.messages", "false", Boolean),
-    ("preallocate", "false", Boolean),
-    ("remote.storage.enable", "false", Boolean),
-    ("retention.bytes", "-1", Long(i64::MIN)),
-    ("retention.ms", "604800000", Long(-1)),
-    ("segment.bytes", "1073741824", Long(14)),
-    ("segment.index.bytes", "10485760", Long(4)),
-    ("segment.jitter.ms", "0", Long(0)),
-    ("segment.ms", "604800000", Long(1)),
-    ("unclean.leader.election.enable", "false", Boolean),
-];
-
-/// The settings that were given.
+/// Part of a topic's record, so a stored format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TopicConfigs(BTreeMap<String, String>);
+#[serde(default)]
+pub(crate) struct TopicConfigs {
+    /// What a client has set, and the operator's defaults of that time.
+    #[serde(rename = "configs")]
+    given: BTreeMap<String, String>,
+    /// The names of those defaults. From feature level 9 on, like the next.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    inherited: BTreeSet<String>,
+    /// `compact` was taken from the policy. The partitions stay compacted topics, and keep replaced records.
+    #[serde(skip_serializing_if = "Not::not")]
+    was_compacted: bool,
+}
 
 impl TopicConfigs {
     /// Shows the settings of a topic that another program has created.
@@ -86,29 +43,87 @@ impl TopicConfigs {
             ("retention.bytes", bytes.map_or(-1, |bytes| bytes as i64).to_string()),
             ("retention.ms", retention_ms.to_string()),
         ];
-        Self(given.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+        let given = given.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        Self { given, ..Self::default() }
     }
 
     pub(crate) fn given(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str)
+        self.given.get(name).map(String::as_str)
     }
 
     pub(crate) fn get(&self, name: &str) -> &str {
-        self.given(name).or_else(|| Some(KNOWN.iter().find(|known| known.0 == name)?.1)).unwrap_or_default()
+        self.given(name).or_else(|| Some(known::find(name)?.1)).unwrap_or_default()
     }
 
     /// `None` restores the default.
     pub(crate) fn set(&mut self, name: &str, value: Option<&str>) -> Result<(), Refusal> {
         let invalid = |why| Refusal::new(ErrorCode::InvalidConfig, why);
-        let known = KNOWN.iter().find(|known| known.0 == name);
-        let (_, _, value_type) =
-            known.ok_or_else(|| invalid(format!("Unknown topic config name: {name}")))?;
+        let (_, default, value_type, effect) =
+            known::find(name).ok_or_else(|| invalid(format!("Unknown topic config name: {name}")))?;
+        if let Effect::Refused(why) = effect
+            && value.is_some_and(|value| !value.trim().eq_ignore_ascii_case(default))
+        {
+            return Err(invalid(format!("{name} is not supported: {why}")));
+        }
+        self.inherited.remove(name);
         match value.map(str::trim) {
-            None => self.0.remove(name),
-            Some(value) if value_type.allows(value) => self.0.insert(name.to_owned(), value.to_owned()),
+            None => self.given.remove(name),
+            Some(value) if value_type.allows(value) => self.given.insert(name.to_owned(), value.to_owned()),
             Some(value) => return Err(invalid(format!("Invalid value {value} for configuration {name}"))),
         };
         Ok(())
+    }
+
+    pub(crate) fn is_inherited(&self, name: &str) -> bool {
+        self.inherited.contains(name)
+    }
+
+    /// Takes the operator's default, unless a client has set another value.
+    pub(crate) fn inherit(&mut self, name: &str, value: String) {
+        if self.given(name).is_none() && self.get(name) != value {
+            self.given.insert(name.to_owned(), value);
+            self.inherited.insert(name.to_owned());
+        }
+    }
+
+    /// Becomes `wanted`. A setting that this takes back gets the value of `defaults`. No other setting does,
+    /// so that a change of one never shortens the retention by the way.
+    pub(crate) fn change_to(&mut self, mut wanted: Self, defaults: &Self) -> Result<(), Refusal> {
+        if wanted.is_compacted() && !self.has_compacted_logs() {
+            let message = "cleanup.policy: only a topic that was created with `compact` can be compacted";
+            return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+        }
+        wanted.was_compacted = self.has_compacted_logs() && !wanted.is_compacted();
+        for name in self.given.keys() {
+            let source = if self.is_inherited(name) { &*self } else { defaults };
+            wanted.inherit(name, source.get(name).to_owned());
+        }
+        *self = wanted;
+        Ok(())
+    }
+
+    /// Leaves out, or refuses, what needs feature level 9.
+    pub(super) fn fit_older_nodes(&mut self) -> Result<(), Refusal> {
+        self.inherited.clear();
+        if self.was_compacted {
+            let message = "cleanup.policy: taking `compact` away needs feature level 9";
+            return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+        }
+        Ok(())
+    }
+
+    /// Whether the partitions are compacted topics, which is fixed when they are created.
+    pub(super) fn has_compacted_logs(&self) -> bool {
+        self.is_compacted() || self.was_compacted
+    }
+
+    /// The times that a producer may give its records, counted from now. `None`: any.
+    pub(crate) fn allowed_skew_ms(&self) -> Option<RangeInclusive<i64>> {
+        let read = |name| self.given(name).filter(|value| *value != FOREVER)?.parse::<i64>().ok();
+        let both = read("message.timestamp.difference.max.ms");
+        let before = read("message.timestamp.before.max.ms").or(both);
+        let after = read("message.timestamp.after.max.ms").or(both);
+        before.or(after).map(|_| -before.unwrap_or(i64::MAX)..=after.unwrap_or(i64::MAX))
     }
 
     pub(crate) fn is_compacted(&self) -> bool {
@@ -140,29 +155,5 @@ impl TopicConfigs {
     /// A negative one means no limit.
     pub(super) fn limit(&self, name: &str) -> u64 {
         self.get(name).parse().unwrap_or(u64::MAX)
-    }
-}
-
-impl ValueType {
-    /// The number of the type in `DescribeConfigs`.
-    pub(crate) fn code(self) -> i8 {
-        match self {
-            Boolean => 1,
-            OneOf(_) => 2,
-            Long(_) => 5,
-            Double => 6,
-            List(_) => 7,
-        }
-    }
-
-    fn allows(self, value: &str) -> bool {
-        value.len() <= VALUE_BYTES_MAX
-            && match self {
-                Boolean => value.to_ascii_lowercase().parse::<bool>().is_ok(),
-                Long(lowest) => value.parse::<i64>().is_ok_and(|number| number >= lowest),
-                Double => value.parse::<f64>().is_ok(),
-                OneOf(words) => words.contains(&value),
-                List(words) => words.is_empty() || value.split(',').all(|word| words.contains(&word.trim())),
-            }
     }
 }

@@ -7,6 +7,7 @@ mod cache;
 mod changes;
 pub(crate) mod configs;
 mod ids;
+pub(crate) mod known;
 mod retention;
 mod upgrade;
 
@@ -42,6 +43,7 @@ struct TopicRow {
     partitions: i32,
     /// Partitions that exist.
     ready: i32,
+    #[serde(flatten)]
     configs: TopicConfigs,
     /// The partitions may not be as this row says yet. Whoever sees that finishes the change.
     changing: bool,
@@ -59,6 +61,7 @@ pub(crate) struct KafkaTopic {
     pub(crate) uuid: Uuid,
     pub(crate) partitions: i32,
     pub(crate) configs: TopicConfigs,
+    /// Its partitions are compacted topics, whatever its policy is by now.
     pub(crate) is_compacted: bool,
     /// Another program has created it as a topic of Phalanx.
     pub(crate) is_native: bool,
@@ -108,7 +111,7 @@ impl KafkaTopic {
             id: row.id,
             uuid: uuid_of(name, row.id),
             partitions: row.ready,
-            is_compacted: row.configs.is_compacted(),
+            is_compacted: row.configs.has_compacted_logs(),
             configs: row.configs,
             is_native: false,
             is_changing: row.changing,
@@ -227,6 +230,11 @@ pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::InvalidTopic, rule))
 }
 
+/// Whether Kafka keeps this name for a topic of its own. Tools would take an empty one for the truth.
+pub(crate) fn is_reserved(name: &str) -> bool {
+    ["__consumer_offsets", "__transaction_state", "__cluster_metadata"].contains(&name)
+}
+
 fn is_zero(number: &u32) -> bool {
     *number == 0
 }
@@ -251,5 +259,10 @@ mod tests {
         assert_eq!(serde_json::to_string(&row).unwrap(), stored);
         let upgraded = serde_json::to_string(&TopicRow { level: 9, ..row }).unwrap();
         assert!(upgraded.ends_with(r#""deleting":false,"level":9}"#));
+        let newer = stored
+            .replace(r#""changing""#, r#""inherited":["retention.ms"],"was_compacted":true,"changing""#);
+        let row: TopicRow = serde_json::from_str(&newer).unwrap();
+        assert!(row.configs.is_inherited("retention.ms") && row.configs.has_compacted_logs());
+        assert_eq!(serde_json::to_string(&row).unwrap(), newer);
     }
 }

@@ -29,7 +29,7 @@ impl TopicConfigs {
             length_max: Some(LENGTH_MAX),
             body_bytes_max: Some(BATCH_BYTES_MAX as u64),
             retain_bytes: Some(RETAIN_BYTES_MAX),
-            compact: self.is_compacted(),
+            compact: self.has_compacted_logs(),
             ..TopicSettings::default()
         });
         let retention = span(self.limit("retention.ms"));
@@ -37,9 +37,14 @@ impl TopicConfigs {
         let bytes = self.limit("retention.bytes").saturating_add(segment_bytes).min(RETAIN_BYTES_MAX);
         // Kafka counts the time of a tombstone from its first compaction on.
         let tombstone_ms = |lag_ms: u64| lag_ms.saturating_add(self.limit("delete.retention.ms"));
-        if !settings.compact {
+        if !self.is_compacted() {
             settings.retain = retention;
             settings.retain_bytes = Some(bytes);
+            if settings.compact {
+                settings.extra.key_ttl = retention;
+                settings.extra.compacted_bytes = Some(bytes);
+                settings.extra.tombstone = span(RETAIN_MS_MAX);
+            }
         } else if level < KEY_RETENTION_LEVEL {
             settings.retain = span(tombstone_ms(self.limit("min.compaction.lag.ms")));
         } else {

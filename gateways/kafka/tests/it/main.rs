@@ -9,6 +9,7 @@ mod groups;
 mod producing;
 mod restoring;
 mod retention;
+mod settings;
 mod support;
 mod topics;
 mod transactions;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use phalanx_client::TopicSettings;
 use phalanx_gateway_kafka::codec::ErrorCode;
 use phalanx_gateway_kafka::codec::messages::*;
-use phalanx_kafka_records::{BatchBuilder, Record, RecordBatch};
+use phalanx_kafka_records::{Record, RecordBatch};
 use tokio::time::sleep;
 
 use crate::support::*;
@@ -15,11 +15,7 @@ const SMALL_SEGMENTS: (&str, &str) = ("segment.ms", "1");
 const SHORT_TOMBSTONES: (&str, &str) = ("delete.retention.ms", "1000");
 
 async fn delete_key(client: &mut TestClient, key: &'static str) {
-    let mut builder = BatchBuilder::new(0);
-    builder.push(0, &Record { key: Some(key.into()), ..Record::default() });
-    let mut bytes = Vec::new();
-    builder.finish(None, &mut bytes);
-    client.produce(bytes.into()).await.unwrap();
+    client.produce(batch_with(&Record { key: Some(key.into()), ..Record::default() })).await.unwrap();
 }
 
 async fn batches(client: &mut TestClient) -> Vec<RecordBatch> {
@@ -125,4 +121,20 @@ async fn a_topic_of_an_earlier_release_gets_what_its_settings_mean_today() {
     sleep(Duration::from_secs(40)).await;
     let extra = admin.extended().topic_info("u~0").await.unwrap().extra;
     assert_eq!(extra.key_ttl, Some(Duration::from_secs(7 * 86_400)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_compact_replaced_records_stay_and_keys_expire_until_it_is_set_again() {
+    let (_fixture, mut client) = Fixture::start(&[COMPACT, SMALL_SEGMENTS, ("retention.ms", "20000")]).await;
+    let keyless = batch_with(&Record::default());
+    assert_eq!(client.produce(keyless.clone()).await, Err(ErrorCode::InvalidRecord));
+    assert_eq!(client.set("cleanup.policy", "delete").await, ErrorCode::None);
+    client.produce(batch(&["a", "a"])).await.unwrap();
+    client.produce(keyless).await.unwrap();
+    assert_eq!(offsets_after(&mut client, 15).await, [0, 1, 2]);
+    client.produce(batch(&["b", "b"])).await.unwrap();
+    assert_eq!(start_after(&mut client, 8).await, 3);
+    assert_eq!(client.set("cleanup.policy", "compact").await, ErrorCode::None);
+    sleep(Duration::from_secs(15)).await;
+    assert_eq!(client.read(3).await, [(4, "b".to_owned())]);
 }

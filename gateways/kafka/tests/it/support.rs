@@ -175,6 +175,14 @@ impl TestClient {
             .error
     }
 
+    /// [`Self::committed`], after offsets with a retention of 1 ms have gone.
+    pub async fn committed_after_sweep(&mut self) -> Result<i64, ErrorCode> {
+        // Retention goes by the clock of the machine.
+        std::thread::sleep(Duration::from_millis(2));
+        tokio::time::sleep(Duration::from_secs(12)).await;
+        self.committed().await
+    }
+
     /// The offset that the group `g` has committed for partition 0 of `t`.
     pub async fn committed(&mut self) -> Result<i64, ErrorCode> {
         let topics = Some(vec![TopicPartitions { name: "t".into(), partitions: vec![0] }]);
@@ -212,6 +220,13 @@ pub fn batch_of(values: &[&str], producer: Option<ProducerStamp>) -> Bytes {
         );
     }
     builder.finish(producer, &mut bytes);
+    bytes.into()
+}
+
+pub fn batch_with(record: &Record) -> Bytes {
+    let (mut builder, mut bytes) = (BatchBuilder::new(0), Vec::new());
+    builder.push(0, record);
+    builder.finish(None, &mut bytes);
     bytes.into()
 }
 

@@ -1,7 +1,5 @@
 //! What only the oldest or the newest versions of calls have.
 
-use std::time::Duration;
-
 use phalanx_client::TopicSettings;
 use phalanx_gateway_kafka::codec::messages::*;
 use phalanx_gateway_kafka::codec::{ApiKey, ErrorCode};
@@ -84,8 +82,5 @@ async fn an_offset_keeps_its_leader_epoch_and_its_own_retention() {
     let fetched = client.call_in(5, OffsetFetchRequest { group: "g".into(), ..Default::default() }).await;
     assert_eq!(fetched.topics[0].partitions[0].leader_epoch, 3);
     client.call_in(2, commit).await;
-    // Retention goes by the clock of the machine.
-    std::thread::sleep(Duration::from_millis(2));
-    tokio::time::sleep(Duration::from_secs(11)).await;
-    assert_eq!(client.committed().await, Ok(-1));
+    assert_eq!(client.committed_after_sweep().await, Ok(-1));
 }

@@ -1,0 +1,89 @@
+//! Settings of topics, and the operator's defaults. `retention.rs` has those that say what is kept.
+
+use std::time::{Duration, SystemTime};
+
+use phalanx_client::unix_ms;
+use phalanx_gateway_kafka::codec::ErrorCode;
+use phalanx_gateway_kafka::codec::messages::*;
+use phalanx_kafka_records::Record;
+
+use crate::support::*;
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// The value of `retention.ms` of `t`, and where it comes from.
+async fn retention(client: &mut TestClient) -> (i64, i8) {
+    let resources = vec![ConfigQuery { kind: 2, name: "t".into(), keys: Some(vec!["retention.ms".into()]) }];
+    let response = client.call(DescribeConfigsRequest { resources, ..Default::default() }).await;
+    let config = &response.resources[0].configs[0];
+    (config.value.as_ref().unwrap().parse().unwrap(), config.source)
+}
+
+#[tokio::test(start_paused = true)]
+async fn timestamps_too_far_from_now_are_refused() {
+    let (_fixture, mut client) = Fixture::start(&[]).await;
+    for (name, value, accepted_hours) in [
+        ("difference.max.ms", "7200000", -1..=1),
+        ("before.max.ms", "14400000", -3..=1),
+        ("after.max.ms", "0", -3..=-1),
+        ("type", "LogAppendTime", -5..=3),
+    ] {
+        assert_eq!(client.set(&format!("message.timestamp.{name}"), value).await, ErrorCode::None);
+        for hours in [-5, -3, -1, 1, 3] {
+            let time_ms = unix_ms(SystemTime::now()) as i64 + hours * HOUR_MS;
+            let error = client.produce(batch_with(&Record { time_ms, ..Record::default() })).await.err();
+            assert_eq!(error, (!accepted_hours.contains(&hours)).then_some(ErrorCode::InvalidTimestamp));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_cannot_be_promised_is_refused() {
+    let (_fixture, mut client) = Fixture::start(&[("remote.log.copy.disable", "true")]).await;
+    for (name, good, bad) in [("remote.storage.enable", "false", "true"), ("min.insync.replicas", "2", "3")] {
+        assert_eq!(client.set(name, good).await, ErrorCode::None);
+        assert_eq!(client.set(name, bad).await, ErrorCode::InvalidConfig);
+        assert_eq!(client.create("u", 1, &[(name, bad)]).await, ErrorCode::InvalidConfig);
+    }
+    let topics = vec![NewTopic { name: "u".into(), replicas: 5, ..Default::default() }];
+    let created = client.call(CreateTopicsRequest { topics, ..Default::default() }).await;
+    assert_eq!(created.topics[0].error, ErrorCode::InvalidReplicationFactor);
+    assert_eq!(client.create("__consumer_offsets", 1, &[]).await, ErrorCode::InvalidRequest);
+    let topics = Some(vec![TopicName { name: "__consumer_offsets".into(), id: 0 }]);
+    let asked = client.call(MetadataRequest { topics, ..Default::default() }).await;
+    assert_eq!(asked.topics[0].error, ErrorCode::UnknownTopicOrPartition);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_keeps_the_defaults_that_it_was_created_with() {
+    let (fixture, _) = Fixture::start(&[]).await;
+    let keys = r#"{"retention_ms": 5000, "retention_bytes": 7, "message_bytes": 100}"#;
+    let mut client = fixture.configured(keys).connect();
+    let resources = vec![ReplacedConfigs { kind: 2, name: "t".into(), configs: Vec::new() }];
+    let reset = AlterConfigsRequest { resources, only_validates: false };
+    client.call(reset.clone()).await;
+    assert_eq!(retention(&mut client).await, (604_800_000, 5));
+
+    client.recreate().await;
+    let settings = fixture.native.admin().topic_info("t~1").await.unwrap().topic.settings;
+    assert_eq!((settings.retain, settings.retain_bytes), (Some(Duration::from_secs(5)), Some(7 + (1 << 30))));
+    assert_eq!(client.produce(batch(&[&"x".repeat(100)])).await, Err(ErrorCode::MessageTooLarge));
+
+    let mut client = fixture.configured(r#"{"retention_ms": -1}"#).connect();
+    client.call(reset.clone()).await;
+    assert_eq!(retention(&mut client).await, (5000, 4));
+    client.set("retention.ms", "5000").await;
+    assert_eq!(retention(&mut client).await, (5000, 1));
+    client.call(reset).await;
+    assert_eq!(retention(&mut client).await, (-1, 4));
+}
+
+#[tokio::test(start_paused = true)]
+async fn offsets_go_after_the_operators_retention() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let topics = vec![CommitTopic { name: "t".into(), partitions: vec![CommitPartition::default()] }];
+    client.call(OffsetCommitRequest { group: "g".into(), topics, ..Default::default() }).await;
+    assert_eq!(client.committed_after_sweep().await, Ok(0));
+    let mut client = fixture.configured(r#"{"offsets_retention_ms": 1}"#).connect();
+    assert_eq!(client.committed_after_sweep().await, Ok(-1));
+}
