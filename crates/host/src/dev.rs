@@ -84,7 +84,7 @@ async fn start_gateway(
     let mut section = Table::new();
     let mut listeners = Vec::new();
     let mut ports = Vec::new();
-    for spec in protocol.listeners {
+    for spec in protocol.listeners.iter().filter(|spec| spec.dev_port != 0) {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, spec.dev_port));
         let hint = binder.bind(address).await.map(|listener| {
             section.insert(spec.field().to_owned(), listener.address.clone().into());

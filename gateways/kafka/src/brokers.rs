@@ -1,6 +1,7 @@
 //! Which gateways there are, and which of them coordinates.
 //!
 //! Each gateway stands in one [`Election`] under the name `ID HOST PORT`, and the winner is the coordinator.
+//! One with an external listener adds a second `HOST PORT`.
 //! Gateways may disagree for a moment, so the coordinator fences its writes.
 
 use std::collections::HashMap;
@@ -23,11 +24,19 @@ const LEADERS_PAUSE: Duration = Duration::from_millis(400);
 /// Longest wait of a request for the first view.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
+/// Where a client is, as the listener that it has connected to tells.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Network {
+    Internal,
+    External,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Broker {
     pub(crate) id: i32,
     pub(crate) host: String,
     pub(crate) port: u16,
+    external: Option<(String, u16)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,7 +56,12 @@ pub(crate) struct Brokers {
 
 impl Brokers {
     pub(crate) fn new(settings: &Settings) -> Self {
-        let this = Broker { id: settings.broker_id, host: settings.host.clone(), port: settings.port };
+        let this = Broker {
+            id: settings.broker_id,
+            host: settings.host.clone(),
+            port: settings.port,
+            external: settings.external.clone(),
+        };
         let view =
             BrokerView { brokers: vec![this.clone()], coordinator: settings.is_alone.then(|| this.clone()) };
         Self {
@@ -59,9 +73,20 @@ impl Brokers {
     }
 
     /// Waits a little if the gateway has just started and knows no others yet.
-    pub(crate) async fn view(&self) -> Arc<BrokerView> {
+    pub(crate) async fn view(&self, network: Network) -> Arc<BrokerView> {
         let _ = timeout(WAIT_MAX, self.view.subscribe().wait_for(|view| view.coordinator.is_some())).await;
-        Arc::clone(&self.view.borrow())
+        let view = Arc::clone(&self.view.borrow());
+        if network == Network::Internal {
+            return view;
+        }
+        // A broker that these clients cannot reach is left out: the others serve its partitions, too.
+        let from_outside = |broker: &Broker| {
+            broker.external.clone().map(|(host, port)| Broker { id: broker.id, host, port, external: None })
+        };
+        Arc::new(BrokerView {
+            brokers: view.brokers.iter().filter_map(from_outside).collect(),
+            coordinator: view.coordinator.as_ref().and_then(from_outside),
+        })
     }
 
     pub(crate) fn is_coordinator(&self) -> bool {
@@ -85,8 +110,7 @@ impl Brokers {
             return;
         }
         let election = Election::new(own.clone(), QUEUE);
-        let Broker { id, host, port } = &self.this;
-        let name = format!("{id} {host} {port}");
+        let name = name_of(&self.this);
         let publish = |standings: &Standings| drop(self.view.send_replace(self.view_of(standings).into()));
         tokio::join!(
             election.campaign(&name, shutdown, publish),
@@ -117,6 +141,11 @@ impl Brokers {
     }
 }
 
+fn name_of(Broker { id, host, port, external }: &Broker) -> String {
+    let external = external.as_ref().map(|(host, port)| format!(" {host} {port}")).unwrap_or_default();
+    format!("{id} {host} {port}{external}")
+}
+
 /// Later versions may add words.
 fn parse_name(name: &str) -> Option<Broker> {
     let mut words = name.split(' ');
@@ -124,5 +153,19 @@ fn parse_name(name: &str) -> Option<Broker> {
         id: words.next()?.parse().ok()?,
         host: words.next()?.to_owned(),
         port: words.next()?.parse().ok()?,
+        external: words.next().and_then(|host| Some((host.to_owned(), words.next()?.parse().ok()?))),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_names_of_brokers_stay_the_same() {
+        for (name, external) in [("1 a 2", None), ("1 a 2 b 3", Some(("b".to_owned(), 3)))] {
+            let broker = Broker { id: 1, host: "a".to_owned(), port: 2, external };
+            assert_eq!((name_of(&broker).as_str(), parse_name(name)), (name, Some(broker)));
+        }
+    }
 }

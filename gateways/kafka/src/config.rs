@@ -8,11 +8,14 @@ use phalanx_gateway::config::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::brokers::Network;
 use crate::limits::{BATCH_BYTES_MAX, MIB, RETENTION_MS};
 use crate::topics::configs::TopicConfigs;
 
-/// Longest advertised host, bytes. With an id and a port it must fit the name of a consumer.
+/// Longest advertised host, or both together, bytes. They are part of the name of a consumer.
 const HOST_BYTES_MAX: usize = 235;
+/// What a second address takes in that name beside its host, bytes.
+const EXTERNAL_OVERHEAD_BYTES: usize = 7;
 /// Most `partitions`.
 const PARTITIONS_MAX: i128 = 10_000;
 /// Longest `initial_rebalance_delay_ms`.
@@ -33,6 +36,13 @@ pub struct Settings {
     pub listen: String,
     /// Where clients reach this very gateway. Empty: at `listen`.
     pub advertise: String,
+    /// The address of a second listener, for clients in another network. Empty: off.
+    pub external_listen: String,
+    /// Where those reach this very gateway. Empty: at `external_listen`.
+    pub external_advertise: String,
+    /// The host and the port that they are told.
+    #[serde(skip)]
+    pub(crate) external: Option<(String, u16)>,
     /// The id of the broker that this gateway is for clients: that of its node.
     #[serde(skip)]
     pub broker_id: i32,
@@ -86,6 +96,9 @@ impl Default for Settings {
         Self {
             listen: String::new(),
             advertise: String::new(),
+            external_listen: String::new(),
+            external_advertise: String::new(),
+            external: None,
             broker_id: 1,
             host: "127.0.0.1".to_owned(),
             port: 9092,
@@ -123,24 +136,40 @@ impl Settings {
 
     /// The host and the port that clients are told: `advertise`, or else `listen`. If that names all
     /// interfaces, the host is the one that the node's own clients are told.
-    pub(crate) fn advertised(&self, node: &NodeSettings) -> Option<(String, u16)> {
-        let address = if self.advertise.is_empty() { &self.listen } else { &self.advertise };
+    pub(crate) fn advertised(&self, network: Network, node: &NodeSettings) -> Option<(String, u16)> {
+        let (listen, advertise) = match network {
+            Network::Internal => (&self.listen, &self.advertise),
+            Network::External => (&self.external_listen, &self.external_advertise),
+        };
+        let address = if advertise.is_empty() { listen } else { advertise };
         let (host, port) = split_address(address)?;
         let host = if is_unspecified(host) { &node.client_host } else { host };
         Some((host.to_owned(), port))
     }
 
-    pub(crate) fn check(&self, node: &NodeSettings) -> Result<(), ConfigError> {
-        let advertise = &self.advertise;
-        let is_reachable =
-            split_address(advertise).is_some_and(|(host, port)| !is_unspecified(host) && port != 0);
-        require(advertise.is_empty() || is_reachable, "advertise.address", || {
-            format!("gateway.kafka.advertise = {advertise:?} is not a host:port that others can reach")
+    fn check_addresses(&self, node: &NodeSettings) -> Result<(), ConfigError> {
+        for (key, advertise) in
+            [("advertise", &self.advertise), ("external_advertise", &self.external_advertise)]
+        {
+            let is_reachable =
+                split_address(advertise).is_some_and(|(host, port)| !is_unspecified(host) && port != 0);
+            require(advertise.is_empty() || is_reachable, "advertise.address", || {
+                format!("gateway.kafka.{key} = {advertise:?} is not a host:port that others can reach")
+            })?;
+        }
+        let is_served = self.external_advertise.is_empty() || !self.external_listen.is_empty();
+        require(is_served, "gateway.kafka.external_advertise", || {
+            "gateway.kafka.external_advertise needs gateway.kafka.external_listen".to_owned()
         })?;
-        let host_bytes = self.advertised(node).map_or(0, |(host, _)| host.len());
+        let bytes = |network, more| self.advertised(network, node).map_or(0, |(host, _)| host.len() + more);
+        let host_bytes = bytes(Network::Internal, 0) + bytes(Network::External, EXTERNAL_OVERHEAD_BYTES);
         require(host_bytes <= HOST_BYTES_MAX, "gateway.kafka.advertise", || {
-            format!("the host that Kafka's clients are told has {host_bytes} bytes, at most {HOST_BYTES_MAX}")
-        })?;
+            format!("the advertised hosts for Kafka take {host_bytes} bytes, at most {HOST_BYTES_MAX}")
+        })
+    }
+
+    pub(crate) fn check(&self, node: &NodeSettings) -> Result<(), ConfigError> {
+        self.check_addresses(node)?;
         require_namespace("gateway.kafka.namespace", &self.namespace)?;
         require_within("gateway.kafka.partitions", self.partitions.into(), 1..=PARTITIONS_MAX)?;
         let any = i128::from(i64::MAX);
@@ -185,7 +214,7 @@ mod tests {
     fn clients_are_told_an_address_that_they_can_reach() {
         let mut node = NodeSettings::default();
         node.client_host = "node-1".to_owned();
-        let told = |section| read(section).advertised(&node);
+        let told = |section| read(section).advertised(Network::Internal, &node);
         assert_eq!(told(json!({})), None);
         assert_eq!(told(json!({ "listen": "127.0.0.2:9092" })), Some(("127.0.0.2".to_owned(), 9092)));
         assert_eq!(told(json!({ "listen": "0.0.0.0:9092" })), Some(("node-1".to_owned(), 9092)));
@@ -198,6 +227,7 @@ mod tests {
         for (key, value, rule) in [
             ("advertise", json!("0.0.0.0:9092"), "advertise.address"),
             ("advertise", json!(format!("{}:1", "h".repeat(236))), "gateway.kafka.advertise"),
+            ("external_advertise", json!("h:1"), "gateway.kafka.external_advertise"),
             ("namespace", json!(""), "gateway.kafka.namespace"),
             ("partitions", json!(0), "gateway.kafka.partitions"),
             ("initial_rebalance_delay_ms", json!(300_001), "gateway.kafka.initial_rebalance_delay_ms"),

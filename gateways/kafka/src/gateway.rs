@@ -4,13 +4,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use phalanx_client::Client;
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::{Callers, FeatureLevel, IncomingClients, MemoryPool};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use crate::brokers::Brokers;
+use crate::brokers::{Brokers, Network};
 use crate::config::Settings;
 use crate::connection;
 use crate::coordinator::{self, ClosingTransactions, CoordinatorSlot};
@@ -72,11 +73,24 @@ impl KafkaGateway {
     /// Serves until the shutdown. Then it answers the produce requests that it has read, and closes all
     /// connections.
     pub async fn serve(self, incoming: IncomingClients) {
+        self.serve_all(vec![(Network::Internal, incoming)]).await;
+    }
+
+    pub(crate) async fn serve_all(self, listeners: Vec<(Network, IncomingClients)>) {
+        let marked = listeners
+            .into_iter()
+            .map(|(network, incoming)| incoming.map_ok(move |accepted| (network, accepted)));
+        let incoming = stream::select_all(marked).boxed();
         let state = &self.0;
         let slots = Arc::new(Semaphore::new(state.settings.connections_max));
         let accepted_count = AtomicU64::new(0);
-        let serve = |accepted| {
-            connection::serve(Arc::clone(state), accepted, accepted_count.fetch_add(1, Ordering::Relaxed))
+        let serve = |(network, accepted)| {
+            connection::serve(
+                Arc::clone(state),
+                network,
+                accepted,
+                accepted_count.fetch_add(1, Ordering::Relaxed),
+            )
         };
         tokio::join!(
             phalanx_gateway::accept(incoming, slots, &state.shutdown, serve),

@@ -7,6 +7,7 @@ use phalanx_client::{Annotations, Message};
 use phalanx_gateway::config::{ConfigError, NodeSettings, split_address};
 use phalanx_gateway::{Gateway, GatewayContext, ListenerSpec, PART_MARK, Part, Records, Transport};
 
+use crate::brokers::Network;
 use crate::topics::TOPIC_ID_ANNOTATION;
 use crate::{KafkaGateway, Settings};
 
@@ -17,11 +18,17 @@ const LISTENER: ListenerSpec = ListenerSpec {
     dev_port: 9092,
     dev_hint: "bootstrap.servers={address}",
 };
+const EXTERNAL_LISTENER: ListenerSpec = ListenerSpec {
+    key: "gateway.kafka.external_listen",
+    title: "Apache Kafka (external)",
+    dev_port: 0,
+    ..LISTENER
+};
 
 impl Gateway for KafkaGateway {
     const NAME: &'static str = "kafka";
     const SYSTEM: &'static str = "Kafka";
-    const LISTENERS: &'static [ListenerSpec] = &[LISTENER];
+    const LISTENERS: &'static [ListenerSpec] = &[LISTENER, EXTERNAL_LISTENER];
     type Config = Settings;
 
     fn check(settings: &Settings, node: &NodeSettings) -> Result<(), ConfigError> {
@@ -29,15 +36,26 @@ impl Gateway for KafkaGateway {
     }
 
     fn start(mut settings: Settings, mut context: GatewayContext) -> BoxFuture<'static, ()> {
-        let listener = context.take_listener(LISTENER.key).expect("a gateway is started with a listener");
-        let node = &context.node;
-        (settings.host, settings.port) =
-            settings.advertised(node).expect("the listener's address was checked");
-        // Port 0 has asked for any free one.
-        if settings.port == 0 {
-            settings.port = split_address(&listener.address).map_or(0, |(_, port)| port);
+        let mut listeners = Vec::new();
+        for (spec, network) in [(LISTENER, Network::Internal), (EXTERNAL_LISTENER, Network::External)] {
+            let Some(listener) = context.take_listener(spec.key) else { continue };
+            let (host, mut port) =
+                settings.advertised(network, &context.node).expect("the listener's address was checked");
+            // Port 0 has asked for any free one.
+            if port == 0 {
+                port = split_address(&listener.address).map_or(0, |(_, port)| port);
+            }
+            tracing::info!(host, port, listener = spec.key, "clients of Kafka are told this address");
+            // An external listener that is the only one is the main one.
+            if listeners.is_empty() {
+                (settings.host, settings.port) = (host, port);
+                listeners.push((Network::Internal, listener.clients));
+            } else {
+                settings.external = Some((host, port));
+                listeners.push((network, listener.clients));
+            }
         }
-        tracing::info!(host = settings.host, port = settings.port, "clients of Kafka are told this address");
+        let node = &context.node;
         settings.cluster_id = context.cluster_id.to_string();
         settings.request_bytes_max = node.request_bytes_max;
         if node.is_dev {
@@ -48,7 +66,7 @@ impl Gateway for KafkaGateway {
             settings.broker_id = node.id as i32;
         }
         let gateway = Self::new(settings, context.callers, &context.metrics, context.shutdown);
-        Box::pin(gateway.serve(listener.clients))
+        Box::pin(gateway.serve_all(listeners))
     }
 
     fn part_of(topic: &str, annotations: &Annotations) -> Option<Part> {

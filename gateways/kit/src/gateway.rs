@@ -80,7 +80,7 @@ pub struct ListenerSpec {
     pub transport: Transport,
     /// What people call it.
     pub title: &'static str,
-    /// The port on which `phalanx dev` serves it: the one that its clients try by default.
+    /// The port on which `phalanx dev` serves it: the one that its clients try by default. 0: it does not.
     pub dev_port: u16,
     /// What a program needs to connect, for `phalanx dev` to print. `{address}` stands for host and port.
     pub dev_hint: &'static str,

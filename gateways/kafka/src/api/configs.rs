@@ -77,7 +77,10 @@ pub(super) fn describe_topic(configs: &TopicConfigs) -> impl Iterator<Item = Des
 fn describe_broker(settings: &Settings) -> Vec<DescribedConfig> {
     let defaults = settings.with_defaults(TopicConfigs::default());
     let default = |name| defaults.get(name).to_owned();
+    let mut listeners = format!("INTERNAL://{}:{}", settings.host, settings.port);
+    listeners.extend(settings.external.iter().map(|(host, port)| format!(",EXTERNAL://{host}:{port}")));
     let values = [
+        ("advertised.listeners", listeners),
         ("auto.create.topics.enable", settings.creates_topics.to_string()),
         ("broker.id", settings.broker_id.to_string()),
         ("default.replication.factor", REPLICAS_MAX.to_string()),

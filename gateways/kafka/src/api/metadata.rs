@@ -33,7 +33,7 @@ pub(crate) async fn metadata(
             visible.map(|topic| (TopicName::default(), Ok(topic))).collect()
         }
     };
-    let view = gateway.brokers.view().await;
+    let view = gateway.brokers.view(session.network).await;
     let shards = if view.brokers.len() > 1 && !found.is_empty() {
         gateway.topics.shards().await
     } else {
@@ -148,7 +148,7 @@ pub(crate) async fn find_coordinator(
     version: i16,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
-    let view = session.gateway.brokers.view().await;
+    let view = session.gateway.brokers.view(session.network).await;
     let find = |key: String| {
         let allowed = match request.key_type {
             0 => session.check_group(AccessAction::Observe, &key, None),

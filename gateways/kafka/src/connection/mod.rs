@@ -22,6 +22,7 @@ use tokio::time::timeout;
 
 use self::login::Login;
 pub(crate) use self::session::Session;
+use crate::brokers::Network;
 use crate::codec::{ApiKey, DecodeError, RequestHeader};
 use crate::gateway::GatewayState;
 use crate::limits::{
@@ -57,13 +58,13 @@ struct Response {
 type PendingResponse = BoxFuture<'static, Response>;
 
 /// `number` rises with each connection of the gateway.
-pub(crate) async fn serve(gateway: Arc<GatewayState>, accepted: Accepted, number: u64) {
+pub(crate) async fn serve(gateway: Arc<GatewayState>, network: Network, accepted: Accepted, number: u64) {
     let _open = GaugeGuard::new(&gateway.metrics.connections);
     let address = accepted.peer.address;
     let (input, output) = tokio::io::split(accepted.socket);
     let in_flight = Semaphore::new(REQUESTS_IN_FLIGHT_MAX);
     let (responses, pending) = mpsc::channel(REQUESTS_IN_FLIGHT_MAX);
-    let session = Session::new(Arc::clone(&gateway), accepted.peer, number);
+    let session = Session::new(Arc::clone(&gateway), network, accepted.peer, number);
     let read = async {
         let reading = read_requests(session, BufReader::new(input), &in_flight, responses);
         match gateway.shutdown.run_until_cancelled(reading).await {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use phalanx_client::{AccessAction, Client};
 use phalanx_gateway::{Caller, LoginOrigin, Peer, Resource};
 
+use crate::brokers::Network;
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
 use crate::gateway::GatewayState;
@@ -21,6 +22,7 @@ const TRANSACTION_PREFIX: &str = "~kafka.transaction.";
 
 pub(crate) struct Session {
     pub(crate) gateway: Arc<GatewayState>,
+    pub(crate) network: Network,
     pub(crate) peer: Peer,
     /// Later connections of this gateway have higher numbers.
     pub(crate) number: u64,
@@ -35,10 +37,20 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(gateway: Arc<GatewayState>, peer: Peer, number: u64) -> Self {
+    pub(super) fn new(gateway: Arc<GatewayState>, network: Network, peer: Peer, number: u64) -> Self {
         let client = gateway.callers.anonymous().in_namespace(&gateway.settings.namespace);
         let (caller, lanes) = Default::default();
-        Self { gateway, peer, number, caller, client, lanes, fetch_count: 0, knows_unknown_offset: false }
+        Self {
+            gateway,
+            network,
+            peer,
+            number,
+            caller,
+            client,
+            lanes,
+            fetch_count: 0,
+            knows_unknown_offset: false,
+        }
     }
 
     pub(super) fn act_for(&mut self, caller: Caller) {

@@ -142,6 +142,15 @@ def other_programs_share_topics_with_kafka_clients(nodes):
     assert 'topic "native" with 1 partitions' in listing and "~" not in listing, listing
 
 
+def each_listener_tells_only_its_own_addresses(nodes):
+    for topic, ports in [("inside", nodes.gateway_ports), ("outside", nodes.external_ports)]:
+        config = nodes.config | {"bootstrap.servers": f"127.0.0.1:{ports[2]}"}
+        admin = AdminClient(config)
+        assert {node: broker.port for node, broker in admin.list_topics(timeout=TIMEOUT_S).brokers.items()} == ports
+        assert only(admin.describe_consumer_groups(["any"])).coordinator.port in ports.values()
+        assert produce(config, topic, [{"value": "here"}]) == [0]
+
+
 def main(binary):
     with Brokers(binary, shards=2) as nodes:
         for check in [
@@ -149,6 +158,7 @@ def main(binary):
             topics_are_created_changed_trimmed_and_deleted,
             a_group_rebalances_and_goes_on_at_its_commits,
             other_programs_share_topics_with_kafka_clients,
+            each_listener_tells_only_its_own_addresses,
         ]:
             check(nodes)
             print("ok:", check.__name__.replace("_", " "))
