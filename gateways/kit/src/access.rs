@@ -24,6 +24,8 @@ pub enum Credentials<'a> {
     },
     /// A certificate that TLS has verified, as access rules name it: `cert:URI`.
     Certificate(&'a str),
+    /// A signed token.
+    Token(&'a str),
 }
 
 /// Where a login comes from, for the audit log.
@@ -135,6 +137,7 @@ impl Callers {
             {
                 Ok(Caller { user: user.to_owned(), ..Caller::default() })
             }
+            Credentials::Token(_) if !self.directory().is_proof_required() => Ok(Caller::default()),
             _ if !self.directory().is_current() => Err(LoginError::Unavailable(
                 "the node has just started and does not know all access rules yet".to_owned(),
             )),
@@ -145,6 +148,14 @@ impl Callers {
                 }
                 login
             }
+            // No user has an empty name, so this cannot be taken for a password.
+            Credentials::Token(token) => match self.directory().log_in("", token).await {
+                Err(LoginError::Refused(_)) => {
+                    self.record_failed_login(None, origin);
+                    Err(LoginError::Refused("the token is not valid".to_owned()))
+                }
+                login => login,
+            },
             Credentials::Certificate(name) => Ok(self.directory().log_in_by_certificate(name)),
         }
     }

@@ -7,7 +7,7 @@
 //! - [`accept`] runs a task for each connection, up to a limit.
 //! - [`http`] serves protocols that use HTTP/1.1, within limits, and keeps other web sites out.
 //! - [`push`] delivers to the HTTP endpoints of clients.
-//! - [`sasl`] logs clients in with PLAIN or SCRAM.
+//! - [`sasl`] logs clients in with PLAIN, OAUTHBEARER or SCRAM.
 //! - A [`MemoryPool`] bounds what all connections hold together.
 //! - [`metrics`] collects what the node shows of its gateways on `/metrics`.
 //!

@@ -1,8 +1,9 @@
-//! Logs in by SASL, or by the certificate of the connection.
+//! Logs in by SASL, or by the certificate of the connection. A client may log in again (KIP-368).
 
 use bytes::Bytes;
 use phalanx_gateway::sasl::{self, Exchange, Step};
 use phalanx_gateway::{Credentials, LoginError};
+use tokio::time::Instant;
 
 use super::{CloseReason, Response, Session};
 use crate::codec::messages::{
@@ -13,6 +14,8 @@ use crate::codec::{ApiKey, ErrorCode};
 pub(super) struct Login {
     is_needed: bool,
     step: SaslStep,
+    /// A login by SASL has succeeded.
+    has_caller: bool,
     /// After version 0 of the handshake, tokens come without the header of a request.
     has_bare_tokens: bool,
 }
@@ -21,7 +24,8 @@ pub(super) struct Login {
 enum SaslStep {
     Handshake,
     Token(Exchange),
-    Done,
+    /// A login has failed.
+    Nothing,
 }
 
 impl Login {
@@ -34,7 +38,7 @@ impl Login {
             session.act_for(caller);
             is_needed = false;
         }
-        Self { is_needed, step: SaslStep::Handshake, has_bare_tokens: false }
+        Self { is_needed, step: SaslStep::Handshake, has_caller: false, has_bare_tokens: false }
     }
 
     pub(super) fn is_needed(&self) -> bool {
@@ -83,7 +87,7 @@ impl Login {
         request: SaslAuthenticateRequest,
     ) -> Result<SaslAuthenticateResponse, CloseReason> {
         // After an error there is no further attempt.
-        let exchange = match std::mem::replace(&mut self.step, SaslStep::Done) {
+        let exchange = match std::mem::replace(&mut self.step, SaslStep::Nothing) {
             SaslStep::Token(exchange) => exchange,
             other => {
                 self.step = other;
@@ -94,7 +98,12 @@ impl Login {
             }
         };
         match self.advance(session, exchange, &request.token).await {
-            Ok(token) => Ok(SaslAuthenticateResponse { token: token.into(), ..Default::default() }),
+            Ok(token) => {
+                let expires_at = session.caller.expires_at.filter(|_| !self.is_needed);
+                // 0 says that it does not expire.
+                let lifetime_ms = expires_at.map_or(0, |at| (at - Instant::now()).as_millis().max(1) as i64);
+                Ok(SaslAuthenticateResponse { token: token.into(), lifetime_ms, ..Default::default() })
+            }
             // Clients give up after a refusal, but connect again after this.
             Err(LoginError::Unavailable(_)) => {
                 Err(CloseReason::Rule("logins cannot be checked at the moment"))
@@ -133,7 +142,12 @@ impl Login {
                 self.step = SaslStep::Token(exchange);
                 Ok(token)
             }
+            Step::Done { caller, .. } if self.has_caller && caller.name != session.caller.name => {
+                session.record_failed_login();
+                Err(LoginError::Refused("a connection cannot change its caller".to_owned()))
+            }
             Step::Done { token, caller } => {
+                (self.step, self.has_caller) = (SaslStep::Handshake, true);
                 session.act_for(caller);
                 self.is_needed = false;
                 Ok(token)

@@ -1,15 +1,18 @@
 #!/usr/bin/env python3
 """Real clients of Kafka log in with each mechanism, and access rules hold for them: `access.py BINARY`."""
 
+import base64
+import json
 import subprocess
 import sys
+import time
 
 import kafka
 from brokers import Brokers
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from features import consume, only, produce, refusal
-from phalanx_harness import PASSWORD, TIMEOUT_S, SecuredCluster
+from phalanx_harness import PASSWORD, TIMEOUT_S, SecuredCluster, wait_until
 
 RULES = {
     "writer": [("allow", "send", "orders~*")],
@@ -22,7 +25,25 @@ RULES = {
 
 
 class SecuredBrokers(Brokers, SecuredCluster):
-    """Brokers with access rules."""
+    """Brokers with access rules, which take the tokens of `sign`."""
+
+    def __init__(self, binary, **options):
+        super().__init__(binary, **options)
+        self._openssl("genpkey -algorithm ed25519 -out signer.pem")
+        self._openssl("pkey -in signer.pem -pubout -out keys.pem")
+        self._sections += f"token_keys = '{self.directory / 'keys.pem'}'\n"
+
+    def sign(self, subject, expiry):
+        def encode(data):
+            return base64.urlsafe_b64encode(data).decode().rstrip("=")
+
+        parts = [{"alg": "EdDSA"}, {"sub": subject, "aud": "phalanx", "exp": expiry}]
+        text = ".".join(encode(json.dumps(part).encode()) for part in parts)
+        (self.directory / "claims").write_text(text)
+        return f"{text}.{encode(self._openssl('pkeyutl -sign -rawin -inkey signer.pem -in claims'))}"
+
+    def _openssl(self, words):
+        return subprocess.check_output(["openssl", *words.split()], cwd=self.directory)
 
 
 def sasl(mechanism, user, password):
@@ -81,6 +102,29 @@ def check(nodes):
     print("ok: rules hold for topics, groups and transactional ids")
 
 
+def check_tokens(nodes):
+    nodes.ask("access", "allow", "token:shop", "send", "orders~*")
+    expiries, outcomes = [], []
+
+    def next_token(_):
+        expiries.append(int(time.time()) + 3)
+        return nodes.sign("shop", expiries[-1]), expiries[-1]
+
+    login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", "oauth_cb": next_token}
+    producer = Producer(nodes.config | login)
+
+    def send():
+        is_late = time.time() > expiries[0]
+        producer.produce("orders", b"signed", on_delivery=lambda error, _: outcomes.append(error))
+        assert producer.flush(TIMEOUT_S) == 0
+        return is_late
+
+    wait_until("a record is sent after the first token has expired", send)
+    assert set(outcomes) == {None}, outcomes
+    print("ok: OAUTHBEARER with one token after another")
+
+
 if __name__ == "__main__":
     with SecuredBrokers(sys.argv[1]) as cluster:
         check(cluster)
+        check_tokens(cluster)

@@ -1,10 +1,17 @@
-use phalanx_gateway::{AccessKey, Directory};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use phalanx_gateway::{AccessKey, Caller, Directory, LoginError};
 use phalanx_gateway_kafka::codec::messages::*;
 use phalanx_gateway_kafka::codec::{ApiKey, ErrorCode, decode_response, encode_request};
 use tokio::io::AsyncWriteExt as _;
+use tokio::time::{Instant, sleep};
 
 use crate::support::*;
 
+const TOKEN_LIFETIME: Duration = Duration::from_secs(10);
+
+/// A token is the name of its caller.
 struct NoUsers;
 
 impl Directory for NoUsers {
@@ -13,6 +20,12 @@ impl Directory for NoUsers {
     }
     fn is_proof_required(&self) -> bool {
         true
+    }
+    fn log_in<'a>(&'a self, _: &'a str, secret: &'a str) -> BoxFuture<'a, Result<Caller, LoginError>> {
+        let caller = secret
+            .starts_with("token:")
+            .then(|| Caller::proven(secret, Some(Instant::now() + TOKEN_LIFETIME)));
+        Box::pin(async { caller.ok_or(LoginError::Refused(String::new())) })
     }
 }
 
@@ -65,4 +78,28 @@ async fn a_client_that_takes_no_responses_gives_their_memory_back() {
     client.send(fetch(&[(0, 0)], 0)).await;
     fixture.gateway.until_metric("phalanx_kafka_connections", 0).await;
     fixture.gateway.until_metric("phalanx_kafka_memory_bytes{pool=\"responses\"}", 0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_outlasts_its_token_only_by_a_new_one_of_the_same_caller() {
+    let (fixture, _client) = Fixture::start(&[]).await;
+    let gateway = TestGateway::start(&fixture.native, alone(), NoUsers);
+    let log_in = async |client: &mut TestClient, token: &str| {
+        client.call(SaslHandshakeRequest { mechanism: "OAUTHBEARER".into() }).await;
+        let token = format!("n,,\x01auth=Bearer {token}\x01\x01").into();
+        let response = client.call(SaslAuthenticateRequest { token }).await;
+        outcome(response.error, response.lifetime_ms as u128)
+    };
+    for last in [None, Some("token:bob"), Some("guess")] {
+        let mut client = gateway.connect();
+        for _ in 0..2 {
+            assert_eq!(log_in(&mut client, "token:ann").await, Ok(TOKEN_LIFETIME.as_millis()));
+            sleep(TOKEN_LIFETIME * 3 / 4).await;
+            assert_eq!(client.call(MetadataRequest::default()).await.brokers.len(), 1);
+        }
+        if let Some(token) = last {
+            assert_eq!(log_in(&mut client, token).await, Err(ErrorCode::SaslAuthenticationFailed));
+        }
+        assert_eq!(client.frame().await, None);
+    }
 }

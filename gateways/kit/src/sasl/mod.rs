@@ -1,12 +1,12 @@
-//! The server's side of SASL (RFC 4422), with the mechanisms PLAIN and SCRAM. Each protocol carries the
-//! tokens in its own way.
+//! The server's side of SASL (RFC 4422), with the mechanisms PLAIN, OAUTHBEARER and SCRAM. Each protocol
+//! carries the tokens in its own way.
 
 mod scram;
 
 use crate::{Caller, Callers, Credentials, LoginError, LoginOrigin};
 use scram::{ScramExchange, ScramHash};
 
-const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
+const MECHANISMS: [&str; 4] = ["PLAIN", "OAUTHBEARER", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
 /// A login that waits for the client's next token.
 pub struct Exchange(Expected);
@@ -31,6 +31,7 @@ pub enum Step {
 
 enum Expected {
     Plain,
+    Bearer,
     ScramFirst(ScramHash),
     /// The caller is `None` if the user is unknown.
     ScramFinal(Box<ScramExchange>, Option<Caller>),
@@ -40,7 +41,7 @@ enum Expected {
 #[must_use]
 pub fn mechanisms(callers: &Callers) -> &'static [&'static str] {
     // With SCRAM the server proves that it knows the secret, so it cannot take just any.
-    if callers.directory().is_proof_required() { &MECHANISMS } else { &MECHANISMS[..1] }
+    if callers.directory().is_proof_required() { &MECHANISMS } else { &MECHANISMS[..2] }
 }
 
 /// Reads the token of PLAIN (RFC 4616). The identity to act as, which some clients put first, is ignored.
@@ -51,12 +52,20 @@ pub fn read_plain(token: &[u8]) -> Option<Credentials<'_>> {
     login.split_once('\0').map(|(user, password)| Credentials::Password { user, password })
 }
 
+/// Reads the token of OAUTHBEARER (RFC 7628). The identity to act as, and extensions, are ignored.
+fn read_bearer(text: &str) -> Option<Credentials<'_>> {
+    let authorization = text.split('\x01').skip(1).find_map(|pair| pair.strip_prefix("auth="))?;
+    let (scheme, token) = authorization.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| Credentials::Token(token.trim()))
+}
+
 impl Exchange {
     /// `None`: the mechanism is none of [`mechanisms`].
     #[must_use]
     pub fn begin(callers: &Callers, mechanism: &str) -> Option<Self> {
         let expected = match mechanism {
             "PLAIN" => Expected::Plain,
+            "OAUTHBEARER" => Expected::Bearer,
             "SCRAM-SHA-256" => Expected::ScramFirst(ScramHash::Sha256),
             "SCRAM-SHA-512" => Expected::ScramFirst(ScramHash::Sha512),
             _ => return None,
@@ -80,8 +89,10 @@ impl Exchange {
         };
         let text = str::from_utf8(token).map_err(|_| malformed())?;
         match self.0 {
-            Expected::Plain => {
-                let caller = callers.log_in(read_plain(token).ok_or_else(malformed)?, origin).await?;
+            expected @ (Expected::Plain | Expected::Bearer) => {
+                let credentials =
+                    if matches!(expected, Expected::Plain) { read_plain(token) } else { read_bearer(text) };
+                let caller = callers.log_in(credentials.ok_or_else(malformed)?, origin).await?;
                 Ok(Step::Done { token: String::new(), caller })
             }
             Expected::ScramFirst(_) if !callers.directory().is_current() => {
