@@ -14,6 +14,7 @@
 //! Record batches are in the crate `phalanx-kafka-records`.
 #![deny(missing_docs)]
 
+mod acl;
 mod api;
 mod brokers;
 pub mod codec;

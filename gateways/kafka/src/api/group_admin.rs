@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use phalanx_client::AccessAction;
 
+use super::acls::group_operations;
 use super::code_of;
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
@@ -17,6 +18,7 @@ pub(crate) async fn describe(session: &Session, request: DescribeGroupsRequest) 
             .check_group(AccessAction::Observe, &group, None)
             .and_then(|()| Ok(coordinator.clone()?.describe(&group)));
         DescribedGroup {
+            operations: group_operations(session, &group, request.with_operations),
             group,
             ..described.unwrap_or_else(|error| DescribedGroup { error, ..Default::default() })
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use phalanx_client::AccessAction;
 
+use super::acls::{cluster_operations, topic_operations};
 use super::in_order;
 use crate::brokers::BrokerView;
 use crate::codec::messages::*;
@@ -46,6 +47,7 @@ pub(crate) async fn metadata(
             TopicMetadata {
                 name: topic.name.clone(),
                 id: topic.uuid,
+                operations: topic_operations(session, &topic, request.with_topic_operations),
                 partitions: partitions.collect(),
                 ..Default::default()
             }
@@ -62,6 +64,7 @@ pub(crate) async fn metadata(
         brokers: brokers.collect(),
         cluster_id: Some(gateway.settings.cluster_id.clone()),
         controller: view.coordinator.as_ref().map_or(gateway.settings.broker_id, |broker| broker.id),
+        cluster_operations: cluster_operations(session, request.with_cluster_operations),
         topics: topics.collect(),
         ..Default::default()
     })
@@ -122,7 +125,7 @@ fn if_ready(found: Result<Arc<KafkaTopic>, Refusal>) -> Result<Arc<KafkaTopic>, 
 }
 
 /// Any gateway serves any partition. The leader is the one where that takes no further hop.
-fn partition(
+pub(super) fn partition(
     session: &Session,
     topic: &KafkaTopic,
     index: i32,

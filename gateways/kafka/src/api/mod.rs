@@ -1,5 +1,7 @@
 //! The calls. Each function takes a request and returns its response: errors are fields of that.
 
+pub(crate) mod acls;
+pub(crate) mod cluster;
 pub(crate) mod configs;
 pub(crate) mod fetch;
 pub(crate) mod group_admin;

@@ -87,13 +87,22 @@ api_keys! {
     25 AddOffsetsToTxn 0..=4, 3, AddOffsetsToTxnRequest => TxnResponse;
     26 EndTxn 0..=4, 3, EndTxnRequest => TxnResponse;
     28 TxnOffsetCommit 0..=4, 3, TxnOffsetCommitRequest => TxnOffsetCommitResponse;
+    29 DescribeAcls 0..=3, 2, AclFilter => DescribeAclsResponse;
+    30 CreateAcls 0..=3, 2, CreateAclsRequest => CreateAclsResponse;
+    31 DeleteAcls 0..=3, 2, DeleteAclsRequest => DeleteAclsResponse;
     32 DescribeConfigs 0..=4, 4, DescribeConfigsRequest => DescribeConfigsResponse;
     33 AlterConfigs 0..=2, 2, AlterConfigsRequest => AlterConfigsResponse;
+    34 AlterReplicaLogDirs 0..=2, 2, AlterReplicaLogDirsRequest => AlterReplicaLogDirsResponse;
+    35 DescribeLogDirs 0..=4, 2, DescribeLogDirsRequest => DescribeLogDirsResponse;
     36 SaslAuthenticate 0..=2, 2, SaslAuthenticateRequest => SaslAuthenticateResponse;
     37 CreatePartitions 0..=3, 2, CreatePartitionsRequest => CreatePartitionsResponse;
     42 DeleteGroups 0..=2, 2, DeleteGroupsRequest => DeleteGroupsResponse;
+    43 ElectLeaders 0..=2, 2, ElectLeadersRequest => ElectLeadersResponse;
     44 IncrementalAlterConfigs 0..=1, 1, IncrementalAlterConfigsRequest => AlterConfigsResponse;
+    45 AlterPartitionReassignments 0..=0, 0, AlterReassignmentsRequest => AlterReassignmentsResponse;
+    46 ListPartitionReassignments 0..=0, 0, ListReassignmentsRequest => ListReassignmentsResponse;
     47 OffsetDelete 0..=0, NEVER, OffsetDeleteRequest => OffsetDeleteResponse;
+    60 DescribeCluster 0..=1, 0, DescribeClusterRequest => DescribeClusterResponse;
 }
 
 /// What each request begins with.

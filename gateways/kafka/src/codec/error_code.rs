@@ -60,6 +60,7 @@ error_codes! {
     TopicAlreadyExists = 36,
     InvalidPartitions = 37,
     InvalidReplicationFactor = 38,
+    InvalidReplicaAssignment = 39,
     InvalidConfig = 40,
     InvalidRequest = 42,
     PolicyViolation = 44,
@@ -71,7 +72,9 @@ error_codes! {
     InvalidTransactionTimeout = 50,
     ConcurrentTransactions = 51,
     TransactionalIdAuthorizationFailed = 53,
+    SecurityDisabled = 54,
     OperationNotAttempted = 55,
+    LogDirNotFound = 57,
     SaslAuthenticationFailed = 58,
     UnknownProducerId = 59,
     NonEmptyGroup = 68,
@@ -80,10 +83,13 @@ error_codes! {
     MemberIdRequired = 79,
     GroupMaxSizeReached = 81,
     FencedInstanceId = 82,
+    ElectionNotNeeded = 84,
+    NoReassignmentInProgress = 85,
     GroupSubscribedToTopic = 86,
     InvalidRecord = 87,
     UnstableOffsetCommit = 88,
     UnknownTopicId = 100,
+    MismatchedEndpointType = 114,
 }
 
 #[allow(clippy::derivable_impls, reason = "the variants come from a macro")]

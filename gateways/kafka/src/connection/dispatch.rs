@@ -8,7 +8,8 @@ use phalanx_gateway::Reservation;
 use super::login::Login;
 use super::{CloseReason, PendingResponse, Response, Session};
 use crate::api::{
-    configs, fetch, group_admin, groups, metadata, offsets, positions, produce, topics, transactions,
+    acls, cluster, configs, fetch, group_admin, groups, metadata, offsets, positions, produce, topics,
+    transactions,
 };
 use crate::codec::messages::{ApiRange, ApiVersionsRequest, ApiVersionsResponse, ProduceRequest};
 use crate::codec::{ApiKey, ErrorCode, RequestHeader, Wire, encode_response};
@@ -87,17 +88,23 @@ pub(super) async fn answer(
         ApiKey::DescribeConfigs => call!(configs::describe),
         ApiKey::AlterConfigs => call!(configs::replace),
         ApiKey::IncrementalAlterConfigs => call!(configs::change),
+        ApiKey::DescribeAcls => call!(acls::describe),
+        ApiKey::CreateAcls => call!(acls::create),
+        ApiKey::DeleteAcls => call!(acls::delete),
+        ApiKey::DescribeCluster => call!(cluster::describe),
+        ApiKey::DescribeLogDirs => call!(cluster::describe_log_dirs),
+        ApiKey::AlterReplicaLogDirs => call!(cluster::alter_log_dirs),
+        ApiKey::ElectLeaders => call!(cluster::elect_leaders),
+        ApiKey::AlterPartitionReassignments => call!(cluster::reassign),
+        ApiKey::ListPartitionReassignments => respond(&gateway, header, &cluster::list_reassignments()),
         ApiKey::InitProducerId => call!(transactions::init_producer_id),
         ApiKey::AddPartitionsToTxn => call!(transactions::add_partitions, version),
         ApiKey::AddOffsetsToTxn => call!(transactions::add_offsets),
         ApiKey::TxnOffsetCommit => call!(transactions::commit_offsets),
         ApiKey::EndTxn => {
             let response = Box::pin(transactions::end(session, header.body(body)?)).await;
-            respond(
-                &gateway,
-                header,
-                &response.ok_or(CloseReason::Rule("the producer has a newer connection"))?,
-            )
+            let response = response.ok_or(CloseReason::Rule("the producer has a newer connection"))?;
+            respond(&gateway, header, &response)
         }
     })
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use phalanx_client::{AccessAction, Client};
 use phalanx_gateway::{Caller, LoginOrigin, Peer, Resource};
 
+use crate::acl::{GROUP_PREFIX, TRANSACTION_PREFIX};
 use crate::brokers::Network;
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
@@ -15,10 +16,6 @@ use crate::gateway::GatewayState;
 use crate::limits::ID_BYTES_MAX;
 use crate::partitions::AppendLanes;
 use crate::topics::{KafkaTopic, partition_name};
-
-/// Access rules name a group, and a transactional id, like a queue that begins with this.
-const GROUP_PREFIX: &str = "~kafka.group.";
-const TRANSACTION_PREFIX: &str = "~kafka.transaction.";
 
 pub(crate) struct Session {
     pub(crate) gateway: Arc<GatewayState>,

@@ -8,6 +8,7 @@ import java.util.concurrent.Future;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.*;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.*;
 
 public class WithJava {
@@ -38,6 +39,11 @@ public class WithJava {
             }
             int partitions = admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic).partitions().size();
             int members = admin.describeConsumerGroups(List.of(topic)).all().get().get(topic).members().size();
+            int controller = admin.describeCluster().controller().get().id();
+            var directories = admin.describeLogDirs(List.of(controller)).allDescriptions().get().get(controller);
+            if (directories.get("/phalanx").replicaInfos().get(new TopicPartition(topic, 0)).size() == 0) {
+                throw new AssertionError(directories);
+            }
             if (partitions != 3 || members != 1) {
                 throw new AssertionError(partitions + " partitions, " + members + " members");
             }

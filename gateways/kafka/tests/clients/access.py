@@ -9,8 +9,8 @@ import time
 
 import kafka
 from brokers import Brokers
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka import Consumer, KafkaError, Producer, TopicCollection, TopicPartition
+from confluent_kafka.admin import AclBinding, AclBindingFilter, AdminClient, NewTopic
 from features import consume, only, produce, refusal
 from phalanx_harness import PASSWORD, TIMEOUT_S, SecuredCluster, wait_until
 
@@ -102,6 +102,29 @@ def check(nodes):
     print("ok: rules hold for topics, groups and transactional ids")
 
 
+def check_acls(nodes):
+    admin = AdminClient(nodes.config | sasl("PLAIN", "administrator", PASSWORD))
+    reader = nodes.config | sasl("PLAIN", "reader", PASSWORD)
+    own = AdminClient(reader)
+    allow = AclBinding("topic", "sec", "prefixed", "User:reader", "*", "all", "allow")
+    deny = AclBinding("topic", "secret", "literal", "User:reader", "*", "write", "deny")
+    assert refusal(lambda: only(own.create_acls([allow]))) == KafkaError.CLUSTER_AUTHORIZATION_FAILED
+    for acl in [allow, deny, deny]:
+        only(admin.create_acls([acl]))
+    of_secret = AclBindingFilter("topic", "secret", "match", None, None, "any", "any")
+    assert sorted(admin.describe_acls(of_secret).result()) == [allow, deny]
+    assert refusal(lambda: produce(reader, "secret", [{"value": "no"}])) == KafkaError.TOPIC_AUTHORIZATION_FAILED
+    assert only(admin.delete_acls([AclBindingFilter("any", None, "any", None, None, "any", "deny")])) == [deny]
+    assert produce(reader, "secret", [{"value": "yes"}]) == [0]
+    assert only(admin.delete_acls([of_secret])) == [allow]
+    assert list(own.list_topics(timeout=TIMEOUT_S).topics) == ["orders"]
+    orders = only(own.describe_topics(TopicCollection(["orders"]), include_authorized_operations=True))
+    assert {one.name for one in orders.authorized_operations} == {"READ", "DESCRIBE", "DESCRIBE_CONFIGS"}
+    one_host = AclBinding("topic", "secret", "literal", "User:reader", "127.0.0.1", "read", "allow")
+    assert refusal(lambda: only(admin.create_acls([one_host]))) == KafkaError.INVALID_REQUEST
+    print("ok: ACLs allow and deny, and read back as they were written")
+
+
 def check_tokens(nodes):
     nodes.ask("access", "allow", "token:shop", "send", "orders~*")
     expiries, outcomes = [], []
@@ -128,3 +151,4 @@ if __name__ == "__main__":
     with SecuredBrokers(sys.argv[1]) as cluster:
         check(cluster)
         check_tokens(cluster)
+        check_acls(cluster)

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod barriers;
+mod cluster;
 mod connections;
 mod fetching;
 mod golden;

@@ -1,0 +1,246 @@
+//! Kafka's ACLs as access rules of the cluster, and back (ADR 0055). Pure.
+//!
+//! Nothing but the rules is stored. An ACL is refused if its rules would allow or deny more of Kafka's calls
+//! than it says, or would read back as another ACL.
+
+use phalanx_client::AccessAction::{Browse, Manage, Observe, Receive, Send};
+use phalanx_client::{AccessAction, AccessNames, AccessRule};
+
+use crate::codec::messages::{Acl, AclFilter};
+use crate::topics::check_name;
+
+/// Access rules name a group, and a transactional id, like a queue that begins with this.
+pub(crate) const GROUP_PREFIX: &str = "~kafka.group.";
+pub(crate) const TRANSACTION_PREFIX: &str = "~kafka.transaction.";
+
+const WILDCARD: &str = "*";
+/// In a filter, for each of the four numbers.
+const ANY: i8 = 1;
+// Patterns.
+const MATCH: i8 = 2;
+const LITERAL: i8 = 3;
+const PREFIXED: i8 = 4;
+// Permissions.
+const DENY: i8 = 2;
+const ALLOW: i8 = 3;
+// Operations.
+const ALL: i8 = 2;
+const READ: i8 = 3;
+const WRITE: i8 = 4;
+pub(crate) const CREATE: i8 = 5;
+const DELETE: i8 = 6;
+pub(crate) const ALTER: i8 = 7;
+pub(crate) const DESCRIBE: i8 = 8;
+pub(crate) const DESCRIBE_CONFIGS: i8 = 10;
+const ALTER_CONFIGS: i8 = 11;
+pub(crate) const IDEMPOTENT_WRITE: i8 = 12;
+
+pub(crate) struct ResourceKind {
+    code: i8,
+    prefix: &'static str,
+    /// The operations that each action allows.
+    actions: &'static [(AccessAction, &'static [i8])],
+    /// What to do instead of another operation.
+    advice: &'static str,
+}
+
+pub(crate) const TOPIC: ResourceKind = ResourceKind {
+    code: 2,
+    prefix: "",
+    actions: &[
+        (Send, &[WRITE]),
+        (Browse, &[READ]),
+        (Manage, &[CREATE, DELETE, ALTER, ALTER_CONFIGS]),
+        (Observe, &[DESCRIBE]),
+    ],
+    advice: "a topic takes Read, Write, Describe (which includes DescribeConfigs) and All",
+};
+pub(crate) const GROUP: ResourceKind = ResourceKind {
+    code: 3,
+    prefix: GROUP_PREFIX,
+    actions: &[(Receive, &[READ]), (Manage, &[DELETE]), (Observe, &[DESCRIBE])],
+    advice: "a group takes Read, Delete, Describe and All",
+};
+const TRANSACTIONAL_ID: ResourceKind = ResourceKind {
+    code: 5,
+    prefix: TRANSACTION_PREFIX,
+    actions: &[(Send, &[WRITE]), (Observe, &[DESCRIBE])],
+    advice: "a transactional id takes Write, Describe and All",
+};
+const KINDS: [ResourceKind; 3] = [TOPIC, GROUP, TRANSACTIONAL_ID];
+
+impl ResourceKind {
+    pub(crate) fn operations(&self, has: impl Fn(AccessAction) -> bool) -> Vec<i8> {
+        self.actions
+            .iter()
+            .filter(|(action, _)| has(*action))
+            .flat_map(|(_, operations)| operations.iter().copied())
+            .collect()
+    }
+
+    /// The pattern and the name with which these names of a rule cover resources of this kind.
+    fn pattern_of<'a>(&self, names: &'a AccessNames) -> Option<(i8, &'a str)> {
+        let is_topic = self.code == TOPIC.code;
+        let (pattern, name) = match names {
+            AccessNames::Beginning(start) if self.prefix.starts_with(start) => {
+                return Some((LITERAL, WILDCARD));
+            }
+            AccessNames::Beginning(start) if is_topic && start.ends_with('~') => {
+                (LITERAL, start.strip_suffix('~')?)
+            }
+            AccessNames::Beginning(start) => (PREFIXED, start.strip_prefix(self.prefix)?),
+            AccessNames::Exactly(name) => {
+                (LITERAL, name.strip_prefix(self.prefix).filter(|name| *name != WILDCARD)?)
+            }
+        };
+        (!is_topic || check_name(name).is_ok()).then_some((pattern, name))
+    }
+
+    fn names_of(&self, pattern: i8, name: &str) -> Result<Vec<AccessNames>, &'static str> {
+        let (is_topic, full) = (self.code == TOPIC.code, format!("{}{name}", self.prefix));
+        match pattern {
+            LITERAL if is_topic && name == WILDCARD => {
+                Err("a rule for all topics also covers groups and transactional ids: use `phalanx access`")
+            }
+            _ if name.is_empty() || is_topic && check_name(name).is_err() => Err("the name is not valid"),
+            LITERAL if name == WILDCARD => Ok(vec![AccessNames::Beginning(self.prefix.to_owned())]),
+            // Its partitions, and itself in case another program has created it.
+            LITERAL if is_topic => {
+                Ok(vec![AccessNames::Beginning(format!("{name}~")), AccessNames::Exactly(full)])
+            }
+            LITERAL => Ok(vec![AccessNames::Exactly(full)]),
+            PREFIXED => Ok(vec![AccessNames::Beginning(full)]),
+            _ => Err("the pattern must be literal or prefixed"),
+        }
+    }
+}
+
+/// The access entry that an ACL belongs to, and its rules there.
+pub(crate) fn to_rules(acl: &Acl, namespace: &str) -> Result<(String, Vec<AccessRule>), &'static str> {
+    let kind = KINDS
+        .iter()
+        .find(|kind| kind.code == acl.kind)
+        .ok_or("only topics, groups and transactional ids have ACLs; idempotence needs none")?;
+    if acl.host != WILDCARD {
+        return Err("access rules hold for all hosts: the host must be *");
+    }
+    if ![ALLOW, DENY].contains(&acl.permission) {
+        return Err("an ACL must allow or deny");
+    }
+    let matching =
+        kind.actions.iter().filter(|(_, operations)| acl.operation == ALL || *operations == [acl.operation]);
+    let actions: Vec<AccessAction> = matching.map(|(action, _)| *action).collect();
+    if actions.is_empty() {
+        return Err(kind.advice);
+    }
+    let rule = |names| AccessRule {
+        deny: acl.permission == DENY,
+        actions: actions.clone(),
+        namespace: Some(namespace.to_owned()),
+        names,
+    };
+    let entry =
+        entry_of(&acl.principal).ok_or("the principal must be User:NAME or Role:NAME, without a wildcard")?;
+    Ok((entry, kind.names_of(acl.pattern, &acl.name)?.into_iter().map(rule).collect()))
+}
+
+/// What a rule of this access entry means for Kafka's clients.
+pub(crate) fn from_rule(entry: &str, rule: &AccessRule, namespace: &str) -> Vec<Acl> {
+    let mut acls = Vec::new();
+    if rule.namespace.as_ref().is_some_and(|only| only != namespace) {
+        return acls;
+    }
+    for kind in &KINDS {
+        let Some((pattern, name)) = kind.pattern_of(&rule.names) else { continue };
+        let has = |action| rule.actions.contains(&action);
+        let operations = if kind.actions.iter().all(|(action, _)| has(*action)) {
+            vec![ALL]
+        } else {
+            kind.operations(has)
+        };
+        acls.extend(operations.into_iter().map(|operation| Acl {
+            kind: kind.code,
+            name: name.to_owned(),
+            pattern,
+            principal: principal_of(entry),
+            host: WILDCARD.to_owned(),
+            operation,
+            permission: if rule.deny { DENY } else { ALLOW },
+        }));
+    }
+    acls
+}
+
+pub(crate) fn matches(filter: &AclFilter, acl: &Acl) -> bool {
+    let is_number = |wanted: i8, actual: i8| wanted == ANY || wanted == actual;
+    let is_text =
+        |wanted: &Option<String>, actual: &str| wanted.as_ref().is_none_or(|wanted| wanted == actual);
+    let is_resource = match (filter.pattern, &filter.name) {
+        (MATCH, Some(name)) if acl.pattern == PREFIXED => name.starts_with(&acl.name),
+        (MATCH, name) => acl.name == WILDCARD || is_text(name, &acl.name),
+        (pattern, name) => is_number(pattern, acl.pattern) && is_text(name, &acl.name),
+    };
+    is_resource
+        && is_number(filter.kind, acl.kind)
+        && is_number(filter.operation, acl.operation)
+        && is_number(filter.permission, acl.permission)
+        && is_text(&filter.principal, &acl.principal)
+        && is_text(&filter.host, &acl.host)
+}
+
+fn entry_of(principal: &str) -> Option<String> {
+    match principal.split_once(':')? {
+        (_, WILDCARD) => None,
+        ("User", name) if name.starts_with("token:") || name.starts_with("cert:") => Some(name.to_owned()),
+        ("User", name) => Some(format!("user:{name}")),
+        ("Role", name) => Some(format!("role:{name}")),
+        _ => None,
+    }
+}
+
+fn principal_of(entry: &str) -> String {
+    match entry.split_once(':') {
+        Some(("user", name)) => format!("User:{name}"),
+        Some(("role", name)) => format!("Role:{name}"),
+        _ => format!("User:{entry}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_acl_is_refused_or_reads_back_as_itself_alone() {
+        let mut accepted_count = 0;
+        for (kind, operation) in (0..8).flat_map(|kind| (0..15).map(move |operation| (kind, operation))) {
+            for (pattern, name) in [
+                (LITERAL, "a"),
+                (LITERAL, "*"),
+                (PREFIXED, "a"),
+                (PREFIXED, "~"),
+                (PREFIXED, ""),
+                (MATCH, "a"),
+            ] {
+                for (principal, permission) in [
+                    ("User:a", ALLOW),
+                    ("User:token:a", DENY),
+                    ("Role:a", DENY),
+                    ("User:*", DENY),
+                    ("User:a", ANY),
+                ] {
+                    let [name, principal, host] = [name, principal, WILDCARD].map(str::to_owned);
+                    let acl = Acl { kind, name, pattern, principal, host, operation, permission };
+                    let Ok((entry, rules)) = to_rules(&acl, "n") else { continue };
+                    accepted_count += 1;
+                    for rule in &rules {
+                        assert_eq!(from_rule(&entry, rule, "n"), std::slice::from_ref(&acl));
+                        assert_eq!(from_rule(&entry, rule, "other"), []);
+                    }
+                }
+            }
+        }
+        // Principals, then operations and names of each kind.
+        assert_eq!(accepted_count, 3 * (4 * 2 + 4 * 4 + 3 * 4));
+    }
+}

@@ -1,0 +1,54 @@
+//! What tools call about brokers and replicas.
+
+use phalanx_gateway_kafka::codec::ErrorCode;
+use phalanx_gateway_kafka::codec::messages::*;
+
+use crate::support::*;
+
+fn of_t(partitions: &[i32]) -> Vec<TopicPartitions> {
+    vec![TopicPartitions { name: "t".into(), partitions: partitions.into() }]
+}
+
+fn errors(topics: &[TopicOutcomes]) -> Vec<ErrorCode> {
+    topics[0].partitions.iter().map(|one| one.error).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_log_directory_has_the_size_of_each_partition_that_is_asked_for() {
+    let (_fixture, mut client) = Fixture::start(&[]).await;
+    client.produce(batch(&[&"x".repeat(1000)])).await.unwrap();
+    for (topics, kilobytes) in [(None, vec![(0, 2), (1, 0)]), (Some(of_t(&[1, 2])), vec![(1, 0)])] {
+        let response = client.call(DescribeLogDirsRequest { topics }).await;
+        let sizes = response.dirs[0].topics[0].partitions.iter().map(|one| (one.index, one.bytes / 1000));
+        assert_eq!(sizes.collect::<Vec<_>>(), kilobytes);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_succeeds_only_if_nothing_has_to_move() {
+    let (_fixture, mut client) = Fixture::start(&[]).await;
+    let partitions = [Some(vec![1]), Some(vec![2]), None].map(|brokers| WantedReplicas { index: 0, brokers });
+    let topics = vec![WantedTopicReplicas { name: "t".into(), partitions: partitions.into() }];
+    let moved = client.call(AlterReassignmentsRequest { topics, timeout_ms: 0 }).await;
+    assert_eq!(
+        errors(&moved.topics),
+        [ErrorCode::None, ErrorCode::InvalidReplicaAssignment, ErrorCode::NoReassignmentInProgress]
+    );
+    let elected =
+        client.call(ElectLeadersRequest { topics: Some(of_t(&[1, 2])), ..Default::default() }).await;
+    assert_eq!(errors(&elected.topics), [ErrorCode::ElectionNotNeeded, ErrorCode::UnknownTopicOrPartition]);
+    for (path, error) in [("/phalanx", ErrorCode::None), ("/other", ErrorCode::LogDirNotFound)] {
+        let dirs = vec![WantedLogDir { path: path.into(), topics: of_t(&[0]) }];
+        assert_eq!(
+            client.call(AlterReplicaLogDirsRequest { dirs }).await.topics[0].partitions[0].error,
+            error
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_access_rules_no_acl_is_accepted() {
+    let (_fixture, mut client) = Fixture::start(&[]).await;
+    let created = client.call(CreateAclsRequest { acls: vec![Acl::default()] }).await;
+    assert_eq!(created.results[0].error, ErrorCode::SecurityDisabled);
+}
