@@ -1,5 +1,6 @@
 //! `[gateway.kafka]`, and what the gateway learns from its node.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use phalanx_gateway::config::{
@@ -20,6 +21,10 @@ const EXTERNAL_OVERHEAD_BYTES: usize = 7;
 const PARTITIONS_MAX: i128 = 10_000;
 /// Longest `initial_rebalance_delay_ms`.
 const INITIAL_REBALANCE_DELAY_MS_MAX: i128 = 300_000;
+/// Of `consumer_session_timeout_ms`.
+const SESSION_TIMEOUT_MS: RangeInclusive<i128> = 1_000..=1_800_000;
+/// Least `consumer_heartbeat_interval_ms`.
+const HEARTBEAT_INTERVAL_MS_MIN: i128 = 50;
 /// Most `connections`.
 const CONNECTIONS_MAX: i128 = 1_000_000;
 /// Most `transactional_ids`.
@@ -77,6 +82,12 @@ pub struct Settings {
     /// How long a group without members waits for further ones after the first has joined.
     #[serde(rename = "initial_rebalance_delay_ms", with = "milliseconds")]
     pub initial_rebalance_delay: Duration,
+    /// A member of the consumer protocol is removed after this time without a heartbeat.
+    #[serde(rename = "consumer_session_timeout_ms", with = "milliseconds")]
+    pub consumer_session_timeout: Duration,
+    /// How often it is told to send one.
+    #[serde(rename = "consumer_heartbeat_interval_ms", with = "milliseconds")]
+    pub consumer_heartbeat_interval: Duration,
     /// Transactional ids that are kept. Each has a topic. Beyond it, the one that is idle longest goes.
     #[serde(rename = "transactional_ids")]
     pub transactional_ids_max: usize,
@@ -112,6 +123,8 @@ impl Default for Settings {
             message_bytes_max: 1_048_588,
             offsets_retention_ms: RETENTION_MS,
             initial_rebalance_delay: Duration::from_secs(3),
+            consumer_session_timeout: Duration::from_secs(45),
+            consumer_heartbeat_interval: Duration::from_secs(5),
             transactional_ids_max: 10_000,
             connections_max: 16_384,
             memory_bytes: 256 * MIB,
@@ -191,6 +204,13 @@ impl Settings {
             self.transactional_ids_max as i128,
             1..=TRANSACTIONAL_IDS_MAX,
         )?;
+        let session_ms = self.consumer_session_timeout.as_millis() as i128;
+        require_within("gateway.kafka.consumer_session_timeout_ms", session_ms, SESSION_TIMEOUT_MS)?;
+        require_within(
+            "gateway.kafka.consumer_heartbeat_interval_ms",
+            self.consumer_heartbeat_interval.as_millis() as i128,
+            HEARTBEAT_INTERVAL_MS_MIN..=session_ms / 2,
+        )?;
         require_within("gateway.kafka.connections", self.connections_max as i128, 1..=CONNECTIONS_MAX)?;
         require_within(
             "gateway.kafka.memory_bytes",
@@ -235,6 +255,8 @@ mod tests {
             ("retention_bytes", json!(-2), "gateway.kafka.retention_bytes"),
             ("message_bytes", json!(17 * MIB), "gateway.kafka.message_bytes"),
             ("offsets_retention_ms", json!(0), "gateway.kafka.offsets_retention_ms"),
+            ("consumer_session_timeout_ms", json!(999), "gateway.kafka.consumer_session_timeout_ms"),
+            ("consumer_heartbeat_interval_ms", json!(30_000), "gateway.kafka.consumer_heartbeat_interval_ms"),
             ("connections", json!(0), "gateway.kafka.connections"),
             ("memory_bytes", json!(1000), "gateway.kafka.memory_bytes"),
         ] {

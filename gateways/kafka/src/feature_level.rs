@@ -8,3 +8,5 @@ pub(crate) const APPEND_TIME_LEVEL: u32 = 9;
 pub(crate) const WHOLE_COMMITS_LEVEL: u32 = 9;
 /// A committed offset keeps the leader epoch and the retention that came with it.
 pub(crate) const OFFSET_DETAILS_LEVEL: u32 = 9;
+/// The journal has the members of groups of the consumer protocol.
+pub(crate) const CONSUMER_PROTOCOL_LEVEL: u32 = 9;

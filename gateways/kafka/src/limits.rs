@@ -36,6 +36,10 @@ pub(crate) const OFFSET_METADATA_BYTES_MAX: usize = 4096;
 pub(crate) const MEMBERS_MAX: usize = 4096;
 /// Most bytes of what the members of a group have sent when they joined.
 pub(crate) const MEMBER_BYTES_MAX: usize = 8 * MIB;
+/// Most topics that a member of the consumer protocol subscribes to.
+pub(crate) const SUBSCRIBED_TOPICS_MAX: usize = 4096;
+/// Most partitions of these topics.
+pub(crate) const SUBSCRIBED_PARTITIONS_MAX: i32 = 65_536;
 /// Most offsets that one transaction commits.
 pub(crate) const TRANSACTION_OFFSETS_MAX: usize = 2048;
 /// Longest timeout of a transaction, ms.

@@ -85,6 +85,11 @@ fn describe_broker(settings: &Settings) -> Vec<DescribedConfig> {
         ("broker.id", settings.broker_id.to_string()),
         ("default.replication.factor", REPLICAS_MAX.to_string()),
         ("delete.topic.enable", true.to_string()),
+        (
+            "group.consumer.heartbeat.interval.ms",
+            settings.consumer_heartbeat_interval.as_millis().to_string(),
+        ),
+        ("group.consumer.session.timeout.ms", settings.consumer_session_timeout.as_millis().to_string()),
         ("group.initial.rebalance.delay.ms", settings.initial_rebalance_delay.as_millis().to_string()),
         ("log.cleanup.policy", default("cleanup.policy")),
         ("log.retention.bytes", default("retention.bytes")),

@@ -34,10 +34,7 @@ pub(crate) async fn join(
         let coordinator = coordinator_for(session, &request.group).await?;
         let joiner = Joiner {
             client_id: header.client_id.clone(),
-            client_host: session
-                .peer
-                .address
-                .map_or_else(String::new, |address| format!("/{}", address.ip())),
+            client_host: session.client_host(),
             can_come_back: header.version >= 4,
             initial_delay: session.gateway.settings.initial_rebalance_delay,
         };

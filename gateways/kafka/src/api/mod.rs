@@ -3,6 +3,7 @@
 pub(crate) mod acls;
 pub(crate) mod cluster;
 pub(crate) mod configs;
+pub(crate) mod consumers;
 pub(crate) mod fetch;
 pub(crate) mod group_admin;
 pub(crate) mod groups;

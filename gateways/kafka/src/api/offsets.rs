@@ -96,7 +96,7 @@ pub(crate) async fn fetch(
     let OffsetFetchRequest { group, topics, groups, requires_stable } = request;
     let (mut response, mut seen) = (OffsetFetchResponse::default(), BTreeSet::new());
     if version < 8 {
-        match fetch_group(session, &group, topics.as_deref(), requires_stable).await {
+        match fetch_group(session, &group, None, topics.as_deref(), requires_stable).await {
             Ok(topics) => response.topics = topics,
             Err(error) => {
                 // Versions 0 and 1 have room for an error only in the partitions.
@@ -113,10 +113,15 @@ pub(crate) async fn fetch(
             }
         }
     }
-    for OffsetFetchGroup { group, topics, .. } in groups {
+    for OffsetFetchGroup { group, member, epoch, topics } in groups {
+        let claim = member.as_deref().filter(|_| epoch >= 0).map(|member| MemberClaim {
+            member,
+            instance: None,
+            generation: epoch,
+        });
         if seen.insert(group.clone()) {
             response.groups.push(
-                match fetch_group(session, &group, topics.as_deref(), requires_stable).await {
+                match fetch_group(session, &group, claim, topics.as_deref(), requires_stable).await {
                     Ok(topics) => GroupOffsets { group, topics, error: ErrorCode::None },
                     Err(error) => GroupOffsets { group, topics: Vec::new(), error },
                 },
@@ -130,11 +135,12 @@ pub(crate) async fn fetch(
 async fn fetch_group(
     session: &Session,
     group: &str,
+    claim: Option<MemberClaim<'_>>,
     wanted: Option<&[TopicPartitions]>,
     requires_stable: bool,
 ) -> Result<Vec<TopicOffsets>, ErrorCode> {
     session.check_group(AccessAction::Observe, group, None)?;
-    let (committed, pending) = session.gateway.coordinator().await?.offsets(group).await?;
+    let (committed, pending) = session.gateway.coordinator().await?.offsets(group, claim).await?;
     let mut asked: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     match wanted {
         Some(topics) => {

@@ -103,6 +103,9 @@ api_keys! {
     46 ListPartitionReassignments 0..=0, 0, ListReassignmentsRequest => ListReassignmentsResponse;
     47 OffsetDelete 0..=0, NEVER, OffsetDeleteRequest => OffsetDeleteResponse;
     60 DescribeCluster 0..=1, 0, DescribeClusterRequest => DescribeClusterResponse;
+    // These two as in Kafka 4.0: librdkafka has only version 1 of the first.
+    68 ConsumerGroupHeartbeat 0..=1, 0, ConsumerHeartbeatRequest => ConsumerHeartbeatResponse;
+    69 ConsumerGroupDescribe 0..=1, 0, DescribeConsumersRequest => DescribeConsumersResponse;
 }
 
 /// What each request begins with.

@@ -89,7 +89,12 @@ error_codes! {
     InvalidRecord = 87,
     UnstableOffsetCommit = 88,
     UnknownTopicId = 100,
+    FencedMemberEpoch = 110,
+    UnreleasedInstanceId = 111,
+    UnsupportedAssignor = 112,
+    StaleMemberEpoch = 113,
     MismatchedEndpointType = 114,
+    InvalidRegularExpression = 128,
 }
 
 #[allow(clippy::derivable_impls, reason = "the variants come from a macro")]

@@ -8,8 +8,8 @@ use phalanx_gateway::Reservation;
 use super::login::Login;
 use super::{CloseReason, PendingResponse, Response, Session};
 use crate::api::{
-    acls, cluster, configs, fetch, group_admin, groups, metadata, offsets, positions, produce, topics,
-    transactions,
+    acls, cluster, configs, consumers, fetch, group_admin, groups, metadata, offsets, positions, produce,
+    topics, transactions,
 };
 use crate::codec::messages::{ApiRange, ApiVersionsRequest, ApiVersionsResponse, ProduceRequest};
 use crate::codec::{ApiKey, ErrorCode, RequestHeader, Wire, encode_response};
@@ -76,6 +76,8 @@ pub(super) async fn answer(
         ApiKey::SyncGroup => call!(groups::sync, memory),
         ApiKey::Heartbeat => call!(groups::heartbeat),
         ApiKey::LeaveGroup => call!(groups::leave, version),
+        ApiKey::ConsumerGroupHeartbeat => call!(consumers::heartbeat, header),
+        ApiKey::ConsumerGroupDescribe => call!(consumers::describe),
         ApiKey::OffsetCommit => call!(offsets::commit),
         ApiKey::OffsetFetch => call!(offsets::fetch, version),
         ApiKey::OffsetDelete => call!(offsets::delete),

@@ -55,6 +55,11 @@ impl Session {
         self.caller = caller;
     }
 
+    /// As Kafka shows it for the member of a group.
+    pub(crate) fn client_host(&self) -> String {
+        self.peer.address.map_or_else(String::new, |address| format!("/{}", address.ip()))
+    }
+
     pub(super) fn login_origin(&self) -> LoginOrigin {
         LoginOrigin { protocol: "kafka", address: self.peer.address }
     }

@@ -1,4 +1,4 @@
-//! One consumer group of the classic protocol: its members and its offsets. Time is an argument.
+//! One consumer group: its members and its offsets. Time is an argument.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -8,6 +8,7 @@ use prost::Message as _;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::consumers::Consumers;
 use super::rows::{GroupRow, MemberRow, OffsetRow};
 use crate::codec::ErrorCode;
 use crate::codec::messages::{DescribedGroup, DescribedMember, JoinGroupResponse, SyncGroupResponse};
@@ -17,6 +18,8 @@ pub(crate) struct Group {
     pub(super) row: GroupRow,
     pub(super) phase: GroupPhase,
     pub(super) members: BTreeMap<String, Member>,
+    /// The members of the consumer protocol. A group has these or the others.
+    pub(super) consumers: Consumers,
     /// Ids that new members were told to come back with, and until when they may.
     pub(super) offered_ids: HashMap<String, Instant>,
     pub(super) offsets: BTreeMap<(String, i32), OffsetRow>,
@@ -92,8 +95,8 @@ impl Member {
 impl Group {
     pub(super) fn new(id: &str) -> Self {
         let row = GroupRow { id: id.to_owned(), ..GroupRow::default() };
-        let (members, offered_ids, offsets) = Default::default();
-        Self { row, phase: GroupPhase::Empty, members, offered_ids, offsets, is_changed: false }
+        let (members, consumers, offered_ids, offsets) = Default::default();
+        Self { row, phase: GroupPhase::Empty, members, consumers, offered_ids, offsets, is_changed: false }
     }
 
     /// Members go on without a rebalance. Each has a whole session timeout to find this coordinator.
@@ -143,6 +146,9 @@ impl Group {
     }
 
     pub(super) fn check_commit(&mut self, claim: MemberClaim<'_>, now: Instant) -> Result<(), ErrorCode> {
+        if !self.consumers.is_empty() {
+            return self.consumers.check(claim);
+        }
         if claim.generation < 0 && self.members.is_empty() {
             return Ok(());
         }
@@ -155,17 +161,36 @@ impl Group {
         }
     }
 
+    /// Checks the member that a producer commits for. Producers know only the errors of the classic protocol.
+    pub(super) fn check_transaction(
+        &mut self,
+        claim: MemberClaim<'_>,
+        now: Instant,
+    ) -> Result<(), ErrorCode> {
+        match self.consumers.check(claim) {
+            _ if self.consumers.is_empty() => self.hear(claim, now).map(drop),
+            Err(ErrorCode::StaleMemberEpoch) => Err(ErrorCode::IllegalGeneration),
+            outcome => outcome,
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.phase == GroupPhase::Empty && self.consumers.is_empty()
+    }
+
     /// Whether a member may be reading this topic.
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
         let mut subscriptions = self.members.values().flat_map(|member| &member.row.protocols);
-        subscriptions.any(|protocol| {
-            subscribed_topics(&protocol.metadata).is_none_or(|topics| topics.contains(topic.as_bytes()))
-        })
+        self.consumers.is_subscribed_to(topic)
+            || subscriptions.any(|protocol| {
+                subscribed_topics(&protocol.metadata).is_none_or(|topics| topics.contains(topic.as_bytes()))
+            })
     }
 
     /// Kafka's name of the phase.
     pub(super) fn state(&self) -> &'static str {
         match self.phase {
+            _ if !self.consumers.is_empty() => self.consumers.state(self.row.generation),
             GroupPhase::Empty => "Empty",
             GroupPhase::Joining { .. } => "PreparingRebalance",
             GroupPhase::Syncing { .. } => "CompletingRebalance",
@@ -174,6 +199,9 @@ impl Group {
     }
 
     pub(super) fn describe(&self) -> DescribedGroup {
+        if !self.consumers.is_empty() {
+            return self.consumers.describe_as_classic(self.row.generation);
+        }
         let is_stable = self.phase == GroupPhase::Stable;
         let describe = |member: &Member| DescribedMember {
             member: member.row.id.clone(),
@@ -198,6 +226,7 @@ impl Group {
         let offered = self.offered_ids.keys().map(|id| size_of::<Member>() + id.len());
         size_of::<Self>()
             + self.row.encoded_len()
+            + self.consumers.bytes()
             + members.chain(offered).chain(self.offsets.values().map(OffsetRow::bytes)).sum::<usize>()
     }
 }

@@ -7,9 +7,9 @@ use phalanx_client::unix_ms;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::group::{Group, GroupPhase, Member, MemberClaim};
+use super::group::{Group, Member, MemberClaim};
 use super::membership::Joiner;
-use super::rows::{GroupRow, OffsetRow, Row};
+use super::rows::{ConsumerRow, GroupRow, OffsetRow, Row};
 use super::{Coordinator, CoordinatorState};
 use crate::codec::ErrorCode;
 use crate::codec::messages::{DescribedGroup, JoinGroupRequest, JoinGroupResponse, ListedGroup};
@@ -73,9 +73,15 @@ impl Coordinator {
     pub(crate) async fn offsets(
         &self,
         id: &str,
+        claim: Option<MemberClaim<'_>>,
     ) -> Result<(BTreeMap<Position, OffsetRow>, BTreeSet<Position>), ErrorCode> {
         let found = {
             let state = self.state.lock();
+            if let Some((claim, group)) = claim.zip(state.groups.get(id))
+                && !group.consumers.is_empty()
+            {
+                group.consumers.check(claim)?;
+            }
             let pending = state.transactions.values().flat_map(|transaction| &transaction.row.offsets);
             let pending = pending.filter(|row| row.group == id).map(OffsetRow::position).collect();
             (state.groups.get(id).map(|group| group.offsets.clone()).unwrap_or_default(), pending)
@@ -104,7 +110,7 @@ impl Coordinator {
     pub(crate) fn delete_group(&self, id: &str) -> Result<(), ErrorCode> {
         let mut state = self.state.lock();
         let group = state.groups.get(id).ok_or(ErrorCode::GroupIdNotFound)?;
-        if group.phase != GroupPhase::Empty {
+        if !group.is_empty() {
             return Err(ErrorCode::NonEmptyGroup);
         }
         group.offsets.values().for_each(|row| self.journal.delete(row.key()));
@@ -123,7 +129,7 @@ impl Coordinator {
             group: group.row.id.clone(),
             protocol_type: group.row.protocol_type.clone(),
             state: group.state().to_owned(),
-            kind: "classic".to_owned(),
+            kind: if group.row.has_consumer_protocol { "consumer" } else { "classic" }.to_owned(),
         };
         self.state.lock().groups.values().map(list).collect()
     }
@@ -136,10 +142,21 @@ impl Coordinator {
     }
 
     pub(super) fn store_if_changed(&self, group: &mut Group) {
-        if std::mem::take(&mut group.is_changed) {
+        let changed = group.consumers.take_changed();
+        // The retention of offsets counts from when the last member has left.
+        let is_deserted = !changed.is_empty() && group.consumers.is_empty();
+        // Before its members, so that none is ever stored with a later epoch than its group.
+        if std::mem::take(&mut group.is_changed) || is_deserted {
             group.row.changed_ms = unix_ms(SystemTime::now());
             self.journal
                 .put(GroupRow::key(&group.row.id), &Row { group: Some(group.to_row()), ..Row::default() });
+        }
+        for id in changed {
+            let key = ConsumerRow::key(&group.row.id, &id);
+            match group.consumers.row_of(&id) {
+                None => self.journal.delete(key),
+                consumer => self.journal.put(key, &Row { consumer, ..Row::default() }),
+            }
         }
     }
 
@@ -149,7 +166,7 @@ impl Coordinator {
         const EMPTY_GROUP_MS: u64 = 600_000;
         let mut state = self.state.lock();
         state.groups.retain(|id, group| {
-            if group.phase != GroupPhase::Empty || !group.offered_ids.is_empty() {
+            if !group.is_empty() || !group.offered_ids.is_empty() {
                 return true;
             }
             let changed_ms = group.row.changed_ms;

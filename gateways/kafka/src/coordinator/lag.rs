@@ -42,8 +42,11 @@ impl Coordinator {
 
     fn sample(&self) -> (Vec<(String, usize)>, Vec<OffsetRow>) {
         let state = self.state.lock();
-        let members =
-            state.groups.iter().take(SERIES_MAX).map(|(id, group)| (id.clone(), group.members.len()));
+        let members = state
+            .groups
+            .iter()
+            .take(SERIES_MAX)
+            .map(|(id, group)| (id.clone(), group.members.len() + group.consumers.len()));
         let offsets = state.groups.values().flat_map(|group| group.offsets.values()).take(SERIES_MAX);
         (members.collect(), offsets.cloned().collect())
     }

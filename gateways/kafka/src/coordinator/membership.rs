@@ -25,7 +25,7 @@ const SESSION_TIMEOUT_MS: RangeInclusive<i32> = 1_000..=1_800_000;
 /// Most protocols that a member offers.
 const PROTOCOLS_MAX: usize = 32;
 /// Most of a client's id that is kept, bytes.
-const CLIENT_ID_BYTES_MAX: usize = 255;
+pub(super) const CLIENT_ID_BYTES_MAX: usize = 255;
 
 /// What is known of a joining member beside its request.
 pub(crate) struct Joiner {
@@ -44,6 +44,9 @@ impl Group {
         now: Instant,
     ) -> Result<oneshot::Receiver<JoinGroupResponse>, ErrorCode> {
         let (held, response) = oneshot::channel();
+        if !self.consumers.is_empty() {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
         let mut row = member_row(&request, joiner)?;
         let is_new = request.member.is_empty();
         // The member that this join stands in for: itself, or the earlier life of a static member.
@@ -67,6 +70,7 @@ impl Group {
             return Ok(response);
         }
         self.row.protocol_type = request.protocol_type;
+        self.row.has_consumer_protocol = false;
         let id = row.id.clone();
         if let Some(mut earlier) = earlier_id.and_then(|id| self.members.remove(&id)) {
             earlier.refuse_held(if is_new {
@@ -154,6 +158,9 @@ impl Group {
 
     /// Tools remove a static member by its instance alone.
     pub(crate) fn leave(&mut self, id: &str, instance: Option<&str>, now: Instant) -> Result<(), ErrorCode> {
+        if !self.consumers.is_empty() {
+            return self.consumers.remove(id, instance);
+        }
         if self.offered_ids.remove(id).is_some() {
             return Ok(());
         }

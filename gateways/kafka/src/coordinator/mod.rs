@@ -5,6 +5,7 @@
 //! memory is dropped and read again.
 
 mod barrier;
+pub(crate) mod consumers;
 mod group;
 mod groups;
 mod journal;
@@ -155,6 +156,7 @@ impl Coordinator {
                 let now = Instant::now();
                 for group in self.state.lock().groups.values_mut() {
                     group.expire(now);
+                    group.consumers.expire(settings.consumer_session_timeout, now);
                     self.store_if_changed(group);
                 }
             }
@@ -169,6 +171,9 @@ impl CoordinatorState {
         for row in rows {
             if let Some(row) = row.group {
                 state.group(&row.id.clone()).restore(row, now);
+            }
+            if let Some(row) = row.consumer {
+                state.group(&row.group.clone()).consumers.restore(row, now);
             }
             if let Some(row) = row.offset {
                 state.group(&row.group.clone()).offsets.insert((row.topic.clone(), row.partition), row);

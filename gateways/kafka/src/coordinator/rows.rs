@@ -13,6 +13,9 @@ pub(super) struct Row {
     pub(super) offset: Option<OffsetRow>,
     #[prost(message, optional, tag = "3")]
     pub(super) transaction: Option<TransactionRow>,
+    /// From feature level 9 on.
+    #[prost(message, optional, tag = "4")]
+    pub(super) consumer: Option<ConsumerRow>,
 }
 
 /// A group after its last rebalance.
@@ -33,6 +36,60 @@ pub(super) struct GroupRow {
     /// Milliseconds since 1970.
     #[prost(uint64, tag = "7")]
     pub(super) changed_ms: u64,
+    /// Its members, or its last ones, use the consumer protocol. They have rows of their own, and the
+    /// generation is the epoch of the group.
+    #[prost(bool, tag = "8")]
+    pub(super) has_consumer_protocol: bool,
+}
+
+/// A member of a group of the consumer protocol.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct ConsumerRow {
+    #[prost(string, tag = "1")]
+    pub(super) group: String,
+    #[prost(string, tag = "2")]
+    pub(super) id: String,
+    #[prost(string, optional, tag = "3")]
+    pub(super) instance: Option<String>,
+    #[prost(string, tag = "4")]
+    pub(super) client_id: String,
+    #[prost(string, tag = "5")]
+    pub(super) client_host: String,
+    #[prost(int32, tag = "6")]
+    pub(super) epoch: i32,
+    /// The one that the member still has if a response was lost.
+    #[prost(int32, tag = "7")]
+    pub(super) previous_epoch: i32,
+    #[prost(uint32, tag = "8")]
+    pub(super) rebalance_timeout_ms: u32,
+    /// The topics that it has named.
+    #[prost(string, repeated, tag = "9")]
+    pub(super) names: Vec<String>,
+    /// Empty: none.
+    #[prost(string, tag = "10")]
+    pub(super) pattern: String,
+    #[prost(string, optional, tag = "11")]
+    pub(super) assignor: Option<String>,
+    #[prost(message, repeated, tag = "12")]
+    pub(super) topics: Vec<ConsumerTopicRow>,
+}
+
+/// A topic that a member subscribes to, or still has partitions of.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct ConsumerTopicRow {
+    #[prost(fixed64, tag = "1")]
+    pub(super) id_high: u64,
+    #[prost(fixed64, tag = "2")]
+    pub(super) id_low: u64,
+    /// Empty: the member no longer subscribes to it.
+    #[prost(string, tag = "3")]
+    pub(super) name: String,
+    #[prost(int32, tag = "4")]
+    pub(super) partition_count: i32,
+    #[prost(int32, repeated, tag = "5")]
+    pub(super) assigned: Vec<i32>,
+    #[prost(int32, repeated, tag = "6")]
+    pub(super) revoking: Vec<i32>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -156,6 +213,13 @@ impl GroupRow {
     }
 }
 
+impl ConsumerRow {
+    /// Both ids may have slashes.
+    pub(super) fn key(group: &str, id: &str) -> Bytes {
+        format!("consumer/{}/{group}/{id}", group.len()).into()
+    }
+}
+
 impl OffsetRow {
     /// The name of a topic has no slash, so keys differ whatever the group is called.
     pub(super) fn key(&self) -> Bytes {
@@ -190,6 +254,39 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_stored_form_of_the_consumer_protocol_stays_the_same() {
+        let topic = ConsumerTopicRow {
+            id_high: 1,
+            id_low: 2,
+            name: "t".into(),
+            partition_count: 4,
+            assigned: vec![5],
+            revoking: vec![6],
+        };
+        let consumer = ConsumerRow {
+            group: "g".into(),
+            id: "m".into(),
+            instance: Some("i".into()),
+            client_id: "c".into(),
+            client_host: "h".into(),
+            epoch: 6,
+            previous_epoch: 7,
+            rebalance_timeout_ms: 8,
+            names: vec!["t".into()],
+            pattern: "p".into(),
+            assignor: Some("r".into()),
+            topics: vec![topic],
+        };
+        let group = GroupRow { has_consumer_protocol: true, ..Default::default() };
+        let stored = b"\x0a\x02\x40\x01\x22\x3d\x0a\x01g\x12\x01m\x1a\x01i\x22\x01c\x2a\x01h\
+            \x30\x06\x38\x07\x40\x08\x4a\x01t\x52\x01p\x5a\x01r\
+            \x62\x1d\x09\x01\0\0\0\0\0\0\0\x11\x02\0\0\0\0\0\0\0\x1a\x01t\x20\x04\x2a\x01\x05\x32\x01\x06";
+        let row = Row { group: Some(group), consumer: Some(consumer), ..Row::default() };
+        assert_eq!(row.encode_to_vec(), stored);
+        assert_eq!(ConsumerRow::key("g", "m"), "consumer/1/g/m");
+    }
+
+    #[test]
     fn the_stored_form_of_the_rows_stays_the_same() {
         let text = |text: &str| text.to_owned();
         let offset = OffsetRow {
@@ -221,6 +318,7 @@ mod tests {
             leader: text("a"),
             members: vec![member],
             changed_ms: 7,
+            has_consumer_protocol: false,
         };
         let transaction = TransactionRow {
             id: text("x"),
@@ -240,7 +338,8 @@ mod tests {
         };
         let keys = [GroupRow::key("g"), offset.key(), TransactionRow::key("x")];
         assert_eq!(keys, ["group/g", "offset/g/t/4", "transaction/x"]);
-        let row = Row { group: Some(group), offset: Some(offset), transaction: Some(transaction) };
+        let row =
+            Row { group: Some(group), offset: Some(offset), transaction: Some(transaction), consumer: None };
         let stored = b"\x0a\x2d\x0a\x01g\x10\x02\x1a\x01k\x22\x01r\x2a\x01a\
             \x32\x1b\x0a\x01a\x12\x01i\x1a\x01c\x22\x01h\x28\x05\x30\x06\
             \x3a\x06\x0a\x01r\x12\x01x\x42\x01y\x38\x07\

@@ -214,7 +214,11 @@ impl Coordinator {
         let mut state = self.state.lock();
         // Old clients do not say which member they are.
         if !member.is_outsider() {
-            state.groups.get_mut(group).ok_or(ErrorCode::UnknownMemberId)?.hear(member, Instant::now())?;
+            state
+                .groups
+                .get_mut(group)
+                .ok_or(ErrorCode::UnknownMemberId)?
+                .check_transaction(member, Instant::now())?;
         }
         state.make_room_for(&rows)?;
         let transaction =

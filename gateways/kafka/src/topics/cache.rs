@@ -24,9 +24,12 @@ const REFRESH_WAIT: Duration = Duration::from_millis(500);
 pub(super) struct TopicCache {
     topics: Arc<LookupCache<String, Found>>,
     shards: Arc<LookupCache<(), Shards>>,
+    all: Arc<LookupCache<(), All>>,
 }
 
 type Found = Result<Arc<KafkaTopic>, Refusal>;
+/// `None`: they cannot be read.
+type All = Option<Arc<[Arc<KafkaTopic>]>>;
 /// The shard of each log. `None`: they cannot be read.
 type Shards = Option<Arc<HashMap<String, u64>>>;
 
@@ -41,9 +44,11 @@ impl TopicCache {
         };
         let of_shards =
             |shards: &Shards| if shards.is_some() { Retention::Keep } else { Retention::KeepEarlier };
+        let of_all = |all: &All| if all.is_some() { Retention::Keep } else { Retention::KeepEarlier };
         Self {
             topics: Arc::new(LookupCache::new(TOPICS_MAX, AGE_MAX, of_topic)),
             shards: Arc::new(LookupCache::new(1, AGE_MAX, of_shards)),
+            all: Arc::new(LookupCache::new(1, AGE_MAX, of_all)),
         }
     }
 
@@ -69,9 +74,14 @@ impl TopicCache {
         self.shards.get_or_stale(&(), REFRESH_WAIT, read).await
     }
 
+    pub(super) async fn all<F: Future<Output = All>>(&self, read: impl FnOnce() -> F) -> All {
+        self.all.get_or_stale(&(), REFRESH_WAIT, read).await
+    }
+
     pub(super) fn forget(&self, name: &str) {
         self.topics.forget(name);
         self.shards.forget(&());
+        self.all.forget(&());
     }
 }
 

@@ -191,6 +191,11 @@ impl Topics {
         Ok(topics.into_values().map(Arc::new).collect())
     }
 
+    /// All topics as they were a moment ago. `None`: they cannot be listed.
+    pub(crate) async fn recent(&self) -> Option<Arc<[Arc<KafkaTopic>]>> {
+        self.cache.all(|| async { Some(self.list().await.ok()?.into()) }).await
+    }
+
     /// The shard of each log, as far as it is known. Only a hint depends on it.
     pub(crate) async fn shards(&self) -> Arc<HashMap<String, u64>> {
         let read = || async {

@@ -12,7 +12,7 @@ class Brokers(Cluster):
 
     def __init__(self, binary, shards=1, keys="", **options):
         """`keys` has further ones of `[gateway.kafka]`."""
-        keys = f"initial_rebalance_delay_ms = 0\n{keys}"
+        keys = f"initial_rebalance_delay_ms = 0\nconsumer_heartbeat_interval_ms = 200\n{keys}"
         super().__init__(binary, shards=shards, gateway="kafka", gateway_config=keys, **options)
         kinds = [self.client_ports, self.peer_ports, self.admin_ports, self.gateway_ports]
         self._taken_ports = {port for ports in kinds for port in ports.values()}

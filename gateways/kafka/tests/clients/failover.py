@@ -18,7 +18,8 @@ from phalanx_harness import TIMEOUT_S, Program, wait_until
 HERE = Path(__file__).parent
 PYTHON = [sys.executable, "-u"]
 CLIENTS = {
-    "confluent-kafka": [*PYTHON, "with_confluent_kafka.py"],
+    "confluent-kafka": [*PYTHON, "with_confluent_kafka.py", "classic"],
+    "consumer-protocol": [*PYTHON, "with_confluent_kafka.py", "consumer"],
     "kafka-python": [*PYTHON, "with_kafka_python.py"],
     "kafkajs": ["node", "with_kafkajs.js"],
     "java": ["java", "-XX:TieredStopAtLevel=1", "-Dslf4j.internal.verbosity=ERROR", "WithJava.java"],

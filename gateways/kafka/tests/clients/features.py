@@ -98,9 +98,15 @@ def topics_are_created_changed_trimmed_and_deleted(nodes):
 
 
 def a_group_rebalances_and_goes_on_at_its_commits(nodes):
-    nodes.create("jobs", partitions=4)
-    config = {**nodes.config, "group.id": "crew", "auto.offset.reset": "earliest", "heartbeat.interval.ms": 200}
-    config["partition.assignment.strategy"] = "cooperative-sticky"
+    cooperative = {"partition.assignment.strategy": "cooperative-sticky", "heartbeat.interval.ms": 200}
+    check_group(nodes, "classic", cooperative)
+    check_group(nodes, "consumer", {})
+
+
+def check_group(nodes, protocol, options):
+    topic = f"jobs-{protocol}"
+    nodes.create(topic, partitions=4)
+    config = nodes.config | options | {"group.id": "crew", "group.protocol": protocol, "auto.offset.reset": "earliest"}
     members, seen = [Consumer(config), Consumer(config)], []
 
     def poll_until(what, condition):
@@ -111,15 +117,17 @@ def a_group_rebalances_and_goes_on_at_its_commits(nodes):
         wait_until(what, poll)
 
     def feed(numbers):
-        produce(nodes.config, "jobs", [{"value": str(number), "partition": number % 4} for number in numbers])
+        produce(nodes.config, topic, [{"value": str(number), "partition": number % 4} for number in numbers])
 
     for member in members:
-        member.subscribe(["jobs"])
+        member.subscribe([topic])
     poll_until("both have partitions", lambda: [len(member.assignment()) for member in members] == [2, 2])
     feed(range(40))
     poll_until("all are read", lambda: len(seen) >= 40)
     admin = AdminClient(nodes.config)
-    assert len(only(admin.describe_consumer_groups(["crew"])).members) == 2
+    group = only(admin.describe_consumer_groups(["crew"]))
+    assert (group.type.name, len(group.members)) == (protocol.upper(), 2)
+    assert [len(member.assignment.topic_partitions) for member in group.members] == [2, 2]
     assert refusal(lambda: only(admin.delete_consumer_groups(["crew"]))) == KafkaError.NON_EMPTY_GROUP
     members.pop().close()
     feed(range(40, 80))

@@ -4,6 +4,7 @@
 mod barriers;
 mod cluster;
 mod connections;
+mod consumers;
 mod fetching;
 mod golden;
 mod groups;

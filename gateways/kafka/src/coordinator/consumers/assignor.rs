@@ -1,0 +1,179 @@
+//! Divides partitions among the members that subscribe to them. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Partitions, SubscribedTopics};
+use crate::codec::Uuid;
+
+/// Most further passes over all partitions, which only members with different subscriptions need.
+const PASSES_MAX: usize = 16;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Assignor {
+    /// Evenly, with few moves.
+    Uniform,
+    /// Topics with the same subscribers and as many partitions are divided alike, as joins need it.
+    Range,
+}
+
+pub(super) struct Subscriber<'a> {
+    pub(super) topics: &'a SubscribedTopics,
+    pub(super) earlier: &'a Partitions,
+}
+
+/// Members are known by their positions.
+#[derive(Default)]
+struct Topic {
+    subscribers: Vec<usize>,
+    /// By partition.
+    owners: Vec<Option<usize>>,
+}
+
+impl Assignor {
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        [Self::Uniform, Self::Range].into_iter().find(|known| known.name() == name)
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Uniform => "uniform",
+            Self::Range => "range",
+        }
+    }
+
+    /// The target of each member.
+    pub(super) fn assign(self, members: &[Subscriber<'_>]) -> Vec<Partitions> {
+        let mut topics: BTreeMap<Uuid, Topic> = BTreeMap::new();
+        for (position, member) in members.iter().enumerate() {
+            for (id, (_, count)) in member.topics {
+                let topic = topics.entry(*id).or_default();
+                topic.subscribers.push(position);
+                // Members hear of new partitions one after another.
+                topic.owners.resize(topic.owners.len().max(*count as usize), None);
+            }
+        }
+        match self {
+            Self::Uniform => assign_uniformly(&mut topics, members),
+            Self::Range => topics.values_mut().for_each(Topic::assign_ranges),
+        }
+        let mut targets = vec![Partitions::new(); members.len()];
+        for (id, topic) in topics {
+            for (index, owner) in (0..).zip(topic.owners) {
+                targets[owner.expect("each topic has a subscriber")].insert((id, index));
+            }
+        }
+        targets
+    }
+}
+
+fn assign_uniformly(topics: &mut BTreeMap<Uuid, Topic>, members: &[Subscriber<'_>]) {
+    let mut loads = vec![0; members.len()];
+    for (position, member) in members.iter().enumerate() {
+        for (id, index) in member.earlier.iter().filter(|(id, _)| member.topics.contains_key(id)) {
+            if let Some(owner @ None) =
+                topics.get_mut(id).and_then(|topic| topic.owners.get_mut(*index as usize))
+            {
+                *owner = Some(position);
+                loads[position] += 1;
+            }
+        }
+    }
+    let total: usize = topics.values().map(|topic| topic.owners.len()).sum();
+    let mut pass = |kept| topics.values_mut().map(|topic| topic.level(&mut loads, kept)).sum::<usize>();
+    // First what nobody has, then what is above the average: otherwise some would give, and get others back.
+    for kept in [usize::MAX, total.div_ceil(members.len().max(1)), total / members.len().max(1)] {
+        pass(kept);
+    }
+    for _ in 0..PASSES_MAX {
+        if pass(0) == 0 {
+            break;
+        }
+    }
+}
+
+impl Topic {
+    fn assign_ranges(&mut self) {
+        let (share, rest) =
+            (self.owners.len() / self.subscribers.len(), self.owners.len() % self.subscribers.len());
+        let ranges =
+            self.subscribers.iter().enumerate().flat_map(|(rank, member)| {
+                std::iter::repeat_n(Some(*member), share + usize::from(rank < rest))
+            });
+        self.owners = ranges.collect();
+    }
+
+    /// Gives partitions to the subscriber with the fewest, where that evens the loads out. Each owner keeps
+    /// at least `kept`. Returns how many were given.
+    fn level(&mut self, loads: &mut [usize], kept: usize) -> usize {
+        let mut by_load: BTreeSet<(usize, usize)> =
+            self.subscribers.iter().map(|member| (loads[*member], *member)).collect();
+        let mut given_count = 0;
+        for owner in &mut self.owners {
+            let (least, taker) = *by_load.first().expect("each topic has a subscriber");
+            if owner.is_some_and(|giver| loads[giver] <= kept.max(least + 1)) {
+                continue;
+            }
+            let giver = owner.replace(taker).map(|giver| (giver, loads[giver] - 1));
+            for (member, load) in giver.into_iter().chain([(taker, least + 1)]) {
+                by_load.remove(&(loads[member], member));
+                by_load.insert((load, member));
+                loads[member] = load;
+            }
+            given_count += 1;
+        }
+        given_count
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn topics(counts: &[i32]) -> SubscribedTopics {
+        (0..).zip(counts.iter().map(|count| (String::new(), *count))).collect()
+    }
+
+    fn assign(assignor: Assignor, topics: &[SubscribedTopics], earlier: &[Partitions]) -> Vec<Partitions> {
+        let members =
+            topics.iter().cycle().zip(earlier).map(|(topics, earlier)| Subscriber { topics, earlier });
+        assignor.assign(&members.collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn uniform_is_even_and_moves_only_to_who_comes_and_from_who_goes() {
+        for count in 1..40 {
+            let (topics, mut before) = ([topics(&[count, 7, 1])], Vec::new());
+            for is_joining in [[true; 9].as_slice(), &[false; 8]].concat() {
+                if is_joining {
+                    before.push(Partitions::new())
+                } else {
+                    drop(before.remove(0))
+                }
+                let after = assign(Assignor::Uniform, &topics, &before);
+                let total = count as usize + 8;
+                assert_eq!(after.iter().map(Partitions::len).sum::<usize>(), total);
+                for (old, new) in before.iter().zip(&after) {
+                    assert!((total / after.len()..=total.div_ceil(after.len())).contains(&new.len()));
+                    assert!(if is_joining {
+                        old.is_empty() || new.is_subset(old)
+                    } else {
+                        old.is_subset(new)
+                    });
+                }
+                before = after;
+            }
+        }
+    }
+
+    #[test]
+    fn uniform_evens_out_different_subscriptions() {
+        let after = assign(Assignor::Uniform, &[topics(&[2, 2]), topics(&[2])], &vec![Partitions::new(); 2]);
+        assert_eq!(after, [[(1, 0), (1, 1)].into(), [(0, 0), (0, 1)].into()]);
+    }
+
+    #[test]
+    fn range_gives_a_member_the_same_partitions_of_each_topic() {
+        let after = assign(Assignor::Range, &[topics(&[3, 3])], &vec![Partitions::new(); 2]);
+        assert_eq!(after, [[(0, 0), (0, 1), (1, 0), (1, 1)].into(), [(0, 2), (1, 2)].into()]);
+    }
+}

@@ -1,0 +1,95 @@
+//! What tools are told about a group.
+
+use std::collections::HashMap;
+
+use bytes::{BufMut as _, Bytes};
+
+use super::member::{Consumer, by_topic};
+use super::{Consumers, PAUSE_EPOCH, PROTOCOL_TYPE};
+use crate::codec::messages::*;
+
+impl Consumers {
+    /// Kafka's name of the state of a group with this epoch.
+    pub(crate) fn state(&self, epoch: i32) -> &'static str {
+        let is_settled =
+            |one: &Consumer| [epoch, PAUSE_EPOCH].contains(&one.row.epoch) && one.assigned == one.target;
+        if self.is_empty() {
+            "Empty"
+        } else if self.needs_targets {
+            "Assigning"
+        } else if self.by_id.values().all(is_settled) {
+            "Stable"
+        } else {
+            "Reconciling"
+        }
+    }
+
+    pub(super) fn describe(&self, epoch: i32) -> DescribedConsumers {
+        let topics: HashMap<_, _> = self.by_id.values().flat_map(|member| &member.topics).collect();
+        let with_name = |PartitionsById { id, partitions }| {
+            Some(AssignedTopic { id, name: topics.get(&id)?.0.clone(), partitions })
+        };
+        let with_names = |partitions| DescribedAssignment {
+            topics: by_topic(partitions).into_iter().filter_map(with_name).collect(),
+        };
+        let members = self.by_id.values().map(|Consumer { row, assigned, target, .. }| DescribedConsumer {
+            member: row.id.clone(),
+            instance: row.instance.clone(),
+            epoch: row.epoch,
+            client_id: row.client_id.clone(),
+            client_host: row.client_host.clone(),
+            topics: row.names.clone(),
+            pattern: Some(row.pattern.clone()).filter(|pattern| !pattern.is_empty()),
+            assignment: with_names(assigned),
+            target: with_names(target),
+            ..Default::default()
+        });
+        DescribedConsumers {
+            state: self.state(epoch).to_owned(),
+            epoch,
+            assignment_epoch: epoch,
+            assignor: self.assignor().name().to_owned(),
+            members: members.collect(),
+            ..Default::default()
+        }
+    }
+
+    /// For tools that know only `DescribeGroups`, and would take the group for an unused one.
+    pub(crate) fn describe_as_classic(&self, epoch: i32) -> DescribedGroup {
+        let group = self.describe(epoch);
+        let members = group.members.into_iter().map(|one| DescribedMember {
+            metadata: classic_form(one.topics.iter().map(|name| (name, None))),
+            assignment: classic_form(
+                one.assignment.topics.iter().map(|topic| (&topic.name, Some(&topic.partitions))),
+            ),
+            member: one.member,
+            instance: one.instance,
+            client_id: one.client_id,
+            client_host: one.client_host,
+        });
+        DescribedGroup {
+            state: if group.state == "Stable" { group.state } else { "CompletingRebalance".to_owned() },
+            protocol_type: PROTOCOL_TYPE.to_owned(),
+            protocol: group.assignor,
+            members: members.collect(),
+            ..Default::default()
+        }
+    }
+}
+
+/// Version 0 of a consumer's subscription, or with partitions of its assignment. It has no user data.
+fn classic_form<'a>(topics: impl ExactSizeIterator<Item = (&'a String, Option<&'a Vec<i32>>)>) -> Bytes {
+    let mut bytes = Vec::new();
+    bytes.put_i16(0);
+    bytes.put_i32(topics.len() as i32);
+    for (name, partitions) in topics {
+        bytes.put_i16(name.len() as i16);
+        bytes.put_slice(name.as_bytes());
+        if let Some(partitions) = partitions {
+            bytes.put_i32(partitions.len() as i32);
+            partitions.iter().for_each(|index| bytes.put_i32(*index));
+        }
+    }
+    bytes.put_i32(0);
+    bytes.into()
+}

@@ -1,0 +1,131 @@
+//! Groups of the consumer protocol (KIP-848).
+//!
+//! The coordinator works out a *target* for each member, and the epoch of the group rises when that changes.
+//! With its heartbeats, each member first gives up what is not in its target, then gets the group's epoch,
+//! and then each partition of its target that no other member has any more. Nobody waits for the whole group.
+//!
+//! Targets are not stored. The next coordinator works them out from what the members have.
+
+mod assignor;
+mod describe;
+mod member;
+mod members;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+pub(crate) use self::assignor::Assignor;
+use self::member::{Consumer, by_topic};
+pub(super) use self::members::Consumers;
+use super::Coordinator;
+use super::group::{Group, GroupPhase};
+use crate::codec::messages::{
+    Assignment, ConsumerHeartbeatRequest, ConsumerHeartbeatResponse, DescribedConsumers,
+};
+use crate::codec::{ErrorCode, Uuid};
+use crate::config::Settings;
+use crate::error::Refusal;
+
+/// The epoch of a member that joins. One that leaves has a negative one.
+pub(crate) const JOIN_EPOCH: i32 = 0;
+/// A static member leaves, and its partitions wait for its next life until its session is over.
+pub(crate) const PAUSE_EPOCH: i32 = -2;
+/// Longest time between the heartbeats of a member that waits for partitions.
+const WAITING_INTERVAL: Duration = Duration::from_millis(500);
+/// What all consumers call their protocol.
+const PROTOCOL_TYPE: &str = "consumer";
+
+/// The name of each topic, and its number of partitions.
+pub(crate) type SubscribedTopics = BTreeMap<Uuid, (String, i32)>;
+type Partitions = BTreeSet<(Uuid, i32)>;
+
+pub(crate) struct Heartbeat<'a> {
+    /// What has not changed is null in it.
+    pub(crate) request: ConsumerHeartbeatRequest,
+    /// What the member's subscription means now. `None`: not known.
+    pub(crate) topics: Option<SubscribedTopics>,
+    pub(crate) client_id: &'a str,
+    pub(crate) client_host: String,
+}
+
+impl Coordinator {
+    /// The names and the pattern that a member subscribes to once this request is accepted.
+    pub(crate) fn subscription_after(&self, request: &ConsumerHeartbeatRequest) -> (Vec<String>, String) {
+        let state = self.state.lock();
+        let group = state.groups.get(&request.group).filter(|_| request.epoch != JOIN_EPOCH);
+        let known = group.and_then(|group| group.consumers.by_id.get(&request.member));
+        let names = request.topics.as_ref().or(known.map(|known| &known.row.names));
+        let pattern = request.pattern.as_ref().or(known.map(|known| &known.row.pattern));
+        (names.cloned().unwrap_or_default(), pattern.cloned().unwrap_or_default())
+    }
+
+    pub(crate) fn consumer_heartbeat(
+        &self,
+        heartbeat: Heartbeat<'_>,
+        settings: &Settings,
+    ) -> Result<ConsumerHeartbeatResponse, Refusal> {
+        let (mut state, request) = (self.state.lock(), &heartbeat.request);
+        let group = state.groups.get(&request.group);
+        if group.is_none() && request.epoch != JOIN_EPOCH {
+            return Err(ErrorCode::UnknownMemberId.into());
+        }
+        if group.is_some_and(|group| group.phase != GroupPhase::Empty) {
+            let message = "the group has members of the classic protocol: stop them first";
+            return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+        }
+        let growth = match group {
+            Some(group) => group.consumers.growth(&heartbeat)?,
+            None => size_of::<Group>() + Consumers::default().growth(&heartbeat)?,
+        };
+        if growth > 0 && !state.grow(growth) {
+            return Err(ErrorCode::GroupMaxSizeReached.into());
+        }
+        let group = state.group(&request.group);
+        let outcome =
+            group.consumer_heartbeat(heartbeat, settings.consumer_heartbeat_interval, Instant::now());
+        self.store_if_changed(group);
+        Ok(outcome?)
+    }
+
+    /// After the error, clients ask for a classic group.
+    pub(crate) fn describe_consumers(&self, id: &str) -> Result<DescribedConsumers, ErrorCode> {
+        let state = self.state.lock();
+        let group = state.groups.get(id).filter(|group| group.row.has_consumer_protocol);
+        group.map(|group| group.consumers.describe(group.row.generation)).ok_or(ErrorCode::GroupIdNotFound)
+    }
+}
+
+impl Group {
+    fn consumer_heartbeat(
+        &mut self,
+        heartbeat: Heartbeat<'_>,
+        interval: Duration,
+        now: Instant,
+    ) -> Result<ConsumerHeartbeatResponse, ErrorCode> {
+        let (id, epoch) = (heartbeat.request.member.clone(), heartbeat.request.epoch);
+        if epoch < JOIN_EPOCH {
+            self.consumers.leave(&heartbeat.request, now)?;
+            return Ok(ConsumerHeartbeatResponse { member: Some(id), epoch, ..Default::default() });
+        }
+        self.consumers.hear(heartbeat, now)?;
+        // A member that joins again gets a new epoch, which fences what it has sent before.
+        let is_new_life = epoch == JOIN_EPOCH && self.consumers.by_id[&id].row.epoch != PAUSE_EPOCH;
+        if self.consumers.renew_targets() || is_new_life {
+            self.row.generation = self.row.generation.checked_add(1).unwrap_or(1);
+            PROTOCOL_TYPE.clone_into(&mut self.row.protocol_type);
+            (self.row.has_consumer_protocol, self.is_changed) = (true, true);
+        }
+        let Consumer { row, assigned, target, .. } = self.consumers.reconcile(&id, self.row.generation, now);
+        let interval = if assigned == target { interval } else { interval.min(WAITING_INTERVAL) };
+        Ok(ConsumerHeartbeatResponse {
+            member: Some(id),
+            epoch: row.epoch,
+            interval_ms: interval.as_millis() as i32,
+            // Each time, since the response that first had it may be lost.
+            assignment: Some(Assignment { topics: by_topic(assigned) }),
+            ..Default::default()
+        })
+    }
+}

@@ -1,0 +1,198 @@
+//! Groups of the consumer protocol (KIP-848).
+
+use std::time::Duration;
+
+use phalanx_gateway_kafka::codec::ErrorCode;
+use phalanx_gateway_kafka::codec::messages::*;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use tokio::time::sleep;
+
+use crate::support::*;
+use crate::transactions::TestProducer;
+
+/// A member of the group `g`, as its next heartbeat.
+#[derive(Clone)]
+struct TestConsumer(ConsumerHeartbeatRequest);
+
+impl TestConsumer {
+    fn new(id: &str) -> Self {
+        Self(ConsumerHeartbeatRequest {
+            group: "g".into(),
+            member: id.into(),
+            rebalance_timeout_ms: 10_000,
+            topics: Some(vec!["t".into()]),
+            ..Default::default()
+        })
+    }
+
+    /// Takes its assignment at once, and returns how many partitions that has.
+    async fn beat(&mut self, client: &mut TestClient) -> Result<usize, ErrorCode> {
+        let response = client.call(self.0.clone()).await;
+        self.0.epoch = outcome(response.error, response.epoch)?;
+        self.0.owned = response.assignment.map(|assignment| assignment.topics);
+        Ok(self.owned().len())
+    }
+
+    fn owned(&self) -> Vec<i32> {
+        self.0.owned.iter().flatten().flat_map(|topic| topic.partitions.clone()).collect()
+    }
+
+    async fn commit(&self, client: &mut TestClient) -> ErrorCode {
+        let topics = vec![CommitTopic { name: "t".into(), partitions: vec![CommitPartition::default()] }];
+        let (member, generation) = (self.0.member.clone(), self.0.epoch);
+        let request =
+            OffsetCommitRequest { group: "g".into(), member, generation, topics, ..Default::default() };
+        client.call(request).await.topics[0].partitions[0].error
+    }
+}
+
+async fn grow(client: &mut TestClient, count: i32) {
+    let topics = vec![NewPartitions { name: "t".into(), count, assignments: None }];
+    client.call(CreatePartitionsRequest { topics, ..Default::default() }).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_moves_only_after_its_owner_has_given_it_up_also_at_the_next_coordinator() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let [mut first, mut second] = ["a", "b"].map(TestConsumer::new);
+    assert_eq!(first.beat(&mut client).await, Ok(2));
+    let mut stale = first.clone();
+    assert_eq!(second.beat(&mut client).await, Ok(0));
+    assert_eq!(first.beat(&mut client).await, Ok(1));
+    let client = &mut fixture.configured("{}").connect();
+    assert_eq!(second.beat(client).await, Ok(0));
+    assert_eq!(first.commit(client).await, ErrorCode::None);
+    assert_eq!([first.beat(client).await, second.beat(client).await], [Ok(1); 2]);
+    assert_eq!(stale.commit(client).await, ErrorCode::StaleMemberEpoch);
+    assert_eq!(stale.beat(client).await, Err(ErrorCode::FencedMemberEpoch));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_takes_offsets_only_with_the_current_epoch_of_a_member() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let mut member = TestConsumer::new("a");
+    member.beat(&mut client).await.unwrap();
+    grow(&mut client, 3).await;
+    member.beat(&mut client).await.unwrap();
+    let mut producer = TestProducer::init(fixture.gateway.connect()).await;
+    producer.begin().await;
+    for (generation, error) in
+        [(member.0.epoch - 1, ErrorCode::IllegalGeneration), (member.0.epoch, ErrorCode::None)]
+    {
+        let topics = vec![TxnCommitTopic { name: "t".into(), partitions: vec![Default::default()] }];
+        let request = TxnOffsetCommitRequest {
+            transactional_id: "x".into(),
+            producer_id: producer.producer_id,
+            group: "g".into(),
+            member: "a".into(),
+            generation,
+            topics,
+            ..Default::default()
+        };
+        assert_eq!(client.call(request).await.topics[0].partitions[0].error, error);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_keeps_a_partition_too_long_or_is_silent_is_removed() {
+    let (_fixture, ref mut client) = Fixture::start(&[]).await;
+    let [mut slow, mut other] = ["a", "b"].map(TestConsumer::new);
+    slow.beat(client).await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(other.beat(client).await, Ok(0));
+        assert_eq!(slow.clone().beat(client).await, Ok(1));
+        sleep(Duration::from_secs(6)).await;
+    }
+    assert_eq!([slow.beat(client).await, other.beat(client).await], [Err(ErrorCode::UnknownMemberId), Ok(2)]);
+    sleep(Duration::from_secs(46)).await;
+    assert_eq!(other.beat(client).await, Err(ErrorCode::UnknownMemberId));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_static_member_gets_the_partitions_of_its_earlier_life_once_that_has_left() {
+    let (_fixture, ref mut client) = Fixture::start(&[]).await;
+    let [mut old, mut new, mut other] = ["a", "c", "b"].map(TestConsumer::new);
+    (old.0.instance, new.0.instance) = (Some("i".into()), Some("i".into()));
+    for _ in 0..3 {
+        old.beat(client).await.unwrap();
+        other.beat(client).await.unwrap();
+    }
+    assert_eq!(new.beat(client).await, Err(ErrorCode::UnreleasedInstanceId));
+    client.call(ConsumerHeartbeatRequest { epoch: -2, ..old.0.clone() }).await;
+    assert_eq!([other.beat(client).await, new.beat(client).await], [Ok(1); 2]);
+    assert_eq!((new.owned(), new.0.epoch), (old.owned(), old.0.epoch));
+    assert_eq!(old.beat(client).await, Err(ErrorCode::FencedInstanceId));
+
+    let members = vec![LeavingMember { instance: Some("i".into()), ..Default::default() }];
+    client.call(LeaveGroupRequest { group: "g".into(), members, ..Default::default() }).await;
+    assert_eq!(other.beat(client).await, Ok(2), "a tool can remove a static member");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pattern_follows_the_topics_whose_whole_names_match() {
+    let (_fixture, ref mut client) = Fixture::start(&[]).await;
+    let mut member = TestConsumer::new("a");
+    (member.0.topics, member.0.pattern) = (None, Some("[".into()));
+    assert_eq!(member.beat(client).await, Err(ErrorCode::InvalidRegularExpression));
+    member.0.pattern = Some(r"t|u\d".into());
+    assert_eq!(member.beat(client).await, Ok(2));
+    member.0.pattern = None;
+    for name in ["u1", "u12", "tt"] {
+        client.create(name, 1, &[]).await;
+    }
+    grow(client, 4).await;
+    assert_eq!(member.beat(client).await, Ok(5));
+    client.recreate().await;
+    assert_eq!([member.beat(client).await, member.beat(client).await], [Ok(1), Ok(3)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_changes_its_protocol_only_without_members_and_keeps_its_offsets() {
+    let (_fixture, ref mut client) = Fixture::start(&[]).await;
+    let mut member = TestConsumer::new("a");
+    member.beat(client).await.unwrap();
+    member.commit(client).await;
+    let join = JoinGroupRequest {
+        group: "g".into(),
+        session_timeout_ms: 10_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![GroupProtocol::default()],
+        ..Default::default()
+    };
+    assert_eq!(client.call_in(3, join.clone()).await.error, ErrorCode::InconsistentGroupProtocol);
+    client.call(ConsumerHeartbeatRequest { epoch: -1, ..member.0 }).await;
+    assert_eq!(client.call_in(3, join).await.error, ErrorCode::None);
+    assert_eq!(TestConsumer::new("b").beat(client).await, Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(client.committed().await, Ok(0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_partition_has_two_owners_whatever_is_lost_and_in_the_end_each_has_one() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    grow(&mut client, 8).await;
+    let (mut random, mut gateway) = (StdRng::seed_from_u64(1), fixture.gateway.clone());
+    let mut members = ["a", "b", "c", "d"].map(TestConsumer::new);
+    for step in 0..600 {
+        let is_calm = step >= 580;
+        let member = &mut members[if is_calm { step % 4 } else { random.random_range(0..4) }];
+        match random.random_range(if is_calm { 19..20 } else { 0..20 }) {
+            0 => {
+                gateway.shutdown.cancel();
+                gateway = fixture.configured("{}");
+                client = gateway.connect();
+            }
+            1..3 => {
+                client.call(ConsumerHeartbeatRequest { epoch: -1, ..member.0.clone() }).await;
+                *member = TestConsumer::new(&member.0.member);
+            }
+            3..7 => drop(member.clone().beat(&mut client).await),
+            _ if member.beat(&mut client).await.is_err() => *member = TestConsumer::new(&member.0.member),
+            _ => {}
+        }
+        let mut owned: Vec<i32> = members.iter().flat_map(TestConsumer::owned).collect();
+        owned.sort_unstable();
+        assert!(owned.is_sorted_by(|one, next| one < next), "step {step}: {owned:?}");
+    }
+    assert_eq!(members.map(|member| member.owned().len()), [2; 4]);
+}
