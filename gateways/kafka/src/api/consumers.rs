@@ -1,8 +1,6 @@
 //! `ConsumerGroupHeartbeat` and `ConsumerGroupDescribe`: groups of the consumer protocol (KIP-848).
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
 use phalanx_client::AccessAction;
 use regex::bytes::{Regex, RegexBuilder};
@@ -10,6 +8,7 @@ use tokio::time::timeout;
 
 use super::acls::group_operations;
 use super::groups::coordinator_for;
+use super::in_order;
 use crate::codec::messages::*;
 use crate::codec::{ErrorCode, RequestHeader};
 use crate::connection::Session;
@@ -19,8 +18,6 @@ use crate::feature_level::CONSUMER_PROTOCOL_LEVEL;
 use crate::limits::{ID_BYTES_MAX, MIB, SUBSCRIBED_PARTITIONS_MAX, SUBSCRIBED_TOPICS_MAX};
 use crate::topics::KafkaTopic;
 
-/// Longest wait for the list of topics. Then the member goes on with the topics that it has.
-const LIST_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Largest compiled pattern, bytes.
 const PATTERN_BYTES_MAX: usize = MIB;
 
@@ -44,7 +41,9 @@ pub(crate) async fn heartbeat(
         let mut topics = None;
         if request.epoch >= JOIN_EPOCH {
             let (names, pattern) = coordinator.subscription_after(&request);
-            topics = resolve(session, &names, &pattern).await?;
+            // While the catalog does not answer, the member goes on with the topics that it has.
+            let wait_max = session.gateway.settings.consumer_heartbeat_interval / 2;
+            topics = timeout(wait_max, resolve(session, &names, &pattern)).await.unwrap_or(Ok(None))?;
         }
         let heartbeat =
             Heartbeat { request, topics, client_id: &header.client_id, client_host: session.client_host() };
@@ -76,42 +75,47 @@ fn check(request: &ConsumerHeartbeatRequest) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The topics that a subscription means for this caller now. `None`: they cannot be listed.
+/// The topics that a subscription means for this caller now. `None`: they cannot be read.
 async fn resolve(
     session: &Session,
     names: &[String],
     pattern: &str,
 ) -> Result<Option<SubscribedTopics>, Refusal> {
     let pattern = (!pattern.is_empty()).then(|| compile(pattern)).transpose()?;
-    let Ok(Some(all)) = timeout(LIST_WAIT_MAX, session.gateway.topics.recent()).await else {
-        return Ok(None);
-    };
+    if names.len() > SUBSCRIBED_TOPICS_MAX {
+        return Err(too_large());
+    }
     let mut topics = SubscribedTopics::new();
     let mut add = |topic: &KafkaTopic| topics.insert(topic.uuid, (topic.name.clone(), topic.partitions));
-    for name in names {
-        let found = all.binary_search_by(|topic| topic.name.cmp(name)).map(|index| Arc::clone(&all[index]));
-        match session.if_visible(name, found.map_err(|_| ErrorCode::UnknownTopicOrPartition.into())) {
+    for found in in_order(names.iter().map(|name| session.topic(name))).await {
+        match found.map_err(|refusal| refusal.code) {
             Ok(topic) => drop(add(&topic)),
-            Err(refusal) if refusal.code == ErrorCode::UnknownTopicOrPartition => {}
-            Err(refusal) => return Err(refusal),
+            Err(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopic) => {}
+            Err(error @ ErrorCode::TopicAuthorizationFailed) => return Err(error.into()),
+            Err(_) => return Ok(None),
         }
     }
     if let Some(pattern) = pattern {
+        let Some(all) = session.gateway.topics.recent().await else { return Ok(None) };
         for topic in
             all.iter().filter(|topic| pattern.is_match(topic.name.as_bytes()) && session.may_see(topic))
         {
             add(topic);
         }
     }
-    if topics.len().max(names.len()) > SUBSCRIBED_TOPICS_MAX
+    if topics.len() > SUBSCRIBED_TOPICS_MAX
         || topics.values().map(|(_, count)| count).sum::<i32>() > SUBSCRIBED_PARTITIONS_MAX
     {
-        let message = format!(
-            "a member has at most {SUBSCRIBED_TOPICS_MAX} topics and {SUBSCRIBED_PARTITIONS_MAX} partitions"
-        );
-        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        return Err(too_large());
     }
     Ok(Some(topics))
+}
+
+fn too_large() -> Refusal {
+    let message = format!(
+        "a member has at most {SUBSCRIBED_TOPICS_MAX} topics and {SUBSCRIBED_PARTITIONS_MAX} partitions"
+    );
+    Refusal::new(ErrorCode::InvalidRequest, message)
 }
 
 /// It must match a whole name.

@@ -57,6 +57,8 @@ async fn a_partition_moves_only_after_its_owner_has_given_it_up_also_at_the_next
     let (fixture, mut client) = Fixture::start(&[]).await;
     let [mut first, mut second] = ["a", "b"].map(TestConsumer::new);
     assert_eq!(first.beat(&mut client).await, Ok(2));
+    let short = ConsumerHeartbeatRequest { rebalance_timeout_ms: -1, ..first.0.clone() };
+    assert_eq!(client.call(short).await.assignment, None, "what has not changed is not repeated");
     let mut stale = first.clone();
     assert_eq!(second.beat(&mut client).await, Ok(0));
     assert_eq!(first.beat(&mut client).await, Ok(1));

@@ -32,8 +32,6 @@ use crate::error::Refusal;
 pub(crate) const JOIN_EPOCH: i32 = 0;
 /// A static member leaves, and its partitions wait for its next life until its session is over.
 pub(crate) const PAUSE_EPOCH: i32 = -2;
-/// Longest time between the heartbeats of a member that waits for partitions.
-const WAITING_INTERVAL: Duration = Duration::from_millis(500);
 /// What all consumers call their protocol.
 const PROTOCOL_TYPE: &str = "consumer";
 
@@ -109,6 +107,8 @@ impl Group {
             self.consumers.leave(&heartbeat.request, now)?;
             return Ok(ConsumerHeartbeatResponse { member: Some(id), epoch, ..Default::default() });
         }
+        // A member sends all fields when it joins, and when a response may be lost.
+        let is_whole = heartbeat.request.rebalance_timeout_ms >= 0;
         self.consumers.hear(heartbeat, now)?;
         // A member that joins again gets a new epoch, which fences what it has sent before.
         let is_new_life = epoch == JOIN_EPOCH && self.consumers.by_id[&id].row.epoch != PAUSE_EPOCH;
@@ -117,14 +117,15 @@ impl Group {
             PROTOCOL_TYPE.clone_into(&mut self.row.protocol_type);
             (self.row.has_consumer_protocol, self.is_changed) = (true, true);
         }
-        let Consumer { row, assigned, target, .. } = self.consumers.reconcile(&id, self.row.generation, now);
-        let interval = if assigned == target { interval } else { interval.min(WAITING_INTERVAL) };
+        let before = self.consumers.by_id[&id].assigned.clone();
+        let Consumer { row, assigned, .. } = self.consumers.reconcile(&id, self.row.generation, now);
         Ok(ConsumerHeartbeatResponse {
             member: Some(id),
             epoch: row.epoch,
+            // Not shorter while it waits for partitions: librdkafka gives a heartbeat up after this time.
             interval_ms: interval.as_millis() as i32,
-            // Each time, since the response that first had it may be lost.
-            assignment: Some(Assignment { topics: by_topic(assigned) }),
+            // Not otherwise: librdkafka would take a late repetition for that of its next subscription.
+            assignment: (is_whole || *assigned != before).then(|| Assignment { topics: by_topic(assigned) }),
             ..Default::default()
         })
     }
