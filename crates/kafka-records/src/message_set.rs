@@ -1,4 +1,4 @@
-//! Message sets: the formats 0 and 1 of records, from before Kafka 0.11. They are converted, and never stored.
+//! Message sets: the formats 0 and 1 of records, from before Kafka 0.11. They are never stored.
 
 use std::ops::ControlFlow;
 

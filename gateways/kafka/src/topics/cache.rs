@@ -9,6 +9,7 @@ use phalanx_gateway::{LookupCache, RecordTable, Retention};
 use tokio::time::timeout;
 
 use super::KafkaTopic;
+use super::ids::TopicNames;
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
 
@@ -24,6 +25,7 @@ const REFRESH_WAIT: Duration = Duration::from_millis(500);
 pub(super) struct TopicCache {
     topics: Arc<LookupCache<String, Found>>,
     shards: Arc<LookupCache<(), Shards>>,
+    pub(super) names: Arc<TopicNames>,
     all: Arc<LookupCache<(), All>>,
 }
 
@@ -48,6 +50,7 @@ impl TopicCache {
         Self {
             topics: Arc::new(LookupCache::new(TOPICS_MAX, AGE_MAX, of_topic)),
             shards: Arc::new(LookupCache::new(1, AGE_MAX, of_shards)),
+            names: Arc::default(),
             all: Arc::new(LookupCache::new(1, AGE_MAX, of_all)),
         }
     }
@@ -92,6 +95,7 @@ impl RecordTable for TopicCache {
     }
 
     fn put(&mut self, record: Record) {
+        self.names.note(&record.key);
         self.forget(&record.key);
     }
 

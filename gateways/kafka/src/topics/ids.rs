@@ -1,7 +1,7 @@
 //! The ids by which clients name topics (KIP-516).
 //!
-//! An id is a hash of the name, followed by what tells a topic from earlier ones of that name. So nothing more
-//! is stored, and the name that was once found for an id stays right.
+//! An id is a hash of the name, followed by what tells a topic from earlier ones of that name. So nothing
+//! more is stored, and the name that was once found for an id stays right.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use crate::coordinator::stage::hash;
 /// Longest wait for the list of topics. The other topics of a request must not be held up for long.
 const LIST_WAIT_MAX: Duration = Duration::from_secs(3);
 
+/// Learns from the changes of records. Only the topics of other programs have to be listed.
 #[derive(Default)]
 pub(super) struct TopicNames {
     by_hash: RwLock<HashMap<u64, String>>,
@@ -35,10 +36,10 @@ fn name_hash(id: Uuid) -> u64 {
 }
 
 impl TopicNames {
-    pub(super) fn note(&self, topic: &KafkaTopic) {
+    pub(super) fn note(&self, name: &str) {
         let mut by_hash = self.by_hash.write();
         if by_hash.len() < TOPICS_MAX {
-            by_hash.insert(name_hash(topic.uuid), topic.name.clone());
+            by_hash.insert(name_hash(uuid_of(name, 0)), name.to_owned());
         }
     }
 
@@ -50,14 +51,14 @@ impl TopicNames {
 impl Topics {
     /// For each id, the only name under which its topic can be. It lists the topics at most once.
     pub(crate) async fn names_of(&self, ids: &[Uuid]) -> Vec<Result<String, ErrorCode>> {
-        let is_known = |id: &Uuid| *id == 0 || self.names.by_hash.read().contains_key(&name_hash(*id));
+        let is_known = |id: &Uuid| *id == 0 || self.cache.names.by_hash.read().contains_key(&name_hash(*id));
         let learn = async {
-            let _alone = self.names.listing.lock().await;
+            let _alone = self.cache.names.listing.lock().await;
             ids.iter().all(is_known) || Box::pin(self.list()).await.is_ok()
         };
         let is_sure = ids.iter().all(is_known) || timeout(LIST_WAIT_MAX, learn).await == Ok(true);
         let error = if is_sure { ErrorCode::UnknownTopicId } else { ErrorCode::NotLeaderOrFollower };
-        let by_hash = self.names.by_hash.read();
+        let by_hash = self.cache.names.by_hash.read();
         ids.iter().map(|id| by_hash.get(&name_hash(*id)).cloned().ok_or(error)).collect()
     }
 }

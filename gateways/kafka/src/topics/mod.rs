@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use self::cache::TopicCache;
 pub use self::changes::TOPIC_ID_ANNOTATION;
 use self::configs::TopicConfigs;
-use self::ids::{TopicNames, uuid_of};
+use self::ids::uuid_of;
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
 
@@ -76,7 +76,6 @@ pub(crate) struct Topics {
     own: Client,
     level: Arc<FeatureLevel>,
     cache: TopicCache,
-    names: TopicNames,
     /// Drops topics from the cache when their records change.
     mirror: RecordMirror<TopicCache>,
     /// Held while a change that another call has begun is finished.
@@ -132,14 +131,7 @@ impl Topics {
     pub(crate) fn new(own: Client, level: Arc<FeatureLevel>) -> Self {
         let cache = TopicCache::new();
         let mirror = RecordMirror::new(own.records(), KIND, cache.clone());
-        Self {
-            own,
-            level,
-            cache,
-            names: TopicNames::default(),
-            mirror,
-            settling: tokio::sync::Mutex::default(),
-        }
+        Self { own, level, cache, mirror, settling: tokio::sync::Mutex::default() }
     }
 
     /// A topic as it was a moment ago. That it does not exist is never taken from the cache.
@@ -171,7 +163,7 @@ impl Topics {
         };
         let unknown =
             || Refusal::new(ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}"));
-        topic.inspect(|topic| self.names.note(topic)).map(Arc::new).ok_or_else(unknown)
+        topic.inspect(|_| self.cache.names.note(name)).map(Arc::new).ok_or_else(unknown)
     }
 
     /// All topics, by name.
@@ -187,7 +179,7 @@ impl Topics {
                 topics.insert(record.key.clone(), KafkaTopic::from_row(&record.key, row));
             }
         }
-        self.names.replace(topics.values());
+        self.cache.names.replace(topics.values());
         Ok(topics.into_values().map(Arc::new).collect())
     }
 

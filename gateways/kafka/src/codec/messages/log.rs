@@ -71,7 +71,12 @@ messages! {
 
     ListOffsetsRequest { replica: i32 = -1, isolation_level: i8 [2..], topics: Vec<ListOffsetsTopic> }
     ListOffsetsTopic { name: String, partitions: Vec<ListOffsetsPartition> }
-    ListOffsetsPartition { index: i32, leader_epoch: i32 [4..] = -1, time_ms: i64, offsets_max: i32 [..1] = 1 }
+    ListOffsetsPartition {
+        index: i32,
+        leader_epoch: i32 [4..] = -1,
+        time_ms: i64,
+        offsets_max: i32 [..1] = 1,
+    }
     ListOffsetsResponse { throttle_ms: i32 [2..], topics: Vec<ListedTopic> }
     ListedTopic { name: String, partitions: Vec<ListedOffset> }
     ListedOffset {
