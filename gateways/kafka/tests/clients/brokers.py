@@ -1,10 +1,13 @@
 """A cluster as Kafka's clients see it."""
 
+import subprocess
+
 from confluent_kafka.admin import AdminClient, NewTopic
 from phalanx_harness import NODES, TIMEOUT_S, Cluster, free_ports
 
 #: Keeps librdkafka from logging each lost connection.
 QUIET = {"log_level": 2}
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-Dslf4j.internal.verbosity=ERROR"]
 
 
 class Brokers(Cluster):
@@ -12,7 +15,7 @@ class Brokers(Cluster):
 
     def __init__(self, binary, shards=1, keys="", **options):
         """`keys` has further ones of `[gateway.kafka]`."""
-        keys = f"initial_rebalance_delay_ms = 0\nconsumer_heartbeat_interval_ms = 200\n{keys}"
+        keys = f"initial_rebalance_delay_ms = 0\n{keys}"
         super().__init__(binary, shards=shards, gateway="kafka", gateway_config=keys, **options)
         kinds = [self.client_ports, self.peer_ports, self.admin_ports, self.gateway_ports]
         self._taken_ports = {port for ports in kinds for port in ports.values()}
@@ -24,6 +27,11 @@ class Brokers(Cluster):
         admin = AdminClient(self.config)
         for created in admin.create_topics([NewTopic(name, partitions, config=config) for name in names]).values():
             created.result()
+
+    def values(self, topic, form="%s"):
+        """A line for each record of a topic, in this format of kcat."""
+        command = ["kcat", "-b", self.servers, "-C", "-t", topic, "-e", "-q", "-f", form + r"\n"]
+        return subprocess.check_output(command, timeout=TIMEOUT_S, stderr=subprocess.DEVNULL, text=True).splitlines()
 
     def coordinator(self):
         """The node that coordinates groups and transactions."""

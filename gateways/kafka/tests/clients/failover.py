@@ -11,18 +11,17 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
-from brokers import Brokers
+from brokers import JAVA, Brokers
 from confluent_kafka import Consumer, Producer, TopicPartition
 from phalanx_harness import TIMEOUT_S, Program, wait_until
 
 HERE = Path(__file__).parent
 PYTHON = [sys.executable, "-u"]
 CLIENTS = {
-    "confluent-kafka": [*PYTHON, "with_confluent_kafka.py", "classic"],
-    "consumer-protocol": [*PYTHON, "with_confluent_kafka.py", "consumer"],
+    "confluent-kafka": [*PYTHON, "with_confluent_kafka.py"],
     "kafka-python": [*PYTHON, "with_kafka_python.py"],
     "kafkajs": ["node", "with_kafkajs.js"],
-    "java": ["java", "-XX:TieredStopAtLevel=1", "-Dslf4j.internal.verbosity=ERROR", "WithJava.java"],
+    "java": [*JAVA, "WithJava.java"],
 }
 PARTITIONS = 3
 #: Records that each client must receive before a kill, and again after it.
@@ -43,9 +42,7 @@ def check_log(name, confirmed, received):
 
 
 def read_all(nodes, topic):
-    command = ["kcat", "-b", nodes.servers, "-C", "-t", topic, "-e", "-q", "-f", r"%s %p %o\n"]
-    lines = subprocess.check_output(command, timeout=TIMEOUT_S, stderr=subprocess.DEVNULL).decode().splitlines()
-    return [tuple(map(int, line.split())) for line in lines]
+    return [tuple(map(int, line.split())) for line in nodes.values(topic, "%s %p %o")]
 
 
 class Feeder:

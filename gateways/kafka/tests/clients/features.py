@@ -3,6 +3,7 @@
 
 import subprocess
 import sys
+from pathlib import Path
 
 import kafka
 from brokers import Brokers
@@ -159,14 +160,30 @@ def each_listener_tells_only_its_own_addresses(nodes):
         assert produce(config, topic, [{"value": "here"}]) == [0]
 
 
+def clients_with_only_the_oldest_or_the_newest_versions_work(nodes):
+    subprocess.run(
+        ["node", Path(__file__).with_name("with_platformatic.js"), nodes.servers], check=True, timeout=TIMEOUT_S
+    )
+    for offset, (release, time_ms) in enumerate([((0, 8, 2), None), ((0, 10, 0), 1000)]):
+        options = {"bootstrap_servers": nodes.servers.split(","), "api_version": release}
+        with kafka.KafkaProducer(**options, compression_type="gzip", enable_idempotence=False) as producer:
+            assert producer.send("old", b"v" * 500, key=b"k", timestamp_ms=time_ms).get(TIMEOUT_S).offset == offset
+        with kafka.KafkaConsumer(**options, consumer_timeout_ms=1000 * TIMEOUT_S) as consumer:
+            consumer.assign([position := kafka.TopicPartition("old", 0)])
+            consumer.seek(position, offset)
+            record = next(consumer)
+        assert (record.offset, record.key, record.value, record.timestamp) == (offset, b"k", b"v" * 500, time_ms)
+
+
 def main(binary):
-    with Brokers(binary, shards=2) as nodes:
+    with Brokers(binary, shards=2, keys="consumer_heartbeat_interval_ms = 1000") as nodes:
         for check in [
             records_stay_as_they_were_in_every_codec_and_stored_form,
             topics_are_created_changed_trimmed_and_deleted,
             a_group_rebalances_and_goes_on_at_its_commits,
             other_programs_share_topics_with_kafka_clients,
             each_listener_tells_only_its_own_addresses,
+            clients_with_only_the_oldest_or_the_newest_versions_work,
         ]:
             check(nodes)
             print("ok:", check.__name__.replace("_", " "))

@@ -1,4 +1,4 @@
-"""confluent-kafka, for failover.py."""
+"""confluent-kafka, for failover.py. Its classic groups are in transform.py."""
 
 import os
 import sys
@@ -6,10 +6,10 @@ import sys
 from brokers import QUIET
 from confluent_kafka import Consumer, Producer
 
-protocol, servers, topic, stop = sys.argv[1:]
+servers, topic, stop = sys.argv[1:]
 config = {"bootstrap.servers": servers, **QUIET}
 producer = Producer({**config, "enable.idempotence": True, "compression.type": "zstd"})
-consumer = Consumer({**config, "group.id": topic, "group.protocol": protocol, "auto.offset.reset": "earliest"})
+consumer = Consumer({**config, "group.id": topic, "group.protocol": "consumer", "auto.offset.reset": "earliest"})
 consumer.subscribe([topic])
 
 
