@@ -1,12 +1,13 @@
 //! What a leader does by itself: it opens its term once it knows the time, ticks, and compares digests.
 //!
 //! Each hosted group has one task. Invariants: `TermStart` is the first batch of a term, before anything that
-//! a client asked for. The batcher is open only while this replica leads the term.
+//! a client asked for; if Raft refuses it, the term is opened again. The batcher is open only while this
+//! replica leads the term.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_raft::{Leadership, ProposeError};
+use phalanx_raft::{Leadership, ProposalHandle, ProposeError};
 use phalanx_state_machine::command::{CheckDigest, Command, CommandKind, TermStart, Tick};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -67,16 +68,25 @@ async fn lead_term(
     }
     replica.clock.begin_term();
     dispatcher.start_leading(replica.id(), current.term);
-    if let Err(end) = open_term(replica, current.term, leadership).await {
-        dispatcher.stop_leading(replica.id());
-        replica.clock.end_term();
-        return end == TermEnd::Changed;
-    }
+    let term_start = match open_term(replica, current.term, leadership).await {
+        Ok(handle) => handle,
+        Err(end) => {
+            dispatcher.stop_leading(replica.id());
+            replica.clock.end_term();
+            return end == TermEnd::Changed;
+        }
+    };
     tracing::info!(group_id = replica.id(), term = current.term, "leads");
     *opened_term = current.term;
     replica.batcher.open(current.term);
     let is_running = tokio::select! {
         alive = wait_term_end(current, leadership) => alive,
+        // Raft refuses a queued entry while the leader's lease has lapsed. Without this one, the consumers
+        // of earlier terms would stay attached, and be given messages that nobody receives.
+        Err(ProposeError::NotLeader { .. }) = term_start => {
+            *opened_term = 0;
+            true
+        }
         () = tick_when_due(replica) => true,
         () = check_digests(replica) => true,
     };
@@ -84,6 +94,9 @@ async fn lead_term(
     dispatcher.stop_leading(replica.id());
     replica.clock.end_term();
     tracing::info!(group_id = replica.id(), term = current.term, "leads no more");
+    if *opened_term != current.term {
+        tokio::time::sleep(TERM_RETRY_PAUSE).await;
+    }
     is_running
 }
 
@@ -133,12 +146,12 @@ async fn open_term(
     replica: &Replica,
     term: u64,
     leadership: &mut watch::Receiver<Leadership>,
-) -> Result<(), TermEnd> {
+) -> Result<ProposalHandle, TermEnd> {
     loop {
         let start = TermStart { term, leader: replica.group.replica() };
         let batch = replica.clock.batch(vec![Command::from(CommandKind::TermStart(start))]);
         match replica.group.propose(batch, term).await {
-            Ok(_handle) => return Ok(()),
+            Ok(handle) => return Ok(handle),
             Err(ProposeError::Overloaded { .. }) => tokio::time::sleep(TERM_RETRY_PAUSE).await,
             Err(error) => tracing::debug!(group_id = replica.id(), term, %error, "term not opened"),
         }
