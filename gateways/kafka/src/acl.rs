@@ -13,6 +13,9 @@ use crate::topics::check_name;
 pub(crate) const GROUP_PREFIX: &str = "~kafka.group.";
 pub(crate) const TRANSACTION_PREFIX: &str = "~kafka.transaction.";
 
+/// What `All` denies, and what goes when it is deleted: also actions that only other protocols use.
+const ALL_ACTIONS: [AccessAction; 5] = [Send, Receive, Browse, Manage, Observe];
+
 const WILDCARD: &str = "*";
 /// In a filter, for each of the four numbers.
 const ANY: i8 = 1;
@@ -129,7 +132,11 @@ pub(crate) fn to_rules(acl: &Acl, namespace: &str) -> Result<(String, Vec<Access
     }
     let matching =
         kind.actions.iter().filter(|(_, operations)| acl.operation == ALL || *operations == [acl.operation]);
-    let actions: Vec<AccessAction> = matching.map(|(action, _)| *action).collect();
+    let actions: Vec<AccessAction> = if (acl.permission, acl.operation) == (DENY, ALL) {
+        ALL_ACTIONS.to_vec()
+    } else {
+        matching.map(|(action, _)| *action).collect()
+    };
     if actions.is_empty() {
         return Err(kind.advice);
     }
@@ -169,6 +176,20 @@ pub(crate) fn from_rule(entry: &str, rule: &AccessRule, namespace: &str) -> Vec<
         }));
     }
     acls
+}
+
+/// The same without a denial of a topic's exact name, which leaves its partitions open.
+pub(crate) fn listed(entry: &str, rule: &AccessRule, namespace: &str) -> Vec<Acl> {
+    let mut acls = from_rule(entry, rule, namespace);
+    if rule.deny && matches!(rule.names, AccessNames::Exactly(_)) {
+        acls.retain(|acl| acl.kind != TOPIC.code);
+    }
+    acls
+}
+
+/// The actions that go with an ACL, of which `own` is a rule.
+pub(crate) fn deleted_actions<'a>(acl: &Acl, own: &'a AccessRule) -> &'a [AccessAction] {
+    if acl.operation == ALL { &ALL_ACTIONS } else { &own.actions }
 }
 
 pub(crate) fn matches(filter: &AclFilter, acl: &Acl) -> bool {

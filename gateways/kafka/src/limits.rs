@@ -32,6 +32,8 @@ pub(crate) const PARTITIONS_MAX: i32 = 10_000;
 pub(crate) const ID_BYTES_MAX: usize = 512;
 /// Longest metadata of a committed offset, bytes.
 pub(crate) const OFFSET_METADATA_BYTES_MAX: usize = 4096;
+/// Longest retention that a commit gets for its offsets, unless the operator's is longer, ms.
+pub(crate) const OFFSET_RETENTION_MS_MAX: u64 = 30 * 24 * 3_600_000;
 /// Most members of a group.
 pub(crate) const MEMBERS_MAX: usize = 4096;
 /// Most bytes of what the members of a group have sent when they joined.

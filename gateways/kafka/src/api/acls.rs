@@ -90,7 +90,7 @@ async fn delete_one(session: &Session, acl: &Acl) -> Result<(), Refusal> {
         {
             let own = rules.iter().find(|own| own.names == rule.names && own.namespace == rule.namespace);
             let own = own.ok_or("this is part of a wider rule: change it with `phalanx access`")?;
-            rule.actions.retain(|action| !own.actions.contains(action));
+            rule.actions.retain(|action| !acl::deleted_actions(acl, own).contains(action));
         }
         entry.rules.retain(|rule| !rule.actions.is_empty());
         Ok(())
@@ -102,7 +102,7 @@ async fn find(session: &Session, filter: &AclFilter) -> Result<Vec<Acl>, Refusal
     let (namespace, mut found) = (&session.gateway.settings.namespace, Vec::new());
     for entry in entries(session).await? {
         let mut seen = BTreeSet::new();
-        let acls = entry.rules.iter().flat_map(|rule| acl::from_rule(&entry.name, rule, namespace));
+        let acls = entry.rules.iter().flat_map(|rule| acl::listed(&entry.name, rule, namespace));
         found.extend(acls.filter(|acl| {
             acl::matches(filter, acl)
                 && seen.insert((acl.kind, acl.name.clone(), acl.pattern, acl.operation, acl.permission))

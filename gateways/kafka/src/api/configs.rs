@@ -117,9 +117,19 @@ pub(crate) async fn replace(session: &Session, request: AlterConfigsRequest) -> 
     for ReplacedConfigs { kind, name, configs } in request.resources {
         response
             .resources
-            .push(alter(session, kind, name, request.only_validates, |_| configs_from(&configs)).await);
+            .push(alter(session, kind, name, request.only_validates, |now| replaced(now, &configs)).await);
     }
     response
+}
+
+fn replaced(current: &TopicConfigs, values: &[ConfigValue]) -> Result<TopicConfigs, Refusal> {
+    let mut configs = current.only(|name| values.iter().any(|config| config.name == name));
+    values.iter().try_for_each(|config| configs.set(&config.name, config.value.as_deref()))?;
+    if current.is_compacted() && configs.given("cleanup.policy").is_none() {
+        let message = "cleanup.policy must be given for a compacted topic: its default deletes old keys";
+        return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+    }
+    Ok(configs)
 }
 
 pub(crate) async fn change(

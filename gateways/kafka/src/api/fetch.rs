@@ -16,7 +16,7 @@ use crate::codec::messages::*;
 use crate::codec::{ErrorCode, Uuid};
 use crate::connection::Session;
 use crate::error::Refusal;
-use crate::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MAX};
+use crate::limits::{BATCH_BYTES_MAX, FETCH_BYTES_MAX, FETCH_WAIT_MAX};
 use crate::topics::KafkaTopic;
 
 /// Partitions that are read at a time. Each brings at least one batch, whatever room is left.
@@ -227,6 +227,10 @@ impl Reader {
             let writer = MessageSetWriter::new(format, self.offset as i64, self.bytes_max.min(share));
             let converted = session.gateway.opener.spawn(move || writer.convert(records.into())).await;
             records = converted.map_err(|refusal| refusal.code)?;
+            // Without its compression, a batch must not hold more memory than a stored one can.
+            if records.len() > BATCH_BYTES_MAX {
+                return Err(ErrorCode::MessageTooLarge);
+            }
         }
         Ok(Page { records, bounds, has_more })
     }

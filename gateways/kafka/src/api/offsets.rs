@@ -13,11 +13,13 @@ use crate::connection::Session;
 use crate::coordinator::{MemberClaim, OffsetRow};
 use crate::error::Refusal;
 use crate::feature_level::OFFSET_DETAILS_LEVEL;
-use crate::limits::OFFSET_METADATA_BYTES_MAX;
+use crate::limits::{OFFSET_METADATA_BYTES_MAX, OFFSET_RETENTION_MS_MAX};
 
 pub(crate) async fn commit(session: &Session, request: OffsetCommitRequest) -> OffsetCommitResponse {
     let OffsetCommitRequest { group, generation, member, instance, retention_ms, topics } = request;
-    let (rows, mut topics) = check_offsets(session, &group, topics, u64::try_from(retention_ms).ok()).await;
+    let longest_ms = OFFSET_RETENTION_MS_MAX.max(session.gateway.settings.offsets_retention_ms);
+    let retention_ms = u64::try_from(retention_ms).ok().map(|time_ms| time_ms.min(longest_ms));
+    let (rows, mut topics) = check_offsets(session, &group, topics, retention_ms).await;
     let committed = async {
         let coordinator = coordinator_for(session, &group).await?;
         coordinator.commit(

@@ -15,6 +15,7 @@ use crate::codec::messages::*;
 use crate::connection::Session;
 use crate::coordinator::stage;
 use crate::error::Refusal;
+use crate::feature_level::TIMESTAMP_LIMITS_LEVEL;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::partitions::{CheckedBatch, Destination};
 use crate::topics::KafkaTopic;
@@ -103,7 +104,9 @@ async fn enqueue(
     if topic.configs.has_append_time() {
         append_time_ms = unix_ms(SystemTime::now()) as i64;
         batch = batch.with_append_time(append_time_ms);
-    } else if let Some(skew_ms) = topic.configs.allowed_skew_ms() {
+    } else if let Some(skew_ms) = topic.configs.allowed_skew_ms()
+        && gateway.level.is_at_least(TIMESTAMP_LIMITS_LEVEL).await
+    {
         check_times(session, &batch, skew_ms).await?;
     }
     let summary = gateway.opener.summarize(&batch).await?;

@@ -29,10 +29,6 @@ async fn create_one(
 ) -> Result<CreatedTopic, Refusal> {
     let (gateway, name) = (&session.gateway, &topic.name);
     check_name(name)?;
-    if is_reserved(name) {
-        let message = "this is the name of an internal topic of Kafka, which Phalanx does not have";
-        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
-    }
     // The cluster places replicas itself, so of assignments only their number counts.
     let partitions = match topic.partitions {
         -1 if topic.assignments.is_empty() => gateway.settings.partitions,
@@ -40,6 +36,15 @@ async fn create_one(
         count => count,
     };
     check_count(partitions)?;
+    session.check_manages((0..partitions).map(|index| partition_name(name, index)), "kafka/CreateTopics")?;
+    // Programs create their topics at each start, and go on only after this error.
+    if gateway.topics.read(name).await.is_ok() {
+        return Err(Refusal::new(ErrorCode::TopicAlreadyExists, format!("Topic '{name}' already exists.")));
+    }
+    if is_reserved(name) {
+        let message = "this is the name of an internal topic of Kafka, which Phalanx does not have";
+        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    }
     check_replicas(session, topic).await?;
     let configs = gateway.settings.with_defaults(configs_from(&topic.configs)?);
     check_in_sync(session, configs.given(IN_SYNC)).await?;
@@ -52,11 +57,8 @@ async fn create_one(
         configs: described.collect(),
         ..Default::default()
     };
-    session.check_manages((0..partitions).map(|index| partition_name(name, index)), "kafka/CreateTopics")?;
     if !only_validates {
         created.id = gateway.topics.create(name, partitions, configs).await?;
-    } else if gateway.topics.read(name).await.is_ok() {
-        return Err(Refusal::new(ErrorCode::TopicAlreadyExists, format!("Topic '{name}' already exists.")));
     }
     Ok(created)
 }

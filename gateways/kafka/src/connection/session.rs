@@ -93,13 +93,14 @@ impl Session {
     }
 
     async fn topic_with_id(&self, name: &str, id: Uuid) -> Result<Arc<KafkaTopic>, Refusal> {
-        let mut found = self.topic(name).await;
+        let mut found = self.gateway.topics.get(name).await;
         // The cache may still have an earlier topic of that name.
         if found.as_ref().is_ok_and(|topic| topic.uuid != id) {
-            found = self.if_visible(name, Box::pin(self.gateway.topics.read(name)).await);
+            found = Box::pin(self.gateway.topics.read(name)).await;
         }
         match found {
-            Ok(topic) if topic.uuid == id => Ok(topic),
+            // Anybody can work out half an id from a name, so only the whole id may be told apart.
+            Ok(topic) if topic.uuid == id => self.if_visible(name, Ok(topic)),
             Err(refusal) if refusal.code != ErrorCode::UnknownTopicOrPartition => Err(refusal),
             _ => Err(ErrorCode::UnknownTopicId.into()),
         }

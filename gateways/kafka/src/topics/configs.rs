@@ -55,8 +55,20 @@ impl TopicConfigs {
         self.given(name).or_else(|| Some(known::find(name)?.1)).unwrap_or_default()
     }
 
+    /// The values with these names, as if a client had set them.
+    pub(crate) fn only(&self, is_kept: impl Fn(&str) -> bool) -> Self {
+        let mut given = self.given.clone();
+        given.retain(|name, _| is_kept(name));
+        Self { given, ..Self::default() }
+    }
+
     /// `None` restores the default.
     pub(crate) fn set(&mut self, name: &str, value: Option<&str>) -> Result<(), Refusal> {
+        // Tools send back what they have read, and earlier releases stored values that are refused now.
+        if value.is_some() && value.map(str::trim) == self.given(name) {
+            self.inherited.remove(name);
+            return Ok(());
+        }
         let invalid = |why| Refusal::new(ErrorCode::InvalidConfig, why);
         let (_, default, value_type, effect) =
             known::find(name).ok_or_else(|| invalid(format!("Unknown topic config name: {name}")))?;

@@ -43,6 +43,7 @@ async fn what_cannot_be_promised_is_refused() {
     for (name, good, bad) in [("remote.storage.enable", "false", "true"), ("min.insync.replicas", "2", "3")] {
         assert_eq!(client.set(name, good).await, ErrorCode::None);
         assert_eq!(client.set(name, bad).await, ErrorCode::InvalidConfig);
+        assert_eq!(client.create("t", 1, &[(name, bad)]).await, ErrorCode::TopicAlreadyExists);
         assert_eq!(client.create("u", 1, &[(name, bad)]).await, ErrorCode::InvalidConfig);
     }
     let topics = vec![NewTopic { name: "u".into(), replicas: 5, ..Default::default() }];
@@ -86,4 +87,15 @@ async fn offsets_go_after_the_operators_retention() {
     assert_eq!(client.committed_after_sweep().await, Ok(0));
     let mut client = fixture.configured(r#"{"offsets_retention_ms": 1}"#).connect();
     assert_eq!(client.committed_after_sweep().await, Ok(-1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn compaction_does_not_end_by_omission() {
+    let (_fixture, mut client) = Fixture::start(&[("cleanup.policy", "compact")]).await;
+    let policy = ConfigValue { name: "cleanup.policy".into(), value: Some("delete".into()) };
+    for (configs, error) in [(Vec::new(), ErrorCode::InvalidConfig), (vec![policy], ErrorCode::None)] {
+        let resources = vec![ReplacedConfigs { kind: 2, name: "t".into(), configs }];
+        let response = client.call(AlterConfigsRequest { resources, only_validates: false }).await;
+        assert_eq!(response.resources[0].error, error);
+    }
 }
