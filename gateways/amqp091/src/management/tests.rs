@@ -389,3 +389,20 @@ async fn only_an_import_narrows_a_permission_and_it_says_what_a_user_lacks() {
     let shown = fixture.call("200 GET permissions/%2F/ann").await;
     assert_eq!([&shown["read"], &shown["narrowed_to"]["read"]], ["shop", "^shop.*|^my-shop$"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_imported_password_is_neither_cleared_nor_made_an_ordinary_one() {
+    let fixture = Fixture::start().await;
+    let records = fixture.api.gateway.topology().user_records();
+    let derivation = async || records.users().await.unwrap()["ann"].password.clone().unwrap();
+    let user = json!({"password_hash": "A".repeat(48)});
+    fixture.call(&format!("400 PUT users/administrator {user}")).await;
+    fixture.call(r#"201 PUT users/ann {"password_hash":""}"#).await;
+    fixture.call(&format!("204 PUT users/ann {user}")).await;
+    let imported = derivation().await;
+    for body in [r#"{"password_hash":""}"#, r#"{"password":""}"#, r#"{"password":"short"}"#] {
+        fixture.call(&format!("400 PUT users/ann {body}")).await;
+    }
+    fixture.call(r#"204 PUT users/ann {"password":"long enough","password_hash":""}"#).await;
+    assert!(derivation().await != imported);
+}

@@ -1,6 +1,7 @@
 //! `/api/users`: the access entries `user:NAME`, read and changed in the caller's name, with their records.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
 
 use phalanx_client::{Access, Admin, Error};
 use serde_json::{Value, json};
@@ -13,6 +14,8 @@ use crate::topology::Topology;
 use crate::users::{PasswordHash, USER_RECORDS_LEVEL, UserRecord, UserRecords, WrittenPermission};
 
 const PREFIX: &str = "user:";
+/// The cluster's limits, which it cannot check in a derived password.
+const PASSWORD_BYTES: RangeInclusive<usize> = 8..=1024;
 
 /// Users by name. Only who may change users gets this list.
 pub(super) type UserList = BTreeMap<String, User>;
@@ -38,6 +41,11 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
         ("GET", [name]) => Reply::first(known.get(*name).map(describe)),
         ("PUT", [name]) => {
             let fields = call.fields()?;
+            if known.get(*name).is_some_and(|user| user.access.has_password) && clears_password(&fields)? {
+                return Err(ApiError::bad_request(
+                    "a password cannot be cleared: set another, or delete the user",
+                ));
+            }
             users.put(&known, name, &fields, users.read_hash(name, &fields).await?).await?;
             Ok(Reply::stored(!known.contains_key(*name)))
         }
@@ -83,6 +91,9 @@ impl Users {
         if name.contains('/') {
             return Err(ApiError::bad_request("the name of a user has no '/'"));
         }
+        if name == "administrator" && !known.contains_key(name) {
+            return Err(ApiError::bad_request("'administrator' is the cluster's own login: rename the user"));
+        }
         let (mut access, before) = if let Some(user) = known.get(name) {
             (user.access.clone(), user.record.clone())
         } else {
@@ -91,10 +102,12 @@ impl Users {
             (Access { name: format!("{PREFIX}{name}"), ..Access::default() }, UserRecord::default())
         };
         let plain = password(fields)?;
+        // An ordinary password would free an imported user from RabbitMQ's checks.
+        let hash = plain.filter(|_| before.password.is_some()).map(new_hash).transpose()?.or(hash);
         let (derivation, derived) =
             hash.map(|hash| hash.take_over(before.password.as_ref(), rand::random())).unzip();
-        let kept = before.password.clone().filter(|_| plain.is_none());
-        let record = UserRecord { tags: fields.tags()?, password: derivation.or(kept) };
+        let record =
+            UserRecord { tags: fields.tags()?, password: derivation.or_else(|| before.password.clone()) };
         tags::set_rules(&mut access, &record.tags);
         // The record goes first: without it, a repeated import would keep a password that nobody knows.
         self.records.put_user(name, &record).await?;
@@ -128,6 +141,19 @@ pub(super) fn hash_refusal(user: &str, why: &str) -> String {
 pub(super) fn describe(user: &User) -> Value {
     let tags = tags::shown(&user.access, &user.record.tags);
     json!({ "name": user.name, "tags": tags, "password_hash": "", "limits": {} })
+}
+
+fn new_hash(password: &str) -> Result<PasswordHash> {
+    if !PASSWORD_BYTES.contains(&password.len()) {
+        let (min, max) = PASSWORD_BYTES.into_inner();
+        return Err(ApiError::bad_request(format!("a password has {min} to {max} bytes")));
+    }
+    Ok(PasswordHash::of(password, rand::random()))
+}
+
+fn clears_password(fields: &Fields) -> Result<bool> {
+    let given = (fields.text("password")?, fields.text("password_hash")?);
+    Ok(matches!(given, (None | Some(""), Some("")) | (Some(""), None)))
 }
 
 fn password(fields: &Fields) -> Result<Option<&str>> {

@@ -40,6 +40,12 @@ impl Algorithm {
 }
 
 impl PasswordHash {
+    pub(crate) fn of(password: &str, salt: [u8; SALT_BYTES]) -> Self {
+        let algorithm = Algorithm::Sha256;
+        let digest = digest::digest(algorithm.of_ring(), &[&salt, password.as_bytes()].concat());
+        Self { algorithm, salt, digest: digest.as_ref().to_vec() }
+    }
+
     pub(crate) fn parse(hash: &str, algorithm: Option<&str>) -> Result<Self, &'static str> {
         let name = algorithm.unwrap_or("sha256").to_lowercase();
         let algorithm = match name.trim_start_matches("rabbit_password_hashing_") {
@@ -75,5 +81,17 @@ impl Derivation {
 
     fn sign(&self, digest: &[u8]) -> String {
         STANDARD.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.key), digest))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_login_derives_what_was_stored_for_a_new_password() {
+        let (derivation, stored) = PasswordHash::of("new", [1; 4]).take_over(None, [2; 16]);
+        assert_eq!(derivation.derive("new").unwrap(), stored);
+        assert_ne!(derivation.derive("old").unwrap(), stored);
     }
 }
