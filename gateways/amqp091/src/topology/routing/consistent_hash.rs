@@ -7,7 +7,7 @@
 use ring::digest::{SHA256, digest};
 
 use super::index::{BindingIndex, Target};
-use crate::codec::Properties;
+use crate::codec::{Properties, routing_key};
 use crate::topology::arguments::{self, Arguments};
 use crate::topology::errors::{Result, precondition_failed};
 
@@ -61,7 +61,7 @@ fn key_hash(exchange: &Arguments, routing_key: &str, properties: &Properties) ->
         Some("message_id") => hash(properties.message_id.as_deref().unwrap_or_default()),
         Some("correlation_id") => hash(properties.correlation_id.as_deref().unwrap_or_default()),
         Some(_) => hash(&properties.timestamp.unwrap_or_default().to_be_bytes()),
-        None => hash(routing_key.as_bytes()),
+        None => hash(routing_key::binary(routing_key).as_deref().unwrap_or(routing_key.as_bytes())),
     }
 }
 

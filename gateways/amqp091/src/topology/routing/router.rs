@@ -69,7 +69,6 @@ impl Router {
         if extra_keys.len() > COPY_KEYS_MAX {
             return Err(precondition_failed(format!("'CC' and 'BCC' have more than {COPY_KEYS_MAX} keys")));
         }
-        let key = &routing_key::text(key);
         let follow = || follow_all(&self.records.read(), exchange, key, extra_keys, properties);
         let mut route = follow();
         // Boxed, because every publish carries this future.
@@ -103,7 +102,8 @@ fn follow_all(
     extra_keys: &[String],
     properties: &Properties,
 ) -> Route {
-    let keys = std::iter::once(key).chain(extra_keys.iter().map(String::as_str));
+    let text = routing_key::text(key);
+    let keys = std::iter::once(&*text).chain(extra_keys.iter().map(String::as_str));
     let headers = properties.headers.as_ref().unwrap_or(&NO_HEADERS);
     let mut route = Route::default();
     let mut pending = Vec::new();
@@ -117,7 +117,7 @@ fn follow_all(
             if found.kind == DELAYED_KIND && route.delay.is_none() && headers::delay(headers).is_some() {
                 delaying.push(name);
             } else {
-                follow(table, found, keys.clone(), properties, &mut route, &mut |other| {
+                follow(table, found, key, keys.clone(), properties, &mut route, &mut |other| {
                     if other != exchange && visited.insert(other) {
                         pending.push(other);
                     }
@@ -141,7 +141,8 @@ fn follow_all(
 fn follow<'a, 'k>(
     table: &'a Table,
     exchange: &'a Exchange,
-    mut keys: impl Iterator<Item = &'k str>,
+    exact_key: &str,
+    keys: impl Iterator<Item = &'k str>,
     properties: &Properties,
     route: &mut Route,
     visit_exchange: &mut impl FnMut(&'a str),
@@ -163,8 +164,9 @@ fn follow<'a, 'k>(
             Matching::Topic => keys.for_each(|key| index.visit_matching(key, &mut visit)),
             Matching::Fanout => index.all().for_each(visit),
             Matching::ConsistentHash => {
-                let key = keys.next().unwrap_or_default();
-                if let Some(target) = consistent_hash::choose(index, &exchange.arguments, key, properties) {
+                if let Some(target) =
+                    consistent_hash::choose(index, &exchange.arguments, exact_key, properties)
+                {
                     visit(target);
                     route.chosen.extend(target.is_queue.then(|| Arc::clone(&target.name)));
                 }

@@ -161,3 +161,18 @@ async fn a_hash_shares_keys_by_weight_and_moves_only_those_of_a_queue_that_is_go
     assert_eq!(after.len(), before.len());
     assert!(before.chars().zip(after.chars()).all(|(old, new)| (old == 'a') == (old != new)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn binary_keys_with_the_same_text_are_hashed_apart() {
+    let fixture = Fixture::start().await;
+    fixture.exchange("x", "x-consistent-hash", json!({})).await;
+    for queue in ["a", "b"] {
+        fixture.queue(queue, json!({})).await;
+        fixture.bind("x", queue, "1").await;
+    }
+    let mut reached = std::collections::BTreeSet::new();
+    for byte in 0x80..0xa0 {
+        reached.insert(fixture.targets("x", &crate::codec::routing_key::from_bytes(&[byte])).await);
+    }
+    assert_eq!(Vec::from_iter(reached), ["a", "b"]);
+}
