@@ -112,7 +112,7 @@ impl Forwarder<'_> {
                         self.send_each(delivery, copies, Some(error)).await
                     }
                     Ok(Routing::Later) => self.waiting.push(delivery),
-                    Err(error) => self.keep(delivery, &error).await,
+                    Err(error) => self.keep(delivery, &error, true).await,
                 }
             }
             self.commit().await;
@@ -243,8 +243,10 @@ impl Forwarder<'_> {
         // If the settlement is lost, the dead letter is delivered again.
         match refusal {
             Some(error) => {
-                served.into_iter().for_each(|queue| self.served.add(delivery.sequence(), queue));
-                self.keep(delivery, &error).await;
+                let is_last = delivery.attempt() >= ATTEMPTS_MAX;
+                // Targets that are not remembered would get the letter again for as long as it waits.
+                let may_wait = self.served.add(delivery.sequence(), served, is_last);
+                self.keep(delivery, &error, may_wait).await;
             }
             // All targets have just gone. The next routing decides whether the letter is kept without one.
             None if had_targets && served.is_empty() => drop(delivery.nack(Duration::from_secs(1))),
@@ -289,8 +291,8 @@ impl Forwarder<'_> {
         }
     }
 
-    /// Tries again later. In the end the letter is parked, unless its queue promises at least once.
-    async fn keep(&mut self, delivery: Delivery, error: &ReplyError) {
+    /// Tries again later. In the end the letter is parked, unless it `may_wait` and is at-least-once.
+    async fn keep(&mut self, delivery: Delivery, error: &ReplyError, may_wait: bool) {
         let attempt = delivery.attempt();
         static LOG_LIMIT: LogLimit = LogLimit::new();
         if attempt == ATTEMPTS_MAX || (attempt == 1 && LOG_LIMIT.admit().is_some()) {
@@ -298,7 +300,8 @@ impl Forwarder<'_> {
             let queue = self.transit_queue;
             tracing::warn!(%error, vhost, queue, attempt, "a dead letter cannot be routed, and is kept");
         }
-        if attempt >= ATTEMPTS_MAX / 2
+        if may_wait
+            && attempt >= ATTEMPTS_MAX / 2
             && let Some(death) = Death::of(delivery.message())
             && self.is_at_least_once(&death.queue, &mut HashSet::new()).await.unwrap_or(true)
         {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Copies that are remembered. Beyond that, those of the oldest letters are forgotten.
+/// Copies that are remembered.
 const COPIES_MAX: usize = 65_536;
 
 /// Sequences in the transit queue, each with a target.
@@ -12,11 +12,13 @@ const COPIES_MAX: usize = 65_536;
 pub(super) struct ServedTargets(BTreeSet<(u64, Arc<str>)>);
 
 impl ServedTargets {
-    pub(super) fn add(&mut self, sequence: u64, queue: Arc<str>) {
-        self.0.insert((sequence, queue));
-        if self.0.len() > COPIES_MAX {
-            self.0.pop_first();
+    /// Whether there was room. Parked letters may never come back, so they get only half of it.
+    pub(super) fn add(&mut self, sequence: u64, queues: BTreeSet<Arc<str>>, is_parked: bool) -> bool {
+        let has_room = self.0.len() + queues.len() <= if is_parked { COPIES_MAX / 2 } else { COPIES_MAX };
+        if has_room {
+            self.0.extend(queues.into_iter().map(|queue| (sequence, queue)));
         }
+        has_room
     }
 
     pub(super) fn of(&self, sequence: u64) -> impl Iterator<Item = &Arc<str>> {
