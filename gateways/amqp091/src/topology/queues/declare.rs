@@ -94,7 +94,8 @@ impl Queues<'_> {
         let connection = current.as_ref().and_then(|current| current.connection.as_ref());
         if connection != wanted.connection.as_ref() {
             if self.session.host.owners.delete_if_orphaned(&info.queue).await? {
-                return Ok(None);
+                let is_stuck = info.leaving > 0 && began_at.elapsed() >= NAME_WAIT / 2;
+                return if is_stuck { Err(object.locked()) } else { Ok(None) };
             }
             let may_be_freed = connection.is_some()
                 && wanted.connection.is_some()
