@@ -97,8 +97,11 @@ def main():
     parser.add_argument("--shrink", type=int, default=1, help="how many differences to shrink")
     options = parser.parse_args()
     api = "management_listen = '127.0.0.1:{second_port}'"
-    cluster = SecuredCluster(options.phalanx, shards=2, gateway="amqp", gateway_config=api, audit_file=True)
-    with rabbitmq() as original, cluster as nodes:
+    # RabbitMQ must listen before the cluster picks its ports, or both may pick the same.
+    with (
+        rabbitmq() as original,
+        SecuredCluster(options.phalanx, shards=2, gateway="amqp", gateway_config=api, audit_file=True) as nodes,
+    ):
         login = "administrator", PASSWORD
         ours = [Broker(nodes.gateway_ports[node], port, port, login) for node, port in nodes.second_ports.items()]
         compare_metrics(original, ours)

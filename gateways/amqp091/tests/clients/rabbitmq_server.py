@@ -4,6 +4,7 @@ import base64
 import json
 import os
 import subprocess
+import sys
 import tempfile
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
@@ -54,7 +55,11 @@ class Broker:
 @contextmanager
 def rabbitmq():
     """Installs and starts the node, and yields it as a `Broker`."""
-    prefix = install.conda(PACKAGE)
+    try:
+        prefix = install.conda(PACKAGE)
+    except (OSError, subprocess.CalledProcessError) as error:
+        print(f"cannot install {PACKAGE}: {error}", file=sys.stderr)
+        sys.exit(2)
     port, api_port, metrics_port, peer_port, mapper_port = free_ports(5)
     with ExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory()))
