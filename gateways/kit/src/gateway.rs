@@ -13,7 +13,7 @@ use crate::{Callers, IncomingClients};
 /// The name of a topic that is a [`Part`] has this character.
 pub const PART_MARK: char = '~';
 
-/// A gateway for the clients of another system. docs/your-first-change.md builds one step by step.
+/// A gateway for the clients of another system. docs/internals/first-change.md builds one step by step.
 pub trait Gateway {
     /// Its section of the configuration is `[gateway.NAME]`.
     const NAME: &'static str;

@@ -57,7 +57,7 @@ mod tests {
                 .iter()
                 .map(|(name, _, effect)| row("subscription", name, *effect)),
         );
-        let guide = std::fs::read_to_string("../../docs/guide/gateways/sqs.md").unwrap();
+        let guide = std::fs::read_to_string("../../docs/protocols/sqs.md").unwrap();
         assert!(guide.contains(&format!("|---|\n{table}\n")), "the table of attributes must be:\n{table}");
     }
 }

@@ -1,7 +1,7 @@
 //! Deterministic simulation of the real node: server, Raft, state machine and log on a simulated network,
 //! disk and clock.
 //!
-//! One seed is one process and one run. See docs/testing/simulation.md.
+//! One seed is one process and one run. See docs/internals/simulation.md.
 
 mod command;
 mod determinism;

@@ -2,7 +2,7 @@
 //! disconnects them, and other clients are served.
 //!
 //! `cargo test -p phalanx-cli --test it attacks -- --nocapture` prints the figures of
-//! docs/testing/promises.md.
+//! docs/internals/promises.md.
 
 use std::fs;
 use std::net::SocketAddr;

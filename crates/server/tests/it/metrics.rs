@@ -109,7 +109,7 @@ async fn every_metric_is_described_and_every_description_is_of_one() {
     let pages = [page(&cluster, 1).await, page(&cluster, 2).await, page(&cluster, 3).await].concat();
     let heads = pages.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let told: BTreeSet<&str> = heads.collect();
-    let manual = include_str!("../../../../docs/operating/monitoring.md");
+    let manual = include_str!("../../../../docs/reference/metrics.md");
     let rows = manual.lines().filter_map(|line| line.strip_prefix("| `phalanx_")?.split('`').next());
     let described: BTreeSet<String> = rows.map(|name| format!("phalanx_{name}")).collect();
     assert_eq!(told, described.iter().map(String::as_str).collect());

@@ -1,10 +1,10 @@
-//! Makes the tables of docs/guide/settings.md, and compares the page with them.
+//! Makes the tables of docs/reference/settings.md, and compares the page with them.
 
 use std::fmt::Write as _;
 
 use super::{Kind, SETTINGS, Setting, Value};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guide/settings.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/settings.md");
 /// The heading after the tables.
 const END: &str = "## Values and names";
 /// Each heading, and whether queues, subscriptions and topics have its settings.
@@ -36,7 +36,9 @@ fn row(setting: &Setting) -> String {
         (setting.level > 1).then(|| format!("needs feature level {}", setting.level)),
     ];
     let limits = limits.into_iter().flatten().collect::<Vec<_>>().join("; ");
-    format!("| `--{}` | {default} | {limits} | {} |\n", setting.flag, setting.guide).replace("|  |", "| |")
+    // The table's links name pages of the guide.
+    let effect = setting.guide.replace("](", "](../guide/");
+    format!("| `--{}` | {default} | {limits} | {effect} |\n", setting.flag).replace("|  |", "| |")
 }
 
 fn tables() -> String {

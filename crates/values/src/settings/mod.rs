@@ -1,7 +1,7 @@
 //! The settings of queues, subscriptions and topics, each described once, in [`SETTINGS`].
 //!
 //! Flags and their help, `queue info`, JSON output, the files of `phalanx apply`, the console's forms and
-//! docs/guide/settings.md are all made from that table.
+//! docs/reference/settings.md are all made from that table.
 
 mod field;
 #[cfg(test)]
@@ -39,7 +39,7 @@ pub struct Setting {
     pub is_fixed: bool,
     /// The feature level that it needs.
     pub level: u32,
-    /// What it does, for docs/guide/settings.md.
+    /// What it does, for docs/reference/settings.md.
     pub guide: &'static str,
     /// Smallest value other than 0, in the unit of its kind.
     pub min: Option<u64>,

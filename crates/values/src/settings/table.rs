@@ -1,4 +1,4 @@
-//! The table of settings. Tests compare it with the API, the state machine and docs/guide/settings.md.
+//! The table of settings. Tests compare it with the API, the state machine and docs/reference/settings.md.
 
 use super::field::{Field, FieldType};
 use super::{InfoWords, Kind, OtherDefault, Setting};

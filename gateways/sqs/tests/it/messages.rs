@@ -218,7 +218,7 @@ async fn calls_are_counted_by_action_and_code_and_the_guide_describes_every_metr
     {
         assert!(page.contains(&format!("_calls_total{{action={action:?},code={code:?}}} 1\n")), "{page}");
     }
-    let guide = include_str!("../../../../docs/guide/gateways/sqs.md");
+    let guide = include_str!("../../../../docs/protocols/sqs.md");
     for name in page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()) {
         assert!(guide.contains(&format!("| `{name}`")), "{name}");
     }

@@ -3,7 +3,7 @@
 //! A scrape shows only the state of this node: it asks no other node and writes nothing. It locks a machine
 //! for one page of queues at a time. The content of a queue is reported by the leader of its shard, and
 //! traffic by the node that served it, so a sum over all nodes gives the cluster's total.
-//! docs/operating/monitoring.md describes every metric; a test compares the two.
+//! docs/reference/metrics.md describes every metric; a test compares the two.
 
 mod descriptors;
 pub mod queue_totals;

@@ -113,7 +113,7 @@ impl Model for FailOver {
 }
 
 /// Searches every history within the bounds, and returns the number of states.
-#[expect(clippy::print_stdout, reason = "the figures of docs/testing/model-check.md; shown with --nocapture")]
+#[expect(clippy::print_stdout, reason = "figures of docs/internals/model-check.md; shown with --nocapture")]
 fn explore(name: &str, bounds: Bounds, meets: u16, threads: usize) -> usize {
     let model = FailOver { bounds, planted: Planted::Nothing, judged: u16::MAX, meets };
     let checker = model.checker().threads(threads).spawn_bfs().join();

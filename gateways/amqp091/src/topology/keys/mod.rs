@@ -84,8 +84,7 @@ fn find(place: Place, key: &str) -> Option<&'static Keys> {
 mod tests {
     use super::*;
 
-    const PAGE: &str =
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guide/gateways/rabbitmq-arguments.md");
+    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/protocols/rabbitmq-arguments.md");
 
     fn row(keys: &Keys) -> String {
         let prefix = if matches!(keys.places[0], Place::Queue | Place::QuorumQueue) { "x-" } else { "" };

@@ -47,8 +47,8 @@ pub(super) const TABLE: &[Keys] = &[
         places: &[QuorumQueue, Policy],
         effect: Differs,
         note: "20 by default, as in RabbitMQ 4. Without a dead-letter exchange the message is then \
-               [parked](../retries-and-leases.md#parked-messages), not dropped; the management API counts \
-               it in `messages_parked`.",
+               [parked](../guide/retries-and-leases.md#parked-messages), not dropped; the management API \
+               counts it in `messages_parked`.",
     },
     Keys {
         names: &["consumer-timeout"],
