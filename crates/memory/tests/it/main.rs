@@ -1,6 +1,7 @@
 //! A broker in memory behaves like a cluster.
 
 mod blocking;
+mod manual;
 
 use std::time::Duration;
 
