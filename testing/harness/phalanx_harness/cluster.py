@@ -46,6 +46,7 @@ class Cluster:
         self,
         binary: str | Path,
         *,
+        nodes: tuple[int, ...] = NODES,
         shards: int = SHARDS,
         wal: str = SMALL_WAL,
         gateway: str = "",
@@ -60,6 +61,7 @@ class Cluster:
         further keys of these sections. In the first, `{second_port}` stands for the node's `second_ports`.
         """
         self.binary = Path(binary).resolve()
+        self.nodes = nodes
         self.gateway = gateway
         self._shards = shards
         self._gateway_config = gateway_config
@@ -72,13 +74,13 @@ class Cluster:
         #: Whose commands these are, unless a call names somebody else.
         self._login: Login | None = None
 
-        free = iter(free_ports(6 * len(NODES)))
-        self.client_ports = dict(zip(NODES, free))
-        self.peer_ports = dict(zip(NODES, free))
-        self.admin_ports = dict(zip(NODES, free))
-        self.gateway_ports = dict(zip(NODES, free))
-        self.second_ports = dict(zip(NODES, free))
-        self.console_ports = dict(zip(NODES, free))
+        free = iter(free_ports(6 * len(self.nodes)))
+        self.client_ports = dict(zip(self.nodes, free))
+        self.peer_ports = dict(zip(self.nodes, free))
+        self.admin_ports = dict(zip(self.nodes, free))
+        self.gateway_ports = dict(zip(self.nodes, free))
+        self.second_ports = dict(zip(self.nodes, free))
+        self.console_ports = dict(zip(self.nodes, free))
         #: Where the other nodes call a node. Set it before the start to put a relay between them.
         self.advertised_peer_ports = dict(self.peer_ports)
         self.addresses = [f"127.0.0.1:{port}" for port in self.client_ports.values()]
@@ -86,7 +88,7 @@ class Cluster:
 
     def __enter__(self) -> Self:
         try:
-            for node in NODES:
+            for node in self.nodes:
                 self.start(node)
             self.wait_ready()
         except BaseException as error:
@@ -123,7 +125,7 @@ class Cluster:
 
     def wait_ready(self, timeout_s: float = TIMEOUT_S) -> None:
         """Waits until all nodes are ready."""
-        for node in NODES:
+        for node in self.nodes:
             wait_until(f"node {node} is ready", functools.partial(self._is_ready, node), timeout_s)
 
     def kill(self, node: int) -> None:
@@ -147,7 +149,7 @@ class Cluster:
         return self._processes[node].pid
 
     def pids(self) -> list[int]:
-        return [self.pid(node) for node in NODES]
+        return [self.pid(node) for node in self.nodes]
 
     def home(self, node: int) -> Path:
         """The folder with a node's configuration, its log, and its `data`."""
@@ -188,7 +190,7 @@ class Cluster:
 
     def metric_sum(self, series: str) -> float:
         """The sum over all nodes."""
-        return sum(self.metric(node, series) for node in NODES)
+        return sum(self.metric(node, series) for node in self.nodes)
 
     def _get(self, node: int, page: str) -> str:
         with urllib.request.urlopen(f"http://127.0.0.1:{self.admin_ports[node]}/{page}", timeout=TIMEOUT_S) as response:
@@ -209,7 +211,7 @@ class Cluster:
         text += f"[peer]\nlisten = '127.0.0.1:{self.peer_ports[node]}'\n"
         text += f"[admin]\nlisten = '127.0.0.1:{self.admin_ports[node]}'\n"
         text += f"[cluster]\nshards = {self._shards}\n"
-        for peer in NODES:
+        for peer in self.nodes:
             text += f"[[peers]]\nid = {peer}\npeer = '127.0.0.1:{self.advertised_peer_ports[peer]}'\n"
             text += f"client = '127.0.0.1:{self.client_ports[peer]}'\n"
         if self.gateway:
