@@ -33,7 +33,7 @@ const ROUND_PAUSE: Duration = Duration::from_millis(200);
 const JOIN_DEADLINE: Duration = Duration::from_secs(12);
 /// A disk that may be refused asks this long whether it may replace another one, while nobody can decide
 /// that: a catalog without a leader soon has one.
-const ADMISSION_RETRY_MAX: Duration = Duration::from_secs(10);
+pub const ADMISSION_RETRY_MAX: Duration = Duration::from_secs(10);
 /// Rounds between two log lines about who is still missing.
 const ROUNDS_PER_LOG_LINE: u64 = 25;
 
@@ -226,12 +226,24 @@ impl Bootstrapper {
             match self.ask_admission(channel, is_new).await {
                 Ok(None) => return Ok(()),
                 Ok(Some(_)) => tokio::time::sleep(ROUND_PAUSE).await,
-                Err(BootstrapError::NotAdmitted { .. }) if !is_new => break,
+                Err(BootstrapError::NotAdmitted { .. }) if !is_new => return Err(refused),
                 Err(error) => return Err(error),
             }
         }
-        // A node that is configured to join asks again.
-        if is_new { Ok(()) } else { Err(refused) }
+        if !is_new && self.is_unexpected().await? {
+            return Err(refused);
+        }
+        tracing::warn!(asked, "this disk is new, and the catalog has no leader to admit it: it asks again");
+        Ok(())
+    }
+
+    /// Whether members answer, and none of them has heard that this node gets a new disk.
+    async fn is_unexpected(&self) -> Result<bool, BootstrapError> {
+        let answers = self.ask_all().await?;
+        let mut members = answers.values().filter(|answer| answer.plan.is_some()).peekable();
+        let may_expect =
+            |answer: &HelloResponse| answer.expects_disk || (answer.is_opening && answer.has_data);
+        Ok(members.peek().is_some() && !members.any(may_expect))
     }
 
     /// One round of an empty node that may found a cluster.
@@ -277,6 +289,11 @@ impl Bootstrapper {
             Some(row) if row.store_id != own => {
                 let (cluster, recorded) = (plan.cluster, row.store_id);
                 self.replace_or_join(asked, BootstrapError::Wiped { node, cluster, recorded, own }).await
+            }
+            // A cluster has data only after all founders have stored its plan. So this disk was admitted later,
+            // and has missed the response. The plan's replicas are those of its predecessor.
+            Some(_) if answer.has_data && self.identity_store.identity().is_none() => {
+                self.ask_admission(&self.channels[&asked].1, !self.seeds.is_empty()).await.map(drop)
             }
             Some(_) => self.identity_store.store_new_plan(&plan).map_err(BootstrapError::StorePlan),
         }

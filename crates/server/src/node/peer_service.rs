@@ -80,6 +80,11 @@ impl Node for NodeService {
         answer.version.clone_from(&self.version);
         answer.is_opening = self.state.get().is_none();
         answer.disk_is_low = self.state.get().is_some_and(|state| state.disk_monitor.is_low());
+        if let Some(state) = self.state.get().filter(|_| request.get_ref().cluster_id.is_empty()) {
+            answer.expects_disk = state.catalog().group.read(|machine| {
+                machine.catalog_state().is_some_and(|catalog| join::expects_disk(catalog, request.get_ref()))
+            });
+        }
         if let Some(state) = self.state.get().filter(|_| answer.cluster_id == request.get_ref().cluster_id) {
             state.peers.record_hello(request.get_ref());
             let unfitness = state.peers.get(state.node()).map(|own| own.unfitness()).unwrap_or_default();

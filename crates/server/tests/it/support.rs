@@ -66,9 +66,15 @@ pub struct OffsetClock {
     system: SystemClock,
     ahead_ms: AtomicI64,
     slept_ms: AtomicU64,
+    on_read: Mutex<Option<Box<dyn FnMut() + Send>>>,
 }
 
 impl OffsetClock {
+    /// Runs `hook` in each thread that reads the monotonic clock.
+    pub fn on_read(&self, hook: impl FnMut() + Send + 'static) {
+        *self.on_read.lock() = Some(Box::new(hook));
+    }
+
     /// Sets the wall clock `ahead_ms` ahead of the right time, or behind it if negative.
     pub fn set_ahead_ms(&self, ahead_ms: i64) {
         self.ahead_ms.store(ahead_ms, Ordering::Relaxed);
@@ -82,6 +88,9 @@ impl OffsetClock {
 
 impl Clock for OffsetClock {
     fn monotonic(&self) -> Duration {
+        if let Some(hook) = self.on_read.lock().as_mut() {
+            hook();
+        }
         self.system.monotonic() + Duration::from_millis(self.slept_ms.load(Ordering::Relaxed))
     }
 

@@ -105,3 +105,10 @@ pub fn refusal_reason(catalog: &Catalog, hello: &HelloRequest) -> Option<String>
         _ => None,
     }
 }
+
+/// Whether the catalog will admit the new disk that says hello, once it has a leader.
+#[must_use]
+pub fn expects_disk(catalog: &Catalog, hello: &HelloRequest) -> bool {
+    let row = catalog.node(hello.node);
+    row.is_some_and(|row| row.state() == Life::Lost || read_id(&hello.store_id) == Some(row.disk_id))
+}
