@@ -13,7 +13,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::auth::access::GATEWAY;
+use crate::auth::access::{GATEWAY, GATEWAY_PREFIX};
 use crate::auth::authorize::{
     APPEND, Action, FETCH, PEEK, Principal, READ_LATEST, READ_LOG, Rule, TRIM_TOPIC, Target,
 };
@@ -76,7 +76,7 @@ impl Audit {
 
     /// Records a call if it was refused. Writes the event of an administrative one.
     pub(crate) fn record_call(&self, caller: &Caller, rule: &Rule, target: &Target<'_>, is_allowed: bool) {
-        if caller.is_forwarded || is_allowed && !self.is_recorded(caller, rule) {
+        if caller.is_forwarded || is_allowed && !self.is_recorded(caller, rule, target) {
             return;
         }
         let silent = if is_allowed { Some(0) } else { self.count_refusal() };
@@ -102,7 +102,7 @@ impl Audit {
         target: &Target<'_>,
         describe: impl FnOnce(AuditEntry) -> Option<AuditEntry>,
     ) {
-        if let Some(slot) = caller.audit.slot.as_ref().filter(|_| self.is_recorded(caller, rule)) {
+        if let Some(slot) = caller.audit.slot.as_ref().filter(|_| self.is_recorded(caller, rule, target)) {
             let entry = describe(self.new_entry(caller, rule, target));
             *slot.lock() = entry;
         }
@@ -117,7 +117,7 @@ impl Audit {
         is_allowed: bool,
     ) {
         self.record_call(caller, rule, target, is_allowed);
-        if is_allowed && self.is_recorded(caller, rule) {
+        if is_allowed && self.is_recorded(caller, rule, target) {
             // Clients of RabbitMQ declare what they use each time they connect.
             self.remember(AuditEntry { is_repeatable: true, ..self.new_entry(caller, rule, target) });
         }
@@ -183,10 +183,9 @@ impl Audit {
     }
 
     /// Whether allowed calls of this RPC are recorded.
-    fn is_recorded(&self, caller: &Caller, rule: &Rule) -> bool {
+    fn is_recorded(&self, caller: &Caller, rule: &Rule, target: &Target<'_>) -> bool {
         match rule.action {
-            // A gateway makes these for each transaction of its clients.
-            Action::Manage => !(is_gateway(caller) && [APPEND.path, TRIM_TOPIC.path].contains(&rule.path)),
+            Action::Manage => !self.is_step_of_commit(caller, rule, target),
             Action::Browse
                 if [PEEK.path, READ_LOG.path, FETCH.path, READ_LATEST.path].contains(&rule.path) =>
             {
@@ -196,14 +195,27 @@ impl Audit {
         }
     }
 
+    /// A gateway makes these calls for each transaction of its clients.
+    fn is_step_of_commit(&self, caller: &Caller, rule: &Rule, target: &Target<'_>) -> bool {
+        if self.has_names() {
+            return is_gateway(caller) && [APPEND.path, TRIM_TOPIC.path].contains(&rule.path);
+        }
+        // Without access rules a gateway has no name either.
+        let (_, topic) = names_of(target);
+        rule.path == APPEND.path || rule.path == TRIM_TOPIC.path && topic.starts_with(GATEWAY_PREFIX)
+    }
+
+    fn has_names(&self) -> bool {
+        self.options.get().is_some_and(|options| options.has_names)
+    }
+
     fn new_entry(&self, caller: &Caller, rule: &Rule, target: &Target<'_>) -> AuditEntry {
         let (namespace, name) = names_of(target);
-        let has_names = self.options.get().is_some_and(|options| options.has_names);
         let is_read = rule.action == Action::Browse;
         let method = rule.path.strip_prefix('/').and_then(|path| path.split_once('/'));
         AuditEntry {
             kind: if is_read || is_gateway(caller) { EntryKind::Routine } else { EntryKind::Change },
-            subject: if has_names { caller.principal.name().to_owned() } else { String::new() },
+            subject: if self.has_names() { caller.principal.name().to_owned() } else { String::new() },
             address: caller.audit.address,
             call: method.map_or(rule.path, |(_, method)| method),
             namespace: namespace.to_owned(),
@@ -252,6 +264,16 @@ fn names_of<'a>(target: &Target<'a>) -> (&'a str, &'a str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn without_access_rules_a_commit_is_not_recorded_but_a_trim_of_a_users_topic_is() {
+        let is_recorded = |rule: &Rule, name| {
+            Audit::default().is_recorded(&Caller::default(), rule, &Target::Queue { namespace: "n", name })
+        };
+        assert!(!is_recorded(&TRIM_TOPIC, "~gateway.line.stage"));
+        assert!(!is_recorded(&APPEND.as_manage(), "orders"));
+        assert!(is_recorded(&TRIM_TOPIC, "orders"));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_flood_of_refusals_is_counted_and_not_written() {
