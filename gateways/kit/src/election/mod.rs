@@ -34,6 +34,7 @@ const RESIGN_WAIT: Duration = Duration::from_secs(3);
 pub struct Election {
     client: Client,
     queue: String,
+    is_preferred: bool,
 }
 
 /// An election as one candidate sees it.
@@ -42,6 +43,8 @@ pub struct Election {
 pub struct Standings {
     /// The names of all candidates. The first is this one's, even if the cluster does not know it.
     pub candidates: Vec<String>,
+    /// Those that have lost their connection within the last seconds, and may come back.
+    pub absent: Vec<String>,
     /// `None`: there is none, or this gateway is cut off from the cluster.
     pub winner: Option<String>,
 }
@@ -57,7 +60,23 @@ impl Election {
     /// The election among all who name this queue, in the namespace of the client.
     #[must_use]
     pub fn new(client: Client, queue: impl Into<String>) -> Self {
-        Self { client, queue: queue.into() }
+        Self { client, queue: queue.into(), is_preferred: false }
+    }
+
+    /// In a [campaign](Self::campaign), a preferred candidate takes the job from one that is not.
+    #[must_use]
+    pub fn preferred(self, is_preferred: bool) -> Self {
+        Self { is_preferred, ..self }
+    }
+
+    /// Asks the cluster whether this candidate is the winner. Reported standings may be out of date, most of
+    /// all in a process that was paused.
+    ///
+    /// # Errors
+    /// If the queue cannot be read.
+    pub async fn is_winner(&self, name: &str) -> Result<bool, Error> {
+        let info = self.client.admin().queue_info(&self.queue).await?;
+        Ok(Standings::read(name, &info).winner.as_deref() == Some(name))
     }
 
     /// Creates the queue with these settings and a single active consumer, unless it exists.
@@ -123,7 +142,8 @@ impl Election {
         if let Err(error) = self.create_queue(settings).await {
             return error;
         }
-        match self.client.consumer(&self.queue).name(name).window(1).open().await {
+        let consumer = self.client.consumer(&self.queue).name(name).priority(self.is_preferred.into());
+        match consumer.window(1).open().await {
             Ok(consumer) => {
                 registration.insert(consumer).next().await.and_then(Result::err).unwrap_or(Error::Closed)
             }
@@ -151,7 +171,7 @@ impl Election {
 
 impl Standings {
     fn alone(own_name: &str) -> Self {
-        Self { candidates: vec![own_name.to_owned()], winner: None }
+        Self { candidates: vec![own_name.to_owned()], absent: Vec::new(), winner: None }
     }
 
     fn read(own_name: &str, info: &QueueInfo) -> Self {
@@ -164,6 +184,8 @@ impl Standings {
                 standings.candidates.push(consumer.name.clone());
             }
         }
+        let names = info.consumers.iter().map(|consumer| &consumer.name);
+        standings.absent = names.filter(|name| !standings.candidates.contains(name)).cloned().collect();
         standings
     }
 }

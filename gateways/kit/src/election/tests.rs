@@ -27,14 +27,15 @@ impl Candidate {
 
     async fn sees(&mut self, candidates: &[&str], winner: Option<&str>) {
         let expected = standings(candidates, winner);
-        let is_seen = timeout(PATIENCE, self.standings.wait_for(|seen| *seen == expected)).await.is_ok();
+        let fits = |seen: &Standings| seen.candidates == candidates && seen.winner == expected.winner;
+        let is_seen = timeout(PATIENCE, self.standings.wait_for(fits)).await.is_ok();
         assert!(is_seen, "{:?} instead of {expected:?}", *self.standings.borrow());
     }
 }
 
 fn standings(candidates: &[&str], winner: Option<&str>) -> Standings {
     let candidates = candidates.iter().map(|name| (*name).to_owned()).collect();
-    Standings { candidates, winner: winner.map(str::to_owned) }
+    Standings { candidates, absent: Vec::new(), winner: winner.map(str::to_owned) }
 }
 
 #[tokio::test(start_paused = true)]
@@ -50,6 +51,23 @@ async fn the_first_candidate_wins_and_the_next_takes_over_when_it_resigns() {
     ann.shutdown.cancel();
     bob.sees(&["bob"], Some("bob")).await;
     assert!(resigned_at.elapsed() < RESUME);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_preferred_candidate_takes_the_job() {
+    let broker = MemoryBroker::start().await.unwrap();
+    let client = broker.client().await.unwrap();
+    let mut ann = Candidate::start(&client, "ann");
+    ann.sees(&["ann"], Some("ann")).await;
+    let election = Election::new(client, QUEUE).preferred(true);
+    assert!(election.is_winner("ann").await.unwrap());
+    let shutdown = CancellationToken::new();
+    let check = async {
+        ann.sees(&["ann", "bob"], Some("bob")).await;
+        assert!(!election.is_winner("ann").await.unwrap());
+        shutdown.cancel();
+    };
+    tokio::join!(election.campaign("bob", &shutdown, |_| ()), check);
 }
 
 /// Gateways of version 0.1 make these calls themselves.
