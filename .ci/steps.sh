@@ -76,7 +76,8 @@ step_no-canaries() {
 step_budgets() { nice -n "$IDLE_NICENESS" .ci/budgets; }
 step_faults() { "$jepsen" smoke --binary "$phalanx"; }
 step_rolling-upgrade() { .ci/rolling-upgrade "$phalanx" "$jepsen"; }
-step_guides() { .ci/shell-blocks README.md docs/operating/security.md docs/{start,protocols,guide}/*.md; }
+step_guides() { .ci/guides; }
+step_manual() { python3 -B .ci/checks/manual.py; }
 
 step_rust-examples() {
   local example

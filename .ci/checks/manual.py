@@ -1,0 +1,66 @@
+"""Checks the manual without running it: links, anchors, paths that other files name, and Rust examples."""
+
+import functools
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+RUST_TESTS = "crates/memory/tests/it/manual.rs"
+# Its Rust is a template for a new crate, not a program.
+TEMPLATE_PAGE = ROOT / "docs/internals/first-change.md"
+FENCE = re.compile(r"^ *```(?P<language>\w*)[^\n]*\n(?P<body>.*?)^ *```", re.M | re.S)
+
+
+def git_grep(*arguments: str) -> list[str]:
+    command = ["git", "grep", "--untracked", "-I", *arguments]
+    return subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
+
+
+def prose(page: Path) -> str:
+    return FENCE.sub("", page.read_text())
+
+
+@functools.cache
+def anchors(page: Path) -> set[str]:
+    headings = re.findall(r"^#+ (.*)", prose(page), re.M)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def resolves(link: str, page: Path) -> bool:
+    path, _, anchor = link.partition("#")
+    target = page.parent / path if path else page
+    return target.exists() and (not anchor or target.suffix != ".md" or anchor in anchors(target))
+
+
+def broken_links(page: Path) -> Iterator[str]:
+    without_code = re.sub(r"`[^`]*`", "", prose(page))
+    for link in re.findall(r"\]\(([^)\s]+)\)", without_code):
+        if ":" not in link and not resolves(link, page):
+            yield f"broken link: {link}"
+
+
+def untested_rust(page: Path) -> Iterator[str]:
+    if ROOT / "docs" not in page.parents or page == TEMPLATE_PAGE:
+        return
+    tests = " ".join((ROOT / RUST_TESTS).read_text().split())
+    for block in FENCE.finditer(page.read_text()):
+        if block["language"] == "rust" and " ".join(block["body"].split()) not in tests:
+            yield f"not an excerpt of {RUST_TESTS}:\n{block['body']}"
+
+
+def problems() -> Iterator[str]:
+    for name in git_grep("--files-with-matches", "", "--", "*.md"):
+        for problem in [*broken_links(ROOT / name), *untested_rust(ROOT / name)]:
+            yield f"{name}: {problem}"
+    # Error messages, alerts and comments name pages from the root.
+    for line in git_grep("--only-matching", "-E", r"docs/[A-Za-z0-9/_-]+\.md(#[a-z0-9-]+)?", "--", ":!*.md"):
+        name, _, link = line.partition(":")
+        if not resolves(link, ROOT / "README.md"):
+            yield f"{name}: no such page: {link}"
+
+
+if __name__ == "__main__":
+    sys.exit("\n".join(problems()) or 0)
