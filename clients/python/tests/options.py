@@ -19,6 +19,9 @@ def late_ack_and_purge(client: phalanx.Client) -> None:
     got = client.receive_as("slow", consumer)[0]
     assert got.ready_count == 2
     assert client.admin.purge_queue("slow", keep_in_flight=True) == 2
+    items = [phalanx.SettleItem.nack(got.token), phalanx.SettleItem.late_nack(got.token, got.sequence, 1, 600)]
+    assert client.settle_as("slow", consumer, items) == [phalanx.SettleOutcome.NACKED] * 2
+    assert client.admin.queue_info("slow").delayed == 1
     items = [phalanx.SettleItem.nack(got.token), phalanx.SettleItem.late_ack(got.token, got.sequence, got.attempt)]
     assert client.settle_as("slow", consumer, items) == [phalanx.SettleOutcome.NACKED, phalanx.SettleOutcome.ACKED]
     assert client.admin.queue_info("slow").ready == 0

@@ -23,7 +23,7 @@ use crate::consumer::ConsumerBuilder;
 use crate::error::Error;
 use crate::id::Id;
 use crate::limits;
-use crate::message::{Message, Sent, sent_results};
+use crate::message::{Message, SendReceipt, Sent, sent_results};
 use crate::metrics::{Metrics, QueueMetrics};
 use crate::producer::ProducerBuilder;
 use crate::receiver::Receiver;
@@ -160,7 +160,7 @@ impl Client {
         I: IntoIterator,
         I::Item: Into<Message>,
     {
-        self.send_once(topic, messages, self.random_id(), true).await
+        Ok(self.send_once(topic, messages, self.random_id(), true).await?.sent)
     }
 
     /// Like [`Client::send`], with a request id of your choice. Repeating the call with the same id, even
@@ -178,6 +178,24 @@ impl Client {
         I: IntoIterator,
         I::Item: Into<Message>,
     {
+        Ok(self.send_once(queue, messages, request_id, false).await?.sent)
+    }
+
+    /// Like [`send_with_id`](Self::send_with_id), and says which queue has stored the messages. A queue that
+    /// is deleted and created again gives the same sequences again, but has another uid.
+    ///
+    /// # Errors
+    /// As [`send`](Self::send).
+    pub async fn send_with_receipt<I>(
+        &self,
+        queue: impl AsRef<str>,
+        messages: I,
+        request_id: Id,
+    ) -> Result<SendReceipt, Error>
+    where
+        I: IntoIterator,
+        I::Item: Into<Message>,
+    {
         self.send_once(queue, messages, request_id, false).await
     }
 
@@ -187,7 +205,7 @@ impl Client {
         messages: I,
         request_id: Id,
         mandatory: bool,
-    ) -> Result<Vec<Sent>, Error>
+    ) -> Result<SendReceipt, Error>
     where
         I: IntoIterator,
         I::Item: Into<Message>,
@@ -223,7 +241,11 @@ impl Client {
             Ok(response) => drop(span.record("messaging.message.id", response.first_sequence)),
             Err(error) => trace::record_error(&span, error),
         }
-        Ok(sent_results(&result?, count).collect())
+        let response = result?;
+        Ok(SendReceipt {
+            sent: sent_results(&response, count).collect(),
+            queue_uid: Some(response.queue_uid).filter(|uid| *uid != 0),
+        })
     }
 
     pub(crate) fn key(&self, queue: impl AsRef<str>) -> QueueKey {

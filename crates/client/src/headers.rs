@@ -83,6 +83,8 @@ registry! {
         CONSUMER = "phalanx-dead-letter-consumer",
         /// The uid of the queue that it was sent to, its sequence there, and the time in ms since 1970.
         ORIGIN = "phalanx-dead-letter-origin",
+        /// When it was first delivered, ms since 1970.
+        FIRST_DELIVERY_MS = "phalanx-dead-letter-first-delivery-ms",
         /// A line for each queue that it has left, oldest first: time, reason, attempts, queue.
         HISTORY = "phalanx-dead-letter-history",
     }
@@ -95,6 +97,8 @@ registry! {
         TRACE = "sqs-trace",
         /// Who sent the message.
         SENDER = "sqs-sender",
+        /// Shows that a gateway has written [`SENDER`], for a message with this body.
+        SENDER_PROOF = "sqs-sender-proof",
         /// The message group in a standard queue. The queue delivers round robin over its values.
         TENANT = "sqs-tenant",
         /// The deduplication id, if the message has a hash of it and the group.
@@ -119,6 +123,10 @@ registry! {
         EXCHANGE = "amqp-exchange",
         /// The queues that a dead letter left since a client last published or rejected it, one a line.
         TRAIL = "phalanx-amqp-trail",
+        /// The routing keys of the header `BCC`, which also route a dead letter: a JSON array.
+        BLIND_KEYS = "phalanx-amqp-bcc",
+        /// The property `message_id`, for the receivers of other protocols.
+        MESSAGE_ID = "phalanx-amqp-message-id",
     }
 
     /// What the gateway for Apache Kafka keeps.

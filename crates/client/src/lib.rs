@@ -119,7 +119,7 @@ pub use connector::{Connector, TcpConnector};
 pub use consumer::{Consumer, ConsumerBuilder, Delivery, Nack, ReturnReason, Settlement};
 pub use error::Error;
 pub use id::{Id, ParseIdError};
-pub use message::{Message, Sent};
+pub use message::{Message, SendReceipt, Sent};
 pub use metrics::{HandlerOutcome, Metrics, QueueName, SettleKind, StreamKind};
 pub use phalanx_proto::channel::Channel;
 pub use phalanx_proto::health::{ConditionKind, NodeCondition};

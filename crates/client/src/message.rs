@@ -299,6 +299,16 @@ pub struct Sent {
     pub matched: u64,
 }
 
+/// The result of [`Client::send_with_receipt`](crate::Client::send_with_receipt).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SendReceipt {
+    /// One result for each message, in order.
+    pub sent: Vec<Sent>,
+    /// Uid of the queue or topic; `None` from a node of version 0.1.
+    pub queue_uid: Option<u64>,
+}
+
 /// One [`Sent`] for each message of a batch, from the server's reply for the whole batch.
 pub(crate) fn sent_results(response: &v1::SendResponse, messages: usize) -> impl Iterator<Item = Sent> + '_ {
     let mut duplicates = response.duplicates.iter().peekable();

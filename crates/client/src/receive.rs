@@ -48,6 +48,9 @@ pub struct ReceiveOptions {
     /// `messages` then does not count, and `wait` must be zero. Messages that are no longer parked are left
     /// out, and so are those of an ordering group that has another message in flight.
     pub sequences: Vec<u64>,
+    /// How long the server remembers `request_id`, from two to five minutes. Below feature level 9 it is
+    /// always two.
+    pub remember_for: Option<Duration>,
 }
 
 impl Default for ReceiveOptions {
@@ -59,6 +62,7 @@ impl Default for ReceiveOptions {
             lease: None,
             auto_ack: false,
             sequences: Vec::new(),
+            remember_for: None,
         }
     }
 }
@@ -86,6 +90,10 @@ pub struct ReceivedMessage {
     pub group_state: Bytes,
     /// Messages that were still ready after the receive that brought this one, without delayed ones.
     pub ready_count: u64,
+    /// Uid of the queue that had the name; `None` from a node of version 0.1.
+    pub queue_uid: Option<u64>,
+    /// When the first attempt of the message began, milliseconds since 1970, if the server knows it.
+    pub first_delivered_ms: Option<u64>,
     /// The message does not match its checksum. The application must not see it.
     pub(crate) is_damaged: bool,
 }
@@ -101,6 +109,8 @@ impl ReceivedMessage {
             lease_left: Duration::from_millis(delivery.lease_left_ms),
             redelivery: ReturnReason::of_redelivery(delivery.redelivery),
             ready_count: 0,
+            queue_uid: None,
+            first_delivered_ms: None,
             is_damaged: message.is_none(),
             message: message.unwrap_or_default(),
             group_state: delivery.group_state,
@@ -186,6 +196,7 @@ impl Shared {
             repeated: false,
             auto_ack: options.auto_ack,
             sequences: options.sequences.clone(),
+            remember_ms: millis_or_default(options.remember_for),
         };
         // Set once an earlier attempt may have been carried out.
         let repeated = AtomicBool::new(false);
@@ -212,9 +223,12 @@ impl Shared {
         let unreadable = |error| Error::OutcomeUnknown {
             message: format!("a received message cannot be decoded: {error}"),
         };
+        let mut first_times = response.first_delivered_ms.into_iter();
         let read = |one| {
             Ok(ReceivedMessage {
                 ready_count: response.ready,
+                queue_uid: Some(response.queue_uid).filter(|uid| *uid != 0),
+                first_delivered_ms: first_times.next().filter(|time_ms| *time_ms != 0),
                 ..ReceivedMessage::read(one).map_err(unreadable)?
             })
         };

@@ -146,6 +146,7 @@ impl Receiver {
         sequences: &[u64],
     ) -> Result<Vec<Delivery>, Error> {
         let options = ReceiveOptions {
+            remember_for: None,
             request_id: None,
             messages: messages.clamp(1, limits::RECEIVE_MESSAGES_MAX),
             wait,

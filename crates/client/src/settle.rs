@@ -25,6 +25,7 @@ pub(crate) enum Action {
     Ack,
     LateAck { sequence: u64, attempt: u32 },
     Nack { delay_ms: u64 },
+    LateNack { sequence: u64, attempt: u32, delay_ms: u32 },
     Reject,
     Extend { lease_ms: u64 },
     Release,
@@ -35,7 +36,7 @@ impl Action {
     pub(crate) fn kind(self) -> SettleKind {
         match self {
             Self::Ack | Self::LateAck { .. } => SettleKind::Ack,
-            Self::Nack { .. } | Self::Release | Self::Defer => SettleKind::Nack,
+            Self::Nack { .. } | Self::LateNack { .. } | Self::Release | Self::Defer => SettleKind::Nack,
             Self::Reject => SettleKind::Reject,
             Self::Extend { .. } => SettleKind::Extend,
         }
@@ -50,7 +51,9 @@ impl Action {
     pub(crate) fn expected_result(self) -> v1::SettleResult {
         match self {
             Self::Ack | Self::LateAck { .. } => v1::SettleResult::Acked,
-            Self::Nack { .. } | Self::Release | Self::Defer => v1::SettleResult::Nacked,
+            Self::Nack { .. } | Self::LateNack { .. } | Self::Release | Self::Defer => {
+                v1::SettleResult::Nacked
+            }
             Self::Reject => v1::SettleResult::Rejected,
             Self::Extend { .. } => v1::SettleResult::Extended,
         }
@@ -73,13 +76,16 @@ impl Action {
         let (action, delay_ms, lease_ms) = match self {
             Self::Ack | Self::LateAck { .. } => (v1::SettleAction::Ack, 0, 0),
             Self::Nack { delay_ms } => (v1::SettleAction::Nack, delay_ms, 0),
+            Self::LateNack { delay_ms, .. } => (v1::SettleAction::Nack, delay_ms.into(), 0),
             Self::Reject => (v1::SettleAction::Reject, 0, 0),
             Self::Extend { lease_ms } => (v1::SettleAction::Extend, 0, lease_ms),
             Self::Release => (v1::SettleAction::Release, 0, 0),
             Self::Defer => (v1::SettleAction::Defer, 0, 0),
         };
         let late = match self {
-            Self::LateAck { sequence, attempt } => Some(v1::LateAck { sequence, attempt }),
+            Self::LateAck { sequence, attempt } | Self::LateNack { sequence, attempt, .. } => {
+                Some(v1::LateAck { sequence, attempt })
+            }
             _ => None,
         };
         v1::SettleItem { action: action.into(), tokens, up_to: 0, delay_ms, lease_ms, late, details: None }
@@ -114,6 +120,15 @@ impl SettleItem {
     #[must_use]
     pub fn nack(token: u64, delay: Option<Duration>) -> Self {
         Self { token, action: Action::Nack { delay_ms: millis_or_default(delay) } }
+    }
+
+    /// Like [`nack`](Self::nack), and if the lease has ended or was given back, still makes the message wait
+    /// for `delay` from now. Nothing changes if it is in flight again, parked, or has had a later attempt.
+    /// Needs feature level 9.
+    #[must_use]
+    pub fn late_nack(token: u64, sequence: u64, attempt: u32, delay: Duration) -> Self {
+        let delay_ms = to_millis(delay).try_into().unwrap_or(u32::MAX);
+        Self { token, action: Action::LateNack { sequence, attempt, delay_ms } }
     }
 
     /// Rejects the message for good: it goes to the dead-letter target, or is dropped if the queue has none.

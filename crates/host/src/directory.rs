@@ -60,20 +60,39 @@ impl Directory for NodeDirectory {
         resource: Resource<'_>,
         operation: Option<&'static str>,
     ) -> bool {
-        let target = match resource {
-            Resource::Cluster => Target::Cluster,
-            Resource::Namespace(namespace) => Target::Namespace(namespace),
-            Resource::Name { namespace, name } => Target::Queue { namespace, name },
-        };
-        let (action, target) = match action {
-            AccessAction::Send => (Action::Send, target),
-            AccessAction::Receive => (Action::Receive, target),
-            AccessAction::Browse => (Action::Browse, target),
-            AccessAction::Manage => (Action::Manage, target),
-            AccessAction::Observe => (Action::Observe, target),
-            _ => (Action::Manage, Target::Cluster),
-        };
+        let (action, target) = question_of(action, resource);
         self.access.allows(caller, action, &target, operation)
+    }
+
+    fn notes(&self, caller: &str, namespace: &str) -> Vec<String> {
+        self.access.notes(caller, namespace)
+    }
+
+    fn record_refusal(
+        &self,
+        caller: &str,
+        action: AccessAction,
+        resource: Resource<'_>,
+        operation: &'static str,
+    ) {
+        let (action, target) = question_of(action, resource);
+        self.access.record_decision(caller, action, &target, operation, false);
+    }
+}
+
+fn question_of(action: AccessAction, resource: Resource<'_>) -> (Action, Target<'_>) {
+    let target = match resource {
+        Resource::Cluster => Target::Cluster,
+        Resource::Namespace(namespace) => Target::Namespace(namespace),
+        Resource::Name { namespace, name } => Target::Queue { namespace, name },
+    };
+    match action {
+        AccessAction::Send => (Action::Send, target),
+        AccessAction::Receive => (Action::Receive, target),
+        AccessAction::Browse => (Action::Browse, target),
+        AccessAction::Manage => (Action::Manage, target),
+        AccessAction::Observe => (Action::Observe, target),
+        _ => (Action::Manage, Target::Cluster),
     }
 }
 

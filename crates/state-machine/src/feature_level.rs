@@ -51,5 +51,10 @@ pub const PAGE_COMPACTION_LEVEL: u32 = 9;
 pub const KEY_RETENTION_LEVEL: u32 = 9;
 /// A batch of an `Append` can ignore the limits of its topic.
 pub const IGNORED_LIMITS_LEVEL: u32 = 9;
+/// There can be a role that every caller has.
+pub const COMMON_ROLE_LEVEL: u32 = 9;
 /// A backup replaces internal queues and the records of gateways.
 pub const REPLACING_RESTORE_LEVEL: u32 = 9;
+/// A nack can come late, a receive says how long it is remembered, a queue has more receivers than streams,
+/// and a dead letter has the time of its first delivery.
+pub const RECEIVER_OPTIONS_LEVEL: u32 = 9;

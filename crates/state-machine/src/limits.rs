@@ -63,6 +63,8 @@ pub const PAST_DELIVERIES_PER_QUEUE_MAX: usize = 16_384;
 pub const LEASES_PER_QUEUE_MAX: u64 = 1_000_000;
 /// Most consumers of one queue, attached, waiting to resume, or with remembered answers.
 pub const CONSUMERS_PER_QUEUE_MAX: usize = 16_384;
+/// Up to this number, a queue still takes consumers without a stream. Programs may use one for each receive.
+pub const RECEIVERS_PER_QUEUE_MAX: usize = 131_072;
 /// Longest name of a consumer, bytes; more is cut at a character.
 pub const CONSUMER_NAME_BYTES_MAX: usize = 255;
 
@@ -197,6 +199,8 @@ pub const DEDUP_IDS_MAX: usize = 1_000_000;
 pub const REQUESTS_MAX: usize = 2_000_000;
 /// How long a request id is remembered, ms.
 pub const REQUEST_WINDOW_MS: u64 = 120_000;
+/// Longest time for which a receive can ask to be remembered, ms.
+pub const RECEIVE_WINDOW_MAX_MS: u64 = 300_000;
 
 /// Most messages that one peek examines; it returns where to go on.
 pub const PEEK_STEPS_MAX: usize = 16_384;
@@ -228,6 +232,8 @@ pub const ACCESS_MAX: usize = 10_000;
 pub const ACCESS_RULES_MAX: usize = 256;
 /// Most roles of one access entry.
 pub const ACCESS_ROLES_MAX: usize = 64;
+/// The role that every caller with an access entry has, without naming it.
+pub const COMMON_ROLE: &str = "role:*";
 /// Longest hash of a password, bytes.
 pub const PASSWORD_HASH_BYTES_MAX: usize = 256;
 /// Attempts of a message when the settings say nothing.

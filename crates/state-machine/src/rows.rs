@@ -391,6 +391,9 @@ pub struct QueueRow {
     /// Of a topic that has taken an `Append` or was trimmed.
     #[prost(message, optional, tag = "60")]
     pub record_log: Option<RecordLogRow>,
+    /// With `priority_burst`: the messages that have left since the oldest one had its turn.
+    #[prost(uint64, tag = "55")]
+    pub priority_turn: u64,
 }
 
 /// The last round that a fair queue has reached in one priority. Stored.

@@ -26,6 +26,8 @@ pub enum Credentials<'a> {
     Certificate(&'a str),
     /// A signed token.
     Token(&'a str),
+    /// No proof: the operator lets clients that do not log in act as this caller.
+    Guest(&'a str),
 }
 
 /// Where a login comes from, for the audit log.
@@ -101,6 +103,14 @@ impl Caller {
         Self { revoked: key.revoked.clone(), ..Self::proven(&key.name, None) }
     }
 
+    /// The same caller, for what the gateway has checked against permissions of its own protocol. Where it has
+    /// a [note](crate::Directory::notes), it may do all that no rule denies. Its quota holds. Needs feature
+    /// level 9.
+    #[must_use]
+    pub fn vouched(&self) -> Self {
+        Self { name: self.name.as_ref().map(|name| format!("vouched:{name}")), ..self.clone() }
+    }
+
     /// Resolves, with the reason, when what proved the caller no longer holds.
     pub fn ended(&self) -> impl Future<Output = &'static str> + Send + use<> {
         let (revoked, expires_at) = (self.revoked.clone(), self.expires_at);
@@ -137,7 +147,9 @@ impl Callers {
             {
                 Ok(Caller { user: user.to_owned(), ..Caller::default() })
             }
-            Credentials::Token(_) if !self.directory().is_proof_required() => Ok(Caller::default()),
+            Credentials::Token(_) | Credentials::Guest(_) if !self.directory().is_proof_required() => {
+                Ok(Caller::default())
+            }
             _ if !self.directory().is_current() => Err(LoginError::Unavailable(
                 "the node has just started and does not know all access rules yet".to_owned(),
             )),
@@ -156,7 +168,9 @@ impl Callers {
                 }
                 login => login,
             },
-            Credentials::Certificate(name) => Ok(self.directory().log_in_by_certificate(name)),
+            Credentials::Certificate(name) | Credentials::Guest(name) => {
+                Ok(self.directory().log_in_by_certificate(name))
+            }
         }
     }
 

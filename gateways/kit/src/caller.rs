@@ -68,6 +68,20 @@ pub trait Directory: Send + Sync + 'static {
     ) -> bool {
         !self.is_proof_required()
     }
+    /// The names with [`RESERVED_PREFIX`] for which the entry `name` has a rule in a namespace. In such
+    /// notes a gateway keeps permissions that rules cannot say: see [`Caller::vouched`].
+    fn notes(&self, _name: &str, _namespace: &str) -> Vec<String> {
+        Vec::new()
+    }
+    /// Writes a line into the audit log for an operation that the gateway has refused by itself.
+    fn record_refusal(
+        &self,
+        _name: &str,
+        _action: AccessAction,
+        _resource: Resource<'_>,
+        _operation: &'static str,
+    ) {
+    }
 }
 
 /// The directory of a cluster without access rules: everybody may do everything.

@@ -141,12 +141,16 @@ class QueueSettings:
     #: Most messages that wait for a consumer. Those that are in flight, delayed, parked or on their way to
     #: another queue do not count. Beyond it, `overflow` applies. Default: no such limit.
     ready_max: Optional[int] = None
-    #: The same for the bytes of those messages, with their headers.
+    #: The same for the bytes of the bodies of those messages.
     ready_bytes_max: Optional[int] = None
     #: A change of `ttl` also applies to the messages that wait, unless they have a time to live of their own.
     ttl_retroactive: bool = False
     #: A receive takes all it can of the ordering groups that its consumer holds, before it takes another.
     batch_by_group: bool = False
+    #: After this many deliveries by priority, the oldest message goes next, whatever its priority. Default: never.
+    priority_burst: Optional[int] = None
+    #: Receives are served beside an exclusive or single active consumer, and do not hold it up.
+    shared_receives: bool = False
 
     def to_wire(self) -> pb.QueueSettings:
         """The protobuf form."""
@@ -177,6 +181,8 @@ class QueueSettings:
             ready_bytes_max=self.ready_bytes_max or 0,
             ttl_retroactive=self.ttl_retroactive,
             batch_by_group=self.batch_by_group,
+            priority_burst=self.priority_burst or 0,
+            shared_receives=self.shared_receives,
         )
 
     @classmethod
@@ -209,6 +215,8 @@ class QueueSettings:
             ready_bytes_max=settings.ready_bytes_max or None,
             ttl_retroactive=settings.ttl_retroactive,
             batch_by_group=settings.batch_by_group,
+            priority_burst=settings.priority_burst or None,
+            shared_receives=settings.shared_receives,
         )
 
 

@@ -86,6 +86,14 @@ class SettleItem:
         return cls(token, Action(pb.SETTLE_ACTION_NACK, delay_ms=millis(delay)))
 
     @classmethod
+    def late_nack(cls, token: int, sequence: int, attempt: int, delay: Optional[float] = None) -> SettleItem:
+        """Like :meth:`nack`, and if the lease has ended, still makes the message wait for `delay` seconds.
+
+        Nothing changes if it is in flight again, parked, or has had a later attempt. Needs feature level 9.
+        """
+        return cls(token, Action(pb.SETTLE_ACTION_NACK, delay_ms=millis(delay), late=(sequence, attempt)))
+
+    @classmethod
     def reject(cls, token: int, cause: str = "", headers: RejectHeaders = None) -> SettleItem:
         """Rejects the message for good: it goes to the dead-letter target, or is dropped if there is none.
 

@@ -90,8 +90,8 @@ class QueueStats:
     delivered_per_second: float
     #: Messages acknowledged.
     acked_per_second: float
-    #: 0 to 1: the largest share used of `length_max`, `bytes_max` and `ready_max`. A subscription has its
-    #: topic's limits.
+    #: 0 to 1: the largest share used of `length_max`, `bytes_max`, `ready_max` and `ready_bytes_max`. A
+    #: subscription has its topic's limits.
     fullness: float
     #: Number of its schedules.
     schedules: int

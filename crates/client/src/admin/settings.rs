@@ -191,14 +191,21 @@ pub struct ExtraQueueSettings {
     /// another queue do not count. Beyond it, [`QueueSettings::overflow`] applies. Default: no such limit.
     /// Needs feature level 9.
     pub ready_max: Option<u64>,
-    /// The same for the bytes of those messages, with their headers.
+    /// The same for the bytes of the bodies of those messages.
     pub ready_bytes_max: Option<u64>,
     /// A change of `ttl` also applies to the messages that wait, unless they have a time to live of their own.
     /// Needs feature level 9.
     pub ttl_retroactive: bool,
     /// A receive takes all it can of the ordering groups that its consumer holds, before it takes another.
+    /// Received messages that come back behind a failed one wait until their leases would have ended.
     /// Needs feature level 9.
     pub batch_by_group: bool,
+    /// After this many deliveries by priority, the oldest message goes next, whatever its priority.
+    /// Default: never. Needs feature level 9.
+    pub priority_burst: Option<u64>,
+    /// Receives are served beside an exclusive or single active consumer, and do not hold it up.
+    /// Needs feature level 9.
+    pub shared_receives: bool,
 }
 
 /// The settings of a subscription that [`SubscriptionSettings`] has no field for: see [`Extended`].
@@ -291,7 +298,12 @@ impl Extended<QueueSettings> {
             body_bytes_max: self.body_bytes_max.unwrap_or(0),
             fair_by: self.fair_by.clone().unwrap_or_default(),
             overflow: self.overflow.to_wire(),
-            ready_max: self.extra.ready_max.unwrap_or(0), ready_bytes_max: self.extra.ready_bytes_max.unwrap_or(0), ttl_retroactive: self.extra.ttl_retroactive, batch_by_group: self.extra.batch_by_group,
+            ready_max: self.extra.ready_max.unwrap_or(0),
+            ready_bytes_max: self.extra.ready_bytes_max.unwrap_or(0),
+            ttl_retroactive: self.extra.ttl_retroactive,
+            batch_by_group: self.extra.batch_by_group,
+            priority_burst: self.extra.priority_burst.unwrap_or(0),
+            shared_receives: self.extra.shared_receives,
         })
     }
 }
@@ -313,6 +325,8 @@ impl QueueSettings {
                 ready_bytes_max: non_zero(settings.ready_bytes_max),
                 ttl_retroactive: settings.ttl_retroactive,
                 batch_by_group: settings.batch_by_group,
+                priority_burst: non_zero(settings.priority_burst),
+                shared_receives: settings.shared_receives,
             },
         )
     }

@@ -374,6 +374,9 @@ pub const RULES: &[Rule] = &[
     READ_AUDIT,
 ];
 
+/// Stands before the name of a [`Principal::Vouched`]. No login gives a name this prefix.
+pub(crate) const VOUCHED_PREFIX: &str = "vouched:";
+
 /// Who calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Principal {
@@ -382,6 +385,9 @@ pub enum Principal {
     Anonymous,
     /// A name that was proven.
     Named(String),
+    /// The same, and a gateway has checked the call against permissions of its own protocol. It needs no rule
+    /// that allows it. Rules that deny, and the caller's quota, hold.
+    Vouched(String),
 }
 
 impl Principal {
@@ -390,7 +396,7 @@ impl Principal {
     pub fn name(&self) -> &str {
         match self {
             Principal::Anonymous => "anonymous",
-            Principal::Named(name) => name,
+            Principal::Named(name) | Principal::Vouched(name) => name,
         }
     }
 
@@ -400,6 +406,7 @@ impl Principal {
         match self {
             Principal::Anonymous => "anonymous".to_owned(),
             Principal::Named(name) => format!("name:{name}"),
+            Principal::Vouched(name) => format!("name:{VOUCHED_PREFIX}{name}"),
         }
     }
 
@@ -409,7 +416,15 @@ impl Principal {
         if text == "anonymous" {
             return Some(Principal::Anonymous);
         }
-        text.strip_prefix("name:").map(|name| Principal::Named(name.to_owned()))
+        text.strip_prefix("name:").map(Self::stated)
+    }
+
+    /// The caller that a gateway or another node means by this name.
+    pub(crate) fn stated(name: &str) -> Self {
+        match name.strip_prefix(VOUCHED_PREFIX) {
+            Some(name) => Principal::Vouched(name.to_owned()),
+            None => Principal::Named(name.to_owned()),
+        }
     }
 }
 

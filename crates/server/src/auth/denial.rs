@@ -58,7 +58,7 @@ pub fn to_status(principal: &Principal, denied: &Denied, target: &Target<'_>) ->
         Target::Queue { namespace, name } => format!("{name:?} in namespace {namespace:?}"),
     };
     let message = match principal {
-        Principal::Named(name) => format!("{name} may not {what} {whom}"),
+        Principal::Named(name) | Principal::Vouched(name) => format!("{name} may not {what} {whom}"),
         Principal::Anonymous => {
             format!(
                 "who says no name may not {what} {whom}: give a certificate, a user name and a password, or a token"

@@ -38,8 +38,11 @@ pub const ORIGIN: &str = "phalanx-dead-letter-origin";
 pub const CAUSE: &str = "phalanx-dead-letter-cause";
 /// Name of the consumer that rejected the message, or had its last delivery.
 pub const CONSUMER: &str = "phalanx-dead-letter-consumer";
+/// When the message was first delivered since it was sent or moved, ms since the Unix epoch.
+pub const FIRST_DELIVERY_MS: &str = "phalanx-dead-letter-first-delivery-ms";
 /// All headers that are written here.
-const HEADERS: [&str; 8] = [QUEUE, REASON, TIME_MS, ATTEMPTS, HISTORY, ORIGIN, CAUSE, CONSUMER];
+const HEADERS: [&str; 9] =
+    [QUEUE, REASON, TIME_MS, ATTEMPTS, HISTORY, ORIGIN, CAUSE, CONSUMER, FIRST_DELIVERY_MS];
 
 /// Tag of the headers in `phalanx.v1.Message`.
 const HEADERS_TAG: u32 = 2;
@@ -116,6 +119,9 @@ pub fn add_history(payload: Bytes, source: SourcePosition<'_>, info: &TransferIn
             (ATTEMPTS, Bytes::from(attempts.to_string())),
             (ORIGIN, origin.unwrap_or_else(here)),
         ]);
+        let earlier = headers.get(FIRST_DELIVERY_MS).filter(|_| counted.is_some()).cloned();
+        let first_delivery = earlier.or_else(|| Some(info.first_delivered_ms?.to_string().into()));
+        own.extend(first_delivery.map(|time| (FIRST_DELIVERY_MS, time)));
         own.extend((!details.cause.is_empty()).then(|| (CAUSE, Bytes::from(details.cause))));
         own.extend((!info.last_holder.is_empty()).then(|| (CONSUMER, Bytes::from(info.last_holder.clone()))));
     }
@@ -240,6 +246,7 @@ mod tests {
             enqueued_ms: 2,
             reject_details: Bytes::new(),
             last_holder: String::new(),
+            first_delivered_ms: None,
         }
     }
 

@@ -315,6 +315,7 @@ async fn read_page(
         let mark = mark.map(|mark| TransferInfo {
             left_ms: wall.wall_ms(mark.left_ms),
             enqueued_ms: wall.wall_ms(mark.enqueued_ms),
+            first_delivered_ms: mark.first_delivered_ms.map(|time_ms| wall.wall_ms(time_ms)),
             ..mark
         });
         let payload_with_history = match mark {

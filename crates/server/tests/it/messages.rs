@@ -129,6 +129,27 @@ async fn receive_repeated_with_its_request_id_gets_the_same_tokens() {
     assert_eq!(texts(&other.into_inner().deliveries), ["c"], "another id gets others");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn receives_that_find_nothing_write_no_entries_and_responses_name_the_queue() {
+    const RECEIVES: u64 = 40;
+    let cluster = orders(v1::QueueSettings::default()).await;
+    let queue = info(&cluster, 1, "orders").await.queue.unwrap();
+    let last_index = || cluster.node(1).state().replica(queue.shard).unwrap().group.status().last_index;
+    let receive = async || {
+        messages(&cluster, 1).receive(receive_request("orders", 1, 1, NOW)).await.unwrap().into_inner()
+    };
+    let before = last_index();
+    for _ in 0..RECEIVES {
+        assert_eq!(receive().await.deliveries, []);
+    }
+    // The leader writes a few entries of its own.
+    assert!(last_index() - before < RECEIVES);
+    assert_eq!(send(&cluster, 2, &["a"]).await.queue_uid, queue.uid);
+    let response = receive().await;
+    assert_eq!(texts(&response.deliveries), ["a"]);
+    assert_eq!(response.queue_uid, queue.uid);
+}
+
 /// A delayed first attempt may arrive after its repetition was answered with nothing. It must not lease a
 /// message, because its answer reaches nobody.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,8 +7,9 @@
 use super::namespace::{Namespace, counts_in_quota, quota_bytes};
 use super::{Catalog, QueueEntry, names};
 use crate::command::{Access, AccessRule, DeleteAccess, Quota, RevokeAccessKeys};
+use crate::feature_level::COMMON_ROLE_LEVEL;
 use crate::ids::QueueUid;
-use crate::limits::{ACCESS_MAX, ACCESS_ROLES_MAX, ACCESS_RULES_MAX, PASSWORD_HASH_BYTES_MAX};
+use crate::limits::{ACCESS_MAX, ACCESS_ROLES_MAX, ACCESS_RULES_MAX, COMMON_ROLE, PASSWORD_HASH_BYTES_MAX};
 use crate::reply::{Rejection, Reply};
 
 /// Prefix of roles.
@@ -44,7 +45,7 @@ pub(super) fn check_access(access: &Access) -> Result<(), String> {
             "a name begins with user:, cert:, token:, role: or namespace:, and has more behind that".to_owned(),
         ),
         (
-            !rest.chars().all(is_allowed),
+            !rest.chars().all(is_allowed) && name != COMMON_ROLE,
             "a name has letters, digits, `.`, `-`, `_` and `@`; that of a certificate or a token is in ASCII without spaces"
                 .to_owned(),
         ),
@@ -171,6 +172,11 @@ impl Catalog {
     }
 
     fn replace_access(&mut self, command: &Access) -> Result<Reply, Rejection> {
+        if command.name == COMMON_ROLE && self.level() < COMMON_ROLE_LEVEL {
+            return Err(Rejection::Invalid(format!(
+                "{COMMON_ROLE} needs feature level {COMMON_ROLE_LEVEL}: first run `phalanx cluster upgrade`"
+            )));
+        }
         check_access(command).and_then(|()| self.check_roles(command)).map_err(Rejection::Invalid)?;
         if self.cluster.is_none() {
             return Err(Rejection::Invalid("the cluster has no catalog yet: bootstrap it first".to_owned()));

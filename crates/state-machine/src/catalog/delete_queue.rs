@@ -22,9 +22,15 @@ impl Catalog {
         let deleting =
             |entry: &QueueEntry| QueueEntry { state: QueueState::Deleting.into(), ..entry.clone() };
         let reply = Reply::Queue(Box::new(deleting(entry)));
+        let named = entry.uid;
         for uid in uids {
             if let Some(entry) = self.queue(uid).filter(|entry| entry.state() != QueueState::Deleting) {
-                self.put_queue(deleting(entry));
+                let row = if uid != named && self.outlasts_owner(entry) {
+                    QueueEntry { owner: String::new(), ..entry.clone() }
+                } else {
+                    deleting(entry)
+                };
+                self.put_queue(row);
             }
         }
         Ok(reply)

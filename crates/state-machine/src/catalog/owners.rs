@@ -3,12 +3,18 @@
 //! A program that creates many temporary queues keeps one `auto_delete` queue alive, and makes that their
 //! owner. A row can name its owner by name: it is never live for longer than the owner's row. Owners have no
 //! owners, so a deletion reaches each row once.
+//!
+//! A queue whose dead letters go to a gateway only loses its owner. The gateway deletes it when they have left.
 
 use super::{Catalog, QueueEntry, QueueState, invalid};
 use crate::command::{CreateQueue, QueueKind};
 use crate::feature_level::GATEWAY_OPTIONS_LEVEL;
 use crate::ids::QueueUid;
+use crate::limits::GATEWAY_PREFIX;
 use crate::reply::Rejection;
+
+/// Older gateways would not delete a queue that has outlasted its owner.
+const OUTLASTING_LEVEL: u32 = 9;
 
 /// Namespace, name of the owner, and the queue that it owns.
 pub(super) type Ownership = (String, String, QueueUid);
@@ -47,6 +53,13 @@ impl Catalog {
             return Err(invalid(format!("{name:?} has an owner itself: name that one, {:?}", owner.owner)));
         }
         Ok(name.clone())
+    }
+
+    /// Whether a queue stays when its owner is deleted.
+    pub(super) fn outlasts_owner(&self, owned: &QueueEntry) -> bool {
+        !owned.owner.is_empty()
+            && owned.settings.dead_letter.starts_with(GATEWAY_PREFIX)
+            && self.level() >= OUTLASTING_LEVEL
     }
 
     /// The queues that a queue owns.

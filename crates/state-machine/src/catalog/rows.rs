@@ -266,12 +266,15 @@ impl Catalog {
                 }
                 *catalog.queue_counts.entry(entry.group).or_insert(0) += 1;
             }
-            if before.is_none() {
-                catalog.ownerships.extend(entry.ownership());
-                if let Some((topic, target)) = topic_and_target(&entry) {
-                    catalog.bindings_by_topic.insert((topic, entry.uid));
-                    catalog.bindings_by_target.insert((target, entry.uid));
-                }
+            if let Some(ownership) = catalog.queue(entry.uid).and_then(QueueEntry::ownership) {
+                catalog.ownerships.remove(&ownership);
+            }
+            catalog.ownerships.extend(entry.ownership());
+            if before.is_none()
+                && let Some((topic, target)) = topic_and_target(&entry)
+            {
+                catalog.bindings_by_topic.insert((topic, entry.uid));
+                catalog.bindings_by_target.insert((target, entry.uid));
             }
             let namespace = catalog.namespaces.entry(entry.namespace.clone()).or_default();
             namespace.put(&entry, catalog.queues.get(&entry.uid).map(Box::as_ref));

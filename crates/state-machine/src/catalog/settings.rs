@@ -134,6 +134,7 @@ pub fn check_kind(kind: QueueKind, settings: &QueueSettings) -> Result<(), Strin
 /// # Errors
 /// The text names the setting.
 pub fn check_fixed(made: &QueueSettings, wanted: &QueueSettings) -> Result<(), String> {
+    let made = &QueueSettings { compact: made.compact || wanted.may_begin_compaction(), ..made.clone() };
     match SETTING_RULES.iter().find(|rule| rule.is_fixed && (rule.value)(made) != (rule.value)(wanted)) {
         Some(rule) => Err(format!("{} is fixed when a queue is created: create another queue", rule.name)),
         None => Ok(()),

@@ -38,6 +38,9 @@ pub struct Receive {
     /// Take only the parked messages with these sequences; at most 1,024. Empty = take what is ready.
     #[prost(uint64, repeated, tag = "9")]
     pub sequences: Vec<Sequence>,
+    /// How long the request is remembered, ms, if that is longer than usual.
+    #[prost(uint64, tag = "10")]
+    pub remember_ms: u64,
 }
 
 /// See [`CommandKind::Attach`].
@@ -176,7 +179,7 @@ pub struct SettleItem {
     /// its deliveries. Empty = remove the state.
     #[prost(bytes = "bytes", optional, tag = "6")]
     pub group_state: Option<Bytes>,
-    /// Ack of a single token: the delivery, in case its lease has ended.
+    /// Ack or nack of a single token: the delivery, in case its lease has ended.
     #[prost(message, optional, tag = "7")]
     pub late: Option<LateAck>,
     /// Reject: goes into the outbox with the dead letter; opaque (an encoded `phalanx.v1.RejectDetails`).

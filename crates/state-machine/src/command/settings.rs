@@ -50,7 +50,7 @@ pub struct QueueSettings {
     /// settled them. Default 8 GiB if `retain_ms` is set; otherwise 0: none are kept.
     #[prost(uint64, tag = "9")]
     pub retain_bytes: u64,
-    /// Of a topic, fixed at creation: keeps the newest message of each ordering key.
+    /// Of a topic: keeps the newest message of each ordering key. See [`Self::may_begin_compaction`].
     #[prost(bool, tag = "10")]
     pub compact: bool,
     /// Of a subscription, fixed at creation: of each ordering key only the newest message waits.
@@ -124,11 +124,18 @@ pub struct QueueSettings {
     #[prost(bool, tag = "48")]
     pub ttl_retroactive: bool,
     /// A receive takes all it can of the ordering groups that its consumer holds, before it takes another.
+    /// Received messages that come back behind a failed one wait until their leases would have ended.
     #[prost(bool, tag = "49")]
     pub batch_by_group: bool,
-    /// Like `ready_max`, for payload bytes.
+    /// Like `ready_max`, for the bytes of bodies.
     #[prost(uint64, tag = "50")]
     pub ready_bytes_max: u64,
+    /// After this many deliveries by priority, the oldest message goes next, whatever its priority. 0 = never.
+    #[prost(uint64, tag = "55")]
+    pub priority_burst: u64,
+    /// Receives are served beside an exclusive or single active consumer, and do not hold it up.
+    #[prost(bool, tag = "56")]
+    pub shared_receives: bool,
 }
 
 /// What happens when a queue is full.
@@ -241,6 +248,8 @@ pub const SETTING_RULES: &[SettingRule] = {
         rule("compacted_bytes", Only(Topic), |s| s.compacted_bytes).since_level(9),
         rule("ttl_retroactive", Only(Queue), |s| s.ttl_retroactive.into()).since_level(9),
         rule("batch_by_group", Only(Queue), |s| s.batch_by_group.into()).since_level(9),
+        rule("priority_burst", Only(Queue), |s| s.priority_burst).since_level(9),
+        rule("shared_receives", Only(Queue), |s| s.shared_receives.into()).since_level(9),
     ]
 };
 
@@ -284,6 +293,8 @@ macro_rules! copy_settings {
             ready_bytes_max: $from.ready_bytes_max,
             ttl_retroactive: $from.ttl_retroactive,
             batch_by_group: $from.batch_by_group,
+            priority_burst: $from.priority_burst,
+            shared_receives: $from.shared_receives,
             $($rest)*
         })
     };
@@ -338,6 +349,13 @@ impl QueueSettings {
     #[must_use]
     pub fn with_fixed_of(self, made: &Self) -> Self {
         Self { strict: made.strict, compact: made.compact, latest_only: made.latest_only, ..self }
+    }
+
+    /// Whether an update with these settings turns `compact` on, which is otherwise fixed. Only nodes of
+    /// feature level 9 know `tombstone_ms`.
+    #[must_use]
+    pub fn may_begin_compaction(&self) -> bool {
+        self.compact && self.tombstone_ms > 0
     }
 
     /// Hash of the settings that `queue/persist/digest.rs` does not name.

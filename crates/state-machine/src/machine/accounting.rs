@@ -84,9 +84,9 @@ impl Machine {
             self.dirty.insert(uid);
         }
         let task_sets = [
-            (&mut self.replaying, queue.replaying().is_some()),
+            (&mut self.replaying, queue.replaying().is_some() && !queue.has_expired()),
             (&mut self.expired, queue.has_expired()),
-            (&mut self.unplanned, queue.unplanned_schedule().is_some()),
+            (&mut self.unplanned, queue.unplanned_schedule().is_some() && !queue.has_expired()),
         ];
         for (set, is_in) in task_sets {
             if is_in && is_open {

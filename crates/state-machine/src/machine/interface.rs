@@ -244,6 +244,8 @@ pub struct TransferInfo {
     pub reject_details: Bytes,
     /// Name of the consumer whose lease ended in this dead letter; empty = none.
     pub last_holder: String,
+    /// When its first attempt in this queue began, machine time, if that is known.
+    pub first_delivered_ms: Option<TimestampMs>,
 }
 
 /// The conditions of a subscription: which messages it takes.

@@ -7,7 +7,7 @@ use super::{
     QueueInfo, QueueNumbers, ReplayTask, StateFilter, TransferRoute,
 };
 use crate::catalog::Catalog;
-use crate::command::{QueueKind, QueueSettings, Send, Transfer};
+use crate::command::{QueueKind, QueueSettings, Receive, Send, Transfer};
 use crate::digest;
 use crate::ids::{QueueUid, Sequence, TimestampMs};
 use crate::queue::Queue;
@@ -97,6 +97,22 @@ impl Machine {
         numbers.map_or(0, |numbers| numbers.ready_count.saturating_sub(numbers.delayed_count))
     }
 
+    /// Whether this receive, as the next entry and at `now_ms`, would surely get no message, no refusal, and
+    /// change nothing. A leader can then answer it like a read.
+    #[must_use]
+    pub fn finds_nothing(&self, receive: &Receive, now_ms: TimestampMs) -> bool {
+        self.queues.get(&receive.uid).is_some_and(|queue| queue.finds_nothing(receive, now_ms))
+            && self.next_due_ms().is_none_or(|due_ms| due_ms > now_ms)
+            && self.migrations.is_empty()
+            && self.restoring.is_none()
+    }
+
+    /// When the first attempt of a message began, machine time; `None` if it had none, or that is not known.
+    #[must_use]
+    pub fn first_delivered_ms(&self, uid: QueueUid, sequence: Sequence) -> Option<TimestampMs> {
+        self.queues.get(&uid)?.first_delivered_ms(sequence)
+    }
+
     /// Numbers of all queues, subscriptions and bindings with a higher uid than `after`, in rising order.
     /// Take a few at a time: no entry is applied meanwhile.
     pub fn queue_numbers(&self, after: QueueUid) -> impl Iterator<Item = QueueNumbers<'_>> + '_ {
@@ -108,7 +124,7 @@ impl Machine {
     /// [`Self::next_unplanned`].
     #[must_use]
     pub fn has_leader_tasks(&self) -> bool {
-        !self.replaying.is_empty() || !self.expired.is_empty() || !self.unplanned.is_empty()
+        !self.replaying.is_empty() || self.first_deletable().is_some() || !self.unplanned.is_empty()
     }
 
     /// Rises whenever messages begin to wait on a route: see [`Self::pending_routes`]. Counts from the
@@ -137,9 +153,15 @@ impl Machine {
     /// The expired queue with the lowest uid, which the catalog has to delete: uid, namespace, name, kind.
     #[must_use]
     pub fn next_expired(&self) -> Option<(QueueUid, String, String, QueueKind)> {
-        let queue = self.queues.get(self.expired.first()?)?;
+        let queue = self.first_deletable()?;
         let (namespace, name) = queue.full_name();
         Some((queue.uid(), namespace.to_owned(), name.to_owned(), queue.kind()))
+    }
+
+    /// An expired queue stays until its dead letters have reached their gateway.
+    fn first_deletable(&self) -> Option<&Queue> {
+        let mut expired = self.expired.iter().filter_map(|uid| self.queues.get(uid));
+        expired.find(|queue| !queue.has_letters_for_gateway()).map(Box::as_ref)
     }
 
     /// The next schedule whose next firing the leader has to work out
@@ -179,7 +201,7 @@ impl Machine {
             Some(topic) if queue.binding_target().is_some() => {
                 queue.binding_page(topic, count_max, bytes_max)
             }
-            topic => Some(queue.outbox_page_for(route.target, topic, count_max, bytes_max)),
+            topic => Some(queue.outbox_page_for(route.target, topic, count_max, bytes_max, self.level)),
         }
     }
 

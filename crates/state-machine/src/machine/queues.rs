@@ -6,19 +6,21 @@ use phalanx_canary::Canary;
 use super::{Machine, RowChange, invalid, mark_touched, queue_gone, tombstone_hash};
 use crate::command::{PutQueue, QueueKind};
 use crate::effects::Effects;
+use crate::feature_level::KEY_RETENTION_LEVEL;
 use crate::ids::QueueUid;
 use crate::limits;
 use crate::queue::{Counts, Queue};
 use crate::reply::{Effect, Reply};
 
 impl Machine {
-    /// Creates or updates a queue. If it is not `single_active` any more, consumers on standby get messages
-    /// at once.
+    /// Creates or updates a queue. Consumers that the old settings kept waiting get messages at once.
     pub(super) fn put_and_assign(&mut self, put: &PutQueue, effects: &mut Effects) -> Reply {
-        let is_single_active = |machine: &Self| machine.queue(put.uid).is_some_and(Queue::is_single_active);
-        let was_single_active = is_single_active(self);
+        let unblocks =
+            |machine: &Self| machine.queue(put.uid).is_some_and(|queue| queue.may_unblock(&put.settings));
+        let would_unblock = unblocks(self);
         let reply = self.put_queue(put);
-        if was_single_active && !is_single_active(self) {
+        // An outdated command leaves the settings as they are.
+        if would_unblock && !unblocks(self) {
             self.with_consumer_queue(put.uid, effects, |queue, context| {
                 queue.assign(context);
                 Reply::Done
@@ -47,6 +49,11 @@ impl Machine {
         let same_kind = if put.kind() == QueueKind::Topic { &mut self.topics } else { &mut self.queues };
         if let Some(queue) = same_kind.get_mut(&put.uid) {
             mark_touched(&mut self.touched, queue);
+            // The shard may have missed the version that turned it on, or not have heard of the level yet.
+            let may_compact = self.level >= KEY_RETENTION_LEVEL || put.settings.may_begin_compaction();
+            if may_compact && put.settings.compact && put.version > queue.version() {
+                queue.begin_compaction();
+            }
             let reply = queue.update_settings(now_ms, put);
             queue.retain(now_ms, 0);
             return reply;

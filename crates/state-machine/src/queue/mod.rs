@@ -112,6 +112,8 @@ pub(crate) struct Queue {
     schedules: Lazy<Schedules>,
     group_states: Lazy<GroupStates>,
     idle_expiry: IdleExpiry,
+    /// With `priority_burst`: the messages that have left since the oldest one had its turn.
+    priority_turn: u64,
     totals: Totals,
     /// What the machine's totals and the checkpoint have of it.
     bookkeeping: Bookkeeping,
@@ -132,6 +134,7 @@ impl Queue {
             role,
             totals: Totals::default(),
             idle_expiry: IdleExpiry::default(),
+            priority_turn: 0,
             consumers: Consumers::default(),
             idempotency: Lazy::default(),
             inboxes: Lazy::default(),

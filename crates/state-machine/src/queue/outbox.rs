@@ -13,8 +13,9 @@
 use super::Queue;
 use super::store::messages::{OutboxEntry, PendingTransfer};
 use crate::command::ParkUndeliverable;
+use crate::feature_level::RECEIVER_OPTIONS_LEVEL;
 use crate::ids::{QueueUid, Sequence, TimestampMs};
-use crate::limits::{REDRIVE_MESSAGES_MAX, SEND_MESSAGES_MAX};
+use crate::limits::{GATEWAY_PREFIX, REDRIVE_MESSAGES_MAX, SEND_MESSAGES_MAX};
 use crate::machine::{OutboxMessage, OutboxPage, TransferInfo};
 use crate::reply::{LeaveReason, ParkReason, Reply};
 
@@ -23,6 +24,11 @@ impl Queue {
     pub(super) fn dead_letter_target(&self, reason: LeaveReason) -> Option<QueueUid> {
         let settings = self.settings();
         Some(settings.dead_letter_uid).filter(|target| *target != 0 && settings.allows_dead_letter(reason))
+    }
+
+    /// Whether dead letters are on their way to a gateway. For its clients, they have left already.
+    pub(crate) fn has_letters_for_gateway(&self) -> bool {
+        self.messages.outbox().len() > 0 && self.settings().dead_letter.starts_with(GATEWAY_PREFIX)
     }
 
     /// Where messages wait to go from here.
@@ -64,6 +70,7 @@ impl Queue {
         topic: Option<&Self>,
         count_max: usize,
         bytes_max: u64,
+        level: u32,
     ) -> OutboxPage {
         let mut next = self.messages.outbox().entries_for(target).take(count_max).peekable();
         let first = next.peek().map_or(0, |(number, _)| *number);
@@ -83,6 +90,11 @@ impl Queue {
                 enqueued_ms: slot.enqueued_ms,
                 reject_details,
                 last_holder,
+                // Older gateways would show the header that this becomes as one of the user's.
+                first_delivered_ms: self
+                    .messages
+                    .first_delivered_ms(entry.sequence)
+                    .filter(|_| level >= RECEIVER_OPTIONS_LEVEL),
             };
             let message = OutboxMessage {
                 number,

@@ -20,6 +20,9 @@ pub struct RecordLogRow {
     /// Tombstones from here on are kept beyond their retention; 0 = the topic has never kept any.
     #[prost(uint64, tag = "5")]
     pub tombstones_from: Sequence,
+    /// The first message that is compacted; 0 = compaction was not turned on after the creation.
+    #[prost(uint64, tag = "6")]
+    pub compacted_from: Sequence,
 }
 
 /// The records of a message. Without this, a message is one record at the offset `sequence - 1`. Stored.

@@ -59,6 +59,9 @@ pub struct LostBody {
     /// Length of the payload, bytes.
     #[prost(uint32, tag = "2")]
     pub bytes: u32,
+    /// Of those, the body.
+    #[prost(uint32, tag = "3")]
+    pub body_bytes: u32,
 }
 
 /// What has changed in a page since it was written. Without this row: nothing. Stored.
@@ -144,6 +147,9 @@ pub struct PastDelivery {
     /// Why the lease ended.
     #[prost(enumeration = "ReturnReason", tag = "5")]
     pub reason: i32,
+    /// If the deliveries before this one were forgotten: when the first of them began. Otherwise 0.
+    #[prost(uint64, tag = "6")]
+    pub first_delivered_ms: TimestampMs,
 }
 
 /// Where a message goes that leaves its queue, and why. Stored.

@@ -6,7 +6,7 @@ use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::machine::MachineKind;
 use phalanx_state_machine::reply::{Rejection, Reply};
 
-use crate::catalog::{confirm_dropped, create, delete, invalid, row, started};
+use crate::catalog::{confirm, confirm_dropped, create, delete, invalid, row, started};
 use crate::support::{Driver, Rows};
 
 fn with_session(level: u32) -> Driver {
@@ -55,4 +55,20 @@ fn a_queue_keeps_the_owner_that_it_was_created_with_and_owners_form_no_chains() 
 fn before_the_upgrade_a_replica_agrees_with_one_that_does_not_know_owners() {
     let (mut new, mut old) = (with_session(4), with_session(4));
     assert_eq!(new.one(owned("replies", "session")), old.one(create("replies")));
+}
+
+#[test]
+fn from_level_9_on_a_queue_whose_dead_letters_go_to_a_gateway_outlasts_its_owner() {
+    for level in [8, 9] {
+        let mut driver = with_session(level);
+        let CommandKind::CreateQueue(mut queue) = owned("replies", "session") else { unreachable!() };
+        queue.settings.dead_letter = "~gateway.dead".into();
+        let target = row(driver.one(create("~gateway.dead")));
+        driver.one(confirm(target.uid, target.version));
+        row(driver.one(CommandKind::CreateQueue(queue)));
+        let session = row(driver.one(delete("session")));
+        // A later queue of the owner's name does not own it.
+        driver.apply(vec![confirm_dropped(session.uid), create("session"), delete("session")]);
+        assert_eq!(is_deleting(&driver, "replies"), level == 8);
+    }
 }

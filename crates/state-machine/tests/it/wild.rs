@@ -209,6 +209,7 @@ fn bootstrap(rng: &mut Rng) -> Bootstrap {
 
 fn receive(rng: &mut Rng) -> CommandKind {
     CommandKind::Receive(Receive {
+        remember_ms: number(rng),
         uid: uid(rng),
         consumer: who(rng),
         request: who(rng),

@@ -266,8 +266,8 @@ pub static SETTINGS: &[Setting] = &[
         label: "Most ready bytes",
         level: 9,
         max: Some(64 * TIB),
-        help: "Most bytes of the messages that wait for a consumer; 0 for no such limit [default: {default}]",
-        guide: "most bytes of those messages, with their headers",
+        help: "Most bytes of the bodies that wait for a consumer; 0 for no such limit [default: {default}]",
+        guide: "most bytes of the bodies of those messages",
         ..setting!(ready_bytes_max in extra, "ready-bytes-max": Size of queue)
     },
     Setting {
@@ -283,9 +283,25 @@ pub static SETTINGS: &[Setting] = &[
         help: "A receive takes all it can of one ordering group before it takes another",
         guide: "a receive takes all it can of one [ordering group](ordering-groups.md) before it takes \
             another, which leaves groups for other receivers. With each failed attempt, a group lets those \
-            pass that begin within 1,024 more messages; up to 63 groups do so at once. Streams are not \
-            affected",
+            pass that begin within 1,024 more messages; up to 63 groups do so at once. Messages that come \
+            back behind a failed one wait until their leases would have ended. Streams are not affected",
         ..setting!(batch_by_group in extra, "batch-by-group": Switch of queue)
+    },
+    Setting {
+        label: "Priority burst",
+        level: 9,
+        help: "After this many deliveries by priority, the oldest message goes next; 0 for never \
+            [default: {default}]",
+        guide: "after so many deliveries by priority, the oldest message goes next. Messages that come back \
+            go first. An ordering group that a consumer holds keeps to its priority",
+        ..setting!(priority_burst in extra, "priority-burst": Count of queue)
+    },
+    Setting {
+        label: "Shared receives",
+        level: 9,
+        help: "Receives are served beside an exclusive or single active consumer",
+        guide: "receives are served beside an exclusive or single active consumer, and do not hold it up",
+        ..setting!(shared_receives in extra, "shared-receives": Switch of queue)
     },
     Setting {
         label: "Retain for",
@@ -311,7 +327,7 @@ pub static SETTINGS: &[Setting] = &[
         label: "Compact",
         is_fixed: true,
         help: "Keep the newest message of each ordering key. A message without a body deletes its key. Fixed \
-            when the topic is created",
+            when the topic is created, but an update with --tombstone turns it on for later messages",
         guide: "keeps the newest message of each ordering key ([more](replay.md#the-newest-of-each-key))",
         ..setting!(compact, "compact": Switch of topic)
     },

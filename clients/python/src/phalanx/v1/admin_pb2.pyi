@@ -100,7 +100,7 @@ NODE_CHANGE_REPLACE: NodeChange
 NODE_CHANGE_REMOVE: NodeChange
 
 class QueueSettings(_message.Message):
-    __slots__ = ("lease_ms", "strict", "length_max", "bytes_max", "dedup_window_ms", "resume_ms", "body_bytes_max", "expires_ms", "exclusive", "auto_delete", "delay_ms", "group_delay_skip", "ttl_ms", "backoff", "max_deliveries", "exhausted_block", "count_all_deliveries", "dead_letter", "dead_letter_on", "overflow", "single_active", "fair_by", "ready_max", "ready_bytes_max", "ttl_retroactive", "batch_by_group")
+    __slots__ = ("lease_ms", "strict", "length_max", "bytes_max", "dedup_window_ms", "resume_ms", "body_bytes_max", "expires_ms", "exclusive", "auto_delete", "delay_ms", "group_delay_skip", "ttl_ms", "backoff", "max_deliveries", "exhausted_block", "count_all_deliveries", "dead_letter", "dead_letter_on", "overflow", "single_active", "fair_by", "ready_max", "ready_bytes_max", "ttl_retroactive", "batch_by_group", "priority_burst", "shared_receives")
     LEASE_MS_FIELD_NUMBER: _ClassVar[int]
     STRICT_FIELD_NUMBER: _ClassVar[int]
     LENGTH_MAX_FIELD_NUMBER: _ClassVar[int]
@@ -127,6 +127,8 @@ class QueueSettings(_message.Message):
     READY_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
     TTL_RETROACTIVE_FIELD_NUMBER: _ClassVar[int]
     BATCH_BY_GROUP_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_BURST_FIELD_NUMBER: _ClassVar[int]
+    SHARED_RECEIVES_FIELD_NUMBER: _ClassVar[int]
     lease_ms: int
     strict: bool
     length_max: int
@@ -153,7 +155,9 @@ class QueueSettings(_message.Message):
     ready_bytes_max: int
     ttl_retroactive: bool
     batch_by_group: bool
-    def __init__(self, lease_ms: _Optional[int] = ..., strict: bool = ..., length_max: _Optional[int] = ..., bytes_max: _Optional[int] = ..., dedup_window_ms: _Optional[int] = ..., resume_ms: _Optional[int] = ..., body_bytes_max: _Optional[int] = ..., expires_ms: _Optional[int] = ..., exclusive: bool = ..., auto_delete: bool = ..., delay_ms: _Optional[int] = ..., group_delay_skip: bool = ..., ttl_ms: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., max_deliveries: _Optional[int] = ..., exhausted_block: bool = ..., count_all_deliveries: bool = ..., dead_letter: _Optional[str] = ..., dead_letter_on: _Optional[_Iterable[_Union[DeadLetterReason, str]]] = ..., overflow: _Optional[_Union[Overflow, str]] = ..., single_active: bool = ..., fair_by: _Optional[str] = ..., ready_max: _Optional[int] = ..., ready_bytes_max: _Optional[int] = ..., ttl_retroactive: bool = ..., batch_by_group: bool = ...) -> None: ...
+    priority_burst: int
+    shared_receives: bool
+    def __init__(self, lease_ms: _Optional[int] = ..., strict: bool = ..., length_max: _Optional[int] = ..., bytes_max: _Optional[int] = ..., dedup_window_ms: _Optional[int] = ..., resume_ms: _Optional[int] = ..., body_bytes_max: _Optional[int] = ..., expires_ms: _Optional[int] = ..., exclusive: bool = ..., auto_delete: bool = ..., delay_ms: _Optional[int] = ..., group_delay_skip: bool = ..., ttl_ms: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., max_deliveries: _Optional[int] = ..., exhausted_block: bool = ..., count_all_deliveries: bool = ..., dead_letter: _Optional[str] = ..., dead_letter_on: _Optional[_Iterable[_Union[DeadLetterReason, str]]] = ..., overflow: _Optional[_Union[Overflow, str]] = ..., single_active: bool = ..., fair_by: _Optional[str] = ..., ready_max: _Optional[int] = ..., ready_bytes_max: _Optional[int] = ..., ttl_retroactive: bool = ..., batch_by_group: bool = ..., priority_burst: _Optional[int] = ..., shared_receives: bool = ...) -> None: ...
 
 class Backoff(_message.Message):
     __slots__ = ("delay_ms", "growth", "delay_max_ms", "jitter_percent")

@@ -109,18 +109,20 @@ class SendRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., messages: _Optional[_Iterable[_Union[Message, _Mapping]]] = ..., request_id: _Optional[bytes] = ..., mandatory: bool = ...) -> None: ...
 
 class SendResponse(_message.Message):
-    __slots__ = ("first_sequence", "count", "duplicates", "repeated", "matched")
+    __slots__ = ("first_sequence", "count", "duplicates", "repeated", "matched", "queue_uid")
     FIRST_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
     DUPLICATES_FIELD_NUMBER: _ClassVar[int]
     REPEATED_FIELD_NUMBER: _ClassVar[int]
     MATCHED_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_UID_FIELD_NUMBER: _ClassVar[int]
     first_sequence: int
     count: int
     duplicates: _containers.RepeatedCompositeFieldContainer[Duplicate]
     repeated: bool
     matched: int
-    def __init__(self, first_sequence: _Optional[int] = ..., count: _Optional[int] = ..., duplicates: _Optional[_Iterable[_Union[Duplicate, _Mapping]]] = ..., repeated: bool = ..., matched: _Optional[int] = ...) -> None: ...
+    queue_uid: int
+    def __init__(self, first_sequence: _Optional[int] = ..., count: _Optional[int] = ..., duplicates: _Optional[_Iterable[_Union[Duplicate, _Mapping]]] = ..., repeated: bool = ..., matched: _Optional[int] = ..., queue_uid: _Optional[int] = ...) -> None: ...
 
 class Duplicate(_message.Message):
     __slots__ = ("position", "original_sequence")
@@ -187,7 +189,7 @@ class Failure(_message.Message):
     def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ..., consumed: bool = ..., retry_delay_ms: _Optional[int] = ...) -> None: ...
 
 class ReceiveRequest(_message.Message):
-    __slots__ = ("namespace", "queue", "consumer_id", "request_id", "max_messages", "wait_ms", "lease_ms", "repeated", "auto_ack", "sequences")
+    __slots__ = ("namespace", "queue", "consumer_id", "request_id", "max_messages", "wait_ms", "lease_ms", "repeated", "auto_ack", "sequences", "remember_ms")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -198,6 +200,7 @@ class ReceiveRequest(_message.Message):
     REPEATED_FIELD_NUMBER: _ClassVar[int]
     AUTO_ACK_FIELD_NUMBER: _ClassVar[int]
     SEQUENCES_FIELD_NUMBER: _ClassVar[int]
+    REMEMBER_MS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     queue: str
     consumer_id: bytes
@@ -208,15 +211,20 @@ class ReceiveRequest(_message.Message):
     repeated: bool
     auto_ack: bool
     sequences: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., max_messages: _Optional[int] = ..., wait_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., repeated: bool = ..., auto_ack: bool = ..., sequences: _Optional[_Iterable[int]] = ...) -> None: ...
+    remember_ms: int
+    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., max_messages: _Optional[int] = ..., wait_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., repeated: bool = ..., auto_ack: bool = ..., sequences: _Optional[_Iterable[int]] = ..., remember_ms: _Optional[int] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("deliveries", "ready")
+    __slots__ = ("deliveries", "ready", "queue_uid", "first_delivered_ms")
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_UID_FIELD_NUMBER: _ClassVar[int]
+    FIRST_DELIVERED_MS_FIELD_NUMBER: _ClassVar[int]
     deliveries: _containers.RepeatedCompositeFieldContainer[Delivery]
     ready: int
-    def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., ready: _Optional[int] = ...) -> None: ...
+    queue_uid: int
+    first_delivered_ms: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., ready: _Optional[int] = ..., queue_uid: _Optional[int] = ..., first_delivered_ms: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Delivery(_message.Message):
     __slots__ = ("token", "sequence", "attempt", "deadline_ms", "enqueued_ms", "redelivery", "message", "lease_left_ms", "group_state")

@@ -81,8 +81,8 @@ pub struct QueueStats {
     pub delivered_per_second: f64,
     /// Messages acknowledged.
     pub acked_per_second: f64,
-    /// 0 to 1: the largest share used of `length_max`, `bytes_max` and `ready_max`. A subscription has the
-    /// limits of its topic.
+    /// 0 to 1: the largest share used of `length_max`, `bytes_max`, `ready_max` and `ready_bytes_max`. A
+    /// subscription has the limits of its topic.
     pub fullness: f64,
     /// Number of its schedules.
     pub schedules: u32,

@@ -99,9 +99,7 @@ pub(super) async fn read_latest(
     deadline: Instant,
 ) -> Result<v1::ReadLatestResponse, Status> {
     linearize(&local.replica, time_left(deadline)).await?;
-    let latest = with_log(&local, |log| log.is_compact().then(|| latest_of_first_keys(log, keys)))?;
-    let latest =
-        latest.ok_or_else(|| status::invalid("topic", "is not compacted, so it does not know its keys"))?;
+    let latest = with_log(&local, |log| check_known(log, keys).map(|()| latest_of_first_keys(log, keys)))??;
     let mut found = with_payloads(&local, latest.iter().flatten().cloned().collect()).await?.into_iter();
     // A message that was replaced while it was read ends the answer: its key must not look deleted.
     let results: Vec<_> = latest
@@ -113,6 +111,16 @@ pub(super) async fn read_latest(
         return Err(status::unavailable("the message was replaced while it was read"));
     }
     Ok(v1::ReadLatestResponse { results })
+}
+
+fn check_known(log: LogView<'_>, keys: &[Bytes]) -> Result<(), Status> {
+    if !log.is_compact() {
+        return Err(status::invalid("topic", "is not compacted, so it does not know its keys"));
+    }
+    if !keys.iter().all(|key| log.knows_latest(key)) {
+        return Err(status::invalid("keys", "one may be in a message from before the topic was compacted"));
+    }
+    Ok(())
 }
 
 /// The newest messages of as many keys as one answer has room for.

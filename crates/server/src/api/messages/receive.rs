@@ -10,6 +10,7 @@ use std::time::Duration;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{Command, CommandKind, Receive, SettleAction, SettleItem, TokenRange};
 use phalanx_state_machine::ids::Id128;
+use phalanx_state_machine::limits::RECEIVE_WINDOW_MAX_MS;
 use phalanx_state_machine::reply::{Delivery, Reply};
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
@@ -31,6 +32,9 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
+/// How long a receive waits for a quorum to confirm that the queue is empty, before it is proposed instead.
+const READ_WAIT_MAX: Duration = Duration::from_millis(500);
+
 /// The checked parameters of a receive.
 #[derive(Clone)]
 struct ReceiveParams {
@@ -44,6 +48,7 @@ struct ReceiveParams {
     auto_ack: bool,
     /// Sequences of parked messages to receive. Empty: messages that are ready.
     sequences: Vec<u64>,
+    remember_ms: u64,
     /// When to answer if there is no message.
     wait_until: Instant,
     deadline: Instant,
@@ -110,6 +115,10 @@ fn check_request(
         let why = format_args!("{} ms, at most {LEASE_MS_MAX}", request.lease_ms);
         return Err(status::invalid("lease_ms", why));
     }
+    if request.remember_ms > RECEIVE_WINDOW_MAX_MS {
+        let why = format_args!("{} ms, at most {RECEIVE_WINDOW_MAX_MS}", request.remember_ms);
+        return Err(status::invalid("remember_ms", why));
+    }
     let now = Instant::now();
     let deadline = caller.timeout.unwrap_or(wait + COMMAND_DEADLINE).min(RECEIVE_WAIT_MAX + COMMAND_DEADLINE);
     let wait = wait.min(deadline.saturating_sub(RECEIVE_ANSWER_MARGIN));
@@ -121,6 +130,7 @@ fn check_request(
         repeated: request.repeated,
         auto_ack: request.auto_ack,
         sequences: request.sequences.clone(),
+        remember_ms: request.remember_ms,
         wait_until: now + wait,
         deadline: now + deadline,
     })
@@ -154,9 +164,14 @@ async fn serve(
         true => Some(register(&state.dispatcher, &local, params.consumer)?),
         false => None,
     };
+    // A repetition must be ordered behind its earlier attempt, which may be in the log and not yet applied.
+    let mut is_idle = !params.repeated && finds_nothing(&local, &params).await;
     loop {
         let is_last = params.repeated && Instant::now() >= params.wait_until;
-        let (deliveries, repeated) = propose(&local, &params, is_last).await?;
+        let (deliveries, repeated) = match std::mem::take(&mut is_idle) {
+            true => (Vec::new(), false),
+            false => propose(&local, &params, is_last).await?,
+        };
         if is_last && deliveries.is_empty() {
             return Ok(v1::ReceiveResponse::default());
         }
@@ -172,8 +187,7 @@ async fn serve(
                 let tokens = deliveries.iter().map(|one| one.token);
                 reserved.keep_until_leases_end(tokens, Duration::from_millis(first.lease_left_ms));
             }
-            let ready = local.replica.group.read(|machine| machine.ready_count(local.uid));
-            return Ok(v1::ReceiveResponse { deliveries, ready });
+            return Ok(response(&local, deliveries));
         }
         let Some(waiter) = &mut waiter else { return Ok(v1::ReceiveResponse::default()) };
         tokio::select! {
@@ -191,13 +205,34 @@ async fn serve(
     }
 }
 
-/// The deliveries, and whether they are those of an earlier attempt: then there will be no others.
-async fn propose(
-    local: &LocalQueue,
-    params: &ReceiveParams,
-    is_last: bool,
-) -> Result<(Vec<Delivery>, bool), Status> {
-    let receive = Receive {
+fn response(local: &LocalQueue, deliveries: Vec<v1::Delivery>) -> v1::ReceiveResponse {
+    let wall = local.replica.clock.wall_clock();
+    local.replica.group.read(|machine| {
+        let first_times = deliveries.iter().map(|one| machine.first_delivered_ms(local.uid, one.sequence));
+        v1::ReceiveResponse {
+            first_delivered_ms: first_times.map(|time| time.map_or(0, |ms| wall.wall_ms(ms))).collect(),
+            deliveries,
+            ready: machine.ready_count(local.uid),
+            queue_uid: local.uid,
+        }
+    })
+}
+
+/// Whether a linearizable read shows that there is nothing to receive. So idle workers write to no disk.
+async fn finds_nothing(local: &LocalQueue, params: &ReceiveParams) -> bool {
+    let replica = &local.replica;
+    let receive = command(local, params, false);
+    let is_idle = || {
+        let now_ms = replica.clock.now_ms();
+        replica.group.read(|machine| machine.finds_nothing(&receive, now_ms))
+    };
+    // If the read fails, the proposal that follows finds the right error.
+    let wait = params.deadline.saturating_duration_since(Instant::now()).min(READ_WAIT_MAX);
+    is_idle() && replica.group.read_barrier(wait).await.is_ok() && is_idle()
+}
+
+fn command(local: &LocalQueue, params: &ReceiveParams, is_last: bool) -> Receive {
+    Receive {
         uid: local.uid,
         consumer: params.consumer,
         request: params.request,
@@ -207,8 +242,17 @@ async fn propose(
         remember_empty: is_last,
         auto_ack: params.auto_ack,
         sequences: params.sequences.clone(),
-    };
-    let command = Command::from(CommandKind::Receive(receive));
+        remember_ms: params.remember_ms,
+    }
+}
+
+/// The deliveries, and whether they are those of an earlier attempt: then there will be no others.
+async fn propose(
+    local: &LocalQueue,
+    params: &ReceiveParams,
+    is_last: bool,
+) -> Result<(Vec<Delivery>, bool), Status> {
+    let command = Command::from(CommandKind::Receive(command(local, params, is_last)));
     match local.replica.batcher.enqueue(command, params.deadline)?.await? {
         Reply::Received { deliveries, repeated } => Ok((deliveries, repeated)),
         other => Err(status::unexpected_reply(other)),

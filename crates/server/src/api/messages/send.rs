@@ -58,7 +58,7 @@ async fn serve(
         Err(refusal) => stored_reply(&local, send, deadline).await?.ok_or(refusal)?,
     };
     match reply {
-        Reply::Sent(sent) => Ok(sent_to_proto(sent)),
+        Reply::Sent(sent) => Ok(v1::SendResponse { queue_uid: local.uid, ..sent_to_proto(sent) }),
         other => Err(status::unexpected_reply(other)),
     }
 }
@@ -74,5 +74,6 @@ pub(in crate::api) fn sent_to_proto(sent: Sent) -> v1::SendResponse {
             .collect(),
         repeated: sent.repeated,
         matched: sent.matched,
+        queue_uid: 0,
     }
 }

@@ -7,6 +7,7 @@ use phalanx_proto::v1;
 use phalanx_state_machine::command::{
     Command, CommandKind, LateAck, Settle, SettleAction, SettleItem, TokenRange,
 };
+use phalanx_state_machine::feature_level::RECEIVER_OPTIONS_LEVEL;
 use phalanx_state_machine::ids::{Id128, QueueUid};
 use phalanx_state_machine::reply::{Reply, SettleOutcome, SettleResult};
 use phalanx_state_machine::wall_clock::WallClock;
@@ -23,7 +24,7 @@ use crate::auth::access::Allowance;
 use crate::auth::authorize;
 use crate::convert;
 use crate::net::forward::CallKind;
-use crate::routing::catalog_reader::check_option_level;
+use crate::routing::catalog_reader::{check_option_level, check_supported};
 use crate::routing::router::LocalQueue;
 use crate::status;
 
@@ -40,6 +41,9 @@ pub(in crate::api) async fn settle(
     let items = items_from_proto(&request.items)?;
     if items.iter().any(|item| item.late.is_some()) {
         check_option_level(&api.state, "items.late")?;
+    }
+    if items.iter().any(|item| item.late.is_some() && item.action() == SettleAction::Nack) {
+        check_supported(&api.state, RECEIVER_OPTIONS_LEVEL, "a late nack")?;
     }
     let deadline = Instant::now() + caller.unary_deadline();
     let rule = &authorize::SETTLE;
@@ -132,8 +136,8 @@ fn item_from_proto(item: &v1::SettleItem) -> Result<SettleItem, Status> {
     let is_single = |wanted| {
         action == wanted && item.up_to == 0 && matches!(item.tokens[..], [one] if one.first == one.last)
     };
-    if item.late.is_some() && !is_single(SettleAction::Ack) {
-        return Err(status::invalid("items.late", "is only for the ack of a single token"));
+    if item.late.is_some() && !is_single(SettleAction::Ack) && !is_single(SettleAction::Nack) {
+        return Err(status::invalid("items.late", "is only for the ack or nack of a single token"));
     }
     if item.details.is_some() && !is_single(SettleAction::Reject) {
         return Err(status::invalid("items.details", "are only for the reject of a single token"));

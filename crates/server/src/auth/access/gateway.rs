@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::AccessControl;
 use super::revocation::Proof;
 use crate::auth::audit::LoginOrigin;
-use crate::auth::authorize::{Action, Principal, Rule, Target};
+use crate::auth::authorize::{Action, Principal, Rule, Target, VOUCHED_PREFIX};
 use crate::auth::caller::Caller;
 
 /// The name in which gateways do work of their own. It has none of the prefixes that a login gives a name.
@@ -85,13 +85,34 @@ impl GatewayAccess {
         target: &Target<'_>,
         operation: Option<&'static str>,
     ) -> bool {
-        let is_allowed = !self.0.is_enabled || self.0.table.read().allows(name, action, target);
-        if let Some(path) = operation {
-            let principal = Principal::Named(name.to_owned());
-            let caller = Caller { principal, ..Caller::default() };
-            let rule = Rule { path, action, target: target.kind() };
-            self.0.audit.record_operation(&caller, &rule, target, is_allowed);
+        let is_allowed = !self.0.is_enabled
+            || match name.strip_prefix(VOUCHED_PREFIX) {
+                Some(name) => self.0.table.read().allows_vouched(name, action, target),
+                None => self.0.table.read().allows(name, action, target),
+            };
+        if let Some(operation) = operation {
+            self.record_decision(name, action, target, operation, is_allowed);
         }
         is_allowed
+    }
+
+    /// Records an operation in the audit log, as it would an RPC of that name.
+    pub fn record_decision(
+        &self,
+        name: &str,
+        action: Action,
+        target: &Target<'_>,
+        operation: &'static str,
+        is_allowed: bool,
+    ) {
+        let caller = Caller { principal: Principal::stated(name), ..Caller::default() };
+        let rule = Rule { path: operation, action, target: target.kind() };
+        self.0.audit.record_operation(&caller, &rule, target, is_allowed);
+    }
+
+    /// The reserved names for which the entry `name` has a rule in a namespace.
+    #[must_use]
+    pub fn notes(&self, name: &str, namespace: &str) -> Vec<String> {
+        self.0.table.read().notes(name, namespace).map(str::to_owned).collect()
     }
 }

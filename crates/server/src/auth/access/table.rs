@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use phalanx_state_machine::command::{Access, AccessRule, Quota};
+use phalanx_state_machine::limits::COMMON_ROLE;
 
 use super::GATEWAY_PREFIX;
 use super::gateway::GATEWAY;
@@ -51,12 +52,13 @@ impl AccessTable {
             entries.clone().filter_map(|access| Some((access.name.as_str(), access.quota?))).collect();
         let mut table = Self::default();
         for access in entries {
-            let roles = access.roles.iter().filter_map(|role| quotas.get(role.as_str()));
+            let role_names = access.roles.iter().map(String::as_str).chain([COMMON_ROLE]);
+            let roles = role_names.clone().filter_map(|role| quotas.get(role));
             if let Some(quota) = combine_quotas(access.quota.as_ref(), roles) {
                 table.quotas.insert(access.name.clone(), quota);
             }
-            let names = std::iter::once(&access.name).chain(&access.roles);
-            let rules = names.filter_map(|name| own.get(name.as_str()).map(Arc::clone));
+            let names = std::iter::once(access.name.as_str()).chain(role_names);
+            let rules = names.filter_map(|name| own.get(name).map(Arc::clone));
             table.rules.insert(access.name.clone(), rules.collect());
             if !access.password.is_empty() {
                 table.passwords.insert(access.name.clone(), access.password.clone());
@@ -231,6 +233,21 @@ mod tests {
             assert!(table.allows(GATEWAY, action, &reserved) && table.allows("cert:ops", action, &reserved));
         }
         assert!(!table.allows(GATEWAY, Action::Manage, &Target::Cluster));
+    }
+
+    #[test]
+    fn the_common_role_holds_for_each_caller_with_an_entry_but_administrators() {
+        let entry = |name: &str, rules| Access { name: name.into(), rules, ..Access::default() };
+        let send = |deny, queue| rule(deny, AccessRule::SEND, "shop", queue);
+        let all = [
+            entry(COMMON_ROLE, vec![send(false, "open"), send(true, "closed")]),
+            entry("user:ann", vec![send(false, "closed")]),
+        ];
+        let table = AccessTable::new(all.iter(), &BTreeSet::from(["cert:ops".to_owned()]));
+        let sends = |who| ["open", "closed"].map(|name| table.allows(who, Action::Send, &on("shop", name)));
+        assert_eq!(sends("user:ann"), [true, false]);
+        assert_eq!(sends("cert:stranger"), [false, false]);
+        assert_eq!(sends("cert:ops"), [true, true]);
     }
 
     #[test]

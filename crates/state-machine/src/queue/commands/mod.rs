@@ -2,7 +2,7 @@
 
 pub mod attach;
 pub mod delete;
-pub mod late_ack;
+pub mod late_settle;
 pub mod purge;
 pub mod receive;
 pub mod receive_parked;

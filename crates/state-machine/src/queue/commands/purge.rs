@@ -51,6 +51,7 @@ impl Queue {
         if purge.forget_dedup_ids {
             self.idempotency.shorten_dedup_window(context.now_ms);
         }
+        self.priority_turn = 0;
         let some_stay = self.messages.leases().len() + self.messages.outbox().len() > 0 || purge.before != 0;
         if purge.keep_in_flight && some_stay {
             return (self.purge_page(context, purge.before), None);

@@ -7,8 +7,12 @@
 
 use super::receive_parked::ReceiveSource;
 use crate::command::Receive;
+use crate::feature_level::RECEIVER_OPTIONS_LEVEL;
 use crate::ids::{Id128, Sequence, TimestampMs, Token};
-use crate::limits::{CONSUMERS_PER_QUEUE_MAX, RECEIVE_BYTES_MAX, RECEIVE_MESSAGES_MAX, WINDOW_MESSAGES_MAX};
+use crate::limits::{
+    CONSUMERS_PER_QUEUE_MAX, RECEIVE_BYTES_MAX, RECEIVE_MESSAGES_MAX, RECEIVERS_PER_QUEUE_MAX,
+    WINDOW_MESSAGES_MAX,
+};
 use crate::queue::store::consumers::{Consumer, ConsumerPhase, Consumers};
 use crate::queue::store::idempotency::RememberedReceive;
 use crate::queue::store::messages::{NewLease, Rank};
@@ -29,7 +33,7 @@ impl Queue {
         if let Some(before) = self.idempotency.earlier_receive(receive.request, context.now_ms) {
             return Some(self.repeat_receive(receive, before, context));
         }
-        if let Err(rejection) = self.check_exclusive(receive.consumer, false, context.now_ms) {
+        if let Err(rejection) = self.check_receiver(receive.consumer, context.now_ms) {
             return Some(Reply::Rejected(rejection));
         }
         if receive.sequences.len() > RECEIVE_MESSAGES_MAX as usize {
@@ -52,6 +56,25 @@ impl Queue {
         (!finds && !receive.remember_empty).then_some(nothing)
     }
 
+    /// See [`Machine::finds_nothing`](crate::machine::Machine::finds_nothing).
+    pub(crate) fn finds_nothing(&self, receive: &Receive, now_ms: TimestampMs) -> bool {
+        if self.messages.has_unreserved() || self.has_waiting() {
+            return false;
+        }
+        let consumer =
+            self.consumers.number_of(receive.consumer).and_then(|number| self.consumers.get(number));
+        let changes_state = receive.remember_empty || self.must_record_use(now_ms);
+        let may_be_refused = [receive.consumer, receive.request].contains(&Id128::default())
+            || self.has_expired()
+            || self.binding_target().is_some()
+            || self.check_receiver(receive.consumer, now_ms).is_err()
+            || consumer.is_some_and(is_at_window_max);
+        let may_get_its_own = !receive.sequences.is_empty()
+            || consumer.is_some_and(|consumer| !consumer.reserved.is_empty())
+            || self.idempotency.earlier_receive(receive.request, now_ms).is_some();
+        !(changes_state || may_be_refused || may_get_its_own)
+    }
+
     /// To be called after [`Self::reply_without_lease`] had no answer.
     pub(crate) fn receive(&mut self, context: &mut ApplyContext<'_>, receive: &Receive) -> Reply {
         self.record_use(context.now_ms);
@@ -69,19 +92,19 @@ impl Queue {
         }
         let Some(first) = first else {
             if receive.remember_empty {
-                self.idempotency.remember_receive(receive, 0, 0, context.now_ms);
+                self.idempotency.remember_receive(receive, 0, 0, context);
             }
             // Pulled messages may be for others.
             self.assign(context);
             return Reply::Received { deliveries: Vec::new(), repeated: false };
         };
-        let Some(number) = self.unary_consumer(receive.consumer, context.now_ms) else {
+        let Some(number) = self.unary_consumer(context, receive.consumer) else {
             return Reply::Rejected(Rejection::TooManyConsumers);
         };
         let deliveries = self.deliver_batch(context, receive, number, first, &mut source);
         if let Some(delivery) = deliveries.first() {
             let count = deliveries.len() as u32;
-            self.idempotency.remember_receive(receive, delivery.token, count, context.now_ms);
+            self.idempotency.remember_receive(receive, delivery.token, count, context);
         }
         // What others have room for may have been behind the messages that were leased now.
         self.assign(context);
@@ -145,10 +168,11 @@ impl Queue {
             return None;
         }
         let own = consumer.and_then(|consumer| consumer.reserved.first().copied());
+        let unreserved = self.next_unreserved();
         if by_group {
-            return own.map(Rank::sequence).or_else(|| self.messages.first_by_attempts());
+            return own.map(Rank::sequence).or_else(|| self.messages.first_by_attempts(unreserved?));
         }
-        [own, self.messages.first_unreserved()].into_iter().flatten().min().map(Rank::sequence)
+        [own, unreserved].into_iter().flatten().min().map(Rank::sequence)
     }
 
     /// The same as [`Self::next_for`], but a subscription pulls waiting messages until there is one.
@@ -171,10 +195,12 @@ impl Queue {
     }
 
     /// The consumer, which is added if it is new; `None` if there are too many.
-    fn unary_consumer(&mut self, id: Id128, now_ms: TimestampMs) -> Option<u64> {
-        let phase = ConsumerPhase::Unary(now_ms.saturating_add(self.settings().resume_ms));
+    fn unary_consumer(&mut self, context: &ApplyContext<'_>, id: Id128) -> Option<u64> {
+        let phase = ConsumerPhase::Unary(context.now_ms.saturating_add(self.settings().resume_ms));
         let Some(number) = self.consumers.number_of(id) else {
-            let has_free_slot = self.consumers.len() < CONSUMERS_PER_QUEUE_MAX;
+            let has_more = context.level >= RECEIVER_OPTIONS_LEVEL;
+            let limit = if has_more { RECEIVERS_PER_QUEUE_MAX } else { CONSUMERS_PER_QUEUE_MAX };
+            let has_free_slot = self.consumers.len() < limit;
             return has_free_slot.then(|| self.consumers.add(Consumer::new(id, phase)));
         };
         if matches!(self.consumers.get(number)?.phase, ConsumerPhase::Unary(_)) {

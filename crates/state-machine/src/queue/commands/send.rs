@@ -11,7 +11,7 @@ use crate::limits::{
     BODY_BYTES_MAX, DROPS_PER_COMMAND_MAX, GROUP_KEY_BYTES_MAX, PAYLOAD_OVERHEAD_BYTES_MAX, PRIORITY_MAX,
     SEND_BYTES_MAX, SEND_MESSAGES_MAX,
 };
-use crate::queue::store::messages::{DueTime, IncomingMessage, MessageContent, PendingTransfer};
+use crate::queue::store::messages::{DueTime, IncomingMessage, MessageContent, PendingTransfer, body_bytes};
 use crate::queue::{ApplyContext, Queue, Routes};
 use crate::reply::{LeaveReason, Rejection, Reply, Sent};
 use crate::wall_clock::ApplyTime;
@@ -28,6 +28,15 @@ pub(crate) struct SendPlan {
     dedup_ids: usize,
     /// Of a topic.
     routes: Routes,
+}
+
+impl SendPlan {
+    /// Of the messages that are appended.
+    fn body_bytes(&self, send: &Send) -> u64 {
+        let of = |message: &NewMessage| u64::from(body_bytes(&message.payload));
+        let duplicates = self.duplicates.iter().map(|(position, _)| of(&send.messages[*position as usize]));
+        send.messages.iter().map(of).sum::<u64>() - duplicates.sum::<u64>()
+    }
 }
 
 impl Queue {
@@ -155,7 +164,7 @@ impl Queue {
             plan.last_bytes = message.payload.len() as u64;
             plan.bytes += plan.last_bytes;
         }
-        self.check_room(&plan)?;
+        self.check_room(send, &plan)?;
         self.check_room_for_ids(send, &plan, now.ms)?;
         if self.topic().is_some() {
             plan.routes = self.route(send, &plan.duplicates)?;
@@ -215,12 +224,12 @@ impl Queue {
         Ok(())
     }
 
-    fn check_room(&self, plan: &SendPlan) -> Result<(), Rejection> {
+    fn check_room(&self, send: &Send, plan: &SendPlan) -> Result<(), Rejection> {
         if plan.count == 0 {
             return Ok(());
         }
         self.check_eviction_backlog()?;
-        self.check_ready_room(plan.count, plan.bytes)?;
+        self.check_ready_room(plan.count, || plan.body_bytes(send))?;
         // The first messages of a batch may make room for its last one.
         let wanted = if self.evicts_oldest() { (1, plan.last_bytes) } else { (plan.count, plan.bytes) };
         let ((length, bytes), length_max) = (self.unevictable(), self.settings().length_max);

@@ -24,7 +24,7 @@ struct Settlement<'a> {
     consumer: Option<u64>,
     action: SettleAction,
     item: &'a SettleItem,
-    /// Only single tokens can be acknowledged late.
+    /// Only single tokens can be settled late.
     late: Option<LateAck>,
 }
 
@@ -54,9 +54,13 @@ impl Queue {
                     }
                     ([wide], None) if !is_single(wide) => {}
                     (singles, _) => {
-                        let late = item.late.filter(|_| action == SettleAction::Ack);
                         let tokens = singles.iter().map(|single| single.first);
-                        self.settle_all(context, Settlement { late, ..how }, tokens, &mut outcomes);
+                        self.settle_all(
+                            context,
+                            Settlement { late: item.late, ..how },
+                            tokens,
+                            &mut outcomes,
+                        );
                     }
                 }
             }
@@ -112,8 +116,10 @@ impl Queue {
                     outcomes.extend(run.tokens.iter().map(|token| SettleOutcome { token, result }));
                 }
                 Err(result) => {
-                    let outcome = SettleOutcome { token, result };
-                    outcomes.push(how.late.map_or(outcome, |late| self.ack_late(context, outcome, late)));
+                    let ordinary = SettleOutcome { token, result };
+                    let result =
+                        how.late.map_or(result, |late| self.settle_late(context, ordinary, how.item, late));
+                    outcomes.push(SettleOutcome { token, result });
                 }
             }
         }

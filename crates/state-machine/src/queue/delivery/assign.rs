@@ -32,7 +32,7 @@ impl Queue {
         }
         while self.consumers.any_open() && self.may_lease(context.now_ms) {
             let sticky = self.consumers.first_sticky();
-            let first = self.messages.first_unreserved();
+            let first = self.next_unreserved();
             if first.is_none() && sticky.is_none() && self.pull(context, &mut budget) {
                 self.refresh_consumers();
                 continue;
@@ -99,7 +99,9 @@ impl Queue {
 
     /// Whether a receive could get something, whichever consumer sends it.
     pub(crate) fn has_offer(&self) -> bool {
-        let is_taken = self.settings().single_active && self.consumers.best_attached().is_some();
+        let is_taken = self.settings().single_active
+            && !self.settings().shared_receives
+            && self.consumers.best_attached().is_some();
         let has_room = self.messages.leases().len() < LEASES_PER_QUEUE_MAX;
         (self.messages.has_unreserved() || self.has_waiting()) && !is_taken && has_room
     }
@@ -140,6 +142,7 @@ impl Queue {
         let granted = self.messages.lease_run(&mut self.consumers, run, now_ms, grant, complete);
         self.totals.delivered += granted.count;
         self.totals.redelivered += granted.redelivered;
+        self.advance_priority_turn(granted.count - granted.redelivered);
     }
 
     /// The delivery of a live lease, to be sent once more.

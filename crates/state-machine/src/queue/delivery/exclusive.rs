@@ -6,6 +6,15 @@ use crate::queue::store::consumers::{Consumer, ConsumerPhase};
 use crate::reply::Rejection;
 
 impl Queue {
+    /// Refuses a receive while another consumer has the queue alone.
+    pub(in crate::queue) fn check_receiver(
+        &self,
+        consumer: Id128,
+        now_ms: TimestampMs,
+    ) -> Result<(), Rejection> {
+        if self.settings().shared_receives { Ok(()) } else { self.check_exclusive(consumer, false, now_ms) }
+    }
+
     /// Refuses a consumer that may not share the queue with those that are there.
     pub(in crate::queue) fn check_exclusive(
         &self,
@@ -15,7 +24,8 @@ impl Queue {
     ) -> Result<(), Rejection> {
         let uses_queue = |other: &Consumer| {
             let holds_leases = other.in_flight > 0 && matches!(other.phase, ConsumerPhase::Unary(_));
-            other.id != consumer && (other.is_present(now_ms) || holds_leases)
+            other.id != consumer
+                && (other.is_present(now_ms) || (holds_leases && !self.settings().shared_receives))
         };
         let is_taken = if is_exclusive || self.settings().exclusive {
             self.consumers.iter().any(|(_, other)| uses_queue(other))

@@ -2,6 +2,7 @@
 
 use crate::feature_level::{LAST_HOLDER_LEVEL, SUSPECTS_LEVEL};
 use crate::ids::{TimestampMs, Token};
+use crate::queue::store::consumers::ConsumerPhase;
 use crate::queue::store::messages::{Lease, LeaseEnd, LeaseRun, PendingTransfer};
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Effect, LeaveReason, ParkReason, ReturnReason, SettleResult};
@@ -127,6 +128,12 @@ impl Queue {
             if later.is_removed {
                 self.release_in_topic(later.lease.sequence);
                 self.totals.acked += 1;
+            } else if later.lease.deadline_ms > context.now_ms && self.keeps_deadlines(number, reason) {
+                self.messages.reschedule(
+                    &mut self.consumers,
+                    later.lease.sequence,
+                    Some(later.lease.deadline_ms),
+                );
             }
         }
         if is_exhausted {
@@ -134,6 +141,17 @@ impl Queue {
         }
         self.conflate_group_of(context.topic.as_deref(), sequence);
         ended
+    }
+
+    /// Whether the messages behind a returned one wait until their leases would have ended. A consumer
+    /// without a stream does not hear that it has lost them, and may still work on them.
+    fn keeps_deadlines(&self, holder: u64, reason: ReturnReason) -> bool {
+        self.settings().batch_by_group
+            && matches!(reason, ReturnReason::Nacked | ReturnReason::Expired)
+            && self
+                .consumers
+                .get(holder)
+                .is_some_and(|holder| matches!(holder.phase, ConsumerPhase::Unary(_)))
     }
 
     /// Ends the lease of a message that has had all its attempts: it goes to the dead-letter target, or is

@@ -3,21 +3,33 @@
 //! It is the attached one with the highest priority; of several, the one that attached first. Another
 //! consumer takes over when no message is leased any more: the old one has settled its messages, has
 //! detached, or did not come back in time (`resume_ms`). Consumers without a stream are served while none is
-//! attached.
+//! attached. With `shared_receives` they always are, and what they hold does not count.
 
+use crate::command::QueueSettings;
+use crate::queue::store::consumers::{Consumer, ConsumerPhase};
 use crate::queue::{ApplyContext, Queue};
 
 impl Queue {
-    pub(crate) fn is_single_active(&self) -> bool {
-        self.settings().single_active
+    /// Whether new settings can give a consumer a message that the present ones keep from it.
+    pub(crate) fn may_unblock(&self, new: &QueueSettings) -> bool {
+        let old = self.settings();
+        (old.single_active && !new.single_active)
+            || old.shared_receives != new.shared_receives
+            || old.priority_burst != new.priority_burst
     }
 
     /// Whether a consumer may get messages now; `None` stands for a new one.
     pub(in crate::queue) fn is_active_consumer(&self, number: Option<u64>) -> bool {
-        let in_flight =
-            number.and_then(|number| self.consumers.get(number)).map_or(0, |known| known.in_flight);
-        let best = self.consumers.best_attached();
-        u64::from(in_flight) == self.messages.leases().len() && (best.is_none() || best == number)
+        let consumer = number.and_then(|number| self.consumers.get(number));
+        let is_shared = self.settings().shared_receives;
+        let has_no_stream = |one: &Consumer| matches!(one.phase, ConsumerPhase::Unary(_));
+        if is_shared && consumer.is_none_or(has_no_stream) {
+            return true;
+        }
+        let held_by_others =
+            self.messages.leases().len() - consumer.map_or(0, |known| u64::from(known.in_flight));
+        let is_alone = held_by_others == 0 || (is_shared && held_by_others == self.consumers.unary_leases());
+        is_alone && self.consumers.best_attached().is_none_or(|best| Some(best) == number)
     }
 
     /// The same as `assign`, for the one active consumer.

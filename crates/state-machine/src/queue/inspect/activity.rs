@@ -30,7 +30,7 @@ impl Queue {
             bytes_max: limits.bytes_max,
             ready_max: limits.ready_max,
             ready_bytes_max: limits.ready_bytes_max,
-            ready_bytes: if limits.ready_bytes_max == 0 { 0 } else { self.ready_bytes() },
+            ready_bytes: if limits.ready_bytes_max == 0 { 0 } else { self.messages.ready_bytes() },
             drops_oldest: self.evicts_oldest(),
             dead_letter: &self.settings().dead_letter,
         }

@@ -21,7 +21,7 @@ impl Queue {
         if !self.may_lease(now_ms) {
             return Ok(());
         }
-        let unreserved = self.messages.peek_first_unreserved();
+        let unreserved = self.messages.peek_first_unreserved().map(|highest| self.in_turn(highest));
         if self.settings().single_active {
             let active =
                 self.consumers.best_attached().filter(|number| self.is_active_consumer(Some(*number)));

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::ids::TimestampMs;
-use crate::limits::{PEEK_STEPS_MAX, PRIORITY_MAX};
+use crate::ids::{Sequence, TimestampMs};
+use crate::limits::{CONSUMERS_PER_QUEUE_MAX, PEEK_STEPS_MAX, PRIORITY_MAX};
 use crate::machine::{ConsumerInfo, QueueInfo, QueueNumbers};
 use crate::queue::Queue;
 use crate::queue::store::messages::{Rank, Slot};
@@ -35,10 +35,16 @@ impl Queue {
         }
     }
 
+    pub(crate) fn first_delivered_ms(&self, sequence: Sequence) -> Option<TimestampMs> {
+        self.messages.first_delivered_ms(sequence)
+    }
+
     pub(crate) fn info(&self, topic: Option<&Self>) -> QueueInfo {
         let numbers = self.numbers(topic);
         let best = self.consumers.best_attached();
-        let consumers = self.consumers.iter().map(|(number, consumer)| ConsumerInfo {
+        // Streams attach only while there are fewer consumers than this, so all of them are listed.
+        let listed = self.consumers.iter().take(CONSUMERS_PER_QUEUE_MAX);
+        let consumers = listed.map(|(number, consumer)| ConsumerInfo {
             consumer: consumer.id,
             name: consumer.name.clone(),
             is_attached: consumer.attached(),

@@ -84,6 +84,7 @@ impl Queue {
             dead_letter_total: self.totals.dead,
             dropped_total: self.totals.dropped,
             rounds: self.messages.reached_rounds(),
+            priority_turn: self.priority_turn,
             slow_start: self.consumers.slow_start(),
             uid: if self.row_uid() == self.uid() { 0 } else { self.uid() },
             ..QueueRow::default()

@@ -103,6 +103,7 @@ impl Queue {
             ^ words_if_used(57, &[fair_by])
             ^ words_if_used(58, &[self.row_uid() ^ self.uid()])
             ^ words_if_used(70, &[u64::from(self.consumers.slow_start())])
+            ^ words_if_used(155, &[self.priority_turn])
             ^ settings.hash_of_newer()
     }
 }

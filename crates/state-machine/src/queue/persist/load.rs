@@ -91,6 +91,7 @@ impl QueueLoader {
         queue.idle_expiry = IdleExpiry::new(row.used_ms, row.expired);
         queue.inboxes = load_inboxes(&row, queue.subscription().is_some())?.into();
         queue.consumers = Consumers::of_row(&row)?;
+        queue.priority_turn = row.priority_turn;
         queue.totals = load_totals(&row)?;
         let order = queue.role.order(put.settings.strict);
         let messages = MessagesLoader::new(&row, order, queue.kind() == QueueKind::Queue)?;

@@ -52,6 +52,13 @@ impl Definition {
         true
     }
 
+    pub(in crate::queue) fn turn_on_compaction(&mut self) {
+        self.settings.compact = true;
+        if let Some(requested) = &mut self.requested_settings {
+            requested.compact = true;
+        }
+    }
+
     pub(in crate::queue) fn uid(&self) -> QueueUid {
         self.uid
     }

@@ -15,12 +15,17 @@ const SEARCH_MESSAGES_MAX: usize = 4_096;
 const LEAVING_MESSAGES_MAX: u64 = 16_384;
 
 impl Queue {
-    /// Checks a send of `count` messages with `bytes`. Senders must not evict faster than dead letters leave.
+    /// Checks a send of `count` messages whose bodies have `bytes`. Senders must
+    /// not evict faster than dead letters leave.
     ///
     /// # Errors
     /// `QueueFull`.
     #[inline]
-    pub(in crate::queue) fn check_ready_room(&self, count: u64, bytes: u64) -> Result<(), Rejection> {
+    pub(in crate::queue) fn check_ready_room(
+        &self,
+        count: u64,
+        bytes: impl FnOnce() -> u64,
+    ) -> Result<(), Rejection> {
         if !self.has_ready_limit() {
             return Ok(());
         }
@@ -28,10 +33,10 @@ impl Queue {
             return Err(Rejection::QueueFull("its own dead letters wait to leave".into()));
         }
         self.ready_room(count)?;
-        self.ready_bytes_room(bytes).map(drop)
+        self.ready_bytes_room(bytes()).map(drop)
     }
 
-    /// How many more bytes the queue takes.
+    /// How many more bytes of bodies the queue takes.
     ///
     /// # Errors
     /// `QueueFull` if that is less than `wanted`.
@@ -40,9 +45,9 @@ impl Queue {
         if bytes_max == 0 || self.evicts_oldest() {
             return Ok(u64::MAX);
         }
-        let ready = self.ready_bytes();
-        match bytes_max.saturating_sub(ready) {
-            room if room >= wanted => Ok(room),
+        let ready = self.messages.ready_bytes();
+        match bytes_max.checked_sub(ready) {
+            Some(room) if room >= wanted => Ok(room),
             _ => Err(Rejection::QueueFull(format!("{ready} of {bytes_max} ready bytes"))),
         }
     }
@@ -90,10 +95,12 @@ impl Queue {
                 break;
             }
             oldest = oldest.and_then(|from| self.oldest_ready(from));
-            let head = oldest.or_else(|| Some(self.messages.first_unreserved()?.sequence()));
+            let head = oldest.or_else(|| Some(self.next_unreserved()?.sequence()));
             let Some(sequence) = head else { break };
             surplus = surplus.saturating_sub(1);
-            surplus_bytes = surplus_bytes.saturating_sub(self.messages.bytes_of(sequence).into());
+            let Some(slot) = self.messages.get(sequence) else { break };
+            surplus_bytes = surplus_bytes.saturating_sub(slot.ready_bytes());
+            self.advance_priority_turn(u64::from(slot.attempts == 0));
             self.evict(sequence, context.now_ms);
         }
         // The new head may fit a window that the old one did not.
@@ -117,17 +124,10 @@ impl Queue {
             max => self.ready_len().saturating_sub(max),
         };
         let bytes = match self.settings().ready_bytes_max {
-            max if max == 0 || self.messages.bytes() <= max => 0,
-            max => self.ready_bytes().saturating_sub(max),
+            0 => 0,
+            max => self.messages.ready_bytes().saturating_sub(max),
         };
         (messages, bytes)
-    }
-
-    pub(in crate::queue) fn ready_bytes(&self) -> u64 {
-        let messages = &self.messages;
-        let in_flight: u64 = self.consumers.iter().map(|(_, consumer)| consumer.in_flight_bytes).sum();
-        let set_aside = messages.delayed().bytes() + messages.parked().bytes() + messages.outbox().bytes();
-        messages.bytes().saturating_sub(in_flight + set_aside)
     }
 
     fn ready_len(&self) -> u64 {

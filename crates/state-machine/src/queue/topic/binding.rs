@@ -19,6 +19,7 @@ use crate::queue::ApplyContext;
 use crate::queue::Queue;
 use crate::queue::collections::seq_map::{bit_of, chunk_of};
 use crate::queue::store::messages::SlotState;
+use crate::queue::store::messages::body_bytes;
 use crate::reply::{Payload, Rejection, Reply};
 use crate::wall_clock::ApplyTime;
 
@@ -217,7 +218,7 @@ impl Queue {
         self.check_outbox_backlog(from_queue)?;
         let ready_room = usize::try_from(self.ready_room(1)?).unwrap_or(usize::MAX);
         // One that is larger than that limit waits until nothing is ready.
-        let first_bytes = messages.first().map_or(0, |message| message.payload.len() as u64);
+        let first_bytes = messages.first().map_or(0, |message| u64::from(body_bytes(&message.payload)));
         let ready_bytes_room =
             self.ready_bytes_room(first_bytes.min(self.settings().ready_bytes_max))?.max(first_bytes);
         // Messages in the outbox take no room from those that come the same way, or two full queues could
@@ -226,11 +227,13 @@ impl Queue {
         let (length, bytes) = (length - self.messages.outbox().len(), bytes - self.messages.outbox().bytes());
         let (length_max, bytes_max) = (self.settings().length_max, self.settings().bytes_max);
         let (mut length_then, mut bytes_then) = (length, bytes);
+        let mut bodies_then = 0;
         let fits = |message: &&TransferMessage| {
             let is_first = length_then == 0;
             length_then += 1;
             bytes_then += message.payload.len() as u64;
-            let has_room = bytes_then <= bytes_max && bytes_then - bytes <= ready_bytes_room;
+            bodies_then += u64::from(body_bytes(&message.payload));
+            let has_room = bytes_then <= bytes_max && bodies_then <= ready_bytes_room;
             length_then <= length_max && (has_room || is_first)
         };
         match messages.iter().take(ready_room).take_while(fits).count() {

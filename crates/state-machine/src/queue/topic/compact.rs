@@ -5,9 +5,11 @@
 //! body is a tombstone: it deletes its key. It is held only while an older message of the key is there, so
 //! that no reader gets the older one without it. Invariant: `latest` has the last live message of every key,
 //! except for keys that have expired, and tombstones that are alone and not kept: see `key_retention.rs`.
+//! It has none from before the topic was compacted: see `late_compaction.rs`.
 
 use std::collections::BTreeMap;
 
+use super::late_compaction::HeadSize;
 use super::role::Role;
 use crate::digest;
 use crate::ids::Sequence;
@@ -20,6 +22,8 @@ pub(super) struct LatestByKey {
     latest: BTreeMap<u32, Sequence>,
     /// Their payload bytes.
     pub(super) bytes: u64,
+    /// What the topic had before it was compacted.
+    pub(super) head: HeadSize,
 }
 
 impl Queue {
@@ -27,7 +31,7 @@ impl Queue {
         self.topic().is_some_and(|topic| topic.compact.is_some())
     }
 
-    fn latest_of(&self, group: u32) -> Option<Sequence> {
+    pub(super) fn latest_of(&self, group: u32) -> Option<Sequence> {
         self.topic()?.compact.as_ref()?.latest.get(&group).copied()
     }
 
@@ -65,7 +69,7 @@ impl Queue {
 
     /// Whether a new subscription can read a live message.
     pub(crate) fn is_readable(&self, sequence: Sequence) -> bool {
-        sequence >= self.kept_from() || self.is_latest(sequence)
+        sequence >= self.kept_from() || self.is_latest(sequence) || self.is_in_uncompacted_head(sequence)
     }
 
     /// A message was appended: it replaces the newest one of its key.
@@ -100,7 +104,8 @@ impl Queue {
 
     fn find_latest(&self) -> BTreeMap<u32, Sequence> {
         let mut latest = BTreeMap::new();
-        let unexpired = self.messages.iter_from(self.log_row().keys_from);
+        let row = self.log_row();
+        let unexpired = self.messages.iter_from(row.keys_from.max(row.compacted_from));
         for (sequence, slot) in unexpired.filter(|(_, slot)| slot.group != NO_GROUP) {
             latest.insert(slot.group, sequence);
         }
@@ -122,9 +127,10 @@ impl Queue {
         }
         let latest = self.find_latest();
         let bytes = self.bytes_of_all(&latest);
+        let head = self.measure_head();
         let Some(topic) = self.topic_mut() else { return };
         latest.values().for_each(|sequence| topic.hold(*sequence));
-        topic.compact = Some(LatestByKey { latest, bytes });
+        topic.compact = Some(LatestByKey { latest, bytes, head });
     }
 
     /// See [`crate::invariants::check`]: counts what compaction holds.

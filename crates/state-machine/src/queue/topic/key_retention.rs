@@ -71,7 +71,8 @@ impl Queue {
             return None;
         }
         let (sequence, slot) = self.messages.iter_from(row.keys_from).next()?;
-        let is_too_much = (1..self.topic()?.compact.as_ref()?.bytes).contains(&settings.compacted_bytes);
+        let compact = self.topic()?.compact.as_ref()?;
+        let is_too_much = (1..compact.bytes + compact.head.bytes).contains(&settings.compacted_bytes);
         let due_ms = match settings.key_ttl_ms {
             _ if is_too_much || sequence < row.retain_from => 0,
             0 => return None,
@@ -88,7 +89,9 @@ impl Queue {
             log.row.retain_from = log.row.retain_from.max(sequence + 1);
             log.row.start_offset = log.row.start_offset.max(end_offset);
         }
-        if self.is_latest(sequence) {
+        if sequence < self.log_row().compacted_from {
+            self.release_from_head(sequence);
+        } else if self.is_latest(sequence) {
             self.set_latest(group, None);
             self.release(sequence);
         }
@@ -96,6 +99,9 @@ impl Queue {
 
     /// The next message that becomes older than `tombstone_ms`.
     fn next_to_outlast(&self) -> Option<NextMessage> {
+        if !self.topic()?.uncompacted_head().is_empty() {
+            return None;
+        }
         let from = self.has_kept_tombstones().then(|| self.log_row().tombstones_from)?;
         let (sequence, slot) = self.messages.iter_from(from).next()?;
         let tombstone_ms = self.settings().tombstone_ms;

@@ -95,6 +95,12 @@ impl LogView<'_> {
         sequences.iter().any(|sequence| *sequence >= first && has(*sequence))
     }
 
+    /// Whether [`Self::latest`] can tell: it does not know the messages from before a topic was compacted.
+    #[must_use]
+    pub fn knows_latest(self, key: &[u8]) -> bool {
+        !self.topic.may_be_in_head(key)
+    }
+
     /// The newest message of a key in a compacted topic; `None` if it has none, or was deleted.
     #[must_use]
     pub fn latest(self, key: &[u8]) -> Option<OffsetMessage> {

@@ -14,11 +14,13 @@ pub mod binding;
 pub mod compact;
 mod hold_counts;
 mod key_retention;
+mod late_compaction;
 pub mod latest_only;
 pub mod log_view;
 mod matches;
 mod record_log;
 mod record_producers;
+mod rejoin;
 pub mod retain;
 pub mod role;
 pub mod seek;
@@ -195,7 +197,7 @@ impl Topic {
     }
 
     pub(super) fn is_held(&self, sequence: Sequence) -> bool {
-        self.hold_counts.is_held(sequence)
+        self.hold_counts.is_held(sequence) || self.uncompacted_head().contains(&sequence)
     }
 
     /// Packs the counts of holds that have changed.
@@ -315,7 +317,7 @@ impl Queue {
     pub(crate) fn release(&mut self, sequence: Sequence) {
         let Some(topic) = self.topic_mut() else { return };
         let left = topic.hold_counts.change(sequence, |count| count.saturating_sub(1));
-        if left == Some(0) && sequence < topic.trimmed_to {
+        if left == Some(0) && sequence < topic.trimmed_to && !topic.uncompacted_head().contains(&sequence) {
             self.discard(sequence);
         }
     }
@@ -400,6 +402,7 @@ impl Queue {
             return Err("a cursor is below what was trimmed".into());
         }
         self.check_retained(topic)?;
+        self.check_head(topic)?;
         match live(&self.messages).into_iter().find(|at| *at < topic.trimmed_to && !topic.is_held(*at)) {
             Some(at) => Err(format!("message {at} is kept for nobody")),
             None => Ok(()),

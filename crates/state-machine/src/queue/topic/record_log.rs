@@ -38,9 +38,17 @@ impl RecordLog {
     }
 
     pub(super) fn hash(&self) -> u64 {
-        let RecordLogRow { extra_records, start_offset, retain_from, keys_from, tombstones_from } = self.row;
+        let RecordLogRow {
+            extra_records,
+            start_offset,
+            retain_from,
+            keys_from,
+            tombstones_from,
+            compacted_from,
+        } = self.row;
         digest::words(102, &[extra_records, start_offset, retain_from, self.producers.hash_sum])
             ^ digest::words_if_used(145, &[keys_from, tombstones_from])
+            ^ digest::words_if_used(160, &[compacted_from])
     }
 
     /// Writes the rows that changed.
@@ -174,13 +182,18 @@ impl Queue {
         if self.log_bounds().end_offset + u64::from(record_count) >= COUNTER_END {
             return invalid("the topic has used up its offsets");
         }
-        if batch.if_no_subscriptions && self.topic().is_some_and(|topic| !topic.subscriptions.is_empty()) {
+        let has_subscriptions = self.topic().is_some_and(|topic| !topic.subscriptions.is_empty());
+        // Compaction cannot read such a body either, and its sender may not know yet that it has begun.
+        if batch.if_no_subscriptions && (has_subscriptions || self.is_compacted_late()) {
             return Err(Rejection::HasSubscriptions);
         }
         if !batch.if_latest.is_empty() && !self.is_compact() {
             return invalid("only a compacted topic knows the newest message of a key");
         }
         for (position, IfLatest { key, offset }) in (0_u32..).zip(&batch.if_latest) {
+            if self.may_be_in_head(key) {
+                return invalid("a key may have its newest message from before the topic was compacted");
+            }
             let actual = self.latest_with_key(key).map(|latest| self.messages.span_of(latest).offset(latest));
             if actual != *offset {
                 return Err(Rejection::NotLatest { position, actual });

@@ -103,8 +103,10 @@ impl Queue {
 
     /// Messages and payload bytes that count in the limits of the queue.
     pub(in crate::queue) fn usage(&self) -> (u64, u64) {
-        let (count, bytes) =
-            self.topic().map_or((0, 0), |topic| (topic.retained.count, topic.retained.bytes));
+        let (count, bytes) = self.topic().map_or((0, 0), |topic| {
+            let head = topic.head_size();
+            (head.count + topic.retained.count, head.bytes + topic.retained.bytes)
+        });
         (self.messages.len() - count, self.messages.bytes() - bytes)
     }
 

@@ -142,6 +142,9 @@ impl Topic {
             "a topic retains more than it has",
         )?;
         ensure(row.priority_end <= row.next_sequence, "a message that was never published has a priority")?;
+        let compacted_from = row.record_log.map_or(0, |log| log.compacted_from);
+        let compacted_from_max = if self.compact.is_some() { retained } else { 0 };
+        ensure(compacted_from <= compacted_from_max, "compaction begins where it cannot")?;
         (self.trimmed_to, self.kept_from, self.priority_end) = (row.trimmed_to, kept, row.priority_end);
         self.retained = RetainedTail::starting_at(retained);
         let log = row.record_log.map(|log| RecordLog::of_row(log, row.next_sequence));

@@ -83,6 +83,14 @@ impl Queue {
 
     /// Lets all messages from `sequence` on wait for a subscription for which none waits.
     fn start_at(&mut self, topic: &mut Self, sequence: Sequence) {
+        if topic.is_compact() && self.cursor().is_some() {
+            // It is older than the compaction, which has left gaps that a cursor cannot count.
+            self.switch_to_matches(topic);
+            if let Some(topic) = topic.topic_mut() {
+                topic.subscriptions.insert(self.uid(), false);
+                topic.index.insert(self.uid(), None, None);
+            }
+        }
         let (uid, end) = (self.uid(), topic.messages.next_sequence());
         let before = self.messages.move_cursor(sequence);
         let (count, bytes) = (end - sequence, topic.bytes_from(sequence));

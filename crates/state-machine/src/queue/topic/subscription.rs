@@ -301,7 +301,7 @@ impl Queue {
     }
 
     /// Replaces the cursor by a bit for each waiting message.
-    fn switch_to_matches(&mut self, topic: &mut Self) {
+    pub(super) fn switch_to_matches(&mut self, topic: &mut Self) {
         let cursor = self.messages.next_sequence();
         let waiting: Vec<Sequence> = topic.messages.iter_from(cursor).map(|(sequence, _)| sequence).collect();
         let mut matches = Matches::default();
@@ -416,87 +416,5 @@ impl Queue {
                 matches.iter_down_from(from).filter_map(|at| topic.messages.get(at).map(|slot| (at, slot))),
             ),
         }
-    }
-
-    /// After a load: joins its topic again, and counts what waits.
-    ///
-    /// # Errors
-    /// If the topic and the subscription contradict each other.
-    pub(crate) fn rejoin(&mut self, topic: &mut Self) -> Result<(), String> {
-        if self.messages.next_sequence() > topic.messages.next_sequence() {
-            return Err("its cursor is beyond the end of its topic".into());
-        }
-        let source = self.subscription().map(|subscription| subscription.source.clone()).unwrap_or_default();
-        topic
-            .add_subscription(self.uid(), &source, self.cursor())
-            .map_err(|rejection| rejection.to_string())?;
-        let (uid, end) = (self.uid(), topic.messages.next_sequence());
-        let replaying = self.subscription().and_then(|subscription| subscription.replaying);
-        if let Some(topic) = topic.topic_mut() {
-            if self.cursor().is_some_and(|cursor| cursor < topic.kept_from) {
-                return Err("its cursor is below what its topic keeps".into());
-            }
-            if let Some(ReplayRange { at, end: replay_end }) = replaying {
-                if (at < topic.kept_from && topic.compact.is_none()) || replay_end > end {
-                    return Err("it replays what its topic does not keep".into());
-                }
-                topic.pin(uid, at);
-            }
-            self.held_in_topic().for_each(|sequence| topic.hold(sequence));
-        }
-        if topic.is_compact() && self.cursor().is_some() {
-            return Err("it has a cursor in a log that is compacted".into());
-        }
-        self.load_waiting_by_key(topic)?;
-        self.count_waiting(topic)
-    }
-
-    fn count_waiting(&mut self, topic: &Self) -> Result<(), String> {
-        let (mut waiting, mut waiting_bytes) = (0, 0);
-        for (_, slot) in self.waiting_from(topic, 0) {
-            waiting += 1;
-            waiting_bytes += u64::from(slot.payload_bytes);
-        }
-        let Some(subscription) = self.subscription_mut() else { return Ok(()) };
-        (subscription.waiting, subscription.waiting_bytes) = (waiting, waiting_bytes);
-        if subscription.matches.as_ref().is_some_and(|matches| matches.count() != waiting) {
-            return Err("it waits for messages that its topic does not have".into());
-        }
-        Ok(())
-    }
-
-    /// See [`crate::invariants::check`].
-    pub(crate) fn check_subscription(&self, topic: &Self) -> Result<(), String> {
-        let Some(subscription) = self.subscription() else { return Ok(()) };
-        let waiting: Vec<u64> =
-            self.waiting_from(topic, 0).map(|(_, slot)| u64::from(slot.payload_bytes)).collect();
-        let counted = (subscription.waiting, subscription.waiting_bytes);
-        if (waiting.len() as u64, waiting.iter().sum::<u64>()) != counted {
-            return Err(format!("{} messages wait, counted {counted:?}", waiting.len()));
-        }
-        if let Some(ReplayRange { at, end }) = subscription.replaying {
-            let known = subscription.matches.as_ref().and_then(|matches| matches.iter_from(at).next());
-            if at >= end || self.messages.next_sequence() > at || known.is_some_and(|first| first < end) {
-                return Err("it has matches in a part that it has not replayed".into());
-            }
-        }
-        self.check_waiting_by_key(topic)?;
-        if !subscription.released.is_empty() {
-            return Err("the topic was not told of all that it is done with".into());
-        }
-        if subscription.matches.as_ref().is_some_and(|matches| matches.recompute() != matches.hash_sum) {
-            return Err("sum of matches is wrong".into());
-        }
-        match self.messages.iter().find(|(sequence, _)| topic.messages.get(*sequence).is_none()) {
-            Some((sequence, _)) => Err(format!("message {sequence} is not with the topic")),
-            None => Ok(()),
-        }
-    }
-
-    /// All messages that it holds in its topic.
-    pub(crate) fn held_in_topic(&self) -> impl Iterator<Item = Sequence> + '_ {
-        let matches = self.subscription().and_then(|subscription| subscription.matches.as_ref());
-        let own = self.messages.iter().map(|(sequence, _)| sequence);
-        own.chain(matches.into_iter().flat_map(|matches| matches.iter_from(0)))
     }
 }

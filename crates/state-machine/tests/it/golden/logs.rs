@@ -15,7 +15,8 @@ use crate::logs::{batch, put_topic};
 use crate::support::{Driver, Rows};
 
 /// The files of this module, without those of commands.
-pub const NAMES: [&str; 8] = [
+pub const NAMES: [&str; 9] = [
+    "row-topic-compacted-late",
     "batch-ignoring-limits",
     "row-topic-key-cursors",
     "row-topic-key-settings",
@@ -87,6 +88,8 @@ fn golden_fields_of_level_9() {
     check("batch-ignoring-limits", &AppendBatch { ignores_limits: true, ..AppendBatch::default() });
     let record_log = Some(RecordLogRow { keys_from: 4, tombstones_from: 5, ..RecordLogRow::default() });
     check("row-topic-key-cursors", &QueueRow { record_log, ..QueueRow::default() });
+    let record_log = Some(RecordLogRow { compacted_from: 6, ..RecordLogRow::default() });
+    check("row-topic-compacted-late", &QueueRow { record_log, ..QueueRow::default() });
     let settings =
         QueueSettings { tombstone_ms: 1, key_ttl_ms: 2, compacted_bytes: 3, ..QueueSettings::default() };
     check("row-topic-key-settings", &QueueRow { settings, ..QueueRow::default() });

@@ -2,14 +2,14 @@
 
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
-    Attach, CreateQueue, DeleteMessages, LateAck, Purge, SettleItem, Transaction,
+    Attach, CreateQueue, DeleteMessages, LateAck, Purge, Receive, SettleItem, Transaction,
 };
-use phalanx_state_machine::rows::{ConsumerRow, OutboxRow};
+use phalanx_state_machine::rows::{ConsumerRow, OutboxRow, PastDelivery};
 
 use super::{bytes, check};
 
 /// Each switch has a file of its own, since two that are both set could change places unnoticed.
-pub const NAMES: [&str; 13] = [
+pub const NAMES: [&str; 15] = [
     "option-attach-exclusive",
     "option-attach-keep-leases",
     "option-consumer-exclusive",
@@ -21,6 +21,8 @@ pub const NAMES: [&str; 13] = [
     "option-outbox-holder",
     "option-purge-forget",
     "option-purge-keep",
+    "option-past-first-delivery",
+    "option-receive-remember",
     "option-settle",
     "option-transaction-takes",
 ];
@@ -38,6 +40,8 @@ fn golden_options_decode_to_the_same_and_encode_to_the_same() {
     check("option-outbox-holder", &OutboxRow { last_holder: "ann".into(), ..OutboxRow::default() });
     check("option-purge-forget", &Purge { forget_dedup_ids: true, ..Purge::all(3) });
     check("option-purge-keep", &Purge { keep_in_flight: true, before: 70, ..Purge::all(3) });
+    check("option-past-first-delivery", &PastDelivery { first_delivered_ms: 70, ..PastDelivery::default() });
+    check("option-receive-remember", &Receive { remember_ms: 300_000, ..Receive::default() });
     let (late, reject_details) = (Some(LateAck { sequence: 70, attempt: 2 }), Some(bytes("why")));
     check("option-settle", &SettleItem { late, reject_details, ..SettleItem::default() });
     let takes = vec![DeleteMessages { uid: 3, sequences: vec![70, 72] }];

@@ -45,6 +45,8 @@ pub fn names() -> Vec<String> {
         "state-damaged",
         "queue-fair",
         "queue-slow-start",
+        "queue-priority-turn",
+        "lost-body",
         "results-transaction",
         "queue-departures",
         "state-ttl",
@@ -264,7 +266,8 @@ fn golden_rows_of_messages() {
         ..PageMessage::default()
     };
     let settled = PageMessage { is_settled: true, ..PageMessage::default() };
-    let lost = Some(Box::new(LostBody { hash: 0x0123_4567_89ab_cdef, bytes: 300 }));
+    let lost = Some(Box::new(LostBody { hash: 0x0123_4567_89ab_cdef, bytes: 300, body_bytes: 0 }));
+    check("row-lost-body", &LostBody { hash: 1, bytes: 9, body_bytes: 7 });
     let lost = PageMessage { lost, ..message(2, "", "customer-1") };
     check(
         "row-page-rewritten",
@@ -308,6 +311,7 @@ fn golden_rows_of_messages() {
     let fair = MessageStateRow { offset: 11, tenant: 76, round: 77, ..MessageStateRow::default() };
     check("row-state-fair", &PageStateRow { messages: vec![fair], ..PageStateRow::default() });
     let past = PastDelivery {
+        first_delivered_ms: 0,
         consumer: Id128 { hi: 79, lo: 80 },
         name: "worker-1".into(),
         delivered_ms: 1_700_000_000_017,
@@ -359,6 +363,8 @@ fn golden_rows_of_messages_whose_consumer_was_lost() {
         ..MessageStateRow::default()
     };
     check("row-state-damaged", &PageStateRow { messages: vec![damaged], ..PageStateRow::default() });
+    let settings = QueueSettings { priority_burst: 2, shared_receives: true, ..QueueSettings::default() };
+    check("row-queue-priority-turn", &QueueRow { settings, priority_turn: 1, ..QueueRow::default() });
     check("row-queue-slow-start", &QueueRow { slow_start: 81, ..QueueRow::default() });
 }
 

@@ -12,11 +12,11 @@ struct Published {
     at_ms: u64,
 }
 
-fn send(messages: Vec<NewMessage>) -> CommandKind {
+pub fn send(messages: Vec<NewMessage>) -> CommandKind {
     CommandKind::Send(Send { uid: TOPIC, messages, ..Send::default() })
 }
 
-fn offsets(machine: &Machine) -> Vec<u64> {
+pub fn offsets(machine: &Machine) -> Vec<u64> {
     invariants::check(machine).unwrap();
     machine.log_view(TOPIC).unwrap().fetch(0, u64::MAX).0.iter().map(|one| one.offset).collect()
 }

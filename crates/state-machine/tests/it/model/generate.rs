@@ -58,6 +58,8 @@ impl Profile {
             count_all_deliveries: rng.chance(15),
             overflow: if rng.chance(30) { 1 + rng.below(2) as i32 } else { 0 },
             single_active: rng.chance(15),
+            priority_burst: small(rng, 3),
+            shared_receives: rng.chance(20),
             ready_max: small(rng, 6),
             batch_by_group: rng.chance(20),
             ..QueueSettings::default()
@@ -198,6 +200,7 @@ impl Profile {
                 remember_empty: rng.chance(20),
                 auto_ack: rng.chance(10),
                 sequences: parked(rng, queue),
+                remember_ms: 0,
             }),
             (540..640, queue) => CommandKind::Attach(self.attach(rng, uid, queue)),
             (640..690, queue) => {
@@ -322,7 +325,7 @@ impl Profile {
 
     fn settle(&self, rng: &mut Rng, uid: u64, queue: Option<&Queue>) -> Settle {
         if let Some(queue) = queue.filter(|_| rng.chance(8)) {
-            return late_ack(rng, queue);
+            return late_settle(rng, queue);
         }
         let live: Vec<(u64, Id128)> = queue
             .map(|queue| {
@@ -344,12 +347,13 @@ fn purge(rng: &mut Rng, uid: u64) -> Purge {
 }
 
 /// By a consumer that the queue has forgotten: the model does not know for how long results are remembered.
-fn late_ack(rng: &mut Rng, queue: &Queue) -> Settle {
+fn late_settle(rng: &mut Rng, queue: &Queue) -> Settle {
     let token = any_token(rng, tokens_of(queue.uid, Some(queue)), 1);
     let returned = queue.messages.iter().find(|message| message.reason.is_some() && rng.chance(60));
     let sequence = returned.map_or_else(|| rng.below(queue.next_sequence + 1), |message| message.sequence);
     let item = SettleItem {
-        action: SettleAction::Ack.into(),
+        action: if rng.chance(50) { SettleAction::Ack } else { SettleAction::Nack }.into(),
+        delay_ms: 20 * rng.below(3),
         tokens: vec![TokenRange { first: token, last: token }],
         late: Some(LateAck { sequence, attempt: 1 + rng.below(2) as u32 }),
         ..Default::default()

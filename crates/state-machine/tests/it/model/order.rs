@@ -66,8 +66,17 @@ impl Queue {
     /// Whether another consumer is the only one that may get messages now.
     pub fn is_on_standby(&self, consumer: Id128) -> bool {
         let best = self.best_attached();
-        let alone = self.messages.iter().filter_map(Message::lease).all(|lease| lease.holder == consumer);
-        self.settings.single_active && (!alone || best.is_some_and(|best| best != consumer))
+        let has_stream =
+            |id| self.consumers.iter().any(|one| one.id == id && !matches!(one.stream, Stream::None { .. }));
+        let is_beside = |id| self.settings.shared_receives && !has_stream(id);
+        let alone = self
+            .messages
+            .iter()
+            .filter_map(Message::lease)
+            .all(|lease| lease.holder == consumer || is_beside(lease.holder));
+        self.settings.single_active
+            && !is_beside(consumer)
+            && (!alone || best.is_some_and(|best| best != consumer))
     }
 
     pub fn best_attached(&self) -> Option<Id128> {
@@ -142,13 +151,31 @@ impl Queue {
         while self.has_ready_surplus() {
             let head = if has_groups { self.ready().next() } else { self.first_for_anybody() };
             let sequence = head.unwrap().sequence;
+            self.advance_priority_turn(head.unwrap().attempts == 0);
             self.evict(self.messages.iter().position(|one| one.sequence == sequence).unwrap());
         }
     }
 
     /// The first message that any consumer may get.
     pub fn first_for_anybody(&self) -> Option<&Message> {
-        self.messages.iter().filter(|message| self.offer(message) == Some(None)).min_by_key(|one| one.rank())
+        let offered = || self.messages.iter().filter(|message| self.offer(message) == Some(None));
+        let highest = offered().min_by_key(|one| one.rank())?;
+        if self.settings.priority_burst == 0 {
+            return Some(highest);
+        }
+        let head_of =
+            |priority| offered().filter(|one| one.priority == priority).min_by_key(|one| one.rank());
+        let oldest =
+            (0..=highest.priority).filter_map(head_of).min_by_key(|one| (one.attempts == 0, one.sequence))?;
+        let passes = oldest.attempts > 0 || self.priority_turn >= self.settings.priority_burst;
+        Some(if passes { oldest } else { highest })
+    }
+
+    pub fn advance_priority_turn(&mut self, is_new: bool) {
+        if self.settings.priority_burst != 0 {
+            self.priority_turn =
+                (self.priority_turn + u64::from(is_new)) % (self.settings.priority_burst + 1);
+        }
     }
 
     /// The same, but groups that have failed let others pass.
@@ -157,7 +184,10 @@ impl Queue {
             self.offer(one) == Some(None) && one.priority == 0 && one.rank().1 == 0 && !one.group.is_empty()
         };
         let first = self.first_for_anybody()?;
-        if !is_plain_head(&first) {
+        // The turn that `priority_burst` gives a message before a higher group is not passed on.
+        let is_higher =
+            |one: &Message| self.offer(one) == Some(None) && !one.group.is_empty() && one.priority > 0;
+        if !is_plain_head(&first) || self.messages.iter().any(is_higher) {
             return Some(first);
         }
         let heads = self.messages.iter().filter(is_plain_head).take(64);

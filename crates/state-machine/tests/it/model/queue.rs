@@ -232,6 +232,8 @@ pub struct Queue {
     pub next_sequence: Sequence,
     pub next_token: Token,
     pub totals: Totals,
+    /// With `priority_burst`: the messages that have left since the oldest one had its turn.
+    pub priority_turn: u64,
     /// The last message that came from each source queue, by its number there.
     pub inboxes: BTreeMap<u64, u64>,
     /// The highest number that the outbox has given.
@@ -269,6 +271,8 @@ fn with_defaults(settings: &QueueSettings) -> QueueSettings {
         dead_letter_uid: settings.dead_letter_uid,
         dead_letter_on: settings.dead_letter_on,
         overflow: settings.overflow,
+        priority_burst: settings.priority_burst,
+        shared_receives: settings.shared_receives,
         ready_max: settings.ready_max,
         batch_by_group: settings.batch_by_group,
         single_active: settings.single_active,
@@ -292,6 +296,7 @@ impl Queue {
             next_sequence: 1,
             next_token: put.first_token.max(1),
             totals: Totals::default(),
+            priority_turn: 0,
             inboxes: BTreeMap::new(),
             last_outbox_number: 0,
             reached: BTreeMap::new(),
@@ -417,6 +422,7 @@ impl Queue {
         }
         self.close_round_gap(turn, priority, true);
         self.next_token += 1;
+        self.advance_priority_turn(delivery.attempt == 1);
         self.totals.delivered += 1;
         self.totals.redelivered += u64::from(delivery.attempt > 1);
         self.consumer_mut(to).last_token = Some(token);

@@ -59,6 +59,25 @@ impl Queue {
         take_lease_ended(effects, expected.ended, ReturnReason::GroupReturned)
     }
 
+    /// Ends a lease because an earlier one of its group has ended at `ended_ms`, for the reason `cause`.
+    pub fn return_orphan(&mut self, now_ms: u64, token: Token, cause: ReturnReason, ended_ms: u64) -> Check {
+        let (place, lease) = self.find_token(token).ok_or("no lease")?;
+        let is_receiver = self.consumer(lease.holder).is_some_and(|holder| match holder.stream {
+            Stream::None { .. } => true,
+            Stream::Broken { until_ms } => holder.keep_leases && until_ms < ended_ms,
+            _ => false,
+        });
+        self.return_message(now_ms, token, ReturnReason::GroupReturned, SettleResult::LeaseOver)?;
+        let keeps_deadline = self.settings.batch_by_group
+            && is_receiver
+            && !lease.auto_ack
+            && matches!(cause, ReturnReason::Nacked | ReturnReason::Expired);
+        if keeps_deadline && lease.deadline_ms > now_ms {
+            self.messages[place].state = MessageState::Delayed { until_ms: lease.deadline_ms };
+        }
+        Ok(())
+    }
+
     /// How long a message waits after a nack without a delay.
     fn backoff_ms(&self, attempts: u32) -> u64 {
         let Some(backoff) = self.settings.backoff else { return 0 };
@@ -108,12 +127,11 @@ impl Queue {
     ) -> Check {
         if first == last {
             self.settle_token(now_ms, caller, item, first, expected)?;
-            if let Some(late) =
-                item.late.filter(|_| self.level >= LEVEL && item.action() == SettleAction::Ack)
-            {
+            if let Some(late) = item.late.filter(|_| self.level >= LEVEL) {
                 let (outcome, is_sure) = expected.outcomes.back_mut().ok_or("no outcome")?;
                 if matches!(outcome.result, SettleResult::LeaseOver | SettleResult::Nacked) {
-                    (outcome.result, *is_sure) = (self.ack_late(first, late), true);
+                    outcome.result = self.settle_late(now_ms, first, item, late);
+                    *is_sure = true;
                 }
             }
             return Ok(());
@@ -133,11 +151,23 @@ impl Queue {
         Ok(())
     }
 
-    fn ack_late(&mut self, token: Token, late: LateAck) -> SettleResult {
+    fn settle_late(&mut self, now_ms: u64, token: Token, item: &SettleItem, late: LateAck) -> SettleResult {
         let was_given = (first_token(self.uid)..self.next_token).contains(&token)
             && (1..self.next_sequence).contains(&late.sequence);
         if !was_given || self.find_token(token).is_some() {
             return SettleResult::LeaseOver;
+        }
+        if item.action() == SettleAction::Nack {
+            let message = self.messages.iter_mut().find(|one| {
+                let waits = matches!(one.state, MessageState::Ready | MessageState::Delayed { .. });
+                one.sequence == late.sequence && waits && one.reason.is_some() && one.attempts <= late.attempt
+            });
+            let Some(message) = message else { return SettleResult::LeaseOver };
+            message.state = match item.delay_ms {
+                0 => MessageState::Ready,
+                delay_ms => MessageState::Delayed { until_ms: now_ms + delay_ms },
+            };
+            return SettleResult::Nacked;
         }
         if let Some(index) = self.messages.iter().position(|one| one.sequence == late.sequence) {
             let message = &self.messages[index];
@@ -204,12 +234,7 @@ impl Queue {
                 }
                 for orphan in self.orphans() {
                     let (_, lease) = self.find_token(orphan).ok_or("no lease")?;
-                    self.return_message(
-                        now_ms,
-                        orphan,
-                        ReturnReason::GroupReturned,
-                        SettleResult::LeaseOver,
-                    )?;
+                    self.return_orphan(now_ms, orphan, reason, now_ms)?;
                     expected.ended.push((lease.holder, orphan));
                 }
                 SettleResult::Nacked

@@ -235,7 +235,7 @@ impl Queue {
 
 /// Sequences that any consumer may receive now.
 fn offers(queue: &Queue) -> BTreeSet<u64> {
-    if queue.settings.single_active && queue.best_attached().is_some() {
+    if queue.settings.single_active && !queue.settings.shared_receives && queue.best_attached().is_some() {
         return BTreeSet::new();
     }
     let anybody = |message: &&super::queue::Message| queue.offer(message) == Some(None);

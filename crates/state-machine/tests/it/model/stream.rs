@@ -15,7 +15,9 @@ impl Queue {
     fn is_locked_out(&self, id: Id128, is_exclusive: bool) -> bool {
         self.consumers.iter().filter(|other| other.id != id).any(|other| match other.stream {
             Stream::Attached | Stream::Broken { .. } => is_exclusive || other.exclusive,
-            Stream::None { .. } => is_exclusive && !self.in_flight(other.id).is_empty(),
+            Stream::None { .. } => {
+                is_exclusive && !self.settings.shared_receives && !self.in_flight(other.id).is_empty()
+            }
         })
     }
 
@@ -26,7 +28,7 @@ impl Queue {
             ensure!(refused, "the request of another consumer was answered {reply:?}");
             return Ok(());
         }
-        if before.is_none() && self.is_locked_out(receive.consumer, false) {
+        if before.is_none() && !self.settings.shared_receives && self.is_locked_out(receive.consumer, false) {
             return expect_exclusive(reply);
         }
         let Reply::Received { deliveries, repeated } = reply else {
@@ -226,6 +228,7 @@ impl Queue {
     }
 
     pub fn purge(&mut self, purge: &Purge, reply: &Reply, effects: &mut Effects) -> Check {
+        self.priority_turn = 0;
         if self.level >= LEVEL && purge.forget_dedup_ids {
             self.originals.clear();
         }

@@ -16,6 +16,7 @@ impl Queue {
     pub fn sweep(&mut self, now_ms: u64, effects: &mut Effects) -> Check {
         self.end_trials(now_ms);
         let mut at_ms = 0;
+        let mut cause = ReturnReason::GroupReturned;
         while let Some(Effect::LeaseEnded { consumer, token, reason, .. }) = effects.front() {
             let (consumer, token, reason) = (*consumer, *token, *reason);
             let Some((place, lease)) = self.find_token(token) else { break };
@@ -35,7 +36,12 @@ impl Queue {
                 _ => at_ms,
             };
             self.messages[place].returned_ms = at_ms;
-            self.return_message(now_ms, token, reason, SettleResult::LeaseOver)?;
+            if reason == ReturnReason::GroupReturned {
+                self.return_orphan(now_ms, token, cause, at_ms)?;
+            } else {
+                cause = reason;
+                self.return_message(now_ms, token, reason, SettleResult::LeaseOver)?;
+            }
             effects.pop_front();
         }
         for message in &self.messages {

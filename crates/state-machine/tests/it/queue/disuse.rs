@@ -1,6 +1,8 @@
 //! Queues that expire when nobody uses them, and queues for one consumer.
 
-use phalanx_state_machine::command::{Attach, CommandKind, Detach, QueueSettings, Receive, Tick};
+use phalanx_state_machine::command::{
+    Attach, CommandKind, Detach, QueueSettings, Receive, SettleAction, Tick, Transferred,
+};
 use phalanx_state_machine::reply::{Rejection, Reply, SettleResult};
 
 use super::scenario::{Scenario, UID, id};
@@ -128,4 +130,23 @@ fn an_auto_delete_queue_ends_with_its_last_consumer() {
     assert_eq!(queue.machine.next_expired(), None, "she may come back");
     queue.at(110).tick();
     assert!(queue.machine.next_expired().is_some());
+}
+
+#[test]
+fn an_auto_delete_queue_is_deleted_only_when_its_dead_letters_have_reached_their_gateway() {
+    let mut queue = Scenario::with(QueueSettings {
+        auto_delete: true,
+        dead_letter: "~gateway.dead".into(),
+        dead_letter_uid: 9,
+        ..QueueSettings::default()
+    });
+    queue.at(0).send(&["m1"]);
+    let held = queue.at(1).attach("ann", 1, 1).expect(&["m1"]);
+    queue.at(2).settle("ann", SettleAction::Reject, &held);
+    queue.at(3).detach("ann", 1, true);
+    queue.restart();
+    assert_eq!(queue.at(4).apply(attach("bob", 1)), Reply::Rejected(Rejection::QueueGone));
+    assert!(queue.machine.next_expired().is_none() && !queue.machine.has_leader_tasks());
+    queue.at(5).apply(CommandKind::Transferred(Transferred { uid: UID, through: 1, target: 9 }));
+    assert!(queue.machine.next_expired().is_some() && queue.machine.has_leader_tasks());
 }

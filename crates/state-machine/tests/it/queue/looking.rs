@@ -57,6 +57,7 @@ fn a_message_tells_who_had_it_and_why_it_came_back_as_long_as_it_is_there() {
     queue.at(25).receive("bob", 1).expect(&["a"]);
     queue.at(40_000).tick();
     let past = |who, delivered_ms, ended_ms, reason: ReturnReason| PastDelivery {
+        first_delivered_ms: 0,
         consumer: id(who),
         name: String::new(),
         delivered_ms,

@@ -18,6 +18,7 @@ mod overflow;
 mod page_rewrites;
 mod priority;
 mod ready_limit;
+mod receivers;
 mod retroactive_ttl;
 mod retry;
 mod schedules;

@@ -80,3 +80,14 @@ fn a_priority_beyond_the_highest_is_refused() {
     let refused = Scenario::new().at(0).try_send(with_priorities(&["32 m1"]));
     assert!(matches!(refused, Err(Rejection::Invalid(text)) if text.contains("31")));
 }
+
+#[test]
+fn after_a_burst_by_priority_the_oldest_message_has_its_turn() {
+    let mut queue = Scenario::with(QueueSettings { priority_burst: 2, ..QueueSettings::default() });
+    queue.at(0).send_as(with_priorities(&["m1", "m2", "m3", "1 h1", "1 h2", "1 h3", "1 h4", "1 h5"]));
+    queue.at(1).receive("ann", 2).expect(&["h1", "h2"]);
+    queue.restart();
+    let held = queue.at(2).receive("ann", 1).expect(&["m1"]);
+    queue.at(3).nack("ann", &held, 0);
+    queue.at(4).attach("bob", 1, 9).expect(&["m1", "h3", "h4", "m2", "h5", "m3"]);
+}

@@ -87,13 +87,18 @@ fn a_queue_that_refuses_sends_keeps_what_returns() {
     queue.at(5).receive("ann", 9).expect(&["m1", "m3"]);
 }
 
-/// With room for two messages like `m1`.
+/// Payloads with bodies of two bytes, and a content type.
+const M1: &str = "\n\x02m1\x1a\x04text";
+const M2: &str = "\n\x02m2\x1a\x04text";
+const M3: &str = "\n\x02m3";
+
+/// With room for two of them.
 fn limited_by_bytes(overflow: Overflow) -> Scenario {
     let mut queue = limited(0, overflow);
-    queue.change(|settings| settings.ready_bytes_max = 2 * grouped("m1").payload.len() as u64);
-    queue.at(0).send_as(one("m0", DeliveryOptions { delay_ms: Some(1_000), ..DeliveryOptions::default() }));
-    queue.at(1).send(&["m1", "m2"]);
-    queue.at(2).receive("ann", 2).expect(&["m1", "m2"]);
+    queue.change(|settings| settings.ready_bytes_max = 4);
+    queue.at(0).send_as(one(M1, DeliveryOptions { delay_ms: Some(1_000), ..DeliveryOptions::default() }));
+    queue.at(1).send(&[M1, M2]);
+    queue.at(2).receive("ann", 2).expect(&[M1, M2]);
     queue.restart();
     queue
 }
@@ -101,15 +106,16 @@ fn limited_by_bytes(overflow: Overflow) -> Scenario {
 #[test]
 fn the_bytes_of_held_and_delayed_messages_push_nothing_out() {
     let mut queue = limited_by_bytes(Overflow::DropOldest);
-    queue.at(3).send(&["m3", "m4", "m5"]);
-    queue.at(4).receive("bob", 9).expect(&["m4", "m5"]);
+    queue.at(3).send(&[M1, M2, M3]);
+    queue.at(4).receive("bob", 9).expect(&[M2, M3]);
     assert_eq!(queue.info().dropped_total, 1);
 }
 
 #[test]
-fn only_the_bytes_of_ready_messages_refuse_a_send() {
+fn only_the_bodies_of_ready_messages_refuse_a_send() {
     let mut queue = limited_by_bytes(Overflow::Reject);
-    queue.at(3).send(&["m3", "m4"]);
-    let refused = queue.at(4).try_send(one("m5", DeliveryOptions::default()));
-    assert!(matches!(refused, Err(Rejection::QueueFull(text)) if text.ends_with("ready bytes")));
+    queue.at(3).send(&[M1, M2, "\x1a\x07no body"]);
+    queue.restart();
+    let refused = queue.at(4).try_send(one(M3, DeliveryOptions::default()));
+    assert_eq!(refused, Err(Rejection::QueueFull("4 of 4 ready bytes".into())));
 }

@@ -24,6 +24,7 @@ pub(super) struct Scenario {
     index: u64,
     settings: QueueSettings,
     requests: u64,
+    first_token: Token,
     /// The feature level that entries name.
     pub(super) level: u32,
     /// Time of day minus machine time, ms, if entries name it.
@@ -65,12 +66,18 @@ impl Scenario {
 
     /// Level 0: some nodes of the cluster have the version before entries carried a level.
     pub(super) fn at_level(level: u32, settings: QueueSettings) -> Self {
+        Self::with_first_token(level, settings, 0)
+    }
+
+    /// 0: tokens begin at 1, whatever the uid.
+    pub(super) fn with_first_token(level: u32, settings: QueueSettings, first_token: Token) -> Self {
         let mut scenario = Self {
             machine: Machine::shard(3),
             rows: BTreeMap::new(),
             index: 0,
             settings,
             requests: 0,
+            first_token,
             level,
             wall_offset_ms: None,
             effects: Vec::new(),
@@ -108,7 +115,7 @@ impl Scenario {
             namespace: "default".into(),
             name: "orders".into(),
             settings: self.settings.clone(),
-            first_token: 0,
+            first_token: self.first_token,
             ..PutQueue::default()
         };
         self.at(0).apply(CommandKind::PutQueue(put));

@@ -101,3 +101,21 @@ fn a_receive_gets_something_while_nobody_is_attached_and_no_other_has_anything()
     assert!(!queue.has_woken_any());
     queue.at(2).receive("bob", 1).expect_empty();
 }
+
+#[test]
+fn shared_receives_are_served_beside_a_consumer_that_has_the_queue_alone() {
+    for exclusive in [false, true] {
+        let mut queue = Scenario::with(QueueSettings {
+            exclusive,
+            single_active: !exclusive,
+            shared_receives: true,
+            ..QueueSettings::default()
+        });
+        queue.at(0).send(&["m1", "m2", "m3", "m4"]);
+        queue.at(1).receive("bob", 1).expect(&["m1"]);
+        let held = queue.at(2).attach("ann", 1, 1).expect(&["m2"]);
+        queue.at(3).receive("cid", 1).expect(&["m3"]);
+        queue.at(4).ack("ann", &held);
+        queue.delivered("ann").expect(&["m4"]);
+    }
+}

@@ -317,6 +317,7 @@ impl World {
         let (consumer, messages_max) = (1 + self.random.below(2), 1 + self.random.below(4) as u32);
         self.request += 1;
         let receive = Receive {
+            remember_ms: 0,
             uid,
             consumer: id(consumer),
             request: id(1_000 + self.request),

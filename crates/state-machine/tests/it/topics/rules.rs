@@ -54,6 +54,7 @@ fn command(random: &mut Rng, round: u64) -> CommandKind {
             window_bytes: 1 << 20,
         }),
         62..70 => CommandKind::Receive(Receive {
+            remember_ms: 0,
             uid,
             consumer,
             request: id(10_000 + random.below(1 << 40)),

@@ -146,7 +146,7 @@ impl AttachRequest {
             keep_leases: attach.keep_leases,
             user: match &caller.principal {
                 Principal::Anonymous => String::new(),
-                Principal::Named(name) => name.clone(),
+                Principal::Named(name) | Principal::Vouched(name) => name.clone(),
             },
             address: caller.address.map(|address| address.to_string()).unwrap_or_default(),
         })

@@ -73,6 +73,8 @@ pub(in crate::queue) struct Consumer {
     /// The first of `reserved`, while it has no stream: it gets the message with its next receive.
     pub(super) next_for_receive: Option<Rank>,
     pub(super) stale: bool,
+    /// [`Self::unary_leases`] at the last refresh.
+    pub(super) counted_unary_leases: u32,
     /// Part of the digest as last counted.
     pub(super) hash: u64,
     pub(super) touched: bool,
@@ -109,6 +111,7 @@ impl Consumer {
             sticky_key: None,
             next_for_receive: None,
             stale: false,
+            counted_unary_leases: 0,
             hash: 0,
             touched: false,
             dirty: false,
@@ -149,6 +152,16 @@ impl Consumer {
             ConsumerPhase::Detached(until_ms) => until_ms > now_ms,
             ConsumerPhase::Unary(_) => false,
         }
+    }
+
+    /// The leases that it holds without a stream.
+    pub(super) fn unary_leases(&self) -> u32 {
+        if matches!(self.phase, ConsumerPhase::Unary(_)) { self.in_flight } else { 0 }
+    }
+
+    /// Brings its share in a sum of such leases up to date.
+    pub(super) fn recount_in(&self, sum: u64) -> u64 {
+        sum - u64::from(self.counted_unary_leases) + u64::from(self.unary_leases())
     }
 
     /// Of the consumers with room, the lowest is served first: by priority, then by messages in flight. One

@@ -7,6 +7,12 @@ use crate::queue::store::messages::{Lease, LeaseRun};
 use crate::reply::SettleResult;
 
 impl Consumers {
+    /// The leases of all consumers without a stream.
+    pub(in crate::queue) fn unary_leases(&self) -> u64 {
+        let changed = self.stale.iter().filter_map(|number| self.get(*number));
+        changed.fold(self.unary_leases, |sum, consumer| consumer.recount_in(sum))
+    }
+
     /// Adds a lease at the end of its holder's chain, and links it to the one before. Returns the holder.
     #[inline(always)]
     pub(in crate::queue::store) fn add_lease(&mut self, token: Token, lease: &mut Lease) -> &Consumer {

@@ -56,6 +56,8 @@ pub(in crate::queue) struct Consumers {
     /// waiting.
     to_wake: Vec<u64>,
     stale: Vec<u64>,
+    /// Sum of [`Consumer::counted_unary_leases`].
+    unary_leases: u64,
     touched: Vec<u64>,
     /// Hashes of all consumers and their settle results.
     hash_sum: u64,
@@ -87,6 +89,7 @@ impl Consumers {
             slow_start: 0,
             to_wake: Vec::new(),
             stale: Vec::new(),
+            unary_leases: 0,
             touched: Vec::new(),
             hash_sum: 0,
             removed: Vec::new(),
@@ -267,6 +270,7 @@ impl Consumers {
         let Some(consumer) = self.by_number.remove(&number) else { return };
         assert!(consumer.in_flight == 0 && consumer.reserved.is_empty(), "a removed consumer has no leases");
         self.by_id.remove(&consumer.id);
+        self.unary_leases -= u64::from(consumer.counted_unary_leases);
         self.exclusive.take_if(|exclusive| *exclusive == number);
         self.hash_sum = self.hash_sum.wrapping_sub(consumer.hash);
         match consumer.due_ms() {
@@ -293,6 +297,8 @@ impl Consumers {
         while let Some(number) = self.stale.pop() {
             let Some(consumer) = self.by_number.get_mut(&number) else { continue };
             consumer.stale = false;
+            self.unary_leases = consumer.recount_in(self.unary_leases);
+            consumer.counted_unary_leases = consumer.unary_leases();
             let (old_open, old_sticky) = (consumer.open_key, consumer.sticky_key);
             consumer.open_key = consumer.is_open().then(|| (consumer.serving_order(), consumer.last_token));
             let first = consumer.reserved.first().copied();

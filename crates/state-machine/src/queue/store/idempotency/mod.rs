@@ -13,8 +13,12 @@ use phalanx_canary::Canary;
 
 use crate::command::{Receive, Send};
 use crate::digest;
+use crate::feature_level::RECEIVER_OPTIONS_LEVEL;
 use crate::ids::{Id128, Offset, Sequence, TimestampMs, Token};
-use crate::limits::{DEDUP_IDS_MAX, FORGET_PER_ENTRY_MAX, REQUEST_WINDOW_MS, REQUESTS_MAX};
+use crate::limits::{
+    DEDUP_IDS_MAX, FORGET_PER_ENTRY_MAX, RECEIVE_WINDOW_MAX_MS, REQUEST_WINDOW_MS, REQUESTS_MAX,
+};
+use crate::queue::ApplyContext;
 use crate::queue::collections::lazy::shared_default;
 use crate::queue::collections::seq_map::CHUNK;
 use crate::reply::{Appended, Rejection, Reply, Sent};
@@ -288,11 +292,13 @@ impl Idempotency {
         receive: &Receive,
         first: Token,
         count: u32,
-        now_ms: TimestampMs,
+        context: &ApplyContext<'_>,
     ) {
         let given = RememberedReceive { consumer: receive.consumer, first, count };
-        let expires_ms = now_ms.saturating_add(REQUEST_WINDOW_MS);
-        self.receive_requests.insert(receive.request, expires_ms, given, now_ms);
+        let wanted_ms = if context.level >= RECEIVER_OPTIONS_LEVEL { receive.remember_ms } else { 0 };
+        let window_ms = wanted_ms.clamp(REQUEST_WINDOW_MS, RECEIVE_WINDOW_MAX_MS);
+        let expires_ms = context.now_ms.saturating_add(window_ms);
+        self.receive_requests.insert(receive.request, expires_ms, given, context.now_ms);
     }
 
     /// When something can be forgotten.

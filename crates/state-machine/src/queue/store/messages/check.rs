@@ -46,6 +46,8 @@ impl Messages {
             first_evictable.is_none_or(|(sequence, _)| sequence >= self.table.evictable_from),
             "a message that may be evicted is before the first one",
         )?;
+        let ready_bytes: u64 = self.iter().map(|(_, slot)| slot.ready_bytes()).sum();
+        ensure(ready_bytes == self.ready_bytes(), "bytes of ready messages are wrong")?;
         let mut expected = Expected::default();
         self.check_messages(&mut expected)?;
         self.check_chains(&mut expected)?;
@@ -173,7 +175,7 @@ impl Messages {
             SlotState::Ready => {}
             SlotState::Delayed | SlotState::DelayedByWallClock => {
                 let until = slot.until().ok_or("a delayed message waits for nothing")?;
-                expected.delayed.insert(until, sequence, slot.payload_bytes);
+                expected.delayed.insert(until, sequence);
             }
             SlotState::Parked => {
                 expected.parked.insert(sequence, slot.payload_bytes);

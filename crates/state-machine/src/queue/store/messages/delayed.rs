@@ -49,32 +49,23 @@ impl DueTime {
 pub(in crate::queue) struct Delayed {
     by_machine_time: BTreeSet<(TimestampMs, Sequence)>,
     by_wall_clock: BTreeSet<(TimestampMs, Sequence)>,
-    bytes: u64,
 }
 
 shared_default!(Delayed);
 
 impl Delayed {
-    pub(super) fn insert(&mut self, until: DueTime, sequence: Sequence, payload_bytes: u32) {
-        let is_new = match until {
+    pub(super) fn insert(&mut self, until: DueTime, sequence: Sequence) {
+        match until {
             DueTime::Machine(due_ms) => self.by_machine_time.insert((due_ms, sequence)),
             DueTime::Wall(due_ms) => self.by_wall_clock.insert((due_ms, sequence)),
         };
-        if is_new {
-            self.bytes += u64::from(payload_bytes);
-        }
     }
 
     /// Removes a message, whichever clock it waits by.
-    pub(super) fn remove(&mut self, due: &(TimestampMs, Sequence), payload_bytes: u32) {
-        if self.by_machine_time.remove(due) || self.by_wall_clock.remove(due) {
-            self.bytes -= u64::from(payload_bytes);
+    pub(super) fn remove(&mut self, due: &(TimestampMs, Sequence)) {
+        if !self.by_machine_time.remove(due) {
+            self.by_wall_clock.remove(due);
         }
-    }
-
-    /// Of their payloads.
-    pub(in crate::queue) fn bytes(&self) -> u64 {
-        self.bytes
     }
 
     /// The first by machine time.

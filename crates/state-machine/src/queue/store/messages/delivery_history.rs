@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 
 use super::Messages;
 use super::leases::{Lease, LeaseEnd};
-use crate::ids::Sequence;
+use super::slot::SlotState;
+use crate::ids::{Sequence, TimestampMs};
 use crate::limits::{PAST_DELIVERIES_MAX, PAST_DELIVERIES_PER_QUEUE_MAX};
 use crate::queue::store::consumers::Consumers;
 use crate::rows::PastDelivery;
@@ -43,7 +44,8 @@ impl DeliveryHistory {
         }
         let all = self.by_message.entry(sequence).or_default();
         if all.len() >= PAST_DELIVERIES_MAX {
-            all.remove(0);
+            let forgotten = all.remove(0);
+            all[0].first_delivered_ms = first_delivered_ms(&forgotten);
             self.count -= 1;
         }
         all.push(past);
@@ -64,7 +66,20 @@ impl DeliveryHistory {
     }
 }
 
+fn first_delivered_ms(oldest: &PastDelivery) -> TimestampMs {
+    if oldest.first_delivered_ms == 0 { oldest.delivered_ms } else { oldest.first_delivered_ms }
+}
+
 impl Messages {
+    /// When the first attempt of a message began, if that is known.
+    pub(in crate::queue) fn first_delivered_ms(&self, sequence: Sequence) -> Option<TimestampMs> {
+        if let Some(oldest) = self.past_deliveries(sequence).first() {
+            return Some(first_delivered_ms(oldest));
+        }
+        let slot = self.get(sequence).filter(|slot| slot.state == SlotState::Leased && slot.attempts == 1)?;
+        Some(self.leases.get(slot.state_value)?.delivered_ms).filter(|delivered_ms| *delivered_ms != 0)
+    }
+
     /// Records a delivery that ended, and whose message stays.
     pub(super) fn record_past_delivery(&mut self, consumers: &Consumers, lease: &Lease, end: LeaseEnd) {
         // Leases of an older version do not say when they began.
@@ -80,6 +95,7 @@ impl Messages {
             delivered_ms: lease.delivered_ms,
             ended_ms: end.now_ms.min(lease.deadline_ms),
             reason: end.reason.into(),
+            first_delivered_ms: 0,
         };
         history.record(lease.sequence, past);
     }

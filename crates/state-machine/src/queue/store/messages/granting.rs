@@ -44,7 +44,11 @@ impl Messages {
         let fresh = self.table.fresh_run(first).filter(|fresh| !fresh.is_single());
         let Some(fresh) = fresh else { return Run::of(first) };
         let others = [reserved, self.ungrouped_ready.first(), self.group_heads.first()];
-        // Nothing with a priority waits, or it would be next. What has a round comes behind all fresh ones.
+        // Only `priority_burst` lets a fresh message pass one with a priority, and only one.
+        if others.iter().flatten().any(|rank| rank.priority() > 0) {
+            return Run::of(first);
+        }
+        // What has a round comes behind all fresh ones.
         let ends = others.into_iter().flatten().filter(|rank| rank.is_plain()).map(Rank::sequence);
         ends.fold(fresh, Run::below).take(LEASES_PER_QUEUE_MAX.saturating_sub(self.leases.len()))
     }

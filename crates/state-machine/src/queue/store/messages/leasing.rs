@@ -146,8 +146,7 @@ impl Messages {
             }
         }
         if let Some(due_ms) = due_ms {
-            let payload_bytes = self.bytes_of(sequence);
-            self.delayed.insert(DueTime::Machine(due_ms), sequence, payload_bytes);
+            self.delayed.insert(DueTime::Machine(due_ms), sequence);
         }
         later
     }

@@ -10,7 +10,7 @@ use super::fair_queue::FairShare;
 use super::groups::NO_GROUP;
 use super::leases::{Lease, Leases};
 use super::outbox::Outbox;
-use super::slot::{Slot, SlotFlags, SlotState, base_hash};
+use super::slot::{Slot, SlotFlags, SlotState, base_hash, body_bytes};
 use super::{MessageOrder, Messages, rows};
 use crate::ids::{Sequence, Token};
 use crate::invariants::ensure;
@@ -161,12 +161,20 @@ impl MessagesLoader {
                 base_hash: base_hash(sequence, message.enqueued_ms, &message.payload, group_hash),
                 enqueued_ms: message.enqueued_ms,
                 payload_bytes,
+                body_bytes: body_bytes(&message.payload),
                 group,
                 flags: SlotFlags::new(message.priority, message.is_tombstone, false),
                 ..Slot::default()
             };
             if let Some(lost) = message.lost {
-                let slot = Slot { base_hash: lost.hash, payload_bytes: lost.bytes, spilled: true, ..slot };
+                ensure(lost.body_bytes <= lost.bytes, "a body that is longer than its payload")?;
+                let slot = Slot {
+                    base_hash: lost.hash,
+                    payload_bytes: lost.bytes,
+                    body_bytes: lost.body_bytes,
+                    spilled: true,
+                    ..slot
+                };
                 self.append(first, sequence, slot, None);
                 continue;
             }
@@ -293,7 +301,7 @@ impl MessagesLoader {
             messages.load_outbox_entry(sequence, row)?;
         }
         if let Some(until) = until.filter(|_| waits_here) {
-            messages.delayed.insert(until, sequence, payload_bytes);
+            messages.delayed.insert(until, sequence);
         }
         if message.expires_ms != 0 {
             let is_running = waits_here && state.ttl_runs();

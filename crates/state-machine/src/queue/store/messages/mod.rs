@@ -60,7 +60,7 @@ pub(in crate::queue) use outbox::{Outbox, OutboxEntry, PendingTransfer};
 pub use page_rewrite::BodyCheck;
 pub(in crate::queue) use parked::Parked;
 pub(in crate::queue) use rank::Rank;
-pub(in crate::queue) use slot::{Slot, SlotState};
+pub(in crate::queue) use slot::{Slot, SlotState, body_bytes};
 pub(crate) use sparse_pages::{SPARSE_DIVISOR, SearchStep};
 
 /// Which messages are delivered in order. Fixed when the queue is created.
@@ -91,7 +91,7 @@ pub(in crate::queue) struct Messages {
     delayed: Lazy<Delayed>,
     overtaken: Lazy<Overtaken>,
     parked: Parked,
-    outbox: Outbox,
+    outbox: Lazy<Outbox>,
     /// Only of a topic.
     spans: Lazy<RecordSpans>,
 }
@@ -120,6 +120,11 @@ impl Messages {
     /// Payload bytes of all.
     pub(in crate::queue) fn bytes(&self) -> u64 {
         self.table.bytes
+    }
+
+    /// Bytes of the bodies of the ready ones.
+    pub(in crate::queue) fn ready_bytes(&self) -> u64 {
+        self.table.ready_bytes
     }
 
     /// Payload bytes in memory.
@@ -296,7 +301,7 @@ impl Messages {
                 | self.delayed.allocated().is_some_and(Delayed::pop)
                 | self.overtaken.allocated().is_some_and(Overtaken::pop)
                 | self.parked.pop()
-                | self.outbox.pop()
+                | self.outbox.allocated().is_some_and(Outbox::pop)
                 | self.table.expiries.pop()
                 | self.table.rounds.pop()
                 | self.table.delivery_history.pop();

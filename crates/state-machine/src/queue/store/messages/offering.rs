@@ -7,7 +7,7 @@ use super::delayed::DueTime;
 use super::fair_queue::FairShare;
 use super::groups::NO_GROUP;
 use super::rank::Rank;
-use super::slot::{Slot, SlotFlags, SlotState, base_hash};
+use super::slot::{Slot, SlotFlags, SlotState, base_hash, body_bytes};
 use crate::ids::{Sequence, TimestampMs};
 use crate::limits::PRIORITY_MAX;
 use crate::queue::store::consumers::Consumers;
@@ -76,7 +76,8 @@ impl Messages {
                 }
                 MessageContent::InTopic { base_hash, payload_bytes } => (base_hash, payload_bytes, None),
             };
-            let slot = Slot { base_hash, payload_bytes, spilled: payload.is_none(), ..common };
+            let body_bytes = payload.as_deref().map_or(0, body_bytes);
+            let slot = Slot { base_hash, payload_bytes, body_bytes, spilled: payload.is_none(), ..common };
             self.table.append(sequence, slot, payload, is_fresh);
         }
         if !is_fresh {
@@ -108,8 +109,7 @@ impl Messages {
             return;
         }
         if let Some(until) = new.until {
-            let payload_bytes = self.bytes_of(sequence);
-            self.delayed.insert(until, sequence, payload_bytes);
+            self.delayed.insert(until, sequence);
         }
         match chain_id {
             Some(chain_id) if flags.is_overtaken() => self.overtaken.insert(chain_id, sequence, false),
@@ -147,10 +147,35 @@ impl Messages {
         sequence: Sequence,
         is_fair: bool,
     ) {
-        let payload_bytes = self.bytes_of(sequence);
-        self.delayed.remove(&(due_ms, sequence), payload_bytes);
+        self.delayed.remove(&(due_ms, sequence));
         self.restore_round(sequence, is_fair);
         self.offer_again(consumers, sequence);
+    }
+
+    /// Sets until when a returned message waits, which must be ready or delayed; `None`: it is offered now.
+    pub(in crate::queue) fn reschedule(
+        &mut self,
+        consumers: &mut Consumers,
+        sequence: Sequence,
+        due_ms: Option<TimestampMs>,
+    ) {
+        let Some(slot) = self.table.get(sequence) else { return };
+        if let Some(before_ms) = slot.due_ms() {
+            self.delayed.remove(&(before_ms, sequence));
+        }
+        // After a load, a returned message may be among the fresh ones.
+        self.table.clear_fresh(sequence);
+        let Some(due_ms) = due_ms else { return self.offer_again(consumers, sequence) };
+        self.delayed.insert(DueTime::Machine(due_ms), sequence);
+        self.table.change(sequence, |slot| {
+            slot.state = SlotState::Delayed;
+            slot.state_value = due_ms;
+        });
+        match self.chain_of(slot.group) {
+            None => _ = self.ungrouped_ready.remove(self.table.rounds.rank(sequence, &slot)),
+            Some(chain_id) if slot.is_overtaken() => self.withhold_overtaken(consumers, chain_id, sequence),
+            Some(chain_id) => self.refresh_offer(consumers, chain_id),
+        }
     }
 
     /// Starts the time to live of a message that waited for a time of day.
@@ -183,10 +208,9 @@ impl Messages {
         (0..=PRIORITY_MAX).rev().find_map(|priority| self.first_unreserved_of(priority))
     }
 
-    /// The same as [`Self::first_unreserved`], but a group whose next message has failed lets later groups
-    /// pass. So it cannot keep a single receiver from them, and still gets its turn.
-    pub(in crate::queue) fn first_by_attempts(&mut self) -> Option<Sequence> {
-        let first = self.first_unreserved()?;
+    /// The message `first`, but a group whose next message has failed lets later groups pass. So it cannot
+    /// keep a single receiver from them, and still gets its turn.
+    pub(in crate::queue) fn first_by_attempts(&self, first: Rank) -> Option<Sequence> {
         let attempts = |sequence| self.table.get(sequence).map_or(0, |slot| u64::from(slot.attempts));
         if attempts(first.sequence()) == 0 || !first.is_plain() || self.group_heads.first() != Some(first) {
             return Some(first.sequence());
@@ -205,7 +229,7 @@ impl Messages {
         let (rank, share) = (self.table.rank_of(sequence)?, self.table.rounds.share_of(sequence));
         let slot = self.table.remove(sequence)?;
         if let Some(due_ms) = slot.due_ms() {
-            self.delayed.remove(&(due_ms, sequence), slot.payload_bytes);
+            self.delayed.remove(&(due_ms, sequence));
         }
         match slot.state {
             SlotState::Parked => _ = self.parked.remove(sequence, slot.payload_bytes),

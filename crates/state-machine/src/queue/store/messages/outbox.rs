@@ -9,6 +9,7 @@ use super::leases::{Lease, LeaseEnd};
 use super::slot::{Slot, SlotState};
 use crate::digest;
 use crate::ids::{QueueUid, Sequence, TimestampMs, Token};
+use crate::queue::collections::lazy::{Lazy, shared_default};
 use crate::queue::store::consumers::Consumers;
 use crate::reply::{LeaveReason, ParkReason};
 use crate::rows::OutboxRow;
@@ -62,10 +63,12 @@ pub(in crate::queue) struct Outbox {
     pub(super) hash_sum: u64,
 }
 
+shared_default!(Outbox);
+
 impl Outbox {
     /// An empty one that goes on counting behind `last_number`.
-    pub(super) fn behind(last_number: u64) -> Self {
-        Self { last_number, ..Self::default() }
+    pub(super) fn behind(last_number: u64) -> Lazy<Self> {
+        if last_number == 0 { Lazy::default() } else { Self { last_number, ..Self::default() }.into() }
     }
 
     pub(in crate::queue) fn len(&self) -> u64 {
@@ -185,7 +188,7 @@ impl Messages {
         let (is_overtaken, links) = (slot.is_overtaken(), (slot.prev, slot.next));
         let rank = self.table.rounds.rank(sequence, &slot);
         if let Some(due_ms) = due_ms {
-            self.delayed.remove(&(due_ms, sequence), payload_bytes);
+            self.delayed.remove(&(due_ms, sequence));
         }
         self.parked.remove(sequence, payload_bytes);
         match self.chain_of(group) {
@@ -241,7 +244,8 @@ impl Messages {
 
     /// Names the consumer of the lease with which the newest entry of the outbox has just ended.
     pub(in crate::queue) fn set_last_holder(&mut self, name: &str) {
-        self.outbox.insert_last_holder(self.outbox.last_number, name);
+        let number = self.outbox.last_number;
+        self.outbox.insert_last_holder(number, name);
     }
 
     /// Parks a message of the outbox, since its target cannot take it.
@@ -283,6 +287,6 @@ impl Messages {
                 return Err(format!("message {sequence} leaves and is still in its chain"));
             }
         }
-        if expected == self.outbox { Ok(()) } else { Err("the outbox is wrong".into()) }
+        if *expected == *self.outbox { Ok(()) } else { Err("the outbox is wrong".into()) }
     }
 }

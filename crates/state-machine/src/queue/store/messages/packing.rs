@@ -1,4 +1,4 @@
-//! Packs the chunks of messages that wait on disk: a message then takes about 12 bytes instead of 59.
+//! Packs the chunks of messages that wait on disk: a message then takes about 12 bytes instead of 67.
 //!
 //! A chunk is packed when its last payload is spilled, and again after each checkpoint that has a change of
 //! it. Replicas do that at different times, so nothing but memory may depend on it. A command unpacks at most

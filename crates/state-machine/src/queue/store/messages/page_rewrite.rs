@@ -99,7 +99,7 @@ impl Messages {
         slot: &Slot,
         payload: Option<&Bytes>,
     ) -> PageMessage {
-        let lost = LostBody { hash: slot.base_hash, bytes: slot.payload_bytes };
+        let lost = LostBody { hash: slot.base_hash, bytes: slot.payload_bytes, body_bytes: slot.body_bytes };
         PageMessage {
             offset,
             payload: payload.cloned().unwrap_or_default(),

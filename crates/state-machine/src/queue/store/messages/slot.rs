@@ -87,6 +87,8 @@ pub(in crate::queue) struct Slot {
     pub(in crate::queue) next: Sequence,
     pub(super) prev: Sequence,
     pub(in crate::queue) payload_bytes: u32,
+    /// Of those, the body. 0 in a subscription, which has no limit on them.
+    pub(in crate::queue) body_bytes: u32,
     /// Interned key, [`NO_GROUP`] without one.
     pub(in crate::queue) group: u32,
     /// Deliveries that were attempts, or may have been: see [`Slot::proven_attempts`].
@@ -107,6 +109,7 @@ impl Default for Slot {
             next: 0,
             prev: 0,
             payload_bytes: 0,
+            body_bytes: 0,
             group: NO_GROUP,
             attempts: 0,
             state: SlotState::Ready,
@@ -127,6 +130,7 @@ impl Pack for Slot {
             next,
             prev,
             payload_bytes,
+            body_bytes,
             group,
             attempts,
             state,
@@ -137,18 +141,30 @@ impl Pack for Slot {
         let small = u32::from_le_bytes([flags.0, u8::from(!spilled), state as u8, losses.byte()]);
         let small = u64::from(attempts) << u32::BITS | u64::from(small);
         let group = group.wrapping_sub(NO_GROUP);
-        [base_hash, enqueued_ms, payload_bytes.into(), small, group.into(), next, prev, state_value]
+        // What surrounds a body varies less than the body. One more, so that 0 can stand for no body.
+        let envelope = if body_bytes == 0 { 0 } else { u64::from(payload_bytes - body_bytes) + 1 };
+        let mut sizes = u64::from(payload_bytes);
+        // A ready message has no `state_value`. In that column the envelope takes only the bits that vary.
+        let mut last = envelope;
+        if state != SlotState::Ready {
+            sizes |= envelope << u32::BITS;
+            last = state_value;
+        }
+        [base_hash, enqueued_ms, sizes, small, group.into(), next, prev, last]
     }
 
-    fn from_row([base_hash, enqueued_ms, payload_bytes, small, group, next, prev, state_value]: Row) -> Self {
+    fn from_row([base_hash, enqueued_ms, sizes, small, group, next, prev, last]: Row) -> Self {
         let [flags, is_resident, state, losses] = (small as u32).to_le_bytes();
+        let is_ready = state == SlotState::Ready as u8;
+        let envelope = if is_ready { last } else { sizes >> u32::BITS } as u32;
         Self {
             base_hash,
             enqueued_ms,
-            state_value,
+            state_value: if is_ready { 0 } else { last },
             next,
             prev,
-            payload_bytes: payload_bytes as u32,
+            payload_bytes: sizes as u32,
+            body_bytes: envelope.checked_sub(1).map_or(0, |envelope| sizes as u32 - envelope),
             group: (group as u32).wrapping_add(NO_GROUP),
             attempts: (small >> u32::BITS) as u32,
             state: SlotState::from_byte(state),
@@ -169,7 +185,23 @@ pub(super) fn base_hash(
     digest::words(1, &[sequence, enqueued_ms, digest::bytes(payload), group_hash])
 }
 
+/// The length of the body in a payload, which is an encoded `phalanx.v1.Message`. Encoders write fields in
+/// the order of their numbers, so the body is the first, unless it is empty.
+#[inline]
+pub(in crate::queue) fn body_bytes(payload: &[u8]) -> u32 {
+    /// Field 1, with a length.
+    const BODY_KEY: u8 = 0x0a;
+    let Some(mut rest) = payload.strip_prefix(&[BODY_KEY]) else { return 0 };
+    prost::encoding::decode_varint(&mut rest).map_or(0, |length| length.min(rest.len() as u64) as u32)
+}
+
 impl Slot {
+    /// What it counts in `ready_bytes_max`.
+    #[inline]
+    pub(in crate::queue) fn ready_bytes(&self) -> u64 {
+        if self.state == SlotState::Ready { self.body_bytes.into() } else { 0 }
+    }
+
     /// Hash of the message as an item of the logical state. The lease is an item of its own.
     #[inline]
     pub(super) fn hash(&self) -> u64 {
@@ -240,6 +272,21 @@ impl Slot {
     pub(super) fn delay(&mut self, until: Option<DueTime>) {
         if let Some(until) = until {
             (self.state, self.state_value) = (until.state(), until.ms());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_packed_message_keeps_its_sizes_in_each_state() {
+        for (state, state_value) in [(SlotState::Ready, 0), (SlotState::Delayed, u64::MAX)] {
+            for body_bytes in [0, 1, 298, 300] {
+                let slot = Slot { state, state_value, payload_bytes: 300, body_bytes, ..Slot::default() };
+                assert_eq!(format!("{:?}", Slot::from_row(slot.to_row())), format!("{slot:?}"));
+            }
         }
     }
 }

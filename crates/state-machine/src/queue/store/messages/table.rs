@@ -50,6 +50,8 @@ pub(super) struct MessageTable {
     pub(super) bytes: u64,
     /// Of those, in memory.
     pub(super) resident_bytes: u64,
+    /// Bytes of the bodies of the ready messages.
+    pub(super) ready_bytes: u64,
     /// Sum of the hashes of all live messages.
     pub(super) hash_sum: u64,
     /// Chunks that the next checkpoint must look at, each once. Some may be gone already.
@@ -116,6 +118,7 @@ impl MessageTable {
     fn push(&mut self, sequence: Sequence, slot: Slot, fresh: bool) -> &mut PageMeta {
         self.hash_sum = self.hash_sum.wrapping_add(slot.hash());
         self.bytes += u64::from(slot.payload_bytes);
+        self.ready_bytes += slot.ready_bytes();
         let chunk = chunk_of(sequence);
         let meta = self.slots.push(sequence, slot);
         if fresh {
@@ -136,7 +139,9 @@ impl MessageTable {
     pub(super) fn change(&mut self, sequence: Sequence, change: impl FnOnce(&mut Slot)) -> Option<&Slot> {
         let (slot, meta) = self.slots.get_with_meta(sequence)?;
         self.hash_sum = self.hash_sum.wrapping_sub(slot.hash());
+        self.ready_bytes -= slot.ready_bytes();
         change(slot);
+        self.ready_bytes += slot.ready_bytes();
         self.hash_sum = self.hash_sum.wrapping_add(slot.hash());
         let bit = bit_of(sequence);
         if meta.written & bit != 0 {
@@ -188,6 +193,7 @@ impl MessageTable {
         self.delivery_history.forget(sequence);
         self.hash_sum = self.hash_sum.wrapping_sub(slot.hash());
         self.bytes -= u64::from(slot.payload_bytes);
+        self.ready_bytes -= slot.ready_bytes();
         if !slot.spilled {
             self.resident_bytes -= u64::from(slot.payload_bytes);
         }

@@ -48,10 +48,12 @@ impl MessageTable {
         for sequence in run.iter() {
             let Some((slot, meta)) = chunk.entry_with_meta(sequence) else { break };
             let hash_before = slot.hash();
+            let ready_before = slot.ready_bytes();
             if !change(sequence, slot, meta.payloads.get(bit_of(sequence))) {
                 break;
             }
             self.hash_sum = self.hash_sum.wrapping_sub(hash_before).wrapping_add(slot.hash());
+            self.ready_bytes = self.ready_bytes - ready_before + slot.ready_bytes();
             changed.mask |= bit_of(sequence);
         }
         chunk.meta.mark_dirty(changed, &mut self.dirty_chunks);

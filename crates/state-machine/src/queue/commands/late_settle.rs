@@ -4,33 +4,61 @@
 //! The machine forgets a lease when it ends, so the caller names the message and its attempt. The result says
 //! whether the message is gone, whatever removed it: a repetition gets the same result, and nothing has to be
 //! remembered for that.
+//!
+//! A late nack, under the same condition, sets how long the message waits before its next delivery.
 
-use crate::command::LateAck;
-use crate::feature_level::GATEWAY_OPTIONS_LEVEL;
-use crate::limits::first_token;
+use crate::command::{LateAck, SettleAction, SettleItem};
+use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, RECEIVER_OPTIONS_LEVEL};
+use crate::limits::{LEASE_MAX_MS, first_token};
 use crate::queue::store::messages::SlotState;
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{SettleOutcome, SettleResult};
 
 impl Queue {
-    /// The outcome of an ack that may be late, given the one that it had as an ordinary ack.
-    pub(super) fn ack_late(
+    /// The result of an ack or a nack that may be late, given the one that it had as an ordinary settle.
+    pub(super) fn settle_late(
         &mut self,
         context: &ApplyContext<'_>,
         ordinary: SettleOutcome,
+        item: &SettleItem,
         late: LateAck,
-    ) -> SettleOutcome {
+    ) -> SettleResult {
         let SettleOutcome { token, result } = ordinary;
+        let first_level = match item.action() {
+            SettleAction::Ack => GATEWAY_OPTIONS_LEVEL,
+            SettleAction::Nack => RECEIVER_OPTIONS_LEVEL,
+            _ => return result,
+        };
         let was_returned = matches!(result, SettleResult::LeaseOver | SettleResult::Nacked);
-        if !was_returned || context.level < GATEWAY_OPTIONS_LEVEL {
-            return ordinary;
+        if !was_returned || context.level < first_level {
+            return result;
         }
         // An earlier queue of this name had the same sequences, but other tokens.
         let leases = self.messages.leases();
         let has_ended_here =
             (first_token(self.uid())..leases.next_token()).contains(&token) && leases.get(token).is_none();
-        let is_gone = has_ended_here && self.remove_returned(late);
-        SettleOutcome { token, result: if is_gone { SettleResult::Acked } else { SettleResult::LeaseOver } }
+        match item.action() {
+            SettleAction::Ack if has_ended_here && self.remove_returned(late) => SettleResult::Acked,
+            SettleAction::Nack if has_ended_here && self.may_reschedule(late) => {
+                let due_ms = context.now_ms.saturating_add(item.delay_ms.min(LEASE_MAX_MS));
+                self.messages.reschedule(
+                    &mut self.consumers,
+                    late.sequence,
+                    (item.delay_ms > 0).then_some(due_ms),
+                );
+                SettleResult::Nacked
+            }
+            _ => SettleResult::LeaseOver,
+        }
+    }
+
+    fn may_reschedule(&self, LateAck { sequence, attempt }: LateAck) -> bool {
+        self.messages.get(sequence).is_some_and(|slot| {
+            let was_delivered = slot.losses.reason().is_some();
+            matches!(slot.state, SlotState::Ready | SlotState::Delayed)
+                && was_delivered
+                && slot.attempts <= attempt
+        })
     }
 
     /// Removes the message if it waits after that attempt. Returns whether it is gone.

@@ -1,0 +1,83 @@
+//! Decides for callers whose permissions a gateway has checked (docs/adr/0056).
+//!
+//! Some protocols have permissions that rules cannot say. Their gateway keeps these as *notes* in the caller's
+//! entry: rules about reserved names, which open no queue. It then vouches for the calls that they allow.
+
+use phalanx_state_machine::command::AccessRule;
+
+use super::GATEWAY_PREFIX;
+use super::table::{AccessTable, applies_to, bit_of};
+use crate::auth::authorize::{Action, Target};
+
+impl AccessTable {
+    /// The notes of a caller in a namespace. Those of its roles do not count.
+    pub(super) fn notes(&self, name: &str, namespace: &str) -> impl Iterator<Item = &str> {
+        let own = self.rules.get(name).and_then(|entries| entries.first());
+        let rules = own.into_iter().flat_map(|entry| &entry.rules);
+        let here = rules.filter(move |rule| !rule.deny && !rule.is_prefix && rule.namespace == namespace);
+        here.map(|rule| rule.queue.as_str()).filter(|note| note.starts_with(GATEWAY_PREFIX))
+    }
+
+    /// Where the caller has a note, it may do all that no rule denies. Elsewhere its rules decide.
+    pub(super) fn allows_vouched(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
+        let (namespace, queue) = match *target {
+            Target::Namespace(namespace) => (namespace, None),
+            Target::Queue { namespace, name } if !name.starts_with(GATEWAY_PREFIX) => (namespace, Some(name)),
+            Target::Queue { .. } | Target::Cluster => return self.allows(name, action, target),
+        };
+        // A rule about any name counts for the namespace as a whole.
+        let denies = |rule: &AccessRule| {
+            rule.deny
+                && rule.actions & bit_of(action) != 0
+                && applies_to(rule, namespace, queue.unwrap_or(&rule.queue))
+        };
+        let mut rules = self.rules.get(name).into_iter().flatten().flat_map(|entry| &entry.rules);
+        self.notes(name, namespace).next().is_some() && !rules.any(denies)
+            || self.allows(name, action, target)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use phalanx_state_machine::command::Access;
+
+    use super::*;
+    use crate::auth::authorize::Principal;
+
+    #[test]
+    fn a_gateway_can_vouch_only_where_the_caller_has_a_note_and_no_rule_denies() {
+        let rule = |deny, actions, queue: &str| AccessRule {
+            deny,
+            actions,
+            namespace: "shop".into(),
+            queue: queue.into(),
+            is_prefix: false,
+        };
+        let rules =
+            vec![rule(false, AccessRule::OBSERVE, "~gateway.note"), rule(true, AccessRule::SEND, "secret")];
+        let ann = Access { name: "user:ann".into(), rules, ..Access::default() };
+        let table = AccessTable::new([ann].iter(), &BTreeSet::new());
+        let queue = |namespace, name| Target::Queue { namespace, name };
+        let orders = queue("shop", "orders");
+        assert!(table.allows_vouched("user:ann", Action::Send, &orders));
+        assert!(!table.allows("user:ann", Action::Send, &orders));
+        assert!(!table.allows_vouched("user:bob", Action::Send, &orders));
+        for closed in [
+            queue("shop", "secret"),
+            queue("shop", "~gateway.x"),
+            queue("bank", "orders"),
+            Target::Namespace("shop"),
+            Target::Cluster,
+        ] {
+            assert!(!table.allows_vouched("user:ann", Action::Send, &closed), "{closed:?}");
+        }
+    }
+
+    #[test]
+    fn a_forwarded_call_stays_vouched_for() {
+        let ann = Principal::Vouched("user:ann".into());
+        assert_eq!(Principal::from_header(&ann.to_header()), Some(ann));
+    }
+}
