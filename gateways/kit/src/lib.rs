@@ -9,6 +9,8 @@
 //! - [`push`] delivers to the HTTP endpoints of clients.
 //! - [`sasl`] logs clients in with PLAIN, OAUTHBEARER or SCRAM.
 //! - A [`MemoryPool`] bounds what all connections hold together.
+//! - [`message_ids`] gives each message an id that all protocols agree on.
+//! - A [`SettingEffect`] says what a setting of the original system does here.
 //! - [`metrics`] collects what the node shows of its gateways on `/metrics`.
 //!
 //! A gateway keeps nothing that must last, and many gateways work on one cluster. These parts help with that:
@@ -36,11 +38,13 @@ mod listener;
 mod log_limit;
 mod lookup_cache;
 mod memory;
+pub mod message_ids;
 pub mod metrics;
 mod protocol;
 pub mod push;
 mod record_mirror;
 pub mod sasl;
+mod setting_effect;
 
 pub use access::{Caller, Credentials, LoginError, LoginOrigin, Resource};
 pub use caller::{AccessKey, Callers, Directory, OpenDirectory, RESERVED_PREFIX};
@@ -54,3 +58,4 @@ pub use lookup_cache::{LookupCache, Retention};
 pub use memory::{MemoryPool, Reservation};
 pub use protocol::{Protocol, Protocols, Starter};
 pub use record_mirror::{RecordMirror, RecordTable, SyncTimeout};
+pub use setting_effect::SettingEffect;

@@ -176,14 +176,11 @@ impl Call {
         }
     }
 
-    /// Notes in a message who sends it, and its trace: `trace_header`, or else that of the call.
-    pub(crate) fn write_sender_and_trace(&self, message: &mut Message, trace_header: Option<String>) {
+    /// Notes in a message its trace: `trace_header`, or else that of the call.
+    pub(crate) fn write_trace(&self, message: &mut Message, trace_header: Option<String>) {
         if let Some(context) = trace_header.or_else(|| self.trace_header.clone()) {
             message.traceparent = trace::to_traceparent(&context).unwrap_or_default();
             message.headers.insert(headers::TRACE.to_owned(), context.into());
-        }
-        if let Some(name) = &self.caller {
-            message.headers.insert(headers::SENDER.to_owned(), name.clone().into());
         }
     }
 
@@ -198,13 +195,21 @@ impl Call {
     }
 
     /// The uid of the queue that has just stored or delivered a message. Another node may have replaced the
-    /// cached queue; with its uid, a new message would get the id of an old one.
+    /// cached queue; with its uid, a new message would get the id of an old one. Only leaders of version 0.1
+    /// leave `reported` out.
     pub(crate) async fn current_uid(
         &self,
         address: &QueueAddress,
         cached: &StoredQueue,
+        reported: Option<u64>,
         sequence: u64,
     ) -> u64 {
+        if let Some(uid) = reported {
+            if uid != cached.info.queue.uid {
+                self.state.cache.forget(&address.client, &address.name);
+            }
+            return uid;
+        }
         let cached = cached.info.queue.uid;
         if sequence > YOUNG_SEQUENCE_MAX {
             return cached;

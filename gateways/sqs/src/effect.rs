@@ -1,31 +1,17 @@
 //! What each attribute does here. The guide's table is made from the tables that calls are checked with.
 
+use phalanx_gateway::SettingEffect::{self, Irrelevant, Refused};
+
 use crate::wire::json;
 
-#[derive(Clone, Copy, Debug)]
-#[cfg_attr(not(test), expect(dead_code, reason = "most texts are only for the guide"))]
-pub(crate) enum Effect {
-    AsInAws,
-    /// It has its effect, but for this.
-    Different(&'static str),
-    /// It is kept and read back, and changes nothing for messages, for this reason.
-    Irrelevant(&'static str),
-    /// Only an empty value is taken, for this reason.
-    Refused(&'static str),
-}
+pub(crate) const ACCESS_POLICY: SettingEffect = Irrelevant("the cluster's access rules alone allow and deny");
+pub(crate) const ENCRYPTION: SettingEffect = Irrelevant("Phalanx does not encrypt what it stores");
 
-impl Effect {
-    pub(crate) const ACCESS_POLICY: Self =
-        Self::Irrelevant("the cluster's access rules alone allow and deny");
-    pub(crate) const ENCRYPTION: Self = Self::Irrelevant("Phalanx does not encrypt what it stores");
-
-    pub(crate) fn check(self, name: &str, value: &str) -> Result<(), String> {
-        match self {
-            Self::Refused(why) if !json::means_the_same(value, "") => {
-                Err(format!("{name} is not supported: {why}"))
-            }
-            _ => Ok(()),
-        }
+/// A refused attribute may still be given empty, as Terraform does.
+pub(crate) fn check_supported(effect: SettingEffect, name: &str, value: &str) -> Result<(), String> {
+    match effect {
+        Refused(why) if !json::means_the_same(value, "") => Err(format!("{name} is not supported: {why}")),
+        _ => Ok(()),
     }
 }
 
@@ -35,13 +21,8 @@ mod tests {
     use crate::queue::attributes::{ATTRIBUTES, Form};
     use crate::sns::{subscription, topic};
 
-    fn row(of: &str, name: &str, effect: Effect) -> String {
-        let text = match effect {
-            Effect::AsInAws => "as in AWS".to_owned(),
-            Effect::Different(how) => format!("as in AWS, but {how}"),
-            Effect::Irrelevant(why) => format!("only kept: {why}"),
-            Effect::Refused(why) => format!("refused: {why}"),
-        };
+    fn row(of: &str, name: &str, effect: SettingEffect) -> String {
+        let text = effect.text("AWS");
         format!("| {of} | `{name}` | {text} |\n")
     }
 

@@ -9,18 +9,18 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use phalanx_client::Client;
 use phalanx_gateway::http::{Guard, HttpLimits, Login, Refusal, ResponseBody, Surface};
+use phalanx_gateway::message_ids::{MessageIdCache, uuid};
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::{Callers, FeatureLevel, IncomingClients};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::auth::sender::{self, SenderKeyCache};
 use crate::auth::{self, Identity};
 use crate::call::{Answer, Call};
 use crate::client_errors::NO_QUEUE;
 use crate::config::{DEFAULT_ACCOUNT, Settings, is_account, is_region};
-use crate::message::id::uuid;
-use crate::message::lineage::LineageCache;
 use crate::metrics::SqsMetrics;
 use crate::queue::cache::QueueCache;
 use crate::wire::errors::{ACCESS_DENIED, ApiError, QUEUE_DOES_NOT_EXIST, UNKNOWN_OPERATION};
@@ -43,7 +43,8 @@ pub(crate) struct State {
     pub(crate) settings: Settings,
     pub(crate) callers: Callers,
     pub(crate) cache: QueueCache,
-    pub(crate) lineage: LineageCache,
+    pub(crate) message_ids: MessageIdCache,
+    pub(crate) sender_key: SenderKeyCache,
     pub(crate) level: FeatureLevel,
     pub(crate) sns: sns::SnsState,
     /// Receives that may still wait for messages.
@@ -66,7 +67,8 @@ impl SqsGateway {
     #[must_use]
     pub fn new(settings: Settings, callers: Callers, metrics: &Metrics, shutdown: CancellationToken) -> Self {
         Self(Arc::new(State {
-            lineage: LineageCache::new(&callers.own(), settings.id_salt),
+            message_ids: MessageIdCache::new(&callers.own(), settings.id_salt),
+            sender_key: SenderKeyCache::default(),
             level: FeatureLevel::new(callers.own()),
             sns: sns::SnsState::new(callers.own(), settings.allowed_hosts.clone()),
             settings,
@@ -90,13 +92,19 @@ impl SqsGateway {
         let guard = Guard::new(Surface::SignedApi, Login::of(&self.0.callers), refuse);
         let shutdown = self.0.shutdown.clone();
         let adopting = move_runner::adopt_abandoned(Arc::clone(&self.0));
+        let creating_key = sender::create_key(Arc::clone(&self.0));
         let relaying = sns::relay::run_all(Arc::clone(&self.0));
         let service = move |request| {
             let gateway = self.clone();
             async move { gateway.answer(request).await }
         };
         let serving = phalanx_gateway::http::serve(incoming, service, guard, http_limits, shutdown.clone());
-        tokio::join!(serving, relaying, shutdown.run_until_cancelled(adopting));
+        tokio::join!(
+            serving,
+            relaying,
+            shutdown.run_until_cancelled(adopting),
+            shutdown.run_until_cancelled(creating_key)
+        );
     }
 
     /// Answers one request that the listener's guard has let pass.

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use phalanx_client::{Error, Queue};
+use phalanx_gateway::message_ids::uuid;
 use serde_json::{Value, json};
 
 use super::listing::{self, Page};
 use crate::call::{Answer, Call, QueueAddress};
-use crate::message::id::uuid;
 use crate::move_runner::{self, MoveOrder};
 use crate::queue::move_task::{self, MoveTask, Status, now_ms};
 use crate::queue::{Arn, StoredQueue, name, store};

@@ -10,13 +10,14 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Id, ReceiveOptions, ReceivedMessage, SettleItem};
+use phalanx_gateway::message_ids::Origin;
 use phalanx_gateway::metrics::GaugeGuard;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::auth;
+use crate::auth::sender::{self, SenderKey};
 use crate::call::{Answer, Call, QueueAddress, hashed_id};
-use crate::message::origin::Origin;
 use crate::message::{Attributes, ReceiptHandle, attributes, body, md5, system_attributes};
 use crate::queue::{StoredQueue, name};
 use crate::sns;
@@ -29,27 +30,36 @@ use crate::wire::errors::{ApiError, REQUEST_THROTTLED};
 const CONSUMERS: u128 = 1_024;
 /// A visibility timeout of 0: the shortest lease.
 const LEASE_MIN: Duration = Duration::from_millis(1);
+/// How long SQS recognises a `ReceiveRequestAttemptId`.
+const ATTEMPT_ID_WINDOW: Duration = Duration::from_secs(300);
 
 /// What a caller wants to see of each message.
 struct Wanted {
     attributes: Vec<String>,
     system_attributes: BTreeSet<String>,
+    /// `None` also if the caller does not ask for `SenderId`.
+    sender_key: Option<Arc<SenderKey>>,
+}
+
+impl Wanted {
+    async fn read(call: &Call, input: &mut Input) -> Result<Self, ApiError> {
+        let mut system_attributes = BTreeSet::from_iter(input.texts("AttributeNames")?);
+        system_attributes.extend(input.texts("MessageSystemAttributeNames")?);
+        let wants_sender = system_attributes.contains("All") || system_attributes.contains("SenderId");
+        let sender_key = if wants_sender { sender::key(&call.state).await? } else { None };
+        Ok(Self { attributes: input.texts("MessageAttributeNames")?, system_attributes, sender_key })
+    }
 }
 
 pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let address = call.queue_address(&mut input)?;
     let queue = call.find_queue(&address).await?;
-    let ids = call.state.lineage.ids(queue.info.queue.uid).await?;
+    let ids = call.state.message_ids.ids(queue.info.queue.uid).await?;
     let messages = input.integer("MaxNumberOfMessages", 1..=10)?.unwrap_or(1);
     let wait = input.integer("WaitTimeSeconds", 0..=20)?;
     let wait = wait.map_or_else(|| queue.receive_wait(), |seconds| Duration::from_secs(seconds as u64));
     let lease = input.integer("VisibilityTimeout", 0..=43_200)?;
-    let mut system_attributes = input.texts("AttributeNames")?;
-    system_attributes.extend(input.texts("MessageSystemAttributeNames")?);
-    let wanted = Wanted {
-        attributes: input.texts("MessageAttributeNames")?,
-        system_attributes: system_attributes.into_iter().collect(),
-    };
+    let wanted = Wanted::read(call, &mut input).await?;
     let attempt_id = input.text("ReceiveRequestAttemptId")?.filter(|_| queue.is_fifo());
     let request_id = match &attempt_id {
         Some(attempt) => hashed_id(&["attempt", attempt, &address.account, &address.name]),
@@ -59,6 +69,7 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
     options.request_id = Some(request_id);
     options.messages = messages as u32;
     options.wait = wait;
+    options.remember_for = attempt_id.is_some().then_some(ATTEMPT_ID_WINDOW);
     options.lease = lease.map(|seconds| Duration::from_secs(seconds as u64).max(LEASE_MIN));
     let mut receive = PendingReceive {
         consumer: consumer(&queue, request_id),
@@ -89,10 +100,11 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
         group_together(&mut received);
     }
     let Some(first) = received.first() else { return Ok(Answer::from(json!({}))) };
-    let uid = call.current_uid(&receive.address, &queue, first.sequence).await;
+    let uid = call.current_uid(&receive.address, &queue, first.queue_uid, first.sequence).await;
     let mut shown = Vec::new();
     for message in received {
-        shown.push(show(call, uid, ids.of_received(uid, &message), &receive, message, &wanted).await?);
+        let id = ids.of_received(uid, message.sequence, &message.message);
+        shown.push(show(call, uid, id, &receive, message, &wanted).await?);
     }
     Ok(Answer { value: json!({ "Messages": shown }), if_unsent: Some(receive.into_undo()) })
 }
@@ -209,6 +221,7 @@ async fn show(
     let context = system_attributes::MessageContext {
         is_fifo: name::is_fifo(&address.name),
         origin,
+        sender: sender::read(wanted.sender_key.as_deref(), &received).map(str::to_owned),
         queue_arn: call.arn("sqs", &address.account, &address.name),
         now: SystemTime::now(),
     };

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use phalanx_client::{Message, Sent};
+use phalanx_client::{Message, SendReceipt, Sent};
+use phalanx_gateway::message_ids::MessageIds;
 use serde_json::{Value, json};
 
 use super::batch::{failed, read_entries};
+use crate::auth::sender;
 use crate::auth::sigv4::sha256_hex;
 use crate::call::{Answer, Call};
-use crate::message::lineage::MessageIds;
 use crate::message::{Attributes, attributes, body, headers, id, md5};
 use crate::queue::StoredQueue;
 use crate::queue::attributes::MESSAGE_BYTES_MAX;
@@ -37,10 +38,13 @@ pub(super) async fn send(call: &Call, mut input: Input) -> Result<Answer, ApiErr
     let queue = call.find_queue(&address).await?;
     check_fifo_parameters(&queue, &input)?;
     let new = NewMessage::read(call, &queue, input)?;
-    let ids = call.state.lineage.ids(queue.info.queue.uid).await?;
+    let ids = call.state.message_ids.ids(queue.info.queue.uid).await?;
+    let mut messages = [new.message.clone()];
+    sender::write(call, &mut messages).await?;
     let request_id = call.request_id("SendMessage", &address);
-    let sent = address.client.send_with_id(&address.name, [new.message.clone()], request_id).await?;
-    let uid = call.current_uid(&address, &queue, sent[0].sequence).await;
+    let SendReceipt { sent, queue_uid, .. } =
+        address.client.send_with_receipt(&address.name, messages, request_id).await?;
+    let uid = call.current_uid(&address, &queue, queue_uid, sent[0].sequence).await;
     Ok(new.result(&ids, uid, sent[0]).into())
 }
 
@@ -77,12 +81,14 @@ pub(super) async fn send_batch(call: &Call, mut input: Input) -> Result<Answer, 
     if accepted.is_empty() {
         return Ok(json!({ "Failed": failures }).into());
     }
-    let messages: Vec<Message> = accepted.iter().map(|(_, new)| new.message.clone()).collect();
-    let ids = call.state.lineage.ids(queue.info.queue.uid).await?;
+    let mut messages: Vec<Message> = accepted.iter().map(|(_, new)| new.message.clone()).collect();
+    let ids = call.state.message_ids.ids(queue.info.queue.uid).await?;
+    sender::write(call, &mut messages).await?;
     let request_id = call.request_id("SendMessageBatch", &address);
     // A refusal is about the queue or the caller, so the call fails: many programs never read `Failed`.
-    let sent = address.client.send_with_id(&address.name, messages, request_id).await?;
-    let uid = call.current_uid(&address, &queue, sent[0].sequence).await;
+    let SendReceipt { sent, queue_uid, .. } =
+        address.client.send_with_receipt(&address.name, messages, request_id).await?;
+    let uid = call.current_uid(&address, &queue, queue_uid, sent[0].sequence).await;
     let results = accepted.iter().zip(sent).map(|((id, new), sent)| {
         let mut result = new.result(&ids, uid, sent);
         result["Id"] = json!(id);
@@ -132,7 +138,7 @@ impl NewMessage {
         attributes::write_headers(&attributes, &mut message.headers);
         let context = system_attributes.get(TRACE_HEADER);
         let context = context.map(|context| String::from_utf8_lossy(&context.value).into_owned());
-        call.write_sender_and_trace(&mut message, context);
+        call.write_trace(&mut message, context);
         set_delivery(queue, &mut message, &text, &mut input)?;
         let body_md5 = md5::of_body(&text);
         message.body = text.into();

@@ -236,9 +236,10 @@ pub fn from_headers(message: &Message) -> Attributes {
 /// Adds what other protocols know as properties of a message. It pushes out none of the sender's attributes.
 pub(crate) fn add_properties(message: &Message, attributes: &mut Attributes) {
     let properties = [
-        ("phalanx-content-type", &message.content_type),
+        ("phalanx-content-type", message.content_type.as_str()),
         ("phalanx-correlation-id", &message.correlation_id),
         ("phalanx-reply-to", &message.reply_to),
+        ("phalanx-message-id", headers::text(message, headers::FOREIGN_MESSAGE_ID).unwrap_or_default()),
     ];
     for (name, text) in properties {
         if !text.is_empty() && attributes.len() < ATTRIBUTES_MAX && body::check(text).is_ok() {

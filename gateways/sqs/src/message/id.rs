@@ -1,22 +1,7 @@
-//! Message ids.
-//!
-//! An id must be a UUID, and must be the same for every receive. So it is made of the uid of the queue and
-//! the sequence of the message: nothing has to be stored, and a suppressed duplicate has the id of the
-//! original. Version 8 of RFC 9562 leaves 122 bits: 64 for the uid, 58 for the sequence.
+//! The ids of FIFO queues.
 
-use crate::auth::sigv4::to_hex;
-
-/// Bits of a sequence that fit.
-const SEQUENCE_BITS: u32 = 58;
 /// Message groups and deduplication ids, characters.
 const GROUP_ID_CHARS_MAX: usize = 128;
-
-/// The id of the message with this sequence in the queue with this uid.
-#[must_use]
-pub fn message_id(queue_uid: u64, sequence: u64) -> String {
-    let sequence = sequence & ((1 << SEQUENCE_BITS) - 1);
-    uuid(u128::from(queue_uid) << SEQUENCE_BITS | u128::from(sequence))
-}
 
 /// The sequence of a message in a FIFO queue, as clients compare it: a text with 20 digits.
 #[must_use]
@@ -28,34 +13,4 @@ pub fn sequence_number(sequence: u64) -> String {
 #[must_use]
 pub fn is_group_id(id: &[u8]) -> bool {
     (1..=GROUP_ID_CHARS_MAX).contains(&id.len()) && id.iter().all(u8::is_ascii_graphic)
-}
-
-/// A UUID of version 8 with these 122 bits.
-#[must_use]
-pub fn uuid(bits: u128) -> String {
-    let (high, middle, low) = (bits >> 74 & 0xFFFF_FFFF_FFFF, bits >> 62 & 0xFFF, bits & ((1 << 62) - 1));
-    let digits = to_hex(&(high << 80 | 8 << 76 | middle << 64 | 0b10 << 62 | low).to_be_bytes());
-    format!("{}-{}-{}-{}-{}", &digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..])
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn ids_are_uuids_of_version_8_and_differ_by_queue_and_sequence() {
-        let (uids, sequences) = ([0, 1, u64::MAX], [1, 2, (1 << SEQUENCE_BITS) - 1]);
-        let ids: BTreeSet<String> = uids
-            .iter()
-            .flat_map(|uid| sequences.iter().map(|sequence| message_id(*uid, *sequence)))
-            .collect();
-        assert_eq!(ids.len(), 9);
-        for id in &ids {
-            assert_eq!((id.len(), &id[14..15]), (36, "8"), "{id}");
-            assert!(matches!(&id[19..20], "8" | "9" | "a" | "b"), "{id}");
-        }
-        assert_eq!(message_id(1, 2), "00000000-0000-8000-8400-000000000002");
-    }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use phalanx_client::{ReceivedMessage, unix_ms};
+use phalanx_gateway::message_ids::{Origin, dead_letter_header};
 
-use super::origin::{Origin, dead_letter_header};
-use super::{headers, id};
+use super::{body, headers, id};
 use crate::auth::sigv4::sha256_hex;
 use crate::queue::Arn;
 
@@ -18,6 +18,8 @@ pub struct MessageContext {
     pub queue_arn: Arn,
     /// Where the message was first stored.
     pub origin: Origin,
+    /// Who is known to have sent it.
+    pub sender: Option<String>,
     /// The time of the receive.
     pub now: SystemTime,
 }
@@ -30,10 +32,12 @@ pub fn read(received: &ReceivedMessage, context: &MessageContext) -> BTreeMap<&'
     let attempts_before: u32 = dead_letter_header(message, headers::DEAD_LETTER_ATTEMPTS)
         .and_then(|count| count.parse().ok())
         .unwrap_or(0);
-    let now_ms = unix_ms(context.now);
-    // Phalanx does not keep the time of the first delivery.
-    let first_received_ms = if received.attempt <= 1 { now_ms } else { 0 }.max(received.enqueued_ms);
-    let sender = headers::text(message, headers::SENDER).unwrap_or(&context.queue_arn.account);
+    let estimate_ms = if received.attempt <= 1 { unix_ms(context.now) } else { 0 }.max(received.enqueued_ms);
+    let first_received_ms = dead_letter_header(message, headers::DEAD_LETTER_FIRST_DELIVERY_MS)
+        .and_then(|time| time.parse().ok())
+        .or(received.first_delivered_ms)
+        .unwrap_or(estimate_ms);
+    let sender = context.sender.as_deref().unwrap_or(&context.queue_arn.account);
     let mut values = BTreeMap::from([
         ("SenderId", sender.to_owned()),
         ("SentTimestamp", context.origin.sent_ms.to_string()),
@@ -44,6 +48,7 @@ pub fn read(received: &ReceivedMessage, context: &MessageContext) -> BTreeMap<&'
     let group = if message.group.is_empty() { header(headers::TENANT) } else { Some(&message.group[..]) };
     let deduplication_id = header(headers::DEDUPLICATION_ID).unwrap_or(message.deduplication_id.as_bytes());
     let dead_letter_source = dead_letter_header(message, headers::DEAD_LETTER_QUEUE)
+        .and_then(|name| body::as_text(name.as_bytes()))
         .map(|name| Arn { resource: name.to_owned(), ..context.queue_arn.clone() }.to_string());
     let optional = [
         ("MessageGroupId", to_group_id(group.unwrap_or_default())),

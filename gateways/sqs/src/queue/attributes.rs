@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Annotations, DeadLetterReason, QueueSettings};
+use phalanx_gateway::SettingEffect::{self, AsInOriginal, Different, Irrelevant};
 
 use super::redrive_policy::{AllowedSources, RedrivePolicy};
 use super::store::StoredQueue;
 use super::{Arn, name};
-use crate::effect::Effect::{self, AsInAws, Different, Irrelevant};
+use crate::effect;
 use crate::message::headers;
 use crate::wire::errors::{ApiError, INVALID_ATTRIBUTE_NAME, INVALID_ATTRIBUTE_VALUE};
 use crate::wire::input::invalid_value;
@@ -66,38 +67,38 @@ pub(crate) enum Of {
     Fifo,
 }
 
-pub(crate) const ATTRIBUTES: &[(&str, Of, Form, Effect)] = &[
-    ("VisibilityTimeout", Of::All, Form::Number(0, 43_200), AsInAws),
-    ("DelaySeconds", Of::All, Form::Number(0, 900), AsInAws),
+pub(crate) const ATTRIBUTES: &[(&str, Of, Form, SettingEffect)] = &[
+    ("VisibilityTimeout", Of::All, Form::Number(0, 43_200), AsInOriginal),
+    ("DelaySeconds", Of::All, Form::Number(0, 900), AsInOriginal),
     (
         "MessageRetentionPeriod",
         Of::All,
         Form::Number(60, RETENTION_MAX),
         Different("it counts anew in a dead-letter queue"),
     ),
-    ("MaximumMessageSize", Of::All, Form::Number(1_024, MESSAGE_BYTES_MAX), AsInAws),
-    ("ReceiveMessageWaitTimeSeconds", Of::All, Form::Number(0, 20), AsInAws),
-    ("Policy", Of::All, Form::Json, Effect::ACCESS_POLICY),
+    ("MaximumMessageSize", Of::All, Form::Number(1_024, MESSAGE_BYTES_MAX), AsInOriginal),
+    ("ReceiveMessageWaitTimeSeconds", Of::All, Form::Number(0, 20), AsInOriginal),
+    ("Policy", Of::All, Form::Json, effect::ACCESS_POLICY),
     ("RedrivePolicy", Of::All, Form::Json, Different("a message moves when its last timeout ends")),
-    ("RedriveAllowPolicy", Of::All, Form::Json, AsInAws),
-    ("KmsMasterKeyId", Of::All, Form::Text, Effect::ENCRYPTION),
-    ("KmsDataKeyReusePeriodSeconds", Of::All, Form::Number(60, 86_400), Effect::ENCRYPTION),
-    ("SqsManagedSseEnabled", Of::All, Form::Flag, Effect::ENCRYPTION),
-    ("FifoQueue", Of::Fifo, Form::Flag, AsInAws),
-    ("ContentBasedDeduplication", Of::Fifo, Form::Flag, AsInAws),
-    ("DeduplicationScope", Of::Fifo, Form::Choice(&["queue", "messageGroup"]), AsInAws),
+    ("RedriveAllowPolicy", Of::All, Form::Json, AsInOriginal),
+    ("KmsMasterKeyId", Of::All, Form::Text, effect::ENCRYPTION),
+    ("KmsDataKeyReusePeriodSeconds", Of::All, Form::Number(60, 86_400), effect::ENCRYPTION),
+    ("SqsManagedSseEnabled", Of::All, Form::Flag, effect::ENCRYPTION),
+    ("FifoQueue", Of::Fifo, Form::Flag, AsInOriginal),
+    ("ContentBasedDeduplication", Of::Fifo, Form::Flag, AsInOriginal),
+    ("DeduplicationScope", Of::Fifo, Form::Choice(&["queue", "messageGroup"]), AsInOriginal),
     (
         "FifoThroughputLimit",
         Of::Fifo,
         Form::Choice(&["perQueue", "perMessageGroupId"]),
         Irrelevant("there is no such quota"),
     ),
-    ("ApproximateNumberOfMessages", Of::All, Form::Computed, AsInAws),
-    ("ApproximateNumberOfMessagesNotVisible", Of::All, Form::Computed, AsInAws),
-    ("ApproximateNumberOfMessagesDelayed", Of::All, Form::Computed, AsInAws),
-    ("CreatedTimestamp", Of::All, Form::Computed, AsInAws),
-    ("LastModifiedTimestamp", Of::All, Form::Computed, AsInAws),
-    ("QueueArn", Of::All, Form::Computed, AsInAws),
+    ("ApproximateNumberOfMessages", Of::All, Form::Computed, AsInOriginal),
+    ("ApproximateNumberOfMessagesNotVisible", Of::All, Form::Computed, AsInOriginal),
+    ("ApproximateNumberOfMessagesDelayed", Of::All, Form::Computed, AsInOriginal),
+    ("CreatedTimestamp", Of::All, Form::Computed, AsInOriginal),
+    ("LastModifiedTimestamp", Of::All, Form::Computed, AsInOriginal),
+    ("QueueArn", Of::All, Form::Computed, AsInOriginal),
 ];
 
 /// Attributes with valid values.

@@ -7,13 +7,13 @@ use std::borrow::Cow;
 
 use chrono::DateTime;
 use phalanx_client::Message;
+use phalanx_gateway::message_ids::Origin;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::signing::Signature;
 use crate::call::{Call, QueueAddress};
 use crate::message::id::sequence_number;
-use crate::message::origin::Origin;
 use crate::message::{attributes, body, headers};
 use crate::wire::{ApiError, without_empty};
 

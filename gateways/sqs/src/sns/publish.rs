@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use phalanx_client::limits::HEADERS_BYTES_MAX;
-use phalanx_client::{Id, Message};
+use phalanx_client::{Id, Message, SendReceipt};
+use phalanx_gateway::message_ids::uuid;
 use serde_json::{Value, json};
 
 use super::errors::{invalid, topic_error};
@@ -12,8 +13,9 @@ use super::subscription::{Protocol, store::Store};
 use super::topic::cache::KnownTopic;
 use super::{RELAY_LEVEL, TopicAddress, message_attributes, topic_address};
 use crate::actions::{check_group_id, deduplication, read_published_entries};
+use crate::auth::sender;
 use crate::call::{Answer, Call, QueueAddress, YOUNG_SEQUENCE_MAX, hashed_id};
-use crate::message::id::{sequence_number, uuid};
+use crate::message::id::sequence_number;
 use crate::message::{attributes, headers};
 use crate::queue::name;
 use crate::wire::errors::BATCH_REQUEST_TOO_LONG;
@@ -109,7 +111,7 @@ impl<'a> Publisher<'a> {
         }
         let mut message = Message::default().header(headers::TOPIC, self.topic.arn.to_string());
         attributes::write_headers(&attributes, &mut message.headers);
-        self.call.write_sender_and_trace(&mut message, None);
+        self.call.write_trace(&mut message, None);
         // A duplicate must get the id of its original. So where a relay can do it, the id follows from the
         // sequence.
         if !self.is_fifo || self.known.may_have_bindings {
@@ -194,13 +196,16 @@ impl<'a> Publisher<'a> {
 
     /// Returns what the publisher is told of each message.
     async fn send(mut self) -> Result<Vec<Value>, ApiError> {
-        let messages = std::mem::take(&mut self.messages);
+        let mut messages = std::mem::take(&mut self.messages);
+        sender::write(self.call, &mut messages).await?;
         let id_of = |message| headers::text(message, headers::TOPIC_MESSAGE_ID).map(str::to_owned);
         let ids: Vec<Option<String>> = messages.iter().map(id_of).collect();
-        let by_sequence = self.call.state.lineage.ids(self.known.uid).await?;
-        let sent = self.topic.client.send_with_id(&self.topic.name, messages, self.request_id).await;
-        let sent = sent.map_err(topic_error)?;
-        if ids.contains(&None) && sent[0].sequence <= YOUNG_SEQUENCE_MAX {
+        let by_sequence = self.call.state.message_ids.ids(self.known.uid).await?;
+        let receipt = self.topic.client.send_with_receipt(&self.topic.name, messages, self.request_id).await;
+        let SendReceipt { sent, queue_uid, .. } = receipt.map_err(topic_error)?;
+        let may_be_new =
+            queue_uid.map_or(sent[0].sequence <= YOUNG_SEQUENCE_MAX, |uid| uid != self.known.uid);
+        if ids.contains(&None) && may_be_new {
             // The call has taken effect, and must not fail here.
             let _ = self.refresh().await;
         }

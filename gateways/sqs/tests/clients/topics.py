@@ -62,6 +62,23 @@ def check_envelopes(sqs, sns):
     print("Powertools parses the envelopes, and both versions of signatures verify")
 
 
+def check_senders(nodes, sqs, sns):
+    def senders():
+        answer = sqs.receive_message(QueueUrl="senders", AttributeNames=["SenderId"], WaitTimeSeconds=1)
+        return [message["Attributes"]["SenderId"] for message in answer.get("Messages", [])]
+
+    sqs.create_queue(QueueName="senders", Attributes={"VisibilityTimeout": "600"})
+    sqs.send_message(QueueUrl="senders", MessageBody="sent")
+    assert wait_until("the sent message has come", senders) == ["user:owner"]
+    topic = sns.create_topic(Name="senders")["TopicArn"]
+    subscribe(sns, topic, "senders")
+    sns.publish(TopicArn=topic, Message="published")
+    assert wait_until("the published message has come", senders) == ["user:owner"]
+    nodes.ask("send", "senders", "forged", "--header", "sqs-sender=user:owner")
+    assert wait_until("the forged message has come", senders) == ["000000000000"]
+    print("SenderId names who sent or published, and the API cannot forge it")
+
+
 def check_https(sns, authority):
     topic = sns.create_topic(Name="secure")["TopicArn"]
     endpoint = Endpoint(authority)
@@ -159,6 +176,7 @@ def main():
             key = nodes.create_user("owner")
             sqs, sns = (connect(endpoint_of(nodes, 1), service, key) for service in ["sqs", "sns"])
             check_envelopes(sqs, sns)
+            check_senders(nodes, sqs, sns)
             check_https(sns, authority)
             check_retries(sqs, sns)
             check_access(nodes, sns)

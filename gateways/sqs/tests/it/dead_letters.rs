@@ -51,9 +51,12 @@ async fn a_batch_is_received_exactly_so_often_and_keeps_its_identity_until_it_is
         let received = fixture.receive(queue).await;
         assert_eq!(bodies(&received), ["1", "2", "3"], "{queue}");
         assert_eq!(received[2]["Attributes"]["ApproximateReceiveCount"], count);
-        seen.push((received[2]["MessageId"].clone(), received[2]["Attributes"]["SentTimestamp"].clone()));
+        let times = ["SentTimestamp", "ApproximateFirstReceiveTimestamp"]
+            .map(|name| received[2]["Attributes"][name].clone());
+        seen.push((received[2]["MessageId"].clone(), times));
         sleep_past_timeout().await;
     }
+    assert_eq!(seen[0], seen[1]);
     assert_eq!(seen[0], seen[2]);
     fixture.ok("StartMessageMoveTask", json!({ "SourceArn": DEAD })).await;
     assert_eq!(ended_task(&fixture).await["Status"], "COMPLETED");

@@ -166,3 +166,31 @@ async fn a_group_that_always_fails_does_not_keep_the_only_worker_from_the_others
         fixture.ok(action, json!({ "QueueUrl": url, "ReceiptHandle": handle, "VisibilityTimeout": 0 })).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_message_of_a_group_has_its_own_visibility_timeout() {
+    let fixture = Fixture::start().await;
+    let url = fixture.queue("q.fifo", fifo()).await;
+    for body in ["1", "2", "3"] {
+        send(&fixture, &url, "g", body).await;
+    }
+    let received = fixture.receive(&url).await;
+    fixture.hide(&url, &received[0], 0).await;
+    fixture.hide(&url, &received[2], 2 * TIMEOUT).await;
+    for count in 1..=3 {
+        assert_eq!(bodies(&fixture.receive(&url).await), ["1", "2", "3"][..count]);
+        sleep_past_timeout().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attempt_id_gives_the_same_messages_after_more_than_two_minutes() {
+    let fixture = Fixture::start().await;
+    let url = fixture.queue("q.fifo", fifo()).await;
+    send(&fixture, &url, "a", "first").await;
+    let receive = json!({ "QueueUrl": url, "ReceiveRequestAttemptId": "one", "VisibilityTimeout": 600 });
+    let first = fixture.ok("ReceiveMessage", receive.clone()).await;
+    assert_eq!(first["Messages"][0]["Body"], "first");
+    tokio::time::sleep(std::time::Duration::from_secs(135)).await;
+    assert_eq!(fixture.ok("ReceiveMessage", receive).await, first);
+}

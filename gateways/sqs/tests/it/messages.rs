@@ -228,12 +228,15 @@ async fn calls_are_counted_by_action_and_code_and_the_guide_describes_every_metr
 async fn a_receiver_learns_the_encoding_and_the_properties_of_a_foreign_message() {
     let fixture = Fixture::start().await;
     let url = fixture.queue("q", json!({})).await;
-    let binary = phalanx_client::Message::new(&b"\xff"[..]).content_type("image/png");
+    let binary = phalanx_client::Message::new(&b"\xff"[..])
+        .content_type("image/png")
+        .header(phalanx_client::headers::amqp091::MESSAGE_ID, "m-3");
     fixture.client.send("q", [binary, phalanx_client::Message::new("/w==")]).await.unwrap();
     let received = fixture.receive(&url).await;
     assert_eq!(bodies(&received), ["/w==", "/w=="]);
     assert_eq!(received[0]["MessageAttributes"]["phalanx-body-encoding"]["StringValue"], "base64");
     assert_eq!(received[0]["MessageAttributes"]["phalanx-content-type"]["StringValue"], "image/png");
+    assert_eq!(received[0]["MessageAttributes"]["phalanx-message-id"]["StringValue"], "m-3");
     assert!(received[1]["MessageAttributes"].is_null());
 }
 
@@ -272,4 +275,17 @@ async fn a_number_loses_only_the_zeroes_that_do_not_change_it() {
             .await;
         assert_eq!(fixture.receive(&url).await[0]["MessageAttributes"]["a"]["StringValue"], received);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_change_of_visibility_hides_the_message_again() {
+    let fixture = Fixture::start().await;
+    let url = fixture.queue("q", json!({ "VisibilityTimeout": TIMEOUT.to_string() })).await;
+    fixture.client.send("q", ["slow"]).await.unwrap();
+    let message = fixture.receive(&url).await.remove(0);
+    sleep_past_timeout().await;
+    fixture.hide(&url, &message, TIMEOUT).await;
+    assert!(fixture.receive(&url).await.is_empty());
+    sleep_past_timeout().await;
+    assert_eq!(bodies(&fixture.receive(&url).await), ["slow"]);
 }

@@ -125,6 +125,11 @@ impl Fixture {
         self.ok("ReceiveMessage", input).await["Messages"].as_array().cloned().unwrap_or_default()
     }
 
+    pub async fn hide(&self, url: &str, message: &Value, seconds: u64) {
+        let input = json!({ "QueueUrl": url, "ReceiptHandle": message["ReceiptHandle"], "VisibilityTimeout": seconds });
+        self.ok("ChangeMessageVisibility", input).await;
+    }
+
     pub async fn attribute(&self, url: &str, name: &str) -> Option<String> {
         let read = self.ok("GetQueueAttributes", json!({ "QueueUrl": url, "AttributeNames": ["All"] })).await;
         read["Attributes"][name].as_str().map(str::to_owned)

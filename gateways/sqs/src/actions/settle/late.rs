@@ -1,8 +1,8 @@
 //! Receipt handles whose lease has ended.
 //!
-//! In a standard queue such a handle still deletes, as long as nobody else has the message. In a FIFO queue
-//! it does only if the lease ended because an earlier message of the group was returned: in SQS that lease
-//! would still last. Deleting twice succeeds in both.
+//! In a standard queue such a handle still deletes and hides, as long as nobody else has the message. In a
+//! FIFO queue it does only if the lease ended because an earlier message of the group was returned: in SQS
+//! that lease would still last. Deleting twice succeeds in both.
 
 use std::time::Duration;
 
@@ -44,7 +44,8 @@ async fn settle_one(
         Change::Delete => {
             Err(invalid_value("ReceiptHandle", &delivery.text, "The receipt handle has expired."))
         }
-        // It has returned with an earlier message of its group, which is what the caller wants.
+        Change::Hide(time) if hide(address, queue.is_fifo(), handle, time).await? => Ok(()),
+        // It has returned already, which is what the caller wants.
         Change::Hide(Duration::ZERO)
             if queue.is_fifo() && is_stored(call, address, handle.sequence).await? =>
         {
@@ -55,6 +56,26 @@ async fn settle_one(
     })
 }
 
+/// A delivery that ended with its group does not count as an attempt.
+fn attempts_max(is_fifo: bool, handle: ReceiptHandle) -> u32 {
+    if is_fifo { handle.attempt.saturating_sub(1) } else { u32::MAX }
+}
+
+/// Returns whether the message is now hidden for this time.
+async fn hide(
+    address: &QueueAddress,
+    is_fifo: bool,
+    handle: ReceiptHandle,
+    time: Duration,
+) -> Result<bool, Error> {
+    let nack = [SettleItem::late_nack(handle.token, handle.sequence, attempts_max(is_fifo, handle), time)];
+    match address.client.settle_as(&address.name, handle.consumer, &nack).await {
+        // A node of version 0.1 takes the item for malformed.
+        Err(error) if error.needs_feature_level() || matches!(error, Error::Invalid { .. }) => Ok(false),
+        outcomes => Ok(outcomes? == [SettleOutcome::Nacked]),
+    }
+}
+
 /// Returns whether the call succeeds.
 async fn delete(
     call: &Call,
@@ -62,9 +83,7 @@ async fn delete(
     is_fifo: bool,
     handle: ReceiptHandle,
 ) -> Result<bool, Error> {
-    // A delivery that ended with its group does not count as an attempt.
-    let attempts_max = if is_fifo { handle.attempt.saturating_sub(1) } else { u32::MAX };
-    let ack = [SettleItem::late_ack(handle.token, handle.sequence, attempts_max)];
+    let ack = [SettleItem::late_ack(handle.token, handle.sequence, attempts_max(is_fifo, handle))];
     match address.client.settle_as(&address.name, handle.consumer, &ack).await {
         Ok(outcomes) => return Ok(!is_fifo || outcomes == [SettleOutcome::Acked]),
         Err(error) if error.needs_feature_level() => {}

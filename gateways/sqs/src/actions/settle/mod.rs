@@ -165,7 +165,8 @@ enum Judgement {
 fn judge(delivery: &Delivery, outcome: SettleOutcome) -> Judgement {
     match (delivery.change, outcome) {
         (Change::Delete, SettleOutcome::Acked | SettleOutcome::Rejected)
-        | (Change::Hide(_), SettleOutcome::Extended { .. } | SettleOutcome::Nacked) => Judgement::Done,
+        | (Change::Hide(_), SettleOutcome::Extended { .. })
+        | (Change::Hide(Duration::ZERO), SettleOutcome::Nacked) => Judgement::Done,
         (Change::Hide(_), SettleOutcome::Acked | SettleOutcome::Rejected) => {
             Judgement::Failed(not_in_flight(delivery))
         }

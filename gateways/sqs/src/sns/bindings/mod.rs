@@ -5,6 +5,7 @@ pub(crate) mod filter;
 mod form;
 
 use phalanx_client::{Annotations, Binding, Conditions, Error, unix_ms};
+use phalanx_gateway::message_ids::uuid;
 
 use super::errors::{invalid, topic_error};
 use super::filter::Scope;
@@ -12,7 +13,6 @@ use super::subscription::attributes::FILTER_POLICY;
 use super::subscription::{Protocol, Subscription};
 use super::{TopicAddress, read_attributes, write_attributes};
 use crate::call::Call;
-use crate::message::id::uuid;
 use crate::wire::ApiError;
 pub(super) use form::FormCache;
 

@@ -69,7 +69,7 @@ impl<'a> Route<'a> {
         let sequence = delivery.sequence();
         message.headers.insert(headers::TOPIC.to_owned(), subscription.topic_arn.clone().into());
         if !message.headers.contains_key(headers::TOPIC_MESSAGE_ID) {
-            let id = state.lineage.ids(topic.uid).await?.of(topic.uid, sequence);
+            let id = state.message_ids.ids(topic.uid).await?.of(topic.uid, sequence);
             message.headers.insert(headers::TOPIC_MESSAGE_ID.to_owned(), id.into());
         }
         let mut form = Form {

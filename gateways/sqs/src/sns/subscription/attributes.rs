@@ -1,9 +1,10 @@
 //! Attributes of subscriptions. Pure.
 
+use phalanx_gateway::SettingEffect::{self, AsInOriginal, Refused};
 use serde_json::Value;
 
 use super::Subscription;
-use crate::effect::Effect::{self, AsInAws, Refused};
+use crate::effect;
 use crate::queue::{Arn, name};
 use crate::sns::delivery_policy::DeliveryPolicy;
 use crate::sns::filter::{FilterPolicy, Scope};
@@ -19,12 +20,12 @@ const DELIVERY_POLICY: &str = "DeliveryPolicy";
 const VALUE_BYTES_MAX: usize = 48 * 1024;
 
 /// With their defaults.
-pub(crate) const ATTRIBUTES: &[(&str, &str, Effect)] = &[
-    (RAW_DELIVERY, "false", AsInAws),
-    (FILTER_POLICY, "", AsInAws),
-    (FILTER_POLICY_SCOPE, "MessageAttributes", AsInAws),
-    (REDRIVE_POLICY, "", AsInAws),
-    (DELIVERY_POLICY, "", AsInAws),
+pub(crate) const ATTRIBUTES: &[(&str, &str, SettingEffect)] = &[
+    (RAW_DELIVERY, "false", AsInOriginal),
+    (FILTER_POLICY, "", AsInOriginal),
+    (FILTER_POLICY_SCOPE, "MessageAttributes", AsInOriginal),
+    (REDRIVE_POLICY, "", AsInOriginal),
+    (DELIVERY_POLICY, "", AsInOriginal),
     ("ReplayPolicy", "", Refused("topics have no archive")),
     ("SubscriptionRoleArn", "", Refused("it is for Firehose")),
 ];
@@ -55,7 +56,7 @@ impl Subscription {
     /// An empty policy is removed. Afterwards, [`Self::policies`] says whether the policies are valid.
     pub(super) fn set_attribute(&mut self, name: &str, value: &str) -> Result<(), String> {
         let (.., effect) = ATTRIBUTES.iter().find(|(known, ..)| *known == name).ok_or("AttributeName")?;
-        effect.check(name, value)?;
+        effect::check_supported(*effect, name, value)?;
         let refused = |advice: &str| Err(format!("{name}: Invalid value [{}]. {advice}", shortened(value)));
         let value = if name == RAW_DELIVERY { value.trim().to_ascii_lowercase() } else { value.to_owned() };
         match (name, value.as_str()) {

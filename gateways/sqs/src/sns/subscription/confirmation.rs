@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use phalanx_client::unix_ms;
+use phalanx_gateway::message_ids::uuid;
 use ring::rand::{SystemRandom, generate};
 use serde_json::{Value, json};
 
@@ -13,7 +14,6 @@ use super::store::Store;
 use crate::auth::sigv4::{sha256_hex, to_hex};
 use crate::call::{Answer, Call};
 use crate::limits::CONFIRMATIONS_MAX;
-use crate::message::id::uuid;
 use crate::sns::delivery_policy::{CONTENT_TYPE_DEFAULT, DeliveryPolicy};
 use crate::sns::errors::invalid;
 use crate::sns::notification::timestamp;

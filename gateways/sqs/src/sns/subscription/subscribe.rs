@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use phalanx_client::{AccessAction, Error, unix_ms};
+use phalanx_gateway::message_ids::uuid;
 use phalanx_gateway::push::PushError;
 use serde_json::json;
 
@@ -11,7 +12,6 @@ use super::{Protocol, Subscription, confirmation};
 use crate::call::{Answer, Call, hashed_id};
 use crate::config::HTTP_HOSTS_KEY;
 use crate::limits::SUBSCRIPTIONS_MAX;
-use crate::message::id::uuid;
 use crate::queue::{Arn, name};
 use crate::sns::errors::{invalid, topic_error};
 use crate::sns::{RELAY_LEVEL, TopicAddress, bindings, topic_address};

@@ -1,6 +1,8 @@
 //! Attributes of topics. They are kept as annotations.
 
-use crate::effect::Effect::{self, AsInAws, Different, Irrelevant, Refused};
+use phalanx_gateway::SettingEffect::{self, AsInOriginal, Different, Irrelevant, Refused};
+
+use crate::effect;
 use crate::queue::attributes::{Form, MESSAGE_BYTES_MAX, check_value};
 use crate::queue::{Arn, name};
 use crate::sns::AttributeTexts;
@@ -15,22 +17,22 @@ pub(super) const CONTENT_DEDUPLICATION: &str = "ContentBasedDeduplication";
 pub(super) const THROUGHPUT_SCOPE: &str = "FifoThroughputScope";
 pub(super) const MESSAGE_SIZE: &str = "MaximumMessageSize";
 
-const NO_CLOUDWATCH: Effect = Irrelevant("it is about logs in CloudWatch");
+const NO_CLOUDWATCH: SettingEffect = Irrelevant("it is about logs in CloudWatch");
 
 /// A star stands for each of [`FEEDBACK_SUBSCRIBERS`].
-pub(crate) const ATTRIBUTES: &[(&str, Form, Effect)] = &[
-    (FIFO_TOPIC, Form::Flag, AsInAws),
-    (CONTENT_DEDUPLICATION, Form::Flag, AsInAws),
-    (THROUGHPUT_SCOPE, Form::Choice(&["Topic", "MessageGroup"]), AsInAws),
+pub(crate) const ATTRIBUTES: &[(&str, Form, SettingEffect)] = &[
+    (FIFO_TOPIC, Form::Flag, AsInOriginal),
+    (CONTENT_DEDUPLICATION, Form::Flag, AsInOriginal),
+    (THROUGHPUT_SCOPE, Form::Choice(&["Topic", "MessageGroup"]), AsInOriginal),
     (MESSAGE_SIZE, Form::Number(1_024, MESSAGE_BYTES_MAX), Different("the default is 1 MiB")),
-    (DELIVERY_POLICY, Form::Json, AsInAws),
+    (DELIVERY_POLICY, Form::Json, AsInOriginal),
     (
         SIGNATURE_VERSION,
         Form::Choice(&["1", "2"]),
         Different("envelopes in queues are signed only if it is set"),
     ),
-    (POLICY, Form::Json, Effect::ACCESS_POLICY),
-    ("KmsMasterKeyId", Form::Text, Effect::ENCRYPTION),
+    (POLICY, Form::Json, effect::ACCESS_POLICY),
+    ("KmsMasterKeyId", Form::Text, effect::ENCRYPTION),
     ("ArchivePolicy", Form::Json, Refused("topics have no archive")),
     ("DisplayName", Form::Text, Irrelevant("it is for e-mail and SMS")),
     ("TracingConfig", Form::Text, Irrelevant("the trace header is always passed on, and there is no X-Ray")),
@@ -54,7 +56,7 @@ pub(super) fn check(given: AttributeTexts, is_fifo: bool) -> Result<AttributeTex
         let is_named = |known: &str| FEEDBACK_SUBSCRIBERS.iter().any(|kind| known.replace('*', kind) == name);
         let (_, form, effect) =
             ATTRIBUTES.iter().find(|(known, ..)| is_named(known)).ok_or("AttributeName")?;
-        effect.check(&name, &value)?;
+        effect::check_supported(*effect, &name, &value)?;
         let value = match check_value(*form, &value) {
             Some(value) => value,
             // Terraform says 0 for a version that its user has not set.

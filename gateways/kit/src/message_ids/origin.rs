@@ -1,9 +1,8 @@
-//! Where a message was first stored. In SQS a dead letter is the same message in another queue, and a message
+//! Where a message was first stored. A dead letter is the same message in another queue, and a message
 //! that was moved from there is a new one.
 
+use phalanx_client::headers::dead_letter;
 use phalanx_client::{Message, ReceivedMessage};
-
-use super::headers;
 
 /// What the id and the time of sending of a message follow from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +25,7 @@ impl Origin {
     }
 
     pub(crate) fn of_dead_letter(message: &Message) -> Option<Self> {
-        dead_letter_header(message, headers::DEAD_LETTER_ORIGIN).and_then(Self::parse)
+        dead_letter_header(message, dead_letter::ORIGIN).and_then(Self::parse)
     }
 
     fn parse(header: &str) -> Option<Self> {
@@ -38,6 +37,10 @@ impl Origin {
 /// A header of a dead letter; `None` also if the message was moved since.
 #[must_use]
 pub fn dead_letter_header<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
-    let last_step = headers::text(message, headers::DEAD_LETTER_HISTORY)?.lines().last()?;
-    headers::text(message, name).filter(|_| last_step.split(' ').nth(1) != Some("moved"))
+    let last_step = text(message, dead_letter::HISTORY)?.lines().last()?;
+    text(message, name).filter(|_| last_step.split(' ').nth(1) != Some("moved"))
+}
+
+fn text<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
+    std::str::from_utf8(message.headers.get(name)?).ok()
 }

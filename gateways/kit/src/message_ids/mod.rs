@@ -1,0 +1,135 @@
+//! An id for each message, for protocols whose servers give one. It is the same through every gateway, in a
+//! dead-letter queue, and after a restore.
+
+mod origin;
+mod uuid;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_client::headers::dead_letter;
+use phalanx_client::lineage::{KIND, Lineage};
+use phalanx_client::{Client, Error, Message, Record};
+
+use crate::{LookupCache, Retention};
+pub use origin::{Origin, dead_letter_header};
+use uuid::message_id;
+pub use uuid::uuid;
+
+/// A restore writes its records before its queues get their names, and those have the highest uids. This
+/// age is for a queue that somebody creates in the middle of a restore.
+const AGE_MAX: Duration = Duration::from_secs(60);
+
+/// A queue or topic among those of all clusters.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ClusterQueue {
+    cluster: u64,
+    uid: u64,
+}
+
+/// Where the messages of a restored queue come from.
+struct FormerQueue {
+    queue: ClusterQueue,
+    sequence_end: u64,
+}
+
+/// Gives messages their ids. They differ between clusters, because programs keep ids in databases.
+pub struct MessageIds {
+    cluster: u64,
+    former_queues: BTreeMap<ClusterQueue, FormerQueue>,
+    /// A queue with this uid existed when the records were read.
+    known_uid: u64,
+}
+
+/// Keeps what [`MessageIds`] must know of the backups that were restored.
+pub struct MessageIdCache {
+    own: Client,
+    cluster: u64,
+    cache: LookupCache<(), Result<Arc<MessageIds>, Error>>,
+}
+
+impl MessageIdCache {
+    /// `cluster` is the lower half of the cluster's id.
+    #[must_use]
+    pub fn new(own: &Client, cluster: u64) -> Self {
+        let retention = |read: &Result<_, _>| if read.is_ok() { Retention::Keep } else { Retention::Discard };
+        Self { own: own.in_namespace("default"), cluster, cache: LookupCache::new(1, AGE_MAX, retention) }
+    }
+
+    /// For the messages of this queue or topic. Ask before a call takes effect: afterwards it must not fail.
+    ///
+    /// # Errors
+    /// If the records of restores cannot be read.
+    pub async fn ids(&self, uid: u64) -> Result<Arc<MessageIds>, Error> {
+        match self.cache.get(&(), || self.read(uid)).await? {
+            ids if uid <= ids.known_uid => Ok(ids),
+            _ => self.cache.get_fresh(&(), || self.read(uid)).await,
+        }
+    }
+
+    async fn read(&self, known_uid: u64) -> Result<Arc<MessageIds>, Error> {
+        let records = match self.own.records().list(KIND, "").await {
+            Err(error) if error.needs_feature_level() || error.is_unsupported() => Vec::new(),
+            records => records?,
+        };
+        let former_queues = records.iter().filter_map(former_queues_in).flatten().collect();
+        Ok(Arc::new(MessageIds { cluster: self.cluster, former_queues, known_uid }))
+    }
+}
+
+fn former_queues_in(record: &Record) -> Option<impl Iterator<Item = (ClusterQueue, FormerQueue)>> {
+    let cluster = u64::from_str_radix(record.key.split_once('.')?.0, 16).ok()?;
+    // Each restore raises the uid, so the way back ends.
+    let lineage = Lineage::read(&record.value).filter(|lineage| lineage.uid_shift > 0)?;
+    Some(lineage.sequence_ends.into_iter().filter_map(move |(uid, sequence_end)| {
+        let queue =
+            ClusterQueue { cluster: lineage.former_cluster, uid: uid.checked_sub(lineage.uid_shift)? };
+        Some((ClusterQueue { cluster, uid }, FormerQueue { queue, sequence_end }))
+    }))
+}
+
+impl MessageIds {
+    /// The id of a message that was sent to the queue or topic with this uid.
+    #[must_use]
+    pub fn of(&self, uid: u64, sequence: u64) -> String {
+        self.at(ClusterQueue { cluster: self.cluster, uid }, sequence)
+    }
+
+    /// A dead letter has the id of its origin.
+    #[must_use]
+    pub fn of_received(&self, uid: u64, sequence: u64, message: &Message) -> String {
+        let queue = self.first_queue(ClusterQueue { cluster: self.cluster, uid }, sequence);
+        // The uid of an origin is one of the cluster in which the message first became a dead letter. After a
+        // second step, that may be an earlier cluster, and a guess might give the id of another message.
+        let is_ambiguous = || {
+            let history = dead_letter_header(message, dead_letter::HISTORY);
+            history.is_some_and(|steps| steps.contains('\n')) && self.was_restored(queue.cluster)
+        };
+        match Origin::of_dead_letter(message).filter(|_| !is_ambiguous()) {
+            Some(origin) => self.at(ClusterQueue { uid: origin.queue_uid, ..queue }, origin.sequence),
+            None => self.at(queue, sequence),
+        }
+    }
+
+    fn at(&self, queue: ClusterQueue, sequence: u64) -> String {
+        let first = self.first_queue(queue, sequence);
+        message_id(first.uid ^ first.cluster, sequence)
+    }
+
+    fn first_queue(&self, mut queue: ClusterQueue, sequence: u64) -> ClusterQueue {
+        while let Some(former) =
+            self.former_queues.get(&queue).filter(|former| sequence < former.sequence_end)
+        {
+            queue = former.queue;
+        }
+        queue
+    }
+
+    fn was_restored(&self, cluster: u64) -> bool {
+        self.former_queues
+            .range(ClusterQueue { cluster, uid: 0 }..=ClusterQueue { cluster, uid: u64::MAX })
+            .next()
+            .is_some()
+    }
+}

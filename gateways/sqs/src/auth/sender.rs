@@ -1,0 +1,147 @@
+//! `SenderId`. The API stores any header that a program gives, so the sender's name counts only with a proof:
+//! an HMAC of name and body, under a key that only gateways read. A faithful copy of a message keeps its
+//! sender.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use phalanx_client::{Client, Error, Message, ReceivedMessage, unix_ms};
+use phalanx_gateway::{LookupCache, Retention};
+use ring::digest::{SHA256, digest};
+use ring::hmac;
+use serde::{Deserialize, Serialize};
+
+use crate::call::Call;
+use crate::gateway::State;
+use crate::message::headers;
+use crate::wire::errors::{ApiError, INTERNAL_FAILURE};
+
+/// Older gateways write no proofs.
+const PROOF_LEVEL: u32 = 9;
+const RECORD_KIND: &str = "~gateway.secret.sqs.key";
+const RECORD_KEY: &str = "senders";
+const SECRET_BYTES: usize = 32;
+/// A restore replaces the key. Gateways notice that after this time.
+const KEY_AGE_MAX: Duration = Duration::from_secs(5);
+
+pub(crate) struct SenderKeyCache(LookupCache<(), Result<Arc<SenderKey>, ApiError>>);
+
+pub(crate) struct SenderKey {
+    key: hmac::Key,
+    created_ms: u64,
+}
+
+/// Stored.
+#[derive(Deserialize, Serialize)]
+struct StoredKey {
+    secret: String,
+    /// Older messages have no proof, and are believed.
+    created_ms: u64,
+}
+
+impl Default for SenderKeyCache {
+    fn default() -> Self {
+        let retention =
+            |found: &Result<_, _>| if found.is_ok() { Retention::Keep } else { Retention::Discard };
+        Self(LookupCache::new(1, KEY_AGE_MAX, retention))
+    }
+}
+
+impl SenderKey {
+    fn decode(record: &[u8]) -> serde_json::Result<Self> {
+        let StoredKey { secret, created_ms } = serde_json::from_slice(record)?;
+        Ok(Self { key: hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), created_ms })
+    }
+
+    fn prove(&self, name: &str, message: &mut Message) {
+        let proof = STANDARD_NO_PAD.encode(hmac::sign(&self.key, &signed_bytes(name, message)));
+        message.headers.insert(headers::SENDER_PROOF.to_owned(), proof.into());
+    }
+
+    fn verifies(&self, name: &str, message: &Message) -> bool {
+        let proof =
+            message.headers.get(headers::SENDER_PROOF).and_then(|proof| STANDARD_NO_PAD.decode(proof).ok());
+        proof.is_some_and(|proof| hmac::verify(&self.key, &signed_bytes(name, message), &proof).is_ok())
+    }
+}
+
+/// Notes in new messages who sends them.
+pub(crate) async fn write(call: &Call, messages: &mut [Message]) -> Result<(), ApiError> {
+    let Some(name) = &call.caller else { return Ok(()) };
+    let key = key(&call.state).await?;
+    for message in messages {
+        message.headers.insert(headers::SENDER.to_owned(), name.clone().into());
+        if let Some(key) = &key {
+            key.prove(name, message);
+        }
+    }
+    Ok(())
+}
+
+/// The sender of a message, unless its name is forged.
+pub(crate) fn read<'a>(key: Option<&SenderKey>, received: &'a ReceivedMessage) -> Option<&'a str> {
+    let name = headers::text(&received.message, headers::SENDER)?;
+    key.is_none_or(|key| received.enqueued_ms < key.created_ms || key.verifies(name, &received.message))
+        .then_some(name)
+}
+
+/// The key of the cluster; `None` while nobody proves a name, or older gateways may run.
+pub(crate) async fn key(state: &State) -> Result<Option<Arc<SenderKey>>, ApiError> {
+    if !state.callers.directory().is_proof_required() || !state.level.is_at_least(PROOF_LEVEL).await {
+        return Ok(None);
+    }
+    state.sender_key.0.get(&(), || find_or_create(state.callers.own())).await.map(Some)
+}
+
+/// Makes the key as early as possible, since what is sent before it is believed.
+pub(crate) async fn create_key(state: Arc<State>) {
+    while state.callers.directory().is_proof_required() && !matches!(key(&state).await, Ok(Some(_))) {
+        tokio::time::sleep(KEY_AGE_MAX).await;
+    }
+}
+
+async fn find_or_create(own: Client) -> Result<Arc<SenderKey>, ApiError> {
+    loop {
+        if let Some(record) = own.records().get(RECORD_KIND, RECORD_KEY).await? {
+            return SenderKey::decode(&record.value).map(Arc::new).map_err(failure);
+        }
+        let mut secret = [0; SECRET_BYTES];
+        getrandom::fill(&mut secret).map_err(failure)?;
+        let new =
+            StoredKey { secret: STANDARD_NO_PAD.encode(secret), created_ms: unix_ms(SystemTime::now()) };
+        match own.records().put(RECORD_KIND, RECORD_KEY, serde_json::json!(new).to_string(), Some(0)).await {
+            Ok(_) | Err(Error::VersionMismatch { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+fn signed_bytes(name: &str, message: &Message) -> Vec<u8> {
+    [digest(&SHA256, &message.body).as_ref(), name.as_bytes()].concat()
+}
+
+fn failure(error: impl std::fmt::Display) -> ApiError {
+    INTERNAL_FAILURE.with(format!("The key in the record {RECORD_KIND} cannot be used: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_proof_holds_only_for_its_name_and_its_body() {
+        let key = SenderKey::decode(include_bytes!("../../tests/stored/sender-key-9.json")).unwrap();
+        let with_proof = |body| {
+            Message::new(body).header(headers::SENDER_PROOF, "eEmCTMurDBBe37w+mQUsU7+BH/IEr9vZDtqVQmSQRBA")
+        };
+        let mut message = Message::new("pay");
+        key.prove("user:ann", &mut message);
+        assert_eq!(message, with_proof("pay"));
+        assert!(key.verifies("user:ann", &message));
+        assert!(!key.verifies("user:bob", &message));
+        assert!(!key.verifies("user:ann", &with_proof("pay more")));
+        assert!(!key.verifies("user:ann", &Message::new("pay")));
+    }
+}
