@@ -241,6 +241,22 @@ impl RecordBatch {
         Ok(found)
     }
 
+    /// The positions of the first records that have no key.
+    ///
+    /// # Errors
+    /// As [`Self::summarize`].
+    pub fn find_keyless(&self, count_max: usize) -> Result<Vec<i32>, BatchError> {
+        let mut found = Vec::new();
+        self.walk(&self.open()?, |view, _| {
+            if found.len() == count_max {
+                return ControlFlow::Break(());
+            }
+            found.extend(view.key.is_none().then_some(view.offset_delta as i32));
+            ControlFlow::Continue(())
+        })?;
+        Ok(found)
+    }
+
     /// The same batch, in which all records have this time.
     #[must_use]
     pub fn with_append_time(&self, time_ms: i64) -> Self {

@@ -81,7 +81,20 @@ pub fn to_message(record: &Record, is_compacted: bool) -> AppendMessage {
 
 /// Notes in a message of [`to_message`] that its time is a broker's: [`RecordBatch::has_append_time`].
 pub fn mark_append_time(message: &mut Message) {
-    let flags = flags_of(message) | IS_APPEND_TIME;
+    add_flag(message, IS_APPEND_TIME);
+}
+
+/// Keeps an empty value that was produced before its topic was compacted from being read as a tombstone.
+pub fn mark_empty_value(fetched: &mut FetchedMessage) {
+    let flags = flags_of(&fetched.message);
+    let was_produced = fetched.time_ms.is_some() || flags & HAS_TIME != 0;
+    if was_produced && fetched.message.body.is_empty() && flags & VALUE_IS_NULL == 0 {
+        add_flag(&mut fetched.message, VALUE_IS_EMPTY);
+    }
+}
+
+fn add_flag(message: &mut Message, flag: u8) {
+    let flags = flags_of(message) | flag;
     let extras = message.headers.entry(EXTRAS.to_owned()).or_default();
     *extras = [&[flags], extras.get(1..).unwrap_or_default()].concat().into();
 }

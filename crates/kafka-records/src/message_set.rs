@@ -117,6 +117,8 @@ impl MessageSetWriter {
             let batch = RecordBatch::split_from(&mut batches)?;
             batch.walk(&batch.open()?, |view, time_ms| self.push(&batch, view, time_ms))?;
         }
+        // Callers count the length as the memory that it takes.
+        self.output.shrink_to_fit();
         Ok(self.output)
     }
 
@@ -134,14 +136,15 @@ impl MessageSetWriter {
         if has_time {
             output.put_i64(time_ms);
         }
-        for bytes in [view.key, view.value] {
-            output.put_i32(bytes.map_or(-1, |bytes| bytes.len() as i32));
-            output.put_slice(bytes.unwrap_or_default());
-        }
-        if start > 0 && output.len() > self.bytes_max {
+        let sizes = [view.key, view.value].map(|bytes| size_of::<i32>() + bytes.map_or(0, <[u8]>::len));
+        if start > 0 && output.len() + sizes.iter().sum::<usize>() > self.bytes_max {
             output.truncate(start);
             self.is_full = true;
             return ControlFlow::Break(());
+        }
+        for bytes in [view.key, view.value] {
+            output.put_i32(bytes.map_or(-1, |bytes| bytes.len() as i32));
+            output.put_slice(bytes.unwrap_or_default());
         }
         let message = &mut output[start..];
         let (length, sum) = (message.len() - CHECKSUM, checksum(&message[MAGIC..]));
