@@ -17,6 +17,8 @@ pub(crate) const TRANSACTION_PREFIX: &str = "~kafka.transaction.";
 const ALL_ACTIONS: [AccessAction; 5] = [Send, Receive, Browse, Manage, Observe];
 
 const WILDCARD: &str = "*";
+/// The access entry whose rules hold for every caller.
+const COMMON_ROLE: &str = "role:*";
 /// In a filter, for each of the four numbers.
 const ANY: i8 = 1;
 // Patterns.
@@ -146,8 +148,7 @@ pub(crate) fn to_rules(acl: &Acl, namespace: &str) -> Result<(String, Vec<Access
         namespace: Some(namespace.to_owned()),
         names,
     };
-    let entry =
-        entry_of(&acl.principal).ok_or("the principal must be User:NAME or Role:NAME, without a wildcard")?;
+    let entry = entry_of(&acl.principal).ok_or("the principal must be User:NAME, User:* or Role:NAME")?;
     Ok((entry, kind.names_of(acl.pattern, &acl.name)?.into_iter().map(rule).collect()))
 }
 
@@ -211,6 +212,7 @@ pub(crate) fn matches(filter: &AclFilter, acl: &Acl) -> bool {
 
 fn entry_of(principal: &str) -> Option<String> {
     match principal.split_once(':')? {
+        ("User", WILDCARD) => Some(COMMON_ROLE.to_owned()),
         (_, WILDCARD) => None,
         ("User", name) if name.starts_with("token:") || name.starts_with("cert:") => Some(name.to_owned()),
         ("User", name) => Some(format!("user:{name}")),
@@ -221,6 +223,7 @@ fn entry_of(principal: &str) -> Option<String> {
 
 fn principal_of(entry: &str) -> String {
     match entry.split_once(':') {
+        _ if entry == COMMON_ROLE => format!("User:{WILDCARD}"),
         Some(("user", name)) => format!("User:{name}"),
         Some(("role", name)) => format!("Role:{name}"),
         _ => format!("User:{entry}"),
@@ -230,6 +233,30 @@ fn principal_of(entry: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn all_of_a_topic(permission: i8) -> (Acl, Vec<AccessRule>) {
+        let [name, principal, host] = ["t", "User:a", WILDCARD].map(str::to_owned);
+        let acl =
+            Acl { kind: TOPIC.code, name, pattern: LITERAL, principal, host, operation: ALL, permission };
+        let (_, rules) = to_rules(&acl, "n").unwrap();
+        (acl, rules)
+    }
+
+    #[test]
+    fn denying_or_deleting_all_leaves_no_right_for_other_protocols() {
+        let (_, denying) = all_of_a_topic(DENY);
+        assert!(denying.iter().all(|rule| rule.actions.contains(&Receive)));
+        let (acl, allowing) = all_of_a_topic(ALLOW);
+        assert!(!allowing[0].actions.contains(&Receive));
+        assert!(deleted_actions(&acl, &allowing[0]).contains(&Receive));
+    }
+
+    #[test]
+    fn a_denial_is_listed_only_if_it_covers_the_partitions() {
+        let (acl, rules) = all_of_a_topic(DENY);
+        assert_eq!(listed("user:a", &rules[0], "n"), [acl]);
+        assert_eq!(listed("user:a", &rules[1], "n"), []);
+    }
 
     #[test]
     fn each_acl_is_refused_or_reads_back_as_itself_alone() {
@@ -248,6 +275,7 @@ mod tests {
                     ("User:token:a", DENY),
                     ("Role:a", DENY),
                     ("User:*", DENY),
+                    ("Role:*", DENY),
                     ("User:a", ANY),
                 ] {
                     let [name, principal, host] = [name, principal, WILDCARD].map(str::to_owned);
@@ -262,6 +290,6 @@ mod tests {
             }
         }
         // Principals, then operations and names of each kind.
-        assert_eq!(accepted_count, 3 * (4 * 2 + 4 * 4 + 3 * 4));
+        assert_eq!(accepted_count, 4 * (4 * 2 + 4 * 4 + 3 * 4));
     }
 }

@@ -65,6 +65,9 @@ pub struct Settings {
     pub cluster_id: String,
     /// The namespace of all topics.
     pub namespace: String,
+    /// With access rules, whether a client that does not log in acts as `user:ANONYMOUS`.
+    #[serde(rename = "allow_anonymous")]
+    pub allows_anonymous: bool,
     /// Whether a topic is created when a client asks for it.
     #[serde(rename = "auto_create_topics")]
     pub creates_topics: bool,
@@ -117,6 +120,7 @@ impl Default for Settings {
             cluster_id: "phalanx".to_owned(),
             namespace: "default".to_owned(),
             creates_topics: true,
+            allows_anonymous: false,
             partitions: 1,
             retention_ms: RETENTION_MS as i64,
             retention_bytes: -1,

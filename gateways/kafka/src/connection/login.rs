@@ -11,6 +11,9 @@ use crate::codec::messages::{
 };
 use crate::codec::{ApiKey, ErrorCode};
 
+/// Kafka's name for a client that has not logged in.
+const ANONYMOUS: &str = "user:ANONYMOUS";
+
 pub(super) struct Login {
     is_needed: bool,
     step: SaslStep,
@@ -32,8 +35,10 @@ impl Login {
     pub(super) async fn new(session: &mut Session) -> Self {
         let callers = session.gateway.callers.clone();
         let mut is_needed = callers.directory().is_proof_required();
-        if let Some(name) = &session.peer.certificate_name
-            && let Ok(caller) = callers.log_in(Credentials::Certificate(name), session.login_origin()).await
+        let is_guest = is_needed && session.gateway.settings.allows_anonymous;
+        let certificate = session.peer.certificate_name.as_deref().map(Credentials::Certificate);
+        if let Some(credentials) = certificate.or(is_guest.then_some(Credentials::Guest(ANONYMOUS)))
+            && let Ok(caller) = callers.log_in(credentials, session.login_origin()).await
         {
             session.act_for(caller);
             is_needed = false;

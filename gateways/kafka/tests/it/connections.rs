@@ -103,3 +103,16 @@ async fn a_connection_outlasts_its_token_only_by_a_new_one_of_the_same_caller() 
         assert_eq!(client.frame().await, None);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_anonymous_client_without_rights_cannot_find_a_topic_by_half_its_id() {
+    let (fixture, mut owner) = Fixture::start(&[]).await;
+    let id = owner.metadata("t", 0).await.id;
+    let mut settings = alone();
+    settings.allows_anonymous = true;
+    let mut client = TestGateway::start(&fixture.native, settings, NoUsers).connect();
+    assert_eq!(client.metadata("", id).await.error, ErrorCode::TopicAuthorizationFailed);
+    for guess in [id ^ 1, id ^ 1 << 100] {
+        assert_eq!(client.metadata("", guess).await.error, ErrorCode::UnknownTopicId);
+    }
+}
