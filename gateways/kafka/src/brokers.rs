@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use phalanx_client::Client;
+use phalanx_client::{Client, Error};
 use phalanx_gateway::{Election, Standings};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Settings;
@@ -23,6 +23,10 @@ const QUEUE: &str = "~gateway.kafka.brokers";
 const LEADERS_PAUSE: Duration = Duration::from_millis(400);
 /// Longest wait of a request for the first view.
 const WAIT_MAX: Duration = Duration::from_secs(3);
+/// A gateway that has no view so long after its start serves what it can by itself.
+const START_MAX: Duration = Duration::from_secs(15);
+/// How much later than another a gateway learns of a new coordinator.
+const VIEW_LAG_MAX: Duration = Duration::from_millis(1500);
 
 /// Where a client is, as the listener that it has connected to tells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,28 +48,55 @@ pub(crate) struct BrokerView {
     /// By id. This gateway is always among them.
     pub(crate) brokers: Vec<Broker>,
     pub(crate) coordinator: Option<Broker>,
+    /// Brokers that have been silent for some seconds at most. They lead nothing, but stay in the list:
+    /// librdkafka can hang if a broker that it uses is missing from even one response.
+    absent: Vec<Broker>,
+    /// The election has been read, so these are all brokers.
+    is_complete: bool,
+    /// How often a broker has left the list.
+    departure_count: u64,
 }
 
 pub(crate) struct Brokers {
     this: Broker,
     is_alone: bool,
+    election: Election,
+    started_at: Instant,
     view: watch::Sender<Arc<BrokerView>>,
     /// The node that leads each shard.
     leaders: Mutex<HashMap<u64, u64>>,
 }
 
+impl BrokerView {
+    /// The brokers that clients are told of.
+    pub(crate) fn listed(&self) -> impl Iterator<Item = &Broker> {
+        self.brokers.iter().chain(&self.absent)
+    }
+
+    fn lists(&self, id: i32) -> bool {
+        self.listed().any(|broker| broker.id == id)
+    }
+}
+
 impl Brokers {
-    pub(crate) fn new(settings: &Settings) -> Self {
+    pub(crate) fn new(settings: &Settings, own: Client) -> Self {
         let this = Broker {
             id: settings.broker_id,
             host: settings.host.clone(),
             port: settings.port,
             external: settings.external.clone(),
         };
-        let view =
-            BrokerView { brokers: vec![this.clone()], coordinator: settings.is_alone.then(|| this.clone()) };
+        let view = BrokerView {
+            brokers: vec![this.clone()],
+            coordinator: settings.is_alone.then(|| this.clone()),
+            is_complete: settings.is_alone,
+            ..BrokerView::default()
+        };
         Self {
+            // While only some nodes have the second listener, all clients must still reach the coordinator.
+            election: Election::new(own, QUEUE).preferred(this.external.is_some()),
             this,
+            started_at: Instant::now(),
             is_alone: settings.is_alone,
             view: watch::Sender::new(view.into()),
             leaders: Mutex::default(),
@@ -86,11 +117,32 @@ impl Brokers {
         Arc::new(BrokerView {
             brokers: view.brokers.iter().filter_map(from_outside).collect(),
             coordinator: view.coordinator.as_ref().and_then(from_outside),
+            absent: view.absent.iter().filter_map(from_outside).collect(),
+            ..*view
         })
+    }
+
+    /// Whether this view lacks the other brokers only because the gateway has just started.
+    pub(crate) fn is_premature(&self, view: &BrokerView) -> bool {
+        !view.is_complete && self.started_at.elapsed() < START_MAX
     }
 
     pub(crate) fn is_coordinator(&self) -> bool {
         self.view.borrow().coordinator.as_ref() == Some(&self.this)
+    }
+
+    /// The same as the cluster says it now.
+    pub(crate) async fn is_confirmed_coordinator(&self) -> Result<bool, Error> {
+        Ok(self.is_alone || self.election.is_winner(&name_of(&self.this)).await?)
+    }
+
+    /// Waits as long as another gateway may have seen this one win before it does so itself.
+    pub(crate) async fn await_late_win(&self) {
+        let _ = timeout(VIEW_LAG_MAX, self.until_coordinator_is(true)).await;
+    }
+
+    pub(crate) fn departure_count(&self) -> u64 {
+        self.view.borrow().departure_count
     }
 
     pub(crate) async fn until_coordinator_is(&self, is_this: bool) {
@@ -109,11 +161,10 @@ impl Brokers {
         if self.is_alone {
             return;
         }
-        let election = Election::new(own.clone(), QUEUE);
         let name = name_of(&self.this);
         let publish = |standings: &Standings| drop(self.view.send_replace(self.view_of(standings).into()));
         tokio::join!(
-            election.campaign(&name, shutdown, publish),
+            self.election.campaign(&name, shutdown, publish),
             shutdown.run_until_cancelled(self.follow_leaders(own)),
         );
     }
@@ -130,14 +181,27 @@ impl Brokers {
     }
 
     fn view_of(&self, standings: &Standings) -> BrokerView {
-        let mut brokers = vec![self.this.clone()];
+        let mut view = BrokerView {
+            brokers: vec![self.this.clone()],
+            coordinator: standings.winner.as_deref().and_then(parse_name),
+            is_complete: true,
+            ..BrokerView::default()
+        };
         for broker in standings.candidates.iter().filter_map(|name| parse_name(name)) {
-            if brokers.iter().all(|known| known.id != broker.id) {
-                brokers.push(broker);
+            if !view.lists(broker.id) {
+                view.brokers.push(broker);
             }
         }
-        brokers.sort_unstable();
-        BrokerView { brokers, coordinator: standings.winner.as_deref().and_then(parse_name) }
+        view.brokers.sort_unstable();
+        for broker in standings.absent.iter().filter_map(|name| parse_name(name)) {
+            if !view.lists(broker.id) {
+                view.absent.push(broker);
+            }
+        }
+        let before = self.view.borrow();
+        let has_lost_one = before.listed().any(|broker| !view.lists(broker.id));
+        view.departure_count = before.departure_count + u64::from(has_lost_one);
+        view
     }
 }
 

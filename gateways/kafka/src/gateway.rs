@@ -14,7 +14,8 @@ use tokio_util::sync::CancellationToken;
 use crate::brokers::{Brokers, Network};
 use crate::config::Settings;
 use crate::connection;
-use crate::coordinator::{self, ClosingTransactions, CoordinatorSlot};
+use crate::coordinator::{self, CoordinatorSlot, PendingTransactions};
+use crate::limits::CONVERSIONS_MAX;
 use crate::metrics::KafkaMetrics;
 use crate::partitions::{BatchOpener, LogEnds};
 use crate::topics::Topics;
@@ -33,7 +34,10 @@ pub(crate) struct GatewayState {
     pub(crate) log_ends: LogEnds,
     pub(crate) opener: BatchOpener,
     pub(crate) coordinator: CoordinatorSlot,
-    pub(crate) closing: ClosingTransactions,
+    pub(crate) closing: PendingTransactions,
+    /// These may be many, so they are read only for topics that ask for it.
+    pub(crate) open: PendingTransactions,
+    pub(crate) conversions: Semaphore,
     pub(crate) request_memory: MemoryPool,
     pub(crate) response_memory: MemoryPool,
     /// For batches on their way to a partition that stores each record as a message.
@@ -52,10 +56,12 @@ impl KafkaGateway {
             |name, bytes| MemoryPool::new(bytes, Some(metrics.memory_bytes.with_label_values(&[name])));
         let level = Arc::new(FeatureLevel::new(own.clone()));
         Self(Arc::new(GatewayState {
-            brokers: Brokers::new(&settings),
+            brokers: Brokers::new(&settings, own.clone()),
             topics: Topics::new(own.clone(), Arc::clone(&level)),
             level,
-            closing: ClosingTransactions::default(),
+            closing: PendingTransactions::closing(),
+            open: PendingTransactions::open(),
+            conversions: Semaphore::new(CONVERSIONS_MAX),
             log_ends: LogEnds::new(own.clone(), shutdown.clone()),
             opener: BatchOpener::default(),
             coordinator: CoordinatorSlot::default(),

@@ -21,6 +21,8 @@ pub(crate) const IDLE_MAX: Duration = Duration::from_secs(600);
 pub(crate) const BATCH_BYTES_MAX: usize = 16 * MIB;
 /// Most records in a response to a fetch, bytes. The first batch comes whole.
 pub(crate) const FETCH_BYTES_MAX: usize = 8 * MIB;
+/// Fetches that read for the formats from before Kafka 0.11 at a time. Each reserves a largest batch.
+pub(crate) const CONVERSIONS_MAX: usize = 2;
 /// Longest wait of a fetch.
 pub(crate) const FETCH_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Calls to the cluster that one request makes at a time.

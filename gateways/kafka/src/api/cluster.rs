@@ -29,7 +29,7 @@ pub(crate) async fn describe(session: &Session, request: DescribeClusterRequest)
         };
     }
     let (settings, view) = (&session.gateway.settings, session.gateway.brokers.view(session.network).await);
-    let brokers = view.brokers.iter().map(|one| DescribedBroker {
+    let brokers = view.listed().map(|one| DescribedBroker {
         id: one.id,
         host: one.host.clone(),
         port: one.port.into(),

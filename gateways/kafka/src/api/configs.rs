@@ -68,7 +68,7 @@ pub(super) fn describe_topic(configs: &TopicConfigs) -> impl Iterator<Item = Des
             Some(_) if configs.is_inherited(name) => FROM_BROKER,
             Some(_) => FROM_TOPIC,
         },
-        documentation: Some(effect.text()),
+        documentation: Some(effect.text("Kafka")),
         value_type: value_type.code(),
         ..Default::default()
     })
@@ -188,7 +188,9 @@ async fn alter(
         let edited = edit(current)?;
         check_in_sync(session, edited.given(IN_SYNC).filter(|value| *value != current.get(IN_SYNC))).await?;
         let defaults = session.gateway.settings.with_defaults(TopicConfigs::default());
-        let replace = |_: &mut i32, configs: &mut TopicConfigs| configs.change_to(edit(configs)?, &defaults);
+        let replace = |_: &mut i32, configs: &mut TopicConfigs| {
+            edit(configs).map(|wanted| configs.change_to(wanted, &defaults))
+        };
         session.gateway.topics.change(&name, only_validates, replace).await
     };
     let (error, message) = Refusal::split(altered.await);

@@ -9,7 +9,7 @@ use futures::future::{join_all, select_all};
 use phalanx_client::{AccessAction, Error, FetchPage, LogBounds};
 use phalanx_gateway::Reservation;
 use phalanx_gateway::metrics::GaugeGuard;
-use phalanx_kafka_records::{MessageFormat, MessageSetWriter, append_page};
+use phalanx_kafka_records::{MessageFormat, MessageSetWriter, append_page, mark_empty_value};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::codec::messages::*;
@@ -75,6 +75,12 @@ pub(crate) async fn fetch(
     session.fetch_count += 1;
     let first = session.fetch_count % readers.len().max(1);
     readers.rotate_left(first);
+    if session.take_departure()
+        && let Some(reader) = readers.pop()
+    {
+        reader.slot(&mut response).error = ErrorCode::NotLeaderOrFollower;
+        has_errors = true;
+    }
     loop {
         let round = read_all(session, &mut readers, bytes_max, &mut response).await;
         let is_enough = round.bytes >= request.bytes_min.max(0) as usize;
@@ -165,9 +171,13 @@ async fn read_all(
         return Round::default();
     }
     let bytes_max = bytes_max.min(behind.iter().map(|reader| reader.bytes_max).sum());
-    let mut memory = session.gateway.response_memory.reserve(bytes_max).await;
+    // A small batch may grow to the largest size without its compression, so these are read one at a time.
+    let converts = behind[0].format.is_some();
+    let _slot = if converts { session.gateway.conversions.acquire().await.ok() } else { None };
+    let growth_bytes = if converts { BATCH_BYTES_MAX } else { 0 };
+    let mut memory = session.gateway.response_memory.reserve(bytes_max + growth_bytes).await;
     let (mut round, mut end_reads, until) = (Round::default(), 0, Instant::now() + READ_WAIT_MAX);
-    for wave in behind.chunks_mut(READS_MAX) {
+    for wave in behind.chunks_mut(if converts { 1 } else { READS_MAX }) {
         if end_reads >= END_READS_MAX || Instant::now() >= until {
             // The other partitions have no records and the end -1, which clients take as unknown.
             round.is_final = true;
@@ -192,7 +202,8 @@ async fn read_all(
             reader.take(page, bytes_max, &mut round, response);
         }
     }
-    memory.shrink_to(round.bytes);
+    // The first batch may be larger than what was asked for.
+    memory.resize(round.bytes);
     Round { memory: Some(memory), ..round }
 }
 
@@ -219,7 +230,10 @@ async fn in_time<T>(read: impl Future<Output = Result<T, Error>>) -> Result<T, E
 
 impl Reader {
     async fn read(&self, session: &Session, share: usize) -> Result<Page, ErrorCode> {
-        let page = self.read_messages(session, share).await?;
+        let mut page = self.read_messages(session, share).await?;
+        if self.topic.configs.is_compacted_late() {
+            page.messages.iter_mut().for_each(mark_empty_value);
+        }
         let (bounds, has_more) = (page.bounds, page.next_offset < page.bounds.end_offset);
         let mut records = Vec::with_capacity(page.messages.iter().map(|one| one.message.body.len()).sum());
         append_page(page, self.offset, self.topic.is_compacted, &mut records);

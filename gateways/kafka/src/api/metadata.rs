@@ -18,8 +18,8 @@ use crate::topics::{KafkaTopic, is_reserved, partition_name};
 /// Brokers that are named as the replicas of a partition.
 pub(super) const REPLICAS_MAX: usize = 3;
 
-/// `None`: the topics cannot be listed. The response has no room for that error, and an empty list would tell
-/// consumers that their topics are gone.
+/// `None`: the topics or the brokers cannot be listed. The response has no room for that error, and a short
+/// list would tell clients that the others are gone.
 pub(crate) async fn metadata(
     session: &Session,
     version: i16,
@@ -35,6 +35,9 @@ pub(crate) async fn metadata(
         }
     };
     let view = gateway.brokers.view(session.network).await;
+    if gateway.brokers.is_premature(&view) {
+        return None;
+    }
     let shards = if view.brokers.len() > 1 && !found.is_empty() {
         gateway.topics.shards().await
     } else {
@@ -54,7 +57,7 @@ pub(crate) async fn metadata(
         }
         Err(error) => TopicMetadata { name, id, error, ..Default::default() },
     });
-    let brokers = view.brokers.iter().map(|broker| BrokerMetadata {
+    let brokers = view.listed().map(|broker| BrokerMetadata {
         id: broker.id,
         host: broker.host.clone(),
         port: broker.port.into(),

@@ -17,8 +17,7 @@ use crate::limits::{OFFSET_METADATA_BYTES_MAX, OFFSET_RETENTION_MS_MAX};
 
 pub(crate) async fn commit(session: &Session, request: OffsetCommitRequest) -> OffsetCommitResponse {
     let OffsetCommitRequest { group, generation, member, instance, retention_ms, topics } = request;
-    let longest_ms = OFFSET_RETENTION_MS_MAX.max(session.gateway.settings.offsets_retention_ms);
-    let retention_ms = u64::try_from(retention_ms).ok().map(|time_ms| time_ms.min(longest_ms));
+    let retention_ms = granted_retention_ms(retention_ms, session.gateway.settings.offsets_retention_ms);
     let (rows, mut topics) = check_offsets(session, &group, topics, retention_ms).await;
     let committed = async {
         let coordinator = coordinator_for(session, &group).await?;
@@ -75,6 +74,11 @@ pub(super) async fn check_offsets(
     (rows, answers)
 }
 
+/// `None`: the commit has not asked for a retention of its own.
+fn granted_retention_ms(asked_ms: i64, operators_ms: u64) -> Option<u64> {
+    Some(u64::try_from(asked_ms).ok()?.min(OFFSET_RETENTION_MS_MAX.max(operators_ms)))
+}
+
 /// Gives the outcome to all partitions that have no error of their own.
 pub(super) fn set_error(topics: &mut [TopicErrors], outcome: Result<(), ErrorCode>) {
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
@@ -97,6 +101,8 @@ pub(crate) async fn fetch(
 ) -> OffsetFetchResponse {
     let OffsetFetchRequest { group, topics, groups, requires_stable } = request;
     let (mut response, mut seen) = (OffsetFetchResponse::default(), BTreeSet::new());
+    // librdkafka's client for administration crashes if the broker that it was sent to is not the coordinator.
+    session.gateway.brokers.await_late_win().await;
     if version < 8 {
         match fetch_group(session, &group, None, topics.as_deref(), requires_stable).await {
             Ok(topics) => response.topics = topics,
@@ -200,4 +206,17 @@ pub(crate) async fn delete(session: &Session, request: OffsetDeleteRequest) -> O
         Ok(OffsetDeleteResponse { topics, ..Default::default() })
     };
     deleted.await.unwrap_or_else(|error| OffsetDeleteResponse { error, ..Default::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_cannot_keep_its_offsets_for_ever() {
+        let granted = [-1, 5, i64::MAX].map(|asked_ms| granted_retention_ms(asked_ms, 1));
+        assert_eq!(granted, [None, Some(5), Some(OFFSET_RETENTION_MS_MAX)]);
+        let operators_ms = 2 * OFFSET_RETENTION_MS_MAX;
+        assert_eq!(granted_retention_ms(i64::MAX, operators_ms), Some(operators_ms));
+    }
 }

@@ -53,6 +53,10 @@ async fn find(
 ) -> Result<(i64, i64), Refusal> {
     let (topic, name) = session.log_of(topic, partition, AccessAction::Observe)?;
     let log = session.client.log(&name);
+    // A search by time must not miss a commit that is still on its way.
+    if matches!(time_ms, HIGHEST_TIME | 0..) {
+        barrier.wait_for_commits(&topic, partition).await?;
+    }
     let found = match time_ms {
         LATEST => {
             barrier.wait(&topic, partition).await?;
@@ -97,10 +101,11 @@ pub(crate) async fn delete_records(
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
     let mut response = DeleteRecordsResponse::default();
+    let barrier = &Barrier::new(&session.gateway, false);
     for DeleteRecordsTopic { name, partitions } in request.topics {
         let topic = &session.topic(&name).await;
         let delete = |DeleteRecordsPartition { index, offset }| async move {
-            match trim(session, topic, index, offset).await {
+            match trim(session, barrier, topic, index, offset).await {
                 Ok(start) => TrimmedPartition { index, start_offset: start as i64, error: ErrorCode::None },
                 Err(refusal) => TrimmedPartition { index, start_offset: -1, error: refusal.code },
             }
@@ -114,6 +119,7 @@ pub(crate) async fn delete_records(
 
 async fn trim(
     session: &Session,
+    barrier: &Barrier<'_>,
     topic: &Result<Arc<KafkaTopic>, Refusal>,
     partition: i32,
     offset: i64,
@@ -121,6 +127,9 @@ async fn trim(
     let (topic, name) = session.log_of(topic, partition, AccessAction::Manage)?;
     if !topic.configs.deletes() {
         return Err(ErrorCode::PolicyViolation.into());
+    }
+    if offset == LATEST {
+        barrier.wait_for_commits(&topic, partition).await?;
     }
     let log = session.client.log(name);
     let end = log.bounds().await?.end_offset;

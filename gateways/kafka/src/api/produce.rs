@@ -24,6 +24,22 @@ use crate::topics::KafkaTopic;
 /// they are told, so -1 would give the second record the offset 0.
 const UNKNOWN_OFFSET: i64 = -(1 << 40);
 
+/// Most records that the refusal of a batch names.
+const INVALID_RECORDS_MAX: usize = 1024;
+
+/// Why a batch was not stored.
+struct BatchRefusal {
+    refusal: Refusal,
+    /// The positions of the records that are to blame (KIP-467). Producers may send the others again.
+    invalid_records: Vec<i32>,
+}
+
+impl<Cause: Into<Refusal>> From<Cause> for BatchRefusal {
+    fn from(cause: Cause) -> Self {
+        Self { refusal: cause.into(), invalid_records: Vec::new() }
+    }
+}
+
 /// A batch that waits for its outcome.
 struct Enqueued {
     outcome: oneshot::Receiver<Result<u64, Refusal>>,
@@ -64,10 +80,14 @@ pub(crate) async fn begin(
                 partitions.push(match stored(enqueued).await {
                     Ok(produced) => ProducedPartition { index, ..produced },
                     // Java repeats a batch of an unknown producer for ever unless it is told a start.
-                    Err(Refusal { code, message }) => ProducedPartition {
+                    Err(BatchRefusal { refusal, invalid_records }) => ProducedPartition {
                         index,
-                        error: code,
-                        message,
+                        error: refusal.code,
+                        message: refusal.message,
+                        record_errors: invalid_records
+                            .into_iter()
+                            .map(|index| RecordError { index, message: None })
+                            .collect(),
                         start_offset: 0,
                         ..Default::default()
                     },
@@ -87,13 +107,13 @@ async fn enqueue(
     partition: ProducePartition,
     transactional_id: Option<&str>,
     memory: &Arc<Reservation>,
-) -> Result<Enqueued, Refusal> {
+) -> Result<Enqueued, BatchRefusal> {
     let gateway = &session.gateway;
     let (topic, log) = session.log_of(topic, partition.index, AccessAction::Send)?;
     let (bytes, bytes_max) = (partition.records.len(), topic.configs.batch_bytes_max());
     if bytes > bytes_max {
         let message = format!("the batch has {bytes} bytes, and max.message.bytes is {bytes_max}");
-        return Err(Refusal::new(ErrorCode::MessageTooLarge, message));
+        return Err(Refusal::new(ErrorCode::MessageTooLarge, message).into());
     }
     let (mut batch, memory) = if version < 3 && is_message_set(&partition.records) {
         Box::pin(convert(session, partition.records)).await?
@@ -111,10 +131,11 @@ async fn enqueue(
     }
     let summary = gateway.opener.summarize(&batch).await?;
     if topic.is_compacted && !summary.has_keys && topic.configs.is_compacted() {
-        return Err(Refusal::new(
-            ErrorCode::InvalidRecord,
-            "a compacted topic takes no record without a key",
-        ));
+        let invalid_records =
+            gateway.opener.run(&batch, |batch| batch.find_keyless(INVALID_RECORDS_MAX)).await?;
+        let refusal =
+            Refusal::new(ErrorCode::InvalidRecord, "a compacted topic takes no record without a key");
+        return Err(BatchRefusal { refusal, invalid_records });
     }
     let stamp = batch.producer();
     let producer =
@@ -165,7 +186,7 @@ async fn check_times(
     Err(Refusal::new(ErrorCode::InvalidTimestamp, message))
 }
 
-async fn stored(enqueued: Result<Enqueued, Refusal>) -> Result<ProducedPartition, Refusal> {
+async fn stored(enqueued: Result<Enqueued, BatchRefusal>) -> Result<ProducedPartition, BatchRefusal> {
     let Enqueued { outcome, append_time_ms, staged_offset } = enqueued?;
     match outcome.await.map_err(|_| ErrorCode::RequestTimedOut)? {
         Ok(offset) => {
@@ -177,8 +198,9 @@ async fn stored(enqueued: Result<Enqueued, Refusal>) -> Result<ProducedPartition
             Err(Refusal::new(
                 ErrorCode::InvalidProducerEpoch,
                 "the producer was replaced, or its transaction timed out",
-            ))
+            )
+            .into())
         }
-        Err(refusal) => Err(refusal),
+        Err(refusal) => Err(refusal.into()),
     }
 }

@@ -67,7 +67,7 @@ pub(super) async fn answer(
         }
         ApiKey::Metadata => {
             let response = Box::pin(metadata::metadata(session, version, header.body(body)?)).await;
-            respond(&gateway, header, &response.ok_or(CloseReason::Rule("the topics cannot be listed"))?)
+            respond(&gateway, header, &response.ok_or(CloseReason::Rule("the metadata cannot be read"))?)
         }
         ApiKey::FindCoordinator => call!(metadata::find_coordinator, version),
         ApiKey::ListOffsets => call!(positions::list_offsets),
@@ -126,6 +126,8 @@ fn api_versions(session: &mut Session, header: &RequestHeader, body: Bytes) -> R
     }
     let software = header.body::<ApiVersionsRequest>(body)?.software_name;
     session.knows_unknown_offset = ["apache-kafka-java", "kafka-python"].contains(&software.as_str());
+    let is_librdkafka = software.contains("rdkafka") || software.starts_with("confluent-kafka");
+    session.known_departures = is_librdkafka.then(|| session.gateway.brokers.departure_count());
     Ok(respond(&session.gateway, header, &response))
 }
 

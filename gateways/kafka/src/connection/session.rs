@@ -31,6 +31,8 @@ pub(crate) struct Session {
     pub(crate) fetch_count: usize,
     /// The client reports -1 for all records of a batch whose offset is -1.
     pub(crate) knows_unknown_offset: bool,
+    /// How many brokers had left when the client last had reason to ask. `None`: it finds out by itself.
+    pub(super) known_departures: Option<u64>,
 }
 
 impl Session {
@@ -47,12 +49,21 @@ impl Session {
             lanes,
             fetch_count: 0,
             knows_unknown_offset: false,
+            known_departures: None,
         }
     }
 
     pub(super) fn act_for(&mut self, caller: Caller) {
         self.client = self.gateway.callers.client_of(&caller).in_namespace(&self.gateway.settings.namespace);
         self.caller = caller;
+    }
+
+    /// True once after a broker has left. If that one is frozen, its connections stay open. Unless librdkafka
+    /// is made to ask for metadata, it waits there until its session is over, joins as a new member, and waits
+    /// another session for its former self.
+    pub(crate) fn take_departure(&mut self) -> bool {
+        let Some(known) = &mut self.known_departures else { return false };
+        std::mem::replace(known, self.gateway.brokers.departure_count()) != *known
     }
 
     /// As Kafka shows it for the member of a group.

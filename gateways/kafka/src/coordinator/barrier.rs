@@ -1,9 +1,9 @@
-//! Makes the end of a partition a barrier against transactions that are closing (ADR 0054).
+//! Makes the end of a partition a barrier against transactions (ADR 0054).
 //!
 //! A transaction is *closing* once it has offsets of a group, or is committing. From then on it can commit
 //! although its member has lost its partitions. Their next owner restores its state up to the end of a
 //! changelog, so it is told that end only after the outcome. Any gateway finds these transactions in the
-//! journal.
+//! journal. A topic can have its ends wait for all open transactions, also those of the program that asks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,9 +27,13 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 /// Pause between two looks at a transaction.
 const POLL: Duration = Duration::from_millis(20);
 
+/// Which transactions count.
+type Selection = fn(&TransactionRow) -> bool;
+type Rows = Vec<Arc<TransactionRow>>;
+
 /// What this gateway has read of the journal. It reads on only when a client asks for an end.
-#[derive(Default)]
-pub(crate) struct ClosingTransactions {
+pub(crate) struct PendingTransactions {
+    selection: Selection,
     reader: Mutex<JournalReader>,
     begun_reads: AtomicU64,
 }
@@ -40,7 +44,7 @@ struct JournalReader {
     owner: Bytes,
     next_offset: u64,
     /// By their keys.
-    closing: HashMap<Bytes, Arc<TransactionRow>>,
+    pending: HashMap<Bytes, Arc<TransactionRow>>,
     /// The number of the last read that has reached the end.
     finished_read: u64,
 }
@@ -51,23 +55,49 @@ pub(crate) struct Barrier<'a> {
     /// For `read_committed`, whose end in Kafka is before open transactions.
     only_commits: bool,
     deadline: Instant,
-    closing: OnceCell<Option<Vec<Arc<TransactionRow>>>>,
+    closing: OnceCell<Option<Rows>>,
+    open: OnceCell<Option<Rows>>,
 }
 
 impl<'a> Barrier<'a> {
     pub(crate) fn new(gateway: &'a GatewayState, only_commits: bool) -> Self {
-        Self { gateway, only_commits, deadline: Instant::now() + WAIT_MAX, closing: OnceCell::new() }
+        Self {
+            gateway,
+            only_commits,
+            deadline: Instant::now() + WAIT_MAX,
+            closing: OnceCell::new(),
+            open: OnceCell::new(),
+        }
     }
 
-    /// Returns when the transactions of this partition that were closing have ended.
+    /// Returns when the transactions have ended that the end of this partition must cover.
     pub(crate) async fn wait(&self, topic: &KafkaTopic, partition: i32) -> Result<(), ErrorCode> {
+        self.wait_for(topic, partition, is_closing).await
+    }
+
+    /// The same for calls that no restore of state relies on, and that a closing transaction may make itself.
+    pub(crate) async fn wait_for_commits(&self, topic: &KafkaTopic, partition: i32) -> Result<(), ErrorCode> {
+        self.wait_for(topic, partition, is_committing).await
+    }
+
+    async fn wait_for(&self, topic: &KafkaTopic, partition: i32, usual: Selection) -> Result<(), ErrorCode> {
+        let awaits_open = !self.only_commits && topic.configs.awaits_open_transactions();
+        let is_awaited = if awaits_open {
+            is_open
+        } else if self.only_commits {
+            is_committing
+        } else {
+            usual
+        };
+        let source = if awaits_open { &self.gateway.open } else { &self.gateway.closing };
+        let rows = if awaits_open { &self.open } else { &self.closing };
         let journal = self.gateway.own.log(TOPIC);
-        let read = || async { self.gateway.closing.read(&journal).await.ok() };
-        for row in self.closing.get_or_init(read).await.as_ref().ok_or(ErrorCode::LeaderNotAvailable)? {
+        let read = || async { source.read(&journal).await.ok() };
+        for row in rows.get_or_init(read).await.as_ref().ok_or(ErrorCode::LeaderNotAvailable)? {
             // Changelogs are compacted.
             let is_concerned = row.has_partition(&topic.name, partition).unwrap_or(topic.is_compacted);
-            if is_concerned && (!self.only_commits || row.phase() == TransactionPhase::Committing) {
-                let ended = timeout_at(self.deadline, until_ended(&journal, row)).await;
+            if is_concerned && is_awaited(row) {
+                let ended = timeout_at(self.deadline, until_ended(&journal, row, is_awaited)).await;
                 ended.ok().and_then(Result::ok).ok_or(ErrorCode::LeaderNotAvailable)?;
             }
         }
@@ -75,27 +105,35 @@ impl<'a> Barrier<'a> {
     }
 }
 
-impl ClosingTransactions {
-    async fn read(&self, journal: &TopicLog) -> Result<Vec<Arc<TransactionRow>>, Error> {
+impl PendingTransactions {
+    pub(crate) fn closing() -> Self {
+        Self { selection: is_closing, reader: Mutex::default(), begun_reads: AtomicU64::new(0) }
+    }
+
+    pub(crate) fn open() -> Self {
+        Self { selection: is_open, ..Self::closing() }
+    }
+
+    async fn read(&self, journal: &TopicLog) -> Result<Rows, Error> {
         let earlier_reads = self.begun_reads.load(Ordering::SeqCst);
         let mut reader = self.reader.lock().await;
         // All who wait for the lock share the next read.
         if reader.finished_read <= earlier_reads {
             let number = self.begun_reads.fetch_add(1, Ordering::SeqCst) + 1;
-            match reader.catch_up(journal).await {
+            match reader.catch_up(journal, self.selection).await {
                 Err(error) if error.is_queue_missing() => *reader = JournalReader::default(),
                 outcome => outcome?,
             }
             reader.finished_read = number;
         }
-        Ok(reader.closing.values().cloned().collect())
+        Ok(reader.pending.values().cloned().collect())
     }
 }
 
 impl JournalReader {
-    async fn catch_up(&mut self, journal: &TopicLog) -> Result<(), Error> {
+    async fn catch_up(&mut self, journal: &TopicLog, selection: Selection) -> Result<(), Error> {
         // Compaction may have removed the deletion of a row, so the known ones are read by their keys.
-        let keys = [OWNER_KEY.into()].into_iter().chain(self.closing.keys().cloned()).collect();
+        let keys = [OWNER_KEY.into()].into_iter().chain(self.pending.keys().cloned()).collect();
         let (latest, bounds) = tokio::try_join!(journal.latest(keys), journal.bounds())?;
         let mut latest = latest.into_iter();
         let owner = latest.next().flatten().map(|owner| owner.message.body).unwrap_or_default();
@@ -103,8 +141,8 @@ impl JournalReader {
             self.owner = Bytes::copy_from_slice(&owner);
             self.next_offset = 0;
         }
-        self.closing.clear();
-        latest.flatten().for_each(|fetched| self.note(&fetched.message));
+        self.pending.clear();
+        latest.flatten().for_each(|fetched| self.note(&fetched.message, selection));
         let mut end = bounds.end_offset;
         while self.next_offset < end {
             let page = journal.fetch(self.next_offset, 0).await?;
@@ -116,7 +154,7 @@ impl JournalReader {
                 sleep(POLL).await;
                 end = journal.bounds().await?.end_offset;
             }
-            page.messages.iter().for_each(|fetched| self.note(&fetched.message));
+            page.messages.iter().for_each(|fetched| self.note(&fetched.message, selection));
             self.next_offset = page.next_offset;
             // A row that is written again meanwhile moves behind the end.
             end = end.max(page.bounds.end_offset);
@@ -124,19 +162,19 @@ impl JournalReader {
         Ok(())
     }
 
-    fn note(&mut self, message: &Message) {
-        match closing_row(message) {
-            Some(row) => self.closing.insert(TransactionRow::key(&row.id), Arc::new(row)),
-            None => self.closing.remove(&message.group),
+    fn note(&mut self, message: &Message, selection: Selection) {
+        match selected_row(message, selection) {
+            Some(row) => self.pending.insert(TransactionRow::key(&row.id), Arc::new(row)),
+            None => self.pending.remove(&message.group),
         };
     }
 }
 
-async fn until_ended(journal: &TopicLog, row: &TransactionRow) -> Result<(), Error> {
+async fn until_ended(journal: &TopicLog, row: &TransactionRow, is_awaited: Selection) -> Result<(), Error> {
     let identity = |row: &TransactionRow| (row.producer_id, row.epoch, row.commit_count, row.stage_start);
     loop {
         let latest = journal.latest(vec![TransactionRow::key(&row.id)]).await?.pop().flatten();
-        let current = latest.and_then(|fetched| closing_row(&fetched.message));
+        let current = latest.and_then(|fetched| selected_row(&fetched.message, is_awaited));
         if current.is_none_or(|current| identity(&current) != identity(row)) {
             return Ok(());
         }
@@ -144,9 +182,20 @@ async fn until_ended(journal: &TopicLog, row: &TransactionRow) -> Result<(), Err
     }
 }
 
-/// Without its offsets, which may be large.
-fn closing_row(message: &Message) -> Option<TransactionRow> {
+/// The offsets of a transaction may be large, and one tells that it has any.
+fn selected_row(message: &Message, selection: Selection) -> Option<TransactionRow> {
     let row = Row::decode(message.body.clone()).ok()?.transaction?;
-    let is_closing = row.phase() == TransactionPhase::Committing || !row.offsets.is_empty();
-    is_closing.then(|| TransactionRow { offsets: Vec::new(), ..row })
+    selection(&row).then(|| TransactionRow { offsets: Vec::from_iter(row.offsets.first().cloned()), ..row })
+}
+
+fn is_committing(row: &TransactionRow) -> bool {
+    row.phase() == TransactionPhase::Committing
+}
+
+fn is_closing(row: &TransactionRow) -> bool {
+    is_committing(row) || !row.offsets.is_empty()
+}
+
+fn is_open(row: &TransactionRow) -> bool {
+    is_committing(row) || row.phase() == TransactionPhase::Open
 }

@@ -24,7 +24,7 @@ use phalanx_client::{Error, unix_ms};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-pub(crate) use self::barrier::{Barrier, ClosingTransactions};
+pub(crate) use self::barrier::{Barrier, PendingTransactions};
 use self::group::Group;
 pub(crate) use self::group::MemberClaim;
 use self::journal::Journal;
@@ -104,6 +104,10 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
             () = gateway.coordinator.is_wanted.notified() => {}
             () = Journal::until_replaced(&gateway.own, None) => {}
         }
+    }
+    // A node that wakes from a pause would fence its successor, and all sessions would begin again.
+    while !gateway.brokers.is_confirmed_coordinator().await? {
+        sleep(RETRY_PAUSE).await;
     }
     let (journal, rows) = Journal::take_over(&gateway.own).await?;
     let coordinator = Arc::new(Coordinator { state: Mutex::new(CoordinatorState::from_rows(rows)), journal });

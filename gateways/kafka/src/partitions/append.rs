@@ -6,7 +6,7 @@ use phalanx_client::limits::{APPEND_BATCHES_MAX, APPEND_MESSAGES_MAX};
 use phalanx_client::{
     AppendBatch, AppendMessage, Appended, Client, Error, Message, ProducerSequence, TopicLog,
 };
-use phalanx_kafka_records::{BatchSummary, CONTENT_TYPE, RecordBatch, mark_append_time, to_message};
+use phalanx_kafka_records::{BatchSummary, CONTENT_TYPE, Record, RecordBatch, mark_append_time, to_message};
 
 use super::staging;
 use crate::codec::ErrorCode;
@@ -101,7 +101,7 @@ pub(crate) async fn append_all(
         if to.stage.is_none() && to.topic.stores_messages(to.partition) {
             let call =
                 first_call(rest, bytes_max, |one| (one.batch.count() as usize, one.bytes_as_messages()));
-            outcomes.extend(append_messages(gateway, &log, to.topic.is_compacted, call).await);
+            outcomes.extend(append_messages(gateway, &log, &to.topic, call).await);
             continue;
         }
         let call = first_call(rest, bytes_max, |one| (1, one.batch.bytes().len() + WHOLE_OVERHEAD_BYTES));
@@ -112,7 +112,7 @@ pub(crate) async fn append_all(
             // What an idempotent producer sent behind a refused batch was refused for the gap.
             if has_subscriptions && outcome.as_ref().is_err_and(|error| !error.is_outcome_unknown()) {
                 to.topic.note_subscription(to.partition);
-                outcomes.extend(append_messages(gateway, &log, false, std::slice::from_ref(one)).await);
+                outcomes.extend(append_messages(gateway, &log, &to.topic, std::slice::from_ref(one)).await);
             } else if to.stage.is_some() {
                 outcomes.push(staging::confirm(gateway, &log, one, outcome).await);
             } else {
@@ -140,21 +140,27 @@ fn first_call(
 async fn append_messages(
     gateway: &GatewayState,
     log: &TopicLog,
-    is_compacted: bool,
+    topic: &KafkaTopic,
     batches: &[CheckedBatch],
 ) -> Vec<Result<u64, Refusal>> {
     let bytes: usize = batches.iter().map(CheckedBatch::bytes_as_messages).sum();
     let _memory = gateway.opened_memory.reserve(bytes.min(BATCH_BYTES_MAX)).await;
     let (mut opened, mut checks) = (Vec::new(), Vec::new());
     for one in batches {
-        let records = async {
+        let converted = async {
             one.check_as_messages()?;
-            gateway.opener.run(&one.batch, RecordBatch::records).await
+            let records = gateway.opener.run(&one.batch, RecordBatch::records).await?;
+            // Compaction may have begun since the topic was read, and an empty body would delete a key.
+            let is_empty = |record: &Record| record.key.is_some() && record.value.as_deref() == Some(b"");
+            let is_in_doubt = !topic.is_compacted && records.iter().any(|(_, record)| is_empty(record));
+            let is_compacted =
+                topic.is_compacted || is_in_doubt && gateway.topics.read(&topic.name).await?.is_compacted;
+            Ok::<_, Refusal>(
+                one.with_messages(records.iter().map(|(_, record)| to_message(record, is_compacted))),
+            )
         };
         let is_marked = one.batch.has_append_time() && gateway.level.is_at_least(APPEND_TIME_LEVEL).await;
-        checks.push(records.await.map(|records| {
-            let mut batch =
-                one.with_messages(records.iter().map(|(_, record)| to_message(record, is_compacted)));
+        checks.push(converted.await.map(|mut batch| {
             if is_marked {
                 batch.messages.iter_mut().for_each(|one| mark_append_time(&mut one.message));
             }

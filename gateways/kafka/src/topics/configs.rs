@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Not, RangeInclusive};
 
 use phalanx_client::{Extended, TopicSettings};
+use phalanx_gateway::SettingEffect;
 use serde::{Deserialize, Serialize};
 
-use super::known::{self, Effect, FOREVER};
+use super::known::{self, FOREVER};
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
 use crate::limits::{BATCH_BYTES_MAX, MIB};
@@ -24,6 +25,9 @@ pub(crate) struct TopicConfigs {
     /// `compact` was taken from the policy. The partitions stay compacted topics, and keep replaced records.
     #[serde(skip_serializing_if = "Not::not")]
     was_compacted: bool,
+    /// `compact` was added to the policy of partitions that were created without it.
+    #[serde(skip_serializing_if = "Not::not")]
+    compacted_late: bool,
 }
 
 impl TopicConfigs {
@@ -72,7 +76,7 @@ impl TopicConfigs {
         let invalid = |why| Refusal::new(ErrorCode::InvalidConfig, why);
         let (_, default, value_type, effect) =
             known::find(name).ok_or_else(|| invalid(format!("Unknown topic config name: {name}")))?;
-        if let Effect::Refused(why) = effect
+        if let SettingEffect::Refused(why) = effect
             && value.is_some_and(|value| !value.trim().eq_ignore_ascii_case(default))
         {
             return Err(invalid(format!("{name} is not supported: {why}")));
@@ -100,31 +104,39 @@ impl TopicConfigs {
 
     /// Becomes `wanted`. A setting that this takes back gets the value of `defaults`. No other setting does,
     /// so that a change of one never shortens the retention by the way.
-    pub(crate) fn change_to(&mut self, mut wanted: Self, defaults: &Self) -> Result<(), Refusal> {
-        if wanted.is_compacted() && !self.has_compacted_logs() {
-            let message = "cleanup.policy: only a topic that was created with `compact` can be compacted";
-            return Err(Refusal::new(ErrorCode::InvalidConfig, message));
-        }
+    pub(crate) fn change_to(&mut self, mut wanted: Self, defaults: &Self) {
+        wanted.compacted_late = self.compacted_late || wanted.is_compacted() && !self.has_compacted_logs();
         wanted.was_compacted = self.has_compacted_logs() && !wanted.is_compacted();
         for name in self.given.keys() {
             let source = if self.is_inherited(name) { &*self } else { defaults };
             wanted.inherit(name, source.get(name).to_owned());
         }
         *self = wanted;
-        Ok(())
     }
 
     /// Leaves out, or refuses, what needs feature level 9.
     pub(super) fn fit_older_nodes(&mut self) -> Result<(), Refusal> {
         self.inherited.clear();
-        if self.was_compacted {
-            let message = "cleanup.policy: taking `compact` away needs feature level 9";
-            return Err(Refusal::new(ErrorCode::InvalidConfig, message));
-        }
-        Ok(())
+        let message = if self.was_compacted || self.compacted_late {
+            "cleanup.policy: adding or removing `compact` needs feature level 9"
+        } else if self.awaits_open_transactions() {
+            "phalanx.await.transactions needs feature level 9"
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::new(ErrorCode::InvalidConfig, message))
     }
 
-    /// Whether the partitions are compacted topics, which is fixed when they are created.
+    pub(crate) fn is_compacted_late(&self) -> bool {
+        self.compacted_late
+    }
+
+    /// Whether the end of a partition also waits for transactions that have sent no offsets.
+    pub(crate) fn awaits_open_transactions(&self) -> bool {
+        self.get("phalanx.await.transactions").eq_ignore_ascii_case("true")
+    }
+
+    /// Whether the partitions are compacted topics, which they then stay.
     pub(super) fn has_compacted_logs(&self) -> bool {
         self.is_compacted() || self.was_compacted
     }

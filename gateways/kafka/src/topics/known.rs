@@ -1,7 +1,7 @@
 //! Each setting of a topic, with what it does here. The guide's table is made from this one.
 
-use Effect::{AsInKafka, Different, Irrelevant, Own, Refused};
 use ValueType::{Boolean, List, Long, OneOf, Ratio};
+use phalanx_gateway::SettingEffect::{self, AsInOriginal, Different, Irrelevant, Own, Refused};
 
 /// Longest value of a setting, bytes.
 const VALUE_BYTES_MAX: usize = 1024;
@@ -18,36 +18,28 @@ pub(crate) enum ValueType {
     List(&'static [&'static str]),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Effect {
-    AsInKafka,
-    /// It has its effect, but for this.
-    Different(&'static str),
-    /// Kafka does not have it.
-    Own(&'static str),
-    /// It is kept and read back, and changes nothing for records, for this reason.
-    Irrelevant(&'static str),
-    /// Only its default is taken, for this reason.
-    Refused(&'static str),
-}
-
-const POLICY: Effect = Different("`compact` is refused for a topic that was created without it");
-const RETENTION: Effect = Different("time counts from the arrival of a record, and there are no segments");
-const SIZE: Effect = Different("a batch has at most 16 MiB");
-const MAJORITY: Effect = Different("a majority must always have a record, and a higher number is refused");
-const MESSAGES: Effect = Own("`true` stores each record as a message, for other programs");
-const TIERS: Effect = Refused("there is no tiered storage");
-const CODECS: Effect = Irrelevant("consumers get the same records, in the producer's codec or in none");
-const FORMAT: Effect = Irrelevant("Kafka ignores it, too");
-const NO_CLEANER: Effect = Irrelevant("compaction goes by time alone");
-const NO_FILES: Effect = Irrelevant("a partition has no files of its own");
-const NO_LOSS: Effect = Irrelevant("a replica that lacks acknowledged records never leads");
-const NO_MOVES: Effect = Irrelevant("the cluster moves replicas itself");
-const NO_TIERS: Effect = Irrelevant("it needs tiered storage");
-const SYNCED: Effect = Irrelevant("each record is synced before it is acknowledged");
+const POLICY: SettingEffect = Different("when `compact` is added, it replaces only later records");
+const RETENTION: SettingEffect =
+    Different("time counts from the arrival of a record, and there are no segments");
+const SIZE: SettingEffect = Different("a batch has at most 16 MiB");
+const MAJORITY: SettingEffect =
+    Different("a majority must always have a record, and a higher number is refused");
+const MESSAGES: SettingEffect = Own("`true` stores each record as a message, for other programs");
+const BARRIER: SettingEffect =
+    Own("`true` makes the end of a partition wait for each open transaction that has it");
+const TIERS: SettingEffect = Refused("there is no tiered storage");
+const CODECS: SettingEffect =
+    Irrelevant("consumers get the same records, in the producer's codec or in none");
+const FORMAT: SettingEffect = Irrelevant("Kafka ignores it, too");
+const NO_CLEANER: SettingEffect = Irrelevant("compaction goes by time alone");
+const NO_FILES: SettingEffect = Irrelevant("a partition has no files of its own");
+const NO_LOSS: SettingEffect = Irrelevant("a replica that lacks acknowledged records never leads");
+const NO_MOVES: SettingEffect = Irrelevant("the cluster moves replicas itself");
+const NO_TIERS: SettingEffect = Irrelevant("it needs tiered storage");
+const SYNCED: SettingEffect = Irrelevant("each record is synced before it is acknowledged");
 
 /// Name, default, type and effect.
-pub(crate) type Known = (&'static str, &'static str, ValueType, Effect);
+pub(crate) type Known = (&'static str, &'static str, ValueType, SettingEffect);
 
 /// Those of Kafka 3.9, by name.
 pub(crate) const KNOWN: &[Known] = &[
@@ -72,15 +64,16 @@ pub(crate) const KNOWN: &[Known] = &[
     ("local.retention.ms", "-2", Long(-2), NO_TIERS),
     ("max.compaction.lag.ms", FOREVER, Long(1), RETENTION),
     ("max.message.bytes", "1048588", Long(0), SIZE),
-    ("message.downconversion.enable", "true", Boolean, AsInKafka),
+    ("message.downconversion.enable", "true", Boolean, AsInOriginal),
     ("message.format.version", "3.0-IV1", List(&[]), FORMAT),
-    ("message.timestamp.after.max.ms", FOREVER, Long(0), AsInKafka),
-    ("message.timestamp.before.max.ms", FOREVER, Long(0), AsInKafka),
-    ("message.timestamp.difference.max.ms", FOREVER, Long(0), AsInKafka),
-    ("message.timestamp.type", "CreateTime", OneOf(&["CreateTime", "LogAppendTime"]), AsInKafka),
+    ("message.timestamp.after.max.ms", FOREVER, Long(0), AsInOriginal),
+    ("message.timestamp.before.max.ms", FOREVER, Long(0), AsInOriginal),
+    ("message.timestamp.difference.max.ms", FOREVER, Long(0), AsInOriginal),
+    ("message.timestamp.type", "CreateTime", OneOf(&["CreateTime", "LogAppendTime"]), AsInOriginal),
     ("min.cleanable.dirty.ratio", "0.5", Ratio, NO_CLEANER),
     ("min.compaction.lag.ms", "0", Long(0), RETENTION),
     ("min.insync.replicas", "2", Long(1), MAJORITY),
+    ("phalanx.await.transactions", "false", Boolean, BARRIER),
     ("phalanx.messages", "false", Boolean, MESSAGES),
     ("preallocate", "false", Boolean, NO_FILES),
     ("remote.log.copy.disable", "false", Boolean, NO_TIERS),
@@ -97,18 +90,6 @@ pub(crate) const KNOWN: &[Known] = &[
 
 pub(crate) fn find(name: &str) -> Option<&'static Known> {
     KNOWN.iter().find(|known| known.0 == name)
-}
-
-impl Effect {
-    pub(crate) fn text(self) -> String {
-        match self {
-            AsInKafka => "as in Kafka".to_owned(),
-            Different(how) => format!("as in Kafka, but {how}"),
-            Own(what) => what.to_owned(),
-            Irrelevant(why) => format!("only kept: {why}"),
-            Refused(why) => format!("refused: {why}"),
-        }
-    }
 }
 
 impl ValueType {
@@ -141,7 +122,7 @@ mod tests {
 
     #[test]
     fn the_guide_has_every_setting_with_its_effect() {
-        let mut rows: Vec<(Effect, Vec<&str>)> = Vec::new();
+        let mut rows: Vec<(SettingEffect, Vec<&str>)> = Vec::new();
         for (name, .., effect) in KNOWN {
             match rows.iter_mut().find(|row| row.0 == *effect) {
                 Some(row) => row.1.push(name),
@@ -149,8 +130,8 @@ mod tests {
             }
         }
         rows.sort_by_key(|row| matches!(row.0, Irrelevant(_)));
-        let row = |(effect, names): &(Effect, Vec<&str>)| {
-            format!("| `{}` | {} |\n", names.join("`, `"), effect.text())
+        let row = |(effect, names): &(SettingEffect, Vec<&str>)| {
+            format!("| `{}` | {} |\n", names.join("`, `"), effect.text("Kafka"))
         };
         let table: String = rows.iter().map(row).collect();
         let guide = std::fs::read_to_string("../../docs/protocols/kafka.md").unwrap();

@@ -261,5 +261,9 @@ mod tests {
         let row: TopicRow = serde_json::from_str(&newer).unwrap();
         assert!(row.configs.is_inherited("retention.ms") && row.configs.has_compacted_logs());
         assert_eq!(serde_json::to_string(&row).unwrap(), newer);
+        let late = newer.replace("was_compacted", "compacted_late");
+        let row: TopicRow = serde_json::from_str(&late).unwrap();
+        assert!(row.configs.is_compacted_late());
+        assert_eq!(serde_json::to_string(&row).unwrap(), late);
     }
 }

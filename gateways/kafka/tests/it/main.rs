@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod barriers;
+mod brokers;
 mod cluster;
 mod connections;
 mod consumers;

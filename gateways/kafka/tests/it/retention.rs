@@ -5,7 +5,7 @@ use std::time::Duration;
 use phalanx_client::TopicSettings;
 use phalanx_gateway_kafka::codec::ErrorCode;
 use phalanx_gateway_kafka::codec::messages::*;
-use phalanx_kafka_records::{Record, RecordBatch};
+use phalanx_kafka_records::{BatchBuilder, Record, RecordBatch};
 use tokio::time::sleep;
 
 use crate::support::*;
@@ -137,4 +137,63 @@ async fn without_compact_replaced_records_stay_and_keys_expire_until_it_is_set_a
     assert_eq!(client.set("cleanup.policy", "compact").await, ErrorCode::None);
     sleep(Duration::from_secs(15)).await;
     assert_eq!(client.read(3).await, [(4, "b".to_owned())]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn adding_compact_keeps_earlier_records_and_the_tombstones_that_hide_them() {
+    let (_fixture, mut client) =
+        Fixture::start(&[SMALL_SEGMENTS, SHORT_TOMBSTONES, ("retention.ms", "5000")]).await;
+    client.produce(batch(&["a", "b"])).await.unwrap();
+    assert_eq!(client.set("cleanup.policy", "compact").await, ErrorCode::None);
+    delete_key(&mut client, "a").await;
+    client.produce(batch(&["c", "c"])).await.unwrap();
+    assert_eq!(offsets_after(&mut client, 15).await, [0, 1, 2, 4]);
+    assert_eq!(client.set("cleanup.policy", "compact,delete").await, ErrorCode::None);
+    assert_eq!(start_after(&mut client, 2).await, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn adding_compact_makes_no_tombstone_of_an_empty_value() {
+    let (_fixture, mut client) = Fixture::start(&[("phalanx.messages", "true")]).await;
+    for policy in ["delete", "compact"] {
+        assert_eq!(client.set("cleanup.policy", policy).await, ErrorCode::None);
+        client.produce(batch(&[""])).await.unwrap();
+        delete_key(&mut client, "a").await;
+    }
+    let records = batches(&mut client).await[0].records().unwrap();
+    let lengths: Vec<_> =
+        records.iter().map(|(_, record)| record.value.as_deref().map(<[u8]>::len)).collect();
+    assert_eq!(lengths, [Some(0), None, Some(0), None]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_compacted_topic_names_the_records_that_lack_a_key() {
+    let (_fixture, mut client) = Fixture::start(&[COMPACT]).await;
+    let mut builder = BatchBuilder::new(0);
+    for (offset, key) in (0..).zip([None, Some("a".into()), None]) {
+        builder.push(offset, &Record { key, ..Record::default() });
+    }
+    let mut bytes = Vec::new();
+    builder.finish(None, &mut bytes);
+    let response = client.call(produce(0, bytes.into())).await;
+    assert_eq!(produced(&response), Err(ErrorCode::InvalidRecord));
+    assert!(response.topics[0].partitions[0].record_errors.iter().map(|one| one.index).eq([0, 2]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn length_max_bounds_what_is_retained_and_again_what_only_a_subscription_keeps() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let admin = fixture.native.admin();
+    for (retain, taken_count) in [(None, 4), (Some(Duration::from_secs(3600)), 8)] {
+        client.call(DeleteTopicsRequest { names: vec!["t".into()], ..Default::default() }).await;
+        admin
+            .create_topic("t", TopicSettings { length_max: Some(4), retain, ..Default::default() })
+            .await
+            .unwrap();
+        admin.create_subscription("t", "s", Default::default()).await.unwrap();
+        for offset in 0..taken_count {
+            assert_eq!(client.produce(batch(&["a"])).await, Ok(offset));
+        }
+        assert_eq!(client.produce(batch(&["a"])).await, Err(ErrorCode::NotEnoughReplicas));
+    }
 }

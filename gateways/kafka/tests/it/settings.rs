@@ -39,7 +39,9 @@ async fn timestamps_too_far_from_now_are_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn what_cannot_be_promised_is_refused() {
-    let (_fixture, mut client) = Fixture::start(&[("remote.log.copy.disable", "true")]).await;
+    let (_fixture, mut client) =
+        Fixture::start(&[("remote.log.copy.disable", "true"), ("remote.log.delete.on.disable", "true")])
+            .await;
     for (name, good, bad) in [("remote.storage.enable", "false", "true"), ("min.insync.replicas", "2", "3")] {
         assert_eq!(client.set(name, good).await, ErrorCode::None);
         assert_eq!(client.set(name, bad).await, ErrorCode::InvalidConfig);
@@ -98,4 +100,15 @@ async fn compaction_does_not_end_by_omission() {
         let response = client.call(AlterConfigsRequest { resources, only_validates: false }).await;
         assert_eq!(response.resources[0].error, error);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_that_an_earlier_release_took_can_be_sent_back() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let row = r#"{"id":7,"partitions":1,"changing":true,"configs":{"remote.storage.enable":"true"}}"#;
+    fixture.native.records().put("~gateway.kafka.topic", "u", row, None).await.unwrap();
+    let configs = vec![ConfigValue { name: "remote.storage.enable".into(), value: Some("true".into()) }];
+    let resources = vec![ReplacedConfigs { kind: 2, name: "u".into(), configs }];
+    let response = client.call(AlterConfigsRequest { resources, only_validates: false }).await;
+    assert_eq!(response.resources[0].error, ErrorCode::None);
 }

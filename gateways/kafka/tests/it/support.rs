@@ -99,7 +99,7 @@ impl TestClient {
         self.send_in(usual_version(R::KEY), request).await;
     }
 
-    async fn send_in<R: Request>(&mut self, version: i16, request: R) {
+    pub async fn send_in<R: Request>(&mut self, version: i16, request: R) {
         self.sent_count += 1;
         let frame = encode_request(version, self.sent_count, "test", &request);
         self.socket.write_all(&frame).await.unwrap();

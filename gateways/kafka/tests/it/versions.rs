@@ -1,5 +1,7 @@
 //! What only the oldest or the newest versions of calls have.
 
+use std::time::Duration;
+
 use phalanx_client::TopicSettings;
 use phalanx_gateway_kafka::codec::messages::*;
 use phalanx_gateway_kafka::codec::{ApiKey, ErrorCode};
@@ -83,4 +85,23 @@ async fn an_offset_keeps_its_leader_epoch_and_its_own_retention() {
     assert_eq!(fetched.topics[0].partitions[0].leader_epoch, 3);
     client.call_in(2, commit).await;
     assert_eq!(client.committed_after_sweep().await, Ok(-1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_counts_in_the_pool_with_its_real_size() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    client.produce(batch(&[&"x".repeat(100_000)])).await.unwrap();
+    for version in [3, 12] {
+        let mut slow = fixture.gateway.connect();
+        slow.send_in(version, FetchRequest { bytes_max: 1, ..fetch(&[(0, 0)], 0) }).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(fixture.gateway.metric("phalanx_kafka_memory_bytes{pool=\"responses\"}") / 1000, 200);
+    }
+}
+
+#[test]
+fn a_record_that_is_left_out_of_a_message_set_takes_no_memory() {
+    let writer = MessageSetWriter::new(MessageFormat::WithTime, 0, 100);
+    let set = writer.convert(batch(&["a", &"x".repeat(100_000)])).unwrap();
+    assert!((1..100).contains(&set.capacity()));
 }
