@@ -25,6 +25,9 @@ pub struct Settings {
     /// The name of the cluster that clients are told.
     #[serde(skip)]
     pub cluster_name: String,
+    /// Makes the ids of messages differ between clusters.
+    #[serde(skip)]
+    pub id_salt: u64,
     /// The name of this node in the management API.
     #[serde(skip)]
     pub node_name: String,
@@ -54,6 +57,7 @@ impl Default for Settings {
             product: "RabbitMQ".to_owned(),
             version: "3.13.7".to_owned(),
             cluster_name: "phalanx".to_owned(),
+            id_salt: 0,
             node_name: node_name(1),
             listeners: Vec::new(),
             virtual_hosts: Vec::new(),

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use phalanx_gateway::message_ids::MessageIdCache;
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::{Callers, IncomingClients, MemoryPool};
 use tokio::sync::Semaphore;
@@ -25,6 +26,7 @@ pub(crate) struct GatewayState {
     pub(crate) callers: Callers,
     pub(crate) logins: Logins,
     pub(crate) topology: Topology,
+    pub(crate) message_ids: MessageIdCache,
     pub(crate) registry: Registry,
     pub(crate) metrics: AmqpMetrics,
     pub(crate) batcher: Arc<Batcher>,
@@ -49,6 +51,7 @@ impl AmqpGateway {
         Self(Arc::new(GatewayState {
             topology: Topology::start(callers.clone(), settings.virtual_hosts.clone(), shutdown.clone()),
             logins: Logins::start(callers.clone(), shutdown.clone()),
+            message_ids: MessageIdCache::new(&callers.own(), settings.id_salt),
             registry: Registry::default(),
             batcher: Arc::new(Batcher::new(shutdown.clone())),
             replies: DirectReplies::new(callers.own(), shutdown.clone()),

@@ -95,6 +95,15 @@ impl Drop for Registration<'_> {
 }
 
 impl ConnectionEntry {
+    pub(crate) fn consumed_queues(&self) -> Vec<String> {
+        let channels = self.channel_entries.lock();
+        channels
+            .values()
+            .flat_map(|channel| channel.consumers.values())
+            .map(|consumer| consumer.queue.clone())
+            .collect()
+    }
+
     pub(crate) fn is_blocked(&self) -> bool {
         *self.blocked_count.lock() > 0
     }

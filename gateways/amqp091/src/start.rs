@@ -36,6 +36,7 @@ impl Gateway for AmqpGateway {
     fn start(mut settings: Settings, mut context: GatewayContext) -> BoxFuture<'static, ()> {
         let amqp = context.take_listener(AMQP.key);
         let management = context.take_listener(MANAGEMENT.key);
+        settings.id_salt = context.cluster_id.to_u128() as u64;
         settings.node_name = node_name(context.node.id);
         for (listener, plain, encrypted) in [(&amqp, "amqp", "amqp/ssl"), (&management, "http", "https")] {
             if let Some(listener) = listener

@@ -169,7 +169,7 @@ impl Confirms {
     }
 
     fn send_return(&self, publish: &PendingPublish) {
-        let AmqpMessage { exchange, routing_key, properties, body } =
+        let AmqpMessage { exchange, routing_key, properties, body, .. } =
             AmqpMessage::from_message(publish.publication.message.clone(), "");
         let method =
             BasicReturn { reply_code: NO_ROUTE, reply_text: "NO_ROUTE".to_owned(), exchange, routing_key };

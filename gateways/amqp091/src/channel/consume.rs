@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use phalanx_client::{Delivery, Error, Message};
+use phalanx_client::Error;
 use tokio::time::Instant;
 
 use super::consumer::QueueConsumer;
@@ -97,7 +97,7 @@ impl Channel {
             } else if let Some(NextDelivery { consumer, credit, delivery, message }) =
                 self.consumers.next_delivery()
             {
-                let message = to_amqp(message, &delivery, &consumer.queue, consumer.is_quorum);
+                let message = consumer.source.to_amqp(message, &delivery, &consumer.queue);
                 let (tag, queue, no_ack) =
                     (consumer.tag.clone(), Arc::clone(&consumer.queue), consumer.no_ack);
                 let timeout = consumer.timeout;
@@ -152,6 +152,7 @@ impl Channel {
             return Err(ReplyError::new(ReplyCode::NotAllowed, text));
         }
         let queue = self.queue_name(method.queue.clone())?;
+        self.connection.session.check_read(&queue, "amqp/basic.consume")?;
         let priority = read_priority(&method.arguments)?;
         keys::check_arguments(Place::Consumer, &from_table(&method.arguments))?;
         // Publishes are not waited for: a consumer must be able to make room while they are blocked.
@@ -179,10 +180,12 @@ impl Channel {
         }
         let BasicConsume { consumer_tag: tag, no_ack, exclusive, arguments, .. } = method.clone();
         let timeout = self.connection.session.queues().consumer_timeout(&queue, status.timeout);
+        let name = queue.clone();
         let info =
             ConsumerInfo { tag, queue, no_ack, exclusive, prefetch: self.prefetch, arguments, timeout };
         self.edit_listing(|entry| _ = entry.consumers.insert(info.tag.clone(), info));
-        Ok(())
+        // A change of rights meanwhile has not found this consumer listed.
+        self.connection.session.check_read(&name, "amqp/basic.consume")
     }
 
     async fn consume_replies(&mut self, method: &BasicConsume) -> Result<(), ReplyError> {
@@ -212,22 +215,12 @@ impl Channel {
     }
 
     fn deliver(&mut self, consumer_tag: String, message: AmqpMessage, redelivered: bool) {
-        let AmqpMessage { exchange, routing_key, properties, body } = message;
+        let AmqpMessage { exchange, routing_key, properties, body, .. } = message;
         let delivery_tag = self.next_delivery_tag();
         self.connection.count(Event::Redelivered, redelivered.into());
         let method = BasicDeliver { consumer_tag, delivery_tag, redelivered, exchange, routing_key };
         self.connection.output.send_message(self.number, method, &properties, &body);
     }
-}
-
-/// The message of a delivery. A quorum queue says how often it was returned.
-pub(super) fn to_amqp(message: Message, delivery: &Delivery, queue: &str, is_quorum: bool) -> AmqpMessage {
-    let mut message = AmqpMessage::from_message(message, queue);
-    if is_quorum && delivery.attempt() > 1 {
-        let headers = message.properties.headers.get_or_insert_default();
-        headers.set("x-delivery-count", i64::from(delivery.attempt() - 1));
-    }
-    message
 }
 
 /// The priority in the arguments of a consumer. A negative one counts as 0, which is the lowest in Phalanx

@@ -13,10 +13,11 @@ use phalanx_client::{Consumer, Error, Settlement};
 use phalanx_gateway::metrics::GaugeGuard;
 
 use super::read_ahead::ReadAhead;
+use super::source::DeliverySource;
 use crate::codec::method::BasicConsume;
 use crate::connection::Connection;
 use crate::limits::UNACKED_MAX;
-use crate::topology::{DeclaredTimeout, LEAVING_WAIT, QueueStatus, wait_for_dead_letters};
+use crate::topology::{DeclaredTimeout, QueueStatus};
 
 /// The read-ahead is between one and four times this, so that the window seldom changes.
 const AHEAD_BYTES: u64 = 2 * 1024 * 1024;
@@ -51,7 +52,7 @@ pub(super) struct QueueConsumer {
     pub(super) tag: String,
     pub(super) queue: Arc<str>,
     pub(super) no_ack: bool,
-    pub(super) is_quorum: bool,
+    pub(super) source: DeliverySource,
     pub(super) timeout: Option<DeclaredTimeout>,
     pub(super) state: ConsumerState,
     pub(super) waiting: ReadAhead,
@@ -99,11 +100,11 @@ impl QueueConsumer {
             .exclusive(method.exclusive)
             .priority(priority);
         Ok(Self {
+            source: DeliverySource::of(&connection.gateway, &queue).await,
             stream: builder.open().await?,
             tag: method.consumer_tag.clone(),
             queue: queue.name.into(),
             no_ack: method.no_ack,
-            is_quorum: queue.is_quorum,
             timeout: queue.timeout,
             state: ConsumerState::Active,
             waiting: ReadAhead::new(connection.gateway.delivery_memory.empty_reservation()),
@@ -186,29 +187,6 @@ impl QueueConsumer {
     pub(super) async fn close(mut self) {
         // A settle may take longer than a close would wait for it.
         self.flush(Waker::noop()).await;
-        if self.auto_delete && self.connection.session.queues().may_hold_dead_letters(&self.queue).await {
-            // The task goes on without the client. It counts as a consumer, which bounds their number.
-            let _ = tokio::time::timeout(LEAVING_WAIT, tokio::spawn(self.outlast_dead_letters())).await;
-        } else {
-            self.detach().await;
-        }
-    }
-
-    /// The cluster deletes an auto-delete queue with its last consumer, whatever is still in it.
-    async fn outlast_dead_letters(mut self) {
-        self.update_window(0);
-        // If the queue has ended the consumer, there is nothing to release.
-        let _ = self.receive(Waker::noop());
-        self.flush(Waker::noop()).await;
-        let mut left = Box::pin(wait_for_dead_letters(self.connection.session.own_client(), &self.queue));
-        if self.connection.gateway.shutdown.run_until_cancelled(&mut left).await.is_none() {
-            let _ = tokio::time::timeout(LEAVING_WAIT, &mut left).await;
-        }
-        drop(left);
-        self.detach().await;
-    }
-
-    async fn detach(self) {
         if let Err(error) = self.stream.close().await {
             tracing::debug!(queue = &*self.queue, %error, "a consumer was not closed cleanly");
         }

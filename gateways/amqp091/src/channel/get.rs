@@ -10,8 +10,8 @@ use phalanx_client::{Client, Id, Receiver, SettleItem, Settlement};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::consume::to_amqp;
 use super::settle::{Origin, Unacked};
+use super::source::DeliverySource;
 use super::{Channel, precondition_failed};
 use crate::codec::method::{BasicGet, BasicGetEmpty, BasicGetOk};
 use crate::error::ReplyError;
@@ -77,7 +77,9 @@ impl Channel {
             return Ok(());
         }
         let session = &self.connection.session;
+        session.check_read(&queue, "amqp/basic.get")?;
         let status = session.queues().check_cached(&queue).await?;
+        let source = DeliverySource::of(&self.connection.gateway, &status).await;
         let receiver = self.receivers.receiver(session.client(), &queue, method.no_ack);
         let (receiver, received) = (receiver.id(), receiver.receive(1, Duration::ZERO).await);
         let Some(mut delivery) = received.map_err(|error| self.refusal(&queue, error))?.pop() else {
@@ -90,8 +92,8 @@ impl Channel {
         if self.connection.output.is_revoked() {
             return Ok(());
         }
-        let AmqpMessage { exchange, routing_key, properties, body } =
-            to_amqp(delivery.take_message(), &delivery, &queue, status.is_quorum);
+        let AmqpMessage { exchange, routing_key, properties, body, .. } =
+            source.to_amqp(delivery.take_message(), &delivery, &queue);
         let delivery_tag = self.next_delivery_tag();
         let redelivered = delivery.redelivery().is_some();
         self.connection.count(if method.no_ack { Event::GetAutoAck } else { Event::GetManualAck }, 1);

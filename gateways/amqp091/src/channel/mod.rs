@@ -12,6 +12,7 @@ mod get;
 mod publish;
 mod read_ahead;
 mod settle;
+mod source;
 mod timeout;
 mod transaction;
 

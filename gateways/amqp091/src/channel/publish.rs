@@ -43,8 +43,13 @@ impl Channel {
             return Err(not_implemented("immediate=true"));
         }
         let properties = self.check_properties(Properties::decode(properties)?)?;
-        let mut message =
-            AmqpMessage { exchange: method.exchange, routing_key: method.routing_key, properties, body };
+        let mut message = AmqpMessage {
+            exchange: method.exchange,
+            routing_key: method.routing_key,
+            blind_keys: Vec::new(),
+            properties,
+            body,
+        };
         let session = &self.connection.session;
         let requester = ReplyAddress::parse(&message.routing_key).filter(|_| message.exchange.is_empty());
         let targets = if requester.is_some() {
@@ -53,7 +58,7 @@ impl Channel {
         } else {
             Target::find_all(session, &mut message, received_at).await?
         };
-        let message = message.into_message()?;
+        let message = message.into_stored(session.level()).await?;
         self.connection.count(Event::Received, 1);
         self.connection.count(Event::ReceivedConfirm, self.confirms.is_selected().into());
         self.connection.count(Event::Routed, targets.len());

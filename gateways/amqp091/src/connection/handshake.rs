@@ -65,6 +65,7 @@ pub(super) async fn open(
         }
         other => return Err(unexpected(&other, "connection.open")),
     };
+    let session = session.and_then(|session| session.check_connect().map(|()| session));
     let session = session.map_err(|error| ConnectionEnd::Failed(error, ConnectionOpen::ID))?;
     let id = gateway.registry.next_id();
     let client = peer.address.map_or_else(|| format!("connection {id}"), |address| address.to_string());
@@ -84,7 +85,7 @@ pub(super) async fn open(
         blocked_count: Default::default(),
         failure: Default::default(),
     });
-    let publisher = Publisher::of(&session, caller.name.as_deref().unwrap_or_default());
+    let publisher = Publisher::of(&session);
     let output = Output::new(tuned.frame_max as usize, &gateway.delivery_memory, &caller.revoked);
     Ok(Arc::new(Connection {
         gateway,

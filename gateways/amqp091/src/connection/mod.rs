@@ -197,7 +197,9 @@ impl Connection {
                 biased;
                 _ = caller.changed() => {}
                 reason = ended => return reason,
-                () = self.session.locked_out() => return "access to the vhost was withdrawn",
+                () = self.session.locked_out(|| self.entry.consumed_queues()) => {
+                    return "access to the vhost was withdrawn";
+                }
             }
         }
     }

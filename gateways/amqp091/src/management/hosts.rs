@@ -1,12 +1,14 @@
 //! `/api/vhosts`.
 
+use phalanx_client::AccessAction;
 use serde_json::{Value, json};
 
 use super::call::Call;
 use super::fields::{Fields, merged};
-use super::queues;
 use super::reply::{ApiError, Reply, Result};
+use super::{permissions, queues};
 use crate::topology::records::HostSettings;
+use crate::users::WrittenPermission;
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     let topology = call.gateway.topology();
@@ -14,10 +16,25 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
         ("GET", []) => Ok(Reply::list(describe(call, None).await?)),
         ("GET", [name]) => Reply::first(describe(call, Some(name)).await?),
         ("PUT", [name]) => {
-            Ok(Reply::stored(topology.put_host(&call.caller, name, read(&call.fields()?)?).await?))
+            let is_new = topology.put_host(&call.caller, name, read(&call.fields()?)?).await?;
+            // As in RabbitMQ, its creator may use it. Other logins have that right by their rules.
+            if is_new
+                && call.imported_tags.is_some()
+                && let Some(user) = call.users().list().await?.remove(&call.caller.user)
+            {
+                let everything = WrittenPermission([".*"; 3].map(str::to_owned));
+                permissions::replace(&call.users(), user.access, name, Some(everything)).await?;
+            }
+            Ok(Reply::stored(is_new))
         }
         ("DELETE", [name]) => {
-            topology.delete_host(&call.session(name).await?).await?;
+            let session = call.session(name).await?;
+            let deletion = topology.prepare_deletion(&session)?;
+            // First, so that a deletion that was interrupted can be repeated.
+            if call.has_cluster_right(AccessAction::Manage) {
+                permissions::remove_all(&call.users(), session.vhost()).await?;
+            }
+            deletion.await?;
             Ok(Reply::NoContent)
         }
         _ => Err(ApiError::unsupported()),

@@ -44,7 +44,7 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
 /// Returns whether a queue got the message.
 async fn publish(session: &Session, mut message: AmqpMessage) -> Result<bool> {
     let targets = Target::find_all(session, &mut message, Instant::now()).await?;
-    let message = message.into_message()?;
+    let message = message.into_stored(session.level()).await?;
     let mut is_routed = false;
     for target in targets {
         match session.client().send(&target.queue, [target.copy_of(&message)]).await {
@@ -80,6 +80,7 @@ async fn get(session: &Session, queue: &str, fields: &Fields) -> Result<Reply> {
     let count = fields.number("count")?.unwrap_or(1).min(GET_MESSAGES_MAX);
     let (truncate, is_base64) =
         (fields.number("truncate")?.unwrap_or(usize::MAX), fields.text("encoding")? == Some("base64"));
+    session.check_read(queue, "amqp/basic.get")?;
     let status = session.queues().check(queue).await?;
     if count == 0 {
         return Ok(Reply::list([]));
@@ -139,7 +140,13 @@ fn read_message(exchange: &str, fields: &Fields) -> Result<AmqpMessage> {
         *property = short_text(&given, name)?.map(Bytes::from);
     }
     let routing_key = short_text(fields, "routing_key")?.unwrap_or_default();
-    Ok(AmqpMessage { exchange: exchange.to_owned(), routing_key, properties, body: body.into() })
+    Ok(AmqpMessage {
+        exchange: exchange.to_owned(),
+        routing_key,
+        blind_keys: Vec::new(),
+        properties,
+        body: body.into(),
+    })
 }
 
 fn short_text(fields: &Fields, name: &str) -> Result<Option<String>> {

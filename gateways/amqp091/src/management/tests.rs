@@ -211,15 +211,19 @@ async fn a_purge_leaves_messages_that_wait_for_their_delay() {
 async fn messages_are_shown_beside_a_consumer_that_has_the_queue_alone() {
     let fixture = Fixture::start().await;
     let client = fixture.api.gateway.callers().own();
-    for (queue, is_exclusive) in [("active", false), ("exclusive", true)] {
-        let body = json!({"arguments": {"x-single-active-consumer": !is_exclusive}});
+    for (queue, kind, status) in
+        [("active", "classic", 200), ("exclusive", "classic", 200), ("locked", "quorum", 400)]
+    {
+        let is_exclusive = queue == "exclusive";
+        let body = json!({
+            "durable": true, "type": kind, "arguments": {"x-single-active-consumer": !is_exclusive},
+        });
         fixture.call(&format!("201 PUT queues/%2F/{queue} {body}")).await;
         let _consumer = client.consumer(queue).window(1).exclusive(is_exclusive).open().await.unwrap();
         fixture.publish(queue, 3).await;
         let got =
             fixture.call(&format!(r#"200 POST queues/%2F/{queue}/get {{"requeue":true,"count":9}}"#)).await;
         assert_eq!([&got[0]["payload"], &got[1]["payload"]], ["1", "2"]);
-        let status = if is_exclusive { 401 } else { 400 };
         fixture.call(&format!(r#"{status} POST queues/%2F/{queue}/get {{"requeue":false}}"#)).await;
     }
 }
@@ -249,6 +253,10 @@ async fn health_checks_and_empty_lists_have_the_statuses_of_rabbitmq() {
         "404 GET healthchecks/node/x",
         "200 GET parameters/shovel",
         "404 GET parameters/shovel/x",
+        "200 GET parameters/federation-upstream",
+        "201 PUT users/ann",
+        "200 GET user-limits/ann",
+        "200 GET users/ann/topic-permissions",
         "200 GET vhost-limits/%2F",
         "200 GET vhosts/%2F/topic-permissions",
         "404 GET user-limits/x",
@@ -276,6 +284,7 @@ async fn monitors_see_the_traffic_of_exchanges_and_which_queues_are_idle() {
     tokio::time::sleep(Duration::from_secs(6)).await;
     let queue = fixture.call("200 GET queues/%2F/q").await;
     assert!(queue["idle_since"].is_string());
+    assert_eq!(queue["consumer_utilisation"], 0.0);
     assert_eq!(queue["head_message_timestamp"], 7);
     assert_eq!(queue["message_bytes_ready"], queue["message_bytes"]);
     fixture.publish("q", 1).await;
@@ -347,7 +356,7 @@ async fn prometheus_gets_the_queues_of_clients_under_the_names_of_rabbitmq() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tags_and_permissions_are_read_back_as_written_until_their_rules_change() {
+async fn tags_and_permissions_are_read_back_as_written() {
     let fixture = Fixture::start().await;
     fixture.call("201 PUT users/ann").await;
     for tags in [json!(["policymaker", "monitoring", "management"]), json!(["administrator"]), json!([])] {
@@ -356,38 +365,63 @@ async fn tags_and_permissions_are_read_back_as_written_until_their_rules_change(
         assert_eq!(fixture.call("200 GET users/ann").await["tags"], tags);
     }
     fixture.call(r#"201 PUT permissions/%2F/ann {"read":".*"}"#).await;
-    for pattern in [".+", "^$", r"^(a|b)\.(c|d)$", r"^(?!amq\.).*", "^a.+", "^shop-"] {
+    for pattern in [
+        "shop.*",
+        "shop",
+        "^shop.orders$",
+        &"(é|b)".repeat(99),
+        ".+",
+        "^$",
+        r"^(a|b)\.(c|d)$",
+        r"^(?!amq\.).*",
+        "^a.+",
+        "^shop-",
+    ] {
         let written = json!({"user": "ann", "vhost": "/", "configure": "", "write": "^$", "read": pattern});
         fixture.call(&format!("204 PUT permissions/%2F/ann {written}")).await;
         assert_eq!(fixture.call("200 GET permissions/%2F/ann").await, written);
     }
     let client = fixture.api.gateway.callers().own();
     let mut access = client.admin().access_list().await.unwrap().remove(0);
-    assert_eq!(access.rules.len(), 1, "the exclusions went with their permissions");
-    access.rules[0].names = phalanx_client::AccessNames::Exactly("other".into());
+    assert_eq!(access.rules.len(), 2, "a rule and a note");
+    // What an older version has stored.
+    access.rules.pop();
     client.admin().put_access(access, None).await.unwrap();
-    assert_eq!(fixture.call("200 GET permissions/%2F/ann").await["read"], "^other$");
+    assert_eq!(fixture.call("200 GET permissions/%2F/ann").await["read"], "^shop-.*");
     fixture.call("204 DELETE users/ann").await;
     assert!(client.records().list("~gateway.secret.amqp", "").await.unwrap().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_an_import_narrows_a_permission_and_it_says_what_a_user_lacks() {
+async fn an_import_says_what_a_user_lacks() {
     let fixture = Fixture::start().await;
     let document = json!({
         "users": [{"name": "ann", "password_hash": "A".repeat(48)}],
         "topic_permissions": [{"user": "ann"}],
-        "permissions": [{"user": "ann", "read": "shop"}],
-        "queues": [{"name": "my-shop"}, {"name": "other"}],
     });
     let warnings =
         fixture.call(&format!("400 POST definitions {document}")).await["report"]["warnings"].to_string();
-    assert!(warnings.contains("hash is not taken") && warnings.contains("only '^shop.*|^my-shop$'"));
+    assert!(warnings.contains("hash is not taken"));
     fixture.call(r#"400 PUT users/ann {"password_hash":"c2hvcnQ="}"#).await;
-    fixture.call(r#"400 PUT permissions/%2F/ann {"read":"other"}"#).await;
-    fixture.call(r#"204 PUT permissions/%2F/ann {"read":"shop","write":".*"}"#).await;
-    let shown = fixture.call("200 GET permissions/%2F/ann").await;
-    assert_eq!([&shown["read"], &shown["narrowed_to"]["read"]], ["shop", "^shop.*|^my-shop$"]);
+    fixture.call(r#"400 PUT permissions/%2F/ann {"read":"("}"#).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn permissions_end_with_their_virtual_host() {
+    let fixture = Fixture::start().await;
+    for line in [
+        "201 PUT users/ann",
+        "201 PUT vhosts/shop",
+        r#"201 PUT permissions/shop/ann {"configure":".*","write":"a","read":".*"}"#,
+        r#"201 PUT permissions/%2F/ann {"read":"a"}"#,
+        "400 DELETE vhosts/%2F",
+        "204 DELETE vhosts/shop",
+        "201 PUT vhosts/shop",
+        "404 GET permissions/shop/ann",
+        "200 GET permissions/%2F/ann",
+    ] {
+        fixture.call(line).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -405,4 +439,24 @@ async fn an_imported_password_is_neither_cleared_nor_made_an_ordinary_one() {
     }
     fixture.call(r#"204 PUT users/ann {"password":"long enough","password_hash":""}"#).await;
     assert!(derivation().await != imported);
+}
+
+#[tokio::test(start_paused = true)]
+async fn blind_keys_route_a_dead_letter_and_stay_hidden() {
+    let fixture = Fixture::start().await;
+    for line in [
+        r#"201 PUT queues/%2F/q {"arguments":{"x-dead-letter-exchange":"amq.direct"}}"#,
+        "201 PUT queues/%2F/dead",
+        r#"201 POST bindings/%2F/e/amq.direct/q/dead {"routing_key":"blind"}"#,
+        "201 POST bindings/%2F/e/amq.fanout/q/q",
+        r#"200 POST exchanges/%2F/amq.fanout/publish {"payload":"","properties":{"headers":{"BCC":["blind"]}}}"#,
+    ] {
+        fixture.call(line).await;
+    }
+    for queue in ["q", "dead"] {
+        let get = format!(r#"200 POST queues/%2F/{queue}/get {{"ackmode":"reject_requeue_false"}}"#);
+        let got = fixture.call(&get).await;
+        assert!(got[0].is_object() && !got.to_string().contains("blind"), "{queue}: {got}");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }

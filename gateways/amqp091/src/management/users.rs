@@ -1,6 +1,6 @@
 //! `/api/users`: the access entries `user:NAME`, read and changed in the caller's name, with their records.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use phalanx_client::{Access, Admin, Error};
@@ -11,7 +11,7 @@ use super::fields::Fields;
 use super::reply::{ApiError, Reply, Result};
 use super::tags;
 use crate::topology::Topology;
-use crate::users::{PasswordHash, USER_RECORDS_LEVEL, UserRecord, UserRecords, WrittenPermission};
+use crate::users::{PasswordHash, USER_RECORDS_LEVEL, UserRecord, UserRecords};
 
 const PREFIX: &str = "user:";
 /// The cluster's limits, which it cannot check in a derived password.
@@ -24,8 +24,6 @@ pub(super) struct User {
     pub(super) name: String,
     pub(super) access: Access,
     record: UserRecord,
-    /// By virtual host.
-    pub(super) permissions: HashMap<String, WrittenPermission>,
 }
 
 pub(super) struct Users {
@@ -51,7 +49,7 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
         }
         ("DELETE", [name]) => {
             users.admin.delete_access(&known.get(*name).ok_or_else(ApiError::not_found)?.access.name).await?;
-            users.records.forget(name).await?;
+            users.records.put_user(name, &UserRecord::default()).await?;
             Ok(Reply::NoContent)
         }
         _ => Err(ApiError::unsupported()),
@@ -70,12 +68,7 @@ impl Users {
         for access in entries {
             let Some(name) = access.name.strip_prefix(PREFIX).map(str::to_owned) else { continue };
             let record = records.remove(&name).unwrap_or_default();
-            users.insert(name.clone(), User { name, access, record, permissions: HashMap::new() });
-        }
-        for (name, host, written) in self.records.permissions().await? {
-            if let Some(user) = users.get_mut(&name) {
-                user.permissions.insert(host, written);
-            }
+            users.insert(name.clone(), User { name, access, record });
         }
         Ok(users)
     }
@@ -97,8 +90,6 @@ impl Users {
         let (mut access, before) = if let Some(user) = known.get(name) {
             (user.access.clone(), user.record.clone())
         } else {
-            // Another API may have deleted an earlier user of this name.
-            self.records.forget(name).await?;
             (Access { name: format!("{PREFIX}{name}"), ..Access::default() }, UserRecord::default())
         };
         let plain = password(fields)?;

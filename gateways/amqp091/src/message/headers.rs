@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use phalanx_client::Message;
-pub(super) use phalanx_client::headers::amqp091::{EXCHANGE, PROPERTIES};
+pub(super) use phalanx_client::headers::amqp091::{BLIND_KEYS, EXCHANGE, MESSAGE_ID, PROPERTIES};
 use phalanx_client::headers::{stored_name, user_headers};
 use phalanx_client::limits::HEADER_NAME_BYTES_MAX;
 

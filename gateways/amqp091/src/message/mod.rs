@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx_client::Message;
+use phalanx_client::headers::sqs::TOPIC_MESSAGE_ID;
+use phalanx_gateway::FeatureLevel;
 
 use crate::codec::{FieldTable, FieldValue, Properties, SHORT_STRING_BYTES_MAX, routing_key};
 use crate::error::{ReplyError, precondition_failed};
@@ -22,30 +24,31 @@ const DEDUPLICATION_HEADER: &str = "x-deduplication-header";
 /// In the header of the exchange, this byte and the routing key follow if that is not UTF-8. No text has it.
 const BINARY_KEY_SEPARATOR: u8 = 0xff;
 
+/// Older gateways would show the headers with the blind keys and the id to consumers.
+const NEWER_HEADERS_LEVEL: u32 = 9;
+
 /// A message as it is published and delivered.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct AmqpMessage {
     pub(crate) exchange: String,
     /// In the form of [`routing_key`].
     pub(crate) routing_key: String,
+    /// The keys that were in the header `BCC`.
+    pub(crate) blind_keys: Vec<String>,
     pub(crate) properties: Properties,
     pub(crate) body: Bytes,
 }
 
 impl AmqpMessage {
-    /// The further routing keys in the headers `CC` and `BCC`. Removes the latter, which consumers must not
-    /// see.
+    /// The further routing keys: those of the header `CC`, and then the blind ones. Removes the header `BCC`,
+    /// which consumers must not see.
     pub(crate) fn take_copy_keys(&mut self) -> Result<Vec<String>, ReplyError> {
         let mut keys = Vec::new();
-        let Some(headers) = &mut self.properties.headers else { return Ok(keys) };
-        let blind = headers.remove("BCC");
-        for (name, value) in [("CC", headers.get("CC")), ("BCC", blind.as_ref())] {
-            let Some(value) = value else { continue };
-            let values = value.as_array().ok_or_else(|| {
-                precondition_failed(format!("invalid message: header '{name}' must be an array"))
-            })?;
-            keys.extend(values.iter().filter_map(FieldValue::as_str).map(str::to_owned));
+        if let Some(headers) = &mut self.properties.headers {
+            keys = keys_in("CC", headers.get("CC"))?;
+            self.blind_keys.extend(keys_in("BCC", headers.remove("BCC").as_ref())?);
         }
+        keys.extend_from_slice(&self.blind_keys);
         Ok(keys)
     }
 
@@ -57,8 +60,20 @@ impl AmqpMessage {
     }
 
     /// The message to store. The caller lowers its priority to what the queue allows.
+    pub(crate) async fn into_stored(mut self, level: &FeatureLevel) -> Result<Message, ReplyError> {
+        let has_newer_headers = self.properties.message_id.is_some() || !self.blind_keys.is_empty();
+        if !has_newer_headers || level.is_at_least(NEWER_HEADERS_LEVEL).await {
+            return self.into_message();
+        }
+        self.blind_keys.clear();
+        let mut message = self.into_message()?;
+        message.headers.remove(headers::MESSAGE_ID);
+        Ok(message)
+    }
+
+    /// The same at the newest feature level.
     pub(crate) fn into_message(self) -> Result<Message, ReplyError> {
-        let Self { exchange, routing_key, properties, body } = self;
+        let Self { exchange, routing_key, blind_keys, properties, body } = self;
         let mut message = Message {
             body,
             routing_key,
@@ -69,14 +84,19 @@ impl AmqpMessage {
             ..Message::default()
         };
         if properties.headers.is_some() || properties != implied_properties(&message) {
-            let encoded = properties.to_bytes();
-            if encoded.len() > PROPERTIES_BYTES_MAX {
-                return Err(precondition_failed(format!(
-                    "size {} of properties and headers is larger than max size {PROPERTIES_BYTES_MAX}",
-                    encoded.len()
-                )));
-            }
-            message.headers.insert(headers::PROPERTIES.to_owned(), encoded);
+            message.headers.insert(headers::PROPERTIES.to_owned(), properties.to_bytes());
+        }
+        if !blind_keys.is_empty() {
+            message.headers.insert(
+                headers::BLIND_KEYS.to_owned(),
+                serde_json::Value::from(blind_keys).to_string().into(),
+            );
+        }
+        let size: usize = message.headers.values().map(Bytes::len).sum();
+        if size > PROPERTIES_BYTES_MAX {
+            return Err(precondition_failed(format!(
+                "size {size} of properties and headers is larger than max size {PROPERTIES_BYTES_MAX}"
+            )));
         }
         // Set after the comparison, because the stored priority may be lower than the published one.
         message.priority = properties.priority.unwrap_or(0).min(PRIORITY_MAX).into();
@@ -87,6 +107,9 @@ impl AmqpMessage {
             message.headers.insert(headers::EXCHANGE.to_owned(), both.into());
         } else if !exchange.is_empty() || message.routing_key.is_empty() {
             message.headers.insert(headers::EXCHANGE.to_owned(), exchange.into());
+        }
+        if let Some(id) = properties.message_id {
+            message.headers.insert(headers::MESSAGE_ID.to_owned(), id);
         }
         if let Some(table) = properties.headers {
             message.traceparent = short_header(&table, headers::TRACEPARENT);
@@ -114,14 +137,34 @@ impl AmqpMessage {
             }
             _ => implied_properties(&message),
         };
+        let blind_keys = message.headers.get(headers::BLIND_KEYS);
         let has_key = exchange.is_some() || !message.routing_key.is_empty();
         Self {
             exchange: text(exchange.as_deref()),
             routing_key: if has_key { message.routing_key } else { queue.to_owned() },
+            blind_keys: blind_keys.and_then(|keys| serde_json::from_slice(keys).ok()).unwrap_or_default(),
             properties,
             body: message.body,
         }
     }
+}
+
+/// The id of a message that no client of AMQP has published: the one from SNS, or else the `given` one.
+pub(crate) fn foreign_id(message: &Message, given: impl FnOnce() -> Option<String>) -> Option<Bytes> {
+    if message.headers.contains_key(headers::PROPERTIES) || message.headers.contains_key(headers::EXCHANGE) {
+        return None;
+    }
+    let of_topic = message.headers.get(TOPIC_MESSAGE_ID).filter(|id| id.len() <= SHORT_STRING_BYTES_MAX);
+    // With a routing key, it may have been published to the default exchange.
+    of_topic.cloned().or_else(|| message.routing_key.is_empty().then(given)?.map(Bytes::from))
+}
+
+fn keys_in(header: &str, value: Option<&FieldValue>) -> Result<Vec<String>, ReplyError> {
+    let Some(value) = value else { return Ok(Vec::new()) };
+    let values = value
+        .as_array()
+        .ok_or_else(|| precondition_failed(format!("invalid message: header '{header}' must be an array")))?;
+    Ok(values.iter().filter_map(FieldValue::as_str).map(str::to_owned).collect())
 }
 
 /// The properties that follow from the fields of a message.
@@ -164,6 +207,18 @@ fn parse_expiration(digits: &[u8]) -> Result<Duration, ReplyError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn blind_keys_are_stored_in_a_header_that_consumers_do_not_get() {
+        let published =
+            AmqpMessage { blind_keys: vec!["audit".into(), String::new()], ..AmqpMessage::default() };
+        let stored = published.clone().into_message().unwrap();
+        assert_eq!(
+            stored.headers[headers::BLIND_KEYS],
+            include_str!("../../tests/golden/blind-keys.json").trim_end()
+        );
+        assert_eq!(AmqpMessage::from_message(stored, "q"), published);
+    }
 
     #[test]
     fn a_routing_key_that_is_no_text_is_stored_beside_the_exchange() {

@@ -48,8 +48,11 @@ impl Publisher {
         Self { key: format!("{}\n{name}", client.namespace()).into(), client, refused: None }
     }
 
-    pub(crate) fn of(session: &Session, name: &str) -> Self {
-        Self { refused: Some(session.refused_messages()), ..Self::new(session.client().clone(), name) }
+    pub(crate) fn of(session: &Session) -> Self {
+        Self {
+            refused: Some(session.refused_messages()),
+            ..Self::new(session.client().clone(), session.acting_name())
+        }
     }
 }
 
@@ -69,6 +72,11 @@ struct Unsent {
 impl Unsent {
     fn new(publication: &Arc<Publication>, target: Target) -> Self {
         Self { publication: Arc::clone(publication), target, bytes: publication.message.size() }
+    }
+
+    /// One limit of a queue counts whole messages, and another their bodies.
+    fn is_smaller_than(&self, other: &Self) -> bool {
+        self.bytes < other.bytes || self.publication.message.body.len() < other.publication.message.body.len()
     }
 }
 
@@ -132,7 +140,10 @@ impl Batcher {
                 }
                 Err(Error::QueueFull { .. }) => {
                     // A smaller message may still fit.
-                    (Outcome::Full, batch.iter().take_while(|later| later.bytes >= batch[0].bytes).count())
+                    (
+                        Outcome::Full,
+                        batch.iter().take_while(|later| !later.is_smaller_than(&batch[0])).count(),
+                    )
                 }
                 Err(Error::Invalid { .. }) if exceeds_queue(client, queue, batch[0].bytes).await => {
                     (Outcome::Full, 1)

@@ -15,6 +15,7 @@ use super::errors::{ObjectName, Result};
 use super::policies::PolicyApplier;
 use super::queues::{DeclaredQueue, ExclusiveOwners, LengthLimits, QueueStore};
 use super::records::{KIND, RecordStore};
+use super::rights::CompiledPermissions;
 use super::routing::Router;
 use super::sweep::Sweeper;
 use super::{for_each, namespace_of};
@@ -26,6 +27,7 @@ pub(super) struct VirtualHost {
     pub(super) records: Arc<RecordStore>,
     pub(super) queues: Arc<QueueStore>,
     pub(super) owners: Arc<ExclusiveOwners>,
+    pub(super) permissions: CompiledPermissions,
     pub(super) router: Router,
     pub(super) dead_letter_routes: Arc<DeadLetterRoutes>,
     pub(super) level: Arc<FeatureLevel>,
@@ -66,6 +68,7 @@ impl VirtualHost {
             records,
             queues,
             owners: Arc::new(owners),
+            permissions: CompiledPermissions::default(),
             router,
             dead_letter_routes,
             level,

@@ -2,7 +2,7 @@
 //!
 //! A virtual host is a namespace. Each job in it has a folder, with a part of the [`VirtualHost`] that acts
 //! in the gateway's own name. A connection gets its side of each job from its [`Session`]. That side checks
-//! the access rules first.
+//! the caller's `rights` first.
 //!
 //! | Folder | Job | In the gateway's name | In a caller's name |
 //! |---|---|---|---|
@@ -23,6 +23,7 @@ mod pattern;
 mod policies;
 mod queues;
 pub(crate) mod records;
+mod rights;
 mod routing;
 mod session;
 mod sweep;
@@ -113,8 +114,7 @@ impl Topology {
         let root = &self.0.root;
         let name = host_name(name);
         if !self.allows(caller, AccessAction::Observe, name, Some("amqp/connection.open")) {
-            let text = format!("access to vhost '{name}' refused for user '{}'", caller.user);
-            return Err(ReplyError::new(ReplyCode::NotAllowed, text));
+            return Err(rights::host_refused(name, caller));
         }
         root.records.sync().await?;
         let settings = root.records.read().hosts.get(name).cloned();
@@ -159,17 +159,19 @@ impl Topology {
         Ok(is_new)
     }
 
-    /// Deletes a virtual host with all that was declared in it. Queues of other protocols stay.
-    pub(crate) async fn delete_host(&self, session: &Session) -> Result<()> {
+    /// Checks that the caller may delete its virtual host. The returned future deletes it with all that was
+    /// declared in it. Queues of other protocols stay.
+    pub(crate) fn prepare_deletion(&self, session: &Session) -> Result<impl Future<Output = Result<()>>> {
         let name = session.vhost();
         self.check_manages(&session.caller, name, "amqp/vhost.delete")?;
         if self.is_permanent(name) {
             return Err(precondition_failed(format!("vhost '{name}' is part of the node's configuration")));
         }
-        // The record goes last, so that a deletion that was interrupted can be repeated.
-        session.host.delete_contents().await?;
-        self.0.root.records.delete(&records::host_key(name), None).await?;
-        Ok(())
+        Ok(async move {
+            // The record goes last, so that a deletion that was interrupted can be repeated.
+            session.host.delete_contents().await?;
+            self.0.root.records.delete(&records::host_key(name), None).await.map(drop)
+        })
     }
 
     fn allows(

@@ -1,20 +1,19 @@
 //! A caller in a virtual host.
 //!
-//! Invariant: before the gateway does something for a caller in its own name, the session has checked that
-//! the access rules allow it to the caller. Rules name exchanges as they name queues.
+//! Invariant: before the gateway does something for a caller, the session has checked the caller's `rights`.
 
 use std::ops::Deref;
 use std::sync::Arc;
 
-use phalanx_client::{AccessAction, Client};
-use phalanx_gateway::{Caller, Resource};
+use phalanx_client::Client;
+use phalanx_gateway::{Caller, FeatureLevel};
 
 use super::RefusedMessages;
-use super::errors::{ObjectName, Result, access_refused};
 use super::host::VirtualHost;
 use super::policies::Policies;
 use super::queues::{ExclusiveOwner, Queues};
 use super::records::HostSettings;
+use super::rights::CurrentPermission;
 use super::routing::{Bindings, Exchanges};
 
 /// What one connection, or one request to the management API, may do. Clones are the same session.
@@ -27,7 +26,10 @@ pub(crate) struct SessionState {
     pub(crate) settings: HostSettings,
     pub(super) owner: ExclusiveOwner,
     /// The caller has logged in with a password from RabbitMQ.
-    is_imported: bool,
+    pub(super) is_imported: bool,
+    /// The caller, for what its permission allows.
+    pub(super) vouched: Caller,
+    pub(super) permission: CurrentPermission,
     client: Client,
 }
 
@@ -46,9 +48,21 @@ impl Session {
         is_imported: bool,
         settings: HostSettings,
     ) -> Self {
-        let client = host.callers.client_of(&caller).in_namespace(host.client.namespace());
+        let vouched = caller.vouched();
+        let permission = CurrentPermission::new(&host, &caller);
+        let acting = if permission.has_existed { &vouched } else { &caller };
+        let client = host.callers.client_of(acting).in_namespace(host.client.namespace());
         let owner = ExclusiveOwner::new(Arc::clone(&host.owners));
-        Self(Arc::new(SessionState { host, caller, settings, owner, is_imported, client }))
+        Self(Arc::new(SessionState {
+            host,
+            caller,
+            settings,
+            owner,
+            is_imported,
+            vouched,
+            permission,
+            client,
+        }))
     }
 
     pub(crate) fn queues(&self) -> Queues<'_> {
@@ -71,7 +85,7 @@ impl Session {
         RefusedMessages(Arc::clone(&self.host))
     }
 
-    /// Acts in the caller's name.
+    /// Acts in the caller's name. If that has a permission, the cluster relies on the session's checks.
     pub(crate) fn client(&self) -> &Client {
         &self.client
     }
@@ -95,75 +109,13 @@ impl Session {
         self.owner.lost.cancelled().await;
     }
 
-    /// Resolves when the caller has no right left in the virtual host.
-    pub(crate) async fn locked_out(&self) {
-        let callers = &self.host.callers;
-        let host = Resource::Namespace(self.client.namespace());
-        callers.wait_for_denial(|| callers.allows(&self.caller, AccessAction::Observe, host, None)).await;
+    /// The name in which [`Self::client`] acts.
+    pub(crate) fn acting_name(&self) -> &str {
+        let acting = if self.permission.has_existed { &self.vouched } else { &self.caller };
+        acting.name.as_deref().unwrap_or_default()
     }
 
-    /// Checks that the caller may send direct replies.
-    pub(crate) fn check_reply(&self) -> Result<()> {
-        self.authorize_default_exchange("amqp/basic.publish")?;
-        self.authorize(AccessAction::Send, self.host.queue("amq.rabbitmq.reply-to"), "amqp/basic.publish")
-    }
-
-    /// In RabbitMQ, `write` on a queue only allows to bind it. Publishing needs `write` on the exchange.
-    pub(super) fn authorize_default_exchange(&self, operation: &'static str) -> Result<()> {
-        if !self.is_imported {
-            return Ok(());
-        }
-        self.authorize(AccessAction::Send, self.host.exchange("amq.default"), operation)
-    }
-
-    /// RabbitMQ lets only those purge a queue who may read it.
-    pub(super) fn authorize_purge(&self, queue: &str, operation: &'static str) -> Result<()> {
-        if !self.is_imported {
-            return Ok(());
-        }
-        self.authorize(AccessAction::Receive, self.host.queue(queue), operation)
-    }
-
-    /// Checks a right. `operation` is for the audit log.
-    pub(super) fn authorize(
-        &self,
-        action: AccessAction,
-        object: ObjectName<'_>,
-        operation: &'static str,
-    ) -> Result<()> {
-        let resource = Resource::Name { namespace: self.client.namespace(), name: object.name };
-        if self.host.callers.allows(&self.caller, action, resource, Some(operation)) {
-            return Ok(());
-        }
-        let permission = permission_name(action);
-        let user = &self.caller.user;
-        Err(access_refused(format!("{permission} access to {object} refused for user '{user}'")))
-    }
-
-    /// Checks a right on everything in the virtual host.
-    pub(super) fn authorize_all(&self, action: AccessAction, operation: &'static str) -> Result<()> {
-        let resource = Resource::Namespace(self.client.namespace());
-        if self.host.callers.allows(&self.caller, action, resource, Some(operation)) {
-            return Ok(());
-        }
-        let permission = permission_name(action);
-        let host = self.vhost();
-        let user = &self.caller.user;
-        Err(access_refused(format!("{permission} access to all of vhost '{host}' refused for user '{user}'")))
-    }
-
-    /// Whether lists show the caller a queue or an exchange.
-    pub(super) fn may_see(&self, name: &str) -> bool {
-        let resource = Resource::Name { namespace: self.client.namespace(), name };
-        self.host.callers.allows(&self.caller, AccessAction::Observe, resource, None)
-    }
-}
-
-/// RabbitMQ's word for a right.
-fn permission_name(action: AccessAction) -> &'static str {
-    match action {
-        AccessAction::Manage => "configure",
-        AccessAction::Send => "write",
-        _ => "read",
+    pub(crate) fn level(&self) -> &FeatureLevel {
+        &self.host.level
     }
 }

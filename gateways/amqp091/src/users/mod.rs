@@ -1,12 +1,15 @@
-//! What RabbitMQ knows of a user, and an access entry cannot say (docs/adr/0056).
+//! What RabbitMQ knows of a user, and access rules cannot say (docs/adr/0056).
 //!
-//! Invariant: none of it gives a right. The cluster checks each password and decides by its rules, so a
-//! record that has outlived its entry does no harm.
+//! Invariant: no record gives a right, so one that has outlived its access entry does no harm. Permissions
+//! are in the entry itself.
 
+mod expression;
 mod logins;
 mod password;
+mod permission;
 mod records;
 
 pub(crate) use logins::{LoggedIn, Logins};
 pub(crate) use password::PasswordHash;
-pub(crate) use records::{USER_RECORDS_LEVEL, UserRecord, UserRecords, WrittenPattern, WrittenPermission};
+pub(crate) use permission::{NOTE_PREFIX, PERMISSIONS, Permission, WrittenPermission};
+pub(crate) use records::{USER_RECORDS_LEVEL, UserRecord, UserRecords};

@@ -232,3 +232,19 @@ async fn a_delivery_that_is_held_for_too_long_closes_its_channel_and_returns() {
     client.get("q", false).await.unwrap();
     assert!(client.channel_error().await.contains("Timeout value used: 1000 ms"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_get_is_served_beside_an_exclusive_or_single_active_consumer() {
+    let fixture = Fixture::start().await;
+    for (queue, exclusive) in [("exclusive", true), ("active", false)] {
+        let mut client = fixture.gateway.connect().await;
+        client.declare(queue, table([("x-single-active-consumer", (!exclusive).into())])).await;
+        fixture.native.send(queue, ["a", "b", "c"]).await.unwrap();
+        client.qos(1, false).await;
+        client.call(BasicConsume { exclusive, ..from(queue) }).await;
+        assert_eq!(client.deliveries(1).await, ["a"]);
+        assert_eq!(client.get(queue, false).await.unwrap().2, "b");
+        client.ack(1, false).await;
+        assert_eq!(client.deliveries(1).await, ["c"]);
+    }
+}

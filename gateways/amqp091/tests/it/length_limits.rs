@@ -16,7 +16,7 @@ fn numbers(count: usize) -> Vec<String> {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_queue_takes_every_publish_and_its_oldest_become_dead_letters() {
-    for limit in [("x-max-length", 5.into()), ("x-max-length-bytes", 2_999.into())] {
+    for limit in [("x-max-length", 5.into()), ("x-max-length-bytes", 2_500.into())] {
         let (_fixture, mut client) = Fixture::with_queue(&[]).await;
         let arguments =
             [limit, ("x-dead-letter-exchange", "".into()), ("x-dead-letter-routing-key", "q".into())];
@@ -36,7 +36,7 @@ async fn a_full_queue_takes_every_publish_and_its_oldest_become_dead_letters() {
 
 #[tokio::test(start_paused = true)]
 async fn the_latest_value_waits_while_a_consumer_holds_an_older_one() {
-    for limit in [("x-max-length", 1.into()), ("x-max-length-bytes", 999.into())] {
+    for limit in [("x-max-length", 1.into()), ("x-max-length-bytes", 500.into())] {
         let bodies = numbers(4);
         let (_fixture, mut client) = Fixture::with_queue(&[]).await;
         client.declare("latest", table([limit])).await;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use phalanx_client::{Message, QueueSettings};
 use phalanx_gateway::OpenDirectory;
+use phalanx_gateway::message_ids::MessageIdCache;
 use phalanx_gateway_amqp091::Settings;
 use phalanx_gateway_amqp091::codec::method::*;
 use phalanx_gateway_amqp091::codec::{FieldTable, FieldValue, Properties};
@@ -233,12 +234,35 @@ async fn a_message_that_does_not_fit_keeps_no_smaller_one_out() {
 #[tokio::test(start_paused = true)]
 async fn a_quorum_queue_has_two_priorities_and_one_of_the_default_type_none() {
     let (_fixture, mut client) = Fixture::with_queue(&[]).await;
-    for (kind, expected) in [("quorum", ["5", "9", "0", "4"]), ("undefined", ["0", "4", "5", "9"])] {
+    for (kind, expected) in [("quorum", ["5", "9", "0", "6", "4"]), ("undefined", ["0", "4", "5", "9", "6"])]
+    {
         client.declare(kind, table([("x-queue-type", kind.into())])).await;
-        for priority in [0, 4, 5, 9] {
+        for priority in [0, 4, 5, 9, 6] {
             let properties = Properties { priority: Some(priority), ..Properties::default() };
             client.publish_with(to(kind), &properties, &priority.to_string()).await;
         }
         assert_eq!(client.drain(kind).await, expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_ids_of_messages_cross_protocols() {
+    let (fixture, mut client) = Fixture::with_queue(&[]).await;
+    let info = fixture.native.admin().queue_info("q").await.unwrap();
+    // The cluster of a test has the id 1.
+    let ids = MessageIdCache::new(&fixture.native, 1).ids(info.queue.uid).await.unwrap();
+    fixture
+        .native
+        .send("q", [Message::new("sent"), Message::new("notified").header("sns-message-id", "n-1")])
+        .await
+        .unwrap();
+    client.publish_with(to("q"), &Properties { delivery_mode: Some(2), ..Properties::default() }, "").await;
+    for id in [Some(ids.of(info.queue.uid, 1).into()), Some("n-1".into()), None] {
+        assert_eq!(client.get("q", true).await.unwrap().1.message_id, id);
+    }
+    client
+        .publish_with(to("q"), &Properties { message_id: Some("7".into()), ..Properties::default() }, "")
+        .await;
+    let received = fixture.native.receiver("q").receive(1, Duration::from_secs(5)).await.unwrap();
+    assert_eq!(received[0].message().headers["phalanx-amqp-message-id"], "7");
 }

@@ -1,6 +1,6 @@
 //! Imports users and their permissions.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use http::StatusCode;
 
@@ -8,44 +8,23 @@ use crate::management::fields::Fields;
 use crate::management::permissions;
 use crate::management::reply::{ApiError, Result};
 use crate::management::users::{UserList, Users, hash_refusal};
-use crate::topology::ROOT;
 
-/// Names that permissions are about, and that no file lists.
-const BUILT_IN: [&str; 7] = [
-    "amq.default",
-    "amq.direct",
-    "amq.fanout",
-    "amq.headers",
-    "amq.match",
-    "amq.topic",
-    "amq.rabbitmq.reply-to",
-];
-
-/// Its methods return what an item lacks.
 pub(super) struct AccessImport {
     users: Users,
     /// Users as they were read. One that is changed is taken out, because its version is then old.
     known: Option<UserList>,
-    /// The queues and exchanges of the file, by virtual host.
-    names: HashMap<String, Vec<String>>,
     with_topic_permissions: HashSet<String>,
 }
 
 impl AccessImport {
     pub(super) fn new(users: Users) -> Self {
-        Self { users, known: None, names: HashMap::new(), with_topic_permissions: HashSet::new() }
+        Self { users, known: None, with_topic_permissions: HashSet::new() }
     }
 
     /// To be called with every item before the first is imported.
     pub(super) fn note(&mut self, section: &str, item: &Fields) {
-        let member = |name| item.required(name).ok().map(str::to_owned);
-        match section {
-            "queues" | "exchanges" => {
-                let names = self.names.entry(member("vhost").unwrap_or_else(|| ROOT.to_owned())).or_default();
-                names.extend(member("name").filter(|name| !name.is_empty()));
-            }
-            "topic_permissions" => self.with_topic_permissions.extend(member("user")),
-            _ => {}
+        if section == "topic_permissions" {
+            self.with_topic_permissions.extend(item.required("user").ok().map(str::to_owned));
         }
     }
 
@@ -53,6 +32,7 @@ impl AccessImport {
         self.known = None;
     }
 
+    /// Returns what the user lacks.
     pub(super) async fn user(&mut self, name: &str, item: &Fields) -> Result<Vec<String>> {
         let known = match &mut self.known {
             Some(known) => known,
@@ -78,19 +58,13 @@ impl AccessImport {
         Ok(lacks)
     }
 
-    pub(super) async fn permission(&mut self, host: &str, item: &Fields) -> Result<Vec<String>> {
+    pub(super) async fn permission(&mut self, host: &str, item: &Fields) -> Result<()> {
         let name = item.required("user")?;
         let user = match self.known.as_mut().and_then(|known| known.remove(name)) {
             Some(user) => Some(user),
             None => self.known.insert(self.users.list().await?).remove(name),
         };
         let user = user.ok_or_else(|| ApiError::bad_request("there is no such user"))?;
-        let mut names = Vec::from(BUILT_IN.map(str::to_owned));
-        names.extend(self.names.get(host).into_iter().flatten().cloned());
-        let mut lacks = permissions::replace(&self.users, &user, host, Some(item), Some(&names)).await?;
-        if !matches!(item.text("write")?, None | Some("" | "^$" | ".*" | ".+" | "^.*" | "^.*$")) {
-            lacks.push("'write' must also match the queues that published messages reach".to_owned());
-        }
-        Ok(lacks)
+        permissions::replace(&self.users, user.access, host, Some(permissions::read(item)?)).await
     }
 }

@@ -192,7 +192,7 @@ impl<'a> Import<'a> {
             "users" => return self.access.lock().await.user(name?, item).await.map(warning),
             "permissions" => {
                 let session = self.session(item).await?;
-                return self.access.lock().await.permission(session.vhost(), item).await.map(warning);
+                self.access.lock().await.permission(session.vhost(), item).await?;
             }
             "parameters" if item.text("component")? == Some(OPERATOR_POLICY) => {
                 return self.import_policy(item, &item.object("value")?, true).await;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use phalanx_client::headers::amqp091::TRAIL;
 use phalanx_client::{AccessAction, Consumer, Delivery, Message};
-use phalanx_gateway::{Caller, Election, LogLimit, Resource};
+use phalanx_gateway::{Election, LogLimit, Resource};
 
 use super::history::Death;
 use super::served::ServedTargets;
@@ -21,6 +21,7 @@ use crate::topology::PARALLEL_CALLS;
 use crate::topology::errors::{Result, access_refused, precondition_failed};
 use crate::topology::host::VirtualHost;
 use crate::topology::records::DeadLetterRoute;
+use crate::topology::rights::publisher_to;
 
 /// Attempts before a dead letter is parked. The pauses grow by a second, and together they are shorter than
 /// the five minutes for which queues remember ids.
@@ -135,11 +136,13 @@ impl Forwarder<'_> {
         })?;
         let mut letter = AmqpMessage::from_message(stored.clone(), &death.queue);
         let mut copy_keys = letter.take_copy_keys().unwrap_or_default();
-        death.record(&mut letter, &copy_keys);
+        let open_count = copy_keys.len().saturating_sub(letter.blind_keys.len());
+        death.record(&mut letter, &copy_keys[..open_count]);
         letter.exchange.clone_from(&rule.exchange);
         if let Some(key) = &rule.routing_key {
             letter.routing_key.clone_from(key);
             copy_keys.clear();
+            letter.blind_keys.clear();
             letter.properties.headers.get_or_insert_default().remove("CC");
         }
         let route = self
@@ -148,7 +151,11 @@ impl Forwarder<'_> {
             .route(&rule.exchange, &letter.routing_key, &copy_keys, &letter.properties)
             .await?;
         route.mark_delayed(&mut letter.properties);
-        let message = letter.into_message()?.header(TRAIL, death.trail.clone()).group(stored.group.clone());
+        let message = letter
+            .into_stored(&self.host.level)
+            .await?
+            .header(TRAIL, death.trail.clone())
+            .group(stored.group.clone());
         let mut copies = Vec::new();
         let mut refusal = None;
         for (position, name) in route.queues.iter().enumerate() {
@@ -195,7 +202,7 @@ impl Forwarder<'_> {
         let Some(name) = &rule.declared_by else { return Ok(()) };
         let resource = Resource::Name { namespace: self.host.client.namespace(), name: target };
         if self.host.callers.allows(
-            &Caller::proven(name, None),
+            &publisher_to(self.host, name, &rule.exchange),
             AccessAction::Send,
             resource,
             Some("amqp/dead-letter"),

@@ -38,7 +38,6 @@ impl DeadLetterRoutes {
         let settings = QueueSettings {
             bytes_max: Some(TRANSIT_BYTES_MAX),
             max_deliveries: Some(ATTEMPTS_MAX),
-            lease: None,
             resume: None,
             ..DeclaredQueue::default().settings(name)
         };

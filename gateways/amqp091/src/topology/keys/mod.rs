@@ -2,6 +2,7 @@
 
 mod table;
 
+use phalanx_gateway::SettingEffect;
 use serde_json::Value;
 
 use super::arguments::Arguments;
@@ -22,22 +23,11 @@ pub(crate) enum Place {
     Consumer,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Effect {
-    Same,
-    Differs,
-    /// No client could tell whether it was followed.
-    Needless,
-    Refused,
-}
-
 /// Keys that are treated alike.
 struct Keys {
     names: &'static [&'static str],
     places: &'static [Place],
-    effect: Effect,
-    /// Clients get it as the reason of a refusal.
-    note: &'static str,
+    effect: SettingEffect,
 }
 
 /// Checks the arguments of a new queue or consumer. Unknown ones are taken: RabbitMQ ignores them, too.
@@ -62,18 +52,18 @@ pub(super) fn check_policy_key(key: &str, value: &Value) -> Result<(), String> {
     let keys =
         find(Place::Policy, key).ok_or_else(|| format!("'{key}' is not a recognised policy setting"))?;
     match keys.effect {
-        Effect::Same | Effect::Differs => {
-            check_argument(key, value).map_err(|why| format!("{value} is not a valid {key}: {why}"))
-        }
-        Effect::Needless => Ok(()),
-        Effect::Refused => Err(format!("'{key}' is not supported. {}", keys.note)),
+        SettingEffect::Irrelevant(_) => Ok(()),
+        SettingEffect::Refused(why) => Err(format!("'{key}' is not supported: {why}")),
+        _ => check_argument(key, value).map_err(|why| format!("{value} is not a valid {key}: {why}")),
     }
 }
 
 /// Fails, with the reason, if a key asks for what Phalanx does not have.
 pub(crate) fn check_supported(place: Place, key: &str) -> Result<(), String> {
-    let refused = find(place, key).filter(|keys| keys.effect == Effect::Refused);
-    refused.map_or(Ok(()), |keys| Err(keys.note.to_owned()))
+    match find(place, key).map(|keys| keys.effect) {
+        Some(SettingEffect::Refused(why)) => Err(why.to_owned()),
+        _ => Ok(()),
+    }
 }
 
 fn find(place: Place, key: &str) -> Option<&'static Keys> {
@@ -97,17 +87,11 @@ mod tests {
             Place::Binding => "binding",
             Place::Consumer => "consumer",
         });
-        let effect = match keys.effect {
-            Effect::Same => "as in RabbitMQ",
-            Effect::Differs => "**with a difference**",
-            Effect::Needless => "none needed",
-            Effect::Refused => "**refused**",
-        };
         format!(
-            "| {} | {} | {effect} | {} |\n",
+            "| {} | {} | {} |\n",
             names.join(", "),
             Vec::from_iter(places).join(", "),
-            keys.note
+            keys.effect.text("RabbitMQ")
         )
     }
 

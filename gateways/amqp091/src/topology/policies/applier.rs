@@ -28,7 +28,7 @@ impl PolicyApplier {
     }
 
     /// Changes the settings of the declared queues for which the policies now say something else, and of
-    /// those whose length limit is from before an upgrade.
+    /// those whose settings are from before an upgrade.
     pub(in crate::topology) async fn apply(&self, queues: Vec<Extended<Queue>>) -> Result<()> {
         // The policies must not be older than the queues, or this would undo the work of another gateway.
         self.records.sync().await?;
@@ -40,14 +40,19 @@ impl PolicyApplier {
         let Some(mut declared) = DeclaredQueue::of(&queue) else { return Ok(()) };
         let definition = self.records.read().policies.definition(&queue.name, declared.is_quorum);
         let mut settings = queue.settings();
+        let lacked_settings = has_ready_max && declared.add_delivery_settings(&mut settings);
         if definition != declared.policy {
             declared.policy = definition;
             self.length_limits.clear(&mut settings);
             settings = settings.map(|base| declared.with_limits(&queue.name, base));
             self.dead_letter_routes.create_transit_queue(&settings).await?;
             self.dead_letter_routes.update(&queue, &declared).await?;
-        } else if !has_ready_max || !LengthLimits::restore(&mut settings, &declared.settings(&queue.name)) {
-            return Ok(());
+        } else {
+            let has_old_limit =
+                has_ready_max && LengthLimits::restore(&mut settings, &declared.settings(&queue.name));
+            if !has_old_limit && !lacked_settings {
+                return Ok(());
+            }
         }
         self.length_limits.count_only_ready(&mut settings).await?;
         let annotations = Some(declared.annotate(queue.annotations.clone()));

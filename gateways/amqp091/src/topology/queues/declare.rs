@@ -15,8 +15,6 @@ use crate::topology::errors::{Result, access_refused};
 use crate::topology::keys::{self, Place};
 
 const DECLARE: &str = "amqp/queue.declare";
-/// Older gateways would not delete an exclusive queue that outlasts its own.
-const OUTLASTING_LEVEL: u32 = 9;
 /// Longest wait for a name that is about to become free.
 const NAME_WAIT: Duration = Duration::from_secs(20);
 /// Shortest pause between two looks at such a name. Pauses grow with the time waited.
@@ -47,7 +45,7 @@ impl Queues<'_> {
             return self.create_queue(&name, wanted).await?.ok_or_else(|| host.queue(&name).locked());
         }
         let object = host.queue(name);
-        if !self.session.may_see(name) {
+        if !self.session.may_redeclare(name) {
             self.session.authorize(AccessAction::Manage, object, DECLARE)?;
         }
         wanted.check_valid(object)?;
@@ -129,14 +127,12 @@ impl Queues<'_> {
         let mut settings = Extended::from(declared.settings(name));
         host.length_limits.count_only_ready(&mut settings).await?;
         host.dead_letter_routes.create_transit_queue(&settings).await?;
-        let mut owner = None;
-        if declared.connection.is_some() {
-            let outlasts = settings.dead_letter.is_some() && host.level.has_reached(OUTLASTING_LEVEL).await?;
-            owner = Some(self.session.owner.add(name).await?);
-            declared.keep_alive = owner.take_if(|_| outlasts);
+        if host.length_limits.has_ready_max().await? {
+            declared.add_delivery_settings(&mut settings);
         }
         let annotations = declared.annotate(Annotations::new());
-        let created = if let Some(owner) = owner {
+        let created = if declared.connection.is_some() {
+            let owner = self.session.owner.add(name).await?;
             within_quota(settings, |settings| {
                 admin.create_owned_queue(name, &owner, settings, annotations.clone())
             })
@@ -174,13 +170,10 @@ impl Queues<'_> {
         self.session.authorize(AccessAction::Manage, host.queue(name), DECLARE)?;
         let Some(exchange) = declared.own_dead_letter_exchange() else { return Ok(()) };
         self.session.authorize(AccessAction::Receive, host.queue(name), DECLARE)?;
-        if exchange.is_empty() {
-            self.session.authorize_default_exchange(DECLARE)?;
+        let grant = self.session.authorize_exchange(exchange, DECLARE)?;
+        if let ("", Some(queue)) = (exchange, declared.dead_letter_key()) {
+            self.session.authorize_target(grant, queue, DECLARE)?;
         }
-        match (exchange, declared.dead_letter_key()) {
-            ("", None) => Ok(()),
-            ("", Some(queue)) => self.session.authorize(AccessAction::Send, host.queue(queue), DECLARE),
-            _ => self.session.authorize(AccessAction::Send, host.exchange(exchange), DECLARE),
-        }
+        Ok(())
     }
 }

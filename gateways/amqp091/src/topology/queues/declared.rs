@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Annotations, Overflow, Queue, QueueSettings};
+use phalanx_client::{Annotations, Extended, Overflow, Queue, QueueSettings};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -32,12 +32,13 @@ const KNOWN_ARGUMENTS: [&str; 11] = [
 const DELIVERY_LIMIT_DEFAULT: u64 = 20;
 /// The quorum queues of RabbitMQ 4.2 have two priorities: normal below this one, and high.
 const HIGH_PRIORITY_MIN: u8 = 5;
+/// They deliver this many messages by priority, and then the oldest.
+const PRIORITY_BURST: u64 = 2;
 
 // The bounds of Phalanx's settings. RabbitMQ's queues have no limits by default.
 pub(super) const LENGTH_MAX: u64 = 1_000_000_000;
 pub(super) const BYTES_MAX: u64 = 64 << 40;
 pub(super) const BODY_BYTES_MAX: u64 = 16 << 20;
-const LEASE_MAX: Duration = Duration::from_secs(12 * 3_600);
 const EXPIRES_MS_MIN: u64 = 1_000;
 const EXPIRES_MS_MAX: u64 = 365 * 86_400_000;
 /// How long the consumers of a gateway that is away keep their messages. A change of leaders must fit.
@@ -52,9 +53,6 @@ pub(crate) struct DeclaredQueue {
     pub(crate) is_quorum: bool,
     /// The session that has the queue exclusively.
     pub(crate) connection: Option<String>,
-    /// The keep-alive queue of that session's gateway, if it does not own this queue.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) keep_alive: Option<String>,
     pub(crate) arguments: Arguments,
     /// What the policies said when the settings were last set.
     pub(crate) policy: Arguments,
@@ -132,7 +130,6 @@ impl DeclaredQueue {
         self.with_limits(
             name,
             QueueSettings {
-                lease: Some(LEASE_MAX),
                 resume: Some(RESUME),
                 auto_delete: self.auto_delete,
                 single_active,
@@ -177,6 +174,17 @@ impl DeclaredQueue {
             Some(max) => wanted.min(max.min(PRIORITY_MAX.into()) as u8),
             None => u8::from(self.is_quorum && wanted >= HIGH_PRIORITY_MIN),
         }
+    }
+
+    /// Adds the settings of feature level 9 that give RabbitMQ's order and `basic.get`. Returns whether any
+    /// was missing.
+    pub(in crate::topology) fn add_delivery_settings(&self, settings: &mut Extended<QueueSettings>) -> bool {
+        let before = settings.extra.clone();
+        if self.is_quorum && self.limit("max-priority").is_none() {
+            settings.extra.priority_burst.get_or_insert(PRIORITY_BURST);
+        }
+        settings.extra.shared_receives |= !(self.is_quorum && settings.single_active);
+        settings.extra != before
     }
 
     /// The dead-letter exchange that the declaration itself names.

@@ -3,8 +3,8 @@
 //! The gateway consumes from one auto-delete queue in each virtual host, its keep-alive queue, which owns all
 //! exclusive queues of its connections. When that consumer is gone, the cluster deletes them.
 //!
-//! The cluster would delete dead letters that have not left, too. So a queue with a dead-letter exchange only
-//! names the keep-alive queue, and any gateway deletes it when that is gone.
+//! A queue with a dead-letter exchange only loses its owner. Any gateway deletes such an orphan when its dead
+//! letters have left.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -110,22 +110,15 @@ impl ExclusiveOwners {
 
     /// Whether the gateway that has this exclusive queue is not connected to the cluster.
     pub(super) async fn is_gateway_away(&self, queue: &Queue) -> Result<bool> {
-        let keep_alive = self.queues.info(&keep_alive_of(queue)).await?;
+        let keep_alive = self.queues.info(&queue.owner).await?;
         Ok(keep_alive.is_none_or(|info| !info.consumers.iter().any(|consumer| consumer.attached)))
     }
 
     /// Whether the queue has outlasted its gateway. It is then deleted, once its dead letters have left.
     pub(super) async fn delete_if_orphaned(&self, queue: &Queue) -> Result<bool> {
-        let Some(DeclaredQueue { connection: Some(session), keep_alive: Some(keep_alive), .. }) =
-            DeclaredQueue::of(queue)
-        else {
-            return Ok(false);
-        };
-        let is_orphaned = self.queues.info(&keep_alive).await?.is_none();
-        if is_orphaned {
-            self.delete_exclusive(&queue.name, &session, SWEEP_WAIT).await?;
-        }
-        Ok(is_orphaned)
+        let Some(session) = session_of(queue).filter(|_| queue.owner.is_empty()) else { return Ok(false) };
+        self.delete_exclusive(&queue.name, &session, SWEEP_WAIT).await?;
+        Ok(true)
     }
 
     /// Deletes those of the queues whose session at this gateway has ended, or whose gateway is gone.
@@ -134,22 +127,15 @@ impl ExclusiveOwners {
         queues: &[Extended<Queue>],
     ) -> Result<()> {
         let own = self.keep_alive.lock().await.clone();
-        let listed: BTreeSet<_> =
-            queues.iter().map(|queue| &queue.name).filter(|name| name.starts_with(KIND)).collect();
         let mut abandoned = Vec::new();
-        let mut orphans = Vec::new();
         for queue in queues {
-            let Some(session) = DeclaredQueue::of(queue).and_then(|declared| declared.connection) else {
-                continue;
-            };
-            let keep_alive = keep_alive_of(queue);
-            if !listed.contains(&keep_alive) {
-                orphans.push(queue.base.clone());
-            } else if own == Some(keep_alive) && !self.sessions.lock().contains_key(&session) {
+            let Some(session) = session_of(queue) else { continue };
+            let has_ended =
+                own.as_ref() == Some(&queue.owner) && !self.sessions.lock().contains_key(&session);
+            if has_ended || queue.owner.is_empty() {
                 abandoned.push((queue.name.clone(), session));
             }
         }
-        for_each(orphans, |queue| async move { self.delete_if_orphaned(&queue).await.map(drop) }).await?;
         for_each(abandoned, |(name, session)| async move {
             self.delete_exclusive(&name, &session, SWEEP_WAIT).await
         })
@@ -173,8 +159,7 @@ impl ExclusiveOwners {
     /// The name may belong to somebody else's queue by now.
     async fn find_exclusive(&self, name: &str, session: &str) -> Result<Option<Arc<QueueInfo>>> {
         let Lookup::Found(info) = self.queues.look_up_and_tidy(name).await? else { return Ok(None) };
-        let owner = DeclaredQueue::of(&info.queue).and_then(|declared| declared.connection);
-        Ok((owner.as_deref() == Some(session)).then_some(info))
+        Ok((session_of(&info.queue).as_deref() == Some(session)).then_some(info))
     }
 
     async fn start_keep_alive(self: &Arc<Self>) -> Result<String> {
@@ -207,6 +192,6 @@ impl ExclusiveOwners {
     }
 }
 
-fn keep_alive_of(queue: &Queue) -> String {
-    DeclaredQueue::of(queue).and_then(|declared| declared.keep_alive).unwrap_or_else(|| queue.owner.clone())
+fn session_of(queue: &Queue) -> Option<String> {
+    DeclaredQueue::of(queue)?.connection
 }

@@ -35,6 +35,7 @@ const LOOK_UP: &str = "amqp/queue.get";
 #[derive(Clone, Debug)]
 pub(crate) struct QueueStatus {
     pub(crate) name: String,
+    pub(crate) uid: u64,
     /// Messages that a consumer could get now.
     pub(crate) messages: u32,
     pub(crate) consumers: u32,
@@ -61,6 +62,7 @@ impl QueueStatus {
         let declared = DeclaredQueue::of(queue);
         Self {
             name: queue.name.clone(),
+            uid: queue.uid,
             messages: 0,
             consumers: 0,
             is_quorum: declared.as_ref().is_some_and(|declared| declared.is_quorum),
@@ -127,12 +129,6 @@ impl<'a> Queues<'a> {
         self.session.host.queues.delete(name).await?;
         self.session.owner.forget(name);
         Ok(status.messages)
-    }
-
-    /// Whether deleting the queue now could lose dead letters.
-    pub(crate) async fn may_hold_dead_letters(self, queue: &str) -> bool {
-        let info = self.session.host.queues.info(queue).await;
-        info.map_or(true, |info| info.is_some_and(|info| info.leaving > 0))
     }
 
     /// Removes the bindings of an auto-delete queue if that was its last consumer.

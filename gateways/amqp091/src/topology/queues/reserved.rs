@@ -1,4 +1,5 @@
-//! Messages that wait for a single active or exclusive consumer. The cluster leases them to nobody else.
+//! Messages that wait for a single active or exclusive consumer. The cluster leases them to nobody else
+//! in a quorum queue with a single active consumer, and below feature level 9.
 
 use phalanx_client::{AccessAction, MessageState, Peek, Peeked};
 
@@ -12,7 +13,9 @@ const PEEK_MESSAGES_MAX: u32 = 1_000;
 impl Queues<'_> {
     /// To be called when a get has found nothing. Fails if it would be untrue to call the queue empty.
     pub(crate) async fn check_none_reserved(self, queue: &QueueStatus) -> Result<()> {
-        if !queue.is_single_active {
+        if !queue.is_single_active
+            || (!queue.is_quorum && self.session.host.length_limits.has_ready_max().await?)
+        {
             return Ok(());
         }
         let now = self.check(&queue.name).await?;

@@ -110,8 +110,8 @@ impl<'a> Bindings<'a> {
             Destination::Exchange(name) => self.session.exchanges().named(name)?,
         };
         self.session.authorize(AccessAction::Receive, self.session.exchanges().named(source)?, operation)?;
-        self.session.authorize(AccessAction::Send, target, operation)?;
-        self.session.authorize(AccessAction::Manage, target, operation)?;
+        let grant = self.session.authorize(AccessAction::Send, target, operation)?;
+        self.session.authorize_by(grant, AccessAction::Manage, target, operation)?;
         if key.len() > SHORT_STRING_BYTES_MAX {
             return Err(precondition_failed(format!(
                 "a routing key has at most {SHORT_STRING_BYTES_MAX} bytes"

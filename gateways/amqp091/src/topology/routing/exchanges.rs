@@ -55,10 +55,8 @@ impl<'a> Exchanges<'a> {
     ) -> Result<Route> {
         let host = &self.session.host;
         let object = host.exchange(exchange);
-        if exchange.is_empty() {
-            self.session.authorize_default_exchange(PUBLISH)?;
-        } else {
-            self.session.authorize(AccessAction::Send, object, PUBLISH)?;
+        let grant = self.session.authorize_exchange(exchange, PUBLISH)?;
+        if !exchange.is_empty() {
             host.records.sync_for(received_at).await?;
             let is_internal = || host.records.read().exchanges.get(exchange).map(|found| found.internal);
             // Declarations do not wait for other gateways, so an unknown exchange may be new.
@@ -76,7 +74,7 @@ impl<'a> Exchanges<'a> {
         }
         let route = host.router.route(exchange, key, extra_keys, properties).await?;
         for queue in &route.queues {
-            self.session.authorize(AccessAction::Send, host.queue(queue), PUBLISH)?;
+            self.session.authorize_target(grant, queue, PUBLISH)?;
         }
         if let Some(traffic) = host.records.read().traffic.get(exchange) {
             traffic.count(route.queues.len());
@@ -106,9 +104,10 @@ impl<'a> Exchanges<'a> {
         };
         check_valid(object, &wanted)?;
         host.records.sync().await?;
-        if self.session.may_see(name)
-            && let Some(current) = host.records.read().exchanges.get(name)
-        {
+        if !self.session.may_redeclare(name) {
+            self.session.authorize(AccessAction::Manage, object, DECLARE)?;
+        }
+        if let Some(current) = host.records.read().exchanges.get(name) {
             return check_equivalent(object, &wanted, current);
         }
         self.session.authorize(AccessAction::Manage, object, DECLARE)?;
@@ -122,11 +121,12 @@ impl<'a> Exchanges<'a> {
             }
         }
         if let Some(alternate) = arguments::text(&wanted.arguments, ALTERNATE_EXCHANGE) {
-            if alternate.is_empty() {
-                self.session.authorize_default_exchange(DECLARE)?;
-            }
             self.session.authorize(AccessAction::Receive, object, DECLARE)?;
-            self.session.authorize(AccessAction::Send, host.exchange(alternate), DECLARE)?;
+            let grant = self.session.authorize_exchange(alternate, DECLARE)?;
+            // The default exchange leads to every queue. Only a rule for all names matches its empty one.
+            if alternate.is_empty() {
+                self.session.authorize_by(grant, AccessAction::Send, host.exchange(""), DECLARE)?;
+            }
         }
         host.records.remove_bindings_of_deleted(name).await?;
         host.records.put(&Entry::Exchange(wanted.clone()), Some(0)).await?;

@@ -200,9 +200,20 @@ async fn an_exclusive_queue_outlasts_its_gateway_until_its_dead_letters_have_lef
     let fixture = Fixture::start().await;
     let admin = fixture.client.admin();
     fixture.queue("dead", json!({})).await;
-    for name in ["brief", "again"] {
-        declare(&fixture.other, name, "exclusive", expiring_to("dead")).await.unwrap();
-    }
+    declare(&fixture.other, "again", "exclusive", expiring_to("dead")).await.unwrap();
+    // This one gets its dead-letter exchange later.
+    declare(&fixture.other, "brief", "exclusive", json!({"x-message-ttl": 10})).await.unwrap();
+    let definition = json!({"dead-letter-exchange": "", "dead-letter-routing-key": "dead"});
+    let policy = records::Policy {
+        name: "p".into(),
+        is_operator: false,
+        pattern: "brief".into(),
+        apply_to: "all".into(),
+        priority: 0,
+        definition: serde_json::from_value(definition).unwrap(),
+    };
+    fixture.one.policies().put(policy).await.unwrap();
+    fixture.one.policies().apply().await.unwrap();
     let transit = admin.queue_info("brief").await.unwrap().queue.settings.dead_letter.unwrap();
     let open = admin.queue_info(&transit).await.unwrap().queue.settings;
     admin.update_queue(&transit, QueueSettings { length_max: Some(1), ..open.clone() }, None).await.unwrap();

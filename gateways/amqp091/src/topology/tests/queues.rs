@@ -99,3 +99,27 @@ fn stored_annotations_are_written_back_as_they_were() {
         assert_eq!(serde_json::to_string(&declared).unwrap(), line);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_has_the_usual_lease_and_one_of_an_older_version_gets_the_new_settings() {
+    let fixture = Fixture::start().await;
+    let admin = fixture.client.admin();
+    let read = async || admin.extended().queue_info("q").await.unwrap().queue().settings();
+    fixture.queue("q", json!({"x-queue-type": "quorum"})).await;
+    let mut older = read().await.base;
+    assert_eq!(older.lease.replace(Duration::from_secs(12 * 3_600)), Some(Duration::from_secs(30)));
+    admin.extended().update_queue("q", older.into(), None, None).await.unwrap();
+    fixture.queue("q", json!({"x-queue-type": "quorum"})).await;
+    sleep(SWEPT).await;
+    let extra = read().await.extra;
+    assert!(extra.priority_burst == Some(2) && extra.shared_receives);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_does_not_count_messages_beyond_their_delivery_limit() {
+    let fixture = Fixture::start().await;
+    fixture.queue("q", json!({"x-queue-type": "quorum", "x-delivery-limit": 0})).await;
+    fixture.client.send("q", ["failing", "waiting"]).await.unwrap();
+    fixture.next("q").await.unwrap().nack(Duration::ZERO).await.unwrap();
+    assert_eq!(fixture.one.queues().purge("q").await, Ok(1));
+}

@@ -129,7 +129,7 @@ async fn a_deleted_virtual_host_ends_its_sessions_and_leaves_queues_of_other_pro
     declare(&session, "declared", "", json!({"x-dead-letter-exchange": "x"})).await.unwrap();
     let admin = session.client().admin();
     admin.create_queue("native", Default::default()).await.unwrap();
-    first.delete_host(&first.open(&caller, "shop").await.unwrap()).await.unwrap();
+    first.prepare_deletion(&first.open(&caller, "shop").await.unwrap()).unwrap().await.unwrap();
     tokio::time::timeout(SWEPT, session.lost()).await.unwrap();
     assert_eq!(
         Vec::from_iter(admin.list_queues().await.unwrap().into_iter().map(|queue| queue.name)),

@@ -1,0 +1,203 @@
+//! What the caller of a session may do (docs/adr/0056).
+//!
+//! A permission allows what it allows in RabbitMQ, unless an access rule denies it. Beside it, the rules allow
+//! things, and name exchanges as they name queues. With a password from RabbitMQ, they only allow to look and
+//! to administer. Each `operation` is for the audit log.
+
+mod current;
+
+use std::sync::Arc;
+
+use phalanx_client::AccessAction;
+use phalanx_gateway::{Caller, Resource};
+
+use super::Session;
+use super::errors::{ObjectName, Result, access_refused};
+use super::host::VirtualHost;
+use crate::error::{ReplyCode, ReplyError};
+use crate::users::{PERMISSIONS, Permission};
+pub(super) use current::{CompiledPermissions, CurrentPermission};
+
+/// What has allowed something. Rules ask for more than RabbitMQ in some operations.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Grant {
+    Permission,
+    Rules,
+}
+
+impl Session {
+    /// Checks that the caller may have a connection to the virtual host. No tag allows that.
+    pub(crate) fn check_connect(&self) -> Result<()> {
+        if self.may_connect() {
+            return Ok(());
+        }
+        self.record_refusal(AccessAction::Observe, self.whole_host(), "amqp/connection.open");
+        Err(host_refused(self.vhost(), &self.caller))
+    }
+
+    /// Resolves when the caller has no right left in the virtual host, or may no longer read one of the
+    /// `consumed` queues. Without a permission, the cluster ends such a consumer.
+    pub(crate) async fn locked_out(&self, consumed: impl Fn() -> Vec<String>) {
+        let may_consume =
+            || consumed().iter().all(|queue| self.check_read(queue, "amqp/basic.consume").is_ok());
+        self.host
+            .callers
+            .wait_for_denial(|| self.may_connect() && (!self.permission.has_existed || may_consume()))
+            .await;
+    }
+
+    /// Checks that the caller may receive from a queue.
+    pub(crate) fn check_read(&self, queue: &str, operation: &'static str) -> Result<()> {
+        self.authorize(AccessAction::Receive, self.host.queue(queue), operation).map(drop)
+    }
+
+    /// Checks that the caller may send direct replies.
+    pub(crate) fn check_reply(&self) -> Result<()> {
+        let grant = self.authorize_exchange("", "amqp/basic.publish")?;
+        self.authorize_target(grant, "amq.rabbitmq.reply-to", "amqp/basic.publish")
+    }
+
+    /// Checks the right to publish. Rules do not know the default exchange, and decide by the targets.
+    pub(super) fn authorize_exchange(&self, name: &str, operation: &'static str) -> Result<Grant> {
+        let object = self.host.exchange(name_in_permissions(name));
+        match self.grant_for(AccessAction::Send, object.name) {
+            Grant::Rules if name.is_empty() && !self.is_imported => Ok(Grant::Rules),
+            Grant::Rules if self.is_imported => self.authorize(AccessAction::Send, object, operation),
+            grant => self.authorize_by(grant, AccessAction::Send, object, operation).map(|()| grant),
+        }
+    }
+
+    /// Checks a queue that a message reaches through an exchange, for which the caller has `grant`.
+    pub(super) fn authorize_target(&self, grant: Grant, queue: &str, operation: &'static str) -> Result<()> {
+        self.authorize_by(grant, AccessAction::Send, self.host.queue(queue), operation)
+    }
+
+    /// In RabbitMQ it needs `read`.
+    pub(super) fn authorize_purge(&self, queue: &str, operation: &'static str) -> Result<()> {
+        let mut grant = Grant::Rules;
+        if self.is_imported || self.is_permitted(AccessAction::Receive, queue) {
+            grant = self.authorize(AccessAction::Receive, self.host.queue(queue), operation)?;
+        }
+        self.authorize_by(grant, AccessAction::Manage, self.host.queue(queue), operation)
+    }
+
+    /// Checks a right on one object.
+    pub(super) fn authorize(
+        &self,
+        action: AccessAction,
+        object: ObjectName<'_>,
+        operation: &'static str,
+    ) -> Result<Grant> {
+        let grant = self.grant_for(action, object.name);
+        if grant == Grant::Rules && self.is_imported && action != AccessAction::Observe {
+            self.record_refusal(action, self.resource(object.name), operation);
+            return Err(self.refusal(action, object));
+        }
+        self.authorize_by(grant, action, object, operation).map(|()| grant)
+    }
+
+    /// Asks the rules: whether they allow it, or under a permission only whether they deny it.
+    pub(super) fn authorize_by(
+        &self,
+        grant: Grant,
+        action: AccessAction,
+        object: ObjectName<'_>,
+        operation: &'static str,
+    ) -> Result<()> {
+        if self.host.callers.allows(
+            self.caller_for(grant),
+            action,
+            self.resource(object.name),
+            Some(operation),
+        ) {
+            return Ok(());
+        }
+        Err(self.refusal(action, object))
+    }
+
+    /// Checks a right on everything in the virtual host, which a policy needs. With a password from RabbitMQ
+    /// that takes any permission, and a tag that the management API has checked.
+    pub(super) fn authorize_all(&self, action: AccessAction, operation: &'static str) -> Result<()> {
+        let is_permitted = self.is_imported && self.current_permission().is_some();
+        let caller = if is_permitted { &self.vouched } else { &self.caller };
+        if self.host.callers.allows(caller, action, self.whole_host(), Some(operation)) {
+            return Ok(());
+        }
+        Err(self.refusal(action, format!("all of vhost '{}'", self.vhost())))
+    }
+
+    /// Whether lists show the caller a queue or an exchange.
+    pub(super) fn may_see(&self, name: &str) -> bool {
+        let caller = self.caller_for(self.grant_for(AccessAction::Observe, name));
+        self.host.callers.allows(caller, AccessAction::Observe, self.resource(name), None)
+    }
+
+    /// Whether the caller needs no `configure` to declare what exists.
+    pub(super) fn may_redeclare(&self, name: &str) -> bool {
+        !self.is_imported
+            && self.host.callers.allows(&self.caller, AccessAction::Observe, self.resource(name), None)
+    }
+
+    fn caller_for(&self, grant: Grant) -> &Caller {
+        match grant {
+            Grant::Permission => &self.vouched,
+            Grant::Rules => &self.caller,
+        }
+    }
+
+    fn may_connect(&self) -> bool {
+        if self.is_imported {
+            return self.current_permission().is_some();
+        }
+        self.host.callers.allows(&self.caller, AccessAction::Observe, self.whole_host(), None)
+    }
+
+    fn grant_for(&self, action: AccessAction, name: &str) -> Grant {
+        if self.is_permitted(action, name) { Grant::Permission } else { Grant::Rules }
+    }
+
+    fn is_permitted(&self, action: AccessAction, name: &str) -> bool {
+        self.current_permission().is_some_and(|permission| permission.allows(action, name))
+    }
+
+    fn current_permission(&self) -> Option<Arc<Permission>> {
+        self.permission.get(&self.host, &self.caller)
+    }
+
+    fn resource<'a>(&'a self, name: &'a str) -> Resource<'a> {
+        Resource::Name { namespace: self.host.client.namespace(), name }
+    }
+
+    fn whole_host(&self) -> Resource<'_> {
+        Resource::Namespace(self.host.client.namespace())
+    }
+
+    fn record_refusal(&self, action: AccessAction, resource: Resource<'_>, operation: &'static str) {
+        self.host.callers.directory().record_refusal(self.acting_name(), action, resource, operation);
+    }
+
+    fn refusal(&self, action: AccessAction, object: impl std::fmt::Display) -> ReplyError {
+        let permission =
+            PERMISSIONS.iter().find(|(_, other)| *other == action).map_or("read", |(name, _)| name);
+        access_refused(format!("{permission} access to {object} refused for user '{}'", self.caller.user))
+    }
+}
+
+/// The caller `name` as a publisher to an exchange, by the rights that it has now.
+pub(super) fn publisher_to(host: &VirtualHost, name: &str, exchange: &str) -> Caller {
+    let caller = Caller::proven(name, None);
+    let may_write =
+        |permission: Arc<Permission>| permission.allows(AccessAction::Send, name_in_permissions(exchange));
+    if current::read(host, &caller).is_some_and(may_write) { caller.vouched() } else { caller }
+}
+
+fn name_in_permissions(exchange: &str) -> &str {
+    if exchange.is_empty() { "amq.default" } else { exchange }
+}
+
+pub(super) fn host_refused(host: &str, caller: &Caller) -> ReplyError {
+    ReplyError::new(
+        ReplyCode::NotAllowed,
+        format!("access to vhost '{host}' refused for user '{}'", caller.user),
+    )
+}
