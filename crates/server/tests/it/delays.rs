@@ -59,8 +59,8 @@ async fn delayed_messages_wait_are_listed_and_are_called_off_through_any_node() 
     create(&cluster, 1, "jobs", v1::QueueSettings { delay_ms: 2 * LATER_MS, ..Default::default() }).await;
     let last = send(&cluster, 1, message("as the queue says")).await.unwrap();
     let first = send(&cluster, 2, delayed("in an hour", LATER_MS)).await.unwrap();
-    send(&cluster, 3, delayed("soon", 200)).await.unwrap();
     send(&cluster, 1, v1::Message { deliver_at_ms: 1, ..message("long ago") }).await.unwrap();
+    send(&cluster, 3, delayed("soon", 200)).await.unwrap();
     let mut got = Vec::new();
     while got.len() < 2 {
         let receive = receive_request("jobs", 7, 9, Duration::from_secs(10));
