@@ -4,13 +4,15 @@
 //! reach another namespace. There, a batch is sent with deduplication ids and acknowledged afterwards.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures::StreamExt as _;
 use futures::future::try_join_all;
-use phalanx_client::{Client, Consumer, Error, Message};
+use futures::{FutureExt as _, StreamExt as _};
+use phalanx_client::{Client, Consumer, Delivery, Error, Message};
+use tokio::time::{Instant, timeout_at};
 
-use super::Interruption;
 use super::route::{Notification, Route};
+use super::{Interruption, WINDOW_BYTES};
 use crate::actions::set_deduplication_id;
 use crate::message::headers;
 use crate::metrics::Outcome;
@@ -19,6 +21,8 @@ use crate::queue::{Arn, StoredQueue};
 /// Messages that a relay holds: one batch on its way, and one that arrives meanwhile.
 pub(super) const WINDOW: u32 = 2 * BATCH_MESSAGES_MAX as u32;
 const BATCH_MESSAGES_MAX: usize = 256;
+/// How long a batch of a busy relay waits for more messages.
+const LINGER: Duration = Duration::from_millis(40);
 
 /// Finds the message for which a queue has refused a batch, such as one that is too large for it.
 #[derive(Default)]
@@ -46,8 +50,7 @@ pub(super) async fn run(
     consumer: &mut Consumer,
     refusals: &mut Refusals,
 ) -> Result<(), Interruption> {
-    let mut batches = consumer.ready_chunks(BATCH_MESSAGES_MAX);
-    while let Some(deliveries) = route.relay.until_change(batches.next()).await {
+    while let Some(deliveries) = route.relay.until_change(next_batch(consumer)).await {
         let deliveries = deliveries.ok_or(Error::Closed)?.into_iter().collect::<Result<Vec<_>, _>>()?;
         if !route.relay.is_current().await? {
             break;
@@ -67,6 +70,28 @@ pub(super) async fn run(
         }
     }
     Ok(())
+}
+
+/// A batch costs up to three log entries, whatever its size. So if messages have come while the last one was
+/// on its way, this one waits for more. A message to an idle relay does not wait.
+async fn next_batch(consumer: &mut Consumer) -> Option<Vec<Result<Delivery, Error>>> {
+    let Some(first) = consumer.next().now_or_never() else {
+        return consumer.ready_chunks(BATCH_MESSAGES_MAX).next().await;
+    };
+    let size =
+        |delivery: &Result<Delivery, Error>| delivery.as_ref().map_or(0, |one| one.body().len() as u64);
+    let mut batch = vec![first?];
+    let mut bytes = size(&batch[0]);
+    let deadline = Instant::now() + LINGER;
+    // Nothing more comes while the window is full.
+    while batch.len() < BATCH_MESSAGES_MAX
+        && bytes < WINDOW_BYTES / 2
+        && let Ok(Some(delivery)) = timeout_at(deadline, consumer.next()).await
+    {
+        bytes += size(&delivery);
+        batch.push(delivery);
+    }
+    Some(batch)
 }
 
 /// Returns whether the batch is settled.
