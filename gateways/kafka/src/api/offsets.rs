@@ -101,7 +101,7 @@ pub(crate) async fn fetch(
 ) -> OffsetFetchResponse {
     let OffsetFetchRequest { group, topics, groups, requires_stable } = request;
     let (mut response, mut seen) = (OffsetFetchResponse::default(), BTreeSet::new());
-    // librdkafka's client for administration crashes if the broker that it was sent to is not the coordinator.
+    // librdkafka's admin client crashes if the broker that it was sent to is not the coordinator.
     session.gateway.brokers.await_late_win().await;
     if version < 8 {
         match fetch_group(session, &group, None, topics.as_deref(), requires_stable).await {

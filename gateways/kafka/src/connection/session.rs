@@ -59,8 +59,8 @@ impl Session {
     }
 
     /// True once after a broker has left. If that one is frozen, its connections stay open. Unless librdkafka
-    /// is made to ask for metadata, it waits there until its session is over, joins as a new member, and waits
-    /// another session for its former self.
+    /// is made to ask for metadata, it waits there until its session is over, joins as a new member, and
+    /// waits another session for its former self.
     pub(crate) fn take_departure(&mut self) -> bool {
         let Some(known) = &mut self.known_departures else { return false };
         std::mem::replace(known, self.gateway.brokers.departure_count()) != *known

@@ -125,6 +125,25 @@ def check_acls(nodes):
     print("ok: ACLs allow and deny, and read back as they were written")
 
 
+def check_anonymous(nodes):
+    admin = AdminClient(nodes.config | sasl("PLAIN", "administrator", PASSWORD))
+    reader = nodes.config | sasl("PLAIN", "reader", PASSWORD)
+    only(admin.create_topics([NewTopic("open", 1)]))
+
+    def is_denied(config):
+        return refusal(lambda: produce(config, "open", [{"value": "no"}])) == KafkaError.TOPIC_AUTHORIZATION_FAILED
+
+    assert is_denied(nodes.config)
+    only(admin.create_acls([AclBinding("topic", "open", "literal", "User:ANONYMOUS", "*", "write", "allow")]))
+    assert produce(nodes.config, "open", [{"value": "anonymous"}]) == [0]
+    assert is_denied(reader)
+    only(admin.create_acls([AclBinding("topic", "open", "literal", "User:*", "*", "write", "allow")]))
+    assert produce(reader, "open", [{"value": "everybody"}]) == [1]
+    only(admin.create_acls([AclBinding("topic", "open", "literal", "User:*", "*", "all", "deny")]))
+    assert is_denied(nodes.config) and is_denied(reader)
+    print("ok: User:ANONYMOUS and User:*")
+
+
 def check_tokens(nodes):
     nodes.ask("access", "allow", "token:shop", "send", "orders~*")
     expiries, outcomes = [], []
@@ -148,7 +167,8 @@ def check_tokens(nodes):
 
 
 if __name__ == "__main__":
-    with SecuredBrokers(sys.argv[1]) as cluster:
+    with SecuredBrokers(sys.argv[1], keys="allow_anonymous = true") as cluster:
         check(cluster)
         check_tokens(cluster)
         check_acls(cluster)
+        check_anonymous(cluster)

@@ -7,7 +7,7 @@ from phalanx_harness import NODES, TIMEOUT_S, Cluster, free_ports
 
 #: Keeps librdkafka from logging each lost connection.
 QUIET = {"log_level": 2}
-JAVA = ["java", "-XX:TieredStopAtLevel=1", "-Dslf4j.internal.verbosity=ERROR"]
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dslf4j.internal.verbosity=ERROR"]
 
 
 class Brokers(Cluster):
@@ -44,6 +44,8 @@ class Brokers(Cluster):
         return port
 
     def _config(self, node):
+        if node not in self.external_ports:
+            return super()._config(node)
         section = "[gateway.kafka]\n"
         external = f"external_listen = '127.0.0.1:{self.external_ports[node]}'\n"
         return super()._config(node).replace(section, section + external)

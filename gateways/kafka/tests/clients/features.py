@@ -17,7 +17,7 @@ from confluent_kafka.admin import (
     NewTopic,
     OffsetSpec,
 )
-from phalanx_harness import TIMEOUT_S, wait_until
+from phalanx_harness import NODES, TIMEOUT_S, wait_until
 
 
 def only(futures):
@@ -175,6 +175,22 @@ def clients_with_only_the_oldest_or_the_newest_versions_work(nodes):
         assert (record.offset, record.key, record.value, record.timestamp) == (offset, b"k", b"v" * 500, time_ms)
 
 
+def a_commit_leaves_nothing_in_the_audit_log(nodes):
+    def line_count():
+        return sum(nodes.log(node).read_text().count("/phalanx.v1.Logs/") for node in NODES)
+
+    before = line_count()
+    assert before > 0, "an earlier check has deleted records"
+    producer = Producer(nodes.config | {"transactional.id": "quiet"})
+    producer.init_transactions(TIMEOUT_S)
+    for end in [producer.abort_transaction, producer.commit_transaction]:
+        producer.begin_transaction()
+        producer.produce("inside", "quiet")
+        producer.flush(TIMEOUT_S)
+        end(TIMEOUT_S)
+    assert line_count() == before
+
+
 def main(binary):
     with Brokers(binary, shards=2, keys="consumer_heartbeat_interval_ms = 1000") as nodes:
         for check in [
@@ -184,6 +200,7 @@ def main(binary):
             other_programs_share_topics_with_kafka_clients,
             each_listener_tells_only_its_own_addresses,
             clients_with_only_the_oldest_or_the_newest_versions_work,
+            a_commit_leaves_nothing_in_the_audit_log,
         ]:
             check(nodes)
             print("ok:", check.__name__.replace("_", " "))
