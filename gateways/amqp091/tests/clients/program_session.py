@@ -4,27 +4,19 @@ import itertools
 from contextlib import suppress
 
 import pika
-from phalanx_harness import wait_until
 from pika.exceptions import ChannelClosedByBroker, NackError, UnroutableError
-from programs import BODY_BYTES, DEAD_LETTER_KEY, EXCHANGES, QUEUES
+from programs import DEAD_LETTER_KEY, EXCHANGES
 
 #: They outlast the programs, which leave them empty.
 EXPIRING = {"brief": {"x-message-ttl": 5}, "timed": {}}
-
-
-def declare_shared(broker):
-    with broker.connect() as connection:
-        channel = connection.channel()
-        for queue, arguments in {**EXPIRING, "dead": {}}.items():
-            channel.queue_declare(queue, durable=True, arguments=arguments | {"x-dead-letter-exchange": "to-dead"})
-            channel.exchange_declare(f"to-{queue}", "fanout")
-            channel.queue_bind(queue, f"to-{queue}")
 
 
 def describe(method, properties, body):
     fields = {name: value for name, value in vars(properties).items() if value not in (None, {})}
     for death in fields.get("headers", {}).get("x-death", []):
         del death["time"]
+        # RabbitMQ moves a key to the end if `BCC` repeats it.
+        death["routing-keys"].sort(key=repr)
     # RabbitMQ 4.2 keeps `CC` when a dead letter gets another routing key.
     if method.routing_key == DEAD_LETTER_KEY:
         fields["headers"].pop("CC", None)
@@ -40,6 +32,7 @@ class Reader:
         #: By delivery tag: the number of the message, and its consumer and priority.
         self.held = {}
         self.delivered = []
+        self.prefetch = 0
         #: The numbers of the messages that were requeued, and have not come again.
         self.returned = set()
 
@@ -49,6 +42,11 @@ class Reader:
         if is_held:
             self.held[method.delivery_tag] = message[0], (getattr(method, "consumer_tag", ""), properties.priority)
         return message
+
+    def has_room(self):
+        """Whether it has a consumer that could take another message."""
+        holders = [consumer for _, (consumer, _) in self.held.values()]
+        return any(not 0 < self.prefetch <= holders.count(tag) for tag in self.channel.consumer_tags)
 
     def let_go(self, tags, how):
         """Forgets these deliveries. It refuses if the brokers are known to put them in different orders."""
@@ -67,16 +65,32 @@ class Reader:
 
 
 class Session:
-    def __init__(self, broker, run):
-        """`run` tells this session's messages from late dead letters of an earlier one."""
+    """Runs one program after the other, in a virtual host of its own."""
+
+    def __init__(self, broker):
+        assert broker.api("PUT", f"vhosts/{broker.vhost}")[0] == 201
         self.broker = broker
-        self.run = run
         self.connection = broker.connect()
         self._open_channel()
+        for queue, arguments in {**EXPIRING, "dead": {}}.items():
+            self.channel.queue_declare(queue, durable=True, arguments=arguments | {"x-dead-letter-exchange": "to-dead"})
+            self.channel.exchange_declare(f"to-{queue}", "fanout")
+            self.channel.queue_bind(queue, f"to-{queue}")
+        self.channel.exchange_declare("by-key", "topic")
+        for pattern in ["red.#", "b"]:
+            self.channel.queue_bind("dead", "by-key", pattern)
+        self.connection.channel().basic_consume("dead", self._take_dead_letter, auto_ack=True)
+        #: By run, and by the way that they took. Only on one way is their order promised.
+        self.dead = {}
+        #: The queues that have priorities, each with its run.
+        self.prioritized = set()
+
+    def begin(self, run):
+        """`run` tells this program's messages from late dead letters of an earlier one."""
+        self.run = run
         self.readers = {}
         self.numbers = itertools.count()
         self.policies = set()
-        self.dead = {}
 
     def step(self, action, *arguments):
         try:
@@ -94,6 +108,8 @@ class Session:
         self.channel.queue_declare(name, durable=True, arguments=arguments)
         if name not in self.readers:
             self.readers[name] = Reader(self.connection, "x-queue-type" in arguments)
+            if arguments.keys() & {"x-queue-type", "x-max-priority"}:
+                self.prioritized.add((self.run, name))
 
     def exchange(self, name, kind, arguments):
         self.channel.exchange_declare(name, kind, arguments=arguments)
@@ -103,7 +119,7 @@ class Session:
 
     def policy(self, priority, pattern, definition):
         """An empty definition deletes the policy."""
-        path = f"policies/%2F/{priority}"
+        path = f"policies/{self.broker.vhost}/{priority}"
         self.policies.add(path)
         body = {"pattern": f"^{pattern}$", "priority": priority, "definition": definition}
         return (self.broker.api("PUT", path, body) if definition else self.broker.api("DELETE", path))[0]
@@ -116,8 +132,8 @@ class Session:
         unbind = self.channel.exchange_unbind if destination in EXCHANGES else self.channel.queue_unbind
         unbind(destination, source, key, arguments)
 
-    def publish(self, exchange, key, properties):
-        body = f"{self.run} {next(self.numbers)}".ljust(BODY_BYTES)
+    def publish(self, exchange, key, size, properties):
+        body = f"{self.run} {next(self.numbers)}".ljust(size)
         self.channel.basic_publish(exchange, key, body, pika.BasicProperties(**properties), mandatory=True)
 
     def get(self, queue, auto_ack):
@@ -129,6 +145,7 @@ class Session:
         reader = self.readers[queue]
         # Which of several consumers gets a message is not promised.
         if not reader.channel.consumer_tags:
+            reader.prefetch = prefetch
             reader.channel.basic_qos(prefetch_count=prefetch)
             reader.channel.basic_consume(queue, lambda _, *message: reader.delivered.append(reader.take(*message)))
 
@@ -159,38 +176,46 @@ class Session:
     def drain(self):
         return {queue: list(iter(lambda queue=queue: self.get(queue, True), None)) for queue in self.readers}
 
-    def state(self):
-        """The length of each queue, and what its consumers have got."""
-        lengths = {queue: self._length(reader.channel, queue) for queue, reader in self.readers.items()}
-        self.connection.process_data_events(0)
-        return lengths, {queue: reader.delivered for queue, reader in self.readers.items()}
+    def state(self, queue):
+        """The length of a queue, and what its consumers have got."""
+        reader = self.readers[queue]
+        length = self._length(reader.channel, queue)
+        if reader.channel.consumer_tags:
+            self.connection.process_data_events(0)
+        return length, reader.delivered
 
-    def has_all_deliveries(self):
+    def has_all_deliveries(self, queue):
         """Only Phalanx can tell: RabbitMQ's management API lags by seconds."""
+        reader = self.readers[queue]
+        if not reader.has_room():
+            return True
+        path = f"queues/{self.broker.vhost}/{queue}?columns=messages_unacknowledged"
+        return self.broker.api("GET", path)[1]["messages_unacknowledged"] == len(reader.held)
+
+    def has_all_expired(self):
+        return not any(self._length(self.channel, queue) for queue in EXPIRING)
+
+    def dead_letters(self, run):
+        """Those that have arrived."""
         self.connection.process_data_events(0)
-        return all(
-            self.broker.api("GET", f"queues/%2F/{queue}")[1]["messages_unacknowledged"] == len(reader.held)
-            for queue, reader in self.readers.items()
-            if reader.channel.consumer_tags
-        )
+        return self.dead.get(run, {})
 
-    def dead_letters(self):
-        """Those that have arrived, by the way that they took. Only on one way is their order promised."""
-        wait_until("all has expired", lambda: not any(self._length(self.channel, queue) for queue in EXPIRING))
-        while (message := self.channel.basic_get("dead", auto_ack=True))[0]:
-            if int(message[2].split()[0]) == self.run:
-                way = tuple((death["queue"], death["reason"]) for death in message[1].headers["x-death"])
-                self.dead.setdefault(way, []).append(describe(*message))
-        return self.dead
-
-    def close(self):
-        for queue in QUEUES:
+    def end(self):
+        for queue, reader in self.readers.items():
             self.channel.queue_delete(queue)
+            reader.channel.close()
         for exchange in EXCHANGES:
             self.channel.exchange_delete(exchange)
         for path in self.policies:
             self.broker.api("DELETE", path)
-        self.connection.close()
+
+    def _take_dead_letter(self, _, method, properties, body):
+        way = tuple((death["queue"], death["reason"]) for death in properties.headers["x-death"])
+        run = int(body.split()[0])
+        # In Phalanx, dead letters keep the priority of their queue on their way.
+        if (run, properties.headers["x-first-death-queue"]) in self.prioritized:
+            way += (properties.priority or 0,)
+        self.dead.setdefault(run, {}).setdefault(way, []).append(describe(method, properties, body))
 
     def _open_channel(self):
         self.channel = self.connection.channel()

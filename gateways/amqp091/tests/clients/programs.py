@@ -1,7 +1,8 @@
 """Seeded random programs. A step is the name of a method of `Session` and its arguments.
 
 Clients use the queues `a` and `b`. The messages of `brief` expire by its time to live, those of `timed` by their own.
-All dead letters end in `dead`, some by way of `brief`. Nothing else reads these three, so time decides no outcome.
+Dead letters end in `dead`: some by way of `brief`, and some only if `by-key` has a binding for one of their keys.
+Nothing else reads these three queues, so time decides no outcome.
 """
 
 import random
@@ -12,7 +13,7 @@ EXCHANGES = ["x", "y"]
 KEYS = ["", "red", "red.big", "blue.big"]
 PATTERNS = [*KEYS, "#", "*", "red.#", "*.big", "#.big"]
 DEAD_LETTER_KEY = "late"
-BODY_BYTES = 2000
+BODY_BYTES = [20, 20, 30, 50]
 WEIGHTS = {
     "send": 12,
     "publish": 8,
@@ -58,7 +59,7 @@ class Generator(random.Random):
         else:
             arguments |= self._some({"x-max-priority": self.randint(1, 5)})
         if self.random() < 0.6:
-            arguments["x-dead-letter-exchange"] = self.choice(["to-dead", "to-dead", "to-brief"])
+            arguments["x-dead-letter-exchange"] = self.choice(["to-dead", "by-key", "to-brief"])
             arguments |= self._some({"x-dead-letter-routing-key": DEAD_LETTER_KEY})
         return "queue", name or self._queue(), arguments
 
@@ -87,15 +88,17 @@ class Generator(random.Random):
         return "unbind", *self.choice(self.bindings)
 
     def send(self):
-        return "publish", "", self._queue(), self._properties()
+        queue = self._queue()
+        return "publish", "", queue, self.choice(BODY_BYTES), self._properties() | {"headers": self._copy_keys()}
 
     def publish(self):
-        headers = self._headers() | self._some({"CC": [self.choice(KEYS)], "BCC": [self.choice(KEYS)]}, 0.1)
+        headers = self._headers() | self._copy_keys()
         key = self.choice([*KEYS, b"red.\xff"])
-        return "publish", self.choice(EXCHANGES), key, self._properties() | {"headers": headers}
+        exchange = self.choice(EXCHANGES)
+        return "publish", exchange, key, self.choice(BODY_BYTES), self._properties() | {"headers": headers}
 
     def expire(self):
-        return "publish", "", "timed", {"expiration": "5"}
+        return "publish", "", "timed", self.choice(BODY_BYTES), {"expiration": "5"}
 
     def get(self):
         return "get", self._queue(), self._flag()
@@ -124,17 +127,18 @@ class Generator(random.Random):
     def _limits(self):
         limits = {"message-ttl": 3_600_000}
         if self.has_length_limits:
-            # Phalanx also counts properties, so the limit of bytes leaves room for them.
-            limits |= {"max-length": self.randint(1, 4), "max-length-bytes": self.randint(1, 4) * BODY_BYTES - 1}
+            limits |= {"max-length": self.randint(1, 4), "max-length-bytes": self.randrange(40, 140, 10)}
         if self.is_quorum:
             # With `reject-publish`, RabbitMQ's quorum queues take more than their limit.
             return self._some(limits | {"delivery-limit": self.randrange(3)})
         return self._some(limits | {"overflow": self.choice(["drop-head", "reject-publish", "reject-publish-dlx"])})
 
     def _properties(self):
-        # RabbitMQ 4.2 mixes the priorities from 5 on with the others in a quorum queue.
-        priority = self.randrange(5 if self.is_quorum else 8)
+        priority = self.randrange(10)
         return self._some({"priority": priority, "expiration": "3600000", "delivery_mode": self.randint(1, 2)})
+
+    def _copy_keys(self):
+        return self._some({"CC": [self.choice(KEYS)], "BCC": [self.choice(KEYS)]}, 0.15)
 
     def _headers(self):
         return self._some({"size": self.choice([1, 2, "1"]), "ripe": True})

@@ -15,6 +15,9 @@ import pika
 from phalanx_harness import free_ports, install, wait_until
 
 PACKAGE = "rabbitmq-server=4.2.5"
+#: One scheduler that sleeps when it has no work, instead of spinning.
+ERLANG_FLAGS = "+S 1 +sbwt none +sbwtdcpu none +sbwtdio none"
+ERLANG_NETWORK = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}"
 
 
 @dataclass
@@ -25,10 +28,11 @@ class Broker:
     api_port: int
     metrics_port: int
     login: tuple[str, str] = ("guest", "guest")
+    vhost: str = "/"
 
     def connect(self):
         credentials = pika.PlainCredentials(*self.login)
-        parameters = pika.ConnectionParameters("127.0.0.1", self.port, credentials=credentials, heartbeat=0)
+        parameters = pika.ConnectionParameters("127.0.0.1", self.port, self.vhost, credentials, heartbeat=0)
         return pika.BlockingConnection(parameters)
 
     def accepts(self):
@@ -67,6 +71,8 @@ def rabbitmq():
         settings = [
             "management.tcp.ip = 127.0.0.1",
             f"management.tcp.port = {api_port}",
+            "log.file.level = error",
+            "management_agent.disable_metrics_collector = true",
             "collect_statistics_interval = 1000",
             "prometheus.tcp.ip = 127.0.0.1",
             f"prometheus.tcp.port = {metrics_port}",
@@ -84,7 +90,7 @@ def rabbitmq():
             "RABBITMQ_ENABLED_PLUGINS_FILE": home / "plugins",
             "RABBITMQ_MNESIA_BASE": home / "data",
             "RABBITMQ_LOG_BASE": home / "log",
-            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": f"{ERLANG_FLAGS} {ERLANG_NETWORK}",
             # The script then replaces itself with the server, so that a kill reaches it.
             "RUNNING_UNDER_SYSTEMD": "true",
         }
