@@ -328,7 +328,8 @@ pub static SETTINGS: &[Setting] = &[
         is_fixed: true,
         help: "Keep the newest message of each ordering key. A message without a body deletes its key. Fixed \
             when the topic is created, but an update with --tombstone turns it on for later messages",
-        guide: "keeps the newest message of each ordering key ([more](replay.md#the-newest-of-each-key))",
+        guide: "keeps the newest message of each ordering key ([more](replay.md#the-newest-of-each-key)). \
+            Only an update that also has `--tombstone` turns it on later",
         ..setting!(compact, "compact": Switch of topic)
     },
     Setting {
