@@ -114,10 +114,11 @@ async fn exchanges_give_no_right_that_the_rules_deny() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut gateway = Gateway::start(dir.path(), "").await;
     gateway.run(AS_ROOT, "access password user:ann", ANN).ok();
+    gateway.run(AS_ROOT, "access allow user:ann manage *", "").ok();
+    gateway.run(AS_ROOT, "access allow user:ann send,receive ann*", "").ok();
     gateway.expect(
         AS_ROOT,
-        r#"201 PUT permissions/%2F/ann {"configure":".*","write":"^ann","read":"^ann"}
-        201 PUT vhosts/other
+        r#"201 PUT vhosts/other
         201 PUT queues/%2F/pay
         201 PUT exchanges/%2F/pay
         201 PUT exchanges/%2F/ann
@@ -161,6 +162,18 @@ async fn exchanges_give_no_right_that_the_rules_deny() {
     gateway.run(AS_ROOT, "access allow user:ann send pay", "").ok();
     wait_until(|| gateway.depth("%2F/pay") == 1);
     assert_eq!(gateway.depth("%2F/ann.dead"), 1);
+
+    // Under a permission of RabbitMQ, `write` on the exchange is enough, unless a rule denies the queue.
+    gateway.expect(
+        AS_ROOT,
+        r#"204 PUT permissions/%2F/ann {"configure":"","write":"^ann","read":""}
+        201 PUT queues/%2F/bills
+        201 POST bindings/%2F/e/ann/q/bills {"routing_key":"bills"}"#,
+    );
+    let publish = r#"POST exchanges/%2F/ann/publish {"payload":"","routing_key":"bills"}"#;
+    gateway.expect(AS_ANN, &format!("200 {publish}"));
+    gateway.run(AS_ROOT, "access deny user:ann send bills", "").ok();
+    gateway.expect(AS_ANN, &format!("401 {publish}"));
     gateway.cluster.stop().await.expect("it stops");
 }
 

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
+use phalanx_client::headers::amqp091::MESSAGE_ID;
 use phalanx_client::headers::{REGISTRY, is_private};
 use phalanx_client::{Client, Message};
 use phalanx_gateway_testkit::{MemoryBroker, start_node};
@@ -145,6 +146,10 @@ fn check(from: &dyn Adapter, to: &dyn Adapter, sent: &[Header], shown: &Shown) -
     let expected = sent.iter().filter(|(name, _)| !is_copied(name));
     let is_servers = |name: &str| to.server_headers().contains(&name);
     let arrived = shown.headers.iter().filter(|(name, _)| !(is_copied(name) && is_servers(name)));
+    // SQS has no place for the id of another protocol but an attribute.
+    let copied_id = sent.iter().find(|(name, _)| is_copied(name) && name == MESSAGE_ID);
+    let shown_id = copied_id.map(|(_, id)| header("phalanx-message-id", id.clone()));
+    let arrived = arrived.filter(|one| Some(*one) != shown_id.as_ref());
     if sorted(arrived) != sorted(expected) {
         let names: Vec<&String> = shown.headers.iter().map(|(name, _)| name).collect();
         faults.push(format!("arrives with other headers: {names:?}"));

@@ -4,12 +4,12 @@ use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
     Attach, CreateQueue, DeleteMessages, LateAck, Purge, Receive, SettleItem, Transaction,
 };
-use phalanx_state_machine::rows::{ConsumerRow, OutboxRow, PastDelivery};
+use phalanx_state_machine::rows::{ConsumerRow, LostBody, OutboxRow, PastDelivery};
 
 use super::{bytes, check};
 
 /// Each switch has a file of its own, since two that are both set could change places unnoticed.
-pub const NAMES: [&str; 15] = [
+pub const NAMES: [&str; 16] = [
     "option-attach-exclusive",
     "option-attach-keep-leases",
     "option-consumer-exclusive",
@@ -17,6 +17,7 @@ pub const NAMES: [&str; 15] = [
     "option-consumer-prioritized",
     "option-create-owner",
     "option-entry-owner",
+    "option-lost-body",
     "option-outbox-details",
     "option-outbox-holder",
     "option-purge-forget",
@@ -36,6 +37,7 @@ fn golden_options_decode_to_the_same_and_encode_to_the_same() {
     check("option-consumer-prioritized", &ConsumerRow { prioritized: true, ..ConsumerRow::default() });
     check("option-create-owner", &CreateQueue { owner: "session".into(), ..CreateQueue::default() });
     check("option-entry-owner", &QueueEntry { owner: "session".into(), ..QueueEntry::default() });
+    check("option-lost-body", &LostBody { hash: 1, bytes: 9, body_bytes: 7 });
     check("option-outbox-details", &OutboxRow { reject_details: bytes("why"), ..OutboxRow::default() });
     check("option-outbox-holder", &OutboxRow { last_holder: "ann".into(), ..OutboxRow::default() });
     check("option-purge-forget", &Purge { forget_dedup_ids: true, ..Purge::all(3) });

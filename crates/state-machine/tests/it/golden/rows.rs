@@ -46,7 +46,6 @@ pub fn names() -> Vec<String> {
         "queue-fair",
         "queue-slow-start",
         "queue-priority-turn",
-        "lost-body",
         "results-transaction",
         "queue-departures",
         "state-ttl",
@@ -267,7 +266,6 @@ fn golden_rows_of_messages() {
     };
     let settled = PageMessage { is_settled: true, ..PageMessage::default() };
     let lost = Some(Box::new(LostBody { hash: 0x0123_4567_89ab_cdef, bytes: 300, body_bytes: 0 }));
-    check("row-lost-body", &LostBody { hash: 1, bytes: 9, body_bytes: 7 });
     let lost = PageMessage { lost, ..message(2, "", "customer-1") };
     check(
         "row-page-rewritten",
