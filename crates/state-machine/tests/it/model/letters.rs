@@ -135,6 +135,7 @@ impl Queue {
                 priority: message.priority,
                 share: None,
                 returned_ms: 0,
+                returned_by: 0,
                 past_attempts: Vec::new(),
             });
             self.next_sequence += 1;

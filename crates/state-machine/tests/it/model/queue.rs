@@ -84,6 +84,8 @@ pub struct Message {
     pub share: Option<FairShare>,
     /// When a lease of it last expired.
     pub returned_ms: u64,
+    /// The lease whose end has returned it then. The leases of a lost consumer end together, and last.
+    pub returned_by: Token,
     pub past_attempts: Vec<PastAttempt>,
 }
 

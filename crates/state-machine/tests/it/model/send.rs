@@ -174,6 +174,7 @@ impl Queue {
                 priority: message.options.as_ref().map_or(0, |terms| terms.priority),
                 share: None,
                 returned_ms: 0,
+                returned_by: 0,
                 past_attempts: Vec::new(),
             });
         }

@@ -16,6 +16,7 @@ impl Queue {
     pub fn sweep(&mut self, now_ms: u64, effects: &mut Effects) -> Check {
         self.end_trials(now_ms);
         let mut at_ms = 0;
+        let mut by = 0;
         let mut cause = ReturnReason::GroupReturned;
         while let Some(Effect::LeaseEnded { consumer, token, reason, .. }) = effects.front() {
             let (consumer, token, reason) = (*consumer, *token, *reason);
@@ -36,6 +37,12 @@ impl Queue {
                 _ => at_ms,
             };
             self.messages[place].returned_ms = at_ms;
+            by = match reason {
+                ReturnReason::Expired => token,
+                ReturnReason::GroupReturned => by,
+                _ => Token::MAX,
+            };
+            self.messages[place].returned_by = by;
             if reason == ReturnReason::GroupReturned {
                 self.return_orphan(now_ms, token, cause, at_ms)?;
             } else {
@@ -91,17 +98,22 @@ impl Queue {
     }
 
     /// The next delay or time to live that is over: when, its order among those of the same time, whether the
-    /// message expires, and its position. A message that was leased until then comes before delays.
-    fn next_due(&self, now_ms: u64) -> Option<(u64, u8, bool, usize)> {
+    /// message expires, and its position. A message that was leased until then comes before delays. Those that
+    /// come back together expire in the order of their own times.
+    fn next_due(&self, now_ms: u64) -> Option<(u64, [u64; 3], bool, usize)> {
         let due = |(place, message): (usize, &Message)| {
             let delay = match message.state {
-                MessageState::Delayed { until_ms } if until_ms <= now_ms => Some((until_ms, 1, false, place)),
+                MessageState::Delayed { until_ms } if until_ms <= now_ms => {
+                    Some((until_ms, [1, 0, 0], false, place))
+                }
                 _ => None,
             };
             let expiry = message.expires_ms.filter(|_| message.has_expired(now_ms));
             let expiry = expiry.map(|expires_ms| match message.returned_ms {
-                returned_ms if returned_ms > expires_ms => (returned_ms, 0, true, place),
-                _ => (expires_ms, 2, true, place),
+                returned_ms if returned_ms > expires_ms => {
+                    (returned_ms, [0, message.returned_by, expires_ms], true, place)
+                }
+                _ => (expires_ms, [2, 0, 0], true, place),
             });
             delay.into_iter().chain(expiry).min()
         };
