@@ -103,7 +103,7 @@ impl Caller {
         Self { revoked: key.revoked.clone(), ..Self::proven(&key.name, None) }
     }
 
-    /// The same caller, for what the gateway has checked against permissions of its own protocol. Where it has
+    /// The same caller, for what the gateway has checked against its protocol's permissions. Where it has
     /// a [note](crate::Directory::notes), it may do all that no rule denies. Its quota holds. Needs feature
     /// level 9.
     #[must_use]

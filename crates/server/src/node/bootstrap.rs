@@ -290,7 +290,7 @@ impl Bootstrapper {
                 let (cluster, recorded) = (plan.cluster, row.store_id);
                 self.replace_or_join(asked, BootstrapError::Wiped { node, cluster, recorded, own }).await
             }
-            // A cluster has data only after all founders have stored its plan. So this disk was admitted later,
+            // A cluster has data only after all founders have its plan. So this disk was admitted later,
             // and has missed the response. The plan's replicas are those of its predecessor.
             Some(_) if answer.has_data && self.identity_store.identity().is_none() => {
                 self.ask_admission(&self.channels[&asked].1, !self.seeds.is_empty()).await.map(drop)

@@ -4,7 +4,7 @@
 //! owner. A row can name its owner by name: it is never live for longer than the owner's row. Owners have no
 //! owners, so a deletion reaches each row once.
 //!
-//! A queue whose dead letters go to a gateway only loses its owner. The gateway deletes it when they have left.
+//! A queue whose dead letters go to a gateway only loses its owner. The gateway deletes it after them.
 
 use super::{Catalog, QueueEntry, QueueState, invalid};
 use crate::command::{CreateQueue, QueueKind};

@@ -130,7 +130,7 @@ pub struct QueueSettings {
     /// Like `ready_max`, for the bytes of bodies.
     #[prost(uint64, tag = "50")]
     pub ready_bytes_max: u64,
-    /// After this many deliveries by priority, the oldest message goes next, whatever its priority. 0 = never.
+    /// After this many deliveries by priority, the oldest goes next, whatever its priority. 0 = never.
     #[prost(uint64, tag = "55")]
     pub priority_burst: u64,
     /// Receives are served beside an exclusive or single active consumer, and do not hold it up.

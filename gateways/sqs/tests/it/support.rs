@@ -126,7 +126,8 @@ impl Fixture {
     }
 
     pub async fn hide(&self, url: &str, message: &Value, seconds: u64) {
-        let input = json!({ "QueueUrl": url, "ReceiptHandle": message["ReceiptHandle"], "VisibilityTimeout": seconds });
+        let handle = &message["ReceiptHandle"];
+        let input = json!({ "QueueUrl": url, "ReceiptHandle": handle, "VisibilityTimeout": seconds });
         self.ok("ChangeMessageVisibility", input).await;
     }
 

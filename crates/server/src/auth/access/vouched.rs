@@ -1,6 +1,6 @@
 //! Decides for callers whose permissions a gateway has checked (docs/adr/0056).
 //!
-//! Some protocols have permissions that rules cannot say. Their gateway keeps these as *notes* in the caller's
+//! Some protocols have permissions that rules cannot say. The gateway keeps them as *notes* in the caller's
 //! entry: rules about reserved names, which open no queue. It then vouches for the calls that they allow.
 
 use phalanx_state_machine::command::AccessRule;

@@ -1,7 +1,7 @@
 //! `priority_burst`: higher priorities do not starve lower ones.
 //!
 //! After that many messages have left by priority, the oldest one has its turn. Messages that have come back
-//! had theirs already: they go first, and do not count. With 2, this is the order of RabbitMQ's quorum queues.
+//! had theirs already: they go first, and do not count. 2 gives the order of RabbitMQ's quorum queues.
 
 use crate::queue::Queue;
 use crate::queue::store::messages::Rank;

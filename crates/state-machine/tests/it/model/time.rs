@@ -98,8 +98,8 @@ impl Queue {
     }
 
     /// The next delay or time to live that is over: when, its order among those of the same time, whether the
-    /// message expires, and its position. A message that was leased until then comes before delays. Those that
-    /// come back together expire in the order of their own times.
+    /// message expires, and its position. A message that was leased until then comes before delays. Those
+    /// that come back together expire in the order of their own times.
     fn next_due(&self, now_ms: u64) -> Option<(u64, [u64; 3], bool, usize)> {
         let due = |(place, message): (usize, &Message)| {
             let delay = match message.state {

@@ -1,6 +1,6 @@
 //! What the caller of a session may do (docs/adr/0056).
 //!
-//! A permission allows what it allows in RabbitMQ, unless an access rule denies it. Beside it, the rules allow
+//! A permission allows what it allows in RabbitMQ, unless a rule denies it. Beside it, the rules allow
 //! things, and name exchanges as they name queues. With a password from RabbitMQ, they only allow to look and
 //! to administer. Each `operation` is for the audit log.
 
