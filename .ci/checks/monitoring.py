@@ -15,6 +15,9 @@ import urllib.request
 from phalanx_harness import ROOT, wait_until
 from phalanx_harness.watched import DASHBOARD, RULES, WatchedCluster, expression
 
+#: The threshold of PhalanxSlowDisk, seconds.
+SLOW_WRITE_S = 0.1
+
 
 def check(watched: WatchedCluster) -> None:
     panels = json.loads(DASHBOARD.read_text())["panels"]
@@ -22,7 +25,11 @@ def check(watched: WatchedCluster) -> None:
     metrics = sorted(set(re.findall(r"phalanx_\w+", RULES.read_text())))
     silent = [asked for asked in expressions + metrics if not watched.query(asked)]
     assert not silent, f"no data for {silent}"
-    assert not alerts(watched), f"alerts on a healthy cluster: {alerts(watched)}"
+    raised = alerts(watched)
+    if had_slow_write(watched):
+        # Other tests share the disk, and then this alert is right.
+        raised.discard("PhalanxSlowDisk")
+    assert not raised, f"alerts on a healthy cluster: {raised}"
     os.kill(watched.pids[3], signal.SIGKILL)
     wait_until("there is an alert for the killed node", lambda: "PhalanxNodeDown" in alerts(watched))
     print(f"{len(expressions)} expressions, {len(metrics)} metrics of alerts: all have data")
@@ -30,6 +37,13 @@ def check(watched: WatchedCluster) -> None:
 
 def alerts(watched: WatchedCluster) -> set[str]:
     return {alert["labels"]["alertname"] for alert in watched.ask("alerts")["alerts"]}
+
+
+def had_slow_write(watched: WatchedCluster) -> bool:
+    """Whether a write to a log is outside all buckets that the alert takes for quick."""
+    buckets = watched.query("sum by (le) (phalanx_log_write_seconds_bucket)")
+    counts = {float(bucket["metric"]["le"]): float(bucket["value"][1]) for bucket in buckets}
+    return max(counts.values()) > max(count for bound, count in counts.items() if bound <= SLOW_WRITE_S)
 
 
 def use(watched: WatchedCluster) -> None:
