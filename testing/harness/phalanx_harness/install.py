@@ -6,6 +6,7 @@
   install cargo CRATE@VERSION        a folder with bin/; the program is not optimised, to build it quickly
   install conda PACKAGE=VERSION...   an environment from conda-forge; needs micromamba
   install debian PACKAGE...          into the system, if they are missing; prints nothing
+  install unpacked PACKAGE...        a folder with the files of these Debian packages; starts no service
 
 A folder is kept in the cache under the hash of what was asked for, and is used only once it is complete. Several
 installers may run at the same time. A request without exact versions is installed again each week.
@@ -136,6 +137,22 @@ def debian(*packages: str) -> None:
                 subprocess.run([*apt, *words], env=variables, stdout=subprocess.DEVNULL, check=True)
 
 
+def unpacked(*packages: str) -> Path:
+    def fill(installation: Installation) -> None:
+        lists = installation.folder / "lists"
+        (lists / "partial").mkdir(parents=True)
+        apt = ["apt-get", "-qq", f"-oDir::State::lists={lists}", f"-oDir::Cache={lists}"]
+        for words in [["update"], ["download", *packages]]:
+            # The user that apt changes to for downloads cannot write to the cache.
+            installation.run(*apt, "-oAPT::Sandbox::User=root", *words)
+        for package in installation.folder.glob("*.deb"):
+            installation.run("dpkg", "--extract", package, ".")
+            package.unlink()
+        shutil.rmtree(lists)
+
+    return kept("unpacked", [packages, _week()], fill)
+
+
 def kept(kind: str, request: object, fill: Callable[[Installation], None]) -> Path:
     """The folder for this request. `fill` is called unless the cache has a complete one."""
     cache().mkdir(parents=True, exist_ok=True)
@@ -211,6 +228,7 @@ def main(arguments: Sequence[str]) -> int:
         "cargo": cargo,
         "conda": conda,
         "debian": debian,
+        "unpacked": unpacked,
     }
     if len(arguments) < 2 or arguments[0] not in commands:
         print(__doc__, file=sys.stderr)
