@@ -4,6 +4,8 @@
 //! 'M' replica:u64be                                              the manifest of a replica
 //! 'D' replica:u64be                                              a destroyed replica that still has rows
 //! 'R' replica:u64be generation:u32be escaped(key) piece:u16be    a row, or a piece of a long one
+//! 'S' replica:u64be generation:u32be length:u8 start end         the summary of the rows start..end
+//! 'V'                                                            the next file of the value log
 //! ```
 //! `escaped` keeps the order of keys and marks their end: a zero byte becomes `00 FF`, and `00 01` follows
 //! the key. So rows sort by replica, generation, key and piece, whatever bytes a key contains.
@@ -11,6 +13,7 @@
 const DESTROYED: u8 = b'D';
 const MANIFEST: u8 = b'M';
 const ROW: u8 = b'R';
+const SUMMARY: u8 = b'S';
 const ESCAPE: u8 = 0x00;
 const ESCAPED_ZERO: u8 = 0xFF;
 const END: u8 = 0x01;
@@ -23,6 +26,50 @@ pub(crate) const ALL_KEYS: (&[u8], &[u8]) = (&[1], &[0xFF]);
 pub(crate) const MANIFESTS: (&[u8], &[u8]) = (&[MANIFEST], &[MANIFEST + 1]);
 /// Start and end of the marks of destroyed replicas.
 pub(crate) const DESTROYED_MARKS: (&[u8], &[u8]) = (&[DESTROYED], &[DESTROYED + 1]);
+/// Start and end of all summaries.
+pub(crate) const SUMMARIES: (&[u8], &[u8]) = (&[SUMMARY], &[SUMMARY + 1]);
+/// Key of a number that is above those of all files of the value log. It comes with the first summary.
+pub(crate) const NEXT_VALUE_FILE: &[u8] = b"V";
+
+/// The key of a summary.
+pub(crate) struct SummaryKey<'a> {
+    pub(crate) replica: u64,
+    pub(crate) generation: u32,
+    /// A key of a row, of at most 255 bytes.
+    pub(crate) start: &'a [u8],
+    /// Exclusive.
+    pub(crate) end: &'a [u8],
+}
+
+impl<'a> SummaryKey<'a> {
+    /// Start and end of all summaries of a replica.
+    pub(crate) fn all_of(replica: u64) -> (Vec<u8>, Vec<u8>) {
+        let end = replica.checked_add(1).map_or(SUMMARIES.1.to_vec(), |next| replica_key(SUMMARY, next));
+        (replica_key(SUMMARY, replica), end)
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let prefix = replica_key(SUMMARY, self.replica);
+        [&prefix[..], &self.generation.to_be_bytes(), &[self.start.len() as u8], self.start, self.end]
+            .concat()
+    }
+
+    /// `None` for any other key.
+    pub(crate) fn parse(stored: &'a [u8]) -> Option<Self> {
+        let (replica, rest) = stored.strip_prefix(&[SUMMARY])?.split_first_chunk()?;
+        let (generation, rest) = rest.split_first_chunk()?;
+        let (length, rest) = rest.split_first()?;
+        let (start, end) = rest.split_at_checked(usize::from(*length))?;
+        let replica = u64::from_be_bytes(*replica);
+        (start < end).then_some(Self { replica, generation: u32::from_be_bytes(*generation), start, end })
+    }
+
+    /// Start and end of the stored keys that it covers.
+    pub(crate) fn covered(&self) -> (Vec<u8>, Vec<u8>) {
+        let stored = |key| row_start(self.replica, self.generation, key);
+        (stored(self.start), stored(self.end))
+    }
+}
 
 fn replica_key(kind: u8, replica: u64) -> Vec<u8> {
     let mut key = vec![kind];

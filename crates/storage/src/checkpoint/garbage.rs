@@ -228,6 +228,9 @@ impl ReplicaRows {
                 manifest.subtract(&stored_key, &head);
                 if stored_key.ends_with(&[0, 0]) {
                     manifest.row_count = manifest.row_count.wrapping_sub(1);
+                    keyspace::row_key(&stored_key)
+                        .iter()
+                        .for_each(|key| self.summaries.lock().invalidate(key));
                 }
                 batch.push((stored_key, None));
             }
@@ -236,7 +239,7 @@ impl ReplicaRows {
             // Not synced: the next commit does that. If a crash comes first, the machine reports the range
             // again.
             let no_reads = self.pinned.lock();
-            self.engine.write(batch)?;
+            self.write(batch)?;
             drop(no_reads);
             *self.manifest.write() = Some(manifest);
             return Ok(deleted);

@@ -156,9 +156,8 @@ impl CheckpointInstall {
         inner.engine.flush()?;
         let reached = |step| inner.engine.hit_fail_point(FailPoint::new(WriteKind::Flip, step));
         reached(WriteStep::Before)?;
-        inner
-            .engine
-            .write(vec![(keyspace::manifest(inner.replica), Some(manifest.encode(inner.replica)))])?;
+        inner.summaries.lock().invalidate_all();
+        inner.write(vec![(keyspace::manifest(inner.replica), Some(manifest.encode(inner.replica)))])?;
         reached(WriteStep::Written)?;
         inner.engine.flush()?;
         reached(WriteStep::Durable)?;

@@ -26,6 +26,8 @@ mod sled_engine;
 mod space_reserve;
 mod store_maintenance;
 mod stream;
+mod summaries;
+mod summary_set;
 mod value_log;
 mod verified_rows;
 
@@ -43,4 +45,6 @@ pub use scratch::ScratchRows;
 pub use sled_engine::{SledOptions, open_sled, open_sled_with};
 pub use store_maintenance::{QuarantinedStore, maintain, open_or_quarantine, quarantine};
 pub use stream::RowStream;
+pub use summaries::{NewSummary, SummaryCheck};
 pub use value_log::{SimStore, VALUE_FILE_BYTES, ValueLogCounts, ValueLogLimits};
+pub use verified_rows::CheckpointItem;

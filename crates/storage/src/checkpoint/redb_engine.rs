@@ -20,7 +20,6 @@ use super::engine::{Engine, file_error};
 use super::rewriting_engine::{sync_and_drop_cache, sync_path};
 use super::rows::{Batch, batch_bytes};
 use super::space_reserve::SpaceReserve;
-use super::store_maintenance::verify_readable;
 use super::value_log::ValueLogEngine;
 
 const ROWS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("rows");
@@ -102,7 +101,7 @@ impl StorageBackend for ReservedFile {
     }
 }
 
-/// Opens or creates a store in `dir`, and reads it through once.
+/// Opens or creates a store in `dir`, and reads it through once, except for rows under summaries.
 ///
 /// # Errors
 /// [`Error::Corrupt`] when redb cannot read it; [`Error::Locked`] when another process has it.
@@ -132,7 +131,6 @@ fn open_store(dir: &Path, reserve: &Arc<SpaceReserve>) -> Result<Arc<dyn Engine>
     // Creates the table and makes the new file durable.
     engine.transact("create", Durability::Immediate, |_| Ok(()))?;
     sync_path(dir)?;
-    verify_readable(&engine)?;
     Ok(Arc::new(engine))
 }
 

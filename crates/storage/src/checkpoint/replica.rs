@@ -21,7 +21,8 @@ use super::manifest::{Manifest, ManifestFields};
 use super::rows::ReplicaRows;
 use super::scratch::ScratchRows;
 use super::stream::RowStream;
-use super::verified_rows::VerifiedRows;
+use super::summary_set::SummarySet;
+use super::verified_rows::{CheckpointItem, VerifiedRows};
 
 /// One replica's rows in an engine that it shares with others.
 #[derive(Clone)]
@@ -37,11 +38,14 @@ impl ReplicaCheckpoint {
     /// # Errors
     /// [`Error::Corrupt`] when a check fails; what the engine says.
     pub fn open(engine: Arc<dyn Engine>, replica: u64, batch_min: u64) -> Result<Self, Error> {
-        Self::open_reading(engine, replica, batch_min, |_| ()).map(|(checkpoint, ())| checkpoint)
+        Self::open_reading(engine, replica, batch_min, false, |_| ()).map(|(checkpoint, ())| checkpoint)
     }
 
     /// As [`Self::open`], and passes the rows to `read` while they are verified, so that a start reads a
     /// backlog only once. They end early at a damaged one; what `read` has made is then dropped.
+    ///
+    /// With `uses_summaries`, these come in place of their rows, which the caller must [scrub](Self::scrub)
+    /// and [compare](Self::check_summary) later. Otherwise the next write deletes the summaries.
     ///
     /// # Errors
     /// As [`Self::open`].
@@ -49,7 +53,8 @@ impl ReplicaCheckpoint {
         engine: Arc<dyn Engine>,
         replica: u64,
         batch_min: u64,
-        read: impl FnOnce(&mut dyn Iterator<Item = (Bytes, Bytes)>) -> T,
+        uses_summaries: bool,
+        read: impl FnOnce(&mut dyn Iterator<Item = CheckpointItem>) -> T,
     ) -> Result<(Self, T), Error> {
         let stored = engine.get(&keyspace::manifest(replica))?;
         let manifest = stored.map(|stored| Manifest::decode(replica, &stored)).transpose()?;
@@ -61,7 +66,7 @@ impl ReplicaCheckpoint {
             });
         }
         let checkpoint = Self::unverified(engine, replica, manifest, 0)?;
-        let mut rows = VerifiedRows::new(&checkpoint.inner);
+        let mut rows = VerifiedRows::new(&checkpoint.inner, uses_summaries);
         let made = read(&mut rows);
         rows.finish()?;
         Ok((checkpoint, made))
@@ -82,7 +87,7 @@ impl ReplicaCheckpoint {
         Ok(checkpoint)
     }
 
-    fn unverified(
+    pub(super) fn unverified(
         engine: Arc<dyn Engine>,
         replica: u64,
         manifest: Option<Manifest>,
@@ -90,6 +95,7 @@ impl ReplicaCheckpoint {
     ) -> Result<Self, Error> {
         let current = manifest.as_ref().map(|manifest| manifest.generation);
         let garbage = Garbage::find(&*engine, replica, current)?;
+        let summaries = SummarySet::find(&*engine, replica)?;
         Ok(Self {
             inner: Arc::new(ReplicaRows {
                 engine,
@@ -100,6 +106,7 @@ impl ReplicaCheckpoint {
                 manifest: RwLock::new(manifest),
                 garbage: Mutex::new(garbage),
                 damaged: Mutex::default(),
+                summaries: Mutex::new(summaries),
             }),
         })
     }
@@ -175,13 +182,14 @@ impl ReplicaCheckpoint {
         let mut batch = Vec::with_capacity(rows.len() + 1);
         for (key, value) in &rows {
             inner.change_row(&mut manifest, key, value.as_ref(), &mut batch)?;
+            inner.summaries.lock().invalidate(key);
         }
         batch.push((keyspace::manifest(inner.replica), Some(manifest.encode(inner.replica))));
         inner.save_for_streams(&rows)?;
         reached(WriteStep::Before)?;
         {
             let _no_reads = inner.pinned.lock();
-            inner.engine.write(batch)?;
+            inner.write(batch)?;
         }
         reached(WriteStep::Written)?;
         inner.engine.flush()?;
@@ -278,7 +286,8 @@ impl ReplicaCheckpoint {
         let _writer = inner.writer.lock();
         let below = inner.garbage.lock().next_generation;
         let mark = destroyed_mark(inner.replica, below);
-        inner.engine.write(vec![(keyspace::manifest(inner.replica), None), mark])?;
+        inner.summaries.lock().invalidate_all();
+        inner.write(vec![(keyspace::manifest(inner.replica), None), mark])?;
         inner.engine.flush()?;
         inner.pinned.lock().end_all("the replica was destroyed");
         *inner.manifest.write() = None;

@@ -16,6 +16,7 @@ use super::frame::{self, PIECE_BYTES_MAX};
 use super::garbage::Garbage;
 use super::manifest::Manifest;
 use super::pins::Pins;
+use super::summary_set::SummarySet;
 
 /// Stored pairs read in one step of a scan.
 pub(super) const SCAN_PAIRS: usize = 1024;
@@ -46,6 +47,8 @@ pub(super) struct ReplicaRows {
     pub(super) garbage: Mutex<Garbage>,
     /// Keys of rows in use that have failed a check, until somebody takes them to repair them.
     pub(super) damaged: Mutex<BTreeSet<Bytes>>,
+    /// Changed only under `writer`.
+    pub(super) summaries: Mutex<SummarySet>,
 }
 
 /// Rows that a scan has read, with their totals.
@@ -169,8 +172,18 @@ impl ReplicaRows {
         start: &[u8],
         bytes_max: usize,
     ) -> Result<ScannedRows, Error> {
-        let end = keyspace::generation_end(self.replica, generation);
-        let found = self.engine.scan(start, &end, SCAN_PAIRS, bytes_max.clamp(1, SCAN_BYTES))?;
+        self.rows_between(generation, start, &keyspace::generation_end(self.replica, generation), bytes_max)
+    }
+
+    /// As [`Self::rows_at`], and ending before another stored key.
+    pub(super) fn rows_between(
+        &self,
+        generation: u32,
+        start: &[u8],
+        end: &[u8],
+        bytes_max: usize,
+    ) -> Result<ScannedRows, Error> {
+        let found = self.engine.scan(start, end, SCAN_PAIRS, bytes_max.clamp(1, SCAN_BYTES))?;
         let mut step = ScannedRows { rows: Vec::with_capacity(found.len()), totals: Manifest::default() };
         let mut partial: Option<PartialRow> = None;
         for (stored_key, framed) in found {

@@ -22,7 +22,6 @@ use super::engine::{Engine, file_error};
 use super::rewriting_engine::{sync_and_drop_cache, sync_path};
 use super::rows::{Batch, batch_bytes};
 use super::space_reserve::SpaceReserve;
-use super::store_maintenance::verify_readable;
 use super::value_log::ValueLogEngine;
 
 /// sled's garbage collection runs only in its periodic flush; without one its file and memory grow.
@@ -89,7 +88,7 @@ struct SledEngine {
     has_panicked: AtomicBool,
 }
 
-/// Opens or creates a store in `dir`, and reads it through once.
+/// Opens or creates a store in `dir`, and reads it through once, except for rows under summaries.
 ///
 /// # Errors
 /// [`Error::Corrupt`] when sled cannot read it or blobs are there; [`Error::Engine`] when the barrier is not
@@ -143,8 +142,6 @@ fn open_store(dir: &Path, cache_bytes: u64, reserve: Arc<SpaceReserve>) -> Resul
         for path in [&dir.join("conf"), &path, &dir.join("blobs"), dir, parent] {
             sync_path(path)?;
         }
-    } else {
-        verify_readable(&engine)?;
     }
     Ok(Arc::new(engine))
 }

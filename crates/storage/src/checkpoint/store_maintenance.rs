@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::Error;
 use crate::keyspace;
 
-use super::engine::Engine;
+use super::engine::{Engine, ValueHead};
 use super::garbage::collect_destroyed;
 use super::manifest::Manifest;
 use super::rewriting_engine::sync_path;
@@ -44,27 +44,32 @@ fn live_bytes(engine: &dyn Engine) -> Result<u64, Error> {
     }
 }
 
-/// Reads every pair of a store, so that damage which its engine cannot read is found before the store is
-/// used.
-pub(super) fn verify_readable(engine: &dyn Engine) -> Result<(), Error> {
-    for_each_pair(engine, |_, _| {})
+/// Calls `visit` with each key in `start..end`, and the head of its value. In a tree, that is all of it.
+pub(super) fn for_each_head(
+    engine: &dyn Engine,
+    start: &[u8],
+    end: &[u8],
+    mut visit: impl FnMut(&[u8], &ValueHead) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut from = start.to_vec();
+    while &from[..] < end {
+        let found = engine.scan_heads(&from, end, SCAN_PAIRS, SCAN_BYTES)?;
+        let Some((last, _)) = found.last() else { break };
+        from = key_after(&from, last)?;
+        found.iter().try_for_each(|(key, head)| visit(key, head))?;
+    }
+    Ok(())
 }
 
-/// Calls `visit` with each key and value of a store.
-pub(super) fn for_each_pair(engine: &dyn Engine, mut visit: impl FnMut(&[u8], &[u8])) -> Result<(), Error> {
-    let mut from = keyspace::ALL_KEYS.0.to_vec();
-    loop {
-        let found = engine.scan(&from, keyspace::ALL_KEYS.1, SCAN_PAIRS, SCAN_BYTES)?;
-        let Some((last, _)) = found.last() else { return Ok(()) };
-        if *last < from {
-            return Err(Error::Corrupt {
-                what: "checkpoint store".to_owned(),
-                why: "its keys are not in order".to_owned(),
-            });
-        }
-        from = [&last[..], &[0]].concat();
-        found.iter().for_each(|(key, value)| visit(key, value));
+/// Where a scan goes on that began at `from`. A damaged engine could otherwise lead it in circles.
+pub(super) fn key_after(from: &[u8], last: &[u8]) -> Result<Vec<u8>, Error> {
+    if last < from {
+        return Err(Error::Corrupt {
+            what: "checkpoint store".to_owned(),
+            why: "its keys are not in order".to_owned(),
+        });
     }
+    Ok([last, &[0]].concat())
 }
 
 /// A store that was renamed because it could not be read.

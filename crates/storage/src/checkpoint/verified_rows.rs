@@ -1,44 +1,104 @@
-//! Reads all rows of a checkpoint that is being opened, and compares them with its manifest.
+//! Reads a checkpoint that is being opened, and compares its rows and summaries with its manifest.
+
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
 use super::manifest::Manifest;
 use super::rows::ReplicaRows;
+use super::summary_set::ValidSummary;
 use crate::Error;
+use crate::keyspace::{self, SummaryKey};
 
 /// Bytes that are read at a time.
 const STEP_BYTES: usize = 1024 * 1024;
 
-/// The rows, in order. Nothing that was made of them may be used unless [`VerifiedRows::finish`] succeeds.
+/// A part of a checkpoint that is being opened.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CheckpointItem {
+    /// Key and value.
+    Row(Bytes, Bytes),
+    /// The lowest key that it covers, and its contents.
+    Summary(Bytes, Bytes),
+}
+
+/// The items, in order. Nothing that was made of them may be used unless [`VerifiedRows::finish`] succeeds.
 pub(super) struct VerifiedRows<'a> {
     store: &'a ReplicaRows,
     /// `None`: there is no checkpoint yet.
     manifest: Option<Manifest>,
-    /// Totals of the rows that were read.
+    /// Totals of the rows that were read or summarized.
     found: Manifest,
-    last_key: Option<Bytes>,
-    step: std::vec::IntoIter<(Bytes, Bytes)>,
+    /// The stored key at which the next step begins.
+    from: Vec<u8>,
+    /// Stored keys of the summaries that are still to come, in the order of their rows.
+    summaries: VecDeque<Vec<u8>>,
+    step: VecDeque<CheckpointItem>,
     /// Set when all rows were read, or one could not be.
     end: Option<Result<(), Error>>,
 }
 
 impl<'a> VerifiedRows<'a> {
-    pub(super) fn new(store: &'a ReplicaRows) -> Self {
-        let (manifest, step) = (store.manifest.read().clone(), Vec::new().into_iter());
-        Self { store, manifest, found: Manifest::default(), last_key: None, step, end: None }
+    pub(super) fn new(store: &'a ReplicaRows, uses_summaries: bool) -> Self {
+        let manifest = store.manifest.read().clone();
+        let generation = manifest.as_ref().map(|manifest| manifest.generation);
+        let is_usable = |key: &mut Vec<u8>| {
+            uses_summaries && SummaryKey::parse(key).is_some_and(|key| Some(key.generation) == generation)
+        };
+        let mut summaries: Vec<_> = store.summaries.lock().obsolete.extract_if(.., is_usable).collect();
+        summaries.sort_by_cached_key(|key| SummaryKey::parse(key).map(|key| key.start.to_vec()));
+        Self {
+            store,
+            manifest,
+            found: Manifest::default(),
+            from: keyspace::generation_start(store.replica, generation.unwrap_or(0)),
+            summaries: summaries.into(),
+            step: VecDeque::new(),
+            end: None,
+        }
     }
 
-    /// Reads the next rows; `false`: there are none.
+    /// Reads the next rows, or the summary that follows them; `false` at the end.
     fn read_step(&mut self) -> Result<bool, Error> {
-        let Some(manifest) = &self.manifest else { return Ok(false) };
-        let step = self.store.rows(manifest.generation, self.last_key.as_deref(), STEP_BYTES)?;
-        let Some((last, _)) = step.rows.last() else { return Ok(false) };
-        self.last_key = Some(last.clone());
-        self.found.row_count += step.totals.row_count;
-        self.found.row_bytes = self.found.row_bytes.wrapping_add(step.totals.row_bytes);
-        self.found.row_digest = self.found.row_digest.wrapping_add(step.totals.row_digest);
-        self.step = step.rows.into_iter();
+        let Some(Manifest { generation, .. }) = self.manifest else { return Ok(false) };
+        let replica = self.store.replica;
+        let until = match self.summaries.front().and_then(|key| SummaryKey::parse(key)) {
+            Some(next) => keyspace::row_start(replica, generation, next.start),
+            None => keyspace::generation_end(replica, generation),
+        };
+        if self.from < until {
+            let step = self.store.rows_between(generation, &self.from, &until, STEP_BYTES)?;
+            self.from =
+                step.rows.last().map_or(until, |(last, _)| keyspace::row_end(replica, generation, last));
+            self.add(&step.totals);
+            self.step.extend(step.rows.into_iter().map(|(key, value)| CheckpointItem::Row(key, value)));
+            return Ok(true);
+        }
+        let Some(stored_key) = self.summaries.pop_front() else { return Ok(false) };
+        let key = SummaryKey::parse(&stored_key).filter(|_| self.from == until);
+        let Some((key, (totals, contents))) = key.zip(self.store.read_summary(&stored_key)?) else {
+            tracing::warn!(replica_id = replica, "a summary is damaged, so its rows are read");
+            self.store.summaries.lock().obsolete.push(stored_key);
+            return Ok(true);
+        };
+        let start = Bytes::copy_from_slice(key.start);
+        let end = Bytes::copy_from_slice(key.end);
+        self.from = keyspace::row_start(replica, generation, &end);
+        self.add(&totals);
+        self.step.push_back(CheckpointItem::Summary(start.clone(), contents));
+        self.store.summaries.lock().insert(ValidSummary {
+            stored_key,
+            start,
+            end,
+            covered_bytes: totals.row_bytes,
+        });
         Ok(true)
+    }
+
+    fn add(&mut self, totals: &Manifest) {
+        self.found.row_count = self.found.row_count.wrapping_add(totals.row_count);
+        self.found.row_bytes = self.found.row_bytes.wrapping_add(totals.row_bytes);
+        self.found.row_digest = self.found.row_digest.wrapping_add(totals.row_digest);
     }
 
     /// Reads the rows that are left, and checks the number and digest of all.
@@ -62,15 +122,15 @@ impl<'a> VerifiedRows<'a> {
 }
 
 impl Iterator for VerifiedRows<'_> {
-    type Item = (Bytes, Bytes);
+    type Item = CheckpointItem;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.step.len() == 0 && self.end.is_none() {
+        while self.step.is_empty() && self.end.is_none() {
             match self.read_step() {
                 Ok(true) => {}
                 end => self.end = Some(end.map(drop)),
             }
         }
-        self.step.next()
+        self.step.pop_front()
     }
 }

@@ -110,6 +110,14 @@ impl ValueFiles {
         self.next_number = self.next_number.max(pointer.file.saturating_add(1));
     }
 
+    pub(super) fn next_number(&self) -> u64 {
+        self.next_number
+    }
+
+    pub(super) fn skip_numbers_below(&mut self, number: u64) {
+        self.next_number = self.next_number.max(number);
+    }
+
     /// The tree no longer points to this value.
     pub(super) fn remove_live(&mut self, pointer: ValuePointer) {
         if let Some(usage) = self.usage.get_mut(&pointer.file) {

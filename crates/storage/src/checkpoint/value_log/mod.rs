@@ -6,9 +6,10 @@
 //! ```
 //! Invariants: a value is durable before its pointer is written, because an engine may flush at any time; a
 //! file is removed only when the durable tree has no pointer into it. What is live is stored nowhere, but
-//! counted from the tree at each start.
+//! counted from the tree by each process.
 
 mod compaction;
+mod counting;
 mod disk;
 mod files;
 mod pointer;
@@ -26,6 +27,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use self::compaction::Sweep;
+use self::counting::UncountedKeys;
 use self::disk::{RealValueDisk, ValueDisk};
 use self::files::ValueFiles;
 use self::pointer::{ValuePointer, head_of};
@@ -33,7 +35,7 @@ use self::reader::ValueReader;
 use super::engine::{Engine, StoreCondition, ValueHead};
 use super::rewriting_engine::{OpenStore, RewritingEngine};
 use super::rows::{Batch, batch_bytes};
-use super::store_maintenance::{for_each_pair, quarantine};
+use super::store_maintenance::quarantine;
 use crate::fail_point::FailPoint;
 use crate::{Error, keyspace};
 
@@ -83,6 +85,10 @@ struct WriteState {
     files: ValueFiles,
     /// Keys, small values and pointers.
     tree_bytes: u64,
+    /// Neither `files` nor `tree_bytes` has these yet.
+    uncounted: UncountedKeys,
+    /// The value of [`keyspace::NEXT_VALUE_FILE`].
+    stored_next_file: Option<u64>,
     sweep: Option<Sweep>,
     /// From this key on, the tree may have values that an earlier process did not put into the log.
     unchecked_from: Option<Vec<u8>>,
@@ -110,25 +116,24 @@ impl ValueLogEngine {
         dir: PathBuf,
         limits: ValueLogLimits,
     ) -> Result<Self, Error> {
-        let (mut files, mut tree_bytes) = (ValueFiles::list(&dir, Arc::clone(&disk))?, 0);
-        for_each_pair(&*tree, |key, stored| {
-            tree_bytes += pair_bytes(key, stored);
-            ValuePointer::decode(key, stored).into_iter().for_each(|pointer| files.add_live(pointer));
-        })?;
+        let mut writes = WriteState {
+            files: ValueFiles::list(&dir, Arc::clone(&disk))?,
+            tree_bytes: 0,
+            uncounted: UncountedKeys::default(),
+            stored_next_file: None,
+            sweep: None,
+            unchecked_from: Some(keyspace::ALL_KEYS.0.to_vec()),
+        };
+        writes.count_at_start(&*tree)?;
         Ok(Self {
             tree,
             disk,
             dir,
             limits,
             file_bytes_max: AtomicU64::new(0),
-            log_bytes: AtomicU64::new(files.bytes()),
+            log_bytes: AtomicU64::new(writes.files.bytes()),
             is_cold: OnceLock::new(),
-            writes: Mutex::new(WriteState {
-                files,
-                tree_bytes,
-                sweep: None,
-                unchecked_from: Some(keyspace::ALL_KEYS.0.to_vec()),
-            }),
+            writes: Mutex::new(writes),
             damaged_values: AtomicU64::new(0),
             reads: RwLock::new(()),
         })
@@ -149,13 +154,22 @@ impl ValueLogEngine {
     }
 
     fn write_locked(&self, writes: &mut WriteState, batch: Batch) -> Result<(), Error> {
-        let WriteState { files, tree_bytes, .. } = writes;
+        let WriteState { files, uncounted, .. } = writes;
         files.check_syncs()?;
         let batch_bytes = batch_bytes(&batch);
         // A key that came twice would have its old value counted out twice.
         let mut changes: Changes = batch.into_iter().collect();
+        let has_summary =
+            changes.iter().any(|(key, value)| key.starts_with(keyspace::SUMMARIES.0) && value.is_some());
+        if has_summary && self.file_bytes_max().is_none() {
+            // It is not split into pieces, and may be too large for the tree.
+            return Err(Error::Engine {
+                operation: "write a summary",
+                why: "there is no value log".to_owned(),
+            });
+        }
         let (mut replaced, mut replaced_bytes) = (Vec::new(), 0);
-        for key in changes.keys() {
+        for key in changes.keys().filter(|key| !uncounted.contains(key)) {
             if let Some(stored) = self.tree.get(key)? {
                 replaced.extend(ValuePointer::decode(key, &stored));
                 replaced_bytes += pair_bytes(key, &stored);
@@ -172,13 +186,22 @@ impl ValueLogEngine {
                 return Err(Error::DiskFull { path: self.dir.clone() });
             }
         }
-        let added = changes.iter().filter_map(|(key, stored)| Some(pair_bytes(key, stored.as_ref()?)));
-        let added_bytes: u64 = added.sum();
+        let mut added_bytes = 0;
+        for (key, stored) in changes.iter().filter_map(|(key, stored)| Some((key, stored.as_ref()?))) {
+            if uncounted.contains(key) {
+                // Appending has counted it, and it will be counted again.
+                replaced.extend(ValuePointer::decode(key, stored));
+            } else {
+                added_bytes += pair_bytes(key, stored);
+            }
+        }
+        let next_file = writes.store_next_file(&mut changes, has_summary);
         // After an error the tree may have the old values or the new ones, so both stay live.
         self.tree.write(changes.into_iter().collect())?;
-        *tree_bytes = (*tree_bytes + added_bytes).saturating_sub(replaced_bytes);
-        replaced.into_iter().for_each(|pointer| files.remove_live(pointer));
-        files.close_if_due(self.file_bytes_max().unwrap_or(0));
+        writes.stored_next_file = next_file;
+        writes.tree_bytes = (writes.tree_bytes + added_bytes).saturating_sub(replaced_bytes);
+        replaced.into_iter().for_each(|pointer| writes.files.remove_live(pointer));
+        writes.files.close_if_due(self.file_bytes_max().unwrap_or(0));
         Ok(())
     }
 }
@@ -306,6 +329,8 @@ impl Engine for ValueLogEngine {
         let path = self.tree.set_aside()?;
         writes.files.forget_all();
         writes.tree_bytes = 0;
+        writes.uncounted = UncountedKeys::default();
+        writes.stored_next_file = None;
         writes.sweep = None;
         self.log_bytes.store(0, Ordering::Relaxed);
         // Only a real tree can be set aside, so these files are real, too.
@@ -320,7 +345,7 @@ impl Engine for ValueLogEngine {
     }
 
     fn rewrite_step(&self, live_bytes: u64) -> Result<bool, Error> {
-        if self.remove_dead_files()? || self.sweep_step()? || self.move_out_of_tree()? {
+        if self.count_step()? || self.remove_dead_files()? || self.sweep_step()? || self.move_out_of_tree()? {
             return Ok(true);
         }
         let tree_bytes = self.writes.lock().tree_bytes;

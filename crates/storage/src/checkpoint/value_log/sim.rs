@@ -14,8 +14,9 @@ use super::{ValueLogEngine, ValueLogLimits};
 use crate::Error;
 use crate::checkpoint::engine::Engine;
 use crate::checkpoint::memory::MemoryEngine;
-use crate::checkpoint::store_maintenance::for_each_pair;
+use crate::checkpoint::store_maintenance::for_each_head;
 use crate::disk::{Disk as _, DiskFile, SimDisk};
+use crate::keyspace::ALL_KEYS;
 
 /// What a machine has stored. It outlives the processes that [open](Self::open) it.
 pub struct SimStore {
@@ -81,7 +82,10 @@ impl SimStore {
     /// When the machine has no power.
     pub fn find_lost_value(&self) -> Result<Option<String>, Error> {
         let mut pointers = Vec::new();
-        for_each_pair(&*self.tree, |key, stored| pointers.extend(ValuePointer::decode(key, stored)))?;
+        for_each_head(&*self.tree, ALL_KEYS.0, ALL_KEYS.1, |key, head| {
+            pointers.extend(ValuePointer::decode(key, &head.start));
+            Ok(())
+        })?;
         let mut reader = ValueReader::new(&*self.disk, &self.dir);
         let lost = pointers
             .into_iter()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use phalanx_storage::checkpoint::{
-    Engine, ManifestFields, MemoryEngine, ReplicaCheckpoint, collect_destroyed,
+    Engine, ManifestFields, MemoryEngine, NewSummary, ReplicaCheckpoint, collect_destroyed,
 };
 
 use super::{all_rows, delete, put};
@@ -85,6 +85,18 @@ fn golden_bytes_of_every_version_are_read() {
         assert_eq!(two.collect_garbage(10).unwrap(), 1, "the older generation is found");
         assert_eq!(collect_destroyed(&*engine, 10).unwrap(), 1, "the destroyed replica is found");
     }
+}
+
+#[test]
+fn a_summary_and_the_number_of_the_next_file_are_the_golden_bytes() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = super::value_log::open(dir.path());
+    let checkpoint = ReplicaCheckpoint::open(Arc::clone(&engine), 1, 0).unwrap();
+    checkpoint.commit(fields(1), vec![put("k", "v")], vec![]).unwrap();
+    let summary = NewSummary { start: "a".into(), end: "zz".into(), row_count: 1, contents: "text".into() };
+    checkpoint.add_summaries(vec![summary]).unwrap();
+    let dumped = dump(&*engine);
+    assert!(dumped.ends_with(include_str!("golden/summary-1.txt")), "{dumped}");
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod garbage;
 mod golden;
 mod stores;
 mod stream;
+mod summaries;
 mod threads;
 mod value_log;
 
@@ -18,7 +19,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use phalanx_storage::Error;
 use phalanx_storage::checkpoint::{
-    Engine, ManifestFields, MemoryEngine, ReplicaCheckpoint, VALUE_FILE_BYTES, open_redb, open_sled,
+    CheckpointItem, Engine, ManifestFields, MemoryEngine, ReplicaCheckpoint, VALUE_FILE_BYTES, open_redb,
+    open_sled,
 };
 
 /// Runs a test on each engine. The argument opens the same store again, as a restarted process does.
@@ -244,8 +246,10 @@ fn rows_are_read_while_they_are_verified_and_damage_counts_wherever_the_reader_s
     open_at(&engine).commit(fields(1), rows, vec![]).unwrap();
     let keys = |count| {
         let engine = Arc::clone(&engine) as Arc<dyn Engine>;
-        let read = ReplicaCheckpoint::open_reading(engine, 1, 1, |rows| {
-            rows.take(count).map(|(key, _)| key).collect::<Vec<_>>()
+        let read = ReplicaCheckpoint::open_reading(engine, 1, 1, true, |rows| {
+            rows.take(count)
+                .map(|(CheckpointItem::Row(key, _) | CheckpointItem::Summary(key, _))| key)
+                .collect::<Vec<_>>()
         });
         read.map(|(_, keys)| keys)
     };

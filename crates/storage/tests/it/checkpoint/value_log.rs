@@ -14,18 +14,18 @@ use super::{all_rows, delete, fields, put};
 const PAGE_BYTES: u64 = 10_000;
 const PAGES_PER_FILE: u16 = 10;
 
-fn open(dir: &Path) -> Arc<dyn Engine> {
+pub(super) fn open(dir: &Path) -> Arc<dyn Engine> {
     let engine = open_sled(dir).unwrap();
     engine.enable_value_log(PAGE_BYTES * u64::from(PAGES_PER_FILE));
     engine
 }
 
-fn body(number: u16) -> Vec<u8> {
+pub(super) fn body(number: u16) -> Vec<u8> {
     number.to_be_bytes().repeat(PAGE_BYTES as usize / 2)
 }
 
 /// Commits the pages from 0 on, so that they fill this many files.
-fn fill(checkpoint: &ReplicaCheckpoint, files: u16) {
+pub(super) fn fill(checkpoint: &ReplicaCheckpoint, files: u16) {
     for file in 0..files {
         let pages = (file * PAGES_PER_FILE..).take(PAGES_PER_FILE.into());
         let rows = pages.map(|number| put(number.to_be_bytes(), body(number))).collect();
@@ -33,17 +33,17 @@ fn fill(checkpoint: &ReplicaCheckpoint, files: u16) {
     }
 }
 
-fn remove(checkpoint: &ReplicaCheckpoint, pages: impl Iterator<Item = u16>) {
+pub(super) fn remove(checkpoint: &ReplicaCheckpoint, pages: impl Iterator<Item = u16>) {
     checkpoint
         .commit(fields(99), pages.map(|number| delete(number.to_be_bytes())).collect(), vec![])
         .unwrap();
 }
 
-fn tidy(engine: &dyn Engine) {
+pub(super) fn tidy(engine: &dyn Engine) {
     while maintain(engine, 100).unwrap() {}
 }
 
-fn files(dir: &Path) -> Vec<PathBuf> {
+pub(super) fn files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir.join("values")).into_iter().flatten();
     let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     paths.sort();
