@@ -32,6 +32,8 @@ class Setup:
     out: Path
     #: The factor for all sizes and durations.
     scale: float
+    #: An older version to compare with.
+    baseline: Path | None = None
 
     def scaled(self, size: int) -> int:
         return max(1, round(size * self.scale))

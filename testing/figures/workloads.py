@@ -3,7 +3,8 @@
 import json
 import re
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -33,7 +34,14 @@ IDLE_CONNECTIONS = 5_000
 KAFKA_RECORDS = 1_000_000
 PUBSUB_MESSAGES = 20_000
 PARTITION_TRIALS = 5
-KAFKA_TOPICS = {"whole": "whole batches", "lz4": "whole batches, LZ4", "messages": "each record as a message"}
+KAFKA_TOPICS = {
+    "whole": "whole batches",
+    "lz4": "whole batches, LZ4",
+    "ready": "whole batches, ready-made",
+    "messages": "each record as a message",
+}
+BUSY_QUEUES = [16, 1_000]
+BUSY_QUEUES_S = 8
 
 #: The columns of each workload: the field of `phalanx-bench`'s record, and its title.
 RATES = {"sent_per_second": "Sent/s", "consumed_per_second": "Consumed/s"}
@@ -84,6 +92,22 @@ def bench(workload: str, system: str, setup: Setup) -> Iterator[Sample]:
     for table, columns in [(workload.upper(), COLUMNS[workload]), ("All workloads", CHECKS)]:
         for path, title in columns.items():
             yield Sample(table, SYSTEMS[system], title, _field(json.loads(line), path))
+
+
+def on_baseline(measure: Callable[[Setup], Iterator[Sample]], setup: Setup) -> Iterator[Sample]:
+    """The same part for the binary of `--baseline`, if there is one."""
+    if setup.baseline:
+        for sample in measure(replace(setup, phalanx=setup.baseline)):
+            yield sample._replace(row=f"{sample.row}, baseline")
+
+
+def busy_queues(setup: Setup) -> Iterator[Sample]:
+    columns = RATES | {"node_cpu_seconds_per_million": "CPU s per million", "node_peak_mb": "Peak MiB"}
+    for count in BUSY_QUEUES:
+        options = [f"--queues={count}", f"--seconds={setup.scaled(BUSY_QUEUES_S)}", "--output=json"]
+        (record,) = json.loads(output(setup.phalanx, "bench", "w3", "--spawn", *options))
+        for path, title in columns.items():
+            yield Sample("Busy queues", f"{count:,}", title, _field(record, path))
 
 
 def partition(setup: Setup) -> Iterator[Sample]:

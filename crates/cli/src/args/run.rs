@@ -87,4 +87,10 @@ pub struct BenchArgs {
     /// Window of each producer and each consumer of W2, in messages.
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=16_384))]
     pub window: u32,
+    /// Queues of W3.
+    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1_024))]
+    pub queues: u32,
+    /// Use partitioned queues with this many parts. Their messages have no order to check.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=64))]
+    pub parts: Option<u32>,
 }

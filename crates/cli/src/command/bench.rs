@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use phalanx_bench::limits;
 use phalanx_bench::load::check::Violations;
 use phalanx_bench::load::{Load, LoadPlan, LoadResult as Loaded, StopAfter};
 use phalanx_bench::machine::{ResourceMonitor, ResourceUsage};
 use phalanx_bench::report::Quantiles;
 use phalanx_bench::target::{Phalanx, Target as _};
-use phalanx_client::Client;
+use phalanx_client::{Annotations, Client, Extended, QueueSettings};
 use phalanx_local_cluster::DataDir;
 use phalanx_terminal::output::{self, Failure, Outcome, show, table, thousands};
 use serde::Serialize;
@@ -98,7 +97,10 @@ async fn measure(
             let full = LoadPlan::full(span);
             ("W2", 1, LoadPlan { producers, producer_window, consumers, consumer_window, ..full })
         }
-        Workload::W3 => ("W3", limits::QUEUES, LoadPlan::many_queues(span)),
+        Workload::W3 => {
+            let count = args.queues as usize;
+            ("W3", count, LoadPlan { producers: count, consumers: count, ..LoadPlan::many_queues(span) })
+        }
     };
     let plan = LoadPlan { body_bytes: args.size as usize, ..plan };
     output::note(&format!(
@@ -108,7 +110,9 @@ async fn measure(
     let queues: Vec<String> = (0..queue_count).map(|_| format!("bench-{}", client.random_id())).collect();
     let target = Phalanx::sharing(client.clone());
     for queue in &queues {
-        target.create_queue(queue).await?;
+        let mut settings = Extended::<QueueSettings>::default();
+        settings.extra.parts = args.parts;
+        client.admin().extended().create_queue(queue, "", settings, Annotations::new()).await?;
     }
     let monitor = pids.filter(|_| phalanx_bench::machine::has_figures()).map(ResourceMonitor::start);
     let loaded = Load::run(&target, &queues, plan.clone()).await;
@@ -116,7 +120,12 @@ async fn measure(
     for queue in &queues {
         target.delete_queue(queue).await?;
     }
-    Ok(figures(name, &plan, args, &loaded?, usage))
+    let mut figures = figures(name, &plan, args, &loaded?, usage);
+    if args.parts.is_some() {
+        // Only ordering groups have an order there, and these messages have none.
+        figures.verdict.out_of_order = 0;
+    }
+    Ok(figures)
 }
 
 fn figures(

@@ -5,17 +5,24 @@ Needs confluent-kafka and kcat. kcat moves the records, because a Python program
 """
 
 import os
+import socket
 import statistics
+import struct
 import subprocess
 import sys
 import time
 
 from brokers import Brokers
-from confluent_kafka import Producer
+from confluent_kafka import Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, OffsetSpec
+from kafka.record.default_records import DefaultRecordBatchBuilder
 
 RECORD_BYTES = 256
 #: The load at which latency is measured: records a second.
 STEADY_RATE = 30_000
+READY_BATCH_RECORDS = 1_000
+#: As for an idempotent producer.
+REQUESTS_IN_FLIGHT = 5
 
 
 def timed(what, count, command, **streams):
@@ -38,6 +45,45 @@ def throughput(nodes, topic, count, codec):
     unpaused = ["-X", "queued.min.messages=10000000", "-X", "queued.max.messages.kbytes=2000000"]
     lines = timed(f"{topic}, fetch", count, [*kcat, "-C", "-q", "-c", str(count), "-f", r"\n", *unpaused])
     assert len(lines) == count
+
+
+def ready_request(topic):
+    """Version 3 of `Produce`, with one batch for partition 0."""
+    builder = DefaultRecordBatchBuilder(
+        magic=2,
+        compression_type=0,
+        is_transactional=False,
+        producer_id=-1,
+        producer_epoch=-1,
+        base_sequence=-1,
+        batch_size=1 << 20,
+    )
+    for number in range(READY_BATCH_RECORDS):
+        builder.append(number, int(time.time() * 1000), None, os.urandom(RECORD_BYTES), [])
+    batch = bytes(builder.build())
+    head = struct.pack(">hhihhhiih", 0, 3, 0, -1, -1, -1, 30_000, 1, len(topic)) + topic.encode()
+    body = head + struct.pack(">iii", 1, 0, len(batch)) + batch
+    return struct.pack(">i", len(body)) + body
+
+
+def ready_batches(nodes, topic, count):
+    """Sends one batch again and again, so that the nodes are the limit: kcat costs as much as they do."""
+    admin = AdminClient(nodes.config)
+    leader = admin.list_topics(topic).topics[topic].partitions[0].leader
+    request = ready_request(topic)
+    requests = max(1, count // READY_BATCH_RECORDS)
+    start = time.monotonic()
+    with socket.create_connection(("127.0.0.1", nodes.gateway_ports[leader])) as gateway:
+        responses = gateway.makefile("rb")
+        for number in range(requests + REQUESTS_IN_FLIGHT):
+            if number >= REQUESTS_IN_FLIGHT:
+                responses.read(*struct.unpack(">i", responses.read(4)))
+            if number < requests:
+                gateway.sendall(request)
+    seconds = time.monotonic() - start
+    (end,) = admin.list_offsets({TopicPartition(topic, 0): OffsetSpec.latest()}).values()
+    assert end.result().offset == requests * READY_BATCH_RECORDS
+    print(f"{topic}, produce: {end.result().offset / seconds:,.0f} records/s")
 
 
 def latency(nodes, topic, steady_s):
@@ -64,11 +110,15 @@ def latency(nodes, topic, steady_s):
 
 
 def main(binary, count="1000000", steady_s="10"):
-    with Brokers(binary, wal="") as nodes:
-        nodes.create("whole", "lz4", "steady")
+    nodes = Brokers(binary, wal="")
+    # The releases have no second listener, and are measured for comparison.
+    nodes.external_ports.clear()
+    with nodes:
+        nodes.create("whole", "lz4", "ready", "steady")
         nodes.create("messages", **{"phalanx.messages": "true"})
         throughput(nodes, "whole", int(count), "none")
         throughput(nodes, "lz4", int(count), "lz4")
+        ready_batches(nodes, "ready", int(count))
         throughput(nodes, "messages", int(count) // 5, "none")
         latency(nodes, "steady", float(steady_s))
 
