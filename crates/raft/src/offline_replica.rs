@@ -6,11 +6,16 @@
 //! newest last entry would have become the leader. Invariant: a replica that was read like this is never
 //! opened as a member of its cluster again; the caller makes sure of that.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
+use openraft::EntryPayload;
+use openraft::storage::RaftLogStorage as _;
+use phalanx_state_machine::ids::ReplicaId;
 use phalanx_state_machine::machine::Machine;
+use phalanx_state_machine::promotion::Promotion;
 
 use crate::context::GroupSpec;
 use crate::error::OpenError;
@@ -20,6 +25,8 @@ use crate::log_store::LogStore;
 use crate::machine_store::MachineStore;
 use crate::recover;
 use crate::snapshot::part_stream;
+use crate::standby::term_beyond;
+use crate::types::{Entry, Membership, PeerNode, log_id, vote};
 
 /// Bytes of entries read at a time.
 const READ_BYTES: usize = 4 * 1024 * 1024;
@@ -57,6 +64,48 @@ impl OfflineReplica {
 }
 
 impl Groups {
+    /// Makes the closed replica of a standby, which has the entries before `next_index`, one of these
+    /// `voters`. One checkpoint brings the members and the changes, so it may be repeated after a crash, as
+    /// long as the replica has not been opened since.
+    ///
+    /// # Errors
+    /// When it is damaged or elsewhere in its log, or the storage fails.
+    pub fn promote<'a>(
+        &'a self,
+        spec: GroupSpec,
+        next_index: u64,
+        voters: BTreeMap<ReplicaId, PeerNode>,
+        changes: &'a Promotion,
+    ) -> BoxFuture<'a, Result<(), OpenError>> {
+        Box::pin(async move {
+            let (group, replica, context) = (spec.group, spec.replica, self.context());
+            let failed = |why: String| OpenError::Raft { group, why };
+            let offline = self.read_offline(spec).await?;
+            let store = &offline.store;
+            if !store.read(|state| state.membership.voter_ids().any(|voter| voter == replica)) {
+                let here = store.read(|state| state.applied.map_or(0, |id| id.index + 1));
+                if here != next_index {
+                    return Err(failed(format!("it has {here} entries instead of {next_index}")));
+                }
+                let members = Membership::new(vec![voters.keys().copied().collect()], voters);
+                let entry = Entry {
+                    log_id: log_id(term_beyond(offline.last().0), next_index.max(1)),
+                    payload: EntryPayload::Membership(members.map_err(|error| failed(error.to_string()))?),
+                };
+                store.with_machine(|machine| machine.promote(changes));
+                store.apply_one(entry).map_err(|error| failed(error.to_string()))?;
+                store.write_checkpoint(true).await.map_err(|source| OpenError::Storage { group, source })?;
+            }
+            store.checkpoint().close().await;
+            let (term, index) = offline.last();
+            let (wal, executor) = (Arc::clone(&context.wal), Arc::clone(&context.executor));
+            let mut log = LogStore::new(wal, executor, group, replica, 0, Arc::clone(&context.on_fatal));
+            // No entry leads to this state, so a new replica must get it by a copy.
+            log.purge(log_id(term, index)).await.map_err(|error| failed(error.to_string()))?;
+            log.save_vote(&vote(term + 1, replica, false)).await.map_err(|error| failed(error.to_string()))
+        })
+    }
+
     /// Reads a replica from its checkpoint and its log. After that, its checkpoint contains everything.
     ///
     /// # Errors
@@ -64,7 +113,7 @@ impl Groups {
     pub fn read_offline(&self, spec: GroupSpec) -> BoxFuture<'_, Result<OfflineReplica, OpenError>> {
         Box::pin(async move {
             let (group, context) = (spec.group, self.context());
-            let store = recover::open(context, self.connections(), &spec).await?;
+            let store = recover::open(context, self.connections(), &spec, recover::Reading::Whole).await?;
             let (wal, executor) = (Arc::clone(&context.wal), Arc::clone(&context.executor));
             let on_fatal = Arc::clone(&context.on_fatal);
             let log = LogStore::new(wal, executor, group, spec.replica, READ_BYTES, on_fatal);

@@ -11,6 +11,7 @@ use phalanx_proto::raft::v1::raft_client::RaftClient;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status, Streaming};
 
 use super::copy_receiver::{CopyReceiver, Follower};
@@ -122,6 +123,34 @@ pub(crate) async fn fetch(
         let _ = timeout(part_timeout, answers.send(answer)).await;
         if is_done {
             return Ok(receiver.take_loaded().await?);
+        }
+    }
+}
+
+/// Fetches a copy into the open replica of a standby. `stop` ends it between two steps.
+pub(crate) async fn fetch_into(
+    group: Arc<Group>,
+    vote: Vote,
+    mut bulk: RaftClient,
+    request: v1::FetchSnapshotRequest,
+    stop: &CancellationToken,
+) -> Result<(), Status> {
+    let part_timeout = group.options().snapshot_chunk_timeout;
+    let stopped = || Status::cancelled("the copy was stopped");
+    let (answers, requests) = beginning_with(v1::CopyAnswer { fetch: Some(request), ..Default::default() });
+    let call = stop.run_until_cancelled(timeout(part_timeout, bulk.fetch_copy(requests))).await;
+    let call = call.ok_or_else(stopped)?.map_err(|_| Status::deadline_exceeded("no answer in time"))?;
+    let mut steps = call?.into_inner();
+    let mut receiver =
+        CopyReceiver::new(Arc::clone(group.store().checkpoint()), Some(Follower { group, vote }));
+    loop {
+        let step = stop.run_until_cancelled(next_in_time(&mut steps, part_timeout)).await;
+        let answer = receiver.answer(step.ok_or_else(stopped)??).await?;
+        let is_done = answer.is_done;
+        // If the call has ended, its next step says why.
+        let _ = timeout(part_timeout, answers.send(answer)).await;
+        if is_done {
+            return Ok(());
         }
     }
 }

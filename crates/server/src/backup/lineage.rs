@@ -13,15 +13,15 @@ use prost::Message as _;
 /// Older gateways would give the same message another id than newer ones.
 pub(super) const LINEAGE_LEVEL: u32 = 9;
 
-pub(super) struct RestoredLineage {
+pub(crate) struct RestoredLineage {
     cluster: u64,
     former_cluster: u64,
     uid_shift: QueueUid,
-    sequence_ends: BTreeMap<QueueUid, Sequence>,
+    pub(crate) sequence_ends: BTreeMap<QueueUid, Sequence>,
 }
 
 impl RestoredLineage {
-    pub(super) fn new(cluster: &[u8], former_cluster: &[u8], uid_shift: QueueUid) -> Self {
+    pub(crate) fn new(cluster: &[u8], former_cluster: &[u8], uid_shift: QueueUid) -> Self {
         let lower_half = |id: &[u8]| id.last_chunk().map_or(0, |half| u64::from_be_bytes(*half));
         Self {
             cluster: lower_half(cluster),
@@ -38,9 +38,9 @@ impl RestoredLineage {
         }
     }
 
-    pub(super) fn records(&self, entries: &[QueueEntry]) -> Vec<RecordRow> {
+    pub(crate) fn records<'a>(&self, entries: impl IntoIterator<Item = &'a QueueEntry>) -> Vec<RecordRow> {
         let mut blocks: BTreeMap<String, Lineage> = BTreeMap::new();
-        for entry in entries.iter().filter(|entry| entry.kind() != QueueKind::Binding) {
+        for entry in entries.into_iter().filter(|entry| entry.kind() != QueueKind::Binding) {
             let Some(&end) = self.sequence_ends.get(&entry.uid).filter(|end| **end > 1) else { continue };
             let block = blocks.entry(Lineage::key_prefix(self.cluster, entry.uid)).or_default();
             block.former_cluster = self.former_cluster;

@@ -5,6 +5,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use phalanx_proto::raft::v1::{HelloRequest, HelloResponse};
@@ -30,6 +31,7 @@ pub struct IdentityStore {
     record: Mutex<IdentityRecord>,
     /// Held while a plan is checked and stored, so that only one of two concurrent plans is accepted.
     plan_lock: Mutex<()>,
+    is_standby: AtomicBool,
 }
 
 /// Why the identity does not fit the data on the disk.
@@ -104,7 +106,15 @@ impl IdentityStore {
             }
         }
         let members = config.members().into_iter().map(|member| (member.id, member.peer)).collect();
-        Ok(Arc::new(Self { disk, dir, members, wal, record: Mutex::new(record), plan_lock: Mutex::new(()) }))
+        Ok(Arc::new(Self {
+            disk,
+            dir,
+            members,
+            wal,
+            record: Mutex::new(record),
+            plan_lock: Mutex::new(()),
+            is_standby: AtomicBool::new(false),
+        }))
     }
 
     /// Writes the identity's files again unless both are sound. Returns whether it has. Blocks.
@@ -205,6 +215,19 @@ impl IdentityStore {
         self.change(|record| *record = next).map_err(|error| error.to_string())
     }
 
+    /// A standby founds no cluster with a peer whose configuration lacks `cluster.standby_of`.
+    pub(crate) fn set_standby(&self, is_standby: bool) {
+        self.is_standby.store(is_standby, Ordering::Relaxed);
+    }
+
+    /// Makes a standby whose replicas were promoted a member of their cluster; durable on return.
+    pub(crate) fn store_promoted_plan(&self, plan: &ClusterPlan) -> Result<(), IdentityError> {
+        self.change(|record| {
+            record.plan = Some(plan.clone());
+            record.started = true;
+        })
+    }
+
     /// Stores the current nodes of the cluster, for the next start.
     ///
     /// # Errors
@@ -298,7 +321,7 @@ impl IdentityStore {
             cluster_id: plan.map(|plan| id_bytes(plan.cluster)).unwrap_or_default(),
             store_id: id_bytes(record.store_id),
             plan: plan.map(ClusterPlan::to_proto),
-            has_data: has_data(&self.wal),
+            has_data: has_data(&self.wal) || self.is_standby.load(Ordering::Relaxed),
             recorded_store_id: recorded.map(id_bytes).unwrap_or_default(),
             refusal: String::new(),
             level: LEVEL,

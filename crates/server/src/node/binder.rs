@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use crate::auth::audit::Audit;
+use crate::config::NodeConfig;
 use crate::net::descriptors::{DescriptorBudget, Share};
 use crate::net::tls::{ListenerKind, Tls};
 use crate::net::transport::{BoundListener, Listen};
-use crate::node::StartError;
 use crate::node::platform::Platform;
+use crate::node::{Addresses, StartError};
 
 /// Opens listeners within the budget of descriptors, with TLS if the node has certificates.
 pub(super) struct Binder {
@@ -25,6 +26,21 @@ impl Binder {
             descriptors: platform.descriptors.clone(),
             audit: Arc::clone(&platform.access.audit),
         }
+    }
+
+    /// The listeners for clients, peers and health checks.
+    pub(super) async fn bind_all(
+        &self,
+        config: &NodeConfig,
+        addresses: &Addresses,
+    ) -> Result<[BoundListener; 3], StartError> {
+        let admin_kind = config.admin_speaks_tls().then_some(ListenerKind::Admin);
+        Ok([
+            self.bind("client.listen", &addresses.client, Share::Clients, Some(ListenerKind::Clients))
+                .await?,
+            self.bind("peer.listen", &addresses.peer, Share::Peers, Some(ListenerKind::Peers)).await?,
+            self.bind("admin.listen", &addresses.admin, Share::Admin, admin_kind).await?,
+        ])
     }
 
     /// Binds the `address` that `key` of the configuration names. Without a `kind`, the listener has no TLS.

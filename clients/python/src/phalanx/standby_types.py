@@ -1,0 +1,74 @@
+"""A standby region: its lag, and its promotion."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Optional, Tuple
+
+from phalanx.v1 import admin_pb2 as pb
+
+
+@dataclass(frozen=True)
+class StandbyNode:
+    """A node that follows a cluster from another region."""
+
+    #: Its id in its own region.
+    node: int
+    peer_address: str
+    #: It has all that was confirmed until so many seconds ago; `None`: not known.
+    lag: Optional[float]
+
+    @classmethod
+    def from_wire(cls, wire: pb.StandbyNode) -> StandbyNode:
+        return cls(wire.node, wire.peer_address, wire.lag_ms / 1000 if wire.HasField("lag_ms") else None)
+
+
+@dataclass(frozen=True)
+class PromotedGroup:
+    """What a promoted shard, or the catalog (0), may lack."""
+
+    group: int
+    #: It has all that was confirmed until then, seconds since the Unix epoch; `None`: it may lack everything.
+    complete_until: Optional[float]
+    #: Up to 100 queues that were newer than the catalog, and are gone.
+    dropped_queues: Tuple[str, ...]
+    dropped_count: int
+    #: Up to 100 queues that were between two shards, and have lost all their messages.
+    emptied_queues: Tuple[str, ...]
+    emptied_count: int
+
+    @classmethod
+    def from_wire(cls, wire: pb.PromotedGroup) -> PromotedGroup:
+        return cls(
+            group=wire.group,
+            complete_until=wire.complete_until_ms / 1000 if wire.HasField("complete_until_ms") else None,
+            dropped_queues=tuple(wire.dropped_queues),
+            dropped_count=wire.dropped_count,
+            emptied_queues=tuple(wire.emptied_queues),
+            emptied_count=wire.emptied_count,
+        )
+
+
+@dataclass(frozen=True)
+class Promotion:
+    """The progress or the result of a promotion."""
+
+    #: What it waits for, for people; `None`: it is done, or this is a dry run.
+    waits_for: Optional[str]
+    #: The new cluster; empty until it exists.
+    cluster_id: bytes
+    groups: Tuple[PromotedGroup, ...]
+    #: Standbys that take no part. They join with an empty data directory.
+    absent_nodes: Tuple[int, ...]
+    #: Of a dry run: why a promotion would have to be forced.
+    objections: Tuple[str, ...]
+
+    @classmethod
+    def from_wire(cls, wire: pb.PromoteResponse) -> Promotion:
+        return cls(
+            waits_for=wire.waits_for or None,
+            cluster_id=wire.cluster_id,
+            groups=tuple(map(PromotedGroup.from_wire, wire.groups)),
+            absent_nodes=tuple(wire.absent_nodes),
+            objections=tuple(wire.objections),
+        )

@@ -1,0 +1,131 @@
+//! The commands about a standby region: its part of `cluster status`, `promote` and `forget-standby`.
+
+use phalanx_client::{Admin, PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
+use phalanx_terminal::messages::partitions::time_text;
+use phalanx_terminal::messages::print::unix_ms;
+use phalanx_terminal::output::{Failure, Outcome, show, table};
+use serde_json::{Value, json};
+
+use super::{POLL_PAUSE, group_name, node_list, report_progress};
+use crate::args::CommonArgs;
+use crate::command::client_builder;
+use crate::context::ClusterConnection;
+
+/// A client that does not wait for a node that serves.
+fn admin(common: &CommonArgs) -> Result<Admin, Failure> {
+    Ok(client_builder(&ClusterConnection::of(common)?)?.build()?.admin())
+}
+
+/// Shows the status of a standby. Never returns if the server is none.
+pub(super) async fn show_own_status(common: &CommonArgs) -> Outcome {
+    let Some(standbys) = admin(common)?.standbys().await.ok().filter(|found| found.is_standby) else {
+        return std::future::pending().await;
+    };
+    let cluster = standbys.cluster_id.map(|id| id.to_string());
+    let all =
+        json!({ "standby_of": cluster, "standbys": nodes_json(&standbys), "problems": standbys.problems });
+    show(common.output, &all, || {
+        let of =
+            cluster.as_ref().map_or("a cluster that it has not reached".into(), |id| format!("cluster {id}"));
+        format!("this node is a standby of {of}\n{}{}", nodes_text(&standbys), standbys.problems.join("\n"))
+    })
+}
+
+pub(super) fn nodes_json(standbys: &Standbys) -> Vec<Value> {
+    let node = |node: &StandbyNode| {
+        let lag_ms = node.lag.map(|lag| lag.as_millis() as u64);
+        json!({ "node": node.node, "peer_address": node.peer_address, "lag_ms": lag_ms })
+    };
+    standbys.nodes.iter().map(node).collect()
+}
+
+/// Empty without standbys.
+pub(super) fn nodes_text(standbys: &Standbys) -> String {
+    if standbys.nodes.is_empty() {
+        return String::new();
+    }
+    let row = |node: &StandbyNode| {
+        let lag = node.lag.map_or("UNKNOWN".to_owned(), |lag| format!("{:.1} s", lag.as_secs_f64()));
+        vec![node.node.to_string(), node.peer_address.clone(), lag]
+    };
+    format!("\n{}", table(&["standby", "peers", "lag"], standbys.nodes.iter().map(row).collect()))
+}
+
+pub(super) async fn forget(admin: &Admin, address: &str, common: &CommonArgs) -> Outcome {
+    if admin.standbys().await?.nodes.iter().all(|node| node.peer_address != address) {
+        return Err(Failure::new(format!(
+            "no standby has the address {address:?}: see `phalanx cluster status`"
+        )));
+    }
+    admin.forget_standby(address).await?;
+    show(common.output, &json!({ "forgotten": address }), || format!("the standby at {address} is forgotten"))
+}
+
+pub(super) async fn promote(dry_run: bool, force: bool, common: &CommonArgs) -> Outcome {
+    let mode = match (dry_run, force) {
+        (true, _) => PromoteMode::DryRun,
+        (false, true) => PromoteMode::Forced,
+        (false, false) => PromoteMode::Checked,
+    };
+    let admin = admin(common)?;
+    let mut last_note = String::new();
+    loop {
+        let promotion = admin.promote(mode).await?;
+        match &promotion.waits_for {
+            Some(why) if dry_run => return Err(Failure::new(format!("a promotion is under way: {why}"))),
+            Some(why) => report_progress(&mut last_note, why.clone()),
+            None => return show(common.output, &report_json(&promotion), || report_text(&promotion)),
+        }
+        tokio::time::sleep(POLL_PAUSE).await;
+    }
+}
+
+fn report_json(promotion: &Promotion) -> Value {
+    let group = |group: &PromotedGroup| {
+        json!({
+            "group": group.group,
+            "complete_until_ms": group.complete_until.map(unix_ms),
+            "dropped_queues": group.dropped_queues,
+            "dropped_count": group.dropped_count,
+            "emptied_queues": group.emptied_queues,
+            "emptied_count": group.emptied_count,
+        })
+    };
+    json!({
+        "cluster_id": promotion.cluster_id.map(|id| id.to_string()),
+        "former_cluster_id": promotion.former_cluster_id.map(|id| id.to_string()),
+        "groups": promotion.groups.iter().map(group).collect::<Vec<_>>(),
+        "absent_nodes": promotion.absent_nodes,
+        "objections": promotion.objections,
+    })
+}
+
+fn report_text(promotion: &Promotion) -> String {
+    let names = |count: u64, names: &[String]| match count {
+        0 => String::new(),
+        _ => format!("{count}: {}", names.join(", ")),
+    };
+    let row = |group: &PromotedGroup| {
+        let missing = group.complete_until.map_or("EVERYTHING".to_owned(), |time| {
+            format!("what happened after {}", time_text(unix_ms(time)))
+        });
+        vec![
+            group_name(group.group),
+            missing,
+            names(group.dropped_count, &group.dropped_queues),
+            names(group.emptied_count, &group.emptied_queues),
+        ]
+    };
+    let head = ["group", "may lack", "new queues that are gone", "moving queues that are empty"];
+    let mut lines = vec![table(&head, promotion.groups.iter().map(row).collect())];
+    if !promotion.absent_nodes.is_empty() {
+        let nodes = node_list(&promotion.absent_nodes);
+        lines.push(format!("these nodes take no part, and need an empty data directory afterwards: {nodes}"));
+    }
+    lines.extend(promotion.objections.iter().map(|why| format!("needs --force: {why}")));
+    lines.push(match promotion.cluster_id {
+        Some(id) => format!("this region is cluster {id} now: keep clients away from the first region"),
+        None => "nothing was changed".to_owned(),
+    });
+    lines.join("\n")
+}

@@ -1,0 +1,224 @@
+//! Works out the new cluster, and the report of what it may lack.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use phalanx_proto::raft::v1::{
+    ClusterPlan as WirePlan, InventoryRequest, InventoryResponse, PlannedGroup, PlannedNode, PlannedReplica,
+    PromotionDecision,
+};
+use phalanx_proto::v1;
+use phalanx_state_machine::catalog::Catalog;
+use phalanx_state_machine::command::NodeState;
+use phalanx_state_machine::ids::{CATALOG, NodeId, RaftGroupId};
+use phalanx_state_machine::machine::Machine;
+use phalanx_state_machine::promotion::{self, Inventory, Promotion, ShardLosses};
+use prost::Message as _;
+
+use super::layout;
+use super::state::{StandbyState, Survey};
+use crate::backup::lineage::RestoredLineage;
+use crate::control::catalog_reconciler;
+use crate::convert::id_bytes;
+use crate::identity::ClusterPlan;
+
+/// Time that a sibling has to send an inventory or a decision.
+pub(super) const READ_DEADLINE: Duration = Duration::from_secs(30);
+/// Most queues that a report names for one shard and one kind of loss.
+const NAMES_MAX: usize = 100;
+const NO_CATALOG: &str = "this standby has no copy of the catalog yet";
+
+/// The replica of a group that has most.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Furthest {
+    node: NodeId,
+    pub next_index: u64,
+    /// The least of all replicas.
+    lag_ms: Option<u64>,
+}
+
+/// The changes of a promotion, without the new cluster.
+struct Comparison {
+    changes: Promotion,
+    losses: BTreeMap<RaftGroupId, ShardLosses>,
+    /// What was compared of each group, the catalog first.
+    next_indexes: Vec<u64>,
+    report: v1::PromoteResponse,
+}
+
+pub(super) fn furthest(survey: &Survey) -> BTreeMap<RaftGroupId, Furthest> {
+    let mut furthest: BTreeMap<_, Furthest> = BTreeMap::new();
+    for (&node, response) in survey {
+        for position in &response.positions {
+            let best = furthest.entry(position.group).or_default();
+            best.lag_ms = best.lag_ms.into_iter().chain(position.lag_ms).min();
+            if position.next_index >= best.next_index {
+                *best = Furthest { node, next_index: position.next_index, ..*best };
+            }
+        }
+    }
+    furthest
+}
+
+pub(super) fn absent_nodes(state: &StandbyState, survey: &Survey) -> Vec<NodeId> {
+    state.siblings.keys().copied().filter(|node| !survey.contains_key(node)).collect()
+}
+
+/// Refuses what no force can make work.
+pub(super) fn check_majorities(state: &StandbyState, survey: &Survey) -> Result<(), String> {
+    state.read_catalog(|_| ()).ok_or(NO_CATALOG)?;
+    let layout = state.layout();
+    for group in state.known_groups() {
+        let replicas = layout::replicas(&layout, group);
+        if replicas.iter().filter(|row| survey.contains_key(&row.1)).count() * 2 <= replicas.len() {
+            return Err(format!(
+                "group {group} would have no majority: start the standbys {:?}, with empty disks if need be",
+                absent_nodes(state, survey)
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// What only force overrides.
+pub(super) fn objections(state: &StandbyState, survey: &Survey) -> Vec<String> {
+    let mut objections = Vec::new();
+    if survey.values().any(|node| node.sees_first_region) {
+        objections.push("the first region serves, so both would deliver the same messages".to_owned());
+    }
+    objections
+        .extend(absent_nodes(state, survey).iter().map(|node| format!("standby {node} does not answer")));
+    let furthest = furthest(survey);
+    let replica_count = state.config.replicas();
+    state.read_catalog(|catalog| {
+        let shards = || catalog.groups().filter(|row| row.group != CATALOG && row.is_open());
+        let empty = shards().filter(|row| furthest.get(&row.group).is_none_or(|best| best.next_index == 0));
+        objections.extend(empty.map(|row| format!("no standby has an open copy of shard {}", row.group)));
+        let promised = shards().map(|row| row.replicas.len()).max().unwrap_or(0);
+        if replica_count < promised {
+            objections.push(format!("messages would be kept on {replica_count} nodes instead of {promised}"));
+        }
+    });
+    objections
+}
+
+pub(super) fn own_inventory(state: &StandbyState, group: RaftGroupId) -> Option<InventoryResponse> {
+    let (inventory, next_index) = state.group(group)?.read_with_next_index(Machine::inventory);
+    Some(InventoryResponse { inventory: inventory.encode_to_vec().into(), next_index })
+}
+
+async fn read_inventory(
+    state: &StandbyState,
+    group: RaftGroupId,
+    best: Furthest,
+) -> Option<(Inventory, u64)> {
+    let response = match state.siblings.get(&best.node).cloned() {
+        _ if best.next_index == 0 => InventoryResponse::default(),
+        None => own_inventory(state, group)?,
+        Some(mut client) => {
+            let response = tokio::time::timeout(READ_DEADLINE, client.inventory(InventoryRequest { group }));
+            response.await.ok()?.ok()?.into_inner()
+        }
+    };
+    Some((Inventory::decode(response.inventory).ok()?, response.next_index))
+}
+
+async fn compare(state: &StandbyState, survey: &Survey, surveyed_ms: u64) -> Result<Comparison, String> {
+    let furthest = furthest(survey);
+    let groups = state.known_groups();
+    let mut inventories = BTreeMap::new();
+    let mut next_indexes = Vec::new();
+    for &group in groups.iter().filter(|group| **group != CATALOG) {
+        let read = read_inventory(state, group, furthest.get(&group).copied().unwrap_or_default()).await;
+        let (inventory, next_index) = read.ok_or_else(|| format!("shard {group} cannot be read now"))?;
+        inventories.insert(group, inventory);
+        next_indexes.push(next_index);
+    }
+    let (planned, next_index) = state.group(CATALOG).ok_or(NO_CATALOG)?.read_with_next_index(|machine| {
+        Some(promotion::plan(machine.catalog_state()?, &inventories, catalog_reconciler::put_of))
+    });
+    next_indexes.insert(0, next_index);
+    let (changes, losses) = planned.ok_or(NO_CATALOG)?;
+    let complete_ms = |group| Some(surveyed_ms.saturating_sub(furthest.get(&group)?.lag_ms?));
+    let none = ShardLosses::default();
+    let describe = |group| {
+        let ShardLosses { dropped, emptied, .. } = losses.get(&group).unwrap_or(&none);
+        let limiting = if dropped.is_empty() { group } else { CATALOG };
+        v1::PromotedGroup {
+            group,
+            complete_until_ms: complete_ms(group).min(complete_ms(limiting)),
+            dropped_queues: dropped.iter().take(NAMES_MAX).cloned().collect(),
+            dropped_count: dropped.len() as u64,
+            emptied_queues: emptied.iter().take(NAMES_MAX).cloned().collect(),
+            emptied_count: emptied.len() as u64,
+        }
+    };
+    let report = v1::PromoteResponse {
+        former_cluster_id: state.layout().cluster_id,
+        groups: groups.into_iter().map(describe).collect(),
+        absent_nodes: absent_nodes(state, survey),
+        ..Default::default()
+    };
+    Ok(Comparison { changes, losses, next_indexes, report })
+}
+
+/// What a promotion would report now.
+pub(super) async fn rehearse(state: &StandbyState, survey: &Survey) -> Result<v1::PromoteResponse, String> {
+    let report = compare(state, survey, state.platform.clock.wall_ms()).await?.report;
+    Ok(v1::PromoteResponse { objections: objections(state, survey), ..report })
+}
+
+/// The decision for nodes that are level. The survey must be fresh.
+pub(super) async fn make(state: &StandbyState, survey: &Survey) -> Result<PromotionDecision, String> {
+    let Comparison { mut changes, losses, next_indexes, mut report } =
+        compare(state, survey, state.platform.clock.wall_ms()).await?;
+    let furthest = furthest(survey);
+    let surveyed = report.groups.iter().map(|row| furthest.get(&row.group).map_or(0, |best| best.next_index));
+    if !surveyed.eq(next_indexes.iter().copied()) {
+        return Err("a standby has found more entries".to_owned());
+    }
+    let plan = new_plan(state, survey);
+    report.cluster_id = plan.cluster_id.clone();
+    changes.cluster = catalog_reconciler::bootstrap(&ClusterPlan::from_proto(&plan).ok_or("a malformed id")?);
+    for absent in changes.cluster.nodes.iter_mut().filter(|row| !survey.contains_key(&row.node)) {
+        absent.set_state(NodeState::Lost);
+    }
+    let mut lineage = RestoredLineage::new(&report.cluster_id, &report.former_cluster_id, 0);
+    lineage.sequence_ends.extend(losses.into_values().flat_map(|shard| shard.sequence_ends));
+    changes.records = state.read_catalog(|catalog| lineage.records(catalog.queues())).ok_or(NO_CATALOG)?;
+    Ok(PromotionDecision {
+        plan: Some(plan),
+        next_indexes,
+        changes: changes.encode_to_vec().into(),
+        report: report.encode_to_vec().into(),
+    })
+}
+
+/// An absent node keeps its votes, on a disk that does not exist. So quorums are as large as with it, and an
+/// empty disk can take its place.
+fn new_plan(state: &StandbyState, survey: &Survey) -> WirePlan {
+    let new_id = || id_bytes(state.platform.entropy.new_id());
+    let nodes = state.config.members().into_iter().map(|member| {
+        survey.get(&member.id).and_then(|response| response.node.clone()).unwrap_or_else(|| PlannedNode {
+            node: member.id,
+            store_id: new_id(),
+            client_address: member.client,
+            peer_address: member.peer,
+            zone: member.zone,
+        })
+    });
+    let layout = state.layout();
+    let groups = state.known_groups().into_iter().map(|group| {
+        let replicas = layout::replicas(&layout, group).into_iter();
+        PlannedGroup {
+            group,
+            replicas: replicas.map(|(replica, node)| PlannedReplica { replica, node }).collect(),
+        }
+    });
+    WirePlan {
+        cluster_id: new_id(),
+        nodes: nodes.collect(),
+        groups: groups.collect(),
+        level: state.read_catalog(Catalog::level).unwrap_or(0),
+    }
+}

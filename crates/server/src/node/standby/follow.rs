@@ -1,0 +1,251 @@
+//! Polls each node of the first region, and each sibling, for its positions and for entries.
+//!
+//! Every source has a prefix of the same committed log, so it does not matter for safety which one supplies.
+//! Invariant: a replica takes nothing from the first region after an order to promote, and nothing at all
+//! after the decision.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::join_all;
+use phalanx_proto::raft::v1::region_client::RegionClient;
+use phalanx_proto::raft::v1::{FollowRequest, FollowResponse, FollowedEntries, WantedEntries};
+use phalanx_state_machine::feature_level::LEVEL;
+use phalanx_state_machine::ids::NodeId;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::lag::Sighting;
+use super::state::{StandbyState, dial};
+use super::{StandbyError, layout};
+use crate::control::placement::catalog_watch::nodes_of;
+use crate::platform;
+
+/// Time between two calls to a source that had no more than it sent.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Time for a response, which may have megabytes. A dead connection is noticed sooner, by its keepalive.
+const POLL_DEADLINE: Duration = Duration::from_secs(30);
+/// Time between two checks for nodes that have joined or left the first region.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
+/// Most copies that a node receives at a time.
+const COPIES_MAX: usize = 2;
+/// Pause after a copy has failed.
+const COPY_RETRY: Duration = Duration::from_secs(1);
+
+struct Source {
+    state: Arc<StandbyState>,
+    address: String,
+    client: RegionClient,
+    sibling: Option<NodeId>,
+    /// The node that has answered there; 0: none has.
+    node: AtomicU64,
+    /// Cancelled when replicas must take no more from it.
+    barred: CancellationToken,
+    copies: Arc<Semaphore>,
+}
+
+/// The siblings, and the addresses of `cluster.standby_of`.
+fn configured_sources(state: &Arc<StandbyState>, copies: &Arc<Semaphore>) -> Vec<Arc<Source>> {
+    let siblings = state.config.members().into_iter().filter(|member| member.id != state.config.node.id);
+    let siblings = siblings.map(|member| Source::new(state, &member.peer, Some(member.id), copies));
+    let first_region =
+        state.config.standby_sources().map(|address| Source::new(state, address, None, copies));
+    siblings.chain(first_region).collect()
+}
+
+/// Waits until the followed cluster is known. `false`: the siblings were promoted before this disk came.
+pub(super) async fn find_cluster(state: &Arc<StandbyState>) -> Result<bool, StandbyError> {
+    let sources = configured_sources(state, &Arc::new(Semaphore::new(0)));
+    while state.record().layout.is_none() {
+        let survey = state.survey().await;
+        if survey.values().any(|node| node.is_member) {
+            return Ok(false);
+        }
+        if survey.values().all(|node| node.promoted_cluster_id.is_empty()) {
+            let responses = join_all(sources.iter().map(|source| source.ask(Vec::new(), None))).await;
+            if let Some(response) = responses.iter().flatten().next() {
+                state.change_record(|record| record.layout = Some(layout::new(&state.config, response)))?;
+                break;
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    tracing::info!(of = state.config.cluster.standby_of, "runs as a standby");
+    Ok(true)
+}
+
+/// Polls the configured sources, and the other nodes that the catalog names.
+pub(super) async fn run(state: &Arc<StandbyState>) -> Infallible {
+    let copies = Arc::new(Semaphore::new(COPIES_MAX));
+    let configured = configured_sources(state, &copies);
+    let mut tasks = JoinSet::new();
+    for source in &configured {
+        tasks.spawn(Arc::clone(source).keep_polling().boxed());
+    }
+    let mut discovered: BTreeMap<String, DropGuard> = BTreeMap::new();
+    loop {
+        tokio::time::sleep(DISCOVERY_INTERVAL).await;
+        let seeds = || configured.iter().filter(|source| source.sibling.is_none());
+        let mut nodes = state.read_catalog(nodes_of).unwrap_or_default();
+        // A configured address may be the only way to its node, and is known by its first response.
+        if seeds().filter(|seed| seed.node.load(Ordering::Relaxed) == 0).count() >= nodes.len() {
+            nodes.clear();
+        }
+        nodes.retain(|row| seeds().all(|seed| seed.node.load(Ordering::Relaxed) != row.node));
+        nodes.retain(|row| seeds().all(|seed| seed.address != row.peer_address));
+        discovered.retain(|address, _| nodes.iter().any(|row| row.peer_address == *address));
+        for row in nodes {
+            discovered.entry(row.peer_address).or_insert_with_key(|address| {
+                let source = Source::new(state, address, None, &copies);
+                let guard = source.barred.clone().drop_guard();
+                tasks.spawn(source.keep_polling().boxed());
+                guard
+            });
+        }
+        while tasks.try_join_next().is_some() {}
+    }
+}
+
+impl Source {
+    fn new(
+        state: &Arc<StandbyState>,
+        address: &str,
+        sibling: Option<NodeId>,
+        copies: &Arc<Semaphore>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            state: Arc::clone(state),
+            address: address.to_owned(),
+            client: dial(&state.platform, address),
+            sibling,
+            node: AtomicU64::new(0),
+            barred: if sibling.is_some() { &state.stop } else { &state.ordered }.child_token(),
+            copies: Arc::clone(copies),
+        })
+    }
+
+    async fn ask(&self, wanted: Vec<WantedEntries>, lag_ms: Option<u64>) -> Option<FollowResponse> {
+        let request = FollowRequest {
+            cluster_id: self.state.layout().cluster_id,
+            level: LEVEL,
+            node: self.state.config.node.id,
+            peer_address: self.state.config.peer_address(),
+            lag_ms,
+            wanted,
+        };
+        let why = match tokio::time::timeout(POLL_DEADLINE, self.client.clone().follow(request)).await {
+            Ok(Ok(response)) => {
+                self.state.failures.lock().remove(&self.address);
+                self.node.store(response.get_ref().node, Ordering::Relaxed);
+                return Some(response.into_inner());
+            }
+            Ok(Err(error)) if error.code() == tonic::Code::Unimplemented => {
+                "it runs an older version, or this is not its peer address".to_owned()
+            }
+            Ok(Err(error)) => error.message().to_owned(),
+            Err(_) => "no response in time".to_owned(),
+        };
+        if self.state.failures.lock().insert(self.address.clone(), why.clone()).is_none() {
+            tracing::warn!(address = self.address, why, "this standby gets nothing from a node");
+        }
+        None
+    }
+
+    async fn keep_polling(self: Arc<Self>) {
+        let mut round_trip_ms = 0;
+        let mut round = 0;
+        while !self.barred.is_cancelled() {
+            let next_poll = Instant::now() + POLL_INTERVAL;
+            let asked_ms = self.state.now_ms();
+            // The report ages on its way.
+            let lag_ms = self.state.own_lag().lag_ms.map(|lag_ms| lag_ms + round_trip_ms);
+            let mut wanted = self.wanted();
+            // In turns, so that a busy group does not fill every response.
+            round = (round + 1) % wanted.len().max(1);
+            wanted.rotate_left(round);
+            if let Some(response) = self.ask(wanted, lag_ms).await {
+                round_trip_ms = self.state.now_ms().abs_diff(asked_ms);
+                if self.take(response, asked_ms).await {
+                    continue;
+                }
+            }
+            tokio::time::sleep_until(next_poll).await;
+        }
+        self.state.failures.lock().remove(&self.address);
+    }
+
+    fn wanted(&self) -> Vec<WantedEntries> {
+        let replicas = self.state.all_replicas().into_iter().filter(|replica| {
+            replica.is_open()
+                && replica.intake.try_lock().is_ok()
+                && replica.supplier(&self.state).as_ref() == Some(&self.address)
+        });
+        replicas
+            .map(|one| WantedEntries { group: one.group, from_index: one.lag.lock().next_index() })
+            .collect()
+    }
+
+    /// Returns whether entries were stored, and the source has more.
+    async fn take(self: &Arc<Self>, mut response: FollowResponse, asked_ms: i64) -> bool {
+        let received_ms = self.state.now_ms();
+        for position in &response.positions {
+            if let Some(replica) = self.state.replicas.lock().get(&position.group) {
+                let sighting =
+                    Sighting { position: position.clone(), sibling: self.sibling, asked_ms, received_ms };
+                replica.lag.lock().observe(&self.address, sighting);
+            }
+        }
+        let stored = std::mem::take(&mut response.entries).into_iter().map(|one| self.store(one, &response));
+        join_all(stored).await.contains(&Some(true))
+    }
+
+    /// Keeps a replica's failure for the status, until it succeeds again.
+    fn note_outcome<T>(&self, group_id: u64, outcome: Result<T, tonic::Status>) -> Option<T> {
+        let subject = format!("group {group_id}");
+        let mut failures = self.state.failures.lock();
+        let was_failing = failures.remove(&subject).is_some();
+        if let Err(error) = &outcome {
+            failures.insert(subject, error.message().to_owned());
+            if !was_failing {
+                tracing::warn!(group_id, why = error.message(), "a standby replica gets no further");
+            }
+        }
+        outcome.ok()
+    }
+
+    /// Returns whether the source has more; `None` if nothing was stored.
+    async fn store(self: &Arc<Self>, followed: FollowedEntries, response: &FollowResponse) -> Option<bool> {
+        let FollowedEntries { group: group_id, entries } = followed;
+        let position = response.positions.iter().find(|position| position.group == group_id)?.clone();
+        let replica = self.state.replicas.lock().get(&group_id).cloned()?;
+        let intake = Arc::clone(&replica.intake).try_lock_owned().ok()?;
+        if self.barred.is_cancelled() || self.state.record().decision.is_some() {
+            return None;
+        }
+        let group = self.state.group(group_id)?;
+        if !entries.is_empty() {
+            let next_index = self.note_outcome(group_id, group.follow(entries).await)?;
+            replica.lag.lock().advance(next_index);
+            return Some(next_index < position.next_index);
+        }
+        let permit = Arc::clone(&self.copies).try_acquire_owned().ok()?;
+        let source = Arc::clone(self);
+        platform::spawn(async move {
+            let _held = (intake, permit);
+            let copied = group.follow_by_copy(&source.address, &position, &source.barred).await;
+            if source.note_outcome(group_id, copied).is_none() {
+                source.barred.run_until_cancelled(tokio::time::sleep(COPY_RETRY)).await;
+            }
+            if let Ok(next_index) = group.follow(Vec::new()).await {
+                replica.lag.lock().advance(next_index);
+            }
+        });
+        None
+    }
+}

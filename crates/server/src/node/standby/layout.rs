@@ -1,0 +1,36 @@
+//! Which standby has which replica. It follows from the configuration alone, so the nodes need not agree on
+//! anything before a promotion.
+
+use phalanx_proto::raft::v1::{FollowResponse, StandbyLayout};
+use phalanx_state_machine::catalog::GROUPS_MAX;
+use phalanx_state_machine::ids::{CATALOG, NodeId, RaftGroupId, ReplicaId};
+
+use crate::config::NodeConfig;
+
+/// More slots than a cluster gives. A standby must never find its own id among the members of a group.
+const SLOTS_PER_CLUSTER: u64 = 1 << 24;
+const SLOTS_PER_GROUP: u64 = 64;
+const _: () = assert!(GROUPS_MAX as u64 * SLOTS_PER_GROUP < SLOTS_PER_CLUSTER / 2);
+
+/// The layout for following the cluster that has sent `response`.
+pub(super) fn new(config: &NodeConfig, response: &FollowResponse) -> StandbyLayout {
+    StandbyLayout {
+        cluster_id: response.cluster_id.clone(),
+        first_slot: (response.last_slot / SLOTS_PER_CLUSTER + 1) * SLOTS_PER_CLUSTER,
+        nodes: config.members().iter().map(|member| member.id).collect(),
+        replicas_per_shard: config.replicas() as u32,
+    }
+}
+
+pub(super) fn fits(layout: &StandbyLayout, config: &NodeConfig) -> bool {
+    config.members().iter().map(|member| &member.id).eq(&layout.nodes)
+        && config.replicas() == layout.replicas_per_shard as usize
+}
+
+/// The replicas of a group. Each prefers those before it to the first region, so that an entry usually
+/// crosses the distance once.
+pub(super) fn replicas(layout: &StandbyLayout, group: RaftGroupId) -> Vec<(ReplicaId, NodeId)> {
+    let nodes = layout.nodes.iter().copied().cycle().skip(group as usize).take(layout.nodes.len());
+    let count = if group == CATALOG { layout.nodes.len() } else { layout.replicas_per_shard as usize };
+    (layout.first_slot + group * SLOTS_PER_GROUP..).zip(nodes).take(count).collect()
+}

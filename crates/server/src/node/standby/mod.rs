@@ -1,0 +1,181 @@
+//! A standby node: it follows a cluster in another region until it is promoted (ADR 0074).
+//!
+//! This is a stage of a node's start. The node is a member of no cluster meanwhile, and serves no clients.
+//! - [`replicas`] opens a replica of the catalog, and of each shard that the [`layout`] puts here.
+//! - [`follow`] polls the first region and the other standbys, its siblings. [`lag`] judges their responses.
+//! - [`promotion`] agrees with the siblings on one [`decision`], and carries that out.
+//! - [`services`] answers siblings and operators.
+
+mod decision;
+mod follow;
+mod lag;
+mod layout;
+mod promotion;
+mod replicas;
+mod services;
+mod state;
+
+use std::sync::{Arc, Weak};
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use phalanx_storage::wal::Wal;
+use tokio::task::JoinSet;
+
+use super::OnFatal;
+use super::peer_service::NodeService;
+use super::platform::Platform;
+use super::runtime::NodeRuntime;
+use crate::admin_http::metrics::Metrics;
+use crate::auth::audit::AuditOptions;
+use crate::config::NodeConfig;
+use crate::identity::IdentityError;
+use crate::identity::standby::StandbyFile;
+use crate::identity::store::IdentityStore;
+use crate::net::listener::{self, ClientRoutes, LateRoutes, ShutdownSignals};
+use crate::net::transport::BoundListener;
+use crate::{admin_http, platform};
+use state::StandbyState;
+
+/// Why a standby node cannot go on.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StandbyError {
+    /// One of its files.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// One of its replicas.
+    #[error("promote a replica of this standby; if that keeps failing, replace the node's disk")]
+    Replica(#[from] phalanx_raft::OpenError),
+    /// The data directory does not fit the configuration, or the other nodes.
+    #[error("{0}")]
+    Refused(&'static str),
+}
+
+/// Whether the node starts as a standby.
+pub(super) fn is_wanted(
+    config: &NodeConfig,
+    platform: &Platform,
+    identity_store: &IdentityStore,
+) -> Result<bool, StandbyError> {
+    let file = StandbyFile::new(&platform.disk, &config.node.data_dir);
+    let is_configured = config.standby_sources().next().is_some();
+    if identity_store.identity().is_some() {
+        if is_configured && !file.exists()? {
+            return Err(StandbyError::Refused(
+                "cluster.standby_of is set, but this disk is a member of a cluster: a standby starts with \
+                 an empty data directory",
+            ));
+        }
+        if is_configured {
+            tracing::warn!("this region was promoted and follows nothing: remove cluster.standby_of");
+        }
+        return Ok(false);
+    }
+    let record = file.load()?;
+    match &record.layout {
+        Some(_) if !is_configured => Err(StandbyError::Refused(
+            "this is the disk of a standby: set cluster.standby_of again, and run `phalanx cluster promote` \
+             to make its region a cluster",
+        )),
+        Some(stored) if !layout::fits(stored, config) => Err(StandbyError::Refused(
+            "the ids in peers, or cluster.replicas, have changed since this standby began: change them \
+             back, or wipe the data directories of the standby region",
+        )),
+        None if is_configured => {
+            file.save(&record)?;
+            // A node that is not among the peers joins them after their promotion.
+            Ok(config.members().iter().any(|member| member.id == config.node.id))
+        }
+        _ => Ok(is_configured),
+    }
+}
+
+/// Follows the first region. Returns when the node may start as a member of its own region's cluster, with
+/// the addresses of the listeners free again.
+pub(super) fn run<'a>(
+    runtime: &'a NodeRuntime,
+    (config, platform): (&'a NodeConfig, &'a Platform),
+    (wal, identity_store): (&'a Arc<Wal>, &'a Arc<IdentityStore>),
+    listeners: [BoundListener; 3],
+    on_fatal: &'a OnFatal,
+) -> BoxFuture<'a, Result<(), StandbyError>> {
+    Box::pin(async move {
+        let stop = runtime.stop.child_token();
+        let state = StandbyState::new(config, platform, wal, identity_store, stop.clone())?;
+        identity_store.set_standby(true);
+        runtime.health.set_unready_reason(Some("this standby waits for its first copy".to_owned()));
+        let late = LateRoutes::default();
+        let mut tasks = serve(runtime, &state, listeners, &late);
+        let promoted = async {
+            if !follow::find_cluster(&state).await? {
+                return Ok(());
+            }
+            let groups = replicas::new_groups(&state, Arc::clone(on_fatal));
+            late.raft.get_or_init(|| listener::raft_routes(&groups));
+            // Also if the start is cancelled.
+            let (stopped, closing) = (stop.clone().cancelled_owned(), Arc::clone(&groups));
+            platform::spawn(async move {
+                stopped.await;
+                closing.shutdown().await;
+            });
+            let decision = tokio::select! {
+                biased;
+                decision = promotion::agree(&state).boxed() => decision?,
+                never = replicas::keep_open(&state, &groups, &runtime.health).boxed() => match never {},
+                never = follow::run(&state).boxed() => match never {},
+            };
+            promotion::carry_out(&state, &groups, &decision).await
+        };
+        let outcome = promoted.boxed().await;
+        runtime.health.set_unready_reason(Some("it starts as a member of its cluster".to_owned()));
+        identity_store.set_standby(false);
+        stop.cancel();
+        tasks.shutdown().await;
+        outcome
+    })
+}
+
+fn serve(
+    runtime: &NodeRuntime,
+    state: &Arc<StandbyState>,
+    [client, peer, admin]: [BoundListener; 3],
+    late: &LateRoutes,
+) -> JoinSet<()> {
+    let (config, access) = (&state.config, &state.platform.access);
+    access.audit.start(AuditOptions {
+        clock: Arc::clone(&state.platform.clock),
+        records_browsing: config.audit.browse,
+        has_names: access.is_enabled(),
+    });
+    let ending = ShutdownSignals { drain: state.stop.clone(), abort: state.stop.clone() };
+    late.api.get_or_init(|| services::peer_routes(state));
+    let node =
+        NodeService::new(Arc::clone(&state.identity_store), Arc::default(), config.host.version.clone());
+    let peers = listener::serve_peers(peer, node, late.clone(), ending.clone());
+    let limits = config.limits.clone();
+    let routes =
+        ClientRoutes::new(services::client_routes(state), &limits, Arc::default(), Arc::clone(access));
+    let clients = async move { listener::serve_clients(client, routes, &limits, ending).await };
+    let weak = Arc::downgrade(state);
+    let metrics = Metrics {
+        health: Arc::clone(&runtime.health),
+        log_writes: runtime.committer.write_times(),
+        descriptors: None,
+        state: Weak::new(),
+        own_standby: Some(Box::new(move || Some(weak.upgrade()?.own_lag()))),
+    };
+    let (health, committer) = (Arc::clone(&runtime.health), Arc::clone(&runtime.committer));
+    let mut tasks = JoinSet::new();
+    tasks.spawn(peers.map(log_failure).boxed());
+    tasks.spawn(clients.map(log_failure).boxed());
+    tasks.spawn(admin_http::serve(admin, metrics, state.stop.clone()).map(log_failure).boxed());
+    tasks.spawn(async move { health.run_heartbeat(committer).await }.boxed());
+    tasks
+}
+
+fn log_failure(served: Result<(), impl std::fmt::Display>) {
+    if let Err(error) = served {
+        tracing::error!(%error, "a listener of the standby failed");
+    }
+}

@@ -1,0 +1,183 @@
+//! The steps of a promotion, which each standby takes by itself once it has the order.
+//!
+//! 1. It stores the order, passes it on, and takes from its siblings what they have more.
+//! 2. When all are level, the lowest node makes a decision. Each node stores that if its replicas are exactly
+//!    where the decision says.
+//! 3. When a majority has stored it, each node rewrites its replicas and then its identity.
+//!
+//! Invariant: a disk stores only one decision ever, so at most one is carried out. Every step may be repeated.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::join_all;
+use phalanx_proto::raft::v1::{PromotionDecision, ReadPromotionRequest, SurveyResponse};
+use phalanx_raft::{Groups, PeerNode};
+use phalanx_state_machine::promotion::Promotion;
+use prost::Message as _;
+
+use super::state::{StandbyState, Survey};
+use super::{StandbyError, decision, replicas};
+use crate::identity::ClusterPlan;
+
+/// Time between two surveys during a promotion.
+const STEP_PAUSE: Duration = Duration::from_millis(100);
+/// Time between two checks whether the siblings were promoted without this node.
+const IDLE_PAUSE: Duration = Duration::from_secs(2);
+/// How long a forced promotion waits for a node that does not answer, ms.
+const ABSENCE_MS_MAX: i64 = 5_000;
+const LEFT_OUT: StandbyError = StandbyError::Refused(
+    "the other nodes of this region were promoted without this disk. Wipe the data directory and start the \
+     node again: it then takes its place in the new cluster",
+);
+const MALFORMED: StandbyError = StandbyError::Refused("the stored promotion is malformed");
+
+/// Waits for an order, and then for the decision that a majority has stored.
+pub(super) async fn agree(state: &StandbyState) -> Result<PromotionDecision, StandbyError> {
+    // The count of nodes that answer, and since when.
+    let mut attendance = (0, 0);
+    loop {
+        if state.ordered.is_cancelled() && !state.is_detached.load(Ordering::Acquire) {
+            for replica in state.all_replicas() {
+                drop(replica.intake.lock().await);
+            }
+            state.is_detached.store(true, Ordering::Release);
+            tracing::warn!("this standby is being promoted, and follows the first region no more");
+            attendance = (0, 0);
+        }
+        let survey = state.survey().await;
+        if attendance.0 != survey.len() {
+            attendance = (survey.len(), state.now_ms());
+        }
+        let own = &survey[&state.config.node.id];
+        let chosen = survey.values().find(|node| is_chosen(state, &survey, node));
+        if let Some(decision) = &state.record().decision {
+            match chosen {
+                Some(node) if node.promoted_cluster_id == own.promoted_cluster_id => {
+                    return Ok(decision.clone());
+                }
+                Some(_) => return Err(LEFT_OUT),
+                None => *state.waits_for.lock() = "most standbys have yet to store the decision".to_owned(),
+            }
+        } else if !state.ordered.is_cancelled() {
+            if chosen.is_some() {
+                return Err(LEFT_OUT);
+            }
+            state.ordered.run_until_cancelled(tokio::time::sleep(IDLE_PAUSE)).await;
+            continue;
+        } else if own.is_open && own.order.is_some() && !adopt(state, &survey).await? {
+            let has_waited = state.now_ms() - attendance.1 >= ABSENCE_MS_MAX;
+            match decide(state, survey, has_waited).await {
+                Ok(decision) => _ = store(state, decision).await?,
+                Err(why) => *state.waits_for.lock() = why,
+            }
+        }
+        tokio::time::sleep(STEP_PAUSE).await;
+    }
+}
+
+/// Whether the decision that a node has stored is that of the region.
+fn is_chosen(state: &StandbyState, survey: &Survey, node: &SurveyResponse) -> bool {
+    let cluster = &node.promoted_cluster_id;
+    let count = survey.values().filter(|other| other.promoted_cluster_id == *cluster).count();
+    !cluster.is_empty() && (node.is_member || count * 2 > state.siblings.len() + 1)
+}
+
+/// Stores the decision of a sibling. `false`: none has one that this node could store.
+async fn adopt(state: &StandbyState, survey: &Survey) -> Result<bool, StandbyError> {
+    let mut is_any_unread = false;
+    for (id, node) in survey.iter().filter(|(_, node)| !node.promoted_cluster_id.is_empty()) {
+        let Some(mut client) = state.siblings.get(id).cloned() else { continue };
+        let read = client.read_promotion(ReadPromotionRequest {});
+        let Ok(Ok(decision)) = tokio::time::timeout(decision::READ_DEADLINE, read).await else {
+            is_any_unread = true;
+            continue;
+        };
+        if store(state, decision.into_inner()).await? {
+            return Ok(true);
+        }
+        if is_chosen(state, survey, node) {
+            return Err(LEFT_OUT);
+        }
+    }
+    Ok(is_any_unread)
+}
+
+/// The error says what the decision waits for.
+async fn decide(
+    state: &StandbyState,
+    mut survey: Survey,
+    has_waited: bool,
+) -> Result<PromotionDecision, String> {
+    survey.retain(|_, node| node.promoted_cluster_id.is_empty());
+    decision::check_majorities(state, &survey)?;
+    let is_forced = state.record().order.is_some_and(|order| order.is_forced);
+    match decision::absent_nodes(state, &survey).first() {
+        Some(node) if !is_forced => {
+            return Err(format!("standby {node} does not answer: start it, or repeat this with --force"));
+        }
+        Some(node) if !has_waited => return Err(format!("standby {node} does not answer")),
+        _ => {}
+    }
+    let furthest = decision::furthest(&survey);
+    for (id, node) in &survey {
+        if !node.is_open || node.order.is_none() {
+            return Err(format!("standby {id} opens its replicas, or has a damaged one"));
+        }
+        if let Some(behind) =
+            node.positions.iter().find(|one| one.next_index < furthest[&one.group].next_index)
+        {
+            return Err(format!("standby {id} takes the rest of group {} from the others", behind.group));
+        }
+    }
+    match survey.keys().next() {
+        Some(lowest) if *lowest != state.config.node.id => {
+            Err(format!("standby {lowest} compares the shards"))
+        }
+        _ => decision::make(state, &survey).await,
+    }
+}
+
+/// Stores a decision if it names this disk, and the replicas are where it says.
+async fn store(state: &StandbyState, decision: PromotionDecision) -> Result<bool, StandbyError> {
+    let plan = decision.plan.as_ref().and_then(ClusterPlan::from_proto).ok_or(MALFORMED)?;
+    let own = state.config.node.id;
+    let replicas = state.all_replicas();
+    let _intakes = join_all(replicas.iter().map(|replica| replica.intake.lock())).await;
+    let here: BTreeMap<_, _> = state.positions().iter().map(|one| (one.group, one.next_index)).collect();
+    let is_level = plan.groups.iter().zip(&decision.next_indexes).all(|(group, next_index)| {
+        group.replicas.iter().all(|row| row.1 != own) || here.get(&group.group) == Some(next_index)
+    });
+    let fits = is_level && plan.node(own).is_some_and(|row| row.store_id == state.identity_store.store_id());
+    if fits {
+        state.change_record(|record| record.decision = Some(decision))?;
+    }
+    Ok(fits)
+}
+
+/// Makes this disk a member of the new cluster.
+pub(super) async fn carry_out(
+    state: &StandbyState,
+    groups: &Groups,
+    decision: &PromotionDecision,
+) -> Result<(), StandbyError> {
+    *state.waits_for.lock() = "the standbys rewrite their replicas".to_owned();
+    let plan = &decision.plan.as_ref().and_then(ClusterPlan::from_proto).ok_or(MALFORMED)?;
+    let changes = &Promotion::decode(decision.changes.clone()).map_err(|_| MALFORMED)?;
+    let promoted = plan.groups.iter().zip(&decision.next_indexes).map(|(group, &next_index)| async move {
+        groups.close(group.group).await;
+        let Some(own) = group.replicas.iter().find(|row| row.1 == state.config.node.id) else {
+            return Ok(());
+        };
+        let voters = group.replicas.iter().filter_map(|&(replica, node)| {
+            Some((replica, PeerNode { node, address: plan.node(node)?.peer_address.clone() }))
+        });
+        groups.promote(replicas::spec(group.group, own.0), next_index, voters.collect(), changes).await
+    });
+    join_all(promoted).await.into_iter().collect::<Result<(), _>>()?;
+    groups.shutdown().await;
+    state.identity_store.store_promoted_plan(plan)?;
+    tracing::warn!(cluster = %plan.cluster, "this standby was promoted");
+    Ok(())
+}

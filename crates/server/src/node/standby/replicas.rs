@@ -1,0 +1,164 @@
+//! Opens the replicas of a standby node, and begins damaged ones anew: they have promised nothing to anybody.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use phalanx_raft::{GroupSpec, Groups, NodeContext, OpenError, PayloadBudget, RaftOptions};
+use phalanx_state_machine::ids::{CATALOG, NodeId, RaftGroupId, ReplicaId};
+use phalanx_state_machine::machine::MachineKind;
+
+use super::lag::LagTracker;
+use super::layout;
+use super::state::StandbyState;
+use crate::admin_http::Health;
+use crate::auth::access::table_digest;
+use crate::backup::from_disks::IgnoreEffects;
+use crate::identity::read_id;
+use crate::node::OnFatal;
+
+/// Time between two checks for new shards, new access rules and damage.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A replica that the layout puts on this node.
+pub(super) struct StandbyReplica {
+    pub group: RaftGroupId,
+    replica: ReplicaId,
+    /// The siblings from which it prefers to take entries.
+    preferred: Vec<NodeId>,
+    pub lag: Mutex<LagTracker>,
+    /// Held while it is opened, or takes entries or a copy.
+    pub intake: Arc<tokio::sync::Mutex<()>>,
+    is_open: AtomicBool,
+    is_damaged: AtomicBool,
+}
+
+impl StandbyReplica {
+    pub(super) fn is_open(&self) -> bool {
+        self.is_open.load(Ordering::Acquire)
+    }
+
+    pub(super) fn supplier(&self, state: &StandbyState) -> Option<String> {
+        let lag = self.lag.lock();
+        lag.supplier(&self.preferred, state.ordered.is_cancelled(), state.now_ms()).map(str::to_owned)
+    }
+}
+
+pub(super) fn spec(group: RaftGroupId, replica: ReplicaId) -> GroupSpec {
+    let kind = if group == CATALOG { MachineKind::Catalog } else { MachineKind::Shard(group) };
+    GroupSpec { group, replica, kind, peers: Vec::new() }
+}
+
+pub(super) fn new_groups(state: &StandbyState, on_fatal: OnFatal) -> Arc<Groups> {
+    let (platform, limits) = (&state.platform, &state.config.limits);
+    let context = NodeContext {
+        node: state.config.node.id,
+        cluster: read_id(&state.layout().cluster_id).unwrap_or_default(),
+        wal: Arc::clone(&state.wal),
+        engine: Arc::clone(&platform.engine),
+        dialer: Arc::clone(&platform.dialer),
+        executor: Arc::clone(&platform.executor),
+        sink: Arc::new(IgnoreEffects),
+        payload_budget: Arc::new(PayloadBudget::new(limits.payload_memory_bytes)),
+        options: RaftOptions {
+            is_standby: true,
+            refill_timeout: Duration::ZERO,
+            snapshot_bytes_per_second: limits.copy_bytes_per_second,
+            ..platform.raft.clone()
+        },
+        on_fatal: Arc::new(move |error| on_fatal(error.to_string())),
+    };
+    Arc::clone(state.groups.get_or_init(|| Groups::new(context)))
+}
+
+/// Keeps the replicas and the access rules in line with the catalog.
+pub(super) async fn keep_open(state: &StandbyState, groups: &Arc<Groups>, health: &Health) -> Infallible {
+    let mut loaded_rules = None;
+    loop {
+        add_new(state);
+        join_all(state.all_replicas().iter().map(|replica| check(state, groups, replica))).await;
+        if let Some(catalog) = groups.get(CATALOG)
+            && loaded_rules != Some(catalog.read(table_digest))
+        {
+            loaded_rules = Some(state.platform.access.load_rules(&catalog));
+        }
+        if state.read_catalog(|_| ()).is_some() {
+            // There may never be a leader to ask for newer ones.
+            state.platform.access.mark_current();
+        }
+        if !health.is_ready() && state.own_lag().lag_ms.is_some() {
+            health.set_unready_reason(None);
+        }
+        if state.wal.quarantined().node.is_some() && state.own_lag().lag_ms.is_some() {
+            // If that fails, the next round tries again.
+            state.wal.release_node_quarantine(Box::new(drop));
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+fn add_new(state: &StandbyState) {
+    let layout = state.layout();
+    for group in state.known_groups() {
+        let rows = layout::replicas(&layout, group);
+        let Some(own) = rows.iter().position(|row| row.1 == state.config.node.id) else { continue };
+        state.replicas.lock().entry(group).or_insert_with(|| {
+            Arc::new(StandbyReplica {
+                group,
+                replica: rows[own].0,
+                preferred: rows[..own].iter().map(|row| row.1).collect(),
+                lag: Mutex::default(),
+                intake: Arc::default(),
+                is_open: AtomicBool::new(false),
+                is_damaged: AtomicBool::new(false),
+            })
+        });
+    }
+}
+
+async fn check(state: &StandbyState, groups: &Arc<Groups>, replica: &StandbyReplica) {
+    let group_id = replica.group;
+    let breakage = groups.get(group_id).and_then(|group| group.checkpoint_breakage());
+    if replica.is_open() && breakage.is_none() {
+        return;
+    }
+    let Ok(_intake) = replica.intake.try_lock() else { return };
+    // It may have been promoted already, and must not run as a voter here.
+    if state.record().decision.is_some() {
+        return;
+    }
+    replica.is_open.store(false, Ordering::Release);
+    replica.lag.lock().reset();
+    groups.close(group_id).await;
+    let damage = match breakage {
+        Some(why) => why,
+        None => match open(state, groups, replica).await {
+            Ok(()) => return,
+            Err(error @ (OpenError::LogDamaged { .. } | OpenError::NoRefill { .. })) => error.to_string(),
+            Err(error) => return tracing::warn!(group_id, %error, "a standby replica is not open yet"),
+        },
+    };
+    tracing::error!(group_id, damage, "a standby replica is damaged: it is copied again");
+    replica.is_damaged.store(true, Ordering::Release);
+}
+
+async fn open(state: &StandbyState, groups: &Arc<Groups>, replica: &StandbyReplica) -> Result<(), OpenError> {
+    let group = replica.group;
+    if replica.is_damaged.load(Ordering::Acquire) {
+        // It may be all that is left of its group.
+        if replica.supplier(state).is_none() && !state.record().order.is_some_and(|order| order.is_forced) {
+            return Ok(());
+        }
+        groups.discard(group, replica.replica).await?;
+        replica.is_damaged.store(false, Ordering::Release);
+    }
+    let opened = groups.open(spec(group, replica.replica)).await?;
+    let next_index = opened.follow(Vec::new()).await;
+    let next_index = next_index.map_err(|error| OpenError::Raft { group, why: error.to_string() })?;
+    replica.lag.lock().advance(next_index);
+    replica.is_open.store(true, Ordering::Release);
+    Ok(())
+}

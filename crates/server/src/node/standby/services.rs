@@ -1,0 +1,178 @@
+//! What a standby node answers: `Region` to its siblings, and `Standby` to operators. All other calls of
+//! clients get `UNAVAILABLE`, so that they try their next address.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_proto::raft::v1::region_server::{Region, RegionServer};
+use phalanx_proto::raft::v1::{
+    FollowRequest, FollowResponse, InventoryRequest, InventoryResponse, PromotionDecision, PromotionOrder,
+    ReadPromotionRequest, SurveyRequest, SurveyResponse,
+};
+use phalanx_proto::v1;
+use phalanx_proto::v1::standby_server::{Standby, StandbyServer};
+use tonic::service::Routes;
+use tonic::{Request, Response, Status};
+
+use super::decision;
+use super::lag::SILENCE_MS_MAX;
+use super::state::{StandbyState, lag_ms_of};
+use crate::auth::authorize::{self, Authorizer, Rule, Target};
+use crate::auth::caller::{Caller, Listener};
+use crate::auth::denial;
+use crate::routing::standbys;
+use crate::status::{self, Reason};
+
+struct StandbyApi(Arc<StandbyState>);
+
+pub(super) fn peer_routes(state: &Arc<StandbyState>) -> Routes {
+    refusing_others(Routes::new(RegionServer::new(StandbyApi(Arc::clone(state)))))
+}
+
+pub(super) fn client_routes(state: &Arc<StandbyState>) -> Routes {
+    refusing_others(Routes::new(StandbyServer::new(StandbyApi(Arc::clone(state)))))
+}
+
+fn refusing_others(routes: Routes) -> Routes {
+    let refuse = async || {
+        status::unavailable("this node is a standby: it serves clients after `phalanx cluster promote`")
+            .into_http::<axum::body::Body>()
+    };
+    routes.into_axum_router().fallback(refuse).into()
+}
+
+fn refusal(why: impl Into<String>) -> Status {
+    status::new(Reason::Invalid, why)
+}
+
+impl StandbyApi {
+    /// Decides by this node's copy of the access rules, and its own configuration.
+    fn admit(&self, caller: &Caller, rule: &Rule) -> Result<(), Status> {
+        let (platform, target) = (&self.0.platform, &Target::Cluster);
+        let access = &platform.access;
+        let authorizer: &dyn Authorizer =
+            if access.is_enabled() { access.as_ref() } else { platform.authorizer.as_ref() };
+        denial::check_password_holds(caller)?;
+        let allowed = authorize::check(authorizer, caller, rule, target);
+        access.audit.record_call(caller, rule, target, allowed.is_ok());
+        allowed.or_else(|denied| {
+            access.check_rules_are_current()?;
+            Err(denial::to_status(&caller.principal, &denied, target))
+        })
+    }
+}
+
+#[tonic::async_trait]
+impl Standby for StandbyApi {
+    async fn get_standbys(
+        &self,
+        request: Request<v1::GetStandbysRequest>,
+    ) -> Result<Response<v1::GetStandbysResponse>, Status> {
+        self.admit(&Caller::from_request(Listener::Client, &request)?, &authorize::GET_STANDBYS)?;
+        let state = &self.0;
+        let survey = state.survey().await;
+        let nodes = state.config.members().into_iter().map(|member| v1::StandbyNode {
+            node: member.id,
+            peer_address: member.peer,
+            lag_ms: survey.get(&member.id).and_then(lag_ms_of),
+        });
+        let mut problems: Vec<String> =
+            state.failures.lock().iter().map(|(address, why)| format!("{address}: {why}")).collect();
+        if state.wal.is_full() {
+            problems.push("the disk of this standby is full".to_owned());
+        }
+        if state.ordered.is_cancelled() {
+            problems.push(format!("a promotion is under way: {}", state.waits_for.lock()));
+        }
+        Ok(Response::new(v1::GetStandbysResponse {
+            cluster_id: state.layout().cluster_id,
+            is_standby: true,
+            nodes: nodes.collect(),
+            problems,
+        }))
+    }
+
+    async fn promote(
+        &self,
+        request: Request<v1::PromoteRequest>,
+    ) -> Result<Response<v1::PromoteResponse>, Status> {
+        let caller = Caller::from_request(Listener::Client, &request)?;
+        self.admit(&caller, &authorize::PROMOTE)?;
+        let (state, v1::PromoteRequest { dry_run, force }) = (&self.0, request.into_inner());
+        if !state.ordered.is_cancelled() {
+            // Until then, a node that has just started cannot tell whether the first region serves.
+            let unsure_ms = u64::try_from(state.started_ms + SILENCE_MS_MAX - state.now_ms()).unwrap_or(0);
+            let own = state.describe();
+            if !own.is_open || !(force || own.sees_first_region) {
+                tokio::time::sleep(Duration::from_millis(unsure_ms)).await;
+            }
+            let survey = state.survey().await;
+            decision::check_majorities(state, &survey).map_err(refusal)?;
+            if dry_run {
+                return decision::rehearse(state, &survey)
+                    .await
+                    .map(Response::new)
+                    .map_err(status::unavailable);
+            }
+            let objections = decision::objections(state, &survey);
+            if !force && !objections.is_empty() && !state.ordered.is_cancelled() {
+                return Err(refusal(format!("not promoted without --force: {}", objections.join("; "))));
+            }
+            state.platform.access.audit.begin_entry((&caller, &authorize::PROMOTE), &Target::Cluster, Some);
+        }
+        if !dry_run {
+            let taken = state.take_order(PromotionOrder { is_forced: force });
+            taken.map_err(|error| status::unavailable(error.to_string()))?;
+        }
+        let waits_for = state.waits_for.lock().clone();
+        Ok(Response::new(v1::PromoteResponse { waits_for, ..Default::default() }))
+    }
+}
+
+#[tonic::async_trait]
+impl Region for StandbyApi {
+    async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<FollowResponse>, Status> {
+        let (state, request) = (&self.0, request.into_inner());
+        let groups = state.groups.get().ok_or_else(|| status::unavailable("it follows no cluster yet"))?;
+        let layout = state.layout();
+        if !request.cluster_id.is_empty() && request.cluster_id != layout.cluster_id {
+            return Err(refusal("it follows another cluster"));
+        }
+        let positions = state.positions();
+        let entries = standbys::read_entries(groups, &request.wanted).await;
+        standbys::check_level(groups, &request)?;
+        Ok(Response::new(FollowResponse {
+            cluster_id: layout.cluster_id,
+            node: state.config.node.id,
+            last_slot: layout.first_slot - 1,
+            positions,
+            entries,
+        }))
+    }
+
+    async fn survey(&self, request: Request<SurveyRequest>) -> Result<Response<SurveyResponse>, Status> {
+        let SurveyRequest { layout, order } = request.into_inner();
+        if layout.is_some() && layout != self.0.record().layout {
+            return Err(refusal("it follows another cluster, or has other peers"));
+        }
+        if let Some(order) = order.filter(|_| layout.is_some()) {
+            self.0.take_order(order).map_err(|error| status::unavailable(error.to_string()))?;
+        }
+        Ok(Response::new(self.0.describe()))
+    }
+
+    async fn inventory(
+        &self,
+        request: Request<InventoryRequest>,
+    ) -> Result<Response<InventoryResponse>, Status> {
+        let inventory = decision::own_inventory(&self.0, request.get_ref().group);
+        inventory.map(Response::new).ok_or_else(|| status::unavailable("the shard is not open here"))
+    }
+
+    async fn read_promotion(
+        &self,
+        _: Request<ReadPromotionRequest>,
+    ) -> Result<Response<PromotionDecision>, Status> {
+        self.0.record().decision.clone().map(Response::new).ok_or_else(|| refusal("nothing is decided"))
+    }
+}

@@ -1,0 +1,81 @@
+//! A standby over real gRPC: who may promote it and when, and what both sides show. The simulation has the
+//! faults.
+
+use std::time::Duration;
+
+use phalanx_client::{Access, AccessAction, AccessRule, Client, Error, PromoteMode, QueueSettings};
+use phalanx_server::{RunningNode, StartError};
+use tokio::task::JoinHandle;
+
+use crate::access::{PASSWORD, user, with_access_rules};
+use crate::support::{TestCluster, eventually, http_get};
+
+/// Starts node 1 of `standby`. The task ends with its promotion.
+pub fn follow(first: &TestCluster, standby: &mut TestCluster) -> JoinHandle<Result<RunningNode, StartError>> {
+    standby.config_mut(1).cluster.standby_of = first.config(1).peer.listen.clone();
+    tokio::spawn(standby.start(1))
+}
+
+pub async fn lag_metric(cluster: &TestCluster) -> Option<f64> {
+    let (_, page) = http_get(&cluster.config(1).admin.listen, "/metrics").await;
+    let line = page.lines().find(|line| line.starts_with("phalanx_standby_lag_seconds{"))?;
+    line.rsplit(' ').next()?.parse().ok()
+}
+
+fn client_of(standby: &TestCluster, name: &str) -> Client {
+    Client::builder().addresses([standby.client_address(1)]).user(name, PASSWORD).build().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_standby_is_promoted_by_the_copied_rules_once_the_first_region_is_gone() {
+    let dir = tempfile::tempdir().unwrap();
+    let [mut first, mut standby] =
+        [(); 2].map(|()| with_access_rules(TestCluster::new(1), 1, dir.path(), ""));
+    first.start_all().await;
+    let root = user(&first, 1, "administrator", PASSWORD).await.unwrap();
+    for (name, actions) in [("user:ops", AccessAction::ALL.to_vec()), ("user:shop", vec![AccessAction::Send])]
+    {
+        let access =
+            Access { name: name.into(), rules: vec![AccessRule::everywhere(actions)], ..Access::default() };
+        root.admin().put_access(access, Some(PASSWORD)).await.unwrap();
+    }
+    root.admin().create_queue("orders", QueueSettings::default()).await.unwrap();
+    root.send("orders", ["a"]).await.unwrap();
+    let sent = std::time::Instant::now();
+    let promoted = follow(&first, &mut standby);
+    for side in [&first, &standby] {
+        let has_it = |lag: &f64| *lag < sent.elapsed().as_secs_f64();
+        eventually("the standby has the message", async || lag_metric(side).await.filter(has_it)).await;
+    }
+    let ops = client_of(&standby, "ops");
+    eventually("it sees the first region", async || {
+        ops.admin().promote(PromoteMode::DryRun).await.ok()?.objections.pop()
+    })
+    .await;
+    let refusal = ops.admin().promote(PromoteMode::Checked).await.unwrap_err();
+    assert!(refusal.to_string().contains("the first region serves"), "{refusal}");
+    let refusal = root.admin().promote(PromoteMode::Forced).await.unwrap_err();
+    assert!(refusal.to_string().contains("is no standby"), "{refusal}");
+
+    first.stop_all().await;
+    let denied = client_of(&standby, "shop").admin().promote(PromoteMode::Forced).await;
+    assert!(matches!(denied, Err(Error::Denied { .. })), "{denied:?}");
+    let report = eventually("it is promoted", async || {
+        ops.admin().promote(PromoteMode::Forced).await.ok().filter(|report| report.waits_for.is_none())
+    })
+    .await;
+    standby.keep(1, promoted.await.unwrap().unwrap());
+    assert_ne!(report.cluster_id, report.former_cluster_id);
+    assert_eq!(ops.admin().promote(PromoteMode::Checked).await.unwrap().groups, report.groups);
+    assert_eq!(ops.receiver("orders").receive(9, Duration::ZERO).await.unwrap().len(), 1);
+    assert_eq!(ops.admin().standbys().await.unwrap().nodes, []);
+
+    first.start_all().await;
+    assert_eq!(lag_metric(&first).await, Some(f64::INFINITY), "a silent standby is missed after a restart");
+    root.admin().forget_standby(&standby.config(1).peer.listen).await.unwrap();
+    assert_eq!(lag_metric(&first).await, None);
+    first.stop_all().await;
+    let refusal = follow(&standby, &mut first).await.unwrap().err().unwrap();
+    assert!(refusal.to_string().contains("empty data directory"), "{refusal}");
+    standby.stop_all().await;
+}

@@ -1,0 +1,71 @@
+//! A shard's part of a [promotion](crate::promotion).
+
+use super::{Machine, MachineKind, mark_touched, queue_mut};
+use crate::effects::Effects;
+use crate::ids::QueueUid;
+use crate::promotion::{HeldQueue, Inventory, Promotion, ShardCorrection};
+use crate::reply::Reply;
+
+impl Machine {
+    /// What this shard holds. Linear in its queues.
+    #[must_use]
+    pub fn inventory(&self) -> Inventory {
+        let mut queues = self.held_queues(false);
+        queues.extend(self.complete_staged().into_iter().flat_map(|staged| staged.held_queues(true)));
+        let deleted: Vec<QueueUid> = self.tombstones.iter().copied().collect();
+        let uids = queues.iter().map(|queue| queue.row_uid).chain(deleted.last().copied());
+        let last_uid = uids.fold(self.last_restored_uid(), u64::max);
+        Inventory { queues, deleted, moved: self.migrations.keys().copied().collect(), last_uid }
+    }
+
+    fn held_queues(&self, is_staged: bool) -> Vec<HeldQueue> {
+        let all = self.queues.values().chain(self.topics.values());
+        all.map(|queue| queue.to_held(self.topic_of(queue), is_staged)).collect()
+    }
+
+    /// Makes this group's changes. All its replicas must do so once, after the same entry. Linear in queues
+    /// and leases.
+    pub fn promote(&mut self, promotion: &Promotion) {
+        let effects = &mut Effects::dropped();
+        match self.kind {
+            MachineKind::Catalog => self.catalog.promote(promotion),
+            MachineKind::Shard(group) => {
+                self.correct(promotion.shards.get(&group).unwrap_or(&ShardCorrection::default()), effects);
+            }
+        }
+        for uid in self.queues.keys().copied().collect::<Vec<_>>() {
+            self.with_queue(uid, effects, |queue, context| {
+                queue.fence(context);
+                Reply::Done
+            });
+        }
+        self.finish_entry(effects);
+    }
+
+    fn correct(&mut self, correction: &ShardCorrection, effects: &mut Effects) {
+        if correction.opens_staged {
+            self.open_restored(effects);
+        } else {
+            self.discard_restored();
+        }
+        for &uid in &correction.removed {
+            self.remove_queue(uid, effects);
+        }
+        for (uid, migration) in self.migrations.clone() {
+            self.set_migration(uid, Some(migration.ended(self.queue(uid).is_some())));
+            if let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, uid) {
+                // The timers of a closed queue are registered anew.
+                mark_touched(&mut self.touched, queue);
+            }
+        }
+        for put in &correction.created {
+            self.put_and_assign(put, effects);
+        }
+        for inbox in &correction.inboxes {
+            if let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, inbox.target) {
+                mark_touched(&mut self.touched, queue);
+                queue.correct_inbox(inbox);
+            }
+        }
+    }
+}

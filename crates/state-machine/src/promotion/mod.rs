@@ -1,0 +1,134 @@
+//! Turns the replicas of a standby region into a consistent cluster, though each stopped at another moment.
+//!
+//! [`plan`] compares the catalog with an inventory of each shard. Every replica then makes the same
+//! [`Promotion`] changes, outside the log. Invariants afterwards: each queue of the catalog is on exactly the
+//! shard that its row names; no move is under way; no inbox is ahead of its source; no uid, token or record
+//! version of the first region is given again.
+
+mod planner;
+
+pub use planner::{ShardLosses, plan};
+
+use std::collections::BTreeMap;
+
+use crate::catalog::records::RecordRow;
+use crate::command::{Bootstrap, PutQueue};
+use crate::ids::{QueueUid, RaftGroupId, Sequence};
+
+/// A promotion skips at least one whole epoch of each queue's tokens: more than the first region can have
+/// given unseen.
+pub const TOKENS_PER_EPOCH: u64 = 1 << 36;
+
+/// What a shard holds.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Inventory {
+    /// The queues of which it has all rows.
+    #[prost(message, repeated, tag = "1")]
+    pub queues: Vec<HeldQueue>,
+    /// Queues that it knows to be deleted.
+    #[prost(uint64, repeated, tag = "2")]
+    pub deleted: Vec<QueueUid>,
+    /// Queues that have moved to or from it.
+    #[prost(uint64, repeated, tag = "3")]
+    pub moved: Vec<QueueUid>,
+    /// The highest uid that it has heard of.
+    #[prost(uint64, tag = "4")]
+    pub last_uid: QueueUid,
+}
+
+/// A queue, topic, subscription or binding in an [`Inventory`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct HeldQueue {
+    /// Its uid.
+    #[prost(uint64, tag = "1")]
+    pub uid: QueueUid,
+    /// The uid in the keys of its rows. It rises with each move.
+    #[prost(uint64, tag = "2")]
+    pub row_uid: QueueUid,
+    /// It has arrived by a move or a restore, and is not open yet.
+    #[prost(bool, tag = "3")]
+    pub is_staged: bool,
+    /// Namespace and name, for people.
+    #[prost(string, tag = "4")]
+    pub name: String,
+    /// Version of its settings.
+    #[prost(uint64, tag = "5")]
+    pub version: u64,
+    /// The sequence of its next message.
+    #[prost(uint64, tag = "6")]
+    pub next_sequence: Sequence,
+    /// The last number under which a message can have left it for another queue.
+    #[prost(uint64, tag = "7")]
+    pub last_transfer: u64,
+    /// The last number that it has taken from each source.
+    #[prost(btree_map = "uint64, uint64", tag = "8")]
+    pub inboxes: BTreeMap<QueueUid, u64>,
+}
+
+/// The changes of all groups. Stored.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Promotion {
+    /// Id, nodes and groups of the new cluster.
+    #[prost(message, required, tag = "1")]
+    pub cluster: Bootstrap,
+    /// New uids are above this one.
+    #[prost(uint64, tag = "2")]
+    pub last_uid: QueueUid,
+    /// Rows of the catalog that do not match their shard, by rising uid.
+    #[prost(message, repeated, tag = "3")]
+    pub corrections: Vec<QueueCorrection>,
+    /// Records to add, as far as there is room.
+    #[prost(message, repeated, tag = "4")]
+    pub records: Vec<RecordRow>,
+    /// The shards that do not match the catalog.
+    #[prost(btree_map = "uint64, message", tag = "5")]
+    pub shards: BTreeMap<RaftGroupId, ShardCorrection>,
+}
+
+/// New values for a row of the catalog. Its shard has to confirm it again. Stored.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct QueueCorrection {
+    /// The queue.
+    #[prost(uint64, tag = "1")]
+    pub uid: QueueUid,
+    /// Its shard.
+    #[prost(uint64, tag = "2")]
+    pub group: RaftGroupId,
+    /// Version of its settings.
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+    /// It is to be deleted.
+    #[prost(bool, tag = "4")]
+    pub is_deleted: bool,
+}
+
+/// What a shard changes, in this order. Stored.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ShardCorrection {
+    /// Its staged queues are opened; otherwise they are discarded.
+    #[prost(bool, tag = "1")]
+    pub opens_staged: bool,
+    /// Queues to remove, by falling uid, so that subscriptions go before their topic.
+    #[prost(uint64, repeated, tag = "2")]
+    pub removed: Vec<QueueUid>,
+    /// Queues to create.
+    #[prost(message, repeated, tag = "3")]
+    pub created: Vec<PutQueue>,
+    /// Inboxes to open or set back.
+    #[prost(message, repeated, tag = "4")]
+    pub inboxes: Vec<InboxCorrection>,
+}
+
+/// The new position of an inbox. Stored.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct InboxCorrection {
+    /// The queue that has the inbox.
+    #[prost(uint64, tag = "1")]
+    pub target: QueueUid,
+    /// The queue or binding whose messages it takes.
+    #[prost(uint64, tag = "2")]
+    pub source: QueueUid,
+    /// The last number that counts as taken.
+    #[prost(uint64, tag = "3")]
+    pub through: u64,
+}
