@@ -43,6 +43,7 @@ def parse() -> argparse.Namespace:
     run.add_argument("binary", type=existing)
     run.add_argument("scenarios", nargs="+", choices=[*FORMS, *SCENARIOS])
     run.add_argument("--judge-pauses", action="store_true", help="fail for a pause of more than 2 s")
+    run.add_argument("--rate", type=positive, default=4, help="messages a second on each queue")
     run.add_argument("--jobs", type=positive, default=3, help="scenarios at the same time")
     run.add_argument("--source", type=existing, default=ROOT, help="take deploy/ and clients/ from there")
     run.add_argument("--in", dest="folder", type=existing, help="use the cluster that `up` runs there")
@@ -83,6 +84,7 @@ def prepare(arguments: argparse.Namespace, work: Path) -> Plan:
         clients=str(clients),
         work=str((arguments.logs or work).resolve()),
         tag=f"run-{os.getpid()}",
+        rate=arguments.rate,
         jobs=arguments.jobs,
         judges_pauses=arguments.judge_pauses,
     )

@@ -25,12 +25,14 @@ import grpc
 import phalanx
 import pika
 
-from .ledger import BACKLOG_COUNT, LANES, SEND_INTERVAL_S, Event
+from .ledger import BACKLOG_COUNT, LANES, Event
 
 RECONNECT_PAUSE_S = 0.1
 HOST, EVENTS_FILE, *TASKS = sys.argv[1:]
 CA_FILE = os.environ.get("CA_FILE")
 LOGIN = (os.environ.get("USER_NAME", ""), os.environ.get("PASSWORD", ""))
+#: A sender rests so long after each message, so no pause is shorter.
+SEND_INTERVAL_S = 1 / int(os.environ["RATE"])
 TOPIC = "kafka"
 
 
@@ -169,6 +171,21 @@ def kafka_round_trip() -> None:
     print(*(f"{broker.host}:{broker.port}" for broker in admin.list_topics().brokers.values()))
 
 
+def sqs_round_trip() -> None:
+    """Takes the id and the secret of an access key from stdin."""
+    # Only here, because it takes a second.
+    import boto3
+
+    key, secret = input().split()
+    session = boto3.Session(key, secret, region_name="us-east-1")
+    sqs = session.client("sqs", endpoint_url=f"https://{HOST}:9324", verify=CA_FILE)
+    url = sqs.create_queue(QueueName="sqs")["QueueUrl"]
+    sqs.send_message(QueueUrl=url, MessageBody="hello")
+    (message,) = sqs.receive_message(QueueUrl=url, WaitTimeSeconds=20)["Messages"]
+    assert message["Body"] == "hello"
+    sqs.delete_queue(QueueUrl=url)
+
+
 def persist(work: Callable[..., None], *lane: str) -> None:
     """Begins again after any error, as an application does."""
     for attempt in itertools.count(1):
@@ -181,11 +198,10 @@ def persist(work: Callable[..., None], *lane: str) -> None:
 
 def main() -> None:
     by_lane = {work.__name__: work for work in (send_grpc, receive_grpc, send_amqp, receive_amqp, send_kafka)}
+    once = {work.__name__: work for work in (prepare, kafka_round_trip, sqs_round_trip)}
     for task in TASKS:
-        if task == "prepare":
-            prepare()
-        elif task == "kafka_round_trip":
-            kafka_round_trip()
+        if task in once:
+            once[task]()
         elif task == "read_backlog":
             print(json.dumps([read_backlog(lane) for lane in LANES["grpc"]]))
         elif task == "receive_kafka":

@@ -1,25 +1,24 @@
-"""Shows that the gateways which carry no traffic answer through the service, with TLS, and want a login."""
+"""The gateways that carry no traffic: each answers through the service, with TLS, and only after a login."""
 
 from __future__ import annotations
 
 import base64
+import hmac
 import http.client
 import socket
 import ssl
+import struct
+import time
+import urllib.parse
 
 from phalanx_harness import ADMINISTRATOR, Login
 
 from .installation import Installation
+from .traffic import Traffic
 
-#: By the name of the service's port: a request, and its status with a password, where one is a login.
-REQUESTS = {
-    "amqp-management": ("GET /api/overview", 200),
-    "pubsub": ("GET /v1/projects/default/topics", 200),
-    "ibmmq": ("GET /ibmmq/rest/v3/messaging/qmgr/QM1/queue/grpc-0-backlog/messagelist", 200),
-    "sqs": ("GET /?Action=ListQueues&Version=2012-11-05", None),
-    "servicebus": ("GET /$Resources/queues?api-version=2021-05", None),
-}
-AMQP_1_0_SASL_HEADER = b"AMQP\x03\x01\x00\x00"
+SASL_HEADER = b"AMQP\x03\x01\x00\x00"
+#: Service Bus's administration clients know no other.
+HTTPS_PORT = 443
 
 
 def connect(site: Installation, port: int) -> ssl.SSLSocket:
@@ -27,26 +26,57 @@ def connect(site: Installation, port: int) -> ssl.SSLSocket:
     return ssl.create_default_context(cafile=site.ca).wrap_socket(plain, server_hostname=site.host)
 
 
-def request(site: Installation, port: int, line: str, login: Login | None = None) -> tuple[int, str]:
-    method, path = line.split()
-    headers = {"Authorization": b"Basic " + base64.b64encode(":".join(login).encode())} if login else {}
+def get(site: Installation, port: int, path: str, authorization: str = "") -> tuple[int, str]:
     connection = http.client.HTTPConnection(site.host, port)
     with connect(site, port) as connection.sock:
-        connection.request(method, path, headers=headers)
+        connection.request("GET", path, headers={"Authorization": authorization} if authorization else {})
         response = connection.getresponse()
         return response.status, response.read().decode()
 
 
-def check_all(site: Installation) -> None:
+def basic(login: Login) -> str:
+    return "Basic " + base64.b64encode(":".join(login).encode()).decode()
+
+
+def shared_access_signature(host: str, key: Login) -> str:
+    resource, expiry_s = f"https://{host}/", int(time.time()) + 600
+    signed = f"{urllib.parse.quote_plus(resource)}\n{expiry_s}"
+    signature = base64.b64encode(hmac.digest(key.secret.encode(), signed.encode(), "sha256"))
+    fields = {"sr": resource, "sig": signature, "se": expiry_s, "skn": key.name}
+    return "SharedAccessSignature " + urllib.parse.urlencode(fields)
+
+
+def amqp_1_0_accepts(site: Installation, port: int, login: Login) -> bool:
+    """SASL PLAIN, by section 5.3 of AMQP 1.0."""
+    response = "\0".join(["", *login]).encode()
+    fields = b"\x02\xa3\x05PLAIN\xa0" + bytes([len(response)]) + response
+    sasl_init = b"\x00\x53\x41\xc0" + bytes([len(fields)]) + fields
+    with connect(site, port) as stream, stream.makefile("rb") as reader:
+        stream.sendall(SASL_HEADER + struct.pack(">IBBH", 8 + len(sasl_init), 2, 1, 0) + sasl_init)
+        assert reader.read(len(SASL_HEADER)) == SASL_HEADER, "the port does not speak AMQP 1.0"
+        _mechanisms, outcome = (reader.read(int.from_bytes(reader.read(4)) - 4) for _ in range(2))
+    # Its only field is an unsigned byte, and 0 is `ok`.
+    return outcome.endswith(b"\x50\x00")
+
+
+def check_all(site: Installation, traffic: Traffic) -> None:
     ports = {port["name"]: port["port"] for port in site.service()["ports"]}
-    # Its administration clients know no other port.
-    ports["servicebus"] = 443
-    for name, (line, expected) in REQUESTS.items():
-        status, body = request(site, ports[name], line)
-        assert status in (401, 403), f"{name} answers {status} without a login: {body}"
-        if expected:
-            status, body = request(site, ports[name], line, ADMINISTRATOR)
-            assert status == expected, f"{name} answers {status} to the administrator: {body}"
-    with connect(site, ports["amqp"]) as stream:
-        stream.sendall(AMQP_1_0_SASL_HEADER)
-        assert stream.recv(len(AMQP_1_0_SASL_HEADER)) == AMQP_1_0_SASL_HEADER, "no AMQP 1.0"
+    site.phalanx("access", "allow", "user:shop", "send,receive,browse,manage", "*")
+    created = site.phalanx("access", "key", "user:shop")
+    key = Login(created["id"], created["secret"])
+    password = basic(ADMINISTRATOR)
+    for port, path, login in [
+        (ports["amqp-management"], "/api/overview", password),
+        (ports["pubsub"], "/v1/projects/default/topics", password),
+        (ports["ibmmq"], "/ibmmq/rest/v3/messaging/qmgr/QM1/queue/grpc-0-backlog/messagelist", password),
+        (HTTPS_PORT, "/$Resources/queues?api-version=2021-05", shared_access_signature(site.host, key)),
+    ]:
+        for authorization, expected in [("", 401), (login, 200)]:
+            status, body = get(site, port, path, authorization)
+            assert status == expected, f"{path} answers {status}, not {expected}: {body}"
+
+    assert amqp_1_0_accepts(site, ports["amqp"], ADMINISTRATOR)
+    assert not amqp_1_0_accepts(site, ports["amqp"], Login("shop", "wrong"))
+    assert get(site, ports["sqs"], "/?Action=ListQueues&Version=2012-11-05")[0] == 403
+    round_trip = traffic.command(site.host, "sqs_round_trip")
+    site.clients.kubectl("exec", "--stdin", "send", "--", *round_trip, stdin=" ".join(key))

@@ -12,8 +12,6 @@ LANES = {
     protocol: [f"{protocol}-{number}" for number in range(count)]
     for protocol, count in [("grpc", 8), ("amqp", 3), ("kafka", 3)]
 }
-#: A sender rests so long after each message, so no pause is shorter.
-SEND_INTERVAL_S = 0.25
 #: Messages that wait on each shard for the whole scenario.
 BACKLOG_COUNT = 250
 

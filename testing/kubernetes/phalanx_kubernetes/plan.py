@@ -20,5 +20,7 @@ class Plan:
     work: str
     #: Of the binary's image.
     tag: str
+    #: Messages a second on each lane.
+    rate: int
     jobs: int
     judges_pauses: bool

@@ -57,6 +57,7 @@ class Traffic:
         variables = {"PYTHONPATH": f"{ROOT}/testing/kubernetes:{self._site.plan.source}/clients/python/src"}
         ports = {port["name"]: port["port"] for port in self._site.service()["ports"]}
         variables["AMQP_PORT"] = str(ports["amqp"])
+        variables["RATE"] = str(self._site.plan.rate)
         if self._site.ca.exists():
             user, password = ADMINISTRATOR
             variables |= {"CA_FILE": str(self._site.ca), "USER_NAME": user, "PASSWORD": password}

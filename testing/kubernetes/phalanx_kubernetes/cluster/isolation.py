@@ -29,9 +29,9 @@ VOLATILE_SYSCTLS = {"ns_last_pid", "perf_event_max_sample_rate", "tcp_fastopen_k
 PRIVATE_FOLDERS = ("/run", "/var/lib", "/var/log", "/opt")
 
 
-def hierarchies() -> dict[str, str]:
-    """The cgroup of this process, by the controllers of each hierarchy of version 1."""
-    rows = [line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()]
+def hierarchies(pid: str = "self") -> dict[str, str]:
+    """The cgroup of a process, by the controllers of each hierarchy of version 1."""
+    rows = [line.split(":", 2) for line in Path("/proc", pid, "cgroup").read_text().splitlines()]
     return {controllers: path.lstrip("/") for _, controllers, path in rows if controllers}
 
 
@@ -39,17 +39,23 @@ def _mount_point(controllers: str) -> Path:
     return CGROUPS / controllers.removeprefix("name=")
 
 
-def own_cgroups() -> list[Path]:
-    return [_mount_point(controllers) / path for controllers, path in hierarchies().items()]
+def cgroups_of(pid: str) -> list[Path]:
+    return [_mount_point(controllers) / path for controllers, path in hierarchies(pid).items()]
+
+
+def joining(cgroups: list[Path]) -> list[str]:
+    """The words that, put before a command, run it in these cgroups."""
+    script = 'while [ "$1" != -- ]; do echo 0 >"$1/cgroup.procs"; shift; done; shift; exec "$@"'
+    return ["sh", "-ec", script, "sh", *map(str, cgroups), "--"]
 
 
 class ChildCgroup:
     """A cgroup below that of this process in each hierarchy, so that the caller's limits still hold."""
 
     def __init__(self, name: str) -> None:
-        self._folders = [parent / name for parent in own_cgroups()]
+        self._folders = [parent / name for parent in cgroups_of("self")]
 
-    def create(self, cpu_shares: int = 1024) -> None:
+    def create(self, cpu_shares: int) -> None:
         for folder in self._folders:
             folder.mkdir()
             # A new cpuset is empty, and takes no process.
@@ -59,9 +65,7 @@ class ChildCgroup:
                 (folder / "cpu.shares").write_text(str(cpu_shares))
 
     def joining(self) -> list[str]:
-        """The words that, put before a command, run it in this cgroup."""
-        script = 'while [ "$1" != -- ]; do echo 0 >"$1/cgroup.procs"; shift; done; shift; exec "$@"'
-        return ["sh", "-ec", script, "sh", *map(str, self._folders), "--"]
+        return joining(self._folders)
 
     def remove(self) -> None:
         def is_removed() -> bool:
@@ -135,7 +139,7 @@ def host_facts() -> set[str]:
     """The sysctls, mounts, cgroups and network devices, one a line, for a comparison."""
     facts = {f"mount {line}" for line in Path("/proc/self/mounts").read_text().splitlines()}
     facts |= {f"device {name}" for _, name in socket.if_nameindex()}
-    for parent in [*own_cgroups(), *map(_mount_point, hierarchies())]:
+    for parent in [*cgroups_of("self"), *map(_mount_point, hierarchies())]:
         facts |= {f"cgroup {child}" for child in parent.iterdir() if child.is_dir()}
     for path in SYSCTLS.rglob("*"):
         # Some have no value until they are set.

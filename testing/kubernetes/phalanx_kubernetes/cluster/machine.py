@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import resource
 import sys
 import time
@@ -80,6 +81,8 @@ def main(state: State, number: int) -> None:
         plugins=state.debian / "usr/lib/cni",
         networks=state.write(f"{name}/networks/pods.conflist", pod_network(number)).parent,
     )
+    # Each of their threads would weigh half as much as all pods together, which have a cgroup of their own.
+    os.nice(10)
     daemons.start(f"{name}-containerd", "containerd", "-c", state.write(f"{name}/containerd.toml", runtime))
     wait_until("containerd listens", lambda: daemons.check() and socket.exists())
     images.load_pause(state, socket)

@@ -51,7 +51,8 @@ def check_keda(site: Installation) -> None:
     """Asks what KEDA's RabbitMQ scaler asks, and starts the example's worker in its place."""
 
     def backlog() -> int:
-        status, body = gateways.request(site, 15671, "GET /api/queues/%2F/orders", Login("keda", PASSWORD))
+        login = gateways.basic(Login("keda", PASSWORD))
+        status, body = gateways.get(site, 15671, "/api/queues/%2F/orders", login)
         assert status == 200, f"KEDA gets {status}: {body}"
         return int(json.loads(body)["messages"])
 
@@ -79,7 +80,7 @@ def by_helm(site: Installation, traffic: Traffic) -> None:
         site.helm("test", "phalanx")
         # The image's health check.
         site.kubectl("exec", "phalanx-1", "--", "phalanx", "check", "node")
-        gateways.check_all(site)
+        gateways.check_all(site, traffic)
         check_kafka_from_outside(site, traffic)
     with traffic.step("declare a queue and users; KEDA's query"):
         before = site.pod_ids()
@@ -112,7 +113,7 @@ def by_kustomize(site: Installation, traffic: Traffic) -> None:
         site.phalanx("queue", "info", "orders")
         traffic.begin()
     with traffic.step("gateways; 2 pods refused; delete a pod"):
-        gateways.check_all(site)
+        gateways.check_all(site, traffic)
         expect_refusal("denied", site.kubectl, "scale", "statefulset/phalanx", "--replicas=2")
         site.kubectl("delete", "pod", "phalanx-2")
         wait_for_nodes(site, 3)
