@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import socket
 import unittest
 from typing import Any
 from unittest import mock
@@ -39,6 +41,15 @@ class Connections(unittest.TestCase):
 
     async def send(self, _request: Any, _context: Any) -> pb.SendResponse:
         return pb.SendResponse(first_sequence=7, count=1)
+
+    @fake.on_the_loop
+    async def test_an_address_that_has_vanished_is_passed_over_before_its_connect_timeout(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            async with self.node:
+                addresses = [f"127.0.0.1:{silent.getsockname()[1]}", self.node.address]
+                client = aio.Client(addresses, connect_timeout=TIMEOUT_S, stall_timeout=TIMEOUT_S)
+                async with client:
+                    self.assertEqual((await client.send("q", b"x")).sequence, 7)
 
     @fake.on_the_loop
     async def test_more_consumers_than_a_connection_takes_all_receive_and_sends_are_answered(self) -> None:
@@ -78,6 +89,27 @@ class Connections(unittest.TestCase):
                 await consumers[0].close()
                 self.assertEqual((await client.send("q", b"x")).sequence, 7)
                 await consumers[1].close()
+
+    @fake.on_the_loop
+    async def test_a_call_that_is_cancelled_as_its_connection_fails_logs_nothing(self) -> None:
+        logged: list[str] = []
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: logged.append(context["message"]))
+        self.addCleanup(asyncio.get_running_loop().set_exception_handler, None)
+        states = grpc.ChannelConnectivity
+        async with self.node, aio.Client([self.node.address]) as client:
+            target = client._core.router.any_node()
+            # The cancellation comes at each turn of the loop in which the failure is on its way.
+            for turns in range(8):
+                channel = mock.Mock(wait_for_state_change=mock.AsyncMock())
+                channel.get_state.side_effect = [states.CONNECTING, states.TRANSIENT_FAILURE]
+                with mock.patch.object(target, "connections", type(target.connections)(lambda: channel, 1)):
+                    call = asyncio.ensure_future(target.unary(rpc.SEND, pb.SendRequest(), TIMEOUT_S, None))
+                    for _ in range(turns):
+                        await asyncio.sleep(0)
+                    call.cancel()
+                    await asyncio.gather(call, return_exceptions=True)
+        gc.collect()
+        self.assertEqual(logged, [])
 
 
 if __name__ == "__main__":

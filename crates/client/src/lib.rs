@@ -74,6 +74,7 @@ mod leader_probe;
 pub mod limits;
 mod message;
 mod metrics;
+mod parts;
 mod producer;
 mod receive;
 mod receiver;
@@ -93,7 +94,6 @@ mod transaction;
 
 pub use admin::GroupState;
 pub use admin::MessageState;
-pub use admin::NodeReport;
 pub use admin::ResourceKind;
 /// The old name of [`SelectionAction`].
 pub use admin::SelectionAction as SiftAction;
@@ -113,6 +113,7 @@ pub use admin::{
 pub use admin::{
     AccessCheck, AccessDecision, AccessQuestion, AuditEntry, AuditPage, AuditQuery, NodeResources,
 };
+pub use admin::{CriticalDomain, NodeReport};
 pub use admin::{
     Extended, ExtendedAdmin, Extensible, ExtraQueueSettings, ExtraSubscriptionSettings, ExtraTopicSettings,
 };
@@ -121,6 +122,8 @@ pub use admin::{
     QueueStatsQuery, QueueStatsReader, QueueTotals,
 };
 pub use admin::{Page, StandaloneSubscription, SubscriptionStart, TopicName};
+pub use admin::{PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
+pub use admin::{QueueBalance, QueueMove};
 pub use admin::{ScrubFinding, ScrubStatus, UnreadableMessage};
 pub use builder::ClientBuilder;
 pub use channel::ChannelSettings;
@@ -134,8 +137,10 @@ pub use hold::{GroupHold, HoldOptions};
 pub use id::{Id, ParseIdError};
 pub use message::{Message, SendReceipt, Sent};
 pub use metrics::{HandlerOutcome, Metrics, QueueName, SettleKind, StreamKind};
+pub use parts::PartInfo;
 pub use phalanx_proto::channel::Channel;
 pub use phalanx_proto::health::{ConditionKind, NodeCondition};
+pub use phalanx_proto::parts::SEQUENCES_PER_PART;
 pub use phalanx_proto::{FEEDS_ANNOTATION, lineage};
 pub use producer::{BatchConfirmation, Confirmation, NotEnqueued, Producer, ProducerBuilder, SendAll};
 pub use receive::{ReceiveOptions, ReceivedMessage};

@@ -4,6 +4,8 @@
 //! Invariant: there is always a target. Addresses that failed are avoided for a while. When all are avoided,
 //! the one that becomes available first is used.
 
+mod lookup;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +21,6 @@ use crate::channel::ChannelFactory;
 use crate::client::cluster_client;
 use crate::error::Error;
 use crate::limits;
-use crate::status::Failure;
 
 /// Namespace and name of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -65,6 +66,8 @@ struct Node {
     avoid_until: Option<Instant>,
     /// How long the node is avoided after its next failure.
     penalty: Duration,
+    /// When it last answered a lookup, unless it has failed since.
+    answered_at: Option<Instant>,
 }
 
 struct Leader {
@@ -144,30 +147,14 @@ impl Router {
         if !self.cluster.settings.go_to_leader {
             return self.any_node();
         }
-        if let Some(known) = self.known_leader(queue) {
+        // One that has failed must first answer a lookup, which does not wait long.
+        if let Some(known) = self.known_leader(queue, |node, _| node.avoid_until.is_none()) {
             return known;
         }
-        let seed = self.any_node();
-        let mut client = cluster_client(&seed);
-        let request =
-            v1::TopologyRequest { namespace: queue.namespace.to_string(), queue: queue.name.to_string() };
-        match tokio::time::timeout(self.cluster.settings.stall_timeout, client.topology(request)).await {
-            Ok(Ok(response)) => self.learn(queue, response.into_inner()).unwrap_or(seed),
-            Ok(Err(status)) => {
-                // A node that refuses the question (the queue may be too new for it) can still forward.
-                if Failure::from_status(&status).is_transport {
-                    self.record_failure(&seed);
-                }
-                seed
-            }
-            Err(_) => {
-                self.record_failure(&seed);
-                seed
-            }
-        }
+        self.look_up(queue).await
     }
 
-    fn known_leader(&self, queue: &QueueKey) -> Option<Target> {
+    fn known_leader(&self, queue: &QueueKey, is_usable: fn(&Node, Instant) -> bool) -> Option<Target> {
         let now = Instant::now();
         let state = self.cluster.state.lock();
         let leader = state.leaders.get(queue)?;
@@ -175,21 +162,26 @@ impl Router {
             return None;
         }
         let node = state.nodes.iter().find(|node| node.target.address == leader.address)?;
-        (!node.is_avoided(now) && self.may_call(&node.target))
+        (is_usable(node, now) && self.may_call(&node.target))
             .then(|| self.credentials.apply(node.target.clone()))
     }
 
-    /// Remembers the leader. Returns its node, unless that is unknown or avoided.
-    fn learn(&self, queue: &QueueKey, topology: v1::TopologyResponse) -> Option<Target> {
+    /// Remembers the nodes of a topology. Returns its leader's.
+    fn add_nodes(&self, topology: &v1::TopologyResponse) -> Option<Target> {
         let mut leader = None;
-        for node in topology.nodes {
+        for node in &topology.nodes {
             // Unusable addresses that a node advertises are ignored, because the seed can always forward.
             let target = self.cluster.target_for(&node.client_address).ok().flatten();
             if node.node == topology.leader_node && node.node != 0 {
                 leader = target;
             }
         }
-        let leader = leader?;
+        leader
+    }
+
+    /// Remembers the leader. Returns its node, unless that is unknown or avoided.
+    fn learn(&self, queue: &QueueKey, topology: v1::TopologyResponse) -> Option<Target> {
+        let leader = self.add_nodes(&topology)?;
         let now = Instant::now();
         let mut state = self.cluster.state.lock();
         let known = state.leaders.get(queue).filter(|known| known.is_fresh(now));
@@ -233,7 +225,8 @@ impl Router {
                 self.learn(queue, response.into_inner());
             }
         }
-        self.known_leader(queue).is_some_and(|leader| leader.address != silent.address)
+        self.known_leader(queue, |node, now| !node.is_avoided(now))
+            .is_some_and(|leader| leader.address != silent.address)
     }
 
     /// The next node to ask about a silent leader; `None` if it is too early to ask again.
@@ -266,6 +259,7 @@ impl Router {
         if let Some(node) = state.nodes.iter_mut().find(|node| node.target.address == target.address)
             && !node.is_avoided(now)
         {
+            node.answered_at = None;
             node.avoid_until = Some(now + node.penalty);
             node.penalty = (node.penalty * 2).min(limits::PENALTY_MAX);
         }
@@ -304,7 +298,12 @@ impl KnownCluster {
         let decode_bytes_max = self.channels.settings.decode_bytes_max;
         let takes_credentials = self.channels.keeps_secrets(&uri);
         let target = Target { address: uri.into(), channel, decode_bytes_max, takes_credentials };
-        state.nodes.push(Node { target: target.clone(), avoid_until: None, penalty: limits::PENALTY_MIN });
+        state.nodes.push(Node {
+            target: target.clone(),
+            avoid_until: None,
+            penalty: limits::PENALTY_MIN,
+            answered_at: None,
+        });
         Ok(Some(target))
     }
 }

@@ -9,6 +9,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::backoff::Backoff;
 use crate::client::Shared;
 use crate::error::Error;
+use crate::leader_probe::LeaderProbe;
 use crate::limits;
 use crate::metrics::{QueueMetrics, StreamKind};
 use crate::router::{QueueKey, Target};
@@ -33,13 +34,19 @@ impl Shared {
     {
         let target = self.router.target(queue).await;
         let limit = self.settings.stall_timeout;
-        let failure = match tokio::time::timeout(limit, open(target.clone())).await {
-            Ok(Ok(stream)) => {
-                self.router.record_success(&target);
-                return Ok(stream);
-            }
-            Ok(Err(failure)) => failure,
-            Err(_) => Failure::stalled(&target.address, limit),
+        let mut leader_probe = LeaderProbe::new(&self.router, queue, &target);
+        leader_probe.set_waiting(true);
+        let failure = tokio::select! {
+            biased;
+            outcome = tokio::time::timeout(limit, open(target.clone())) => match outcome {
+                Ok(Ok(stream)) => {
+                    self.router.record_success(&target);
+                    return Ok(stream);
+                }
+                Ok(Err(failure)) => failure,
+                Err(_) => Failure::stalled(&target.address, limit),
+            },
+            () = leader_probe.leader_changed() => Failure::leader_changed(&target.address),
         };
         self.update_router(Some(queue), &target, &failure);
         Err(failure)

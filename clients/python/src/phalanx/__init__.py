@@ -33,11 +33,13 @@ from phalanx.admin_types import (
     Backoff,
     ClusterStatus,
     ConsumerInfo,
+    CriticalDomain,
     DeletedMessages,
     GroupStatus,
     MessageState,
     NodeResources,
     NodeStatus,
+    PartInfo,
     Policy,
     Queue,
     QueueInfo,
@@ -107,6 +109,7 @@ from phalanx.log_types import (
 from phalanx.message import Message, MessageLike, Sent
 from phalanx.peek_types import Holder, OrderingGroup, Peeked, PeekPage
 from phalanx.record_types import Record, RecordChange, RecordPage
+from phalanx.standby_types import PromotedGroup, Promotion, StandbyNode
 from phalanx.stats_types import (
     History,
     HistorySample,
@@ -166,6 +169,7 @@ __all__ = [
     "Client",
     "Closed",
     "ClusterStatus",
+    "CriticalDomain",
     "Conditions",
     "Consumer",
     "ConsumerInfo",
@@ -199,9 +203,13 @@ __all__ = [
     "Producer",
     "ProducerForgotten",
     "ProducerStopped",
+    "PromotedGroup",
+    "Promotion",
+    "StandbyNode",
     "Queue",
     "QueueFull",
     "QueueGone",
+    "PartInfo",
     "QueueInfo",
     "QueueNotFound",
     "QueueSettings",

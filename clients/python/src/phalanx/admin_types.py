@@ -164,6 +164,9 @@ class QueueSettings:
     expires_counts_sends: bool = False
     #: The header whose value is the deduplication id of a message that is forwarded here.
     forward_dedup_by: Optional[str] = None
+    #: Spreads the queue over so many parts, at most 64, with order only within a group. Limits apply to each
+    #: part. Cannot be changed after the queue was created.
+    parts: Optional[int] = None
 
     def to_wire(self) -> pb.QueueSettings:
         """The protobuf form."""
@@ -199,6 +202,7 @@ class QueueSettings:
             ignore_groups=self.ignore_groups,
             expires_counts_sends=self.expires_counts_sends,
             forward_dedup_by=self.forward_dedup_by or "",
+            parts=self.parts or 0,
             backoff_on_expiry=self.backoff_on_expiry,
             forward_to=self.forward_to or "",
             requires_group=self.requires_group,
@@ -239,6 +243,7 @@ class QueueSettings:
             ignore_groups=settings.ignore_groups,
             expires_counts_sends=settings.expires_counts_sends,
             forward_dedup_by=settings.forward_dedup_by or None,
+            parts=settings.parts or None,
             backoff_on_expiry=settings.backoff_on_expiry,
             forward_to=settings.forward_to or None,
             requires_group=settings.requires_group,
@@ -637,6 +642,42 @@ class ConsumerInfo:
 
 
 @dataclass(frozen=True)
+class PartInfo:
+    """One part of a partitioned queue."""
+
+    #: Its name, such as ``orders~3of8``.
+    name: str
+    #: Its uid.
+    uid: int
+    #: The shard that holds its messages.
+    shard: int
+    #: The node that leads that shard.
+    leader_node: int
+    #: Messages that wait.
+    ready: int
+    #: Messages in flight.
+    leased: int
+    #: Messages that it has got, ever.
+    sent_total: int
+    #: The sequence of its next message.
+    next_sequence: int
+
+    @classmethod
+    def from_wire(cls, part: pb.PartInfo) -> PartInfo:
+        """From the protobuf form."""
+        return cls(
+            name=part.name,
+            uid=part.uid,
+            shard=part.shard,
+            leader_node=part.leader_node,
+            ready=part.ready,
+            leased=part.leased,
+            sent_total=part.sent_total,
+            next_sequence=part.next_sequence,
+        )
+
+
+@dataclass(frozen=True)
 class QueueInfo:
     """A queue with its counts and consumers."""
 
@@ -692,6 +733,8 @@ class QueueInfo:
     last_consumer: Optional[ConsumerInfo] = None
     #: When that stream ended, by the cluster's clock.
     last_consumer_left: Optional[datetime] = None
+    #: Of a partitioned queue. The counts above are their sums.
+    parts: Tuple[PartInfo, ...] = ()
 
     @classmethod
     def from_wire(cls, info: pb.QueueInfo) -> QueueInfo:
@@ -722,6 +765,7 @@ class QueueInfo:
             dropped_total=info.dropped_total,
             last_consumer=ConsumerInfo.from_wire(info.last_consumer) if info.HasField("last_consumer") else None,
             last_consumer_left=time_of(info.last_consumer_left_ms) if info.last_consumer_left_ms else None,
+            parts=tuple(PartInfo.from_wire(part) for part in info.parts),
         )
 
 
@@ -744,13 +788,22 @@ class NodeStatus:
     #: About when its replicas are created on other nodes if it stays silent. `None`: it is not silent, the
     #: repair is switched off, or no node can take any of them.
     repair_at: Optional[datetime] = None
+    #: The machine that it runs on; empty: not known.
+    machine: str = ""
 
     @classmethod
     def from_wire(cls, node: pb.NodeStatus) -> NodeStatus:
         """From the protobuf form."""
         silent_since, repair_at = (time_of(ms) if ms else None for ms in (node.silent_since_ms, node.repair_at_ms))
         return cls(
-            node.node, node.client_address, node.peer_address, node.zone, node.reachable, silent_since, repair_at
+            node.node,
+            node.client_address,
+            node.peer_address,
+            node.zone,
+            node.reachable,
+            silent_since,
+            repair_at,
+            machine=node.machine,
         )
 
 
@@ -819,6 +872,18 @@ class GroupStatus:
 
 
 @dataclass(frozen=True)
+class CriticalDomain:
+    """A zone or a machine without which groups of three or more voters have no quorum."""
+
+    #: ``zone`` or ``machine``.
+    kind: str
+    #: Its name.
+    name: str
+    #: The groups; 0 is the catalog.
+    groups: Tuple[int, ...]
+
+
+@dataclass(frozen=True)
 class ClusterStatus:
     """The cluster as one node sees it."""
 
@@ -834,6 +899,8 @@ class ClusterStatus:
     groups: Tuple[GroupStatus, ...]
     #: What that node uses of its machine; `None`: it runs an older version.
     resources: Optional[NodeResources] = None
+    #: Zones and machines whose loss would stop groups.
+    critical_domains: Tuple[CriticalDomain, ...] = ()
 
     @classmethod
     def from_wire(cls, status: pb.StatusResponse) -> ClusterStatus:
@@ -853,7 +920,8 @@ class ClusterStatus:
             for g in status.groups
         )
         resources = NodeResources.from_wire(status.resources) if status.HasField("resources") else None
-        return cls(status.cluster_id, status.node, status.version, nodes, groups, resources)
+        domains = tuple(CriticalDomain(one.kind, one.name, tuple(one.groups)) for one in status.critical_domains)
+        return cls(status.cluster_id, status.node, status.version, nodes, groups, resources, domains)
 
 
 @dataclass(frozen=True)

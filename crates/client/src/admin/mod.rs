@@ -19,6 +19,7 @@ mod node_status;
 mod peek;
 mod policies;
 mod purge;
+mod queue_balance;
 mod queues;
 mod replace;
 mod resource_kind;
@@ -27,6 +28,7 @@ mod scrub;
 mod selection_job;
 mod settings;
 mod standalone;
+mod standby;
 mod stats;
 mod subscriptions;
 mod topics;
@@ -45,11 +47,12 @@ pub use groups::{GroupState, OrderingGroup};
 pub use log::{LogMessage, LogPage, Mark, Place};
 pub use members::{NodeChange, Placement, Upgrade};
 pub use messages::DeletedMessages;
-pub use node_report::NodeReport;
+pub use node_report::{CriticalDomain, NodeReport};
 pub use node_status::NodeResources;
 pub use peek::{Holder, MessageState, ParkedReason, PastDelivery, Peek, PeekPage, PeekState, Peeked};
 pub use policies::{AppliedPolicy, Policy};
 pub use purge::PurgeOptions;
+pub use queue_balance::{QueueBalance, QueueMove};
 pub(crate) use replace::unsupported;
 pub use resource_kind::ResourceKind;
 pub use schedules::{Schedule, ScheduleInfo};
@@ -60,6 +63,7 @@ pub use settings::{
     SubscriptionSettings, TopicSettings,
 };
 pub use standalone::{StandaloneSubscription, SubscriptionStart, TopicName};
+pub use standby::{PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
 pub use stats::{
     History, HistorySample, QueueCondition, QueueFilter, QueueOrder, QueueStats, QueueStatsPage,
     QueueStatsQuery, QueueStatsReader, QueueTotals,

@@ -1,10 +1,14 @@
 //! All that one node reports: its status, and what is wrong with it.
 
+use std::collections::BTreeMap;
+use std::fmt;
+
 use phalanx_proto::health::NodeCondition;
 use phalanx_proto::v1;
 use tonic::Response;
 use tonic_types::StatusExt as _;
 
+use super::queue_balance::QueueBalance;
 use super::{Admin, ClusterStatus, ScrubStatus};
 use crate::call::{Call, Idempotency};
 use crate::client::cluster_client;
@@ -23,6 +27,37 @@ pub struct NodeReport {
     pub is_inferred: bool,
     /// Its scrubber and its repairs; `None`: it runs an older version.
     pub scrub: Option<ScrubStatus>,
+    /// The machine of each node that has named one.
+    pub machines: BTreeMap<u64, String>,
+    /// Zones and machines whose loss would stop groups. An older node reports none.
+    pub critical_domains: Vec<CriticalDomain>,
+    /// Loads and moves of queues; `None` below feature level 9.
+    pub queue_balance: Option<QueueBalance>,
+}
+
+/// A zone or a machine without which groups of three or more voters have no quorum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CriticalDomain {
+    /// `zone` or `machine`.
+    pub kind: String,
+    /// Its name.
+    pub name: String,
+    /// The groups; 0 is the catalog.
+    pub groups: Vec<u64>,
+}
+
+impl fmt::Display for CriticalDomain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the loss of {} {:?} would stop ", self.kind, self.name)?;
+        let shards = self.groups.iter().filter(|group| **group != 0).count();
+        let catalog = if shards < self.groups.len() { "the catalog and " } else { "" };
+        match shards {
+            0 => f.write_str("the catalog"),
+            1 => write!(f, "{catalog}1 shard"),
+            _ => write!(f, "{catalog}{shards} shards"),
+        }
+    }
 }
 
 impl NodeReport {
@@ -38,13 +73,34 @@ impl NodeReport {
             status.groups.iter().filter_map(|row| NodeCondition::of_state(row.group, &row.state));
         let mut conditions: Vec<_> = of_clock.into_iter().chain(of_disk).chain(of_replicas).collect();
         conditions.dedup();
-        Self { status, conditions, is_inferred: true, scrub: None }
+        Self {
+            status,
+            conditions,
+            is_inferred: true,
+            scrub: None,
+            queue_balance: None,
+            machines: BTreeMap::new(),
+            critical_domains: Vec::new(),
+        }
     }
 
     fn from_wire(mut answer: v1::StatusResponse) -> Self {
         let health = answer.health.take();
+        let named = answer.nodes.iter().filter(|node| !node.machine.is_empty());
+        let machines = named.map(|node| (node.node, node.machine.clone())).collect();
+        let domains = answer.critical_domains.drain(..);
+        let critical_domains = domains
+            .map(|v1::CriticalDomain { kind, name, groups }| CriticalDomain { kind, name, groups })
+            .collect();
+        let queue_balance = answer.queue_balance.take().map(QueueBalance::from_wire);
         let scrub = answer.scrub.take().map(ScrubStatus::from_wire);
-        let mut report = Self { scrub, ..Self::inferred_from(ClusterStatus::from_wire(answer)) };
+        let mut report = Self {
+            scrub,
+            machines,
+            critical_domains,
+            ..Self::inferred_from(ClusterStatus::from_wire(answer))
+        };
+        report.queue_balance = queue_balance;
         if let Some(health) = health {
             report.conditions = health.conditions.into_iter().map(NodeCondition::from_wire).collect();
             report.is_inferred = false;

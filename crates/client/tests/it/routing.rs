@@ -62,6 +62,22 @@ async fn an_advertised_address_that_nobody_reaches_leaves_the_client_on_its_seed
 }
 
 #[tokio::test(start_paused = true)]
+async fn addresses_that_have_vanished_hold_up_no_call_for_long() {
+    let cluster = Cluster::start(3);
+    let client = cluster.client().await;
+    // The leader is back under another address, which only the other nodes have.
+    cluster.lock().leader = 2;
+    cluster.net().freeze("n2");
+    cluster.net().freeze("n1");
+    for _ in 0..20 {
+        let start = Instant::now();
+        client.send("q", ["x"]).await.unwrap();
+        assert!(start.elapsed() < Duration::from_secs(1), "{:?}", start.elapsed());
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_client_told_to_stay_does_not_go_to_the_leader() {
     let cluster = Cluster::start(3);
     cluster.lock().leader = 3;

@@ -12,7 +12,7 @@ import copy
 import enum
 import os
 import time
-from typing import Any, Callable, Coroutine, Optional, Sequence, Type, Union
+from typing import Any, Callable, Coroutine, Dict, Optional, Sequence, Type, Union
 
 import grpc
 import grpc.aio
@@ -51,6 +51,8 @@ class Core:
         self.login = login
         #: The cluster has at least this level.
         self.feature_level = 0
+        #: The parts of partitioned queues, as they were last looked up.
+        self.known_parts: Dict[QueueKey, Sequence[QueueKey]] = {}
 
     def for_caller(self, login: Optional[Login]) -> Core:
         """The same for another caller. Both share their connections."""
@@ -152,7 +154,9 @@ class Core:
                 probe.cancel()
 
     async def _find(self, queue: Optional[QueueKey]) -> Target:
-        return self.router.any_node(self.login) if queue is None else await self.router.target(queue, self.login)
+        if queue is None:
+            return await self.router.connected_node(self.login)
+        return await self.router.target(queue, self.login)
 
     def update_router(self, queue: Optional[QueueKey], target: Target, failure: Failure) -> None:
         """Reports a failed attempt to the router, which may then choose another node."""
@@ -172,4 +176,5 @@ def _final_error(idempotency: Idempotency, outcome_unknown: bool, error: errors.
     if idempotency is Idempotency.READ_ONLY:
         # A read changes nothing, so its outcome cannot be unknown: it got no reply.
         return errors.Unavailable(error.message) if isinstance(error, errors.OutcomeUnknown) else error
-    return error.unknown() if outcome_unknown else error
+    # A partitioned queue has refused the earlier attempts, too.
+    return error.unknown() if outcome_unknown and error.reason != status.PARTITIONED else error

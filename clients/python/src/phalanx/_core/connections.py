@@ -73,6 +73,16 @@ class Connections:
     def __len__(self) -> int:
         return len(self._connections)
 
+    def first(self) -> Connection:
+        """The connection that stays open."""
+        if not self._connections:
+            self._connections.append(Connection(self._open_channel()))
+        return self._connections[0]
+
+    def is_ready(self) -> bool:
+        """Whether the node is connected now."""
+        return any(one.channel.get_state() is grpc.ChannelConnectivity.READY for one in self._connections)
+
     def acquire(self) -> Connection:
         """A connection with capacity for one more call. :meth:`release` it when the call ends.
 

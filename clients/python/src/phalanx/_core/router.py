@@ -21,6 +21,11 @@ from phalanx._core.connections import NotConnected, TooManyCalls
 from phalanx._core.rpc import Login, Settings, Target
 from phalanx.v1 import admin_pb2 as admin
 
+#: Nodes that one choice passes over.
+_NODES_PASSED_MAX = 5
+#: Round trips to connect: TCP, TLS and HTTP/2.
+_CONNECT_ROUND_TRIPS = 3
+
 
 class QueueKey(NamedTuple):
     """Namespace and name of a queue."""
@@ -112,11 +117,12 @@ class Router:
     async def target(self, queue: QueueKey, login: Optional[Login]) -> Target:
         """The best node for this queue: its leader, if that can be found and reached."""
         if not self._settings.go_to_leader:
-            return self.any_node(login)
+            return await self.connected_node(login)
         known = self._known_leader(queue, login)
-        if known is not None:
+        if known is not None and await self._connects(known):
             return known
-        seed = self.any_node(login)
+        seed = await self.connected_node(login)
+        begin = time.monotonic()
         request = admin.TopologyRequest(namespace=queue.namespace, queue=queue.name)
         try:
             topology = await seed.unary(rpc.TOPOLOGY, request, self._settings.stall_timeout, login)
@@ -131,7 +137,34 @@ class Router:
         except TooManyCalls:
             return seed
         self._learn(queue, topology)
-        return self._known_leader(queue, login) or seed
+        leader = self._known_leader(queue, login)
+        round_trip = time.monotonic() - begin
+        return leader if leader is not None and await self._connects(leader, round_trip) else seed
+
+    async def connected_node(self, login: Optional[Login]) -> Target:
+        """Like :meth:`any_node`, but passes over nodes that do not connect soon."""
+        for _ in range(min(len(self._nodes) - 1, _NODES_PASSED_MAX)):
+            target = self.any_node(login)
+            if await self._connects(target):
+                return target
+            for node in self._nodes:
+                is_usable = login is None or node.target.takes_credentials
+                if is_usable and node.target.connections.is_ready() and not node.is_avoided(time.monotonic()):
+                    return node.target
+        return self.any_node(login)
+
+    async def _connects(self, target: Target, round_trip: float = 0.0) -> bool:
+        """Whether the node connects soon; if not, it is avoided.
+
+        The address of a deleted pod refuses nothing, and its name may still lead there when the node is back.
+        """
+        if self.closed:
+            return False
+        patience = limits.DOUBT_AFTER_S + _CONNECT_ROUND_TRIPS * round_trip
+        if await target.connects_within(min(patience, self._settings.connect_timeout)):
+            return True
+        self.record_failure(target)
+        return False
 
     def _known_leader(self, queue: QueueKey, login: Optional[Login]) -> Optional[Target]:
         """The leader of the queue, unless it is unknown, avoided, or must not get the caller's credentials."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import re
 from dataclasses import dataclass
@@ -13,7 +12,7 @@ import grpc.aio
 from google.protobuf.message import Message as ProtoMessage
 
 from phalanx import limits
-from phalanx._core.connections import Connections
+from phalanx._core.connections import Connections, NotConnected
 from phalanx.v1 import access_pb2 as access
 from phalanx.v1 import admin_pb2 as admin
 from phalanx.v1 import logs_pb2 as logs
@@ -123,6 +122,11 @@ FIND_OFFSET = Method("/phalanx.v1.Logs/FindOffset", logs.FindOffsetRequest, logs
 READ_LATEST = Method("/phalanx.v1.Logs/ReadLatest", logs.ReadLatestRequest, logs.ReadLatestResponse)
 TRIM_TOPIC = Method("/phalanx.v1.Logs/TrimTopic", logs.TrimTopicRequest, logs.LogBounds)
 STATUS = Method("/phalanx.v1.Cluster/Status", admin.StatusRequest, admin.StatusResponse)
+GET_STANDBYS = Method("/phalanx.v1.Standby/GetStandbys", admin.GetStandbysRequest, admin.GetStandbysResponse)
+PROMOTE = Method("/phalanx.v1.Standby/Promote", admin.PromoteRequest, admin.PromoteResponse)
+MOVE_QUEUE = Method("/phalanx.v1.Cluster/MoveQueue", admin.MoveQueueRequest, admin.MoveQueueResponse)
+BALANCE_QUEUES = Method("/phalanx.v1.Cluster/BalanceQueues", admin.BalanceQueuesRequest, admin.BalanceQueuesResponse)
+ADD_SHARDS = Method("/phalanx.v1.Cluster/AddShards", admin.AddShardsRequest, admin.AddShardsResponse)
 TOPOLOGY = Method("/phalanx.v1.Cluster/Topology", admin.TopologyRequest, admin.TopologyResponse)
 CREATE_ACCESS_KEY = Method(
     "/phalanx.v1.AccessControl/CreateAccessKey", access.CreateAccessKeyRequest, access.CreateAccessKeyResponse
@@ -193,6 +197,8 @@ def _options(settings: Settings) -> List[Tuple[str, int]]:
         "grpc.min_reconnect_backoff_ms": settings.connect_timeout,
         "grpc.initial_reconnect_backoff_ms": limits.RECONNECT_MIN_S,
         "grpc.max_reconnect_backoff_ms": limits.RECONNECT_MAX_S,
+        # A pod comes back under another address, and gRPC would keep the old one for 30 s.
+        "grpc.dns_min_time_between_resolutions_ms": limits.RECONNECT_MAX_S,
     }
     return [(name, max(1, round(seconds * 1000))) for name, seconds in milliseconds.items()] + [
         ("grpc.keepalive_permit_without_calls", 1),
@@ -227,13 +233,22 @@ class Target:
             return grpc.aio.insecure_channel(self.address, options=options)
         return grpc.aio.secure_channel(self.address, credentials, options=options)
 
+    async def connects_within(self, timeout: float) -> bool:
+        """Whether it is connected by then. If not, the attempt goes on in the background."""
+        try:
+            await self.connections.first().ready(timeout)
+        except NotConnected:
+            return False
+        return True
+
     async def unary(
         self, method: Method[Request, Response], request: Request, timeout: float, login: Optional[Login]
     ) -> Response:
         """Makes a unary call. Raises `AioRpcError`, `NotConnected` or `TooManyCalls`."""
         connection = self.connections.acquire()
         try:
-            await asyncio.wait_for(connection.ready(self._settings.connect_timeout), timeout)
+            # Not in a task of its own, as by `wait_for`: after a cancellation nobody would take its error.
+            await connection.ready(min(self._settings.connect_timeout, timeout))
             call: Any = connection.channel.unary_unary(
                 method.path,
                 request_serializer=method.request.SerializeToString,
