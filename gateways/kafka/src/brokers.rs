@@ -45,7 +45,7 @@ pub(crate) struct Broker {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BrokerView {
-    /// By id. This gateway is always among them.
+    /// By id. This gateway is among them until it has retired.
     pub(crate) brokers: Vec<Broker>,
     pub(crate) coordinator: Option<Broker>,
     /// Brokers that have been silent for some seconds at most. They lead nothing, but stay in the list:
@@ -71,6 +71,18 @@ impl BrokerView {
     /// The brokers that clients are told of.
     pub(crate) fn listed(&self) -> impl Iterator<Item = &Broker> {
         self.brokers.iter().chain(&self.absent)
+    }
+
+    /// The view in which a broker leads nothing, if another one can serve all its clients. A client that
+    /// still needed it when it stops would dial its vanished address, and wait for 30 s.
+    fn without(mut self, retired: &Broker) -> Self {
+        let can_succeed =
+            |one: &Broker| one != retired && (one.external.is_some() || retired.external.is_none());
+        if self.brokers.iter().any(can_succeed) {
+            self.brokers.retain(|broker| broker != retired);
+            self.absent.push(retired.clone());
+        }
+        self
     }
 
     fn lists(&self, id: i32) -> bool {
@@ -156,25 +168,42 @@ impl Brokers {
         view.brokers.iter().position(|broker| u64::try_from(broker.id) == Ok(node))
     }
 
-    /// Keeps this gateway registered and the view current, until the shutdown.
-    pub(crate) async fn follow(&self, own: &Client, shutdown: &CancellationToken) {
+    /// Whether this gateway is about to stop, and others lead its partitions.
+    pub(crate) fn has_retired(&self) -> bool {
+        !self.view.borrow().brokers.iter().any(|broker| broker.id == self.this.id)
+    }
+
+    /// Keeps this gateway registered until it is `retiring`, and the view current until the shutdown.
+    pub(crate) async fn follow(
+        &self,
+        own: &Client,
+        retiring: &CancellationToken,
+        shutdown: &CancellationToken,
+    ) {
         if self.is_alone {
             return;
         }
-        let name = name_of(&self.this);
-        let publish = |standings: &Standings| drop(self.view.send_replace(self.view_of(standings).into()));
-        tokio::join!(
-            self.election.campaign(&name, shutdown, publish),
-            shutdown.run_until_cancelled(self.follow_leaders(own)),
-        );
+        let (name, resigning) = (name_of(&self.this), shutdown.child_token());
+        let publish = |view: BrokerView| drop(self.view.send_replace(view.into()));
+        let stand = async {
+            self.election.campaign(&name, &resigning, |standings| publish(self.view_of(standings))).await;
+            let report = |standings: &Standings| publish(self.view_of(standings).without(&self.this));
+            shutdown.run_until_cancelled(self.election.watch_after_resigning(report)).await;
+        };
+        let resign = async {
+            shutdown.run_until_cancelled(retiring.cancelled()).await;
+            resigning.cancel();
+        };
+        tokio::join!(stand, resign, shutdown.run_until_cancelled(self.follow_leaders(own)));
     }
 
     async fn follow_leaders(&self, own: &Client) {
         loop {
             if let Ok(status) = own.admin().status().await {
                 let leaders =
-                    status.groups.iter().filter_map(|group| Some((group.group, group.leader_node?)));
-                *self.leaders.lock() = leaders.collect();
+                    status.placements.iter().filter_map(|group| Some((group.group, group.leader_node?)));
+                // During an election the last leader stays: any other broker may not be reachable yet.
+                self.leaders.lock().extend(leaders);
             }
             sleep(LEADERS_PAUSE).await;
         }

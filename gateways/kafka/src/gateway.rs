@@ -90,10 +90,19 @@ impl KafkaGateway {
     /// Serves until the shutdown. Then it answers the produce requests that it has read, and closes all
     /// connections.
     pub async fn serve(self, incoming: IncomingClients) {
-        self.serve_all(vec![(Network::Internal, incoming)]).await;
+        self.serve_and_retire(incoming, CancellationToken::new()).await;
     }
 
-    pub(crate) async fn serve_all(self, listeners: Vec<(Network, IncomingClients)>) {
+    /// As [`Self::serve`]. Once `retiring` is cancelled, it sends its clients to other gateways.
+    pub async fn serve_and_retire(self, incoming: IncomingClients, retiring: CancellationToken) {
+        self.serve_all(vec![(Network::Internal, incoming)], retiring).await;
+    }
+
+    pub(crate) async fn serve_all(
+        self,
+        listeners: Vec<(Network, IncomingClients)>,
+        retiring: CancellationToken,
+    ) {
         let marked = listeners
             .into_iter()
             .map(|(network, incoming)| incoming.map_ok(move |accepted| (network, accepted)));
@@ -111,7 +120,7 @@ impl KafkaGateway {
         };
         tokio::join!(
             phalanx_gateway::accept(incoming, slots, &state.shutdown, serve),
-            state.brokers.follow(&state.own, &state.shutdown),
+            state.brokers.follow(&state.own, &retiring, &state.shutdown),
             state.shutdown.run_until_cancelled(state.topics.follow()),
             state.shutdown.run_until_cancelled(state.topics.keep_upgraded(&state.brokers)),
             state.shutdown.run_until_cancelled(coordinator::run(state)),

@@ -80,7 +80,7 @@ impl Gateway for KafkaGateway {
         }
         let gateway = Self::new(settings, context.callers, &context.metrics, context.shutdown);
         context.objects.serve(gateway.objects());
-        Box::pin(gateway.serve_all(listeners))
+        Box::pin(gateway.serve_all(listeners, context.node.retiring))
     }
 
     fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {

@@ -27,6 +27,9 @@ pub struct NodeSettings {
     pub is_dev: bool,
     /// Where the console of this process listens, and whether with TLS. Not known to `Gateway::check`.
     pub console: Option<(SocketAddr, bool)>,
+    /// Cancelled some seconds before the shutdown, if the node's address vanishes with it. A gateway that
+    /// can send its clients to other nodes does so now.
+    pub retiring: tokio_util::sync::CancellationToken,
 }
 
 /// A rule of the configuration that does not hold.

@@ -133,7 +133,7 @@ async fn resolve(
         let mut partitions = Vec::new();
         for FetchPartition { index, offset, bytes_max, .. } in wanted {
             let position = (response.topics.len(), partitions.len());
-            let reader = session.log_of(&topic, index, AccessAction::Browse).and_then(|(topic, log)| {
+            let reader = session.led_log_of(&topic, index, AccessAction::Browse).and_then(|(topic, log)| {
                 let offset = u64::try_from(offset).map_err(|_| ErrorCode::OffsetOutOfRange)?;
                 if format.is_some() && !topic.configs.converts_down() {
                     return Err(ErrorCode::UnsupportedVersion.into());

@@ -109,7 +109,7 @@ async fn enqueue(
     memory: &Arc<Reservation>,
 ) -> Result<Enqueued, BatchRefusal> {
     let gateway = &session.gateway;
-    let (topic, log) = session.log_of(topic, partition.index, AccessAction::Send)?;
+    let (topic, log) = session.led_log_of(topic, partition.index, AccessAction::Send)?;
     let (bytes, bytes_max) = (partition.records.len(), topic.configs.batch_bytes_max());
     if bytes > bytes_max {
         let message = format!("the batch has {bytes} bytes, and max.message.bytes is {bytes_max}");

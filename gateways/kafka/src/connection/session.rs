@@ -177,6 +177,19 @@ impl Session {
         }
     }
 
+    /// As [`Self::log_of`], to produce or fetch, which a broker that is about to stop leaves to others.
+    pub(crate) fn led_log_of(
+        &self,
+        topic: &Result<Arc<KafkaTopic>, Refusal>,
+        partition: i32,
+        action: AccessAction,
+    ) -> Result<(Arc<KafkaTopic>, String), Refusal> {
+        if self.gateway.brokers.has_retired() {
+            return Err(ErrorCode::NotLeaderOrFollower.into());
+        }
+        self.log_of(topic, partition, action)
+    }
+
     /// Checks that the caller may manage these logs. The audit log records the first, or the one that is
     /// denied.
     pub(crate) fn check_manages(

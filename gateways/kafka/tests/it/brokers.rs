@@ -79,3 +79,18 @@ async fn a_gateway_that_has_not_noticed_its_win_does_not_send_a_reader_of_offset
     first.shutdown.cancel();
     assert_eq!(client.committed().await, Ok(-1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_retiring_gateway_sends_its_clients_to_another_one_unless_it_is_the_last() {
+    let (_broker, native) = start_node().await;
+    let gateways = [start(&native, 1).await, start(&native, 2).await];
+    gateways[0].connect().create("t", 1, &[]).await;
+    for (gateway, error) in gateways.iter().zip([ErrorCode::NotLeaderOrFollower, ErrorCode::None]) {
+        gateway.retire();
+        sleep(Duration::from_secs(2)).await;
+        let mut client = gateway.connect();
+        assert_eq!(client.metadata("t", 0).await.partitions[0].replicas, [2]);
+        assert_eq!(client.call(MetadataRequest::default()).await.controller, 2);
+        assert_eq!(client.call(fetch(&[(0, 0)], 0)).await.topics[0].partitions[0].error, error);
+    }
+}

@@ -14,6 +14,7 @@ use phalanx_gateway_testkit::{GatewayHandle, GatewayParts, MemoryBroker, start_n
 use phalanx_kafka_records::{BatchBuilder, ProducerStamp, Record, RecordBatch};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 pub struct Fixture {
     _broker: MemoryBroker,
@@ -54,7 +55,7 @@ pub fn alone() -> Settings {
 }
 
 #[derive(Clone)]
-pub struct TestGateway(GatewayHandle);
+pub struct TestGateway(GatewayHandle, CancellationToken);
 
 impl Deref for TestGateway {
     type Target = GatewayHandle;
@@ -70,8 +71,13 @@ impl TestGateway {
             GatewayHandle::new(native, directory);
         let gateway = KafkaGateway::new(settings, callers, &metrics, shutdown);
         handle.object_slot.serve(gateway.objects());
-        tokio::spawn(gateway.serve(incoming));
-        Self(handle)
+        let retiring = CancellationToken::new();
+        tokio::spawn(gateway.serve_and_retire(incoming, retiring.clone()));
+        Self(handle, retiring)
+    }
+
+    pub fn retire(&self) {
+        self.1.cancel();
     }
 
     pub fn connect(&self) -> TestClient {

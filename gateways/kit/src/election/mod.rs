@@ -139,6 +139,13 @@ impl Election {
         }
     }
 
+    /// Reports the standings to a candidate that has resigned, from when the others have noticed that. Its
+    /// own name is empty in them. Never returns.
+    pub async fn watch_after_resigning(&self, report: impl FnMut(&Standings)) {
+        sleep(POLL_PAUSE * POLLS_UNTIL_GONE).await;
+        self.poll("", report).await;
+    }
+
     async fn stay_registered(&self, name: &str, registration: &mut Option<Consumer>) -> Error {
         let settings = QueueSettings { resume: Some(RESUME), ..QueueSettings::default() };
         if let Err(error) = self.create_queue(settings).await {
