@@ -14,6 +14,7 @@ mod directory;
 mod error;
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod kubernetes;
 mod logging;
 pub mod node;
 mod otlp;

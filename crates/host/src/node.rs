@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use phalanx_client::{Channel, Client, Id};
 use phalanx_gateway::{Callers, Listener, ListenerSpec, Transport};
+use phalanx_server::node::departure::clear_after_departure;
 use phalanx_server::node::platform::Platform;
 use phalanx_server::replica::traces::SpanSink;
 use phalanx_server::{Node, RunningNode};
@@ -17,7 +18,7 @@ use crate::config::{ConfiguredGateway, node_settings};
 use crate::directory::NodeDirectory;
 use crate::otlp::OtlpExporter;
 use crate::services::{OpenGateway, OpenListener, Surroundings, channel_settings, listener, share_port};
-use crate::{Config, Error, Services, logging};
+use crate::{Config, Error, Services, kubernetes, logging};
 
 /// Calls without a socket need no address, but a client wants one.
 const ADDRESS: &str = "http://localhost";
@@ -50,6 +51,8 @@ async fn run_until_stopped(config: Config, options: ProcessOptions) -> Result<()
     options.version.clone_into(&mut config.host.version);
     logging::init(BoxMakeWriter::new(std::io::stderr), options.is_log_json, &config.audit)?;
     let mut stop = StopRequests::listen(options.is_supervised)?;
+    kubernetes::read_zone(&mut config).await;
+    clear_after_departure(&config.node.data_dir).map_err(|error| Error::of("node.data_dir", error))?;
     let traces = OtlpExporter::start(&config)?;
     let on_fatal = move |why: String| {
         tracing::error!(why, "the node stops at once");
@@ -58,18 +61,40 @@ async fn run_until_stopped(config: Config, options: ProcessOptions) -> Result<()
     let mut platform =
         Platform::production(&config, Arc::new(on_fatal)).map_err(|error| Error::with_causes(&error))?;
     platform.span_sink = traces.clone().map(|traces| traces as Arc<dyn SpanSink>);
+    let (start_grace, mut early_request) = (kubernetes::start_grace(&config), None);
+    let given_up = async {
+        early_request = Some(stop.next().await);
+        tokio::time::sleep(start_grace).await;
+    };
     let node = tokio::select! {
         started = Node::start(config, platform) => started.map_err(|error| Error::with_causes(&error))?,
-        _ = stop.next() => return Ok(()),
+        () = given_up => return Ok(()),
     };
     let services = Services::default();
     services.serve_console_of(&node, options.is_supervised).await?;
     start_gateways(&services, &node, gateways).await?;
 
-    let why = stop.next().await;
+    let why = match early_request {
+        Some(why) => why,
+        None => tokio::select! {
+            why = stop.next() => why,
+            never = kubernetes::keep_asking_for_zone(&node) => match never {},
+        },
+    };
+    // Not by another SIGTERM, which a kubelet repeats after its own restart.
+    let is_leaving = tokio::select! {
+        is_leaving = kubernetes::prepare_stop(&node, &services) => is_leaving,
+        _ = stop.interrupt.recv() => false,
+    };
     tracing::info!(why, "stopping: leaderships are handed over");
     // First, since their open requests need the node.
     services.stop().await;
+    if is_leaving {
+        match node.leave().await {
+            Ok(()) => tracing::info!("this node has left its cluster"),
+            Err(why) => tracing::error!(why, "this node is drained, but may need `phalanx cluster remove`"),
+        }
+    }
     node.shutdown().await;
     if let Some(traces) = traces {
         traces.finish().await;

@@ -28,6 +28,8 @@ const CALLS_MAX: usize = 16_384;
 #[derive(Default)]
 pub struct Services {
     pub(crate) shutdown: CancellationToken,
+    /// See [`NodeSettings::retiring`].
+    pub(crate) retiring: CancellationToken,
     pub(crate) tasks: TaskTracker,
     pub(crate) metrics: Metrics,
     /// Where the console listens, and whether with TLS.
@@ -88,6 +90,7 @@ impl Services {
     ) -> ObjectServer {
         let mut node = surroundings.node.clone();
         node.console = self.console.get().copied();
+        node.retiring = self.retiring.clone();
         let mut slots = Vec::new();
         let interfaces = Interfaces::default();
         let started = gateways.into_iter().map(|(gateway, callers)| {

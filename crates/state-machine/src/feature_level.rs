@@ -73,3 +73,15 @@ pub const EXTENDED_FILTERS_LEVEL: u32 = 9;
 pub const SELECTORS_LEVEL: u32 = HOLDS_LEVEL;
 /// Messages can be moved to one subscription, and out of one in any state.
 pub const SUBSCRIPTION_MOVES_LEVEL: u32 = 9;
+/// Idle shards sleep.
+pub const SLEEP_LEVEL: u32 = 9;
+/// Shards can be added to a running cluster.
+pub const ADDED_SHARDS_LEVEL: u32 = 9;
+/// Nodes name their machines, a move of a replica can be taken back, and the cluster balances itself.
+pub const AUTO_BALANCE_LEVEL: u32 = 9;
+/// Nodes keep indexes of their pages, and read those at a start.
+pub const PAGE_INDEX_LEVEL: u32 = 9;
+/// Queues move while they are open, and are spread by load.
+pub const LIVE_MOVES_LEVEL: u32 = 9;
+/// Standby nodes can follow the cluster, and late settles count only within an epoch of tokens.
+pub const STANDBY_LEVEL: u32 = 9;

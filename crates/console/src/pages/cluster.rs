@@ -1,5 +1,7 @@
 //! The cluster: nodes with their disks, and a map of where the replicas of each shard are.
 
+use std::time::Duration;
+
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, NodeResources, NodeStatus, Placement};
 use phalanx_values::cluster::{ClusterView, GroupView};
@@ -13,9 +15,14 @@ use crate::web::reply::Page;
 use crate::web::request::PageRequest;
 
 const FINDINGS_SHOWN: usize = 6;
+/// The page does not wait longer for the standbys.
+const STANDBYS_DEADLINE: Duration = Duration::from_secs(2);
+/// A longer lag of a standby is a warning, as in the alert.
+const STANDBY_LAG_MAX: Duration = Duration::from_secs(60);
 
 pub async fn show(request: &PageRequest) -> PageResult {
-    let (cluster, permissions) = tokio::join!(request.viewer.cluster(), Permissions::read(request, ""));
+    let (cluster, permissions, standbys) =
+        tokio::join!(request.viewer.cluster(), Permissions::read(request, ""), standbys(request));
     let (cluster, missing) = (cluster?, permissions.lacks(AccessAction::Cluster));
     let (status, findings) = (&cluster.status, diagnosis::of_cluster(request, &cluster));
     let content = html! {
@@ -37,11 +44,40 @@ pub async fn show(request: &PageRequest) -> PageResult {
                 };
                 (banner(Tone::Well, text, html! {}))
             }
+            @if let Some(balance) = cluster.queue_balance() {
+                p.quiet { "Balancing of queues: " (Visible(&balance.to_string())) "." }
+            }
+            @for domain in cluster.critical_domains() {
+                p.quiet { "Note: " (Visible(&domain.to_string())) "." }
+            }
         }
         div #nodes data-live { (card("Nodes", html! {}, nodes(request, &cluster, missing))) }
+        div #standbys data-live { (standbys) }
         div #map data-live { (shard_map(request, &cluster, missing)) }
     };
     Ok(Page::new("cluster", "Cluster", content).live().into())
+}
+
+async fn standbys(request: &PageRequest) -> Markup {
+    let nodes = match tokio::time::timeout(STANDBYS_DEADLINE, request.admin.standbys()).await {
+        Ok(Ok(standbys)) => standbys.nodes,
+        Ok(Err(error)) if error.is_unsupported() => Vec::new(),
+        _ => return html! { p.quiet { "Whether standby nodes follow this cluster is not known now." } },
+    };
+    let lag = |lag: Option<Duration>| match lag {
+        Some(lag) => {
+            let tone = if lag > STANDBY_LAG_MAX { Tone::Warning } else { Tone::Well };
+            state(tone, &format!("{:.1} s", lag.as_secs_f64()))
+        }
+        None => state(Tone::Warning, "unknown"),
+    };
+    let rows = html! {
+        @for node in &nodes {
+            tr { td { (node.node) } td { (Visible(&node.peer_address)) } td { (lag(node.lag)) } }
+        }
+    };
+    let list = table("Standby nodes", "", columns(&["Node", "Address", "Lag"]), rows);
+    html! { @if !nodes.is_empty() { (card("Standby region", html! {}, list)) } }
 }
 
 pub fn node_state(cluster: &ClusterView, node: &NodeStatus) -> Markup {

@@ -100,7 +100,8 @@ fn numbers(node: &NodeResources) -> Markup {
 
 fn facts(cluster: &ClusterView, node: &NodeStatus) -> Markup {
     let texts = [
-        ("Zone", &node.zone),
+        ("Zone", node.zone.as_str()),
+        ("Machine", cluster.machine(node.node)),
         ("Address for clients", &node.client_address),
         ("Address for nodes", &node.peer_address),
         ("Version", &node.version),

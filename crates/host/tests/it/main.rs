@@ -1,5 +1,7 @@
 //! What holds for the configuration of every gateway. A new one is tested here without a line of its own.
 
+mod kubernetes;
+
 use phalanx_host::{Config, PROTOCOLS};
 use phalanx_server::config::{ConfigError, ValueKind, environment_names};
 

@@ -6,6 +6,7 @@
 
 mod console;
 mod keys;
+mod kubernetes;
 mod rules;
 mod scrub;
 
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 pub use console::ConsoleSection;
 pub use keys::{KEYS, Key, ValueKind, environment_names};
+pub use kubernetes::KubernetesSection;
 pub use rules::{ConfigError, split_address};
 pub use scrub::ScrubSection;
 
@@ -56,6 +58,8 @@ pub struct NodeConfig {
     pub peers: Vec<PeerConfig>,
     /// `[cluster]`: read at the first start of a cluster only.
     pub cluster: ClusterSection,
+    /// `[kubernetes]`.
+    pub kubernetes: KubernetesSection,
     /// `[wal]`.
     pub wal: WalSection,
     /// `[checkpoint]`.
@@ -98,13 +102,21 @@ pub struct NodeSection {
     pub data_dir: PathBuf,
     /// `node.zone`: failure domain. Empty: this node's `zone` in `peers`.
     pub zone: String,
+    /// `node.machine`: the same for nodes that share one. Empty: `kubernetes.node_name`.
+    pub machine: String,
     /// `node.preallocate`: the log and the reserve for checkpoints take their disk space ahead of need.
     pub preallocate: bool,
 }
 
 impl Default for NodeSection {
     fn default() -> Self {
-        Self { id: 0, data_dir: PathBuf::new(), zone: String::new(), preallocate: true }
+        Self {
+            id: 0,
+            data_dir: PathBuf::new(),
+            zone: String::new(),
+            machine: String::new(),
+            preallocate: true,
+        }
     }
 }
 
@@ -194,21 +206,39 @@ pub struct PeerConfig {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterSection {
-    /// `cluster.shards`: groups that hold queues.
+    /// `cluster.shards`: groups that hold queues, at the first start.
     pub shards: u64,
     /// `cluster.replicas` of each; 0: three, or as many as there are nodes.
     pub replicas: u64,
     /// `cluster.join`: peer addresses of nodes of a cluster, separated by commas. An empty node joins it
     /// instead of founding one.
     pub join: String,
+    /// `cluster.standby_of`: peer addresses of nodes of a cluster, separated by commas. This node and its
+    /// peers follow it until they are promoted.
+    pub standby_of: String,
     /// `cluster.repair_after_seconds`: after a node has not answered for this long, its replicas are replaced
     /// on others; 0: never.
     pub repair_after_seconds: u64,
+    /// `cluster.auto_balance`: replicas and leaders are spread without `cluster rebalance`.
+    pub auto_balance: bool,
+    /// `cluster.auto_shards`: as nodes join, shards are added until there is one for each node.
+    pub auto_shards: bool,
+    /// `cluster.idle_shards_sleep`: idle shards stop their timers and heartbeats.
+    pub idle_shards_sleep: bool,
 }
 
 impl Default for ClusterSection {
     fn default() -> Self {
-        Self { shards: 8, replicas: 0, join: String::new(), repair_after_seconds: 600 }
+        Self {
+            shards: 8,
+            replicas: 0,
+            join: String::new(),
+            standby_of: String::new(),
+            repair_after_seconds: 600,
+            auto_balance: true,
+            auto_shards: true,
+            idle_shards_sleep: true,
+        }
     }
 }
 
@@ -394,6 +424,11 @@ impl NodeConfig {
     /// Peer addresses of the cluster to join. Empty: this node founds a cluster with its peers.
     pub fn seeds(&self) -> impl Iterator<Item = &str> {
         self.cluster.join.split(',').map(str::trim).filter(|seed| !seed.is_empty())
+    }
+
+    /// Peer addresses of the cluster that this node follows as a standby.
+    pub fn standby_sources(&self) -> impl Iterator<Item = &str> {
+        self.cluster.standby_of.split(',').map(str::trim).filter(|source| !source.is_empty())
     }
 
     /// Every node of the cluster in the order of their ids, this one included.

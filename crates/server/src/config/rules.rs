@@ -79,6 +79,7 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), ConfigError> {
     console::check(config)?;
     check_peers(config)?;
     check_cluster(config)?;
+    super::kubernetes::check(config)?;
     check_scrub(config)?;
     check_sizes(config)
 }
@@ -221,6 +222,14 @@ fn check_cluster(config: &NodeConfig) -> Result<(), ConfigError> {
     require((1..=SHARDS_MAX).contains(&shards), "cluster.shards", || {
         format!("cluster.shards is {shards}, must be 1 to {SHARDS_MAX}")
     })?;
+    for source in config.standby_sources() {
+        let is_other = config.members().iter().all(|member| member.peer != source);
+        require(
+            is_other && split_address(source).is_some_and(|(_, port)| port != 0),
+            "cluster.standby_of",
+            || format!("cluster.standby_of has {source:?}, which is not host:port of a node outside peers"),
+        )?;
+    }
     for seed in config.seeds() {
         require(split_address(seed).is_some_and(|(_, port)| port != 0), "cluster.join", || {
             format!("cluster.join has {seed:?}, which is not host:port")

@@ -10,6 +10,7 @@ pub mod forward;
 pub mod frames;
 pub mod listener;
 pub mod peers;
+pub mod presence;
 pub mod tcp;
 pub mod tls;
 pub mod transport;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use phalanx_proto::channel::Channel;
 use phalanx_proto::raft::v1::node_client::NodeClient;
 use phalanx_proto::raft::v1::{
@@ -25,6 +25,7 @@ use crate::convert::id_bytes;
 use crate::identity::{ClusterPlan, PlanNode};
 use crate::net::contact::Contact;
 use crate::net::forward::{self, RemoteLeader};
+use crate::net::presence::Presence;
 use crate::status;
 
 /// Time that a node has to answer a question.
@@ -39,6 +40,7 @@ const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 pub struct Peers {
     dialer: Arc<dyn Dialer>,
     own_node: NodeId,
+    own_presence: Arc<Mutex<Presence>>,
     membership: RwLock<Membership>,
     channels: Mutex<BTreeMap<NodeId, (String, Channel)>>,
     has_probed: AtomicBool,
@@ -67,8 +69,8 @@ pub struct Peer {
     pub peer_address: String,
     /// Where clients reach it.
     pub client_address: String,
-    /// Failure domain.
-    pub zone: String,
+    /// Whether it is ready, and what it leads.
+    pub presence: Arc<Mutex<Presence>>,
     /// Id of its disk.
     pub store: Id128,
     reachable: AtomicBool,
@@ -96,8 +98,7 @@ impl Peer {
 
     fn matches(&self, node: &PlanNode) -> bool {
         self.store == node.store_id
-            && (&self.peer_address, &self.client_address, &self.zone)
-                == (&node.peer_address, &node.client_address, &node.zone)
+            && (&self.peer_address, &self.client_address) == (&node.peer_address, &node.client_address)
     }
 
     /// The version of its program, as of its last answer.
@@ -126,6 +127,7 @@ impl Peer {
 
     fn record_answer(&self, answer: Option<&HelloResponse>) {
         self.reachable.store(answer.is_some(), Ordering::Relaxed);
+        self.presence.lock().record(answer);
         let Some(answer) = answer else { return self.contact.lock().record_silence() };
         *self.last_answer_at.lock() = Instant::now();
         self.version.lock().clone_from(&answer.version);
@@ -143,6 +145,7 @@ impl Peers {
         let peers = Self {
             dialer,
             own_node,
+            own_presence: Arc::default(),
             membership: RwLock::default(),
             channels: Mutex::default(),
             has_probed: AtomicBool::new(false),
@@ -164,7 +167,11 @@ impl Peers {
                 Arc::new(Peer {
                     peer_address: node.peer_address.clone(),
                     client_address: node.client_address.clone(),
-                    zone: node.zone.clone(),
+                    presence: if node.node == self.own_node {
+                        Arc::clone(&self.own_presence)
+                    } else {
+                        Arc::default()
+                    },
                     store: node.store_id,
                     reachable: AtomicBool::new(node.node == self.own_node),
                     last_answer_at: Mutex::new(Instant::now()),
@@ -204,6 +211,11 @@ impl Peers {
             let unfitness = peer.unfitness.lock();
             unfitness.is_for_all || unfitness.groups.contains(&group)
         })
+    }
+
+    /// What this node tells the others of itself.
+    pub fn own_presence(&self) -> MutexGuard<'_, Presence> {
+        self.own_presence.lock()
     }
 
     /// Sets the leaderships that this node must not be given.
@@ -296,7 +308,12 @@ impl Peers {
 
     /// The leader of a group without a replica here: asks the nodes that have one, one after the other.
     pub async fn ask_leader(&self, group: RaftGroupId) -> Option<NodeId> {
-        for node in self.nodes_of_group(group) {
+        let mut nodes = self.nodes_of_group(group);
+        // A node whose address has vanished refuses nothing: each question to it takes the whole deadline.
+        nodes.sort_by_cached_key(|node| {
+            self.get(*node).is_none_or(|peer| !peer.is_reachable() || peer.presence.lock().is_stopping)
+        });
+        for node in nodes {
             if let Some(leader) = self.leader_known_by(node, group).await {
                 return Some(leader);
             }

@@ -34,6 +34,8 @@ const JOIN_DEADLINE: Duration = Duration::from_secs(12);
 /// A disk that may be refused asks this long whether it may replace another one, while nobody can decide
 /// that: a catalog without a leader soon has one.
 pub const ADMISSION_RETRY_MAX: Duration = Duration::from_secs(10);
+/// Pause before a pod that was refused asks again.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(3);
 /// Rounds between two log lines about who is still missing.
 const ROUNDS_PER_LOG_LINE: u64 = 25;
 
@@ -146,6 +148,21 @@ impl Bootstrapper {
     /// # Errors
     /// When this node must not take part. If no other node answers, that is no error: this one waits.
     pub async fn join(&self) -> Result<Identity, BootstrapError> {
+        use BootstrapError::{NotAdmitted, Wiped, WrongNode};
+        // A pod that exits is started again ever later, up to minutes after `cluster replace`.
+        let is_pod = !self.config.kubernetes.stateful_set.is_empty();
+        loop {
+            match self.join_unless_refused().await {
+                Err(error @ (NotAdmitted { .. } | Wiped { .. } | WrongNode { .. })) if is_pod => {
+                    tracing::error!(%error, "this node is refused: it asks again");
+                    tokio::time::sleep(REFUSAL_PAUSE).await;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn join_unless_refused(&self) -> Result<Identity, BootstrapError> {
         for round in 0.. {
             if let Some(identity) = self.identity_store.identity() {
                 if self.identity_store.has_started() || self.all_prepared(&identity, round).await? {
@@ -269,11 +286,21 @@ impl Bootstrapper {
         let is_lowest = self.channels.keys().all(|node| *node > own);
         let are_all_empty = answers.values().all(|answer| answer.plan.is_none() && !answer.has_data);
         if is_lowest && are_all_empty {
+            if self.has_seed_with_cluster().await {
+                return self.join_existing(round).await;
+            }
             let plan = self.plan(&answers);
             tracing::info!(cluster = %plan.cluster, nodes = plan.nodes.len(), groups = plan.groups.len(), "founds a cluster");
             self.identity_store.store_new_plan(&plan).map_err(BootstrapError::StorePlan)?;
         }
         Ok(())
+    }
+
+    /// Whether the cluster lives on in a node that joined later, though all its founders are empty.
+    async fn has_seed_with_cluster(&self) -> bool {
+        let request = self.identity_store.hello_request();
+        let asked = self.seeds.iter().map(|(_, channel)| say_hello(channel.clone(), request.clone()));
+        join_all(asked).await.into_iter().flatten().any(|answer| answer.plan.is_some())
     }
 
     /// Checks the cluster that a peer belongs to. If its plan names this very disk, this node has missed the

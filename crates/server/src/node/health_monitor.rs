@@ -53,13 +53,14 @@ async fn watch(state: &NodeState, probes: &Health, reporter: &HealthReporter, mu
             must_hand_over.notify_one();
         }
         let obstacle = conditions.iter().find(|condition| condition.kind.ends_readiness());
+        state.peers.own_presence().set_ready(obstacle.is_none());
         probes.set_unready_reason(obstacle.map(health::describe));
         if probes.is_ready() != was_ready {
             was_ready = !was_ready;
             report_readiness(state, probes, reporter).await;
         }
         pause = if state.health.was_ready() { CHECK_INTERVAL } else { start_poll::next_pause(pause) };
-        tokio::time::sleep(pause).await;
+        phalanx_raft::sleep_about(pause).await;
     }
 }
 

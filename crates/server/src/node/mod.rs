@@ -10,6 +10,7 @@ mod access_rules;
 mod binder;
 pub mod bootstrap;
 pub mod clock_skew;
+pub mod departure;
 mod disk_pressure;
 mod gateways;
 mod health_monitor;
@@ -18,6 +19,8 @@ pub mod platform;
 mod repair;
 mod runtime;
 pub mod shutdown;
+pub mod standby;
+mod stop_turn;
 
 use std::io;
 use std::sync::Arc;
@@ -32,15 +35,14 @@ use crate::admin_http::Health;
 use crate::config::{ConfigError, NodeConfig};
 use crate::control::replica_manager::OpenReplicaError;
 use crate::identity::store::{IdentityStore, IdentityStoreError};
-use crate::net::descriptors::Share;
 use crate::net::listener::{LocalCalls, ShutdownSignals};
-use crate::net::tls::ListenerKind;
 use crate::node::platform::Platform;
 use crate::platform::disk_monitor;
 use crate::platform::threads::CommitterHandle;
 use crate::routing::node_state::NodeState;
 use binder::Binder;
 use bootstrap::BootstrapError;
+use departure::Departure;
 use runtime::NodeRuntime;
 
 /// Largest batch of the log, bytes, where segments allow it.
@@ -76,6 +78,9 @@ pub enum StartError {
     /// This node must not take part.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
+    /// The node cannot be a standby, or stop being one.
+    #[error(transparent)]
+    Standby(#[from] standby::StandbyError),
     /// The catalog's replica.
     #[error("open the catalog")]
     Host(#[from] OpenReplicaError),
@@ -107,7 +112,8 @@ pub struct Addresses {
 type OnFatal = Arc<dyn Fn(String) + Send + Sync>;
 
 impl Node {
-    /// Starts a node. On a first start this waits until all configured nodes are there.
+    /// Starts a node. On a first start this waits until all configured nodes are there. For a standby, it
+    /// waits until the promotion.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -121,20 +127,15 @@ impl Node {
             let storage = |source| StartError::Storage { dir: dir.clone(), source };
             platform.disk.create_dir_all(&config.node.data_dir).map_err(storage)?;
             let lock = platform.disk.lock(&config.node.data_dir.join("lock")).map_err(storage)?;
-            let admin_kind = config.admin_speaks_tls().then_some(ListenerKind::Admin);
             let binder = Binder::new(&platform);
-            let client = binder
-                .bind("client.listen", &config.client.listen, Share::Clients, Some(ListenerKind::Clients))
-                .await?;
-            let peer = binder
-                .bind("peer.listen", &config.peer.listen, Share::Peers, Some(ListenerKind::Peers))
-                .await?;
-            let admin = binder.bind("admin.listen", &config.admin.listen, Share::Admin, admin_kind).await?;
-            let addresses = Addresses {
-                client: client.address.clone(),
-                peer: peer.address.clone(),
-                admin: admin.address.clone(),
+            let configured = Addresses {
+                client: config.client.listen.clone(),
+                peer: config.peer.listen.clone(),
+                admin: config.admin.listen.clone(),
             };
+            let mut listeners = binder.bind_all(&config, &configured).await?;
+            let [client, peer, admin] = listeners.each_ref().map(|listener| listener.address.clone());
+            let addresses = Addresses { client, peer, admin };
             let wal_dir = config.node.data_dir.join("wal");
             let wal =
                 Wal::open(Arc::clone(&platform.disk), &wal_dir, wal_options(&config)).map_err(storage)?;
@@ -146,6 +147,8 @@ impl Node {
                 platform.entropy.as_ref(),
             )?;
 
+            let departure =
+                Departure::load(Arc::clone(&platform.disk), &config.node.data_dir).map_err(storage)?;
             let health = Health::new(Arc::clone(&platform.clock));
             let on_fatal = fatal_once(&health, &platform);
             let committer: Arc<dyn CommitterHandle> =
@@ -158,12 +161,18 @@ impl Node {
                 stop: CancellationToken::new(),
                 tasks: JoinSet::new(),
                 committer,
+                departure,
+                zone: Arc::default(),
                 wal_lock: wal.lock_watch(),
                 reporter: tonic_health::server::HealthReporter::new(),
                 _lock: lock,
             };
-            match runtime.join(config, &platform, wal, identity_store, [client, peer, admin], on_fatal).await
-            {
+            if standby::is_wanted(&config, &platform, &identity_store)? {
+                standby::run(&runtime, (&config, &platform), (&wal, &identity_store), listeners, &on_fatal)
+                    .await?;
+                listeners = binder.bind_all(&config, &addresses).await?;
+            }
+            match runtime.join(config, &platform, wal, identity_store, listeners, on_fatal).await {
                 Ok((state, local_calls)) => {
                     Ok(RunningNode { state, addresses, binder, local_calls, runtime })
                 }
@@ -188,6 +197,11 @@ impl RunningNode {
     #[must_use]
     pub fn addresses(&self) -> &Addresses {
         &self.addresses
+    }
+
+    /// Tells the cluster a zone that was not known at the start. A known one stays.
+    pub fn set_zone(&self, zone: String) {
+        self.runtime.zone.get_or_init(|| zone);
     }
 
     /// Its health, as `/healthz` and `/readyz` show it.

@@ -5,9 +5,9 @@ use std::sync::{Arc, OnceLock};
 use phalanx_proto::raft::v1::node_server::Node;
 use phalanx_proto::raft::v1::{
     ArrangeRequest, ArrangeResponse, CarryOutRequest, CarryOutResponse, HelloRequest, HelloResponse,
-    JoinRequest, JoinResponse, LeaderRequest, LeaderResponse, LookupRequest, LookupResponse, PrepareRequest,
-    PrepareResponse, ReadGroupRequest, ReadQueueRequest, ReadQueueResponse, ReplaceReplicaRequest,
-    ReplaceReplicaResponse, TimeRequest, TimeResponse,
+    JoinRequest, JoinResponse, LeaderRequest, LeaderResponse, LoadRequest, LoadResponse, LookupRequest,
+    LookupResponse, PrepareRequest, PrepareResponse, ReadGroupRequest, ReadQueueRequest, ReadQueueResponse,
+    ReplaceReplicaRequest, ReplaceReplicaResponse, TimeRequest, TimeResponse,
 };
 use phalanx_raft::PeerNode;
 use phalanx_state_machine::command::Command;
@@ -17,9 +17,9 @@ use tonic::{Request, Response, Status};
 
 use crate::auth::access::rules_digest;
 use crate::backup;
-use crate::control::placement::{arrange, join};
-use crate::control::queue_migration;
+use crate::control::placement::{arrange, join, leaders};
 use crate::control::replace_replica::age_of;
+use crate::control::{queue_balancer, queue_migration};
 use crate::identity::ClusterPlan;
 use crate::identity::store::IdentityStore;
 use crate::replica::CATALOG;
@@ -75,6 +75,10 @@ impl Node for NodeService {
         queue_migration::read_page_local(&shard, request).await.map(Response::new)
     }
 
+    async fn load(&self, request: Request<LoadRequest>) -> Result<Response<LoadResponse>, Status> {
+        Ok(Response::new(queue_balancer::answer(self.state()?, request.into_inner()).await))
+    }
+
     async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloResponse>, Status> {
         let mut answer = self.identity_store.hello(request.get_ref());
         answer.version.clone_from(&self.version);
@@ -90,6 +94,8 @@ impl Node for NodeService {
             let unfitness = state.peers.get(state.node()).map(|own| own.unfitness()).unwrap_or_default();
             answer.is_unfit = unfitness.is_for_all;
             answer.unfit_groups = unfitness.groups;
+            answer.led_groups = leaders::led_groups(state);
+            state.peers.own_presence().tell(&mut answer);
             let refusal = state.catalog().group.read(|machine| {
                 machine.catalog_state().and_then(|catalog| join::refusal_reason(catalog, request.get_ref()))
             });
@@ -122,6 +128,7 @@ impl Node for NodeService {
 
     async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
         let shard = self.state()?.replica(request.get_ref().group);
+        let is_replicated = shard.as_ref().is_some_and(|shard| shard.group.is_replicated());
         let leadership = shard.map(|shard| shard.group.leadership().borrow().clone());
         // A replica that cannot store a vote does not learn of new leaders.
         let log_hangs = self.state()?.health.log_hangs();
@@ -139,7 +146,7 @@ impl Node for NodeService {
             Some(self.state()?.access.loaded_digest())
         };
         let leader_node = leader.map_or(0, |(_, node)| node);
-        Ok(Response::new(LeaderResponse { leader_node, doing, access_digest }))
+        Ok(Response::new(LeaderResponse { leader_node, doing, access_digest, is_replicated }))
     }
 
     async fn time(&self, request: Request<TimeRequest>) -> Result<Response<TimeResponse>, Status> {
@@ -150,6 +157,7 @@ impl Node for NodeService {
             in_step: clock.is_in_step(),
             machine_time_ms: clock.now_ms(),
             wall_ms: clock.wall_ms(),
+            wall_offset_ms: shard.group.read(|machine| machine.wall_clock().offset_ms()),
         }))
     }
 

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 use super::bootstrap::Bootstrapper;
+use super::departure::Departure;
 use super::peer_service::NodeService;
 use super::{OnFatal, StartError, access_rules, clock_skew, disk_pressure, health_monitor, repair};
 use crate::admin_http::metrics::Metrics;
@@ -22,11 +23,12 @@ use crate::api;
 use crate::auth::audit::AuditOptions;
 use crate::auth::authorize::Authorizer;
 use crate::auth::caller::Listener;
-use crate::config::{Limits, NodeConfig};
+use crate::config::NodeConfig;
 use crate::control::replica_manager::{self, HostedReplica, OpenReplicaError, ReplicaManager};
-use crate::control::{catalog_reconciler, placement, replica_tasks};
+use crate::control::{catalog_reconciler, live_move, placement, queue_balancer, replica_tasks};
 use crate::health::NodeHealth;
 use crate::identity::Identity;
+use crate::identity::standby::StandbyFile;
 use crate::identity::store::IdentityStore;
 use crate::net::listener::{self, ClientRoutes, LateRoutes, LocalCalls, ShutdownSignals};
 use crate::net::peers::Peers;
@@ -41,6 +43,7 @@ use crate::replica::scrub_report::ScrubReport;
 use crate::replica::traces::Traces;
 use crate::routing::node_state::{NodeState, NodeStateFields};
 use crate::routing::resources::{self, ResourceMonitor};
+use crate::routing::standbys::Standbys;
 use crate::stats::NodeStats;
 
 /// What exists before the node is a member. Dropping it stops everything at once.
@@ -55,6 +58,9 @@ pub(crate) struct NodeRuntime {
     pub(crate) committer: Arc<dyn CommitterHandle>,
     pub(crate) wal_lock: LockWatch,
     pub(crate) reporter: tonic_health::server::HealthReporter,
+    pub(super) departure: Arc<Departure>,
+    /// Empty until the zone is known.
+    pub(super) zone: Arc<OnceLock<String>>,
     pub(super) _lock: phalanx_storage::disk::DiskLock,
 }
 
@@ -92,6 +98,7 @@ impl NodeRuntime {
             log_writes: self.committer.write_times(),
             descriptors: platform.descriptors.clone(),
             state: Arc::downgrade(&late_state),
+            own_standby: None,
         };
         self.start_early_services(peer, admin, service, late_routes.clone(), metrics);
         let bootstrapper = Bootstrapper::new(
@@ -106,14 +113,8 @@ impl NodeRuntime {
 
         let dispatcher = Dispatcher::new();
         let effect_router = EffectRouter::new(Arc::clone(&platform.clock), Arc::clone(&dispatcher));
-        let groups = Groups::new(context(
-            &identity,
-            &wal,
-            platform,
-            &effect_router,
-            &config.limits,
-            Arc::clone(&on_fatal),
-        ));
+        let groups =
+            Groups::new(context(&identity, &wal, platform, &effect_router, &config, Arc::clone(&on_fatal)));
         // These cells are set only here, and this runs once.
         let _ = late_routes.raft.set(listener::raft_routes(&groups));
         let peers = Arc::new(Peers::new(Arc::clone(&platform.dialer), &identity.plan, identity.node));
@@ -204,6 +205,8 @@ impl NodeRuntime {
             done.cancel();
         });
         self.spawn(catalog_reconciler::run(Arc::clone(state)));
+        self.spawn(live_move::run(Arc::clone(state)));
+        self.spawn(queue_balancer::run(Arc::clone(state)));
         self.spawn(clock_skew::run(Arc::clone(state)));
         self.spawn(disk_pressure::run(Arc::clone(state)));
         self.spawn(health_monitor::run(Arc::clone(state), Arc::clone(&self.health), self.reporter.clone()));
@@ -212,15 +215,12 @@ impl NodeRuntime {
             sampled.stop.run_until_cancelled(sampled.stats.keep_sampling(|| sampled.replicas())).await;
         });
         self.spawn(resources::run(Arc::clone(state)));
-        let (probing, refused) = (Arc::clone(state), Arc::clone(&on_fatal));
-        self.spawn(async move {
-            refused(probing.peers.probe(placement::catalog_watch::hello_request(&probing)).await)
-        });
+        self.keep_membership(state, Arc::clone(&on_fatal));
         self.spawn(replica_tasks::run(Arc::clone(state), Arc::clone(state.catalog())));
         self.open_other_groups(state, manager, &on_fatal);
         self.spawn(placement::catalog_watch::run(Arc::clone(state), Arc::clone(manager)));
         self.spawn(placement::reconcile::run(Arc::clone(state)));
-        self.spawn(placement::reconcile::announce_addresses(Arc::clone(state)));
+        self.spawn(placement::shards::run(Arc::clone(state)));
         let noting = Arc::clone(manager);
         self.spawn(async move {
             if let Err(error) = noting.record_started().await {
@@ -228,6 +228,22 @@ impl NodeRuntime {
             }
         });
         local_calls
+    }
+
+    /// Greets the other nodes, and keeps this node's row in the catalog right.
+    fn keep_membership(&mut self, state: &Arc<NodeState>, on_fatal: OnFatal) {
+        let (probing, departure) = (Arc::clone(state), Arc::clone(&self.departure));
+        self.spawn(async move {
+            let refusal = probing.peers.probe(placement::catalog_watch::hello_request(&probing)).await;
+            if !departure.accepts_refusal(&probing, &refusal) {
+                on_fatal(refusal);
+            }
+        });
+        self.spawn(Arc::clone(&self.departure).take_back(Arc::clone(state)));
+        if !state.config.needs_zone_label() {
+            self.zone.get_or_init(|| state.config.own_member().zone);
+        }
+        self.spawn(placement::announce::run(Arc::clone(state), Arc::clone(&self.zone)));
     }
 
     async fn client_routes(&self, state: &Arc<NodeState>) -> Routes {
@@ -308,9 +324,10 @@ fn context(
     wal: &Arc<Wal>,
     platform: &Platform,
     effect_router: &Arc<EffectRouter>,
-    limits: &Limits,
+    config: &NodeConfig,
     on_fatal: OnFatal,
 ) -> NodeContext {
+    let limits = &config.limits;
     NodeContext {
         payload_budget: Arc::new(PayloadBudget::new(limits.payload_memory_bytes)),
         node: identity.node,
@@ -322,6 +339,7 @@ fn context(
         sink: Arc::clone(effect_router) as Arc<dyn phalanx_raft::EffectSink>,
         options: RaftOptions {
             snapshot_bytes_per_second: limits.copy_bytes_per_second,
+            idle_shards_sleep: config.cluster.idle_shards_sleep,
             ..platform.raft.clone()
         },
         on_fatal: Arc::new(move |error| on_fatal(error.to_string())),
@@ -360,6 +378,10 @@ async fn open_catalog(
             reported,
         ),
         disk_monitor,
+        standbys: Standbys::new(
+            StandbyFile::new(&platform.disk, &config.node.data_dir),
+            Arc::clone(&platform.clock),
+        ),
         scrub: ScrubReport::new(Arc::clone(&platform.clock)),
         resources,
         peers: Arc::clone(&manager.peers),
@@ -379,6 +401,7 @@ async fn open_catalog(
         gateways: Default::default(),
         gateway_metrics: OnceLock::new(),
         stop: manager.stop.clone(),
+        balancer: Default::default(),
         membership_steps: Mutex::default(),
         catalog,
         replicas: RwLock::new(shards),

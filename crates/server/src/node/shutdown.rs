@@ -77,7 +77,8 @@ impl RunningNode {
     }
 }
 
-async fn hand_over_all(state: &NodeState) {
+pub(super) async fn hand_over_all(state: &NodeState) {
+    state.peers.own_presence().is_stopping = true;
     hand_over_leaderships(state, |_| true).await;
 }
 
@@ -99,7 +100,11 @@ pub(crate) async fn hand_over_leadership(
 ) {
     let own = state.node();
     let reachable = |node: NodeId| state.peers.get(node).is_some_and(|known| known.is_reachable());
-    let voters = shard.group.status().voters;
+    let mut voters: Vec<_> = shard.group.status().voters.into_iter().collect();
+    // A node that stops too, or still catches up, is the last resort.
+    voters.sort_by_cached_key(|(_, voter)| {
+        !state.peers.get(voter.node).is_some_and(|peer| peer.presence.lock().is_steady_for(Duration::ZERO))
+    });
     let is_fit = |node: NodeId| !state.peers.is_unfit(node, shard.id());
     let candidate = |node: NodeId| node != own && may_lead(node) && reachable(node) && is_fit(node);
     for (replica, to) in voters.into_iter().filter(|(_, peer)| candidate(peer.node)) {

@@ -16,15 +16,20 @@ use phalanx_state_machine::machine::Machine;
 use crate::message_calls::{create, info, move_leader};
 use crate::support::{TestCluster, eventually};
 
-async fn status(cluster: &TestCluster, by: u64) -> Option<StatusResponse> {
+pub async fn status(cluster: &TestCluster, by: u64) -> Option<StatusResponse> {
     Some(cluster.cluster(by).status(StatusRequest::default()).await.ok()?.into_inner())
 }
 
-fn is_settled(placement: &Placement) -> bool {
+pub fn is_settled(placement: &Placement) -> bool {
     placement.missing == 0 && placement.doing.is_empty() && placement.leaving_nodes.is_empty()
 }
 
-async fn change(cluster: &TestCluster, by: u64, node: u64, change: NodeChange) -> Result<(), tonic::Status> {
+pub async fn change(
+    cluster: &TestCluster,
+    by: u64,
+    node: u64,
+    change: NodeChange,
+) -> Result<(), tonic::Status> {
     let request = ChangeNodeRequest { node, change: change.into(), ..ChangeNodeRequest::default() };
     cluster.cluster(by).change_node(request).await.map(drop)
 }

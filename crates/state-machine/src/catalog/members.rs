@@ -9,6 +9,7 @@ use super::{Catalog, GROUPS_MAX, NODE_ID_MAX, NODES_MAX, REPLICAS_MAX, invalid};
 use crate::command::{
     Balance, ConfirmGroup, GroupRow, JoinNode, NodeRow, NodeState, PlaceGroup, ReplicaRow, SetNode,
 };
+use crate::feature_level::AUTO_BALANCE_LEVEL;
 use crate::ids::{Id128, NodeId, replica_slot};
 use crate::reply::{Rejection, Reply};
 
@@ -59,14 +60,14 @@ impl Catalog {
 
     /// Called before anything is placed. Values that follow from the rows of the bootstrap are stored now,
     /// since these rows are about to change.
-    fn store_derived_layout(&mut self) {
+    pub(super) fn store_derived_layout(&mut self) {
         if self.last_slot == 0 || self.replicas_per_shard == 0 {
             let (last_slot, replicas_per_shard) = (self.last_slot(), self.replicas_per_shard() as u32);
             self.replace_header(&super::rows::HeaderRow { last_slot, replicas_per_shard, ..self.header() });
         }
     }
 
-    fn assign_slot(&mut self) -> u64 {
+    pub(super) fn assign_slot(&mut self) -> u64 {
         let header = self.header();
         let last_slot = header.last_slot + 1;
         self.replace_header(&super::rows::HeaderRow { last_slot, ..header });
@@ -74,7 +75,7 @@ impl Catalog {
     }
 
     /// Checks that so many more slots can be given.
-    fn check_free_slots(&self, count: usize) -> Result<(), Rejection> {
+    pub(super) fn check_free_slots(&self, count: usize) -> Result<(), Rejection> {
         if self.last_slot().saturating_add(count as u64) > SLOT_MAX {
             return Err(invalid("there is no number left for another replica"));
         }
@@ -101,6 +102,9 @@ impl Catalog {
             zone: command.zone.clone(),
             ..NodeRow::default()
         };
+        if self.level() >= AUTO_BALANCE_LEVEL {
+            row.machine.clone_from(&command.machine);
+        }
         if let Some(before) = before {
             // The command is repeated, or the node has other addresses now.
             (row.state, row.slots_above) = (before.state, before.slots_above);
@@ -164,6 +168,9 @@ impl Catalog {
         let texts = [&command.client_address, &command.peer_address, &command.zone];
         if texts.into_iter().any(|text| text.len() > TEXT_BYTES_MAX) {
             return Err(invalid(format!("an address or zone has more than {TEXT_BYTES_MAX} bytes")));
+        }
+        if self.level() >= AUTO_BALANCE_LEVEL && command.machine.len() > TEXT_BYTES_MAX {
+            return Err(invalid(format!("the name of a machine has more than {TEXT_BYTES_MAX} bytes")));
         }
         let Some(row) = self.nodes.get(&node) else {
             let members = self.nodes.values().filter(|row| row.state() != NodeState::Removed).count();
@@ -254,6 +261,7 @@ impl Catalog {
         self.store_derived_layout();
         let is_kept = |old: &ReplicaRow| command.replicas.iter().any(|wanted| wanted.replica == old.replica);
         let leaving: Vec<ReplicaRow> = row.replicas.iter().filter(|old| !is_kept(old)).copied().collect();
+        row.leaving.retain(|old| !is_kept(old));
         row.leaving.extend(leaving);
         row.replicas = command.replicas.clone();
         for replica in row.replicas.iter_mut().filter(|replica| replica.replica == 0) {
@@ -275,7 +283,11 @@ impl Catalog {
             }
             let is_old = |old: &ReplicaRow| old.replica == replica.replica && old.node == node;
             if replica.replica != 0 {
-                if !row.replicas.iter().any(is_old) {
+                // Its node keeps a leaving replica until the group has confirmed, so it can still stay.
+                let stays = self.level() >= AUTO_BALANCE_LEVEL
+                    && self.is_on_current_disk(replica)
+                    && row.leaving.iter().any(is_old);
+                if !stays && !row.replicas.iter().any(is_old) {
                     return Err(format!("replica {} is not one of the group's", replica.replica));
                 }
                 continue;

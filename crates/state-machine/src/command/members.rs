@@ -44,6 +44,9 @@ pub struct NodeRow {
     /// in lower slots were on an earlier disk of the node. Rises with each disk.
     #[prost(uint64, tag = "7")]
     pub slots_above: u64,
+    /// The machine that it runs on; may be empty.
+    #[prost(string, tag = "8")]
+    pub machine: String,
 }
 
 /// One replica of a group.
@@ -78,9 +81,19 @@ pub struct GroupRow {
     /// Replicas that are to leave the group. They may still be members.
     #[prost(message, repeated, tag = "5")]
     pub leaving: Vec<ReplicaRow>,
+    /// The first members of a shard that was added, until it is open. They never change, so that all of them
+    /// begin their logs with the same entry.
+    #[prost(message, repeated, tag = "6")]
+    pub founders: Vec<super::Founder>,
 }
 
 impl GroupRow {
+    /// Whether the group may hold queues. A shard that was added may once all its voters have its log.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.founders.is_empty()
+    }
+
     /// Whether the group's members are the replicas that it is to have.
     #[must_use]
     pub fn is_settled(&self) -> bool {
@@ -109,6 +122,9 @@ pub struct JoinNode {
     /// The node was told to join. Otherwise it may only replace a disk that is known to be lost.
     #[prost(bool, tag = "6")]
     pub is_new: bool,
+    /// The machine that it runs on; may be empty.
+    #[prost(string, tag = "7")]
+    pub machine: String,
 }
 
 /// See [`CommandKind::SetNode`](super::CommandKind::SetNode). May be repeated.

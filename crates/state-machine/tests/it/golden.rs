@@ -9,9 +9,14 @@ mod commands;
 mod copies;
 mod forwarding;
 mod holds;
+mod live_moves;
 mod logs;
+mod machines;
 mod options;
+mod parts;
+mod promotion;
 mod rows;
+mod shards;
 mod standalone;
 
 use std::fmt::Debug;
@@ -24,6 +29,7 @@ use prost::Message;
 const WRITE: &str = "PHALANX_GOLDEN_WRITE";
 /// Bytes on each line of a file.
 const LINE_BYTES: usize = 40;
+const PAGE_INDEX: &str = "page-index";
 
 fn path(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(format!("{name}.hex"))
@@ -67,6 +73,14 @@ fn bytes(text: &'static str) -> Bytes {
 }
 
 #[test]
+fn a_page_index_keeps_its_bytes() {
+    let (_, rows) = crate::page_indexes::small_log();
+    let index = rows.indexes.only();
+    let lines: Vec<String> = index.chunks(LINE_BYTES).map(to_hex).collect();
+    assert_eq!(from_hex(&golden(PAGE_INDEX, &format!("{}\n", lines.join("\n")))), index.to_vec());
+}
+
+#[test]
 fn golden_files_are_all_checked_by_some_test() {
     if std::env::var_os(WRITE).is_some() {
         return; // the others are just writing them
@@ -84,8 +98,14 @@ fn golden_files_are_all_checked_by_some_test() {
     known.extend(logs::NAMES.map(str::to_owned));
     known.extend(copies::NAMES.map(str::to_owned));
     known.extend(forwarding::NAMES.map(str::to_owned));
+    known.extend(parts::NAMES.map(str::to_owned));
     known.extend(standalone::NAMES.map(str::to_owned));
     known.extend(holds::NAMES.map(str::to_owned));
+    known.extend(shards::NAMES.map(str::to_owned));
+    known.push(PAGE_INDEX.to_owned());
+    known.extend(machines::NAMES.map(str::to_owned));
+    known.extend(live_moves::NAMES.map(str::to_owned));
+    known.extend(promotion::NAMES.map(str::to_owned));
     known.sort();
     assert_eq!(names, known);
 }

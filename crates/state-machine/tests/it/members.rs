@@ -6,6 +6,7 @@ use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{
     Bootstrap, CommandKind, ConfirmGroup, GroupRow, JoinNode, NodeState, PlaceGroup, ReplicaRow, SetNode,
 };
+use phalanx_state_machine::feature_level::AUTO_BALANCE_LEVEL;
 use phalanx_state_machine::ids::replica_slot;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::MachineKind;
@@ -35,7 +36,15 @@ fn catalog(driver: &Driver) -> &Catalog {
 fn join(node: u64, store: u64, is_new: bool) -> CommandKind {
     let (client_address, peer_address) = (format!("n{node}:7420"), format!("n{node}:7520"));
     let zone = String::new();
-    CommandKind::JoinNode(JoinNode { node, disk_id: id(store), client_address, peer_address, zone, is_new })
+    CommandKind::JoinNode(JoinNode {
+        node,
+        disk_id: id(store),
+        client_address,
+        peer_address,
+        zone,
+        is_new,
+        ..JoinNode::default()
+    })
 }
 
 fn set(node: u64, state: NodeState) -> CommandKind {
@@ -218,5 +227,23 @@ fn places_are_never_given_twice_and_never_to_an_earlier_disk() {
                 }
             }
         }
+    }
+}
+
+#[test]
+fn machines_are_stored_and_moves_are_taken_back_only_when_all_nodes_know_how() {
+    for (level, is_known) in [(AUTO_BALANCE_LEVEL - 1, false), (AUTO_BALANCE_LEVEL, true)] {
+        let mut driver = started(Bootstrap { level, ..plan(1) });
+        let machine = "m".to_owned();
+        let joined = JoinNode { node: 4, disk_id: id(4), machine, is_new: true, ..JoinNode::default() };
+        assert_eq!(driver.one(CommandKind::JoinNode(joined)), Reply::Done);
+        assert_eq!(catalog(&driver).node(4).unwrap().machine == "m", is_known);
+
+        let away = place(catalog(&driver).group(1).unwrap(), &[(11, 1), (12, 2), (0, 4)]);
+        assert_eq!(driver.one(away), Reply::Done);
+        let back = place(catalog(&driver).group(1).unwrap(), &[(11, 1), (12, 2), (13, 3)]);
+        assert_eq!(driver.one(back) == Reply::Done, is_known);
+        let leaving: Vec<_> = catalog(&driver).group(1).unwrap().leaving.iter().map(|one| one.node).collect();
+        assert_eq!(leaving, [if is_known { 4 } else { 3 }]);
     }
 }

@@ -283,7 +283,13 @@ fn of_a_move(rng: &mut Rng) -> CommandKind {
         3 => CommandKind::MoveQueue(MoveQueue { namespace: text(rng), name: text(rng), shard: rng.below(5) }),
         4 => {
             let step = rng.below(5) as i32;
-            CommandKind::StepMove(StepMove { uid: uid(rng), migration_id: number, step, reason: text(rng) })
+            CommandKind::StepMove(StepMove {
+                uid: uid(rng),
+                migration_id: number,
+                step,
+                reason: text(rng),
+                copied_bytes: number,
+            })
         }
         _ => CommandKind::RaiseLevel(RaiseLevel { level: rng.below(6) as u32 }),
     }
@@ -451,6 +457,7 @@ fn join(rng: &mut Rng) -> CommandKind {
         client_address: text(rng),
         peer_address: text(rng),
         zone: text(rng),
+        machine: text(rng),
         is_new: rng.chance(70),
     })
 }

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use phalanx_client::{Admin, ClusterStatus, ConditionKind, Error, GroupStatus, NodeCondition, NodeReport};
+use phalanx_client::{
+    Admin, ClusterStatus, ConditionKind, CriticalDomain, Error, GroupStatus, NodeCondition, NodeReport,
+    QueueBalance,
+};
 use tokio::time::Instant;
 
 /// A node that does not report its status within this time counts as silent.
@@ -71,6 +74,22 @@ impl ClusterView {
         let mut view = Self { status, reports };
         view.complete_older_reports();
         view
+    }
+
+    /// The machine of a node; empty if it has named none.
+    pub fn machine(&self, node: u64) -> &str {
+        let report = self.reports.get(&self.status.node);
+        report.and_then(|report| report.machines.get(&node)).map_or("", String::as_str)
+    }
+
+    /// Zones and machines whose loss would stop groups. That is no trouble: many clusters have one zone.
+    pub fn critical_domains(&self) -> &[CriticalDomain] {
+        self.reports.get(&self.status.node).map_or(&[], |report| &report.critical_domains)
+    }
+
+    /// Loads and moves of queues; `None` below feature level 9.
+    pub fn queue_balance(&self) -> Option<&QueueBalance> {
+        self.reports.get(&self.status.node)?.queue_balance.as_ref()
     }
 
     /// Nodes that did not answer, and that no other node reaches.

@@ -9,6 +9,7 @@ use phalanx_raft::{Dialer, Executor, RaftOptions};
 use phalanx_server::auth::access::AccessControl;
 use phalanx_server::auth::authorize::AllowAll;
 use phalanx_server::config::{NodeConfig, PeerConfig};
+use phalanx_server::control::placement::shards;
 use phalanx_server::net::transport::Listen;
 use phalanx_server::node::Node;
 use phalanx_server::node::platform::Platform;
@@ -43,6 +44,8 @@ pub struct Setup {
     pub nodes: u64,
     /// There is one more node, which may join later.
     pub has_spare: bool,
+    /// Further nodes, which follow the cluster as a standby region. Not together with a spare one.
+    pub standbys: u64,
     /// Replicas of each shard.
     pub replicas: u64,
     /// Groups that hold queues: few, so that a run stays short.
@@ -77,6 +80,8 @@ pub struct ProcessState {
 /// A command to a process, as an operator would give it.
 #[derive(Clone, Copy, Debug)]
 pub enum AdminCommand {
+    /// Add shards up to a total.
+    AddShards(u64),
     /// Hand the leadership of a group to a node.
     Transfer(u64, u64),
     /// Set the state of the node with this disk in the catalog.
@@ -120,7 +125,15 @@ impl SimMachine {
         config.admin.listen = "0.0.0.0:7620".to_owned();
         config.cluster.shards = setup.shards;
         config.cluster.replicas = setup.replicas;
-        if id > setup.nodes {
+        if setup.has_spare {
+            // Two founders share a machine, so the spare one is given replicas and a vote by itself.
+            config.node.machine = name(id.max(2));
+        }
+        if id > setup.nodes && setup.standbys > 0 {
+            config.peers = (setup.nodes + 1..=setup.nodes + setup.standbys).map(peer).collect();
+            // They find the others in the catalog.
+            config.cluster.standby_of = [peer(1).peer, peer(2).peer].join(",");
+        } else if id > setup.nodes {
             config.peers.clear();
             config.cluster.replicas = 0;
             config.cluster.join = (1..=setup.nodes).map(|id| peer(id).peer).collect::<Vec<_>>().join(",");
@@ -248,6 +261,9 @@ impl SimMachine {
                     AdminCommand::Change(struck, life, store) => {
                         change(node.state(), struck, life, store).await
                     }
+                    AdminCommand::AddShards(total) => {
+                        drop(tokio::spawn(add_shards(Arc::clone(node.state()), total)))
+                    }
                     AdminCommand::Move(uid, shard) => move_queue(node.state(), uid, shard).await,
                 }
             }
@@ -276,6 +292,11 @@ async fn change(state: &NodeState, node: u64, life: Life, store: Id128) {
     let result =
         run_on_leader(state, 0, command, CHANGE_DEADLINE).await.map_err(|error| error.message().to_owned());
     trace::record(&format!("node {node} shall be {life:?}: {result:?}"));
+}
+
+async fn add_shards(state: Arc<NodeState>, total: u64) {
+    let result = shards::grow_to(&state, total).await.map_err(|error| error.message().to_owned());
+    trace::record(&format!("there shall be {total} shards: {result:?}"));
 }
 
 async fn move_queue(state: &NodeState, uid: u64, shard: u64) {

@@ -1,6 +1,8 @@
 //! `phalanx cluster status`: the verdict, and the nodes, placements and replicas as one node sees them.
 
-use phalanx_client::{Admin, ClusterStatus, ConditionKind, GroupStatus, NodeStatus, Placement};
+use phalanx_client::{
+    Admin, ClusterStatus, ConditionKind, CriticalDomain, GroupStatus, NodeStatus, Placement,
+};
 use phalanx_proto::health::HEALTHY;
 use phalanx_terminal::messages::print::unix_ms;
 use phalanx_terminal::output::{Failure, Outcome, show, table, thousands};
@@ -9,7 +11,7 @@ use serde::Serialize;
 
 use super::resources::{self, ResourcesJson};
 use super::verdict::{Verdict, one_line};
-use super::{POLL_PAUSE, group_name, node_list, report_progress};
+use super::{POLL_PAUSE, group_name, node_list, report_progress, standby};
 use crate::args::CommonArgs;
 
 /// The cluster, as `--output json` shows it.
@@ -25,7 +27,18 @@ pub(super) struct StatusJson {
     groups: Vec<GroupJson>,
     placements: Vec<PlacementJson>,
     rebalancing: bool,
+    queue_balance: Option<serde_json::Value>,
     feature_level: u32,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    standbys: Vec<serde_json::Value>,
+    critical_domains: Vec<CriticalDomainJson>,
+}
+
+#[derive(Serialize)]
+struct CriticalDomainJson {
+    kind: String,
+    name: String,
+    groups: Vec<u64>,
 }
 
 #[derive(Serialize)]
@@ -34,6 +47,7 @@ struct NodeJson {
     client_address: String,
     peer_address: String,
     zone: String,
+    machine: String,
     reachable: bool,
     state: String,
     replicas: u32,
@@ -77,7 +91,12 @@ pub(super) async fn run(admin: &Admin, wait: bool, common: &CommonArgs) -> Outco
         tokio::time::sleep(POLL_PAUSE).await;
         cluster = ClusterView::take(admin).await?;
     }
-    show(common.output, &json(&cluster), || text(&cluster))?;
+    let standbys = match admin.standbys().await {
+        Err(error) if error.is_unsupported() => phalanx_client::Standbys::default(),
+        standbys => standbys?,
+    };
+    let all = StatusJson { standbys: standby::nodes_json(&standbys), ..json(&cluster) };
+    show(common.output, &all, || text(&cluster) + &standby::nodes_text(&standbys))?;
     match cluster.troubles().iter().find(|trouble| matches!(trouble, ClusterTrouble::NotServed { .. })) {
         Some(trouble) => Err(Failure::new(format!("{trouble} (start the missing nodes again)"))),
         None => Ok(()),
@@ -162,6 +181,7 @@ fn text(cluster: &ClusterView) -> String {
             node.replicas.to_string(),
             leads.to_string(),
             node.version.clone(),
+            cluster.machine(node.node).to_owned(),
         ]
     };
     let group = |group: &GroupStatus| {
@@ -175,15 +195,29 @@ fn text(cluster: &ClusterView) -> String {
             group.state.clone(),
         ]
     };
+    let mut notes: String =
+        cluster.critical_domains().iter().map(|domain| format!("note: {domain}\n")).collect();
+    notes.extend(cluster.queue_balance().map(|balance| format!("balancing of queues: {balance}\n")));
     let id = status.cluster_id.map(|id| id.to_string()).unwrap_or_default();
     let rebalancing = if status.rebalancing { "; replicas and leaders are being spread evenly" } else { "" };
     format!(
-        "cluster {id}, feature level {}, as node {} sees it{rebalancing}\n{}\n{}{}\n{}\nits own replicas\n{}",
+        "cluster {id}, feature level {}, as node {} sees it{rebalancing}\n{}\n{notes}{}{}\n{}\nits own replicas\n{}",
         status.feature_level,
         status.node,
         Verdict::of(cluster).line(),
         table(
-            &["node", "clients", "peers", "zone", "state", "reachable", "replicas", "leads", "version"],
+            &[
+                "node",
+                "clients",
+                "peers",
+                "zone",
+                "state",
+                "reachable",
+                "replicas",
+                "leads",
+                "version",
+                "machine"
+            ],
             status.nodes.iter().map(node).collect()
         ),
         resources::text(status, resources),
@@ -202,6 +236,7 @@ pub(super) fn json(cluster: &ClusterView) -> StatusJson {
         client_address: node.client_address.clone(),
         peer_address: node.peer_address.clone(),
         zone: node.zone.clone(),
+        machine: cluster.machine(node.node).to_owned(),
         reachable: node.reachable,
         state: node.state.clone(),
         replicas: node.replicas,
@@ -231,6 +266,11 @@ pub(super) fn json(cluster: &ClusterView) -> StatusJson {
         digest: format!("{:016x}", group.digest),
         state: group.state.clone(),
     };
+    let domain = |domain: &CriticalDomain| CriticalDomainJson {
+        kind: domain.kind.clone(),
+        name: domain.name.clone(),
+        groups: domain.groups.clone(),
+    };
     StatusJson {
         health: Verdict::of(cluster),
         cluster_id: status.cluster_id.map(|id| id.to_string()),
@@ -240,6 +280,9 @@ pub(super) fn json(cluster: &ClusterView) -> StatusJson {
         groups: status.groups.iter().map(group).collect(),
         placements: status.placements.iter().map(placement).collect(),
         rebalancing: status.rebalancing,
+        queue_balance: cluster.queue_balance().map(super::queue_balance::to_json),
         feature_level: status.feature_level,
+        standbys: Vec::new(),
+        critical_domains: cluster.critical_domains().iter().map(domain).collect(),
     }
 }

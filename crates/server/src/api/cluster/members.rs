@@ -15,7 +15,8 @@ use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{NodeId, RaftGroupId};
 use tonic::Status;
 
-use crate::control::placement::{arrange, catalog_watch};
+use crate::control::placement::domains::DomainKind;
+use crate::control::placement::{arrange, catalog_watch, reconcile, shards};
 use crate::convert::{self, id_bytes};
 use crate::health;
 use crate::identity::read_id;
@@ -45,11 +46,16 @@ pub(in crate::api) fn nodes(state: &NodeState) -> Vec<v1::NodeStatus> {
         let (member_state, replicas) = member_states.get(&node).copied().unwrap_or(("up", 0));
         let silent_since_ms = (!peer.is_reachable())
             .then(|| state.clock.wall_ms().saturating_sub(peer.silent_for().as_millis() as u64));
+        let place = read_catalog(state, |catalog| {
+            catalog.node(node).map(|row| (row.zone.clone(), row.machine.clone()))
+        });
+        let (zone, machine) = place.flatten().unwrap_or_default();
         v1::NodeStatus {
             node,
             client_address: peer.client_address.clone(),
             peer_address: peer.peer_address.clone(),
-            zone: peer.zone.clone(),
+            zone,
+            machine,
             reachable: peer.is_reachable(),
             state: member_state.to_owned(),
             replicas,
@@ -152,7 +158,11 @@ async fn placement(
         learner_nodes: nodes(true),
         leaving_nodes: row.leaving.iter().map(|replica| replica.node).collect(),
         leader_node: leader.unwrap_or(0),
-        doing: if row.is_settled() { String::new() } else { membership_step(state, group, leader).await },
+        doing: match (row.is_settled(), row.is_open()) {
+            (true, true) => String::new(),
+            (true, false) => "is new, and takes no queues yet".to_owned(),
+            (false, _) => membership_step(state, group, leader).await,
+        },
         nodes: votes,
     }
 }
@@ -217,6 +227,7 @@ pub(in crate::api) async fn move_queue(
     let namespace = convert::namespace(&request.namespace)?.to_owned();
     let name = convert::queue_name("name", &request.name)?.to_owned();
     if request.shard > 0 {
+        crate::routing::standbys::check_lag_ms(state)?;
         let (namespace, name) = (namespace.clone(), name.clone());
         let command = CommandKind::MoveQueue(MoveQueue { namespace, name, shard: request.shard });
         run_on_leader(state, CATALOG, Command::from(command), DECIDE_DEADLINE).await?;
@@ -232,8 +243,17 @@ pub(in crate::api) async fn move_queue(
     })
 }
 
-pub(in crate::api) fn is_balancing(state: &NodeState) -> bool {
-    read_catalog(state, Catalog::is_balancing).unwrap_or(false)
+/// The zones and machines whose loss would stop groups.
+pub(in crate::api) fn critical_domains(state: &NodeState) -> Vec<v1::CriticalDomain> {
+    let input = reconcile::placement_input(state).unwrap_or_default();
+    let domains = input.critical_domains().into_iter().map(|((kind, name), groups)| {
+        let kind = match kind {
+            DomainKind::Machine => "machine",
+            DomainKind::Zone => "zone",
+        };
+        v1::CriticalDomain { kind: kind.to_owned(), name: name.to_owned(), groups }
+    });
+    domains.collect()
 }
 
 /// Drains, resumes, removes or replaces a node. The catalog decides whether that is possible.
@@ -276,7 +296,22 @@ pub(in crate::api) async fn transfer_leader(
     if read_catalog(state, |catalog| catalog.group(group).is_none()).unwrap_or(false) {
         return Err(status::invalid("group", format!("there is no shard {group}")));
     }
-    arrange::transfer_leadership(state, group, node).await
+    arrange::transfer_leadership(state, group, node).await?;
+    state.peers.own_presence().hold_leaders();
+    Ok(())
+}
+
+/// Takes a step toward `total` shards.
+pub(in crate::api) async fn add_shards(
+    state: &NodeState,
+    total: u64,
+) -> Result<v1::AddShardsResponse, Status> {
+    shards::grow_to(state, total).await?;
+    let response = read_catalog(state, |catalog| v1::AddShardsResponse {
+        total: catalog.last_shard(),
+        founding: catalog.groups().filter(|row| !row.is_open()).map(|row| row.group).collect(),
+    });
+    response.ok_or_else(|| status::unavailable("this node does not know the catalog yet"))
 }
 
 /// Asks for an even distribution of replicas and leaders.

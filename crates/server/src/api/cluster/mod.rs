@@ -3,11 +3,13 @@
 pub mod access;
 pub mod backups;
 pub mod members;
+mod queue_balance;
 
 mod access_check;
 pub(super) mod ask_node;
 mod audit;
 mod replicas;
+pub(super) mod standby;
 
 use phalanx_canary::Canary;
 use phalanx_proto::health::NodeCondition;
@@ -17,6 +19,7 @@ use tonic::{Request, Response, Status};
 
 use super::admin_call::{AdminApi, RequestTarget};
 use crate::auth::authorize;
+use crate::control::placement::reconcile::is_rebalancing;
 use crate::convert;
 use crate::platform::time_of_day::WallClockStatus;
 use crate::routing::catalog_reader::known_level;
@@ -50,7 +53,9 @@ impl Cluster for AdminApi {
             nodes: members::nodes(state),
             groups: replicas::statuses(state, &conditions),
             placements,
-            rebalancing: members::is_balancing(state),
+            queue_balance: queue_balance::status(state, &call.caller),
+            rebalancing: is_rebalancing(state),
+            critical_domains: members::critical_domains(state),
             feature_level: members::feature_level(state),
             clock: Some(clock_to_proto(state.catalog().clock.time_of_day().status())),
             resources: Some(resources::report(state)),
@@ -133,6 +138,23 @@ impl Cluster for AdminApi {
         let call = self.admit(request, &authorize::REBALANCE, |_| RequestTarget::Cluster)?;
         members::rebalance(call.state).await?;
         Ok(Response::new(v1::RebalanceResponse {}))
+    }
+
+    async fn add_shards(
+        &self,
+        request: Request<v1::AddShardsRequest>,
+    ) -> Result<Response<v1::AddShardsResponse>, Status> {
+        let call = self.admit(request, &authorize::ADD_SHARDS, |_| RequestTarget::Cluster)?;
+        members::add_shards(call.state, call.request.total).await.map(Response::new)
+    }
+
+    async fn balance_queues(
+        &self,
+        request: Request<v1::BalanceQueuesRequest>,
+    ) -> Result<Response<v1::BalanceQueuesResponse>, Status> {
+        let call = self.admit(request, &authorize::BALANCE_QUEUES, |_| RequestTarget::Cluster)?;
+        queue_balance::switch(call.state, call.request).await?;
+        Ok(Response::new(v1::BalanceQueuesResponse {}))
     }
 
     async fn move_queue(

@@ -9,7 +9,7 @@ use std::time::Duration;
 use phalanx_proto::raft::v1::{HelloRequest, JoinRequest, JoinResponse};
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{Command, CommandKind, JoinNode, NodeState as Life};
-use phalanx_state_machine::ids::Id128;
+use phalanx_state_machine::ids::{Id128, NodeId};
 use tonic::Status;
 
 use super::catalog_watch::nodes_of;
@@ -44,6 +44,8 @@ pub async fn admit(state: &NodeState, request: JoinRequest) -> Result<JoinRespon
         client_address: request.client_address,
         peer_address: request.peer_address,
         zone: request.zone,
+        // The node announces it once it knows the feature level.
+        machine: String::new(),
         is_new: request.is_new,
     };
     run_on_leader(state, CATALOG, Command::from(CommandKind::JoinNode(join)), DECIDE_DEADLINE).await?;
@@ -98,12 +100,18 @@ pub fn refusal_reason(catalog: &Catalog, hello: &HelloRequest) -> Option<String>
     }
     let is_same = row.slots_above == hello.since && read_id(&hello.store_id) == Some(row.disk_id);
     match row.state() {
-        Life::Removed if is_same => Some(format!("node {node} was removed from the cluster")),
+        Life::Removed if is_same => Some(removal_notice(node)),
         Life::Lost if is_same => Some(format!(
             "the disk of node {node} was given up with `phalanx cluster replace`: wipe the data directory, and the node takes its place again"
         )),
         _ => None,
     }
+}
+
+/// The refusal of a node that was removed. Nodes of all versions send it, and its receiver compares it.
+#[must_use]
+pub fn removal_notice(node: NodeId) -> String {
+    format!("node {node} was removed from the cluster")
 }
 
 /// Whether the catalog will admit the new disk that says hello, once it has a leader.

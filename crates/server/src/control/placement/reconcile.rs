@@ -5,25 +5,22 @@
 //! Invariant: only a bounded number of groups changes at a time. A change is confirmed in the catalog only
 //! when the group's committed members are those of its row.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use phalanx_proto::raft::v1::{ArrangeRequest, WantedReplica};
 use phalanx_state_machine::catalog::Catalog;
-use phalanx_state_machine::command::{
-    Balance, Command, CommandKind, ConfirmGroup, GroupRow, JoinNode, NodeState as Life,
-};
-use phalanx_state_machine::ids::{NodeId, RaftGroupId};
+use phalanx_state_machine::command::{Balance, Command, CommandKind, ConfirmGroup, GroupRow, NodeRow};
+use phalanx_state_machine::feature_level::AUTO_BALANCE_LEVEL;
+use phalanx_state_machine::ids::NodeId;
 use phalanx_state_machine::reply::{Rejection, Reply};
 use tonic::Status;
 
-use super::arrange;
 use super::plan::{PlacementInput, PlacementTarget};
-use crate::replica::CATALOG;
+use super::{arrange, leaders};
 use crate::routing::node_state::NodeState;
-use crate::routing::remote_command::{reply_result, run_on_leader};
+use crate::routing::remote_command::reply_result;
 
 /// Most groups whose members change at the same time.
 const CHANGES_MAX: usize = 4;
@@ -34,14 +31,12 @@ const STEPS_AT_ONCE: usize = 16;
 const STEP_PAUSE: Duration = Duration::from_millis(200);
 /// Pause between two checks while nothing changes.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
-/// A leadership is transferred when a node leads more than this many groups more than another.
-const LEADER_IMBALANCE_MAX: usize = 1;
-/// Time that the catalog's leader has to store this node's addresses.
-const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Runs while this node leads the catalog, until the node stops.
 pub async fn run(state: Arc<NodeState>) {
-    let work = state.catalog().while_leading(|| run_as_leader(&state));
+    let work = state.catalog().while_leading(|| async {
+        join(run_as_leader(&state), leaders::keep_spread(&state)).await;
+    });
     state.stop.run_until_cancelled(work).await;
 }
 
@@ -51,18 +46,25 @@ async fn run_as_leader(state: &NodeState) {
     loop {
         let rows = changing_groups(state);
         if rows.is_empty() && !write_next_change(state).await {
-            tokio::time::sleep(IDLE_PAUSE).await;
+            phalanx_raft::sleep_about(IDLE_PAUSE).await;
             continue;
         }
         // Take turns, so that groups that are stuck do not keep others waiting.
         let batch = (0..rows.len().min(STEPS_AT_ONCE)).map(|at| &rows[(first + at) % rows.len()]);
         join_all(batch.map(|row| take_step(state, row))).await;
         first = first.wrapping_add(STEPS_AT_ONCE);
-        if rows.len() < CHANGES_MAX {
+        if rows.iter().filter(|row| may_copy(state, row)).count() < CHANGES_MAX {
             write_next_change(state).await;
         }
         tokio::time::sleep(STEP_PAUSE).await;
     }
+}
+
+/// Whether the node of a group's newest replica answers. If not, the change costs nothing, and must not hold
+/// up its own repair.
+fn may_copy(state: &NodeState, row: &GroupRow) -> bool {
+    let newest = row.replicas.iter().max_by_key(|replica| replica.replica);
+    newest.and_then(|replica| state.peers.get(replica.node)).is_some_and(|peer| peer.is_reachable())
 }
 
 fn changing_groups(state: &NodeState) -> Vec<GroupRow> {
@@ -115,8 +117,11 @@ async fn write_next_change(state: &NodeState) -> bool {
             tracing::info!(group_id = change.group, ?nodes, "replicas are to be on these nodes");
             CommandKind::PlaceGroup(change)
         }
-        None if input.is_balancing && input.groups.values().all(GroupRow::is_settled) => {
-            if spread_leaders(state, &input).await {
+        None if is_rebalance_requested(state)
+            && input.is_balancing
+            && input.groups.values().all(GroupRow::is_settled) =>
+        {
+            if leaders::spread_now(state, &input).await {
                 return true;
             }
             if !input.is_every_node_present() {
@@ -136,65 +141,46 @@ async fn write_next_change(state: &NodeState) -> bool {
     }
 }
 
-fn placement_input(state: &NodeState) -> Option<PlacementInput> {
+/// Whether `cluster rebalance` was called, and is not finished.
+pub(super) fn is_rebalance_requested(state: &NodeState) -> bool {
+    state.catalog().group.read(|machine| machine.catalog_state().is_some_and(Catalog::is_balancing))
+}
+
+/// Whether replicas are being spread, on request or not.
+#[must_use]
+pub fn is_rebalancing(state: &NodeState) -> bool {
+    is_rebalance_requested(state)
+        || placement_input(state).is_some_and(|input| input.is_balancing && input.next_change().is_some())
+}
+
+/// The cluster as this node sees it; `None` while it is being founded.
+#[must_use]
+pub fn placement_input(state: &NodeState) -> Option<PlacementInput> {
     let repair_after = Duration::from_secs(state.config.cluster.repair_after_seconds);
-    let to_target = |node: NodeId, zone: &str, member_state: Life| {
-        let peer = state.peers.get(node);
+    let to_target = |row: &NodeRow, has_level: bool| {
+        let peer = state.peers.get(row.node);
         let silence = peer.as_ref().map_or(Duration::ZERO, |peer| peer.silent_for());
         PlacementTarget {
-            zone: zone.to_owned(),
-            state: member_state,
-            is_reachable: peer.is_some_and(|peer| peer.is_reachable()),
+            zone: row.zone.clone(),
+            machine: row.machine.clone(),
+            state: row.state(),
+            is_reachable: peer.as_ref().is_some_and(|peer| peer.is_reachable()),
             is_lost: !repair_after.is_zero() && silence > repair_after,
+            is_unready: !peer.is_some_and(|peer| peer.presence.lock().is_steady_for(Duration::ZERO)),
+            is_disk_low: !state.health.has_space(row.node),
+            keeps_slots_above: has_level.then_some(row.slots_above),
         }
     };
     state.catalog().group.read(|machine| {
         let catalog = machine.catalog_state().filter(|catalog| catalog.cluster().is_some())?;
+        let has_level = catalog.level() >= AUTO_BALANCE_LEVEL;
         Some(PlacementInput {
-            targets: catalog
-                .nodes()
-                .map(|row| (row.node, to_target(row.node, &row.zone, row.state())))
-                .collect(),
+            targets: catalog.nodes().map(|row| (row.node, to_target(row, has_level))).collect(),
             groups: catalog.groups().map(|row| (row.group, row.clone())).collect(),
             replica_count: catalog.replicas_per_shard(),
-            is_balancing: catalog.is_balancing(),
+            is_balancing: catalog.is_balancing() || has_level && state.config.cluster.auto_balance,
         })
     })
-}
-
-/// Transfers a leadership from the node that leads most groups to the one that leads fewest. `false` if they
-/// are even, or the transfer failed.
-async fn spread_leaders(state: &NodeState, input: &PlacementInput) -> bool {
-    let asked = input.groups.keys().map(|group| async { (*group, state.peers.ask_leader(*group).await) });
-    let leaders: BTreeMap<RaftGroupId, Option<NodeId>> = join_all(asked).await.into_iter().collect();
-    let is_fit = |node, group| !state.peers.is_unfit(node, group);
-    let Some((group, node)) = next_transfer(input, &leaders, &is_fit) else { return false };
-    match arrange::transfer_leadership(state, group, node).await {
-        Ok(()) => true,
-        Err(error) => {
-            // An even spread is not essential, so a node that cannot lead now does not hold up the rest.
-            tracing::info!(group_id = group, node, message = error.message(), "leadership stays where it is");
-            false
-        }
-    }
-}
-
-fn next_transfer(
-    input: &PlacementInput,
-    leaders: &BTreeMap<RaftGroupId, Option<NodeId>>,
-    is_fit: &dyn Fn(NodeId, RaftGroupId) -> bool,
-) -> Option<(RaftGroupId, NodeId)> {
-    let led_count = |node: NodeId| leaders.values().filter(|leader| **leader == Some(node)).count();
-    let moves = input.groups.values().flat_map(|row| {
-        let from = leaders.get(&row.group).copied().flatten();
-        let candidates =
-            row.replicas.iter().filter(move |replica| !replica.learner && is_fit(replica.node, row.group));
-        candidates.filter_map(move |candidate| {
-            Some((led_count(from?), led_count(candidate.node), row.group, candidate.node))
-        })
-    });
-    let uneven = moves.filter(|(from, to, ..)| *from > to + LEADER_IMBALANCE_MAX);
-    uneven.max_by_key(|(from, to, ..)| from - to).map(|(_, _, group, node)| (group, node))
 }
 
 async fn propose(state: &NodeState, command: CommandKind) -> Result<(), Status> {
@@ -202,79 +188,5 @@ async fn propose(state: &NodeState, command: CommandKind) -> Result<(), Status> 
         // The row has changed since the decision. The next round decides again.
         Reply::Rejected(Rejection::VersionMismatch { .. }) => Ok(()),
         reply => reply_result(&reply).map(drop),
-    }
-}
-
-/// Updates this node's addresses and zone in the catalog, if they have changed.
-pub async fn announce_addresses(state: Arc<NodeState>) {
-    let stop = state.stop.clone();
-    let announced = async {
-        loop {
-            let row = state
-                .catalog()
-                .wait_until(|machine| machine.catalog_state()?.node(state.node()).cloned())
-                .await;
-            let Some(row) = row.filter(|row| row.disk_id == state.identity.store_id) else { return };
-            let own = state.config.own_member();
-            let join = JoinNode {
-                node: row.node,
-                disk_id: row.disk_id,
-                client_address: own.client,
-                peer_address: own.peer,
-                zone: own.zone,
-                is_new: false,
-            };
-            let known = (&row.client_address, &row.peer_address, &row.zone);
-            if known == (&join.client_address, &join.peer_address, &join.zone) {
-                return;
-            }
-            let command = Command::from(CommandKind::JoinNode(join));
-            match run_on_leader(&state, CATALOG, command, ANNOUNCE_DEADLINE).await {
-                Ok(_) => return tracing::info!("the cluster knows where this node is reached now"),
-                Err(error) => {
-                    tracing::info!(message = error.message(), "this node's addresses are not known yet")
-                }
-            }
-            tokio::time::sleep(IDLE_PAUSE).await;
-        }
-    };
-    stop.run_until_cancelled(announced).await;
-}
-
-#[cfg(test)]
-mod tests {
-    use phalanx_state_machine::command::ReplicaRow;
-
-    use super::*;
-
-    /// The groups that each of three nodes leads after the spreading, if node 1 led all nine.
-    fn spread(is_fit: &dyn Fn(NodeId, RaftGroupId) -> bool) -> [usize; 3] {
-        let replicas: Vec<_> =
-            (1..=3).map(|node| ReplicaRow { replica: node, node, learner: false }).collect();
-        let row = |group| GroupRow { group, replicas: replicas.clone(), ..GroupRow::default() };
-        let input = PlacementInput {
-            groups: (0..=8).map(|group| (group, row(group))).collect(),
-            ..PlacementInput::default()
-        };
-        let mut leaders: BTreeMap<RaftGroupId, Option<NodeId>> =
-            (0..=8).map(|group| (group, Some(1))).collect();
-        let mut moves = 0;
-        while let Some((group, node)) = next_transfer(&input, &leaders, is_fit) {
-            leaders.insert(group, Some(node));
-            moves += 1;
-            assert!(moves < 20, "it never ends");
-        }
-        let led = |node| leaders.values().filter(|leader| **leader == Some(node)).count();
-        [1, 2, 3].map(led)
-    }
-
-    #[test]
-    fn leaders_are_spread_until_none_leads_two_more_than_another() {
-        assert_eq!(spread(&|_, _| true).map(|count| (2..=4).contains(&count)), [true; 3]);
-    }
-
-    #[test]
-    fn leaders_are_spread_only_over_nodes_that_are_fit() {
-        assert_eq!(spread(&|node, _| node != 2), [5, 0, 4]);
     }
 }

@@ -2,10 +2,11 @@
 
 use phalanx_state_machine::catalog::records::RecordRow;
 use phalanx_state_machine::command::{
-    Access, AccessRule, Annotations, Balance, Bootstrap, CommandKind, ConfirmGroup, ConfirmQueue,
+    Access, AccessRule, AddShards, Annotations, Balance, Bootstrap, CommandKind, ConfirmGroup, ConfirmQueue,
     CreateAnnotated, CreateQueue, DeletePolicy, DeleteQueue, DeleteRecord, GroupRow, HandOver, HandOverStep,
-    JoinNode, MoveQueue, MoveStep, NameRestored, NodeRow, NodeState, PlaceGroup, PutPolicy, PutRecord,
-    QueueKind, QueueSettings, Quota, RaiseLevel, ReplicaRow, SetNode, StepMove, UpdateAnnotated, UpdateQueue,
+    JoinNode, MoveQueue, MoveStep, NameRestored, NewShard, NodeRow, NodeState, OpenShard, PlaceGroup,
+    PutPolicy, PutRecord, QueueKind, QueueSettings, Quota, RaiseLevel, ReplicaRow, SetNode, StepMove,
+    UpdateAnnotated, UpdateQueue,
 };
 
 use super::bytes;
@@ -26,6 +27,7 @@ pub fn move_samples() -> Vec<CommandKind> {
             migration_id: 900,
             step,
             reason: "it was deleted".into(),
+            copied_bytes: 0,
         }),
         CommandKind::RaiseLevel(RaiseLevel { level: 2 }),
     ]
@@ -39,6 +41,7 @@ pub fn member_samples() -> Vec<CommandKind> {
         peer_address: "10.0.0.4:7520".into(),
         zone: "c".into(),
         is_new: true,
+        ..JoinNode::default()
     };
     let replicas = vec![
         ReplicaRow { replica: 11, node: 2, learner: false },
@@ -55,6 +58,8 @@ pub fn member_samples() -> Vec<CommandKind> {
         CommandKind::PlaceGroup(PlaceGroup { group: 1, epoch: 6, replicas }),
         CommandKind::ConfirmGroup(ConfirmGroup { group: 1, epoch: 7 }),
         CommandKind::Balance(Balance { begin: true }),
+        CommandKind::AddShards(AddShards { shards: vec![NewShard { group: 9, nodes: vec![2, 3, 1] }] }),
+        CommandKind::OpenShard(OpenShard { group: 9, epoch: 2 }),
     ]
 }
 

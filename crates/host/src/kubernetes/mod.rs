@@ -1,0 +1,138 @@
+//! A node in a pod: it learns its zone, and stops so that no queue does.
+//!
+//! Invariants: the node starts and serves without the API server. It leaves its cluster only when the API
+//! server has said that the pod is scaled away.
+
+mod api;
+
+use std::future::pending;
+use std::time::Duration;
+
+use phalanx_server::RunningNode;
+use phalanx_server::config::NodeConfig;
+
+use crate::Services;
+pub use api::{KubernetesApi, StopCause};
+
+/// First pause before the zone is asked for again. It doubles up to [`ZONE_PAUSE_MAX`].
+const ZONE_PAUSE_MIN: Duration = Duration::from_secs(1);
+const ZONE_PAUSE_MAX: Duration = Duration::from_secs(300);
+/// Time between two looks at the StatefulSet while a stop waits.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a stopping pod asks an API server that does not answer, before it assumes a restart.
+const FIRST_ATTEMPTS: usize = 5;
+/// How long a stopping pod still accepts clients: services send it new ones until every proxy has the news,
+/// and Kafka's consumers learn of another coordinator by a heartbeat, which they send every 3 s.
+const LINGER: Duration = Duration::from_secs(5);
+/// How long a pod that is stopped during its start may go on starting, so that it can drain.
+const START_GRACE: Duration = Duration::from_secs(10);
+
+/// Puts the machine's zone into the configuration, if it is wanted and the API server tells it now.
+pub(crate) async fn read_zone(config: &mut NodeConfig) {
+    let Some(api) = zone_source(config) else { return };
+    match api.zone().await {
+        Ok(zone) => config.node.zone = zone,
+        Err(error) => tracing::warn!(%error, "the zone is not known yet: the node keeps its last one"),
+    }
+}
+
+/// Asks for the zone until it is known. Never returns.
+pub(crate) async fn keep_asking_for_zone(node: &RunningNode) -> std::convert::Infallible {
+    if let Some(api) = zone_source(&node.state().config) {
+        let mut pause = ZONE_PAUSE_MIN;
+        loop {
+            tokio::time::sleep(pause).await;
+            if let Ok(zone) = api.zone().await {
+                node.set_zone(zone);
+                break;
+            }
+            pause = ZONE_PAUSE_MAX.min(pause * 2);
+        }
+    }
+    pending().await
+}
+
+fn zone_source(config: &NodeConfig) -> Option<KubernetesApi> {
+    KubernetesApi::new(&config.kubernetes).filter(|_| config.needs_zone_label())
+}
+
+/// How long a start may go on after the request to stop.
+pub(crate) fn start_grace(config: &NodeConfig) -> Duration {
+    START_GRACE.min(Duration::from_secs(config.kubernetes.stop_seconds))
+}
+
+/// Serves on until the node may stop. Returns whether it is drained, and is to leave its cluster.
+pub(crate) async fn prepare_stop(node: &RunningNode, services: &Services) -> bool {
+    let seconds = node.state().config.kubernetes.stop_seconds;
+    if seconds == 0 {
+        return false;
+    }
+    let cause = tokio::time::timeout(Duration::from_secs(seconds), wait_until_dispensable(node)).await;
+    match cause {
+        Ok(StopCause::Shutdown) => return false,
+        Ok(_) => {}
+        Err(_) => {
+            tracing::error!(seconds, "kubernetes.stop_seconds are over: the node stops, though it is needed")
+        }
+    }
+    node.step_back().await;
+    services.retiring.cancel();
+    tokio::time::sleep(LINGER).await;
+    cause == Ok(StopCause::ScaleDown)
+}
+
+/// Returns the cause for which the node has prepared. The StatefulSet may change meanwhile.
+async fn wait_until_dispensable(node: &RunningNode) -> StopCause {
+    let (section, ordinal) = (&node.state().config.kubernetes, node.state().node());
+    let Some(api) = KubernetesApi::new(section).filter(|_| !section.stateful_set.is_empty()) else {
+        return prepare_for(node, StopCause::Restart).await;
+    };
+    let mut cause = first_cause(&api, ordinal).await;
+    loop {
+        tracing::info!(?cause, "the pod is stopped");
+        cause = tokio::select! {
+            prepared = prepare_for(node, cause) => return prepared,
+            next = next_cause(&api, ordinal, cause) => next,
+        };
+    }
+}
+
+async fn prepare_for(node: &RunningNode, cause: StopCause) -> StopCause {
+    match cause {
+        StopCause::Shutdown => return cause,
+        StopCause::ScaleDown => match node.drain().await {
+            Ok(()) => return cause,
+            Err(why) => tracing::error!(why, "this node cannot leave its cluster: scale up again"),
+        },
+        StopCause::Restart => {}
+    }
+    node.wait_for_turn_to_stop().await;
+    StopCause::Restart
+}
+
+async fn first_cause(api: &KubernetesApi, ordinal: u64) -> StopCause {
+    let mut has_seen_shutdown = false;
+    for _ in 0..FIRST_ATTEMPTS {
+        match api.stop_cause(ordinal).await {
+            // Twice, as in `next_cause`.
+            Ok(StopCause::Shutdown) if !has_seen_shutdown => has_seen_shutdown = true,
+            Ok(cause) => return cause,
+            Err(error) => tracing::warn!(%error, "the API server does not say why this pod is stopped"),
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    StopCause::Restart
+}
+
+async fn next_cause(api: &KubernetesApi, ordinal: u64, current: StopCause) -> StopCause {
+    let mut last = current;
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let cause = api.stop_cause(ordinal).await.unwrap_or(current);
+        // Twice, because an API server that has just started refuses everybody for a moment.
+        if cause != current && cause == last {
+            return cause;
+        }
+        last = cause;
+    }
+}

@@ -1,0 +1,62 @@
+//! Keeps this node's addresses, zone and machine in the catalog up to date.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use phalanx_state_machine::catalog::Catalog;
+use phalanx_state_machine::command::{Command, CommandKind, JoinNode, NodeState as Life};
+use phalanx_state_machine::feature_level::AUTO_BALANCE_LEVEL;
+
+use crate::replica::CATALOG;
+use crate::routing::node_state::NodeState;
+use crate::routing::remote_command::run_on_leader;
+
+/// Time that the catalog's leader has to store the row.
+const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(5);
+/// Time between two checks. The copy of the catalog is stale at first, and zone and level may come later.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs until the node stops. While `zone` is not known, the catalog keeps the last one.
+pub async fn run(state: Arc<NodeState>, zone: Arc<OnceLock<String>>) {
+    let work = async {
+        let is_listed = state.catalog().wait_until(|machine| {
+            (machine.catalog_state()?.node(state.node())?.disk_id == state.identity.store_id).then_some(())
+        });
+        if is_listed.await.is_none() {
+            return;
+        }
+        loop {
+            let update =
+                state.catalog().group.read(|machine| update(&state, machine.catalog_state()?, zone.get()));
+            if let Some(update) = update {
+                let command = Command::from(CommandKind::JoinNode(update));
+                match run_on_leader(&state, CATALOG, command, ANNOUNCE_DEADLINE).await {
+                    Ok(_) => tracing::info!("the cluster knows where this node is reached now"),
+                    Err(error) => {
+                        tracing::info!(message = error.message(), "this node's addresses are not known yet");
+                    }
+                }
+            }
+            phalanx_raft::sleep_about(CHECK_INTERVAL).await;
+        }
+    };
+    state.stop.run_until_cancelled(work).await;
+}
+
+/// The command that corrects this node's row; `None` if it is right.
+fn update(state: &NodeState, catalog: &Catalog, zone: Option<&String>) -> Option<JoinNode> {
+    let row = catalog.node(state.node()).filter(|row| row.disk_id == state.identity.store_id)?;
+    let machine = if catalog.level() >= AUTO_BALANCE_LEVEL { state.config.machine() } else { "" };
+    let join = JoinNode {
+        node: row.node,
+        disk_id: row.disk_id,
+        client_address: state.config.client_address(),
+        peer_address: state.config.peer_address(),
+        zone: zone.unwrap_or(&row.zone).clone(),
+        machine: machine.to_owned(),
+        is_new: false,
+    };
+    let is_right = [&row.client_address, &row.peer_address, &row.zone, &row.machine]
+        == [&join.client_address, &join.peer_address, &join.zone, &join.machine];
+    (!is_right && !matches!(row.state(), Life::Lost | Life::Removed)).then_some(join)
+}

@@ -1,0 +1,164 @@
+//! Spreads leaderships over the nodes, on the catalog's leader.
+//!
+//! A node may share no group with the busiest one, so leaderships are passed along chains of nodes. When no
+//! chain is left, the spread is as even as the replicas allow.
+
+use std::cmp::Reverse;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use futures::future::join_all;
+use phalanx_state_machine::ids::{NodeId, RaftGroupId};
+
+use super::plan::{PlacementInput, voters};
+use super::{arrange, reconcile};
+use crate::routing::node_state::NodeState;
+
+/// Time between two looks at the leaders. Every node has been greeted since the last one.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// A node gets leaderships once it has been ready for this long, so one that keeps failing gets none.
+const STEADY_MIN: Duration = Duration::from_secs(10);
+/// Pause after a failed transfer, which may have held up its group.
+const FAILURE_PAUSE: Duration = Duration::from_secs(5);
+
+/// The leader of each group that has one.
+pub type Leaders = BTreeMap<RaftGroupId, NodeId>;
+
+/// The groups that should get another leader, each with that one.
+#[must_use]
+pub fn plan_transfers(
+    input: &PlacementInput,
+    leaders: &Leaders,
+    may_lead: &dyn Fn(NodeId, RaftGroupId) -> bool,
+) -> Leaders {
+    let candidates = |group: RaftGroupId| -> Vec<NodeId> {
+        let row = input.groups.get(&group).filter(|row| row.is_settled() && row.is_open());
+        let nodes = row.into_iter().flat_map(|row| voters(&row.replicas));
+        nodes.filter(|node| input.is_healthy(*node) && may_lead(*node, group)).collect()
+    };
+    let candidates = leaders.keys().map(|group| (*group, candidates(*group))).collect();
+    let mut planned = leaders.clone();
+    while let Some(chain) = find_chain(&planned, &candidates) {
+        planned.extend(chain);
+    }
+    planned.retain(|group, node| leaders.get(group) != Some(node));
+    planned
+}
+
+/// Transfers that take a leadership from one node, and give one to a node that has at least two fewer.
+fn find_chain(leaders: &Leaders, candidates: &BTreeMap<RaftGroupId, Vec<NodeId>>) -> Option<Leaders> {
+    let mut led: BTreeMap<NodeId, Vec<RaftGroupId>> = BTreeMap::new();
+    // The catalog comes last, so that it is moved only if no shard will do.
+    for (group, node) in leaders.iter().rev() {
+        led.entry(*node).or_default().push(*group);
+    }
+    let groups_of = |node: NodeId| led.get(&node).map_or(&[][..], Vec::as_slice);
+    let mut sources: Vec<NodeId> = led.keys().copied().collect();
+    sources.sort_by_key(|node| Reverse(groups_of(*node).len()));
+    // Shared by all searches: what a busier node has reached in vain is of no use to a later one.
+    let mut reached_by: BTreeMap<NodeId, Option<RaftGroupId>> = BTreeMap::new();
+    for source in sources {
+        let Entry::Vacant(entry) = reached_by.entry(source) else { continue };
+        entry.insert(None);
+        let mut waiting = VecDeque::from([source]);
+        while let Some(mut node) = waiting.pop_front() {
+            if groups_of(node).len() + 1 < groups_of(source).len() {
+                let mut chain = Leaders::new();
+                while let Some(group) = reached_by[&node] {
+                    chain.insert(group, node);
+                    node = leaders[&group];
+                }
+                return Some(chain);
+            }
+            for group in groups_of(node) {
+                for next in &candidates[group] {
+                    if let Entry::Vacant(entry) = reached_by.entry(*next) {
+                        entry.insert(Some(*group));
+                        waiting.push_back(*next);
+                    }
+                }
+            }
+        }
+    }
+    None
+}
+
+/// Spreads the leaders for `cluster rebalance`. `false` if they are even, or none could be moved.
+pub(super) async fn spread_now(state: &NodeState, input: &PlacementInput) -> bool {
+    let asked =
+        input.groups.keys().map(|group| async { Some((*group, state.peers.ask_leader(*group).await?)) });
+    let leaders = join_all(asked).await.into_iter().flatten().collect();
+    let transfers = plan_transfers(input, &leaders, &|node, group| !state.peers.is_unfit(node, group));
+    let mut has_moved = false;
+    for (group, node) in transfers.into_iter().rev() {
+        has_moved |= transfer(state, group, node).await;
+    }
+    has_moved
+}
+
+/// Keeps the leaders spread. Never returns.
+pub(super) async fn keep_spread(state: &NodeState) {
+    let mut last_plan = Leaders::new();
+    loop {
+        phalanx_raft::sleep_about(CHECK_INTERVAL).await;
+        let transfers = automatic_transfers(state).unwrap_or_default();
+        // One look may precede the news of an operator's transfer. And while leaders change by themselves,
+        // as under overload, transfers would only add to that.
+        if std::mem::take(&mut last_plan) != transfers {
+            last_plan = transfers;
+            continue;
+        }
+        let mut has_failed = false;
+        // The catalog is last, because this task ends with its leadership.
+        for (group, node) in transfers.into_iter().rev() {
+            if is_steady(state, node) && !is_held(state) {
+                has_failed |= !transfer(state, group, node).await;
+            }
+        }
+        if has_failed {
+            tokio::time::sleep(FAILURE_PAUSE).await;
+        }
+    }
+}
+
+fn automatic_transfers(state: &NodeState) -> Option<Leaders> {
+    if is_held(state) || reconcile::is_rebalance_requested(state) {
+        return None;
+    }
+    let input = reconcile::placement_input(state).filter(|input| input.is_balancing)?;
+    let mut leaders = Leaders::new();
+    for (node, peer) in state.peers.others() {
+        leaders.extend(peer.presence.lock().led_groups.iter().map(|group| (*group, node)));
+    }
+    leaders.extend(led_groups(state).into_iter().map(|group| (group, state.node())));
+    // A new leader would begin the copy of a moving queue again.
+    let source =
+        state.catalog().group.read(|machine| Some(machine.catalog_state()?.migrating().next()?.group));
+    let may_lead =
+        |node, group| Some(group) != source && is_steady(state, node) && !state.peers.is_unfit(node, group);
+    Some(plan_transfers(&input, &leaders, &may_lead))
+}
+
+/// The groups that this node leads.
+#[must_use]
+pub fn led_groups(state: &NodeState) -> Vec<RaftGroupId> {
+    state.replicas().iter().filter(|replica| replica.is_leader()).map(|replica| replica.id()).collect()
+}
+
+fn is_steady(state: &NodeState, node: NodeId) -> bool {
+    state.peers.get(node).is_some_and(|peer| peer.presence.lock().is_steady_for(STEADY_MIN))
+}
+
+fn is_held(state: &NodeState) -> bool {
+    state.peers.all().iter().any(|(_, peer)| peer.presence.lock().holds_leaders())
+}
+
+async fn transfer(state: &NodeState, group: RaftGroupId, node: NodeId) -> bool {
+    let outcome = arrange::transfer_leadership(state, group, node).await;
+    if let Err(error) = &outcome {
+        // An even spread is not essential, so a node that cannot lead now does not hold up the rest.
+        tracing::info!(group_id = group, node, message = error.message(), "leadership stays where it is");
+    }
+    outcome.is_ok()
+}

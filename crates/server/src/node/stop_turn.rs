@@ -1,0 +1,84 @@
+//! Nodes that are told to stop at the same time take turns, so that every group keeps its quorum.
+//!
+//! A node first says that it stops, and then asks the others. Of two that do so at once, at least one sees
+//! the other, takes its word back, and tries again later.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all};
+use phalanx_state_machine::ids::{NodeId, RaftGroupId};
+
+use super::RunningNode;
+use super::shutdown::hand_over_all;
+use crate::control::placement::catalog_watch::hello_request;
+use crate::routing::node_state::NodeState;
+
+/// Pause between two attempts.
+const RETRY_PAUSE: Duration = Duration::from_millis(300);
+/// Added to it for each node with a lower id, so that two nodes do not meet again.
+const RETRY_STAGGER: Duration = Duration::from_millis(70);
+
+impl RunningNode {
+    /// Serves on until the other nodes can do without this one. They count it as stopping from then on.
+    pub fn wait_for_turn_to_stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let state = self.state();
+            let rank = state.peers.nodes().iter().filter(|node| **node < state.node()).count() as u32;
+            let mut reported = None;
+            while let Some(group) = self.try_turn_to_stop().await {
+                if reported.replace(group).is_none() {
+                    tracing::warn!(group_id = group, "the stop waits: it would cost this group its quorum");
+                }
+                tokio::time::sleep(RETRY_PAUSE + RETRY_STAGGER * rank).await;
+            }
+        })
+    }
+
+    /// One attempt of [`Self::wait_for_turn_to_stop`]. Returns a group that needs this node.
+    pub fn try_turn_to_stop(&self) -> BoxFuture<'_, Option<RaftGroupId>> {
+        Box::pin(async move {
+            let state = self.state();
+            state.peers.own_presence().is_stopping = true;
+            // A node that stores nothing helps no quorum, and a restart may heal it.
+            if self.health().restart_reason().is_some() {
+                return None;
+            }
+            let group = dependent_group(state).await?;
+            state.peers.own_presence().is_stopping = false;
+            Some(group)
+        })
+    }
+
+    /// Ends the node's readiness and hands over its leaderships. It still answers clients.
+    pub fn step_back(&self) -> BoxFuture<'_, ()> {
+        self.health().begin_stop();
+        Box::pin(hand_over_all(self.state()))
+    }
+}
+
+/// A group that has a quorum with this node, and none that is sure to stay without it.
+async fn dependent_group(state: &NodeState) -> Option<RaftGroupId> {
+    let asked = state.peers.others().into_iter().map(|(node, peer)| async move {
+        (node, state.peers.hello(node, hello_request(state)).await, peer.contact())
+    });
+    let (mut running, mut staying) = (BTreeSet::from([state.node()]), BTreeSet::new());
+    for (node, answer, contact) in join_all(asked).await {
+        // One late answer must not make a group pass for stopped already.
+        if answer.is_some() || contact.answers() {
+            running.insert(node);
+        }
+        if answer.is_some_and(|answer| !(answer.is_opening || answer.is_unready || answer.is_stopping)) {
+            staying.insert(node);
+        }
+    }
+    let dependent = state.replicas().into_iter().find(|replica| {
+        let voters: Vec<NodeId> = replica.group.status().voters.values().map(|voter| voter.node).collect();
+        let is_quorum = |nodes: &BTreeSet<NodeId>| {
+            voters.iter().filter(|voter| nodes.contains(voter)).count() * 2 > voters.len()
+        };
+        // With one or two voters, no wait would help.
+        voters.len() > 2 && voters.contains(&state.node()) && is_quorum(&running) && !is_quorum(&staying)
+    });
+    dependent.map(|replica| replica.id())
+}
