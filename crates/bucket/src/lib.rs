@@ -1,4 +1,4 @@
-//! Reads and writes one object in an S3 store. It is written in parts, and exists only once all of them are
+//! Reads and writes objects in an S3 store. Each is written in parts, and exists only once all of them are
 //! stored.
 //!
 //! Address and credentials come from the usual variables (`AWS_ACCESS_KEY_ID`, `AWS_REGION`,
@@ -8,6 +8,7 @@
 #![deny(missing_docs)]
 
 mod download;
+mod folder;
 mod http;
 #[cfg(test)]
 mod slow_store;
@@ -22,6 +23,7 @@ use object_store::path::Path;
 use tokio::io::AsyncRead;
 use tokio_util::io::StreamReader;
 
+pub use folder::Folder;
 pub use upload::Upload;
 
 /// Names of objects begin with this: `s3://BUCKET/KEY`.
@@ -79,17 +81,11 @@ impl Object {
     /// # Errors
     /// See [`Error`].
     pub fn new(name: &str) -> Result<Self, Error> {
-        let (bucket, key) =
-            name.strip_prefix(SCHEME).and_then(|rest| rest.split_once('/')).ok_or(Error::Name)?;
-        if bucket.is_empty() || key.is_empty() {
+        if name.ends_with('/') {
             return Err(Error::Name);
         }
-        // Fails if a provider was installed before; that one is used then.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
-        let store = builder.with_http_connector(http::SlowConnector::default()).build()?;
-        let path = Path::parse(key).map_err(object_store::Error::from)?;
-        Ok(Self { store: Arc::new(store), path, sizes: SIZES })
+        let (store, path) = open(name)?;
+        Ok(Self { store, path, sizes: SIZES })
     }
 
     /// Begins to write the object, which replaces an earlier one at the end.
@@ -109,6 +105,19 @@ impl Object {
             download::read(Arc::clone(&self.store), self.path.clone(), self.sizes.piece_bytes).await?;
         Ok(StreamReader::new(Box::pin(found)))
     }
+}
+
+/// The bucket of a name, and the key or prefix in it.
+fn open(name: &str) -> Result<(Arc<AmazonS3>, Path), Error> {
+    let (bucket, key) = name.strip_prefix(SCHEME).and_then(|rest| rest.split_once('/')).ok_or(Error::Name)?;
+    if bucket.is_empty() {
+        return Err(Error::Name);
+    }
+    // Fails if a provider was installed before; that one is used then.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
+    let store = builder.with_http_connector(http::SlowConnector::default()).build()?;
+    Ok((Arc::new(store), Path::parse(key).map_err(object_store::Error::from)?))
 }
 
 /// Repeats a request while the store is unavailable, each time with a new signature. A refusal by the store

@@ -27,7 +27,9 @@ use clap::{Args, Parser, Subcommand};
 pub use phalanx_terminal::output::OutputFormat;
 use phalanx_values::parse;
 
-pub use access::{AccessCheckArgs, AccessCommand, ActionArg, AuditArgs, LimitArgs, RuleArgs};
+pub use access::{
+    AccessApplyArgs, AccessCheckArgs, AccessCommand, ActionArg, AuditArgs, LimitArgs, RuleArgs, parse_actions,
+};
 pub use backup::BackupCommand;
 pub use binding::{BindingCommand, ConditionArgs};
 pub use cert::{CertArgs, CertCommand};

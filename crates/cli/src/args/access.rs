@@ -28,7 +28,8 @@ pub enum ActionArg {
 #[derive(Clone, Debug)]
 pub struct Actions(pub Vec<ActionArg>);
 
-fn actions(text: &str) -> Result<Actions, String> {
+/// Reads comma-separated actions.
+pub fn parse_actions(text: &str) -> Result<Actions, String> {
     text.split(',').map(|one| ActionArg::from_str(one.trim(), true)).collect::<Result<_, _>>().map(Actions)
 }
 
@@ -40,7 +41,7 @@ pub struct RuleArgs {
     /// Actions, comma-separated: send, receive, browse (read messages without taking them), manage (create,
     /// change, purge, delete), observe (settings and counts), all (of these), or cluster (nodes, backups,
     /// access).
-    #[arg(value_parser = actions)]
+    #[arg(value_parser = parse_actions)]
     pub actions: Actions,
     /// Queue or topic that the rule covers. A `*` at the end matches all names that begin like this.
     #[arg(default_value = "*")]
@@ -83,13 +84,30 @@ pub struct LimitArgs {
 pub struct AccessCheckArgs {
     /// Actions, comma-separated: send, receive, browse, manage, observe, all (of these), or cluster. Without
     /// them, only print who you are.
-    #[arg(value_parser = actions)]
+    #[arg(value_parser = parse_actions)]
     pub actions: Option<Actions>,
     /// Queue or topic; it need not exist. Without it: the namespace as a whole, as for policies.
     pub queue: Option<String>,
     /// Ask about somebody else: user:NAME, cert:URI, token:SUBJECT or role:NAME. Needs the action `cluster`.
     #[arg(long = "as", value_name = "NAME", requires = "actions")]
     pub subject: Option<String>,
+}
+
+/// Arguments of `access apply`.
+#[derive(Debug, Args)]
+pub struct AccessApplyArgs {
+    /// File to read (TOML, YAML or JSON); `-` for standard input.
+    #[arg(long, short = 'f')]
+    pub file: PathBuf,
+    /// Show what would change, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Delete the users, roles and quotas that the file does not name.
+    #[arg(long)]
+    pub prune: bool,
+    /// Do not ask for confirmation before deleting.
+    #[arg(long, short = 'y')]
+    pub yes: bool,
 }
 
 /// Arguments of `audit`.
@@ -167,6 +185,8 @@ pub enum AccessCommand {
     ///
     /// The exit status is 1 if one of the actions is not allowed.
     Check(AccessCheckArgs),
+    /// Create and change users, roles and quotas as a file declares them.
+    Apply(AccessApplyArgs),
     /// List users and roles with their rules and limits.
     #[command(visible_alias = "ls")]
     List,

@@ -13,17 +13,26 @@ pub enum BackupCommand {
     /// The cluster keeps serving. The backup contains everything that was confirmed before it began.
     Create {
         /// File to write, which appears once it is complete; s3://BUCKET/KEY for an object in S3; - for
-        /// standard output.
+        /// standard output. In a folder, such as s3://BUCKET/PREFIX/, it is named by time and cluster.
         file: PathBuf,
+        /// Then delete this cluster's oldest backups in the folder, until this many are left.
+        #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+        keep: Option<u32>,
+    },
+    /// List the backups that `create` has named in a folder, the oldest first. Needs no cluster.
+    #[command(visible_alias = "ls")]
+    List {
+        /// A directory, or s3://BUCKET/PREFIX/.
+        folder: PathBuf,
     },
     /// Read a backup to its end, and check that it can be restored. Needs no cluster.
     Verify {
-        /// File to read; s3://BUCKET/KEY for an object in S3; - for standard input.
+        /// File to read; s3://BUCKET/KEY for an object in S3; - for standard input; a folder for its newest.
         file: PathBuf,
     },
     /// Restore a backup into a cluster without queues. The numbers of nodes and shards may differ.
     Restore {
-        /// File to read; s3://BUCKET/KEY for an object in S3; - for standard input.
+        /// File to read; s3://BUCKET/KEY for an object in S3; - for standard input; a folder for its newest.
         file: PathBuf,
     },
 }

@@ -45,6 +45,15 @@ pub enum ClusterCommand {
     /// Spread replicas and leaders evenly over zones and nodes, for instance after nodes have joined. Runs in
     /// the background.
     Rebalance,
+    /// Add shards until the cluster has a total, and wait until they take queues. Safe to repeat.
+    ///
+    /// Shards cannot be removed. They are added 16 at a time, and an interrupted command keeps those added so
+    /// far. `cluster status` shows them.
+    AddShards {
+        /// Number of shards that the cluster is to have, at most 256.
+        #[arg(long)]
+        total: u64,
+    },
     /// Make a node the leader of a shard.
     TransferLeader {
         /// Number of the shard; 0 for the catalog.
@@ -55,13 +64,41 @@ pub enum ClusterCommand {
     /// Move a queue, or a topic with its subscriptions and bindings, to another shard, and wait until it is
     /// there.
     ///
-    /// Order, leases and deduplication ids move with it. Producers and consumers wait while the messages are
-    /// copied. If that takes longer than five minutes, the queue stays on its shard.
+    /// Order, leases and deduplication ids move with it. It stays open but for a moment, and the balancer
+    /// leaves it there. Name its present shard to cancel a move. Below feature level 9, clients wait during
+    /// the whole copy, for at most five minutes.
     MoveQueue {
         /// The queue or topic.
         name: String,
         /// Number of the target shard, as in `queue info` and `cluster status`.
         shard: u64,
+    },
+    /// Allow or forbid moving queues automatically from busy shards to idle ones.
+    BalanceQueues {
+        /// Whether the balancer may move them.
+        #[arg(value_parser = ["on", "off"])]
+        state: String,
+        /// Only this queue or topic, with all that are colocated with it.
+        #[arg(long, value_name = "NAME")]
+        queue: Option<String>,
+    },
+    /// Make a standby region a cluster of its own, and show what it may lack. This cannot be undone.
+    ///
+    /// Name a standby node with --servers. The nodes go on if the command is interrupted, or if they restart.
+    /// Repeat it to wait for the end, or to see the report again.
+    Promote {
+        /// Change nothing, and show what would be missing.
+        #[arg(long)]
+        dry_run: bool,
+        /// Promote even if the first region serves, a standby is down, a shard was never copied, or messages
+        /// would have fewer replicas.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Stop reporting the lag of a standby node that is gone for good.
+    ForgetStandby {
+        /// Its peer address, as in `cluster status`.
+        address: String,
     },
     /// Enable the features of a newer version, once all nodes run it. After that no node can return to the
     /// old version.
@@ -129,6 +166,12 @@ pub enum CheckCommand {
         /// Warn when a replica is more than this many log entries behind its leader.
         #[arg(long, value_name = "ENTRIES", default_value_t = 100_000)]
         lag_warning: u64,
+    },
+    /// Check that the node on this machine is ready. Needs no certificate and no login.
+    Node {
+        /// Port of its `admin.listen` on 127.0.0.1. Default: that of `PHALANX_ADMIN_LISTEN`, or 7620.
+        #[arg(long)]
+        port: Option<u16>,
     },
     /// Check depth, message age and consumers of a queue.
     Queue(CheckQueueArgs),

@@ -36,3 +36,4 @@ mod search;
 mod stats;
 mod streams;
 mod traces;
+mod unattended;

@@ -10,14 +10,14 @@ use phalanx_terminal::output::{Failure, Outcome, print_json, show, table_of_list
 use serde::Serialize;
 use serde_json::json;
 
-use super::access_check;
+use super::{access_apply, access_check};
 use crate::args::{AccessCommand, ActionArg, CommonArgs, LimitArgs, RuleArgs};
 use crate::command::connect;
 use crate::context::{ClusterConnection, read_secret};
 
 /// Attempts to change an entry while others change it, too.
 const ATTEMPTS_MAX: u32 = 8;
-const ROLE: &str = "role:";
+pub(super) const ROLE: &str = "role:";
 
 /// A user or a role, as `--output json` shows it.
 #[derive(Serialize)]
@@ -98,6 +98,7 @@ pub async fn run(command: AccessCommand, common: &CommonArgs) -> Outcome {
     let (name, password, mut change): (_, _, AccessChange) = match command {
         // Handled above, because it needs no right.
         AccessCommand::Check(_) => return Ok(()),
+        AccessCommand::Apply(args) => return access_apply::run(&admin, &args, common).await,
         AccessCommand::List => return list(&admin, common).await,
         AccessCommand::Delete { name } => {
             admin.delete_access(&name).await?;
@@ -184,7 +185,7 @@ async fn update(
     Err(Failure::new(format!("{name} is being changed by others at the same time: try again")))
 }
 
-fn role_name(role: &str) -> String {
+pub(super) fn role_name(role: &str) -> String {
     if role.starts_with(ROLE) { role.to_owned() } else { format!("{ROLE}{role}") }
 }
 
@@ -202,19 +203,27 @@ pub(super) fn actions_of(args: &[ActionArg]) -> Vec<AccessAction> {
     AccessAction::ALL.into_iter().filter(|action| args.iter().any(|arg| is_named(*action, arg))).collect()
 }
 
-/// Converts the arguments to rules. The action `cluster` gets a rule of its own, which has no namespace and
-/// no queue.
 fn rules(deny: bool, args: &RuleArgs, common: &CommonArgs) -> Result<Vec<AccessRule>, Failure> {
-    let (with_cluster, with_queues): (Vec<_>, _) =
-        actions_of(&args.actions.0).into_iter().partition(|action| *action == AccessAction::Cluster);
-    let names = match args.queue.strip_suffix('*') {
-        Some(beginning) => AccessNames::Beginning(beginning.to_owned()),
-        None => AccessNames::Exactly(args.queue.clone()),
-    };
     let namespace = if args.all_namespaces { None } else { Some(ClusterConnection::of(common)?.namespace) };
+    Ok(rules_for(deny, &args.actions.0, &args.queue, namespace))
+}
+
+/// The action `cluster` gets a rule of its own, which has no namespace and no queue.
+pub(super) fn rules_for(
+    deny: bool,
+    actions: &[ActionArg],
+    queues: &str,
+    namespace: Option<String>,
+) -> Vec<AccessRule> {
+    let (with_cluster, with_queues): (Vec<_>, _) =
+        actions_of(actions).into_iter().partition(|action| *action == AccessAction::Cluster);
+    let names = match queues.strip_suffix('*') {
+        Some(beginning) => AccessNames::Beginning(beginning.to_owned()),
+        None => AccessNames::Exactly(queues.to_owned()),
+    };
     let about_queues = AccessRule { deny, actions: with_queues, namespace, names };
     let about_cluster = AccessRule { deny, ..AccessRule::everywhere(with_cluster) };
-    Ok([about_queues, about_cluster].into_iter().filter(|rule| !rule.actions.is_empty()).collect())
+    [about_queues, about_cluster].into_iter().filter(|rule| !rule.actions.is_empty()).collect()
 }
 
 type AccessChange = Box<dyn FnMut(&mut Access) + Send>;

@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use phalanx_backup::{Frame, Reader};
 use phalanx_bucket::Object;
+use phalanx_client::Admin;
 use phalanx_server::backup::{BackupContents, verify};
 use phalanx_terminal::output::progress;
 use phalanx_terminal::output::{self, Failure, Outcome, pairs, show, thousands};
@@ -16,6 +17,7 @@ use tokio::fs;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio_util::io::SyncIoBridge;
 
+use super::backup_folder::BackupFolder;
 use crate::args::{BackupCommand, CommonArgs, OutputFormat};
 use crate::command::connect;
 
@@ -29,10 +31,23 @@ const PARTIAL: &str = "partial";
 /// Runs `phalanx backup ...`.
 pub async fn run(command: BackupCommand, common: &CommonArgs) -> Outcome {
     match command {
-        BackupCommand::Create { file } => create(&file, common).await,
-        BackupCommand::Verify { file } => check(&file, common).await,
-        BackupCommand::Restore { file } => restore(&file, common).await,
+        BackupCommand::Create { file, keep } => match BackupFolder::at(&file)? {
+            Some(folder) => create_in(&folder, keep, common).await,
+            None if keep.is_some() => Err(Failure::usage("--keep needs a folder: end its name with /")),
+            None => create(&connect(common).await?.admin(), &file, common).await,
+        },
+        BackupCommand::List { folder } => BackupFolder::open(&folder)?.print(common).await,
+        BackupCommand::Verify { file } => check(&choose(file).await?, common).await,
+        BackupCommand::Restore { file } => restore(&choose(file).await?, common).await,
     }
+}
+
+/// The backup to read: a folder stands for its newest one.
+async fn choose(file: PathBuf) -> Result<PathBuf, Failure> {
+    let Some(folder) = BackupFolder::at(&file)? else { return Ok(file) };
+    let newest = folder.newest().await?;
+    output::note(&format!("the newest backup is {}", newest.display()));
+    Ok(newest)
 }
 
 fn is_stdio(file: &Path) -> bool {
@@ -57,9 +72,19 @@ pub struct Created {
     pub rows: u64,
 }
 
-async fn create(file: &Path, common: &CommonArgs) -> Outcome {
-    let client = connect(common).await?;
-    let admin = client.admin();
+async fn create_in(folder: &BackupFolder, keep: Option<u32>, common: &CommonArgs) -> Outcome {
+    let admin = connect(common).await?.admin();
+    let cluster = admin.status().await?.cluster_id;
+    let cluster = cluster.ok_or_else(|| Failure::new("the cluster is not founded yet"))?.to_string();
+    let file = folder.next_file(&cluster);
+    create(&admin, &file, common).await?;
+    match keep {
+        Some(keep) => folder.prune(&cluster, &file, keep).await,
+        None => Ok(()),
+    }
+}
+
+async fn create(admin: &Admin, file: &Path, common: &CommonArgs) -> Outcome {
     if is_stdio(file) {
         let Some(mut out) = output::binary_stdout() else {
             return Err(Failure::usage("a backup is binary: send standard output to a file or a program"));

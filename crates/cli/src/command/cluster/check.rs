@@ -76,19 +76,21 @@ pub async fn run(args: CheckArgs, common: &CommonArgs) -> Outcome {
 }
 
 async fn run_check(args: CheckArgs, common: &CommonArgs) -> Result<Finding, Failure> {
-    let client = connect(common).await?;
-    let admin = client.admin();
+    let client = connect(common);
     match args.what {
-        Some(CheckCommand::Queue(args)) => match admin.queue_info(&args.name).await {
+        Some(CheckCommand::Node { port }) => super::check_node::check_node(port, common).await,
+        Some(CheckCommand::Queue(args)) => match client.await?.admin().queue_info(&args.name).await {
             Ok(info) => Ok(check_queue(&args, &info)),
             Err(error @ Error::QueueNotFound { .. }) => Err(Failure::new(error.to_string())),
             Err(error) => Err(error.into()),
         },
-        Some(CheckCommand::Queues(names)) => Ok(super::check_queues::check_queues(&client, &names).await?),
-        Some(CheckCommand::Cluster { lag_warning }) => {
-            Ok(check_cluster(&ClusterView::take(&admin).await?, lag_warning))
+        Some(CheckCommand::Queues(names)) => {
+            Ok(super::check_queues::check_queues(&client.await?, &names).await?)
         }
-        None => Ok(check_cluster(&ClusterView::take(&admin).await?, u64::MAX)),
+        Some(CheckCommand::Cluster { lag_warning }) => {
+            Ok(check_cluster(&ClusterView::take(&client.await?.admin()).await?, lag_warning))
+        }
+        None => Ok(check_cluster(&ClusterView::take(&client.await?.admin()).await?, u64::MAX)),
     }
 }
 
