@@ -30,8 +30,8 @@ VOLUME /var/lib/phalanx
 EXPOSE 7420 7520 7620
 # SIGTERM hands the node's leaderships over; it takes up to 11 seconds: docker stop --time 30.
 STOPSIGNAL SIGTERM
-# Fails if the node does not answer, or if some shard is not served.
+# Fails unless the node is ready. It needs no certificate and no login.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=2m \
-    CMD ["phalanx", "--servers", "127.0.0.1:7420", "--timeout", "3", "cluster", "status"]
+    CMD ["phalanx", "check", "node"]
 ENTRYPOINT ["phalanx"]
 CMD ["server", "--config", "/etc/phalanx/phalanx.toml"]
