@@ -6,27 +6,22 @@ TOOLS is the folder with the archive of kubectl and helm.
 
 import fnmatch
 import io
+import json
 import os
 import re
 import shutil
-import subprocess
 import sys
 import tarfile
 import tempfile
 import zipfile
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
-import kubernetes_validate
 import yaml
+from manifests import FOREIGN, accepted, check_commands, check_rendered, of_kind, refuses, run
 from phalanx_harness import ROOT
 
 DEPLOY = ROOT / "deploy"
-# The oldest Kubernetes that the manifests are for, and a recent one.
-VERSIONS = ["1.28", "1.34"]
-# Kinds of the Prometheus operator and of cert-manager: no Kubernetes has a schema for them.
-FOREIGN = {"ServiceMonitor", "PrometheusRule", "Certificate"}
 # Of `systemd-analyze security`: 0 is best, 100 worst.
 EXPOSURE_MAX = "20"
 
@@ -44,52 +39,58 @@ def unpack_tools(folder: Path, work: Path) -> tuple[str, str]:
     return str(paths[0]), str(paths[1])
 
 
-class Failed(Exception):
-    """A command that did not end well."""
+def check_options(phalanx: str, render: Callable[..., str], work: Path) -> None:
+    production = f"--values={DEPLOY}/helm/values-production.yaml"
+    assert not of_kind(render(production), *FOREIGN), "the production values need an operator"
+    text = render(
+        production,
+        f"--values={DEPLOY}/kubernetes/keda/values.yaml",
+        "--api-versions=monitoring.coreos.com/v1,security.openshift.io/v1",
+        "--set=tls.issuer=ca,tls.clientCertificates=true,backup.to=s3://b/,restore.from=s3://b/",
+        "--set=replicaCount=5,clusterScoped=false,drained=true,enabled=true,config.wal.budget_bytes=1GiB",
+        "--set-literal=kafka.external.advertise=kafka-{id}.example.org:9094",
+    )
+    check_rendered(phalanx, text, work)
+    check_commands(phalanx, text)
+    assert {one["kind"] for one in of_kind(text)} >= FOREIGN and "runAsUser" not in text
+    assert not of_kind(text, "ClusterRole", "ClusterRoleBinding", "ValidatingAdmissionPolicy")
+    names = {"localhost", "kafka-5.example.org", "queue-phalanx.default.svc.cluster.local"}
+    assert names <= set(of_kind(text, "Certificate")[0]["spec"]["dnsNames"])
+    sets = [of_kind(render(f"--set=replicaCount={count}"), "StatefulSet")[0] for count in [0, 1, 3, 8]]
+    assert all(one["spec"]["template"] == sets[0]["spec"]["template"] for one in sets), "scaling restarts pods"
+    for wrong in [
+        "tls.secret=",
+        "access.secret=,config.access.enabled=true,config.access.administrators=cert:ops",
+        "config.access.token_keys=/etc/phalanx-secrets/unlisted/keys",
+        "config.cluster.replicas=5",
+        "kafka.external.advertise=kafka.example.org:9094",
+        "tls.clientCertificates=true,backup.to=s3://b/",
+    ]:
+        assert refuses(lambda: render(production, "--set", wrong)), f"{wrong} is accepted"
+    print("helm, with all options: valid, and scaling restarts no pod")
 
 
-def run(*command: object, **more: Any) -> str:
-    """What the command prints; what it says beside that is shown when it fails."""
-    ran = subprocess.run([str(word) for word in command], capture_output=True, text=True, **more)
-    if ran.returncode != 0:
-        raise Failed(f"{' '.join(map(str, command))}: status {ran.returncode}: {ran.stderr.strip()}")
-    return str(ran.stdout)
-
-
-def refuses(call: Callable[[], object]) -> bool:
-    try:
-        call()
-    except Failed:
-        return True
-    return False
-
-
-def accepted(phalanx: str, config: Path, environment: dict[str, str]) -> None:
-    """The binary takes this configuration with these variables and no other ones."""
-    run(phalanx, "server", "--check", "--config", config, env=environment)
-
-
-def check_rendered(phalanx: str, text: str, work: Path) -> int:
-    """Schemas, and the configuration of every pod. Returns the number of nodes."""
-    objects = [one for one in yaml.safe_load_all(text) if one]
-    for version in VERSIONS:
-        for one in objects:
-            if one["kind"] not in FOREIGN:
-                kubernetes_validate.validate(one, version, strict=True)
-    for service in [one["spec"] for one in objects if one["kind"] == "Service"]:
-        ports = [port["port"] for port in service["ports"]]
-        assert len(set(ports)) == len(ports), f"a service has a port twice: {ports}"
-    (config,) = [one["data"]["phalanx.toml"] for one in objects if one["kind"] == "ConfigMap"]
-    (nodes,) = [one["spec"] for one in objects if one["kind"] == "StatefulSet"]
-    (work / "phalanx.toml").write_text(config)
-    first, count = nodes["ordinals"]["start"], nodes["replicas"]
-    (container,) = nodes["template"]["spec"]["containers"]
-    given = {one["name"]: one["value"] for one in container["env"] if "value" in one}
-    for node in range(first, first + count):
-        accepted(phalanx, work / "phalanx.toml", given | {"PHALANX_NODE_ID": str(node)})
-    more = given | {"PHALANX_NODE_ID": str(first + count)}
-    assert refuses(lambda: accepted(phalanx, work / "phalanx.toml", more)), "one pod more is refused"
-    return int(count)
+def check_own_overlay(phalanx: str, kubectl: str, work: Path) -> None:
+    """All jobs and components fit together, also in another namespace and under another name."""
+    own = shutil.copytree(DEPLOY / "kubernetes", work / "all") / "own"
+    own.mkdir()
+    components = ["arbitrary-user", "cert-manager", "console", "kafka-external", "monitoring"]
+    for prefix in ["", "shop-"]:
+        overlay = {
+            "namespace": "queues",
+            "namePrefix": prefix,
+            "resources": ["../overlays/production", "../jobs/backup", "../jobs/declare", "../jobs/restore"],
+            "components": [f"../components/{name}" for name in components],
+            "transformers": ["../other-namespace"],
+        }
+        (own / "kustomization.yaml").write_text(json.dumps(overlay))
+        text = run(kubectl, "kustomize", own)
+        check_rendered(phalanx, text, work)
+        check_commands(phalanx, text)
+        assert "runAsUser" not in text and ".phalanx.svc" not in json.dumps(of_kind(text, "Certificate"))
+        (job,) = of_kind(text, "ServiceMonitor")[0]["spec"]["endpoints"][0]["relabelings"]
+        assert job["targetLabel"] == "job" and "__meta_kubernetes_namespace" in job["sourceLabels"]
+    print("kustomize, with all jobs and components in another namespace: valid")
 
 
 def check_jobs(render: Callable[..., str]) -> None:
@@ -159,7 +160,7 @@ def check_console(phalanx: str, kubectl: str, render: Callable[..., str], work: 
     tree = shutil.copytree(DEPLOY / "kubernetes", work / "console")
     (tree / "own").mkdir()
     (tree / "own/kustomization.yaml").write_text(
-        "resources: [../overlays/production]\ncomponents: [../components/console]"
+        "resources: [../base]\ncomponents: [../components/tls, ../components/console]"
     )
     assert refuses(lambda: check_rendered(phalanx, run(kubectl, "kustomize", tree / "own"), work)), "it needs [access]"
     with open(tree / "base/phalanx.toml", "a") as config:
@@ -226,6 +227,8 @@ def main() -> None:
         for wrong in ["replicaCount=2", "config.limits.stream=1", "persistance.size=1Gi"]:
             assert refuses(lambda: run(helm, "template", "queue", chart, "--set", wrong, **home)), f"{wrong} is refused"
         check_jobs(lambda *words: run(helm, "template", "events", chart, *words, **home))
+        check_options(phalanx, lambda *words: run(helm, "template", "queue", chart, *words, **home), work)
+        check_own_overlay(phalanx, kubectl, work)
         check_compose(phalanx)
         check_gateway(phalanx, kubectl, work, "sqs")
         check_gateway(phalanx, kubectl, work, "amqp")

@@ -6,10 +6,12 @@ labels:
   - pairs: {app.kubernetes.io/name: phalanx}
     includeTemplates: true
 resources:
+  - rbac.yaml
   - services.yaml
   - statefulset.yaml
   - disruption-budget.yaml
   - network-policy.yaml
+configurations: [references.yaml]
 configMapGenerator:
   - name: phalanx
     files: [phalanx.toml]

@@ -14,6 +14,8 @@ spec:
     - from:
         - namespaceSelector: {}
           podSelector: {matchLabels: {phalanx-client: "true"}}
+        # For `kubectl exec`, whose command goes to the leader.
+        - podSelector: {matchLabels: {app.kubernetes.io/name: phalanx}}
       ports: [{port: client}]
     # Monitors. Probes come from the machine and need no rule.
     - from:

@@ -4,7 +4,7 @@ metadata:
   name: phalanx
 spec:
   serviceName: phalanx-headless
-  # More: list the new nodes in phalanx.toml first. Fewer: drain the last ones first, see docs/operating/deploying.md.
+  # Three or more. New nodes get their share, and those that are scaled away drain first.
   replicas: 3
   # Nodes are numbered from 1, and so are pods.
   ordinals: {start: 1}
@@ -14,10 +14,12 @@ spec:
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector: {matchLabels: {app.kubernetes.io/name: phalanx}}
   template:
+    metadata:
+      annotations: {phalanx/stateful-set: phalanx, phalanx/service: phalanx-headless}
     spec:
-      # A node hands its leaderships over and stops within 11 seconds.
-      terminationGracePeriodSeconds: 60
-      automountServiceAccountToken: false
+      # A node that is scaled away must copy its replicas in this time. A restart takes only seconds of it.
+      terminationGracePeriodSeconds: 600
+      serviceAccountName: phalanx
       # Variables that Kubernetes makes of service names begin with PHALANX_, too, and a node refuses what it does not know.
       enableServiceLinks: false
       securityContext:
@@ -46,6 +48,18 @@ spec:
           env:
             - name: PHALANX_NODE_ID
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            - {name: SET, valueFrom: {fieldRef: {fieldPath: "metadata.annotations['phalanx/stateful-set']"}}}
+            - {name: SERVICE, valueFrom: {fieldRef: {fieldPath: "metadata.annotations['phalanx/service']"}}}
+            - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: DOMAIN, value: $(SERVICE).$(POD_NAMESPACE).svc}
+            - {name: PHALANX_PEER_ADVERTISE, value: "$(SET)-$(PHALANX_NODE_ID).$(DOMAIN):7520"}
+            - {name: PHALANX_CLIENT_ADVERTISE, value: "$(SET)-$(PHALANX_NODE_ID).$(DOMAIN):7420"}
+            - {name: PHALANX_KUBERNETES_API, value: "https://kubernetes.default.svc"}
+            - {name: PHALANX_KUBERNETES_CREDENTIALS_DIR, value: /var/run/secrets/kubernetes.io/serviceaccount}
+            - {name: PHALANX_KUBERNETES_NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: PHALANX_KUBERNETES_STATEFUL_SET, value: $(SET)}
+            # The rest of the grace period is for handing leaderships over.
+            - {name: PHALANX_KUBERNETES_STOP_SECONDS, value: "570"}
           ports:
             - {name: client, containerPort: 7420}
             - {name: peer, containerPort: 7520}
@@ -61,6 +75,8 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            # A node that hangs has nothing to drain.
+            terminationGracePeriodSeconds: 60
           # The other nodes reach this one, and it has caught up: the disruption budget may let the next pod go.
           readinessProbe:
             httpGet: {path: /readyz, port: admin}

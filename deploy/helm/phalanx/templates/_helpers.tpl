@@ -9,6 +9,17 @@
 {{- end -}}
 {{- end -}}
 
+{{- /* For objects outside namespaces. Neither part has a dot, so no two releases share it. */ -}}
+{{- define "phalanx.globalName" -}}
+{{- include "phalanx.fullname" . }}.{{ .Release.Namespace -}}
+{{- end -}}
+
+{{- define "phalanx.serviceAccount" -}}
+{{- with .Values.serviceAccount -}}
+{{- .name | default (ternary (include "phalanx.fullname" $) "default" .create) -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "phalanx.selector" -}}
 app.kubernetes.io/name: {{ default .Chart.Name .Values.nameOverride }}
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -18,7 +29,10 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ include "phalanx.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+{{- with .Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
 {{- end -}}
 
 {{- /* The secret with the certificates; empty without TLS. */ -}}
@@ -47,8 +61,8 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- /* "true" if the console is served beyond loopback. A node would refuse that without access rules and TLS, so the chart does first. */ -}}
 {{- define "phalanx.exposesConsole" -}}
 {{- if and .Values.console.enabled .Values.console.expose -}}
-{{- if not (and (dig "access" "enabled" false .Values.config) (include "phalanx.tlsSecret" .)) -}}
-{{- fail "console.expose needs config.access.enabled, and tls.secret or tls.issuer; without them use kubectl port-forward" -}}
+{{- if not (and (include "phalanx.hasAccessRules" .) (include "phalanx.tlsSecret" .)) -}}
+{{- fail "console.expose needs access rules, and tls.secret or tls.issuer; without them use kubectl port-forward" -}}
 {{- end -}}
 true
 {{- end -}}
@@ -96,7 +110,7 @@ listen = "0.0.0.0:7620"
 {{ $key }} = {{ toJson $value }}
 {{- end }}
 {{- end }}
-{{- range $section, $keys := .Values.config }}
+{{- range $section, $keys := omit (include "phalanx.sections" . | fromJson) "cluster" }}
 
 [{{ $section }}]
 {{- range $key, $value := $keys }}
@@ -109,13 +123,31 @@ listen = "0.0.0.0:7620"
 {{- end }}
 {{- end }}
 {{- end }}
-{{- $name := include "phalanx.fullname" . }}
-{{- range $id := untilStep 1 (int (add1 .Values.replicaCount)) 1 }}
-{{- $host := printf "%s-%d.%s-headless.%s.svc" $name $id $name $.Release.Namespace }}
+
+[cluster]
+{{- range $key, $value := .Values.config.cluster }}
+{{ $key }} = {{ toJson $value }}
+{{- end }}
+{{- end -}}
+
+{{- /*
+The rest of [cluster], and the founders. Only an empty node needs them, so they are not in the checksum that
+restarts pods.
+*/ -}}
+{{- define "phalanx.founders" -}}
+{{- $name := include "phalanx.fullname" . -}}
+{{- $host := printf "%s-%%d.%s-headless.%s.svc" $name $name .Release.Namespace -}}
+{{- $count := 1 -}}
+{{- if ne (include "phalanx.nodes" .) "1" -}}
+{{- $count = include "phalanx.nodesMin" . -}}
+{{- /* The catalog has up to five voters. Founders with empty disks must find those that are left. */ -}}
+join = "{{ range $index := until 5 }}{{ if $index }},{{ end }}{{ printf $host (add1 $index) }}:7520{{ end }}"
+{{- end }}
+{{- range $id := untilStep 1 (add1 $count | int) 1 }}
 
 [[peers]]
 id = {{ $id }}
-peer = "{{ $host }}:7520"
-client = "{{ $host }}:7420"
+peer = "{{ printf $host $id }}:7520"
+client = "{{ printf $host $id }}:7420"
 {{- end }}
-{{ end -}}
+{{- end -}}

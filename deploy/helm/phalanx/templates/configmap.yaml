@@ -1,3 +1,4 @@
+{{- include "phalanx.fillDefaults" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -6,3 +7,4 @@ metadata:
 data:
   phalanx.toml: |
     {{- include "phalanx.config" . | nindent 4 }}
+    {{- include "phalanx.founders" . | nindent 4 }}

@@ -1,3 +1,4 @@
+{{- include "phalanx.fillDefaults" . -}}
 {{- if .Values.podDisruptionBudget.create }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget

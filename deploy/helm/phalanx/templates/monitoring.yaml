@@ -1,5 +1,7 @@
+{{- include "phalanx.fillDefaults" . -}}
+{{- $hasOperator := .Capabilities.APIVersions.Has "monitoring.coreos.com/v1" }}
 {{- with .Values.metrics.serviceMonitor }}
-{{- if .enabled }}
+{{- if ternary $hasOperator .enabled (eq (toString .enabled) "auto") }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -31,7 +33,7 @@ spec:
 {{- end }}
 {{- end }}
 {{- with .Values.metrics.prometheusRule }}
-{{- if .enabled }}
+{{- if ternary $hasOperator .enabled (eq (toString .enabled) "auto") }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule

@@ -1,3 +1,4 @@
+{{- include "phalanx.fillDefaults" . -}}
 {{- $name := include "phalanx.fullname" . -}}
 # Gives every pod a name. Also to those that are not ready: at a first start the nodes have to find each other before any is.
 apiVersion: v1
@@ -25,11 +26,22 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- range $key, $value := pick .Values.service "externalTrafficPolicy" "loadBalancerSourceRanges" }}
+  {{- with $value }}
+  {{ $key }}: {{ toJson . }}
+  {{- end }}
+  {{- end }}
   selector: {{- include "phalanx.selector" . | nindent 4 }}
   ports:
     - {name: client, port: {{ .Values.service.port }}, targetPort: client, appProtocol: {{ ternary "https" "kubernetes.io/h2c" (ne (include "phalanx.tlsSecret" .) "") }}}
     {{- range $name, $port := include "phalanx.gatewayPorts" . | fromJson }}
     - {name: {{ $name }}, port: {{ $port }}, targetPort: {{ $name }}}
+    {{- end }}
+    {{- $bus := dig "gateway" "servicebus" "listen" "" .Values.config }}
+    {{- $taken := append (include "phalanx.gatewayPorts" . | fromJson | values) (toString .Values.service.port) }}
+    {{- if and $bus (include "phalanx.tlsSecret" .) (not (has "443" $taken)) }}
+    # Azure's SDKs look here for administration and WebSocket.
+    - {name: servicebus-https, port: 443, targetPort: {{ regexFind "[0-9]+$" $bus }}}
     {{- end }}
 {{- if include "phalanx.exposesConsole" . }}
 ---

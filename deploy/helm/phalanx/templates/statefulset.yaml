@@ -1,20 +1,18 @@
+{{- include "phalanx.fillDefaults" . -}}
 {{- $name := include "phalanx.fullname" . -}}
 {{- $certificates := include "phalanx.tlsSecret" . -}}
 {{- $scheme := ternary "HTTPS" "HTTP" (ne $certificates "") -}}
-{{- $annotation := "phalanx/nodes" -}}
-{{- /* Empty where no cluster is asked, as by `helm template`. */ -}}
-{{- $existing := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
-{{- $nodes := dig "metadata" "annotations" $annotation "" $existing -}}
-{{- if and $nodes (lt (int .Values.replicaCount) (int $nodes)) (not .Values.drained) -}}
-{{- fail (printf "replicaCount is %v, and there are %s nodes: drain the last ones first (phalanx cluster drain), then set drained=true" .Values.replicaCount $nodes) -}}
-{{- end -}}
+{{- $secrets := include "phalanx.secretFiles" . | fromJsonArray -}}
+{{- $host := printf "%s-$(PHALANX_NODE_ID).%s-headless.%s.svc" $name $name .Release.Namespace -}}
+{{- include "phalanx.checkValues" . -}}
+{{- include "phalanx.checkSize" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "phalanx.labels" . | nindent 4 }}
   annotations:
-    {{ $annotation }}: {{ .Values.replicaCount | quote }}
+    phalanx/nodes: {{ include "phalanx.nodes" . | quote }}
 spec:
   serviceName: {{ $name }}-headless
   replicas: {{ .Values.replicaCount }}
@@ -26,33 +24,33 @@ spec:
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {{- include "phalanx.selector" . | nindent 6 }}
+  # Nothing in it depends on replicaCount, so scaling restarts no pod.
   template:
     metadata:
       labels:
         {{- include "phalanx.selector" . | nindent 8 }}
-        {{- with .Values.podLabels }}
+        {{- with merge dict .Values.podLabels .Values.commonLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
         # A new configuration restarts the nodes, one after the other.
         checksum/config: {{ include "phalanx.config" . | sha256sum }}
+        {{- if not (hasPrefix "0.1." .Values.image.tag) }}
+        phalanx/drains-itself: "true"
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      # A node hands its leaderships over and stops within 11 seconds.
-      terminationGracePeriodSeconds: 60
-      automountServiceAccountToken: false
-      # Variables that Kubernetes makes of service names begin with PHALANX_, too, and a node refuses what it does not know.
-      enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      {{- include "phalanx.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      serviceAccountName: {{ include "phalanx.serviceAccount" . }}
+      automountServiceAccountToken: true
       affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if not (hasKey .Values.affinity "podAntiAffinity") }}
         podAntiAffinity:
           {{- if eq .Values.podAntiAffinityPreset "hard" }}
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -67,36 +65,45 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "phalanx.selector" . | nindent 20 }}
           {{- end }}
+        {{- end }}
       topologySpreadConstraints:
+        {{- with .Values.topologySpreadConstraints }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
         - maxSkew: 1
-          topologyKey: topology.kubernetes.io/zone
+          topologyKey: {{ .Values.zoneLabel }}
           whenUnsatisfiable: {{ .Values.topologySpread.whenUnsatisfiable }}
           labelSelector:
             matchLabels: {{- include "phalanx.selector" . | nindent 14 }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- with .Values.initContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
       containers:
         - name: phalanx
-          image: "{{ .Values.image.repository }}:{{ default .Chart.AppVersion .Values.image.tag }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "phalanx.container" . | nindent 10 }}
           args: [server, --config, /etc/phalanx/phalanx.toml, --log-json]
           env:
             - name: PHALANX_NODE_ID
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
-            {{- if gt (int .Values.replicaCount) 1 }}
-            # A pod that comes later than the cluster joins it.
-            - name: PHALANX_CLUSTER_JOIN
-              value: {{ printf "%s-1.%s-headless.%s.svc:7520" $name $name .Release.Namespace | quote }}
+            - {name: PHALANX_PEER_ADVERTISE, value: "{{ $host }}:7520"}
+            - {name: PHALANX_CLIENT_ADVERTISE, value: "{{ $host }}:7420"}
+            # Variables, because an older image would refuse these keys in its file.
+            - {name: PHALANX_KUBERNETES_API, value: "https://kubernetes.default.svc"}
+            - {name: PHALANX_KUBERNETES_CREDENTIALS_DIR, value: /var/run/secrets/kubernetes.io/serviceaccount}
+            - {name: PHALANX_KUBERNETES_NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: PHALANX_KUBERNETES_ZONE_LABEL, value: {{ quote .Values.zoneLabel }}}
+            - {name: PHALANX_KUBERNETES_STATEFUL_SET, value: {{ $name }}}
+            # The rest of the grace period is for handing leaderships over.
+            - name: PHALANX_KUBERNETES_STOP_SECONDS
+              value: {{ sub .Values.terminationGracePeriodSeconds 30 | quote }}
+            {{- with .Values.kafka.external.advertise }}
+            - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+            - name: PHALANX_GATEWAY_KAFKA_EXTERNAL_ADVERTISE
+              value: {{ replace "{id}" "$(PHALANX_NODE_ID)" . | replace "{hostIP}" "$(HOST_IP)" | quote }}
             {{- end }}
             {{- with .Values.extraEnvVars }}
             {{- toYaml . | nindent 12 }}
@@ -111,6 +118,9 @@ spec:
             {{- range $name, $port := include "phalanx.gatewayPorts" . | fromJson }}
             - {name: {{ $name }}, containerPort: {{ $port }}}
             {{- end }}
+            {{- if .Values.kafka.external.advertise }}
+            - {name: kafka-external, containerPort: 9094}
+            {{- end }}
           # Time to read the log and the checkpoints. Nothing else restarts a node that is still at it.
           startupProbe:
             httpGet: {path: /healthz, port: admin, scheme: {{ $scheme }}}
@@ -122,16 +132,14 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            # A node that hangs has nothing to drain.
+            terminationGracePeriodSeconds: 60
           # The other nodes reach this one, and it has caught up: the disruption budget may let the next pod go.
           readinessProbe:
             httpGet: {path: /readyz, port: admin, scheme: {{ $scheme }}}
             periodSeconds: 5
             timeoutSeconds: 3
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/phalanx}
             - {name: config, mountPath: /etc/phalanx, readOnly: true}
@@ -141,6 +149,13 @@ spec:
             {{- if .Values.console.tlsSecret }}
             - {name: console-certificate, mountPath: /etc/phalanx-console, readOnly: true}
             {{- end }}
+            {{- include "phalanx.secretMounts" $secrets | indent 12 }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+        {{- with .Values.sidecars }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         - name: config
           configMap: {name: {{ $name }}}
@@ -152,6 +167,10 @@ spec:
         {{- with .Values.console.tlsSecret }}
         - name: console-certificate
           secret: {secretName: {{ . }}, defaultMode: 0440}
+        {{- end }}
+        {{- include "phalanx.secretVolumes" $secrets | indent 8 }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:

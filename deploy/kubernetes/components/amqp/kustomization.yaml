@@ -6,12 +6,27 @@ components: [../amqp-port]
 patches:
   - target: {kind: StatefulSet}
     patch: |-
-      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: PHALANX_GATEWAY_AMQP_LISTEN, value: "0.0.0.0:5672"}}
-      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: PHALANX_GATEWAY_AMQP_MANAGEMENT_LISTEN, value: "0.0.0.0:15672"}}
-      - {op: add, path: /spec/template/spec/containers/0/ports/-, value: {name: amqp-management, containerPort: 15672}}
+      apiVersion: apps/v1
+      kind: StatefulSet
+      metadata: {name: phalanx}
+      spec:
+        template:
+          spec:
+            containers:
+              - name: phalanx
+                env:
+                  - {name: PHALANX_GATEWAY_AMQP_LISTEN, value: "0.0.0.0:5672"}
+                  - {name: PHALANX_GATEWAY_AMQP_MANAGEMENT_LISTEN, value: "0.0.0.0:15672"}
+                ports: [{name: amqp-management, containerPort: 15672}]
   - target: {kind: Service, name: phalanx$}
     patch: |-
-      - {op: add, path: /spec/ports/-, value: {name: amqp-management, port: 15672, targetPort: amqp-management}}
+      apiVersion: v1
+      kind: Service
+      metadata: {name: phalanx}
+      spec:
+        ports:
+          - {port: 7420}
+          - {name: amqp-management, port: 15672, targetPort: amqp-management}
   - target: {kind: NetworkPolicy}
     patch: |-
       - {op: test, path: /spec/ingress/1/ports/0/port, value: client}

@@ -6,4 +6,13 @@ components: [../amqp-port]
 patches:
   - target: {kind: StatefulSet}
     patch: |-
-      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: PHALANX_GATEWAY_AMQP10_LISTEN, value: "0.0.0.0:5672"}}
+      apiVersion: apps/v1
+      kind: StatefulSet
+      metadata: {name: phalanx}
+      spec:
+        template:
+          spec:
+            containers:
+              - name: phalanx
+                env:
+                  - {name: PHALANX_GATEWAY_AMQP10_LISTEN, value: "0.0.0.0:5672"}

@@ -1,5 +1,5 @@
 # Serves the web console on port 7720 of the service `phalanx-console`, to the pods that may reach the client port. Nodes refuse that
-# unless they have the component `tls`, and `[access]` in phalanx.toml. Without this component: kubectl port-forward pod/phalanx-1 7720
+# unless they have the components `tls` and `access`. Without this component: kubectl port-forward pod/phalanx-1 7720
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

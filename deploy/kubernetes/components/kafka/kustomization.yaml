@@ -5,11 +5,26 @@ kind: Component
 patches:
   - target: {kind: StatefulSet}
     patch: |-
-      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: PHALANX_GATEWAY_KAFKA_LISTEN, value: "0.0.0.0:9092"}}
-      - {op: add, path: /spec/template/spec/containers/0/ports/-, value: {name: kafka, containerPort: 9092}}
+      apiVersion: apps/v1
+      kind: StatefulSet
+      metadata: {name: phalanx}
+      spec:
+        template:
+          spec:
+            containers:
+              - name: phalanx
+                env:
+                  - {name: PHALANX_GATEWAY_KAFKA_LISTEN, value: "0.0.0.0:9092"}
+                ports: [{name: kafka, containerPort: 9092}]
   - target: {kind: Service, name: phalanx$}
     patch: |-
-      - {op: add, path: /spec/ports/-, value: {name: kafka, port: 9092, targetPort: kafka}}
+      apiVersion: v1
+      kind: Service
+      metadata: {name: phalanx}
+      spec:
+        ports:
+          - {port: 7420}
+          - {name: kafka, port: 9092, targetPort: kafka}
   - target: {kind: NetworkPolicy}
     patch: |-
       - {op: test, path: /spec/ingress/1/ports/0/port, value: client}

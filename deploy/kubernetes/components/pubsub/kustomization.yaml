@@ -4,11 +4,26 @@ kind: Component
 patches:
   - target: {kind: StatefulSet}
     patch: |-
-      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: PHALANX_GATEWAY_PUBSUB_LISTEN, value: "0.0.0.0:8085"}}
-      - {op: add, path: /spec/template/spec/containers/0/ports/-, value: {name: pubsub, containerPort: 8085}}
+      apiVersion: apps/v1
+      kind: StatefulSet
+      metadata: {name: phalanx}
+      spec:
+        template:
+          spec:
+            containers:
+              - name: phalanx
+                env:
+                  - {name: PHALANX_GATEWAY_PUBSUB_LISTEN, value: "0.0.0.0:8085"}
+                ports: [{name: pubsub, containerPort: 8085}]
   - target: {kind: Service, name: phalanx$}
     patch: |-
-      - {op: add, path: /spec/ports/-, value: {name: pubsub, port: 8085, targetPort: pubsub}}
+      apiVersion: v1
+      kind: Service
+      metadata: {name: phalanx}
+      spec:
+        ports:
+          - {port: 7420}
+          - {name: pubsub, port: 8085, targetPort: pubsub}
   - target: {kind: NetworkPolicy}
     patch: |-
       - {op: test, path: /spec/ingress/1/ports/0/port, value: client}

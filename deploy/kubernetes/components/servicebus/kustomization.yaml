@@ -5,12 +5,27 @@ kind: Component
 patches:
   - target: {kind: StatefulSet}
     patch: |-
-      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: PHALANX_GATEWAY_SERVICEBUS_LISTEN, value: "0.0.0.0:5671"}}
-      - {op: add, path: /spec/template/spec/containers/0/ports/-, value: {name: servicebus, containerPort: 5671}}
+      apiVersion: apps/v1
+      kind: StatefulSet
+      metadata: {name: phalanx}
+      spec:
+        template:
+          spec:
+            containers:
+              - name: phalanx
+                env:
+                  - {name: PHALANX_GATEWAY_SERVICEBUS_LISTEN, value: "0.0.0.0:5671"}
+                ports: [{name: servicebus, containerPort: 5671}]
   - target: {kind: Service, name: phalanx$}
     patch: |-
-      - {op: add, path: /spec/ports/-, value: {name: servicebus, port: 5671, targetPort: servicebus}}
-      - {op: add, path: /spec/ports/-, value: {name: servicebus-http, port: 443, targetPort: servicebus}}
+      apiVersion: v1
+      kind: Service
+      metadata: {name: phalanx}
+      spec:
+        ports:
+          - {port: 7420}
+          - {name: servicebus, port: 5671, targetPort: servicebus}
+          - {name: servicebus-http, port: 443, targetPort: servicebus}
   - target: {kind: NetworkPolicy}
     patch: |-
       - {op: test, path: /spec/ingress/1/ports/0/port, value: client}

@@ -4,11 +4,26 @@ kind: Component
 patches:
   - target: {kind: StatefulSet}
     patch: |-
-      - {op: add, path: /spec/template/spec/containers/0/env/-, value: {name: PHALANX_GATEWAY_SQS_LISTEN, value: "0.0.0.0:9324"}}
-      - {op: add, path: /spec/template/spec/containers/0/ports/-, value: {name: sqs, containerPort: 9324}}
+      apiVersion: apps/v1
+      kind: StatefulSet
+      metadata: {name: phalanx}
+      spec:
+        template:
+          spec:
+            containers:
+              - name: phalanx
+                env:
+                  - {name: PHALANX_GATEWAY_SQS_LISTEN, value: "0.0.0.0:9324"}
+                ports: [{name: sqs, containerPort: 9324}]
   - target: {kind: Service, name: phalanx$}
     patch: |-
-      - {op: add, path: /spec/ports/-, value: {name: sqs, port: 9324, targetPort: sqs}}
+      apiVersion: v1
+      kind: Service
+      metadata: {name: phalanx}
+      spec:
+        ports:
+          - {port: 7420}
+          - {name: sqs, port: 9324, targetPort: sqs}
   - target: {kind: NetworkPolicy}
     patch: |-
       - {op: test, path: /spec/ingress/1/ports/0/port, value: client}

@@ -1,4 +1,4 @@
-# Certificates for clients, nodes, probes and metrics, from the secret `phalanx-tls` (ca.crt, tls.crt, tls.key). docs/operating/deploying.md
+# Certificates for clients, nodes, probes and metrics, from the secret `phalanx-tls` (ca.crt, tls.crt, tls.key). docs/operating/kubernetes.md
 # says how to make it.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

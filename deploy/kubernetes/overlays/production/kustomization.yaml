@@ -1,13 +1,21 @@
-# Three nodes on three machines, watched by the Prometheus operator.   kubectl apply -k deploy/kubernetes/overlays/production
-# First set the storage class and the sizes in strict.yaml, and make the secret with the certificates: docs/operating/deploying.md.
+# Three nodes on three machines, with TLS, access rules and all gateways. It needs no operator.
+# First make the two secrets, and set the storage class in strict.yaml: docs/operating/kustomize.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: phalanx
 resources:
   - ../../base
   - namespace.yaml
-  - service-monitor.yaml
 components:
   - ../../components/tls
+  - ../../components/access
+  - ../../components/cluster-scoped
+  - ../../components/amqp
+  - ../../components/amqp10
+  - ../../components/ibmmq
+  - ../../components/kafka
+  - ../../components/pubsub
+  - ../../components/servicebus
+  - ../../components/sqs
 patches:
   - path: strict.yaml

@@ -1,0 +1,5 @@
+{{- include "phalanx.fillDefaults" . -}}
+{{- range .Values.extraObjects }}
+---
+{{ tpl (ternary . (toYaml .) (kindIs "string" .)) $ }}
+{{- end }}
