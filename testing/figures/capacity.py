@@ -1,11 +1,11 @@
-"""What a backlog, many queues and many shards cost three nodes, driven by the command line."""
+"""What a backlog and many queues cost three nodes, driven by the command line."""
 
 import os
 import time
 from collections.abc import Iterator
 
-from footprint import disk_mib, idle_percent
-from phalanx_harness import TIMEOUT_S, Cluster, memory_mib, peak_memory_mib
+from footprint import disk_mib
+from phalanx_harness import TIMEOUT_S, Cluster, peak_memory_mib
 from programs import Setup, output
 from samples import Sample
 
@@ -45,14 +45,6 @@ def queues(setup: Setup) -> Iterator[Sample]:
         yield from _step(nodes, table, "`queue list`, as JSON", _command_s(nodes, "queue", "list", "-ojson"))
         yield from _step(nodes, table, "`queue stats`", _command_s(nodes, "queue", "stats"))
         yield from _step(nodes, table, "restart", _restart_s(nodes))
-
-
-def shards(setup: Setup) -> Iterator[Sample]:
-    for count in [DEFAULT_SHARDS, 64]:
-        with Cluster(setup.phalanx, shards=count) as nodes:
-            percent = idle_percent(setup, nodes.pids())
-            yield Sample("Idle cluster", f"{count} shards", "% of a core", percent)
-            yield Sample("Idle cluster", f"{count} shards", "MiB", sum(map(memory_mib, nodes.pids())))
 
 
 def _step(nodes: Cluster, table: str, step: str, seconds: float) -> Iterator[Sample]:

@@ -20,7 +20,13 @@ from typing import NamedTuple
 
 import capacity
 import footprint
+import growth
+import idle_shards
+import moves
+import partitioned
 import programs
+import restart
+import standby
 import workloads
 from phalanx_harness import ROOT
 from programs import Setup, build, output
@@ -42,13 +48,21 @@ def side_by_side(workload: str, *systems: str, is_repeated: bool = True) -> list
     return [Part(f"{workload}/{system}", partial(measure, system), is_repeated) for system in systems]
 
 
+def baseline(name: str, measure: Callable[[Setup], Iterator[Sample]], is_repeated: bool = True) -> Part:
+    return Part(f"{name}/baseline", partial(workloads.on_baseline, measure), is_repeated)
+
+
 BESIDE_RABBITMQ = ["phalanx", "phalanx-amqp", "rabbitmq"]
 PARTS = [
     *(Part(f"footprint/{name}", partial(footprint.measure, name)) for name in footprint.SERVERS),
+    baseline("w2", partial(workloads.bench, "w2", "phalanx")),
     *side_by_side("w2", *workloads.SYSTEMS),
+    baseline("w1", partial(workloads.bench, "w1", "phalanx")),
     *side_by_side("w1", *workloads.SYSTEMS),
     *side_by_side("w3", *BESIDE_RABBITMQ, is_repeated=False),
     *side_by_side("w5", *BESIDE_RABBITMQ, is_repeated=False),
+    Part("busy-queues", workloads.busy_queues, is_repeated=False),
+    baseline("kafka", workloads.kafka, is_repeated=False),
     Part("kafka", workloads.kafka, is_repeated=False),
     Part("sqs", workloads.sqs, is_repeated=False),
     Part("pubsub", workloads.pubsub, is_repeated=False),
@@ -57,8 +71,14 @@ PARTS = [
     Part("w7-pubsub", partial(workloads.bench, "w7", "phalanx-pubsub"), is_repeated=False),
     Part("w6", partial(workloads.bench, "w6", "phalanx"), is_repeated=False),
     Part("backlog", capacity.backlog, is_repeated=False),
+    Part("restart", restart.measure, is_repeated=False),
     Part("queues", capacity.queues, is_repeated=False),
-    Part("shards", capacity.shards, is_repeated=False),
+    Part("parts", partitioned.measure, is_repeated=False),
+    Part("standby", standby.measure, is_repeated=False),
+    Part("growth", growth.measure, is_repeated=False),
+    Part("moves/pause", moves.pause, is_repeated=False),
+    Part("moves/balance", moves.balance, is_repeated=False),
+    Part("shards", idle_shards.measure, is_repeated=False),
 ]
 
 
@@ -66,6 +86,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser("testing/figures/run", description=__doc__)
     parser.add_argument("parts", nargs="*", help="such as footprint or w2/rabbitmq; default: all")
     parser.add_argument("--phalanx", type=Path, help="the binary to measure")
+    parser.add_argument("--baseline", type=Path, help="an older release build, for W1, W2 and Kafka")
     parser.add_argument("--bench", type=Path, help="a release build of phalanx-bench with the feature peers")
     parser.add_argument("--jepsen", type=Path, help="the binary of jepsen-tests")
     parser.add_argument("--rounds", type=int, default=3, help="default: 3")
@@ -122,6 +143,7 @@ def main() -> int:
         jepsen=(options.jepsen or build("jepsen", "phalanx-jepsen")).resolve(),
         out=options.out,
         scale=options.scale,
+        baseline=options.baseline and options.baseline.resolve(),
     )
     setup.out.mkdir(parents=True, exist_ok=True)
     (setup.out / "runs.jsonl").unlink(missing_ok=True)

@@ -149,6 +149,8 @@ pub struct RaftOptions {
     pub checkpoint_rows: usize,
     /// A checkpoint is written at this many changed bytes.
     pub checkpoint_bytes: u64,
+    /// Pause between two searches for pages that have no index.
+    pub page_index_interval: Duration,
     /// Entries that stay in the log although a checkpoint has them, so that a follower that was briefly away
     /// needs no snapshot. There are fewer when the node's log nears its budget.
     pub log_keep_entries: u64,
@@ -166,6 +168,10 @@ pub struct RaftOptions {
     /// How often the watchdog asks the Raft task of each group whether it still runs, and how long the task
     /// may take to answer.
     pub watchdog_interval: Duration,
+    /// The replicas follow groups of which they are no members, so the node does not watch those members.
+    pub is_standby: bool,
+    /// Whether idle shards stop their timers and heartbeats.
+    pub idle_shards_sleep: bool,
 }
 
 impl Default for RaftOptions {
@@ -182,6 +188,7 @@ impl Default for RaftOptions {
             checkpoint_interval: Duration::from_secs(1),
             checkpoint_rows: 10_000,
             checkpoint_bytes: 2 * 1024 * 1024,
+            page_index_interval: Duration::from_secs(2),
             log_keep_entries: 16_384,
             snapshot_chunk_bytes: 1024 * 1024,
             snapshot_bytes_per_second: 0,
@@ -189,6 +196,8 @@ impl Default for RaftOptions {
             refill_timeout: Duration::from_secs(30),
             waits_for_space: true,
             watchdog_interval: Duration::from_secs(5),
+            is_standby: false,
+            idle_shards_sleep: true,
         }
     }
 }

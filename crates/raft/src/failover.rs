@@ -19,12 +19,13 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
 use parking_lot::Mutex;
 use phalanx_proto::raft::v1;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::group::Group;
 use crate::groups::Groups;
+use crate::idle_timer::sleep_about;
 use crate::runtime;
 use crate::types::Vote;
 
@@ -49,9 +50,9 @@ const STAGGER_MAX: Duration = Duration::from_millis(40);
 /// Watches every peer that a group of this node has a replica on, until `stop`.
 pub(crate) async fn watch_peers(groups: Arc<Groups>, stop: CancellationToken) {
     let watched: Arc<Mutex<BTreeMap<String, CancellationToken>>> = Arc::default();
-    let mut tick = tokio::time::interval(MEMBERS_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while stop.run_until_cancelled(tick.tick()).await.is_some() {
+    let mut pause = Duration::ZERO;
+    while stop.run_until_cancelled(sleep_about(pause)).await.is_some() {
+        pause = MEMBERS_INTERVAL;
         let peers = groups.peer_addresses();
         groups.connections().retain(|address| peers.contains(address));
         let mut watched = watched.lock();
@@ -142,6 +143,7 @@ pub(crate) async fn replace_leader(group: Arc<Group>, address: String) {
     if group.raft().handle_transfer_leader(withdraw).await.is_err() {
         return;
     }
+    group.sleep.withdraw(vote);
     // The other followers notice at different times, so this one keeps trying until the election timeout
     // takes over anyway. Followers pause for different times, so that two which have split the vote do not
     // collide again.

@@ -36,6 +36,7 @@ use crate::membership::leadership::Leadership;
 use crate::opaque::Opaque;
 use crate::progress::LastHeartbeat;
 use crate::proposal::{ProposalBudget, ProposalHandle, RETRY_AFTER};
+use crate::sleep::Sleep;
 use crate::snapshot::part_stream;
 use crate::transport::connections::Connections;
 use crate::types::{LeaderTerm, PeerNode, Raft, Types};
@@ -66,6 +67,7 @@ pub struct Group {
     pub(crate) stop: CancellationToken,
     /// The Raft task of this replica does not answer.
     pub(crate) is_silent: AtomicBool,
+    pub(crate) sleep: Arc<Sleep>,
     pub(crate) last_heartbeat: parking_lot::Mutex<Option<LastHeartbeat>>,
 }
 
@@ -143,6 +145,7 @@ impl Group {
         let receiving = Arc::new(AtomicU64::new(0));
         let reading_back = tokio::sync::Mutex::default();
         let is_silent = AtomicBool::new(false);
+        let sleep = Arc::new(Sleep::new(raft.clone(), &options));
         Self {
             spec,
             options,
@@ -157,6 +160,7 @@ impl Group {
             is_marked_for_refill: AtomicBool::new(false),
             stop,
             is_silent,
+            sleep,
             last_heartbeat: parking_lot::Mutex::default(),
         }
     }
@@ -258,6 +262,10 @@ impl Group {
                 return Err(overloaded);
             }
             let permit = self.budget.acquire(body.len()).ok_or(overloaded)?;
+            // If the group falls asleep just after this, its lease is still good, and the entry wakes it.
+            if self.sleep.may_lack_lease() {
+                Box::pin(self.wake()).await;
+            }
             let (responder, result) = ProgressResponder::complete_only();
             let write = self.raft.write(body).with_leader(LeaderTerm { term }).responder(responder);
             if write.await.is_err() {
@@ -296,7 +304,8 @@ impl Group {
             let until = Instant::now() + deadline;
             let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(deadline);
             let waiting = self.connections.waiting_reads.enter();
-            let linearizer = tokio::time::timeout_at(until, self.raft.get_read_linearizer(option)).await;
+            let confirmed = self.wake_if_slow(self.raft.get_read_linearizer(option));
+            let linearizer = tokio::time::timeout_at(until, confirmed).await;
             drop(waiting);
             let linearizer = match linearizer {
                 Ok(Ok(linearizer)) => linearizer,

@@ -18,7 +18,7 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking;
-use crate::checkpoint::{page_compaction, replica_maintenance, store_gc};
+use crate::checkpoint::{page_compaction, page_indexer, replica_maintenance, store_gc};
 use crate::context::{GroupSpec, NodeContext, RaftOptions};
 use crate::error::OpenError;
 use crate::group::Group;
@@ -30,7 +30,7 @@ use crate::transport::client::{AddressOf, ClientFactory};
 use crate::transport::connections::Connections;
 use crate::transport::server::PeerService;
 use crate::types::Raft;
-use crate::{failover, recover, watchdog};
+use crate::{failover, recover, sleep, watchdog};
 
 /// Messages that may wait for the Raft task of one group.
 const API_QUEUE: u64 = 4096;
@@ -44,6 +44,8 @@ pub struct Groups {
     open: RwLock<BTreeMap<RaftGroupId, Arc<Group>>>,
     /// Groups that are being opened.
     opening: Mutex<BTreeSet<RaftGroupId>>,
+    /// Groups that this process has opened. One that is opened again may be damaged, and is read whole.
+    ever_opened: Mutex<BTreeSet<RaftGroupId>>,
     stop: CancellationToken,
     has_node_tasks: Mutex<bool>,
 }
@@ -70,6 +72,7 @@ impl Groups {
             connections,
             open: RwLock::default(),
             opening: Mutex::default(),
+            ever_opened: Mutex::default(),
             stop: CancellationToken::new(),
             has_node_tasks: Mutex::new(false),
         })
@@ -146,7 +149,9 @@ impl Groups {
     async fn start(&self, spec: GroupSpec) -> Result<Arc<Group>, OpenError> {
         let context = &self.context;
         let refused = |why: String| OpenError::Raft { group: spec.group, why };
-        let store = recover::open(context, &self.connections, &spec).await?;
+        let is_first_open = self.ever_opened.lock().insert(spec.group);
+        let reading = if is_first_open { recover::Reading::Indexes } else { recover::Reading::Whole };
+        let store = recover::open(context, &self.connections, &spec, reading).await?;
         let options = &context.options;
         let log = LogStore::new(
             Arc::clone(&context.wal),
@@ -178,24 +183,22 @@ impl Groups {
         let _ = addresses.set(Box::new(address_of) as Box<AddressOf>);
         let stop = self.stop.child_token();
         let (current, leadership) = watch::channel(Leadership::default());
-        self.track_leadership(&spec, raft.clone(), current, stop.clone());
         store.set_leadership(leadership.clone());
         let connections = Arc::clone(&self.connections);
-        Ok(Arc::new(Group::new(spec, Arc::clone(context), connections, raft, store, leadership, stop)))
+        let group = Group::new(spec, Arc::clone(context), connections, raft, store, leadership, stop);
+        self.track_leadership(&group, current);
+        Ok(Arc::new(group))
     }
 
     /// Keeps the leadership of a group up to date, and stops the process if Raft ends with an error.
-    fn track_leadership(
-        &self,
-        spec: &GroupSpec,
-        raft: Raft,
-        current: watch::Sender<Leadership>,
-        stop: CancellationToken,
-    ) {
-        let (group, on_fatal) = (spec.group, Arc::clone(&self.context.on_fatal));
+    fn track_leadership(&self, group: &Group, current: watch::Sender<Leadership>) {
+        let raft = group.raft().clone();
+        let sleep = Arc::clone(&group.sleep);
+        let stop = group.stop.clone();
+        let (group, on_fatal) = (group.id(), Arc::clone(&self.context.on_fatal));
         let (lease, heartbeat) = (self.context.options.election_max, self.context.options.heartbeat);
         runtime::spawn(async move {
-            let ended = leadership::track(raft, group, lease, heartbeat, current).await;
+            let ended = leadership::track(raft, &sleep, group, lease, heartbeat, current).await;
             if let Some(fatal) = ended
                 && !stop.is_cancelled()
             {
@@ -208,8 +211,12 @@ impl Groups {
     fn start_node_tasks(self: &Arc<Self>) {
         let mut watching = self.has_node_tasks.lock();
         if !std::mem::replace(&mut *watching, true) {
-            runtime::spawn(failover::watch_peers(Arc::clone(self), self.stop.clone()));
+            if !self.context.options.is_standby {
+                runtime::spawn(failover::watch_peers(Arc::clone(self), self.stop.clone()));
+                runtime::spawn(sleep::rounds::run(Arc::clone(self), self.stop.clone()));
+            }
             runtime::spawn(page_compaction::run(Arc::clone(self), self.stop.clone()));
+            runtime::spawn(page_indexer::run(Arc::clone(self), self.stop.clone()));
             runtime::spawn(store_gc::run(Arc::clone(&self.context), self.stop.clone()));
             runtime::spawn(watchdog::run(Arc::clone(self), self.stop.clone()));
         }
@@ -230,7 +237,11 @@ impl Groups {
             let metrics = group.raft().server_metrics();
             let metrics = metrics.borrow_watched();
             let others = metrics.membership_config.nodes().filter(|(_, peer)| peer.node != self.context.node);
-            addresses.extend(others.map(|(_, peer)| peer.address.clone()));
+            for (_, peer) in others {
+                if !addresses.contains(&peer.address) {
+                    addresses.insert(peer.address.clone());
+                }
+            }
         }
         addresses
     }
@@ -306,6 +317,7 @@ impl Groups {
 
 async fn shut_down(group: &Group) {
     group.stop.cancel();
+    group.sleep.end();
     group.store().checkpoint().copies().close().await;
     if let Err(error) = group.raft().shutdown().await {
         tracing::warn!(group_id = group.id(), %error, "a group ended badly");

@@ -24,14 +24,23 @@ use crate::groups::Groups;
 const SILENT_AFTER: u32 = 2;
 /// Unanswered requests in a row, made while the log worked, after which the process ends.
 const STUCK_AFTER: u32 = 6;
+/// A sleeping group, whose task has nothing to hang on, is asked in one of so many rounds.
+const ASLEEP_ROUNDS: u64 = 12;
 
 /// Runs until `stop`, or until a group has to end the process.
 pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
     let context = Arc::clone(groups.context());
     let interval = context.options.watchdog_interval;
     let (mut missed_answers, mut progress) = (BTreeMap::new(), LogProgress::default());
+    let mut round = 0_u64;
     while stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
-        let open = groups.all();
+        round += 1;
+        let mut open = groups.all();
+        open.retain(|one| {
+            let has_missed =
+                missed_answers.get(&one.id()).is_some_and(|missed: &MissedAnswers| missed.asked > 0);
+            !one.is_asleep() || has_missed || (round + one.id()).is_multiple_of(ASLEEP_ROUNDS)
+        });
         let Some(answers) =
             stop.run_until_cancelled(join_all(open.iter().map(|one| ask(one, interval)))).await
         else {

@@ -9,6 +9,7 @@ mod catalog;
 mod consumers;
 mod headers;
 mod holds;
+mod journal;
 mod logs;
 mod members;
 mod messages;
@@ -19,6 +20,7 @@ mod restore;
 mod schedules;
 mod selectors;
 mod settings;
+mod shards;
 mod topics;
 
 pub use access::{Access, AccessRule, DeleteAccess, Quota, RevokeAccessKeys};
@@ -32,18 +34,25 @@ pub use consumers::{
 };
 pub use headers::{HeaderChange, HeaderChanges};
 pub use holds::{HeldState, Hold, HoldAction, PullWaiting};
+pub use journal::{
+    CatchUp, JournalChange, JournalEntry, JournalResult, JournalStep, JournalSubscription, JournalSweep,
+    MoveProof,
+};
 pub use logs::{Append, AppendBatch, IfLatest, MessageRecords, ProducerSequence, TrimTopic};
 pub use members::{
     Balance, ConfirmGroup, GroupRow, JoinNode, NodeRow, NodeState, PlaceGroup, ReplicaRow, SetNode,
 };
 pub use messages::{DeleteMessages, DeliveryOptions, MoveMessages, NewMessage, Redrive, Send, Transaction};
-pub use moves::{HandOver, HandOverStep, MoveQueue, MoveStep, RaiseLevel, StepMove};
+pub use moves::{
+    BalanceAction, BalanceQueues, HandOver, HandOverStep, MoveQueue, MoveStep, RaiseLevel, StepMove,
+};
 pub use policies::{DeletePolicy, PutPolicy};
 pub use records::{DeleteRecord, PutRecord};
 pub use restore::{BeginRestore, NameRestored, Restore, RestoreNext, RestoredRow};
 pub use schedules::{DropSchedule, PauseSchedule, PlanSchedule, PutSchedule};
 pub use selectors::{AssignSelected, SelectedMessages};
 pub use settings::{Backoff, Growth, Overflow, QueueSettings, SETTING_RULES, SettingRule, SettingScope};
+pub use shards::{AddShards, Founder, NewShard, OpenShard};
 pub use topics::{
     Backlog, ChunkMatches, Inbox, Mark, ParkUndeliverable, Replay, Seek, Source, TopicPosition,
     TopicPositionKind, Transfer, TransferMessage, TransferTimes, Transferred,
@@ -92,8 +101,8 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, \
-                26, 27, 28, 29, 30, 31, 32, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 50, 51, \
-                52, 53, 54, 55, 60, 61, 62, 63, 64, 65, 70, 71, 78, 79"
+                26, 27, 28, 29, 30, 31, 32, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, \
+                49, 50, 51, 52, 53, 54, 55, 58, 59, 60, 61, 62, 63, 64, 65, 70, 71, 78, 79"
     )]
     pub kind: Option<CommandKind>,
 }
@@ -219,6 +228,9 @@ pub enum CommandKind {
     /// Loads rows of a backup, or of a queue that comes from another shard.
     #[prost(message, tag = "39")]
     Restore(Restore),
+    /// Replays changes of queues that come from another shard, which still serves them.
+    #[prost(message, tag = "34")]
+    CatchUp(CatchUp),
     /// Catalog: the first entry of a cluster.
     #[prost(message, tag = "40")]
     Bootstrap(Bootstrap),
@@ -240,6 +252,9 @@ pub enum CommandKind {
     /// Catalog: a step of such a move.
     #[prost(message, tag = "46")]
     StepMove(StepMove),
+    /// Catalog: a setting, a measurement or a move of the balancer of queues.
+    #[prost(message, tag = "49")]
+    BalanceQueues(BalanceQueues),
     /// Catalog: as `CreateQueue`, with annotations. Nodes below feature level 4 do not know them.
     #[prost(message, tag = "47")]
     CreateAnnotated(CreateAnnotated),
@@ -264,6 +279,12 @@ pub enum CommandKind {
     /// Catalog: raise the feature level, since all nodes know it.
     #[prost(message, tag = "55")]
     RaiseLevel(RaiseLevel),
+    /// Catalog: add shards, which take no queues yet.
+    #[prost(message, tag = "58")]
+    AddShards(AddShards),
+    /// Catalog: a shard that was added is fully replicated, and takes queues.
+    #[prost(message, tag = "59")]
+    OpenShard(OpenShard),
     /// Catalog: create or replace a policy, the settings for all queues whose names match a pattern.
     #[prost(message, tag = "60")]
     PutPolicy(PutPolicy),

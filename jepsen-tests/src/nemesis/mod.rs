@@ -2,6 +2,7 @@
 
 mod ailment;
 mod plan;
+mod shards;
 mod strike;
 
 pub use ailment::{DESCRIPTORS_MAX, SLOW_COPY_LOG_BYTES};
@@ -70,6 +71,8 @@ pub enum Fault {
     Rejoin,
     /// A queue or topic moves to another shard.
     Move,
+    /// Two shards are added. A queue moves to one, and the other sleeps through the faults that follow.
+    AddShards,
     /// All nodes are restarted, one after the other.
     Restart,
     /// The same, and each comes back with the other version.
@@ -86,6 +89,8 @@ pub enum Fault {
     RotLog,
     /// The same in its identity.
     RotIdentity,
+    /// Bits flip in bodies while a node is down. Its start does not read those that have a page index.
+    RotRestart,
     /// A disk ends no write and no sync.
     HungDisk,
     /// A node gets more idle connections than it may have open files.
@@ -98,7 +103,7 @@ pub enum Fault {
 
 impl Fault {
     /// Every fault, its name, what it needs.
-    pub const ALL: [(Self, &'static str, Needs); 34] = [
+    pub const ALL: [(Self, &'static str, Needs); 36] = [
         (Self::Kill, "kill", Needs::Nothing),
         (Self::KillMajority, "kill-majority", Needs::Nothing),
         (Self::KillAll, "kill-all", Needs::Nothing),
@@ -121,6 +126,7 @@ impl Fault {
         (Self::Replace, "replace", Needs::Nothing),
         (Self::Rejoin, "rejoin", Needs::SpareNodes),
         (Self::Move, "move", Needs::Nothing),
+        (Self::AddShards, "add-shards", Needs::Nothing),
         (Self::Restart, "restart", Needs::Nothing),
         (Self::Upgrade, "upgrade", Needs::OtherVersion),
         (Self::Skew, "skew", Needs::FakeTime),
@@ -129,6 +135,7 @@ impl Fault {
         (Self::RotEngine, "rot-engine", Needs::Nothing),
         (Self::RotLog, "rot-log", Needs::Nothing),
         (Self::RotIdentity, "rot-identity", Needs::Nothing),
+        (Self::RotRestart, "rot-restart", Needs::Nothing),
         (Self::HungDisk, "hung-disk", Needs::Fuse),
         (Self::Descriptors, "descriptors", Needs::Nothing),
         (Self::SlowCopy, "slow-copy", Needs::Nothing),
@@ -169,7 +176,10 @@ impl Fault {
             "all" => {
                 let any =
                     Self::ALL.iter().filter(|row| !matches!(row.2, Needs::OtherVersion | Needs::SpareNodes));
-                return Ok(any.map(|row| row.0).filter(|fault| !fault.is_ailment()).collect());
+                return Ok(any
+                    .map(|row| row.0)
+                    .filter(|fault| !fault.is_ailment() && *fault != Self::AddShards)
+                    .collect());
             }
             _ => {}
         }
@@ -197,15 +207,15 @@ impl Fault {
         self.is_rot() || matches!(self, Self::HungDisk | Self::Descriptors | Self::SlowCopy | Self::Outage)
     }
 
-    /// Whether it flips bits under a node that runs.
+    /// Whether it flips bits that a running node must repair.
     pub fn is_rot(self) -> bool {
-        matches!(self, Self::RotValue | Self::RotEngine | Self::RotLog | Self::RotIdentity)
+        matches!(self, Self::RotValue | Self::RotEngine | Self::RotLog | Self::RotIdentity | Self::RotRestart)
     }
 
     /// The workloads of which a run with this fault needs one. Empty: any will do.
     pub fn workloads(self) -> &'static [&'static str] {
         match self {
-            Self::RotValue | Self::RotLog => &["backlog", "archive"],
+            Self::RotValue | Self::RotLog | Self::RotRestart => &["backlog", "archive"],
             Self::SlowCopy => &["archive"],
             _ => &[],
         }

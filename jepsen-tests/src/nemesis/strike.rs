@@ -9,12 +9,14 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 
+use super::shards::add_and_use;
 use super::{Fault, Strike};
 use crate::cluster::{Cluster, START_DEADLINE};
 use crate::history::{Facts, Function, Kind, Recorder};
 use crate::net::{LinkEnd, LinkFaults};
 use crate::run::SHARDS;
 use crate::survey;
+use crate::workload::parts::movable_queues;
 
 /// Deadline of the question who leads.
 const ASK_DEADLINE: Duration = Duration::from_millis(800);
@@ -171,6 +173,10 @@ impl Nemesis {
             Fault::Restart => self.rolling_restart(victims, false).await,
             Fault::Upgrade => self.rolling_restart(victims, true).await,
             Fault::Rejoin => self.drain(victims[0]).await,
+            Fault::AddShards => {
+                tokio::spawn(add_and_use(self.client.admin(), self.recorder.clone(), random.random()));
+                Ok(())
+            }
             Fault::Move => {
                 self.move_queue(random).await;
                 Ok(())
@@ -281,8 +287,8 @@ impl Nemesis {
     /// ended.
     async fn move_queue(&self, random: &mut SmallRng) {
         let admin = self.client.admin();
-        let queues = tokio::time::timeout(ASK_DEADLINE, admin.list_queues()).await;
-        let mut names: Vec<String> = queues.into_iter().flatten().flatten().map(|queue| queue.name).collect();
+        let queues = tokio::time::timeout(ASK_DEADLINE, movable_queues(&admin)).await;
+        let mut names: Vec<String> = queues.into_iter().flatten().flatten().collect();
         let topics = tokio::time::timeout(ASK_DEADLINE, admin.list_topics()).await;
         names.extend(topics.into_iter().flatten().flatten().map(|topic| topic.name));
         if names.is_empty() {

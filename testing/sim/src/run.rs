@@ -13,7 +13,7 @@ use phalanx_storage::fail_point::{FailPoint, WriteKind};
 
 use crate::history::{Bounds, Event, EventKind, FanOutEvent, Outcome, Recorder};
 use crate::invariant::{self, Violation};
-use crate::nemesis::{Nemesis, fail_point_plan, log_rot_plan, membership_plan, plan};
+use crate::nemesis::{FaultTarget as _, Nemesis, fail_point_plan, log_rot_plan, membership_plan, plan};
 use crate::net::Transport;
 use crate::random::Random;
 use crate::report::Report;
@@ -38,6 +38,13 @@ const FAIL_POINT_HITS_MAX: u64 = 3;
 const PASSES_MAX: u64 = 4;
 /// How long faults strike in a run with a fail point, ms.
 const FAIL_POINT_RUN_MS: u64 = 17_500;
+
+/// Shards after a run that adds some. The new ones are mostly idle, so the faults strike them asleep.
+const GROWN_SHARDS: u64 = 4;
+/// Shards are added within this time from the first faults, ms.
+const GROW_WITHIN_MS: u64 = 3_000;
+/// A sleeping shard has a new leader within this time, which allows for a split vote at the slowest pace.
+const FAILOVER_MAX: Duration = Duration::from_secs(8);
 
 /// What to run.
 #[derive(Clone, Copy, Debug)]
@@ -87,6 +94,7 @@ fn setup(seed: u64, nodes: Option<u64>, pace: &Timing) -> Setup {
     let mut raft = RaftOptions {
         checkpoint_interval: Duration::from_millis(random.within(150..900)),
         log_keep_entries: random.within(8..120),
+        page_index_interval: Duration::from_millis(100),
         snapshot_chunk_bytes: 8 * 1024,
         refill_timeout: Duration::from_secs(5),
         ..RaftOptions::default()
@@ -99,6 +107,7 @@ fn setup(seed: u64, nodes: Option<u64>, pace: &Timing) -> Setup {
     Setup {
         nodes,
         has_spare: false,
+        standbys: 0,
         replicas,
         shards: 2,
         segment_bytes: 1024 * 1024,
@@ -107,6 +116,11 @@ fn setup(seed: u64, nodes: Option<u64>, pace: &Timing) -> Setup {
         raft,
         value_log: value_log_limits(seed),
     }
+}
+
+/// The cluster of a seed, with three nodes.
+pub fn three_nodes(seed: u64, transport: Transport) -> Setup {
+    setup(seed, Some(3), &Timing::of(transport))
 }
 
 /// Most pages of messages are large enough for this value log, and a few checkpoints fill one of its files.
@@ -189,6 +203,11 @@ impl Run {
         self.wait_until("the cluster and its queues are there", PREPARE_MAX, move |_| {
             shared.prepared.load(Relaxed)
         })?;
+        let grows = seed % 4 == 2 && self.config.fail_point.is_none() && self.config.planted.is_none();
+        if grows {
+            let wait_ms = Random::new(seed, 69).within(0..GROW_WITHIN_MS);
+            self.world.add_shards(GROWN_SHARDS, Duration::from_millis(wait_ms));
+        }
         self.work()?;
         self.drain()?;
         self.shared.begin_phase(Phase::Stopped);
@@ -196,10 +215,38 @@ impl Run {
         while self.world.now() < until && !self.world.clients_are_done() {
             self.step()?;
         }
+        if grows {
+            self.isolate_sleeping_leader()?;
+        }
         Ok(())
     }
 
+    /// No client is left who could wake the shard.
+    fn isolate_sleeping_leader(&mut self) -> Result<(), Violation> {
+        self.wait_until("the new shards take queues, and a shard sleeps", DRAIN_MAX, |world| {
+            world.has_open_shards(GROWN_SHARDS)
+                && world.replicas_are_level()
+                && world.sleeping_leader().is_some()
+        })?;
+        let (shard, leader) = self.world.sleeping_leader().expect("it was waited for");
+        let kind = "sleeping leader alone";
+        *self.report.faults.entry(kind.to_owned()).or_default() += 1;
+        self.recorder.add(EventKind::Fault { kind, detail: format!("node {leader}") });
+        for other in (1..=self.world.nodes()).filter(|node| *node != leader) {
+            self.world.cut(leader, other);
+            self.world.cut(other, leader);
+        }
+        self.wait_until(
+            "only another node leads the shard that slept",
+            FAILOVER_MAX,
+            |world| matches!(world.leaders_of(shard)[..], [only] if only != leader),
+        )
+    }
+
     fn step(&mut self) -> Result<(), Violation> {
+        if let Some(evidence) = self.world.lost_wake_up() {
+            return Err(Violation { invariant: "no-lost-wake-up".to_owned(), evidence });
+        }
         self.arm_fail_point();
         self.world.step().map_err(|evidence| Violation { invariant: "no-panic".to_owned(), evidence })
     }

@@ -13,6 +13,8 @@ use crate::id::Id;
 
 /// Pause between two checks of a queue that is being moved.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Pause between two checks of shards that were added.
+const SHARDS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of [`Admin::upgrade`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -117,8 +119,9 @@ impl Admin {
     }
 
     /// Moves a queue, or a topic with its subscriptions and bindings, to another shard, and waits until that
-    /// is done. Order, leases and deduplication windows are preserved. Calls for the queue wait in the
-    /// meantime, up to five minutes. Dropping the future does not stop the move.
+    /// is done. Order, leases and deduplication windows are preserved. The queue stays open but for a
+    /// moment, and the balancer leaves it there. Below feature level 9, calls for it wait during the whole
+    /// move, up to five minutes. Dropping the future does not stop the move.
     ///
     /// # Errors
     /// [`Error::Invalid`], with the reason, when the queue was not moved.
@@ -153,6 +156,26 @@ impl Admin {
             });
         let v1::UpgradeResponse { feature_level, newest_level, older_nodes } = call.await?;
         Ok(Upgrade { feature_level, newest_level, older_nodes })
+    }
+
+    /// Adds shards until the cluster has `total`, and waits until they take queues. Returns how many it has:
+    /// a cluster with more stays as it is. Safe to repeat. Dropping the future keeps those added so far.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] when `total` is not 1 to 256, or too few nodes answer for the replicas of a shard.
+    /// It needs feature level 9.
+    pub async fn add_shards(&self, total: u64) -> Result<u64, Error> {
+        loop {
+            let call =
+                self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| async move {
+                    cluster_client(&target).add_shards(v1::AddShardsRequest { total }).await
+                });
+            let now = call.await?;
+            if now.total >= total && now.founding.iter().all(|shard| *shard > total) {
+                return Ok(now.total);
+            }
+            tokio::time::sleep(SHARDS_POLL_INTERVAL).await;
+        }
     }
 
     /// Spreads replicas and leaders evenly over zones and nodes, in the background.

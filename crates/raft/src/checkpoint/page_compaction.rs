@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::checkpoint::replica_maintenance;
 use crate::group::Group;
 use crate::groups::Groups;
+use crate::idle_timer::sleep_about;
 use crate::runtime::until_tick_after;
 
 /// Pause between two searches of a replica. A page must have been the same for so long to be written again.
@@ -33,7 +34,7 @@ const WAITING_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
     // The index of the checkpoint with which a replica had nothing left to do.
     let mut finished: BTreeMap<ReplicaId, u64> = BTreeMap::new();
-    while stop.run_until_cancelled(until_tick_after(ROUND_PAUSE)).await.is_some() {
+    while stop.run_until_cancelled(sleep_about(ROUND_PAUSE)).await.is_some() {
         let all = groups.all();
         // An idle shard has not heard of a new level, but the catalog has.
         if all.iter().all(|group| group.read(Machine::level) < PAGE_COMPACTION_LEVEL) {
@@ -43,7 +44,7 @@ pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
         let finished_before = std::mem::take(&mut finished);
         for group in all {
             let Some(durable) = group.store().checkpoint().durable() else { continue };
-            let replica = group.status().replica;
+            let replica = group.replica();
             if finished_before.get(&replica) == Some(&durable.index) || compact(&group).await {
                 finished.insert(replica, durable.index);
             }

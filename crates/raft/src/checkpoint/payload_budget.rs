@@ -52,6 +52,16 @@ impl PayloadBudget {
         over_budget.min(bytes.saturating_sub(equal_part))
     }
 
+    /// The groups that should drop some of what they have recorded last.
+    pub(crate) fn groups_in_excess(&self) -> Vec<RaftGroupId> {
+        let held = self.group_bytes.lock();
+        if held.values().sum::<u64>() <= self.bytes_max {
+            return Vec::new();
+        }
+        let equal_part = self.bytes_max / held.len() as u64;
+        held.iter().filter(|(_, bytes)| **bytes > equal_part).map(|(group, _)| *group).collect()
+    }
+
     /// Forgets a group that was closed.
     pub fn forget(&self, group: RaftGroupId) {
         self.group_bytes.lock().remove(&group);

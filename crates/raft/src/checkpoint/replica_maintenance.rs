@@ -15,14 +15,19 @@ use tokio::time::Instant;
 
 use crate::blocking;
 use crate::group::Group;
+use crate::groups::Groups;
+use crate::idle_timer::sleep_about;
 use crate::runtime::until_tick_after;
 
 /// How often a group checks what it has to do, at the same moments as all others of the process.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The same for a sleeping group that had nothing to do, unless [`call_sleepers`] calls it.
+const ASLEEP_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until the group stops or its storage fails, which has been reported then.
 pub(crate) async fn run(group: Arc<Group>) {
     let mut last_checkpoint = Instant::now();
+    let mut is_done = false;
     loop {
         tokio::select! {
             () = group.stop.cancelled() => {
@@ -30,7 +35,7 @@ pub(crate) async fn run(group: Arc<Group>) {
                 group.store().backlog().close();
                 return;
             }
-            () = until_tick_after(CHECK_INTERVAL) => {}
+            () = until_next_check(&group, is_done) => {}
         }
         if group.read(Machine::level) >= VALUE_LOG_LEVEL {
             group.context.engine.enable_value_log(VALUE_FILE_BYTES);
@@ -54,10 +59,47 @@ pub(crate) async fn run(group: Arc<Group>) {
         }
         group.store().checkpoint().copies().expire(applied);
         spill(&group);
-        if group.store().checkpoint().breakage().is_none()
-            && let Err(error) = group.store().checkpoint().collect_garbage().await
-        {
+        let has_garbage = collect_garbage(&group).await;
+        let durable = group.store().checkpoint().durable().map(|fields| fields.index);
+        is_done = !is_pinning && !has_garbage && applied == durable;
+    }
+}
+
+/// Calls the sleeping groups whose log entries or memory the node needs back.
+pub(crate) fn call_sleepers(groups: &Groups) {
+    let context = groups.context();
+    let mut needed = context.payload_budget.groups_in_excess();
+    let pinning = context.wal.pressure().into_iter().flat_map(|pressure| pressure.pinned_by);
+    needed.extend(pinning.map(|(group, _)| group));
+    if !context.wal.damaged_segments().is_empty() {
+        needed.extend(groups.all().iter().map(|group| group.id()));
+    }
+    for group in needed.into_iter().filter_map(|group| groups.get(group)) {
+        group.sleep.maintenance_wanted.notify_waiters();
+    }
+}
+
+async fn until_next_check(group: &Group, is_done: bool) {
+    if is_done && group.is_asleep() {
+        tokio::select! {
+            () = group.sleep.until_awake() => {}
+            () = group.sleep.maintenance_wanted.notified() => return,
+            () = sleep_about(ASLEEP_CHECK_INTERVAL) => return,
+        }
+    }
+    until_tick_after(CHECK_INTERVAL).await;
+}
+
+/// Deletes some rows of old checkpoints. Returns whether there may be more.
+async fn collect_garbage(group: &Group) -> bool {
+    if group.store().checkpoint().breakage().is_some() {
+        return true;
+    }
+    match group.store().checkpoint().collect_garbage().await {
+        Ok(rows) => rows > 0,
+        Err(error) => {
             tracing::warn!(group_id = group.id(), %error, "garbage of old checkpoints stays for now");
+            true
         }
     }
 }

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::blocking;
 use crate::context::{FatalError, NodeContext};
+use crate::idle_timer::sleep_about;
 
 /// Pause when there is nothing to do.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
@@ -50,7 +51,7 @@ pub(crate) async fn run(context: Arc<NodeContext>, stop: CancellationToken) {
         };
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
+            () = sleep_about(pause) => {}
         }
     }
 }

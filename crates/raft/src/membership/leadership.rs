@@ -14,7 +14,8 @@ use tokio::sync::watch;
 
 use crate::context::FatalError;
 use crate::runtime::until_tick_after;
-use crate::types::{Raft, Types};
+use crate::sleep::Sleep;
+use crate::types::{Raft, Types, Vote};
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,8 +30,9 @@ pub struct Leadership {
 
 type Metrics = openraft::RaftMetrics<Types>;
 
-/// Derives the leadership from openraft's metrics.
-pub(crate) fn leadership_of(metrics: &Metrics, lease: Duration) -> Leadership {
+/// Derives the leadership from openraft's metrics. `vouched`: the vote whose lease the claims of a sleeping
+/// group keep alive.
+fn leadership_of(metrics: &Metrics, lease: Duration, vouched: Option<Vote>) -> Leadership {
     let members = metrics.membership_config.membership();
     let leader = metrics.current_leader.and_then(|replica| {
         let node = members.get_node(&replica)?.node;
@@ -41,7 +43,8 @@ pub(crate) fn leadership_of(metrics: &Metrics, lease: Duration) -> Leadership {
         && metrics.current_leader == Some(metrics.id);
     let is_only_voter = members.voter_ids().eq([metrics.id]);
     let acknowledged = metrics.last_quorum_acked.as_ref().map(|at| at.elapsed());
-    let has_quorum = is_only_voter || acknowledged.is_some_and(|age| age < lease);
+    let has_quorum =
+        is_only_voter || vouched == Some(metrics.vote) || acknowledged.is_some_and(|age| age < lease);
     Leadership { term: metrics.current_term, leader, is_leader: is_raft_leader && has_quorum }
 }
 
@@ -49,6 +52,7 @@ pub(crate) fn leadership_of(metrics: &Metrics, lease: Duration) -> Leadership {
 /// shutdown.
 pub(crate) async fn track(
     raft: Raft,
+    sleep: &Sleep,
     group: RaftGroupId,
     lease: Duration,
     heartbeat: Duration,
@@ -57,11 +61,12 @@ pub(crate) async fn track(
     let mut server = raft.server_metrics();
     let mut data = raft.data_metrics();
     loop {
+        let vouched = sleep.vouched_leader();
         let (now, candidate, stopped) = {
             let metrics = raft.metrics();
             let metrics = metrics.borrow_watched();
             let candidate = metrics.state == ServerState::Leader;
-            (leadership_of(&metrics, lease), candidate, metrics.running_state.clone().err())
+            (leadership_of(&metrics, lease, vouched), candidate, metrics.running_state.clone().err())
         };
         if let Some(fatal) = stopped {
             current.send_if_modified(|old| std::mem::take(&mut old.is_leader));
@@ -79,11 +84,17 @@ pub(crate) async fn track(
             *old = now;
             changed
         });
+        let is_asleep = sleep.is_asleep() && !waits_for_quorum;
         let open = tokio::select! {
-            changed = server.changed() => changed.is_ok(),
+            changed = server.changed() => {
+                sleep.end();
+                changed.is_ok()
+            }
+            // A sleeping leader wakes when a follower is silent for a lease.
+            () = sleep.until_awake(), if is_asleep => true,
             changed = data.changed(), if waits_for_quorum => changed.is_ok(),
             // At the common tick of all groups, so that an idle node does not wake more often for this.
-            () = until_tick_after(heartbeat) => true,
+            () = until_tick_after(heartbeat), if !is_asleep => true,
         };
         if !open && raft.metrics().borrow_watched().running_state.is_ok() {
             // Raft has ended without a reason, so its task panicked. (A shutdown is visible in

@@ -50,6 +50,7 @@ impl Group {
             }
             let until = Instant::now() + READY_TIMEOUT;
             loop {
+                self.wake().await;
                 let why = match self.readiness(to)? {
                     Readiness::Ready => break,
                     Readiness::NotYet(why) => why,
@@ -162,6 +163,16 @@ impl Group {
         })
     }
 
+    /// Whether this replica leads, and every voter has stored an entry of its term.
+    #[must_use]
+    pub fn is_replicated(&self) -> bool {
+        let metrics = self.raft().metrics().borrow_watched().clone();
+        let matched = |voter: ReplicaId| *metrics.replication.as_ref()?.get(&voter)?;
+        let has_term = |voter| matched(voter).is_some_and(|id| id.leader_id.term == metrics.current_term);
+        let is_leader = self.leadership().borrow().is_leader;
+        is_leader && metrics.membership_config.voter_ids().all(has_term)
+    }
+
     /// Whether a replica has a vote that no other leader can take back. That is not so in the middle of a
     /// change, nor before the change is committed.
     #[must_use]
@@ -180,6 +191,7 @@ impl Group {
             Output = Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>>,
         >,
     ) -> Result<(), ChangeError> {
+        self.wake().await;
         match tokio::time::timeout(limit, change).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(RaftError::Fatal(_))) => Err(ChangeError::Stopped { group: self.id() }),

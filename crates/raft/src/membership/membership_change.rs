@@ -148,6 +148,7 @@ impl Group {
             if !target.iter().any(|one| one.votes) {
                 return Err(ChangeError::Refused("a group needs a replica with a vote".to_owned()));
             }
+            self.wake().await;
             let (what, change) = match self.view().next(target) {
                 NextStep::Done => return Ok(ChangeStep::Done),
                 NextStep::Wait(why) => return Ok(ChangeStep::Working(why)),

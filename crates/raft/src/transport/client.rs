@@ -22,11 +22,13 @@ use openraft::raft::{
 };
 use phalanx_proto::raft::v1;
 use phalanx_state_machine::ids::Id128;
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::connections::{Connections, PeerConnection};
 use super::multiplex::receiver::Answers;
 use super::wire::{self, RpcRoute};
+use crate::idle_timer::in_about;
 use crate::log_store::UnreadableEntry;
 use crate::snapshot::{SnapshotHandle, copy_calls};
 use crate::types::{PeerNode, Snapshot, Types, Vote};
@@ -240,8 +242,9 @@ async fn next_answer(
     let next = answers.next();
     tokio::pin!(next);
     let mut waited = false;
+    let mut until = Instant::now() + APPEND_ANSWER;
     loop {
-        if let Ok(answer) = tokio::time::timeout(APPEND_ANSWER, next.as_mut()).await {
+        if let Ok(answer) = tokio::time::timeout_at(until, next.as_mut()).await {
             return Some(answer);
         }
         // The append may just have been sent: it counts only if one was unanswered in the round before, too.
@@ -250,6 +253,8 @@ async fn next_answer(
             return None;
         }
         waited = waits;
+        // The idle streams of all groups look at the same moments.
+        until = in_about(APPEND_ANSWER);
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::stream::StreamExt as _;
 use futures::{FutureExt as _, Stream};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
 use phalanx_canary::Canary;
 use phalanx_proto::raft::v1;
 use phalanx_proto::raft::v1::copy_step::Step;
@@ -24,6 +24,7 @@ use super::wire::{self, RpcRoute, WireError};
 use crate::group::Group;
 use crate::groups::Groups;
 use crate::runtime;
+use crate::sleep;
 use crate::snapshot::snapshot_receiver::{ReceiveError, SnapshotReceiver, install};
 use crate::snapshot::{copy_calls, part_stream};
 use crate::types::{Types, Vote};
@@ -133,6 +134,10 @@ impl PeerService {
         let previous = append.prev_log_id;
         let last = append.entries.last().map_or(previous, |entry| Some(entry.log_id));
         let response = group.raft().append_entries(append).await.map_err(stopped)?;
+        // Only now: the heartbeat has set the election timer back, unless it is from a deposed leader.
+        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+            group.sleep.end();
+        }
         Ok(response.into_stream_result(previous, last))
     }
 }
@@ -182,6 +187,7 @@ impl Raft for PeerService {
     type AppendStream = ResponseStream<v1::AppendResponse>;
     type ReplicateStream = ResponseStream<v1::ReplicateResponse>;
     type HeartbeatStream = ResponseStream<v1::HeartbeatResponse>;
+    type VouchStream = ResponseStream<v1::VouchResponse>;
     type PushCopyStream = ResponseStream<v1::CopyAnswer>;
     type FetchCopyStream = ResponseStream<v1::CopyStep>;
     type InstallSnapshotStream = ResponseStream<v1::InstallSnapshotResponse>;
@@ -230,11 +236,26 @@ impl Raft for PeerService {
         Ok(Response::new(answers.boxed()))
     }
 
+    async fn vouch(
+        &self,
+        request: Request<Streaming<v1::VouchRequest>>,
+    ) -> Result<Response<Self::VouchStream>, Status> {
+        let service = Self::new(Arc::clone(&self.groups));
+        let answers = request.into_inner().map(move |request| {
+            let request = request?;
+            service.check_cluster(&request.cluster_id)?;
+            Ok(sleep::rounds::answer(&service.groups, &request.claims))
+        });
+        Ok(Response::new(answers.take_until(self.groups.stopping()).boxed()))
+    }
+
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
         let request = request.into_inner();
         let group = self.replica(RpcRoute::decode(request.peer.as_ref())?)?;
         let decoded = wire::decode_vote_request(&request)?;
-        let answer = if request.pre_vote {
+        let answer = if let Some(refusal) = group.sleep.refuse_vote(&decoded) {
+            Ok(refusal)
+        } else if request.pre_vote {
             group.raft().pre_vote(decoded).await
         } else {
             group.raft().vote(decoded).await
@@ -249,6 +270,7 @@ impl Raft for PeerService {
         let request = request.into_inner();
         let group = self.replica(RpcRoute::decode(request.peer.as_ref())?)?;
         let decoded = wire::decode_transfer(&request)?;
+        group.sleep.withdraw(*decoded.from_leader());
         let outcome = group.raft().handle_transfer_leader(decoded).await.map_err(stopped)?;
         let refusal = outcome.err().map(|error| error.to_string()).unwrap_or_default();
         Ok(Response::new(v1::TransferLeaderResponse { refusal }))

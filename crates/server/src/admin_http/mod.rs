@@ -117,7 +117,7 @@ impl Health {
                 last_progress.log_stall =
                     if has_moved { Duration::ZERO } else { last_progress.log_stall + HEARTBEAT_INTERVAL };
             }
-            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+            phalanx_raft::sleep_about(HEARTBEAT_INTERVAL).await;
         }
     }
 

@@ -287,13 +287,23 @@ pub const CHANGE_NODE: Rule =
 /// `Cluster.TransferLeader`.
 pub const TRANSFER_LEADER: Rule =
     Rule::new("/phalanx.v1.Cluster/TransferLeader", Action::Manage, TargetKind::Cluster);
+/// `Cluster.AddShards`.
+pub const ADD_SHARDS: Rule = Rule::new("/phalanx.v1.Cluster/AddShards", Action::Manage, TargetKind::Cluster);
 /// `Cluster.Rebalance`.
 pub const REBALANCE: Rule = Rule::new("/phalanx.v1.Cluster/Rebalance", Action::Manage, TargetKind::Cluster);
+/// `Cluster.BalanceQueues`.
+pub const BALANCE_QUEUES: Rule =
+    Rule::new("/phalanx.v1.Cluster/BalanceQueues", Action::Manage, TargetKind::Cluster);
 /// `Cluster.MoveQueue`.
 pub const MOVE_QUEUE: Rule = Rule::new("/phalanx.v1.Cluster/MoveQueue", Action::Manage, TargetKind::Cluster);
 /// `Cluster.StartScrub`.
 pub const START_SCRUB: Rule =
     Rule::new("/phalanx.v1.Cluster/StartScrub", Action::Manage, TargetKind::Cluster);
+/// `Standby.GetStandbys`.
+pub const GET_STANDBYS: Rule =
+    Rule::new("/phalanx.v1.Standby/GetStandbys", Action::Observe, TargetKind::Cluster);
+/// `Standby.Promote`.
+pub const PROMOTE: Rule = Rule::new("/phalanx.v1.Standby/Promote", Action::Manage, TargetKind::Cluster);
 /// `Cluster.Upgrade`.
 pub const UPGRADE: Rule = Rule::new("/phalanx.v1.Cluster/Upgrade", Action::Manage, TargetKind::Cluster);
 
@@ -403,9 +413,13 @@ pub const RULES: &[Rule] = &[
     CHANGE_NODE,
     TRANSFER_LEADER,
     REBALANCE,
+    ADD_SHARDS,
     MOVE_QUEUE,
+    BALANCE_QUEUES,
     UPGRADE,
     START_SCRUB,
+    GET_STANDBYS,
+    PROMOTE,
     PUT_ACCESS,
     DELETE_ACCESS,
     LIST_ACCESS,

@@ -85,7 +85,16 @@ struct Backup<'a> {
 /// # Errors
 /// Why the backup is incomplete. It then has no end mark.
 pub(crate) async fn create(state: &NodeState, out: &ChunkSender) -> Result<(), Status> {
-    let scope = state.catalog().group.read(|machine| Scope::of(machine.catalog_state()));
+    let _no_moves = state.balancer.hold_for_backup();
+    let scope = state.catalog().group.read(|machine| {
+        let catalog = machine.catalog_state();
+        let mut scope = Scope::of(catalog);
+        // A new shard has no queues, and may have no leader yet.
+        scope
+            .groups
+            .retain(|group| catalog.and_then(|all| all.group(*group)).is_some_and(|row| row.is_open()));
+        scope
+    });
     if scope.groups.is_empty() {
         return Err(status::unavailable("the cluster is being founded"));
     }
@@ -117,6 +126,9 @@ pub(crate) async fn write(
     }
     backup.write_group(CATALOG, 0).await?;
     backup.check_unchanged()?;
+    if backup.salvage.is_none() && backup.entries.iter().any(|entry| !groups.contains(&entry.group)) {
+        return Err(changed_meanwhile("a new shard got a queue"));
+    }
     let end = std::mem::take(&mut backup.writer).end();
     backup.send(end).await
 }

@@ -138,9 +138,9 @@ impl<'a> RestoreProgress<'a> {
             run_with_retry(state, CATALOG, CommandKind::BeginRestore(BeginRestore { uid_count: uids }))
                 .await?;
         let shards = state.catalog().group.read(|machine| {
-            machine
-                .catalog_state()
-                .map_or(0, |catalog| catalog.groups().filter(|row| row.group != CATALOG).count())
+            // Queues go to the shards from 1 to this number, which must all be open.
+            let rows = machine.catalog_state().into_iter().flat_map(|catalog| catalog.groups());
+            rows.filter(|row| row.group != CATALOG).take_while(|row| row.is_open()).count()
         });
         tracing::info!(after, uids, "a backup is being restored");
         Ok(Self {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use phalanx_proto::health::ConditionKind;
 use phalanx_raft::{Group, GroupSpec, Groups, OpenError, PeerNode};
+use phalanx_state_machine::command::Founder;
 use phalanx_state_machine::ids::{RaftGroupId, ReplicaId};
 use phalanx_state_machine::machine::MachineKind;
 use phalanx_storage::wal::Wal;
@@ -118,7 +119,8 @@ impl ReplicaManager {
                     );
                     tokio::time::sleep(OPEN_RETRY).await;
                 }
-                Err(OpenError::LogDamaged { why, .. }) if self.peers.nodes_of_group(group).len() > 1 => {
+                // No node is known of a shard that was added, until a damaged catalog has caught up.
+                Err(OpenError::LogDamaged { why, .. }) if self.peers.nodes_of_group(group).len() != 1 => {
                     tracing::error!(
                         group_id = group,
                         replica = spec.replica,
@@ -150,6 +152,23 @@ impl ReplicaManager {
         let initialize =
             initialize_group(Arc::clone(opened), Arc::clone(&self.wal), self.members(planned), wait);
         let stop = self.stop.clone();
+        platform::spawn(async move {
+            stop.run_until_cancelled(initialize).await;
+        });
+    }
+
+    /// Initializes a shard that was added, if this replica is one of its founders and has no log yet. A disk
+    /// or a log that replaces a founder's has another id, and waits for the group's leader.
+    pub fn found(&self, replica: &Replica, founders: &[Founder]) {
+        let own = replica.group.replica();
+        let Some(position) = founders.iter().position(|founder| founder.replica == own) else { return };
+        let members = founders.iter().map(|founder| {
+            (founder.replica, PeerNode { node: founder.node, address: founder.peer_address.clone() })
+        });
+        let wait = INITIALIZE_STAGGER * position as u32;
+        let initialize =
+            initialize_group(Arc::clone(&replica.group), Arc::clone(&self.wal), members.collect(), wait);
+        let stop = replica.stop.clone();
         platform::spawn(async move {
             stop.run_until_cancelled(initialize).await;
         });

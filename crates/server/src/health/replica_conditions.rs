@@ -34,7 +34,7 @@ pub(super) fn leader_trouble(replica: &Replica, progress: &ReplicaProgress) -> O
 }
 
 impl NodeHealth {
-    /// Adds the conditions of this node's replica of a group.
+    /// Adds the conditions of this node's replica of a group. `replicas` are in the order of their groups.
     pub(super) fn add_replica_conditions(
         &self,
         group: RaftGroupId,
@@ -44,7 +44,8 @@ impl NodeHealth {
         let condition = |kind| NodeCondition::of_replica(kind, group);
         // A repair explains why a replica is closed, has no vote, or lags.
         let is_repaired = self.reported.has(group, ConditionKind::Damaged);
-        let Some(replica) = replicas.iter().find(|replica| replica.id() == group) else {
+        let position = replicas.binary_search_by_key(&group, |replica| replica.id());
+        let Ok(replica) = position.map(|at| &replicas[at]) else {
             return conditions.extend((!is_repaired).then(|| condition(ConditionKind::NotOpen)));
         };
         if replica.diverged_index.load(Ordering::Relaxed) > 0 {

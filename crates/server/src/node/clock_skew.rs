@@ -51,7 +51,7 @@ async fn watch(state: &NodeState) {
                 hand_over_leaderships(state, |node| verdict.right_nodes.contains(&node)).await;
             }
         }
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        phalanx_raft::sleep_about(CHECK_INTERVAL).await;
     }
 }
 

@@ -42,6 +42,6 @@ async fn watch(state: &NodeState) {
                 hand_over_leadership(state, &replica, |node| state.health.has_space(node)).await;
             }
         }
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        phalanx_raft::sleep_about(CHECK_INTERVAL).await;
     }
 }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_raft::{Leadership, ProposalHandle, ProposeError};
+use phalanx_raft::{Leadership, ProposalHandle, ProposeError, sleep_about};
 use phalanx_state_machine::command::{CheckDigest, Command, CommandKind, TermStart, Tick};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -171,7 +171,7 @@ async fn open_term(
 async fn check_digests(replica: &Replica) {
     let mut checked_index = 0;
     loop {
-        tokio::time::sleep(DIGEST_CHECK_INTERVAL).await;
+        sleep_about(DIGEST_CHECK_INTERVAL).await;
         let (index, digest) = replica.group.read(|machine| (machine.applied_index(), machine.digest()));
         if index <= checked_index {
             continue;
@@ -205,7 +205,7 @@ async fn tick_when_due(replica: &Replica) {
         };
         if !wait.is_zero() {
             tokio::select! {
-                () = tokio::time::sleep(wait) => {}
+                () = wait_for_due(wait) => {}
                 _ = clock_changes.changed() => {}
                 changed = due.changed() => if changed.is_err() { return std::future::pending().await; },
             }
@@ -218,5 +218,14 @@ async fn tick_when_due(replica: &Replica) {
             }
         }
         tokio::time::sleep(TICK_INTERVAL_MIN).await;
+    }
+}
+
+/// Waits exactly for what is due soon. Otherwise all groups look again together, a little early.
+async fn wait_for_due(wait: Duration) {
+    if wait < TICK_SLEEP_MAX {
+        tokio::time::sleep(wait).await;
+    } else {
+        sleep_about(TICK_SLEEP_MAX * 9 / 10).await;
     }
 }

@@ -27,8 +27,8 @@ const COMMAND_DEADLINE: Duration = Duration::from_secs(15);
 const RETRY_DEADLINE: Duration = Duration::from_secs(120);
 
 /// Lets the leader of `group` apply a command, on whichever node it is. All of these commands may be
-/// repeated. Returns the last sequence that the target of a transfer has, the number of a restore, and 0 for
-/// all others.
+/// repeated. Returns the last sequence that the target of a transfer has, the number of a restore or of an
+/// attempt at a move, and 0 for all others.
 ///
 /// # Errors
 /// Why the command was refused, or the leader could not be reached.
@@ -78,7 +78,12 @@ pub async fn run_local(replica: &Replica, mut command: Command) -> Result<Sequen
             transfer.messages.truncate(free_slots);
         }
     }
-    let is_restore = matches!(command.kind, Some(CommandKind::Restore(_)));
+    let is_restore = match &command.kind {
+        Some(CommandKind::Restore(_)) => true,
+        // Clients wait for the step with the proof.
+        Some(CommandKind::CatchUp(step)) => step.proof.is_none(),
+        _ => false,
+    };
     let answered = reply_result(&replica.batcher.submit(command).await?);
     if is_restore && replica.group.read(|machine| machine.dirty_estimate().1) > RESTORED_BYTES_AHEAD {
         // The restored rows stay in memory until a checkpoint has them.
@@ -101,11 +106,15 @@ pub fn is_allowed_from_peer(command: &Command) -> bool {
             | CommandKind::JoinNode(_)
             | CommandKind::SetNode(_)
             | CommandKind::Balance(_)
+            | CommandKind::AddShards(_)
             | CommandKind::Restore(_)
             | CommandKind::BeginRestore(_)
             | CommandKind::NameRestored(_)
             | CommandKind::HandOver(_)
             | CommandKind::MoveQueue(_)
+            | CommandKind::StepMove(_)
+            | CommandKind::CatchUp(_)
+            | CommandKind::BalanceQueues(_)
             | CommandKind::RaiseLevel(_),
         ) => true,
         Some(CommandKind::CreateQueue(create)) => create.name.starts_with(OUTBOX_PREFIX),
@@ -124,6 +133,7 @@ pub fn reply_result(reply: &Reply) -> Result<Sequence, Status> {
         Reply::Rejected(rejection) => Err(status::from_rejection(rejection)),
         Reply::Transferred { through } => Ok(*through),
         Reply::Restoring { uids_above: after } => Ok(*after),
+        Reply::Queue(entry) => Ok(entry.migration.map_or(0, |migration| migration.id)),
         _ => Ok(0),
     }
 }

@@ -20,7 +20,7 @@ impl NodeStats {
     pub async fn keep_sampling(&self, replicas: impl Fn() -> Vec<Arc<Replica>>) {
         let mut due_ms = self.monotonic_ms() + FIRST_ROUND_AFTER_MS;
         loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            phalanx_raft::sleep_about(CHECK_INTERVAL).await;
             self.drop_old_walks();
             let now_ms = self.monotonic_ms();
             if now_ms >= due_ms {

@@ -167,7 +167,10 @@ impl Catalog {
             ),
             (entry.uid == uid, "the row names another uid"),
             (uid != 0 && uid <= self.last_uid, "the uid was never given"),
-            (entry.group != 0 && self.groups.contains_key(&entry.group), "its shard does not exist"),
+            (
+                entry.group != 0 && self.groups.get(&entry.group).is_some_and(GroupRow::is_open),
+                "its shard does not exist",
+            ),
             (
                 entry.migration.is_none_or(|moving| {
                     moving.shard != 0
@@ -222,6 +225,7 @@ impl Catalog {
         }
         self.records.check()?;
         self.check_policies()?;
+        self.check_parts()?;
         let pending: BTreeSet<u64> =
             self.queues.values().filter(|entry| is_pending(entry)).map(|entry| entry.uid).collect();
         self.check_members()?;

@@ -22,12 +22,16 @@ mod moves;
 pub mod names;
 mod namespace;
 mod owners;
+mod parts;
 mod policies;
+mod promotion;
 mod queries;
+mod queue_balance;
 pub mod records;
 mod restore;
 mod rows;
 pub mod settings;
+mod shards;
 mod standalone;
 mod subscriptions;
 mod update_queue;
@@ -45,6 +49,7 @@ use crate::wall_clock::WallClock;
 
 use namespace::Namespace;
 pub use policies::{PolicyShare, check_policy};
+pub use queue_balance::QUEUE_LOAD_MIN;
 use records::RecordStore;
 use rows::{RestoreRange, RowId};
 pub use standalone::TopicName;
@@ -153,6 +158,10 @@ pub struct QueueEntry {
     /// Of a standalone subscription: its topic, until that is deleted.
     #[prost(message, optional, boxed, tag = "24")]
     pub topic: Option<Box<TopicName>>,
+    /// Of a queue or topic: the balancer may move it. Not so if an operator has placed it, if transactions
+    /// rely on its shard, or if it is older than the balancer.
+    #[prost(bool, tag = "30")]
+    pub is_balanced: bool,
 }
 
 /// The migration of a queue to another shard. Stored.
@@ -173,6 +182,21 @@ pub struct Migration {
     /// It was given up: the queue stays where it is, and its shard has yet to be told.
     #[prost(bool, tag = "5")]
     pub given_up: bool,
+    /// The queue stays open while it is copied.
+    #[prost(bool, tag = "6")]
+    pub is_live: bool,
+    /// The balancer asked for it.
+    #[prost(bool, tag = "7")]
+    pub is_automatic: bool,
+    /// Of a live move: a queue was colocated since the newest attempt began, which would leave it behind.
+    #[prost(bool, tag = "8")]
+    pub is_outdated: bool,
+    /// Of a live move: the attempts that have begun.
+    #[prost(uint32, tag = "9")]
+    pub attempts: u32,
+    /// Of a live move: what the newest attempt has copied.
+    #[prost(uint64, tag = "10")]
+    pub copied_bytes: u64,
 }
 
 /// The shard that a queue migrated from. Stored.
@@ -224,6 +248,10 @@ pub struct Catalog {
     replicas_per_shard: u32,
     /// Replicas and leaders are being spread evenly.
     balancing: bool,
+    /// Queues are not moved automatically.
+    queue_balancing_off: bool,
+    /// See [`Self::shard_loads`].
+    shard_loads: BTreeMap<RaftGroupId, u64>,
     /// The feature level, which all nodes know; 0 = 1.
     level: u32,
     /// The newest restore of a backup.
@@ -247,7 +275,7 @@ pub struct Catalog {
     /// Queues by their `forward_to`. Follows from `queues`.
     forwardings: BTreeSet<forwarding::Forwarding>,
     /// Follows from `queues`, like its digest.
-    dead_letter_namesakes: BTreeSet<QueueUid>,
+    namesakes: BTreeSet<QueueUid>,
     namesakes_digest: u64,
     /// Follows from `queues`.
     standalone: standalone::StandaloneIndex,
@@ -304,8 +332,11 @@ impl Catalog {
             CommandKind::PlaceGroup(command) => self.place_group(command),
             CommandKind::ConfirmGroup(command) => self.confirm_group(*command),
             CommandKind::Balance(command) => self.balance(*command),
+            CommandKind::AddShards(command) => self.add_shards(command),
+            CommandKind::OpenShard(command) => self.open_shard(*command),
             CommandKind::RaiseLevel(command) => self.raise_level(*command),
             CommandKind::MoveQueue(command) => self.move_queue(now_ms, command),
+            CommandKind::BalanceQueues(command) => self.balance_queues(now_ms, command),
             CommandKind::StepMove(command) => self.step_move(command),
             CommandKind::PutPolicy(command) => self.put_policy(command),
             CommandKind::DeletePolicy(command) => self.delete_policy(command),

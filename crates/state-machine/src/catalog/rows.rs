@@ -5,6 +5,8 @@
 //! [`CATALOG`], a table byte and the big-endian id; values are protobuf. The digest is the sum of the hashes
 //! of all rows (table, id and value).
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use phalanx_canary::Canary;
 use prost::Message;
@@ -54,6 +56,12 @@ pub(super) struct HeaderRow {
     /// The newest restore of a backup, if there was one.
     #[prost(message, optional, tag = "20")]
     pub(super) restore: Option<RestoreRange>,
+    /// Queues are not moved automatically.
+    #[prost(bool, tag = "30")]
+    pub(super) queue_balancing_off: bool,
+    /// See [`Catalog::shard_loads`].
+    #[prost(btree_map = "uint64, uint64", tag = "31")]
+    pub(super) shard_loads: BTreeMap<RaftGroupId, u64>,
 }
 
 /// The uids of a restore. Stored.
@@ -167,6 +175,8 @@ impl Catalog {
             level: self.level,
             record_deletions_forgotten: self.records.forgotten(),
             restore: self.restore,
+            queue_balancing_off: self.queue_balancing_off,
+            shard_loads: self.shard_loads.clone(),
         }
     }
 
@@ -205,6 +215,8 @@ impl Catalog {
             catalog.level = header.level;
             catalog.records.set_forgotten(header.record_deletions_forgotten);
             catalog.restore = header.restore;
+            catalog.queue_balancing_off = header.queue_balancing_off;
+            catalog.shard_loads.clone_from(&header.shard_loads);
         });
     }
 
@@ -237,9 +249,13 @@ impl Catalog {
         });
     }
 
+    pub(super) fn remove_node(&mut self, node: NodeId) {
+        self.edit(RowId::Node(node), |catalog| _ = catalog.nodes.remove(&node));
+    }
+
     pub(super) fn put_group(&mut self, group: GroupRow) {
         self.edit(RowId::Group(group.group), |catalog| {
-            if group.group != 0 {
+            if group.group != 0 && group.is_open() {
                 catalog.queue_counts.entry(group.group).or_insert(0);
             }
             catalog.groups.insert(group.group, group);
@@ -278,7 +294,7 @@ impl Catalog {
                 catalog.standalone.remove(before);
             }
             catalog.standalone.insert(&entry);
-            if entry.is_dead_letter_namesake() && catalog.dead_letter_namesakes.insert(entry.uid) {
+            if entry.is_namesake() && catalog.namesakes.insert(entry.uid) {
                 catalog.namesakes_digest ^= RowId::Queue(entry.uid).hash(&[]);
             }
             if before.is_none()
@@ -304,7 +320,7 @@ impl Catalog {
             catalog.pending.remove(&uid);
             catalog.migrating.remove(&uid);
             catalog.standalone.remove(&entry);
-            if catalog.dead_letter_namesakes.remove(&uid) {
+            if catalog.namesakes.remove(&uid) {
                 catalog.namesakes_digest ^= RowId::Queue(uid).hash(&[]);
             }
             if let Some(forwarding) = entry.forwarding() {

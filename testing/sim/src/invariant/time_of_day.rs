@@ -18,6 +18,7 @@ pub(super) fn check(history: &History, _: &Index) -> Result<(), String> {
     // Smallest and largest error that wall clocks have had so far.
     let (mut least_ms, mut most_ms) = (0, 0);
     let mut last = BTreeMap::new();
+    let mut first_seen_us = BTreeMap::new();
     for (at, event) in history.events.iter().enumerate() {
         match &event.kind {
             EventKind::Clock { ahead_ms, .. } => {
@@ -25,7 +26,10 @@ pub(super) fn check(history: &History, _: &Index) -> Result<(), String> {
             }
             // A shard has no time before its first entry.
             EventKind::Replica(replica) if replica.machine_time_ms >= EPOCH_MS => {
-                let true_ms = EPOCH_MS.saturating_add(event.at_us / 1_000);
+                // An idle shard keeps the time of its last command, also while its members change.
+                let stamp = (replica.group, replica.machine_time_ms, replica.wall_offset_ms);
+                let seen_us = *first_seen_us.entry(stamp).or_insert(event.at_us);
+                let true_ms = EPOCH_MS.saturating_add(seen_us / 1_000);
                 let told_ms = replica.machine_time_ms.saturating_add_signed(replica.wall_offset_ms);
                 let ahead_ms = told_ms.wrapping_sub(true_ms).cast_signed();
                 let bounds = least_ms - WAITED_MAX_MS - TOLERANCE_MS..=most_ms + TOLERANCE_MS;

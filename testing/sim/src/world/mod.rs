@@ -8,6 +8,8 @@ mod clock;
 mod faults;
 mod host;
 mod inspect;
+mod regions;
+mod sleep;
 
 pub use host::{Setup, SimMachine};
 
@@ -59,6 +61,7 @@ pub struct World {
     /// Links that a partition cuts: from which host, and to which.
     cuts: Vec<(String, String)>,
     next_sample: Duration,
+    sleep: sleep::SleepWatch,
     last_samples: BTreeMap<(u64, u64), Replica>,
     /// Machines whose power fails during one of their next writes, and the time at which it fails in any
     /// case.
@@ -67,6 +70,8 @@ pub struct World {
     excused_stops: BTreeMap<u64, &'static str>,
     /// Nodes in whose value log a bit has flipped.
     damaged_value_logs: BTreeSet<u64>,
+    /// How often a replica has started from page indexes.
+    indexed_starts: u64,
     /// Nodes that are kept down.
     is_kept_down: Vec<bool>,
     /// The fail point at which processes end.
@@ -93,7 +98,7 @@ impl World {
             .build();
         let mut network = transport.network(seed);
         let machine = |id| SimMachine::new(id, setup, seed, network.as_mut());
-        let nodes: Vec<SimMachine> = (1..=setup.nodes + u64::from(setup.has_spare)).map(machine).collect();
+        let nodes: Vec<SimMachine> = (1..=setup.nodes + setup.standbys + u64::from(setup.has_spare)).map(machine).collect();
         for machine in &nodes {
             let machine = machine.clone();
             sim.host(machine.name(), move || machine.clone().run());
@@ -115,11 +120,13 @@ impl World {
             clients: Vec::new(),
             clients_left: Arc::default(),
             cuts: Vec::new(),
+            sleep: sleep::SleepWatch::new(&setup.raft),
             next_sample: Duration::ZERO,
             last_samples: BTreeMap::new(),
             failing_power: BTreeMap::new(),
             excused_stops: BTreeMap::new(),
             damaged_value_logs: BTreeSet::new(),
+            indexed_starts: 0,
             fail_point: None,
             restarts: BTreeMap::new(),
             wanted_states: BTreeMap::new(),
@@ -216,6 +223,8 @@ impl World {
         if self.now() >= self.next_sample {
             self.next_sample = self.now() + SAMPLE_INTERVAL;
             self.sample_replicas();
+            self.sample_sleepers();
+            self.request_shards();
             self.request_states();
         }
         Ok(())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Iterable, List, Optional, Tuple
 
 from phalanx import errors, limits
@@ -28,8 +29,12 @@ from phalanx.aio.peek import PeekAdmin
 from phalanx.aio.stats import StatsAdmin
 from phalanx.aio.topics import TopicAdmin
 from phalanx.annotation_types import AnnotationsLike, annotations_to_wire
+from phalanx.standby_types import Promotion, StandbyNode
 from phalanx.v1 import access_pb2
 from phalanx.v1 import admin_pb2 as pb
+
+#: Pause between two checks of shards that were added, seconds.
+_SHARDS_POLL_S = 1.0
 
 
 class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
@@ -207,8 +212,20 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
             selection=which.to_wire(),
         )
         so_far = SelectionProgress()
+        if not info.parts:
+            return await self._sift_all(request, so_far)
+        for part in info.parts:
+            request.name = part.name
+            request.uid = part.uid
+            request.from_sequence = 0
+            request.end_sequence = part.next_sequence
+            so_far = await self._sift_all(request, so_far)
+        return so_far
+
+    async def _sift_all(self, request: pb.SiftRequest, so_far: SelectionProgress) -> SelectionProgress:
+        key = QueueKey(self._namespace, request.name)
         while True:
-            response = await self._core.call(rpc.SIFT, request, Idempotency.IDEMPOTENT, QueueKey(self._namespace, name))
+            response = await self._core.call(rpc.SIFT, request, Idempotency.IDEMPOTENT, key)
             so_far = so_far.plus(response)
             if not response.next_sequence:
                 return so_far
@@ -320,6 +337,51 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
             message = f"node {status.node} runs an older version, which cannot ask node {node}"
             raise errors.Other(message, reason="UNSUPPORTED")
         return ClusterStatus.from_wire(status)
+
+    async def standbys(self) -> List[StandbyNode]:
+        """The standby nodes and their lag. Members of the cluster and standbys answer."""
+        response = await self._core.call(rpc.GET_STANDBYS, pb.GetStandbysRequest(), Idempotency.READ_ONLY)
+        return [StandbyNode.from_wire(node) for node in response.nodes]
+
+    async def promote(self, *, dry_run: bool = False, force: bool = False) -> Promotion:
+        """Makes the standby region that this client calls a cluster of its own. That cannot be undone.
+
+        Repeat it until `waits_for` is `None`. Use the client without `connect` or `with`, which wait for a
+        node that serves.
+        """
+        request = pb.PromoteRequest(dry_run=dry_run, force=force)
+        return Promotion.from_wire(await self._core.call(rpc.PROMOTE, request, Idempotency.IDEMPOTENT))
+
+    async def add_shards(self, total: int) -> int:
+        """Adds shards until the cluster has `total`, and waits until they take queues. Safe to repeat.
+
+        Returns how many it has: a cluster with more stays as it is. Needs feature level 9.
+        """
+        while True:
+            now = await self._core.call(rpc.ADD_SHARDS, pb.AddShardsRequest(total=total), Idempotency.IDEMPOTENT)
+            if now.total >= total and all(shard > total for shard in now.founding):
+                return int(now.total)
+            await asyncio.sleep(_SHARDS_POLL_S)
+
+    async def move_queue(self, name: str, shard: int) -> None:
+        """Moves a queue or topic to another shard, and waits until it is there. The balancer leaves it there.
+
+        :raises Invalid: it was not moved; the text says why.
+        """
+        request = pb.MoveQueueRequest(namespace=self._namespace, name=name, shard=shard)
+        while (now := await self._core.call(rpc.MOVE_QUEUE, request, Idempotency.IDEMPOTENT)).moving:
+            # 0 only asks for the progress.
+            request.shard = 0
+            await asyncio.sleep(_SHARDS_POLL_S)
+        if now.shard != shard:
+            raise errors.Invalid(now.failure or "another move replaced it")
+
+    async def balance_queues(self, enabled: bool, *, queue: Optional[str] = None) -> None:
+        """Allows or forbids automatic moves, in the cluster or of one queue. Needs feature level 9."""
+        if queue == "":
+            raise errors.Invalid("the name of the queue is empty")
+        request = pb.BalanceQueuesRequest(namespace=self._namespace, name=queue, enabled=enabled)
+        await self._core.call(rpc.BALANCE_QUEUES, request, Idempotency.IDEMPOTENT)
 
     async def topology(self, queue: str) -> Topology:
         """The leader of a queue's shard, and the addresses of all nodes."""

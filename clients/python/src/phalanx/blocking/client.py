@@ -40,6 +40,7 @@ from phalanx.blocking.topics import TopicAdmin
 from phalanx.blocking.transaction import Transaction
 from phalanx.call_types import ReceivedMessage, SettleItem, SettleOutcome
 from phalanx.message import Message, MessageLike, Sent, as_message, reply_of
+from phalanx.standby_types import Promotion, StandbyNode
 
 _log = logging.getLogger("phalanx")
 
@@ -482,6 +483,26 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
     def status_of(self, node: int) -> ClusterStatus:
         """Like :meth:`status`, as this node sees it. Whichever node answers asks it."""
         return loop.run(self._aio.status_of(node))
+
+    def standbys(self) -> List[StandbyNode]:
+        """The standby nodes and their lag. Members of the cluster and standbys answer."""
+        return loop.run(self._aio.standbys())
+
+    def promote(self, *, dry_run: bool = False, force: bool = False) -> Promotion:
+        """Makes a standby region a cluster of its own. See :meth:`phalanx.aio.Admin.promote`."""
+        return loop.run(self._aio.promote(dry_run=dry_run, force=force))
+
+    def add_shards(self, total: int) -> int:
+        """Adds shards until the cluster has `total`, waits until they take queues, and returns their number."""
+        return loop.run(self._aio.add_shards(total))
+
+    def move_queue(self, name: str, shard: int) -> None:
+        """Moves a queue or topic to another shard, and waits until it is there."""
+        loop.run(self._aio.move_queue(name, shard))
+
+    def balance_queues(self, enabled: bool, *, queue: Optional[str] = None) -> None:
+        """Allows or forbids automatic moves, in the cluster or of one queue."""
+        loop.run(self._aio.balance_queues(enabled, queue=queue))
 
     def topology(self, queue: str) -> Topology:
         """The leader of a queue's shard, and the addresses of all nodes."""

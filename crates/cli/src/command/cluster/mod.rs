@@ -1,13 +1,19 @@
 //! `phalanx cluster ...`: state of the cluster, and changes to its nodes, leaders and placement.
 
 pub mod access;
+mod access_apply;
 mod access_check;
+mod access_file;
 pub mod audit;
 pub mod backup;
+mod backup_folder;
 pub mod check;
+mod check_node;
 mod check_queues;
+mod queue_balance;
 mod resources;
 mod scrub;
+mod standby;
 mod status;
 pub mod verdict;
 
@@ -43,14 +49,24 @@ struct LeaderJson {
 
 /// Runs `phalanx cluster ...`.
 pub async fn run(command: ClusterCommand, common: &CommonArgs) -> Outcome {
-    if let ClusterCommand::Recover(args) = command {
-        return recover::run(args, common).await;
+    match command {
+        ClusterCommand::Recover(args) => return recover::run(args, common).await,
+        ClusterCommand::Promote { dry_run, force } => return standby::promote(dry_run, force, common).await,
+        _ => {}
     }
     let mut destination = ClusterConnection::of(common)?;
-    if matches!(command, ClusterCommand::Status(StatusArgs { wait: true })) {
+    if matches!(command, ClusterCommand::Status(StatusArgs { wait: true })) && common.timeout.is_none() {
         destination.when_absent = WhenAbsent::NoteAndWait;
     }
-    let admin = connect_to(destination).await?.admin();
+    let admin = tokio::select! {
+        biased;
+        client = connect_to(destination) => client?.admin(),
+        shown = standby::show_own_status(common), if matches!(command, ClusterCommand::Status(_)) => return shown,
+    };
+    run_connected(command, admin, common).await
+}
+
+async fn run_connected(command: ClusterCommand, admin: Admin, common: &CommonArgs) -> Outcome {
     match command {
         ClusterCommand::Status(args) => status::run(&admin, args.wait, common).await,
         ClusterCommand::Drain { node, no_wait } => {
@@ -91,15 +107,26 @@ pub async fn run(command: ClusterCommand, common: &CommonArgs) -> Outcome {
             show(common.output, &led, || format!("node {node} leads group {group}"))
         }
         ClusterCommand::MoveQueue { name, shard } => {
-            admin.move_queue(&name, shard).await?;
-            let moved = serde_json::json!({ "moved": name, "shard": shard });
-            show(common.output, &moved, || format!("{name} is on shard {shard}"))
+            queue_balance::move_queue(&admin, &name, shard, common).await
+        }
+        ClusterCommand::BalanceQueues { state, queue } => {
+            queue_balance::switch(&admin, queue.as_deref(), state == "on", common).await
         }
         ClusterCommand::Scrub { start, wait } => scrub::run(&admin, start, wait, common).await,
+        ClusterCommand::AddShards { total } => add_shards(&admin, total, common).await,
         ClusterCommand::Upgrade => upgrade(&admin, common).await,
-        // Handled above, because it needs no cluster.
-        ClusterCommand::Recover(_) => Ok(()),
+        ClusterCommand::ForgetStandby { address } => standby::forget(&admin, &address, common).await,
+        // Handled above, because they need no cluster.
+        ClusterCommand::Recover(_) | ClusterCommand::Promote { .. } => Ok(()),
     }
+}
+
+async fn add_shards(admin: &Admin, total: u64, common: &CommonArgs) -> Outcome {
+    let shards = admin.add_shards(total).await?;
+    let remark = if shards > total { " already, and none can be removed" } else { "" };
+    show(common.output, &serde_json::json!({ "shards": shards }), || {
+        format!("the cluster has {shards} shards{remark}")
+    })
 }
 
 #[derive(Serialize)]

@@ -161,7 +161,13 @@ impl Queues for Node {
         self.queue(request.into_inner().name)?;
         let state = self.cluster.state.lock();
         let (uid, version) = (state.recreated_count + 1, state.updates.len() as u64 + 1);
-        Ok(Response::new(v1::LookupResponse { uid, version, kind: "queue".into(), feature_level: 0 }))
+        Ok(Response::new(v1::LookupResponse {
+            uid,
+            version,
+            kind: "queue".into(),
+            feature_level: 0,
+            parts: 0,
+        }))
     }
 
     async fn get_queue(
@@ -228,6 +234,13 @@ impl ClusterService for Node {
         Err(Status::unimplemented("its queues stay where they are"))
     }
 
+    async fn balance_queues(
+        &self,
+        _: Request<v1::BalanceQueuesRequest>,
+    ) -> Result<Response<v1::BalanceQueuesResponse>, Status> {
+        Err(Status::unimplemented("its queues stay where they are"))
+    }
+
     async fn upgrade(&self, _: Request<v1::UpgradeRequest>) -> Result<Response<v1::UpgradeResponse>, Status> {
         Err(Status::unimplemented("it has no versions"))
     }
@@ -237,6 +250,13 @@ impl ClusterService for Node {
         _: Request<v1::StartScrubRequest>,
     ) -> Result<Response<v1::StartScrubResponse>, Status> {
         Err(Status::unimplemented("it stores nothing"))
+    }
+
+    async fn add_shards(
+        &self,
+        _: Request<v1::AddShardsRequest>,
+    ) -> Result<Response<v1::AddShardsResponse>, Status> {
+        Err(Status::unimplemented("it has no shards"))
     }
 
     async fn rebalance(

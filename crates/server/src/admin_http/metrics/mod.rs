@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use phalanx_proto::health::{ConditionKind, NodeCondition};
+use phalanx_proto::v1::StandbyNode;
 use phalanx_raft::GroupStatus;
 
 use crate::admin_http::Health;
@@ -22,6 +23,7 @@ use crate::platform::histogram::{Histogram, HistogramTotals};
 use crate::replica::Replica;
 use crate::replica::batcher::Traffic;
 use crate::routing::node_state::NodeState;
+use crate::routing::standbys;
 use queue_totals::{QueueFigures, QueueTotals};
 use text::{LabelSets, MetricsPage};
 
@@ -36,6 +38,8 @@ pub struct Metrics {
     /// The node, once it is a member of a cluster. Weak, so that an idle connection of a monitoring system
     /// does not keep the log of a stopped node open.
     pub state: Weak<OnceLock<Arc<NodeState>>>,
+    /// The lag of this node, while it is a standby.
+    pub own_standby: Option<Box<dyn Fn() -> Option<StandbyNode> + Send + Sync>>,
 }
 
 impl Metrics {
@@ -47,12 +51,17 @@ impl Metrics {
         let mut writes = HistogramTotals::default();
         self.log_writes.add_to(&mut writes);
         page.histogram("phalanx_log_write_seconds", "One write to the log, with its fsync.", &writes);
+        if let Some(own) = self.own_standby.as_ref().and_then(|own| own()) {
+            standby_lags(&mut page, &[own]);
+        }
         if let Some(state) = self.state.upgrade().and_then(|state| state.get().cloned()) {
             let replicas = state.replicas();
             let conditions = state.health.conditions(&replicas);
             node(&mut page, &state);
             condition_counts(&mut page, &conditions);
             scrub(&mut page, &state);
+            standby_lags(&mut page, &standbys::list(&state));
+            queue_moves(&mut page, &state);
             clients(&mut page, &state);
             if let Some(budget) = &self.descriptors {
                 descriptors::add(&mut page, budget);
@@ -112,12 +121,37 @@ fn condition_counts(page: &mut MetricsPage, conditions: &[NodeCondition]) {
     }
 }
 
+fn queue_moves(page: &mut MetricsPage, state: &NodeState) {
+    let moving = state.catalog().group.read(|machine| machine.catalog_state()?.migrating().next()?.migration);
+    page.gauge("phalanx_move_running", "1 while a queue is copied to another shard.")
+        .add(&[], u8::from(moving.is_some()));
+    page.gauge("phalanx_move_copied_bytes", "What the present attempt of that move has copied.")
+        .add(&[], moving.map_or(0, |moving| moving.copied_bytes));
+}
+
+/// A lag that is not known is infinite, so that every threshold catches it.
+fn standby_lags(page: &mut MetricsPage, nodes: &[StandbyNode]) {
+    let mut lags = page
+        .gauge("phalanx_standby_lag_seconds", "A standby node has all that was confirmed before this age.");
+    for node in nodes {
+        lags.add(&[("standby", &node.peer_address)], node.lag_ms.map_or(f64::INFINITY, |ms| ms as f64 / 1e3));
+    }
+}
+
 fn scrub(page: &mut MetricsPage, state: &NodeState) {
     let status = state.scrub.status();
     page.counter("phalanx_scrub_passes_total", "Passes of the scrubber that have ended.")
         .add(&[], status.passes);
     page.counter("phalanx_scrub_read_bytes_total", "What the scrubber has read.")
         .add(&[], state.scrub.read_bytes_total());
+    let replicas = state.replicas();
+    let groups = || replicas.iter().map(|replica| &replica.group);
+    let unread_bytes: u64 = groups().map(|group| group.unread_bytes()).sum();
+    page.gauge("phalanx_scrub_unread_bytes", "Pages that the start has left to the scrubber.")
+        .add(&[], unread_bytes);
+    let unindexed = groups().map(|group| group.stored_bytes().saturating_sub(group.indexed_bytes()));
+    page.gauge("phalanx_checkpoint_unindexed_bytes", "Rows that a start would read.")
+        .add(&[], unindexed.sum::<u64>());
     page.counter("phalanx_damage_found_total", "Rows and files that were found damaged.")
         .add(&[], status.found);
     page.counter("phalanx_damage_repaired_total", "Damaged rows and files that were repaired.")
@@ -179,6 +213,8 @@ fn traffic(page: &mut MetricsPage, state: &NodeState, replicas: &[Arc<Replica>])
 
 /// Adds one sample for each group with a replica on this node.
 fn groups(page: &mut MetricsPage, replicas: &[Arc<Replica>], conditions: &[NodeCondition]) {
+    page.gauge("phalanx_groups_asleep", "Replicas on this node whose groups are idle and sleep.")
+        .add(&[], replicas.iter().filter(|replica| replica.group.is_asleep()).count());
     let statuses: Vec<_> =
         replicas.iter().map(|replica| (replica.id().to_string(), replica.group.status())).collect();
     let mut gauge = |name, help, value: &dyn Fn(&GroupStatus) -> u64| {

@@ -34,6 +34,7 @@ pub(super) fn describe(state: &NodeState, asked: &dyn Any, mut entry: AuditEntry
         [v1::SiftAction::Count, v1::SiftAction::CheckMove].map(i32::from).contains(&asked.action)
     };
     if asked.is::<v1::ListAccessRequest>()
+        || asked.is::<v1::PromoteRequest>()
         || asked.downcast_ref().is_some_and(only_counts)
         || asked.downcast_ref().is_some_and(|asked: &v1::MoveQueueRequest| asked.shard == 0)
     {
@@ -87,6 +88,7 @@ fn name_target(state: &NodeState, asked: &dyn Any, entry: &mut AuditEntry) {
         CreateAccessKeyRequest => named(&asked.name),
         RevokeAccessKeysRequest => named(&asked.name),
         MoveQueueRequest => named(&asked.name),
+        BalanceQueuesRequest => named(&asked.name),
     });
     if let Some(asked) = asked.downcast_ref::<v1::MoveQueueRequest>() {
         convert::namespace(&asked.namespace).unwrap_or_default().clone_into(&mut entry.namespace);
@@ -201,6 +203,8 @@ fn describe_others(asked: &dyn Any, entry: &mut AuditEntry) {
         },
         StartScrubRequest => say(format!("node {}", asked.node)),
         TransferLeaderRequest => say(format!("group {} to node {}", asked.group, asked.node)),
+        AddShardsRequest => say(format!("to a total of {}", asked.total)),
+        BalanceQueuesRequest => say(if asked.enabled { "on" } else { "off" }.to_owned()),
         MoveQueueRequest => say(format!("to shard {}", asked.shard)),
     });
     // Programs write records as part of their work.

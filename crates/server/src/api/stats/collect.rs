@@ -18,10 +18,9 @@ use crate::api::admin_call::AdminCall;
 use crate::api::retry::time_left;
 use crate::auth::authorize::{LIST_QUEUE_STATS, Rule};
 use crate::net::forward::{self, CallKind};
-use crate::replica::CATALOG;
 use crate::routing::node_state::NodeState;
 use crate::routing::router;
-use crate::stats::history_sum;
+use crate::stats::{history_sum, part_sums};
 use crate::status::{self, Reason};
 
 /// `ShardStats.Collect`, which only nodes can call.
@@ -45,12 +44,19 @@ pub(super) async fn page(
     call: &AdminCall<'_, v1::ListQueueStatsRequest>,
 ) -> Result<v1::ListQueueStatsResponse, Status> {
     let query = &call.request;
-    led_shards::selector(query)?;
+    let selector = led_shards::selector(query)?;
     // For a later page, each node sends all rows before it, too. Those need no trends.
     let part = if query.offset == 0 { StatsPart::RowsWithTrends } else { StatsPart::Rows };
     let request = CollectStatsRequest { query: Some(query.clone()), part: part.into(), ..Default::default() };
     let collected = collect(call, all_shards(call.state)?, &request).await?;
     let (mut queues, mut matching, mut totals) = (Vec::new(), 0, v1::QueueTotals::default());
+    for row in part_sums::of(collected.answers.iter().flat_map(|answer| answer.parts.clone()).collect()) {
+        totals.add_queue(&row);
+        if selector.selects(&row) {
+            matching += 1;
+            queues.push(row);
+        }
+    }
     for page in collected.answers.into_iter().filter_map(|answer| answer.page) {
         queues.extend(page.queues);
         matching += page.matching;
@@ -92,7 +98,7 @@ async fn add_trends<Q>(call: &AdminCall<'_, Q>, rows: &mut [v1::QueueStats]) -> 
     let answers = collect(call, rows.iter().map(|row| row.shard).collect(), &request).await?.answers;
     let again = answers.into_iter().filter_map(|answer| answer.page).flat_map(|page| page.queues);
     let mut trends: BTreeMap<_, _> = again.map(|row| (row.uid, row.trend)).collect();
-    for row in rows {
+    for row in rows.iter_mut().filter(|row| row.parts == 0) {
         row.trend = trends.remove(&row.uid).unwrap_or_default();
         // The last point is the row's own number, which may have changed since.
         row.trend.pop();
@@ -104,7 +110,7 @@ async fn add_trends<Q>(call: &AdminCall<'_, Q>, rows: &mut [v1::QueueStats]) -> 
 fn all_shards(state: &NodeState) -> Result<BTreeSet<RaftGroupId>, Status> {
     let shards = state.catalog().group.read(|machine| {
         let catalog = machine.catalog_state().filter(|catalog| catalog.cluster().is_some())?;
-        Some(catalog.groups().map(|row| row.group).filter(|group| *group != CATALOG).collect())
+        Some(catalog.open_shards().into_iter().collect())
     });
     shards.ok_or_else(|| status::unavailable("this node does not know the catalog yet"))
 }

@@ -8,13 +8,13 @@
 //! Invariant: the identity file names a replica before it is opened, and marks it as removed before any of
 //! its data is deleted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_proto::raft::v1::HelloRequest;
 use phalanx_state_machine::catalog::Catalog;
-use phalanx_state_machine::command::{GroupRow, NodeState as Life};
+use phalanx_state_machine::command::{GroupRow, NodeState as Life, ReplicaRow};
 use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{NodeId, RaftGroupId, ReplicaId, replica_slot};
 use tokio::task::JoinSet;
@@ -53,15 +53,18 @@ async fn follow_catalog(state: &Arc<NodeState>, replica_manager: &ReplicaManager
     let (mut applied, mut tasks) = (state.catalog().applied_index.clone(), JoinSet::new());
     // `None` at the start: data of a removed replica may be left from the last run.
     let mut applied_layout = None;
+    let mut founded = BTreeSet::new();
     loop {
         applied.borrow_and_update();
         let layout =
             state.catalog().group.read(|machine| machine.catalog_state().map(Catalog::layout_digest));
         if layout != applied_layout {
             update_peers(state, replica_manager);
-            match apply_rows(state, replica_manager, &mut tasks).await {
-                Ok(true) => applied_layout = layout,
-                Ok(false) => tokio::time::sleep(RETRY).await,
+            let applied_rows = apply_rows(state, replica_manager, &mut tasks).await;
+            let has_founded = found_shards(state, replica_manager, &mut founded);
+            match applied_rows {
+                Ok(true) if has_founded => applied_layout = layout,
+                Ok(_) => tokio::time::sleep(RETRY).await,
                 Err(error) => {
                     tracing::warn!(%error, "a replica could not be moved yet");
                     tokio::time::sleep(RETRY).await;
@@ -73,6 +76,24 @@ async fn follow_catalog(state: &Arc<NodeState>, replica_manager: &ReplicaManager
             return;
         }
     }
+}
+
+/// Begins the groups of new shards, each once. `false`: a replica is still being opened.
+fn found_shards(state: &NodeState, manager: &ReplicaManager, founded: &mut BTreeSet<RaftGroupId>) -> bool {
+    let rows: Vec<GroupRow> = state.catalog().group.read(|machine| {
+        let rows = machine.catalog_state().into_iter().flat_map(Catalog::groups);
+        rows.filter(|row| !row.is_open() && !founded.contains(&row.group)).cloned().collect()
+    });
+    let mut is_complete = true;
+    for row in rows {
+        if let Some(replica) = state.replica(row.group) {
+            manager.found(&replica, &row.founders);
+            founded.insert(row.group);
+        } else {
+            is_complete &= manager.identity_store.last_replica(row.group).is_none_or(|last| last.is_removed);
+        }
+    }
+    is_complete
 }
 
 /// Updates the known nodes, and the nodes that have replicas of each group.
@@ -153,7 +174,10 @@ fn change_for(
     last_replica: Option<ReplicaRecord>,
 ) -> ReplicaChange {
     let is_mine = |replica: ReplicaId, node| node == own && replica_slot(replica) > since;
-    let wanted = row.replicas.iter().find(|one| is_mine(one.replica, one.node)).map(|one| one.replica);
+    // A founder that is to leave already may be needed for the first election.
+    let is_founder = |one: &&ReplicaRow| row.founders.iter().any(|founder| founder.replica == one.replica);
+    let mut needed = row.replicas.iter().chain(row.leaving.iter().filter(is_founder));
+    let wanted = needed.find(|one| is_mine(one.replica, one.node)).map(|one| one.replica);
     if let Some(open_replica) = last_replica.filter(|entry| !entry.is_removed) {
         let slot = replica_slot(open_replica.replica);
         let mut listed = row.replicas.iter().chain(&row.leaving);
@@ -255,7 +279,7 @@ pub fn hello_request(state: &NodeState) -> HelloRequest {
 
 #[cfg(test)]
 mod tests {
-    use phalanx_state_machine::command::ReplicaRow;
+    use phalanx_state_machine::command::Founder;
 
     use super::*;
 
@@ -268,6 +292,15 @@ mod tests {
 
     fn replica_record(replica: u64, left: bool) -> Option<ReplicaRecord> {
         Some(ReplicaRecord { group: 1, replica, has_log: true, is_removed: left })
+    }
+
+    #[test]
+    fn founder_that_is_to_leave_is_opened_but_not_on_a_later_disk() {
+        let mut moved = row(&[(10, 1)], &[(9, 2)]);
+        assert_eq!(change_for(&moved, 10, 2, 0, None), ReplicaChange::Keep);
+        moved.founders.push(Founder { replica: 9, node: 2, peer_address: String::new() });
+        assert_eq!(change_for(&moved, 10, 2, 0, None), ReplicaChange::Open(9));
+        assert_eq!(change_for(&moved, 10, 2, 9, None), ReplicaChange::Keep);
     }
 
     #[test]

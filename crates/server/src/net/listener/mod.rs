@@ -46,6 +46,9 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Streams of one connection that were opened and reset before they were accepted: more are taken for a rapid
 /// reset attack.
 const PENDING_RESETS_MAX: usize = 20;
+/// The same for a peer, whose groups may all give up a vote while this node stalls. Closing the connection for
+/// that would cut the heartbeats of the others, and cause more elections.
+const PEER_PENDING_RESETS_MAX: usize = 1024;
 /// Headers of one request, bytes.
 const HEADER_LIST_BYTES_MAX: u32 = 16 * 1024;
 /// Concurrent calls of one peer's connection: heartbeats, appends and forwarded streams of many clients.
@@ -125,6 +128,7 @@ pub async fn serve_peers(
     }
     let incoming = limit_connections(bound, Arc::default(), PEER_CONNECTIONS_MAX, shutdown.abort);
     server_builder(PEER_STREAMS_MAX)
+        .http2_max_pending_accept_reset_streams(Some(PEER_PENDING_RESETS_MAX))
         .initial_stream_window_size(PEER_STREAM_WINDOW_BYTES)
         .initial_connection_window_size(PEER_CONNECTION_WINDOW_BYTES)
         .serve_with_incoming_shutdown(service, incoming, shutdown.drain.cancelled_owned())
@@ -278,7 +282,7 @@ impl Service<http::Request<Body>> for ClientRoutes {
 pub struct LateRoutes {
     /// Raft, once the cluster is known.
     pub raft: Arc<OnceLock<Routes>>,
-    /// The public API for forwarded calls, and `ShardStats`, once the catalog is open.
+    /// The public API for forwarded calls, `ShardStats` and `Region`, once the catalog is open.
     pub api: Arc<OnceLock<Routes>>,
 }
 
@@ -302,7 +306,7 @@ impl Service<http::Request<Body>> for PeerRoutes {
         let path = request.uri().path();
         let routes = if path.starts_with("/phalanx.raft.v1.Node/") {
             Some(self.early.clone())
-        } else if path.starts_with("/phalanx.raft.") && !path.starts_with("/phalanx.raft.v1.ShardStats/") {
+        } else if path.starts_with("/phalanx.raft.v1.Raft/") {
             self.late.raft.get().cloned()
         } else {
             self.late.api.get().cloned()

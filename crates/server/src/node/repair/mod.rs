@@ -48,7 +48,9 @@ pub(super) fn run(
             damaged_values: 0,
             reopened: JoinSet::new(),
         };
-        let work = async { tokio::join!(scrubber::run(&state, &manager, rounds_seen), repairer.run(rounds)) };
+        let after_start = scrubber::read_after_start(&state, &manager, rounds_seen.clone());
+        let passes = scrubber::run(&state, &manager, rounds_seen);
+        let work = async { tokio::join!(after_start, passes, repairer.run(rounds)) };
         state.stop.run_until_cancelled(work).await;
     })
 }
@@ -94,7 +96,7 @@ impl Repairer {
             self.report();
             while self.reopened.try_join_next().is_some() {}
             rounds.send_modify(|count| *count += 1);
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            phalanx_raft::sleep_about(CHECK_INTERVAL).await;
         }
     }
 

@@ -30,6 +30,7 @@ impl AdmissionClass {
                 | CommandKind::Append(_)
                 | CommandKind::Transfer(_)
                 | CommandKind::Transaction(_)
+                | CommandKind::CatchUp(_)
                 | CommandKind::Restore(_),
             ) => AdmissionClass::Bulk,
             Some(
@@ -54,6 +55,8 @@ impl AdmissionClass {
                 | CommandKind::SetNode(_)
                 | CommandKind::PlaceGroup(_)
                 | CommandKind::ConfirmGroup(_)
+                | CommandKind::AddShards(_)
+                | CommandKind::OpenShard(_)
                 | CommandKind::Balance(_),
             ) => AdmissionClass::Reclaiming,
             // Like an extension: a hold must not be lost because others send too much.
@@ -73,6 +76,7 @@ pub(super) fn adds_messages(command: &Command) -> bool {
         Some(CommandKind::Transaction(transaction)) => !transaction.sends.is_empty(),
         // A restore without rows ends or cancels it.
         Some(CommandKind::Restore(restore)) => !restore.rows.is_empty(),
+        Some(CommandKind::CatchUp(step)) => !step.entries.is_empty(),
         _ => false,
     }
 }

@@ -158,10 +158,14 @@ fn name(kind: &CommandKind) -> &'static str {
         CommandKind::PlaceGroup(_) => "place-group",
         CommandKind::ConfirmGroup(_) => "confirm-group",
         CommandKind::Balance(_) => "balance",
+        CommandKind::AddShards(_) => "add-shards",
+        CommandKind::OpenShard(_) => "open-shard",
         CommandKind::PutAccess(_) => "put-access",
         CommandKind::DeleteAccess(_) => "delete-access",
         CommandKind::PutNewAccess(_) => "put-new-access",
         CommandKind::RevokeAccessKeys(_) => "revoke-access-keys",
+        CommandKind::CatchUp(_) => "catch-up",
+        CommandKind::BalanceQueues(_) => "balance-queues",
         CommandKind::HandOver(_) => "hand-over",
         CommandKind::MoveQueue(_) => "move-queue",
         CommandKind::StepMove(_) => "step-move",
@@ -174,7 +178,7 @@ fn name(kind: &CommandKind) -> &'static str {
 }
 
 /// Number of samples: one for each kind of command, and further ones for fields that were added later.
-const KINDS: usize = 103;
+const KINDS: usize = 105;
 
 fn samples() -> Vec<CommandKind> {
     let mut all = shard_samples();

@@ -1,0 +1,68 @@
+"""What idle shards cost three nodes, and how soon they have leaders again when a node is lost."""
+
+import contextlib
+import os
+import re
+import signal
+import subprocess
+import time
+from collections.abc import Iterator
+from datetime import datetime
+
+from footprint import idle_percent
+from phalanx_harness import Cluster, memory_mib
+from programs import Setup, started
+from samples import Sample
+
+SHARDS = [8, 256]
+CONSUMERS = 8
+#: Replicas compare their digests once, 10 s after their last entry.
+QUIET_S = 12
+#: Measurements whose mean is taken, since some timers are longer than one of them.
+WINDOWS = 3
+FALL_ASLEEP_S = 3
+FAILOVER_S_MAX = 4
+#: The line that a new leader logs, with its time.
+LEADS = re.compile(r'(\d{4}-[\d-]+T[\d:.]+Z).*\bleads(?:"| group_id)')
+#: A frozen process neither answers nor refuses, like one that is cut off.
+LOSSES = {"Led after a kill, s": signal.SIGKILL, "Led after a freeze, s": signal.SIGSTOP}
+
+
+def measure(setup: Setup) -> Iterator[Sample]:
+    """Each shard has a queue, and some of these have a waiting consumer."""
+    for count in map(setup.scaled, SHARDS):
+        with Cluster(setup.phalanx, shards=min(count, max(SHARDS))) as nodes:
+            file = nodes.directory / "queues.toml"
+            file.write_text("".join(f"[[queue]]\nname = 'q{number}'\n" for number in range(count)))
+            nodes.ask("apply", "--file", file)
+            row = f"{count} shards"
+            yield Sample("Idle cluster", row, "% of a core", _percent_with_consumers(setup, nodes, count))
+            yield Sample("Idle cluster", row, "MiB", sum(map(memory_mib, nodes.pids())))
+            for column, how in LOSSES.items():
+                yield Sample("Idle cluster", row, column, _failover_s(nodes, how))
+
+
+def _percent_with_consumers(setup: Setup, nodes: Cluster, queues: int) -> float:
+    with contextlib.ExitStack() as consumers:
+        for number in range(min(CONSUMERS, queues)):
+            command = [nodes.binary, "consume", f"q{number}"]
+            consumers.enter_context(started(*command, env=nodes.environment(), stderr=subprocess.DEVNULL))
+        time.sleep(setup.scaled(QUIET_S))
+        return sum(idle_percent(setup, nodes.pids()) for _ in range(WINDOWS)) / WINDOWS
+
+
+def _failover_s(nodes: Cluster, how: signal.Signals) -> float:
+    """The time from the loss of a node until the last of its groups has a new leader.
+
+    It is read from the logs, because a question would wake the shards.
+    """
+    lost = nodes.leader("q0")
+    time.sleep(FALL_ASLEEP_S)
+    sizes = {node: nodes.log(node).stat().st_size for node in nodes.nodes if node != lost}
+    start = time.time()
+    os.kill(nodes.pid(lost), how)
+    time.sleep(FAILOVER_S_MAX)
+    text = "".join(nodes.log(node).read_bytes()[size:].decode() for node, size in sizes.items())
+    with nodes.killed(lost):
+        assert all(row["leader_node"] in sizes for row in nodes.ask("cluster", "status")["groups"])
+    return max(datetime.fromisoformat(stamp).timestamp() for stamp in LEADS.findall(text)) - start
