@@ -13,6 +13,7 @@ pub mod encoder;
 pub mod framing;
 pub mod health;
 pub mod lineage;
+pub mod parts;
 pub mod queue_stats;
 mod serve;
 
@@ -52,6 +53,10 @@ pub mod raft {
 /// All proto files as an encoded `google.protobuf.FileDescriptorSet`, for reflection and for tests of the
 /// API.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// The kind of the records, in the namespace `default`, that name the standby nodes of a cluster. The key is
+/// the peer address; the value has the cluster's id, a space and the node's id. Its prefix keeps users out.
+pub const STANDBY_RECORD_KIND: &str = "~gateway.standby";
 
 /// The annotation of a subscription whose consumer sends its messages on. Each line has the namespace of a
 /// target, a tab, and its name. Backups then lose none of these messages.

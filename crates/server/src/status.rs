@@ -35,6 +35,8 @@ pub enum Reason {
     QueueGone,
     /// The queue is being created: its shard has not confirmed it yet.
     QueueNotReady,
+    /// The queue is partitioned, and the call must name one of its parts. Nothing was done.
+    QueuePartitioned,
     /// The queue is at its limit.
     QueueFull,
     /// A mandatory message matches no subscription of its topic. Nothing was appended.
@@ -104,6 +106,7 @@ impl Reason {
         Reason::QueueNotFound,
         Reason::QueueGone,
         Reason::QueueNotReady,
+        Reason::QueuePartitioned,
         Reason::QueueFull,
         Reason::Unroutable,
         Reason::AlreadyExists,
@@ -144,6 +147,7 @@ impl Reason {
             Reason::QueueNotFound => ("QUEUE_NOT_FOUND", Code::NotFound),
             Reason::QueueGone => ("QUEUE_GONE", Code::NotFound),
             Reason::QueueNotReady => ("QUEUE_NOT_READY", Code::Unavailable),
+            Reason::QueuePartitioned => ("QUEUE_PARTITIONED", Code::FailedPrecondition),
             Reason::QueueFull => ("QUEUE_FULL", Code::ResourceExhausted),
             Reason::Unroutable => ("UNROUTABLE", Code::FailedPrecondition),
             Reason::AlreadyExists => ("ALREADY_EXISTS", Code::AlreadyExists),
@@ -225,6 +229,17 @@ pub fn unauthenticated(message: impl Into<String>) -> Status {
 #[must_use]
 pub fn queue_not_found(namespace: &str, name: &str) -> Status {
     new(Reason::QueueNotFound, format!("no queue {name:?} in namespace {namespace:?}"))
+}
+
+/// The call needs all messages of the queue on one shard.
+#[must_use]
+pub fn queue_partitioned(name: &str, parts: u32) -> Status {
+    let text = format!(
+        "queue {name:?} is partitioned, and this call works on one part only ({name}~1of{parts} is the \
+         first). To send and receive, use a client that knows partitioned queues; holds and schedules \
+         need an ordinary queue"
+    );
+    new(Reason::QueuePartitioned, text)
 }
 
 /// No topic of that name.

@@ -16,6 +16,8 @@ pub mod ids;
 pub mod invariants;
 pub mod limits;
 pub mod machine;
+pub mod parts;
+pub mod promotion;
 mod queue;
 pub mod reply;
 pub mod restore;

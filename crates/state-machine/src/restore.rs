@@ -19,6 +19,7 @@ use crate::feature_level::{
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
 use crate::limits::{TOKENS_PER_QUEUE, first_token};
 use crate::machine::LoadError;
+use crate::parts::Part;
 use crate::rows::{
     self, ConsumerRow, GroupStateRow, IdWindowRow, LeaseItem, LeaseRow, MachineRow, PageStateRow,
     ProducerRow, QueueRow, RecordProducerRow, Table,
@@ -39,6 +40,23 @@ impl RestoredRow {
         let value = rows::shifted(table, &self.value, by_ms);
         let value = value.map_err(|cause| LoadError(format!("times of a row: {cause}")))?;
         Ok(Self { key: self.key.clone(), value })
+    }
+
+    /// As [`Self::shifted`], and with the end of a consumer's trial. Older replicas leave that out when they
+    /// apply a restore, so only a sender may shift it.
+    ///
+    /// # Errors
+    /// As [`Self::shifted`].
+    pub fn fully_shifted(&self, by_ms: i64) -> Result<Self, LoadError> {
+        let mut row = self.shifted(by_ms)?;
+        if row.key.get(9) == Some(&(Table::Consumers as u8)) {
+            let mut consumer: ConsumerRow = decode(&row.value, "consumer row")?;
+            if consumer.trial_until_ms != 0 {
+                consumer.trial_until_ms = consumer.trial_until_ms.saturating_add_signed(by_ms).max(1);
+                row.value = consumer.encode_to_vec().into();
+            }
+        }
+        Ok(row)
     }
 }
 
@@ -255,11 +273,12 @@ impl Translator {
     }
 
     fn translate_queue(&mut self, uid: QueueUid, mut row: QueueRow) -> Result<QueueRow, LoadError> {
-        if row.replay_narrows {
+        if row.replay_narrows || row.settings.parts != 0 {
             self.check_standalone_level(&row.name)?;
         }
         let level = match row.record_log {
             None => 0,
+            Some(log) if log.gap_end != 0 => crate::feature_level::STANDBY_LEVEL,
             Some(log) if log.keys_from == 0 && log.tombstones_from == 0 => OFFSETS_LEVEL,
             Some(_) => KEY_RETENTION_LEVEL,
         };
@@ -292,7 +311,9 @@ impl Translator {
         row.used_ms = if row.used_ms == 0 { 0 } else { row.used_ms.saturating_add(self.shift_ms) };
         // Also above tokens that were given after the backup was made.
         let above = row.next_token.saturating_add(TOKENS_PER_QUEUE);
-        let own = first_token(self.new_uid(uid)?);
+        let new_uid = self.new_uid(uid)?;
+        let own =
+            Part::of(&row.name, &row.settings).map_or(first_token(new_uid), |part| part.first_token(new_uid));
         row.next_token = if own > row.next_token { own } else { above };
         Ok(row)
     }

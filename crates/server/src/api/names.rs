@@ -8,6 +8,7 @@
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{Access, CommandKind, CreateQueue, QueueKind};
 use phalanx_state_machine::machine::Machine;
+use phalanx_state_machine::parts::Part;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -67,7 +68,9 @@ fn name_problems(command: &CommandKind) -> Vec<NameProblem> {
         _ => return Vec::new(),
     };
     let reserved = match command {
-        CommandKind::CreateQueue(create) => reserved_prefix_problem(create),
+        CommandKind::CreateQueue(create) => {
+            reserved_prefix_problem(create).or_else(|| part_problem(&create.name))
+        }
         _ => None,
     };
     let name = lookalike_problem(name).or(reserved).map(|why| NameProblem {
@@ -108,6 +111,10 @@ pub(super) fn reserved_prefix_problem(create: &CreateQueue) -> Option<String> {
              are exclusive, expire, and are in no export"
         )
     })
+}
+
+fn part_problem(name: &str) -> Option<String> {
+    Part::parse(name).map(|_| "must not end like ~1of8: the parts of partitioned queues do".to_owned())
 }
 
 /// Why people would mistake a name for another one, or not see it.

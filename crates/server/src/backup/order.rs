@@ -83,17 +83,18 @@ impl FeedEdge {
 /// The ways from topics to the queues that their subscriptions name in [`FEEDS_ANNOTATION`]. A transaction
 /// goes through the outbox of the topic's shard.
 fn relayed<'a>(entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> BTreeSet<(QueueUid, QueueUid)> {
-    let uids: BTreeMap<(&str, &str), QueueUid> =
-        entries.clone().map(|entry| ((entry.namespace.as_str(), entry.name.as_str()), entry.uid)).collect();
+    let by_name: BTreeMap<(&str, &str), &QueueEntry> =
+        entries.clone().map(|entry| ((entry.namespace.as_str(), entry.name.as_str()), entry)).collect();
     let mut ways = BTreeSet::new();
     for entry in entries {
         let (Some(source), Some(names)) = (&entry.source, entry.annotations.get(FEEDS_ANNOTATION)) else {
             continue;
         };
         let outbox_name = format!("{OUTBOX_PREFIX}{}", entry.group);
-        let outbox = uids.get(&(entry.namespace.as_str(), outbox_name.as_str())).copied();
+        let outbox = by_name.get(&(entry.namespace.as_str(), outbox_name.as_str())).map(|outbox| outbox.uid);
         let names = String::from_utf8_lossy(names);
-        for target in names.lines().filter_map(|line| uids.get(&line.split_once('\t')?).copied()) {
+        let targets = names.lines().filter_map(|line| by_name.get(&line.split_once('\t')?).copied());
+        for target in targets.flat_map(|target| target.parts().map(|(_, uid)| uid).chain([target.uid])) {
             ways.insert((source.topic, target));
             ways.extend(outbox.into_iter().flat_map(|outbox| [(source.topic, outbox), (outbox, target)]));
         }
@@ -199,7 +200,8 @@ impl<'a> PassFilter<'a> {
         let unreadable = |_| status::internal("a row of a checkpoint does not decode");
         if key.first() == Some(&rows::RESTORE) {
             let row = RestoreRow::decode(value.clone()).map_err(unreadable)?;
-            self.hidden = Some(row).filter(|row| row.phase == 1);
+            self.hidden =
+                Some(row).filter(|row| row.phase == 1 || row.copy_state() == rows::CopyState::Following);
             return Ok(self.hidden.is_none());
         }
         // Access rules belong to one cluster, and password hashes must not be readable in a backup.

@@ -46,6 +46,14 @@ pub fn dedup_hash(id: &str) -> Option<Id128> {
     Some(Id128::from_bytes(half))
 }
 
+/// The hash of a deduplication id in a partitioned queue. Another ordering group may be in another part, so
+/// an id counts within its group, wherever that is. It is stored, too.
+#[must_use]
+pub fn dedup_hash_in_group(id: Id128, group: &[u8]) -> Id128 {
+    let hash = Sha256::new().chain_update(id.to_bytes()).chain_update(group).finalize();
+    Id128::from_bytes(hash[..16].try_into().expect("SHA-256 has 32 bytes"))
+}
+
 /// Checks the name of a queue.
 ///
 /// # Errors
@@ -179,6 +187,7 @@ pub fn queue_info_to_proto(
         dropped_total: info.dropped_total,
         last_consumer: None,
         last_consumer_left_ms: 0,
+        parts: Vec::new(),
         parked: info.parked_count,
         leaving: info.leaving_count,
         dead_lettered_total: info.dead_letter_total,

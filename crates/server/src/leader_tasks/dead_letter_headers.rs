@@ -16,6 +16,7 @@ use phalanx_state_machine::command::TransferTimes;
 use phalanx_state_machine::ids::{QueueUid, Sequence};
 use phalanx_state_machine::limits::{FORWARD_HOPS_MAX, HOPS_MAX, PAYLOAD_OVERHEAD_BYTES_MAX};
 use phalanx_state_machine::machine::{OutboxMessage, TransferInfo};
+use phalanx_state_machine::parts::Part;
 use phalanx_state_machine::reply::LeaveReason;
 use phalanx_state_machine::wall_clock::WallClock;
 use prost::Message as _;
@@ -66,6 +67,17 @@ pub struct SourcePosition<'a> {
     pub uid: QueueUid,
     /// Sequence of the message.
     pub sequence: Sequence,
+}
+
+impl<'a> SourcePosition<'a> {
+    /// A message that leaves a part has left its partitioned queue. Only parts have such high sequences.
+    #[must_use]
+    pub fn new(queue: &'a str, uid: QueueUid, sequence: Sequence) -> Self {
+        match Part::parse(queue).filter(|part| sequence >= part.first_sequence()) {
+            Some(part) => Self { queue: part.whole, uid: uid.saturating_sub(part.number.into()), sequence },
+            None => Self { queue, uid, sequence },
+        }
+    }
 }
 
 /// The payload of a message that has left a queue, with its headers updated. Moved messages get headers only

@@ -279,6 +279,14 @@ struct TargetSettings {
     /// For messages without a delay of their own.
     delay_ms: u64,
     forward_dedup_by: String,
+    is_part: bool,
+}
+
+impl TargetSettings {
+    fn dedup_hash(&self, id: &str, group: &[u8]) -> Option<phalanx_state_machine::ids::Id128> {
+        let hash = convert::dedup_hash(id)?;
+        Some(if self.is_part { convert::dedup_hash_in_group(hash, group) } else { hash })
+    }
 }
 
 fn target_shard(state: &NodeState, target: QueueUid) -> Result<(RaftGroupId, TargetSettings), Status> {
@@ -295,7 +303,14 @@ fn target_shard(state: &NodeState, target: QueueUid) -> Result<(RaftGroupId, Tar
             }
             Some(entry) => {
                 let forward_dedup_by = entry.settings.forward_dedup_by.clone();
-                Ok((entry.group, TargetSettings { delay_ms: entry.settings.delay_ms, forward_dedup_by }))
+                Ok((
+                    entry.group,
+                    TargetSettings {
+                        delay_ms: entry.settings.delay_ms,
+                        forward_dedup_by,
+                        is_part: entry.part().is_some(),
+                    },
+                ))
             }
             None if catalog.is_some_and(|catalog| catalog.is_deleted(target)) => {
                 Err(status::new(Reason::QueueGone, "the target queue was deleted"))
@@ -343,8 +358,8 @@ async fn read_page(
             }
             _ => None,
         };
-        let dedup_hash = id.and_then(|id| convert::dedup_hash(&id));
-        let source = SourcePosition { queue: &page.source_name, uid: page.source, sequence: next.sequence };
+        let dedup_hash = id.and_then(|id| target.dedup_hash(&id, &next.group));
+        let source = SourcePosition::new(&page.source_name, page.source, next.sequence);
         let OutboxMessage { number: sequence, group, priority, transfer_info: mark, .. } = next;
         let mark = mark.map(|mark| TransferInfo {
             left_ms: wall.wall_ms(mark.left_ms),

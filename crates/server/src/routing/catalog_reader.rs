@@ -62,7 +62,7 @@ pub async fn find_entry_local(
 }
 
 /// Up to `count` rows of one kind and namespace, sorted by name, after the name `after`. Rows that may not be
-/// seen are left out. Holds the catalog's lock only for one page at a time.
+/// seen, and parts, are left out. Holds the catalog's lock only for one page at a time.
 pub fn list_visible<R>(
     replica: &Replica,
     (kind, namespace): (QueueKind, &str),
@@ -72,12 +72,15 @@ pub fn list_visible<R>(
 ) -> Vec<R> {
     let (mut found, mut after) = (Vec::new(), after.to_owned());
     loop {
-        let rows: Vec<(String, R)> = replica.group.read(|machine| {
+        let rows: Vec<(String, Option<R>)> = replica.group.read(|machine| {
             let rows = machine.catalog_state().map(|catalog| catalog.list(kind, namespace, &after, count));
-            rows.unwrap_or_default().into_iter().map(|entry| (entry.name.clone(), out(entry))).collect()
+            rows.unwrap_or_default()
+                .into_iter()
+                .map(|entry| (entry.name.clone(), entry.part().is_none().then(|| out(entry))))
+                .collect()
         });
         let next = rows.last().filter(|_| rows.len() == count).map(|(name, _)| name.clone());
-        found.extend(rows.into_iter().filter(|(name, _)| is_visible(name)).map(|(_, row)| row));
+        found.extend(rows.into_iter().filter(|(name, _)| is_visible(name)).filter_map(|(_, row)| row));
         found.truncate(count);
         match next {
             Some(name) if found.len() < count => after = name,

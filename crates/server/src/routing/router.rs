@@ -67,12 +67,14 @@ pub async fn resolve(
     // Each call about messages comes here, so the row is not copied: it may have large annotations.
     let known = state.catalog().group.read(|machine| {
         let entry = machine.catalog_state()?.lookup(namespace, queue)?;
-        (entry.state() == QueueState::Live).then(|| (entry.uid, entry.group, entry.settings.clone()))
+        (entry.state() == QueueState::Live && !entry.is_partitioned())
+            .then(|| (entry.uid, entry.group, entry.settings.clone()))
     });
     let (uid, group, settings) = match known {
         Some(known) => known,
         None => {
             let entry = find_queue_at_leader(state, namespace, queue).await?;
+            check_has_one_shard(&entry)?;
             (entry.uid, entry.group, entry.settings)
         }
     };
@@ -86,6 +88,15 @@ pub async fn resolve(
             // deleted.
             Ok(Route::Local(LocalQueue { replica, uid, settings: in_force.unwrap_or(settings) }))
         }
+    }
+}
+
+/// Refuses a partitioned queue, whose own row has no messages.
+pub(crate) fn check_has_one_shard(entry: &QueueEntry) -> Result<(), Status> {
+    if entry.is_partitioned() {
+        Err(status::queue_partitioned(&entry.name, entry.settings.parts))
+    } else {
+        Ok(())
     }
 }
 

@@ -26,7 +26,7 @@ impl NodeStats {
     /// The sum of the queues in these views, ending with a sample for now. Empty if there is no queue.
     pub async fn history_sum(&self, views: &[ShardView]) -> Vec<HistorySample> {
         let shards: Vec<_> =
-            views.iter().filter(|view| view.totals().queues > 0).map(ShardView::shard).collect();
+            views.iter().filter(|view| view.rows().next().is_some()).map(ShardView::shard).collect();
         if shards.is_empty() {
             return Vec::new();
         }

@@ -6,7 +6,9 @@
 
 mod dead_letter_targets;
 pub mod history_sum;
+pub(crate) mod load_meter;
 mod node_history;
+pub mod part_sums;
 mod queue_history;
 mod reading;
 mod sample_ring;
@@ -22,6 +24,7 @@ use phalanx_state_machine::command::QueueKind;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use phalanx_state_machine::limits::OUTBOX_PREFIX;
 use phalanx_state_machine::machine::QueueActivity;
+use phalanx_state_machine::parts::Part;
 
 use crate::platform::clock::Clock;
 use crate::replica::Replica;
@@ -127,7 +130,9 @@ fn walk_kept_ms(queue_count: usize) -> i64 {
 
 /// Whether users know it as a queue.
 fn is_listed(queue: &QueueActivity<'_>) -> bool {
-    queue.kind != QueueKind::Binding && !queue.numbers.name.starts_with(OUTBOX_PREFIX)
+    // A partitioned queue gets the sums of its parts.
+    let is_partitioned = queue.parts != 0 && Part::parse(queue.numbers.name).is_none();
+    queue.kind != QueueKind::Binding && !queue.numbers.name.starts_with(OUTBOX_PREFIX) && !is_partitioned
 }
 
 /// Reads all listed queues of a shard in slices. `read` runs while the machine is locked, and `take` gets its

@@ -197,6 +197,7 @@ impl CopiedQueue {
             delivered_total: numbers.delivered_total,
             acked_total: numbers.acked_total,
             read_at_ms: context.now.wall_ms,
+            parts: queue.parts,
             ..v1::QueueStats::default()
         };
         let symptoms = QueueSymptoms {
@@ -219,7 +220,9 @@ impl ShardWalk {
             for (index, row) in self.rows_of(&viewer.namespace).iter().enumerate() {
                 if is_visible(&row.name) {
                     visible.indexes.push(index);
-                    visible.totals.add_queue(row);
+                    if row.parts == 0 {
+                        visible.totals.add_queue(row);
+                    }
                 }
             }
             let (visible, mut views) = (Arc::new(visible), self.views.lock());
@@ -254,7 +257,7 @@ impl ShardView {
         self.visible.indexes.iter().map(|index| &all[*index])
     }
 
-    /// The totals of the rows.
+    /// The totals of the rows, without parts.
     #[must_use]
     pub fn totals(&self) -> &v1::QueueTotals {
         &self.visible.totals

@@ -37,6 +37,7 @@ impl Catalog {
         topic: &QueueEntry,
         command: &CreateQueue,
     ) -> Result<QueueUid, Rejection> {
+        self.check_target_has_no_parts(&command.namespace, &command.target, "a binding")?;
         let is_new = self.lookup(&command.namespace, &command.name).is_none();
         let target = self.lookup(&command.namespace, &command.target).filter(|target| {
             let state =

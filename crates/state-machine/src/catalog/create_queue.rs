@@ -1,4 +1,4 @@
-//! `CreateQueue`: a row in `creating`, on the shard with the fewest queues.
+//! `CreateQueue`: a row in `creating`, on the shard with the least load.
 
 use super::annotations::check_same_annotations;
 use super::policies::ResolvedSettings;
@@ -18,6 +18,7 @@ impl Catalog {
         annotations: &Annotations,
     ) -> Result<Reply, Rejection> {
         check_command(command)?;
+        self.check_parts_are_free(command)?;
         let (topic, source) = match command.kind() {
             QueueKind::Subscription | QueueKind::Binding => {
                 self.source_of(command).map(|(topic, source)| (Some(topic), Some(source)))?
@@ -43,7 +44,7 @@ impl Catalog {
         settings::check_kind(command.kind(), &settings).map_err(Rejection::Invalid)?;
         // A migration would leave behind a queue that its shard does not know yet.
         let host = topic.as_ref().or(neighbour.as_ref());
-        if known.is_none() && host.is_some_and(|host| self.is_moving(host.colocation_uid())) {
+        if known.is_none() && host.is_some_and(|host| self.is_closed(host.colocation_uid())) {
             return Err(Rejection::Moved);
         }
         if let Some(entry) = known {
@@ -55,7 +56,7 @@ impl Catalog {
                 None => Ok(Reply::Queue(Box::new(entry))),
             };
         }
-        let mut entry = QueueEntry {
+        let entry = QueueEntry {
             namespace: command.namespace.clone(),
             name: command.name.clone(),
             group: self.shard_for_new(host)?,
@@ -73,14 +74,24 @@ impl Catalog {
             annotations: annotations.clone(),
             colocated_with: self.colocation_for_new(&command.name, neighbour.as_ref()),
             owner,
+            is_balanced: topic.is_none() && self.balances_new(neighbour.as_ref()),
             topic: topic
                 .filter(|_| self.creates_standalone(command))
                 .map(|topic| Box::new(TopicName { namespace: topic.namespace, name: topic.name })),
             ..QueueEntry::default()
         };
+        self.add_queue(entry)
+    }
+
+    /// Gives a new row its uid, and adds it.
+    fn add_queue(&mut self, mut entry: QueueEntry) -> Result<Reply, Rejection> {
         self.check_quota(&entry.namespace, std::slice::from_ref(&entry))?;
-        entry.uid = self.assign_uid(&command.name);
+        if entry.is_partitioned() {
+            return self.create_partitioned(entry);
+        }
+        entry.uid = self.assign_uid(&entry.name);
         self.put_queue(entry.clone());
+        self.outdate_move_of(entry.colocated_with);
         self.follow_dead_letter_target(&entry);
         self.follow_forward_target(&entry.namespace, &entry.name);
         Ok(Reply::Queue(Box::new(entry)))
@@ -113,11 +124,6 @@ impl Catalog {
         self.check_queue_count(1)?;
         let group = host.map(|host| host.group).or_else(|| self.least_loaded_shard());
         group.ok_or_else(|| Rejection::Invalid("the cluster has no shards yet: bootstrap it first".into()))
-    }
-
-    /// The shard with the fewest queues, those in deletion included; of several the lowest id.
-    fn least_loaded_shard(&self) -> Option<RaftGroupId> {
-        self.queue_counts.iter().min_by_key(|&(group, count)| (count, group)).map(|(group, _)| *group)
     }
 }
 

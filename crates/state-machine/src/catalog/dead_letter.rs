@@ -9,6 +9,7 @@ use super::{Catalog, QueueEntry, QueueState};
 use crate::command::{QueueKind, QueueSettings};
 use crate::ids::QueueUid;
 use crate::limits::OWN_DEAD_LETTER_SUFFIX;
+use crate::parts::Part;
 use crate::reply::Rejection;
 
 impl QueueEntry {
@@ -20,18 +21,19 @@ impl QueueEntry {
             && self.name.ends_with(OWN_DEAD_LETTER_SUFFIX)
     }
 
-    pub(super) fn is_dead_letter_namesake(&self) -> bool {
-        self.name.ends_with(OWN_DEAD_LETTER_SUFFIX) && !self.is_own_dead_letter_queue()
+    pub(super) fn is_namesake(&self) -> bool {
+        (self.name.ends_with(OWN_DEAD_LETTER_SUFFIX) && !self.is_own_dead_letter_queue())
+            || (self.settings.parts == 0 && Part::parse(&self.name).is_some())
     }
 }
 
 impl Catalog {
-    /// What is named like a queue's own dead-letter queue without being one.
-    pub fn dead_letter_namesakes(&self) -> impl Iterator<Item = &QueueEntry> {
-        self.dead_letter_namesakes.iter().filter_map(|uid| self.queue(*uid))
+    /// What is named like a queue's own dead-letter queue, or like a part, without being one.
+    pub fn namesakes(&self) -> impl Iterator<Item = &QueueEntry> {
+        self.namesakes.iter().filter_map(|uid| self.queue(*uid))
     }
 
-    /// Changes whenever [`Self::dead_letter_namesakes`] does.
+    /// Changes whenever [`Self::namesakes`] does.
     #[must_use]
     pub fn namesakes_digest(&self) -> u64 {
         self.namesakes_digest
@@ -66,6 +68,7 @@ impl Catalog {
         before: Option<&QueueSettings>,
     ) -> Result<QueueSettings, Rejection> {
         let mut settings = self.with_dead_letter_uid(namespace, settings, before)?;
+        self.check_target_has_no_parts(namespace, &settings.forward_to, "forward_to")?;
         settings.forward_to_uid = self.forward_target(namespace, &settings.forward_to);
         if topic.is_some() && is_standalone_name(name) && settings.dead_letter_uid != 0 {
             settings.dead_letter_deleted = self.is_deleted(settings.dead_letter_uid);
@@ -94,6 +97,7 @@ impl Catalog {
         if wanted.is_empty() {
             return Ok(QueueSettings { dead_letter_uid: 0, ..settings });
         }
+        self.check_target_has_no_parts(namespace, wanted, "dead_letter")?;
         let target = self.lookup(namespace, wanted).filter(|target| {
             matches!(target.kind(), QueueKind::Queue | QueueKind::Topic) && !target.is_deleted()
         });

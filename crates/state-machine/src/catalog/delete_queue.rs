@@ -18,6 +18,7 @@ impl Catalog {
         if entry.kind != command.kind || (command.uid != 0 && entry.uid != command.uid) {
             return Err(Rejection::NotFound);
         }
+        entry.check_is_no_part()?;
         if !entry.is_deleted() && self.is_log_needed(entry.uid) {
             let topic = entry.clone();
             let deleted: Vec<QueueEntry> =
@@ -29,7 +30,11 @@ impl Catalog {
             return Ok(reply);
         }
         let topic = entry.standalone_topic();
-        let dependents = self.subscriptions(entry).map(|one| one.uid).chain(self.owned_by(entry));
+        let dependents = self
+            .subscriptions(entry)
+            .chain(self.parts_of(entry))
+            .map(|one| one.uid)
+            .chain(self.owned_by(entry));
         let uids: Vec<QueueUid> = dependents.chain([entry.uid]).collect();
         let deleting =
             |entry: &QueueEntry| QueueEntry { state: QueueState::Deleting.into(), ..entry.clone() };

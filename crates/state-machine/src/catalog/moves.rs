@@ -8,13 +8,15 @@
 
 use super::{Catalog, Migration, PreviousShard, QueueEntry, QueueState, invalid};
 use crate::command::{MoveQueue, MoveStep, QueueKind, RaiseLevel, StepMove};
-use crate::feature_level::{LEVEL, MIGRATION_LEVEL};
+use crate::feature_level::{LEVEL, LIVE_MOVES_LEVEL, MIGRATION_LEVEL};
 use crate::ids::{QueueUid, TimestampMs};
 use crate::limits::OUTBOX_PREFIX;
 use crate::reply::{Rejection, Reply};
 
 /// Longest `move_failure`, bytes.
 const MOVE_FAILURE_BYTES_MAX: usize = 255;
+/// Subscriptions and bindings that may be created during one attempt at a live move.
+const NEW_SUBSCRIPTIONS_MAX: u64 = 128;
 
 /// Whether the name is that of an outbox. It stays on its shard, whose queues share it.
 fn is_outbox(name: &str) -> bool {
@@ -23,7 +25,8 @@ fn is_outbox(name: &str) -> bool {
 
 impl QueueEntry {
     /// Identifies the queues and topics that always share a shard: the uid of the first one.
-    pub(super) fn colocation_uid(&self) -> QueueUid {
+    #[must_use]
+    pub fn colocation_uid(&self) -> QueueUid {
         if self.colocated_with == 0 { self.uid } else { self.colocated_with }
     }
 }
@@ -48,11 +51,49 @@ impl Catalog {
         Ok(Reply::Done)
     }
 
-    /// Begins to move a queue or topic to another shard.
+    /// An operator's move. It goes before the balancer's, and the queue stays where it was put. Naming the
+    /// present shard cancels a live move.
     pub(super) fn move_queue(
         &mut self,
         now_ms: TimestampMs,
         command: &MoveQueue,
+    ) -> Result<Reply, Rejection> {
+        let moving = self.migrating().next().cloned();
+        if let Some(moving) = moving {
+            if moving.migration.map_or(moving.is_balanced, |migration| migration.is_automatic) {
+                self.cancel_move(moving, "an operator moved a queue");
+                // The caller repeats it, until that move has ended.
+                return Err(Rejection::Moved);
+            }
+            let stays = (&moving.namespace, &moving.name, moving.group)
+                == (&command.namespace, &command.name, command.shard);
+            if stays && moving.migration.is_some_and(|migration| migration.is_live) {
+                self.cancel_move(moving, "the move was cancelled");
+                return Ok(Reply::Done);
+            }
+        }
+        let mut reply = self.begin_move(now_ms, command, false)?;
+        if let Reply::Queue(entry) = &mut reply {
+            entry.is_balanced = false;
+            self.set_balanced(entry.uid, false)?;
+        }
+        Ok(reply)
+    }
+
+    /// Does nothing once the shard was switched.
+    pub(super) fn cancel_move(&mut self, mut entry: QueueEntry, why: &str) {
+        if let Some(migration) = entry.migration.as_mut().filter(|migration| !migration.given_up) {
+            migration.given_up = true;
+            self.put_queue(QueueEntry { move_failure: why.to_owned(), ..entry });
+        }
+    }
+
+    /// Begins to move a queue or topic to another shard.
+    pub(super) fn begin_move(
+        &mut self,
+        now_ms: TimestampMs,
+        command: &MoveQueue,
+        is_automatic: bool,
     ) -> Result<Reply, Rejection> {
         let entry = self.lookup(&command.namespace, &command.name);
         let entry = entry.filter(|entry| entry.state() != QueueState::Deleting).ok_or(Rejection::NotFound)?;
@@ -68,11 +109,19 @@ impl Catalog {
         if matches!(entry.kind(), QueueKind::Subscription | QueueKind::Binding) {
             return Err(invalid("a subscription or binding is on its topic's shard: move the topic"));
         }
+        if let Some((part, _)) = entry.parts().next() {
+            return Err(invalid(format!(
+                "the parts of a partitioned queue move one by one: name one, like {part}"
+            )));
+        }
         if is_outbox(&entry.name) {
             return Err(invalid("this queue belongs to its shard"));
         }
         if command.shard == 0 || !self.groups.contains_key(&command.shard) {
             return Err(invalid(format!("there is no shard {}", command.shard)));
+        }
+        if !self.open_shards().contains(&command.shard) {
+            return Err(invalid(format!("shard {} is still being added: try again", command.shard)));
         }
         if entry.migration.as_ref().is_some_and(|moving| moving.shard == command.shard && !moving.given_up) {
             return row(entry);
@@ -88,7 +137,13 @@ impl Catalog {
         }
         self.end_restore()?;
         let entry = self.queue(uid).ok_or(Rejection::NotFound)?;
-        let migration = Migration { shard: command.shard, begun_ms: now_ms, ..Migration::default() };
+        let migration = Migration {
+            shard: command.shard,
+            begun_ms: now_ms,
+            is_live: self.level() >= LIVE_MOVES_LEVEL,
+            is_automatic,
+            ..Migration::default()
+        };
         let entry = QueueEntry { migration: Some(migration), move_failure: String::new(), ..entry.clone() };
         self.put_queue(entry.clone());
         row(&entry)
@@ -104,17 +159,32 @@ impl Catalog {
     }
 
     /// Everything that migrates with a queue or topic, itself included.
-    fn migrating_with(&self, entry: &QueueEntry) -> impl Iterator<Item = &QueueEntry> {
+    pub fn migrating_with(&self, entry: &QueueEntry) -> impl Iterator<Item = &QueueEntry> {
         self.colocated_queues(entry).flat_map(|one| std::iter::once(one).chain(self.subscriptions(one)))
     }
 
-    fn migrating(&self) -> impl Iterator<Item = &QueueEntry> {
+    /// The queue or topic that migrates, or has not left its previous shard yet.
+    pub fn migrating(&self) -> impl Iterator<Item = &QueueEntry> {
         self.migrating.iter().filter_map(|uid| self.queue(*uid))
     }
 
-    /// Whether one of these queues is migrating: a queue that is created beside it now would stay behind.
-    pub(super) fn is_moving(&self, colocation_uid: QueueUid) -> bool {
-        self.migrating().any(|entry| entry.migration.is_some() && entry.colocation_uid() == colocation_uid)
+    /// Whether one of these queues is closed for its whole migration: nothing can be created beside it.
+    pub(super) fn is_closed(&self, colocation_uid: QueueUid) -> bool {
+        self.migrating().any(|entry| {
+            entry.migration.is_some_and(|moving| !moving.is_live) && entry.colocation_uid() == colocation_uid
+        })
+    }
+
+    /// Has a live move of these queues begin again, since there are more of them now.
+    pub(super) fn outdate_move_of(&mut self, colocation_uid: QueueUid) {
+        let moving = self.migrating().find(|entry| entry.colocation_uid() == colocation_uid).cloned();
+        if let Some(mut entry) = moving
+            && let Some(migration) = entry.migration.as_mut().filter(|migration| migration.is_live)
+        {
+            migration.is_outdated = true;
+            self.put_queue(entry);
+            self.cancel_forbidden_move();
+        }
     }
 
     /// Has a queue or topic, and all that share its shard, always share it with those of `colocation_uid`,
@@ -130,11 +200,12 @@ impl Catalog {
         {
             return Ok(Reply::Queue(Box::new(entry)));
         }
-        if self.is_moving(colocation_uid) || self.is_moving(entry.colocation_uid()) {
+        if self.is_closed(colocation_uid) || self.is_closed(entry.colocation_uid()) {
             return Err(Rejection::Moved);
         }
         let all: Vec<QueueEntry> = self.colocated_queues(&entry).cloned().collect();
         all.into_iter().for_each(|one| self.put_queue(QueueEntry { colocated_with: colocation_uid, ..one }));
+        self.outdate_move_of(colocation_uid);
         Ok(Reply::Queue(Box::new(QueueEntry { colocated_with: colocation_uid, ..entry })))
     }
 
@@ -163,10 +234,23 @@ impl Catalog {
         match (step, migration.given_up) {
             (MoveStep::Begin, false) => {
                 // Its rows get keys with uids that no queue has, one for each queue that migrates.
-                let count = self.migrating_with(&self.queues[&command.uid]).count() as u64;
+                let root = &self.queues[&command.uid];
+                let mut count = self.migrating_with(root).count() as u64;
+                if migration.is_live {
+                    let has_topic = self.colocated_queues(root).any(|one| one.kind() == QueueKind::Topic);
+                    count += if has_topic { NEW_SUBSCRIPTIONS_MAX } else { 0 };
+                    migration.attempts = migration.attempts.saturating_add(1);
+                    migration.is_outdated = false;
+                    migration.copied_bytes = 0;
+                }
                 let number = self.last_uid.max(1);
                 (migration.id, migration.row_uids_through) = (number, number + count);
                 self.replace_header(&super::rows::HeaderRow { last_uid: number + count, ..self.header() });
+            }
+            (MoveStep::Progress, _) if migration.is_live => migration.copied_bytes = command.copied_bytes,
+            (MoveStep::Progress, _) => return Err(Rejection::Unsupported),
+            (MoveStep::Switch, false) if migration.is_outdated => {
+                return Err(invalid("a queue was created beside it meanwhile"));
             }
             (MoveStep::Switch, false) => return Ok(self.switch_shard(entry)),
             (MoveStep::GiveUp, _) => {

@@ -110,13 +110,16 @@ impl Namespace {
 /// Whether a queue counts in the quota. Outboxes of transactions do not: nodes create them where they are
 /// needed.
 pub(super) fn counts_in_quota(entry: &QueueEntry) -> bool {
-    !entry.name.starts_with(OUTBOX_PREFIX)
+    // Parts count in their partitioned queue.
+    !entry.name.starts_with(OUTBOX_PREFIX) && entry.part().is_none()
 }
 
 /// The bytes of a queue that count in the quota. Messages of subscriptions count in their topics.
 pub(super) fn quota_bytes(entry: &QueueEntry) -> u64 {
     match entry.kind() {
-        QueueKind::Queue | QueueKind::Topic if counts_in_quota(entry) => entry.settings.bytes_max,
+        QueueKind::Queue | QueueKind::Topic if counts_in_quota(entry) => {
+            entry.settings.bytes_max.saturating_mul(entry.settings.parts.max(1).into())
+        }
         _ => 0,
     }
 }

@@ -49,6 +49,9 @@ impl Catalog {
         if owner.kind() != QueueKind::Queue || command.kind() != QueueKind::Queue {
             return Err(invalid("only queues have owners, and only queues are owners"));
         }
+        if owner.part().is_some() {
+            return Err(invalid("a part is no owner: name its partitioned queue"));
+        }
         if !owner.owner.is_empty() {
             return Err(invalid(format!("{name:?} has an owner itself: name that one, {:?}", owner.owner)));
         }

@@ -20,6 +20,7 @@ use crate::command::{DeletePolicy, PutPolicy, QueueKind, QueueSettings};
 use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, MANY_QUEUES_LEVEL};
 use crate::ids::QueueUid;
 use crate::limits::{self, POLICIES_MAX, POLICY_QUEUES_MAX};
+use crate::parts::whole_name;
 use crate::reply::{Rejection, Reply};
 
 /// Field number of [`QueueSettings::dead_letter`].
@@ -120,6 +121,7 @@ impl RankedPolicies {
 
     /// The settings of a queue with these own settings.
     pub(super) fn resolve(&self, name: &str, own: &QueueSettings) -> ResolvedSettings {
+        let name = whole_name(name, own);
         let mut all_fields = fields_of(own);
         let mut policies = Vec::new();
         let is_exempt = name.starts_with(limits::OUTBOX_PREFIX)
@@ -188,6 +190,9 @@ pub fn check_policy(policy: &PutPolicy) -> Result<(), String> {
     Pattern::parse(&policy.pattern).map_err(|why| format!("pattern {:?}: {why}", policy.pattern))?;
     if policy.settings == QueueSettings::default() {
         return Err("a policy that sets nothing: give it a setting".into());
+    }
+    if policy.settings.parts != 0 {
+        return Err("parts is fixed when a queue is created: no policy sets it".into());
     }
     if policy.settings.clone().with_fixed_of(&QueueSettings::default()) != policy.settings {
         return Err(
@@ -284,7 +289,10 @@ impl Catalog {
         let ranked = RankedPolicies::new(others.chain(now).cloned(), self.level());
         let names =
             self.namespaces.get(namespace).map(|names| names.of_kind(QueueKind::Queue, Bound::Unbounded));
-        let fits = |(queue, _): &(&str, _)| touched.policies.iter().any(|one| one.pattern.matches(queue));
+        let fits = |&(queue, uid): &(&str, QueueUid)| {
+            let queue = self.queue(uid).map_or(queue, |entry| whole_name(&entry.name, &entry.settings));
+            touched.policies.iter().any(|one| one.pattern.matches(queue))
+        };
         // A policy can always be deleted, however many queues have come since it was put.
         let count_max = if now.is_some() { POLICY_QUEUES_MAX } else { QUEUES_MAX };
         let matching: Vec<_> = names.into_iter().flatten().filter(fits).take(count_max + 1).collect();

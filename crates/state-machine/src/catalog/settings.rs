@@ -108,6 +108,7 @@ pub fn check_kind(kind: QueueKind, settings: &QueueSettings) -> Result<(), Strin
             return Err(format!("{name} is a setting of a {}, not of a {}", of.noun(), kind.noun()));
         }
     }
+    super::parts::check_settings(settings)?;
     if settings.strict && !settings.fair_by.is_empty() {
         return Err("fair_by changes the order of messages, and a strict queue keeps it: choose one".into());
     }

@@ -136,7 +136,8 @@ impl Catalog {
     /// Tells the standalone subscriptions whose dead letters go to the name of `target` that it was created
     /// or deleted.
     pub(super) fn follow_dead_letter_target(&mut self, target: &QueueEntry) {
-        if target.source.is_some() || self.standalone.by_dead_letter.is_empty() {
+        if target.source.is_some() || target.settings.parts != 0 || self.standalone.by_dead_letter.is_empty()
+        {
             return;
         }
         let key = |uid| (target.namespace.clone(), target.name.clone(), uid);

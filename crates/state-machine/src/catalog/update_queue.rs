@@ -24,10 +24,12 @@ impl Catalog {
         if entry.is_deleted() || entry.kind != command.kind || is_other {
             return Err(Rejection::NotFound);
         }
+        entry.check_is_no_part()?;
         settings::check_kind(entry.kind(), &command.settings).map_err(Rejection::Invalid)?;
         let is_of_policy = entry.own_settings.as_ref().is_some_and(|own| own.dead_letter.is_empty())
             && command.settings.dead_letter == entry.settings.dead_letter;
         let wanted = if is_of_policy {
+            self.check_target_has_no_parts(&entry.namespace, &command.settings.forward_to, "forward_to")?;
             let dead_letter_uid = entry.settings.dead_letter_uid;
             let forward_to_uid = self.forward_target(&entry.namespace, &command.settings.forward_to);
             QueueSettings { dead_letter_uid, forward_to_uid, ..command.settings.clone() }
@@ -74,6 +76,7 @@ impl Catalog {
         self.check_quota(&after.namespace, std::slice::from_ref(&after))?;
         if after != *entry {
             self.put_queue(after.clone());
+            self.update_parts(&after);
         }
         Ok(Reply::Queue(Box::new(after)))
     }

@@ -14,6 +14,7 @@ use crate::limits::{
     DEDUP_WINDOW_MAX_MS, EXPIRES_MAX_MS, EXPIRES_MIN_MS, LEASE_DEFAULT_MS, LEASE_MAX_MS, LENGTH_DEFAULT,
     LENGTH_MAX, RESUME_DEFAULT_MS, RESUME_MAX_MS, RESUME_SINGLE_DEFAULT_MS, RETAIN_MAX_MS,
 };
+use crate::parts::PARTS_MAX;
 use crate::reply::LeaveReason;
 
 /// Settings of a queue. 0 in a numeric field means the documented default.
@@ -170,6 +171,9 @@ pub struct QueueSettings {
     /// Of a topic: the longest time to live of a new message, ms; 0 = no limit.
     #[prost(uint64, tag = "67")]
     pub message_ttl_ms: u64,
+    /// Of a partitioned queue and of each of its parts, fixed at creation: the number of parts.
+    #[prost(uint32, tag = "70")]
+    pub parts: u32,
 }
 
 /// What happens when a queue is full.
@@ -295,6 +299,7 @@ pub const SETTING_RULES: &[SettingRule] = {
         rule("requires_group", Consumers, |s| s.requires_group.into()).since_level(9),
         rule("forward_dedup_by", Senders, |s| text_value(&s.forward_dedup_by)).since_level(9),
         rule("message_ttl_ms", Only(Topic), |s| s.message_ttl_ms).since_level(9),
+        rule("parts", Only(Queue), |s| s.parts.into()).at_most(PARTS_MAX as u64).fixed().since_level(9),
     ]
 };
 
@@ -343,6 +348,7 @@ macro_rules! copy_settings {
             batch_by_group: $from.batch_by_group,
             priority_burst: $from.priority_burst,
             shared_receives: $from.shared_receives,
+            parts: $from.parts,
             ignore_groups: $from.ignore_groups,
             expires_counts_sends: $from.expires_counts_sends,
             forward_dedup_by: $from.forward_dedup_by.clone(),
@@ -405,6 +411,7 @@ impl QueueSettings {
             latest_only: made.latest_only,
             ignore_groups: made.ignore_groups,
             keep_scheduled: made.keep_scheduled,
+            parts: made.parts,
             ..self
         }
     }

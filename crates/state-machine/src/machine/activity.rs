@@ -37,9 +37,37 @@ pub struct QueueActivity<'a> {
     pub drops_oldest: bool,
     /// Name of its dead-letter target; empty: none.
     pub dead_letter: &'a str,
+    /// Its setting `parts`.
+    pub parts: u32,
+}
+
+/// What a queue, topic, subscription or binding asks of its shard.
+#[derive(Clone, Copy, Debug)]
+pub struct QueueUsage {
+    /// Its uid.
+    pub uid: QueueUid,
+    /// Messages ever sent to it, plus those ever acknowledged.
+    pub operations_total: u64,
+    /// Payload bytes that it stores. Those of a subscription count for its topic.
+    pub bytes: u64,
 }
 
 impl Machine {
+    /// The usage of up to `count` queues of any kind from the uid `first` on, in rising order.
+    #[must_use]
+    pub fn queue_usage(&self, first: QueueUid, count: usize) -> Vec<QueueUsage> {
+        let later = self.queues.range(first..).take(count).chain(self.topics.range(first..).take(count));
+        let usage = later.map(|(uid, queue)| {
+            let numbers = queue.numbers(None);
+            let bytes = if queue.topic_uid().is_some() { 0 } else { numbers.bytes };
+            QueueUsage { uid: *uid, operations_total: numbers.sent_total + numbers.acked_total, bytes }
+        });
+        let mut usage: Vec<_> = usage.collect();
+        usage.sort_by_key(|queue| queue.uid);
+        usage.truncate(count);
+        usage
+    }
+
     /// All queues, subscriptions and bindings from the uid `first` on, in rising order. Take a few at a time:
     /// no entry is applied meanwhile.
     pub fn queue_activity(&self, first: QueueUid) -> impl Iterator<Item = QueueActivity<'_>> + '_ {

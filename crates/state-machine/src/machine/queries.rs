@@ -109,6 +109,18 @@ impl Machine {
             && self.restoring.is_none()
     }
 
+    /// Whether a message waits that the consumer of this receive may get; `None`: the queue is not here.
+    #[must_use]
+    pub fn has_offer_for(&self, receive: &Receive) -> Option<bool> {
+        Some(self.queues.get(&receive.uid)?.has_offer_for(receive))
+    }
+
+    /// Whether the queue has served a receive with the same request id.
+    #[must_use]
+    pub fn remembers_receive(&self, receive: &Receive, now_ms: TimestampMs) -> bool {
+        self.queues.get(&receive.uid).is_some_and(|queue| queue.remembers(receive, now_ms))
+    }
+
     /// The leases of a consumer, and when they end, machine time.
     pub fn lease_deadlines(
         &self,
@@ -128,7 +140,10 @@ impl Machine {
     /// Take a few at a time: no entry is applied meanwhile.
     pub fn queue_numbers(&self, after: QueueUid) -> impl Iterator<Item = QueueNumbers<'_>> + '_ {
         let later = self.queues.range((Bound::Excluded(after), Bound::Unbounded));
-        later.map(|(_, queue)| queue.numbers(self.topic_of(queue)))
+        // The parts of a partitioned queue have its numbers.
+        later
+            .filter(|(_, queue)| !queue.is_partitioned())
+            .map(|(_, queue)| queue.numbers(self.topic_of(queue)))
     }
 
     /// Whether the leader has a task here: see [`Self::next_replay`], [`Self::next_expired`] and

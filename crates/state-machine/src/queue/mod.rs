@@ -22,10 +22,13 @@ use crate::command::{PutQueue, QueueKind, QueueSettings};
 use crate::effects::Effects;
 use crate::ids::{QueueUid, Sequence, TimestampMs};
 use crate::limits;
+use crate::parts::Part;
 use crate::reply::Reply;
 use crate::wall_clock::{ApplyTime, WallClock};
 
 mod forwarding;
+mod part;
+mod promotion;
 mod topic;
 
 pub mod collections;
@@ -45,7 +48,7 @@ pub(crate) use persist::load::QueueLoader;
 pub(crate) use store::bookkeeping::Counts;
 pub(crate) use store::group_state::GroupStateUpdates;
 pub use store::messages::BodyCheck;
-pub(crate) use store::messages::{SPARSE_DIVISOR, SearchStep};
+pub(crate) use store::messages::{IndexSpan, SPARSE_DIVISOR, SearchStep};
 pub(crate) use topic::binding::{check_transfer, into_resident_transfer};
 pub(crate) use topic::copies::NO_PAST_COPIES;
 pub use topic::log_view::{LogView, OffsetMessage};
@@ -130,10 +133,13 @@ impl Queue {
     /// A queue whose rows have a uid of their own.
     fn with_row_uid(put: &PutQueue, row_uid: QueueUid) -> Self {
         let role = Role::new(put);
-        let first_token = put.first_token.clamp(1, limits::FIRST_TOKEN_MAX);
+        let (first_sequence, first_token) = match Part::of(&put.name, &put.settings) {
+            Some(part) => (part.first_sequence(), part.first_token(put.uid)),
+            None => (1, put.first_token.clamp(1, limits::FIRST_TOKEN_MAX)),
+        };
         Self {
             definition: Definition::new(put, row_uid),
-            messages: Messages::new(role.order(&put.settings), first_token),
+            messages: Messages::new(role.order(&put.settings), first_sequence, first_token),
             role,
             totals: Totals::default(),
             idle_expiry: IdleExpiry::default(),
@@ -203,6 +209,11 @@ impl Queue {
         self.definition.row_uid()
     }
 
+    /// Only for a queue that has no rows yet.
+    pub(crate) fn set_row_uid(&mut self, row_uid: QueueUid) {
+        self.definition.set_row_uid(row_uid);
+    }
+
     /// Namespace and name, for people and for the catalog.
     pub(crate) fn full_name(&self) -> (&str, &str) {
         self.definition.full_name()
@@ -250,7 +261,7 @@ impl Queue {
             || self.must_forward()
             || self.lacks_expiry_timer();
         let own =
-            [self.forget_due_ms(), self.retain_due_ms(), self.idle_expiry_due_ms(), at_once.then_some(0)];
+            [self.forget_due_ms(0), self.retain_due_ms(), self.idle_expiry_due_ms(), at_once.then_some(0)];
         let first = [lease, delay, expiry, consumer, trial].into_iter().chain(own).flatten().min();
         let Some((hold_ms, _)) = self.consumers.first_hold_deadline() else { return first };
         Some(first.map_or(hold_ms, |first| first.min(hold_ms)))

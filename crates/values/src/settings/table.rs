@@ -326,6 +326,15 @@ pub static SETTINGS: &[Setting] = &[
         ..setting!(ignore_groups in extra, "ignore-groups": Switch of queue, subscription)
     },
     Setting {
+        label: "Parts",
+        level: 9,
+        is_fixed: true,
+        max: Some(64),
+        help: "Spread the queue over this many shards. Limits then apply to each part. Fixed at creation",
+        guide: "makes a [partitioned queue](partitioned-queues.md); limits then apply to each part",
+        ..setting!(parts in extra, "parts": Count of queue)
+    },
+    Setting {
         label: "Requires a group",
         level: 9,
         help: "A message without an ordering key goes to the dead-letter target, if there is one",

@@ -102,7 +102,7 @@ NODE_CHANGE_REPLACE: NodeChange
 NODE_CHANGE_REMOVE: NodeChange
 
 class QueueSettings(_message.Message):
-    __slots__ = ("lease_ms", "strict", "length_max", "bytes_max", "dedup_window_ms", "resume_ms", "body_bytes_max", "expires_ms", "exclusive", "auto_delete", "delay_ms", "group_delay_skip", "ttl_ms", "backoff", "max_deliveries", "exhausted_block", "count_all_deliveries", "dead_letter", "dead_letter_on", "overflow", "single_active", "fair_by", "ready_max", "ready_bytes_max", "ttl_retroactive", "batch_by_group", "priority_burst", "shared_receives", "backoff_on_expiry", "ignore_groups", "forward_to", "expires_counts_sends", "requires_group", "forward_dedup_by")
+    __slots__ = ("lease_ms", "strict", "length_max", "bytes_max", "dedup_window_ms", "resume_ms", "body_bytes_max", "expires_ms", "exclusive", "auto_delete", "delay_ms", "group_delay_skip", "ttl_ms", "backoff", "max_deliveries", "exhausted_block", "count_all_deliveries", "dead_letter", "dead_letter_on", "overflow", "single_active", "fair_by", "ready_max", "ready_bytes_max", "ttl_retroactive", "batch_by_group", "priority_burst", "shared_receives", "backoff_on_expiry", "ignore_groups", "forward_to", "expires_counts_sends", "requires_group", "forward_dedup_by", "parts")
     LEASE_MS_FIELD_NUMBER: _ClassVar[int]
     STRICT_FIELD_NUMBER: _ClassVar[int]
     LENGTH_MAX_FIELD_NUMBER: _ClassVar[int]
@@ -137,6 +137,7 @@ class QueueSettings(_message.Message):
     EXPIRES_COUNTS_SENDS_FIELD_NUMBER: _ClassVar[int]
     REQUIRES_GROUP_FIELD_NUMBER: _ClassVar[int]
     FORWARD_DEDUP_BY_FIELD_NUMBER: _ClassVar[int]
+    PARTS_FIELD_NUMBER: _ClassVar[int]
     lease_ms: int
     strict: bool
     length_max: int
@@ -171,7 +172,8 @@ class QueueSettings(_message.Message):
     expires_counts_sends: bool
     requires_group: bool
     forward_dedup_by: str
-    def __init__(self, lease_ms: _Optional[int] = ..., strict: bool = ..., length_max: _Optional[int] = ..., bytes_max: _Optional[int] = ..., dedup_window_ms: _Optional[int] = ..., resume_ms: _Optional[int] = ..., body_bytes_max: _Optional[int] = ..., expires_ms: _Optional[int] = ..., exclusive: bool = ..., auto_delete: bool = ..., delay_ms: _Optional[int] = ..., group_delay_skip: bool = ..., ttl_ms: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., max_deliveries: _Optional[int] = ..., exhausted_block: bool = ..., count_all_deliveries: bool = ..., dead_letter: _Optional[str] = ..., dead_letter_on: _Optional[_Iterable[_Union[DeadLetterReason, str]]] = ..., overflow: _Optional[_Union[Overflow, str]] = ..., single_active: bool = ..., fair_by: _Optional[str] = ..., ready_max: _Optional[int] = ..., ready_bytes_max: _Optional[int] = ..., ttl_retroactive: bool = ..., batch_by_group: bool = ..., priority_burst: _Optional[int] = ..., shared_receives: bool = ..., backoff_on_expiry: bool = ..., ignore_groups: bool = ..., forward_to: _Optional[str] = ..., expires_counts_sends: bool = ..., requires_group: bool = ..., forward_dedup_by: _Optional[str] = ...) -> None: ...
+    parts: int
+    def __init__(self, lease_ms: _Optional[int] = ..., strict: bool = ..., length_max: _Optional[int] = ..., bytes_max: _Optional[int] = ..., dedup_window_ms: _Optional[int] = ..., resume_ms: _Optional[int] = ..., body_bytes_max: _Optional[int] = ..., expires_ms: _Optional[int] = ..., exclusive: bool = ..., auto_delete: bool = ..., delay_ms: _Optional[int] = ..., group_delay_skip: bool = ..., ttl_ms: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., max_deliveries: _Optional[int] = ..., exhausted_block: bool = ..., count_all_deliveries: bool = ..., dead_letter: _Optional[str] = ..., dead_letter_on: _Optional[_Iterable[_Union[DeadLetterReason, str]]] = ..., overflow: _Optional[_Union[Overflow, str]] = ..., single_active: bool = ..., fair_by: _Optional[str] = ..., ready_max: _Optional[int] = ..., ready_bytes_max: _Optional[int] = ..., ttl_retroactive: bool = ..., batch_by_group: bool = ..., priority_burst: _Optional[int] = ..., shared_receives: bool = ..., backoff_on_expiry: bool = ..., ignore_groups: bool = ..., forward_to: _Optional[str] = ..., expires_counts_sends: bool = ..., requires_group: bool = ..., forward_dedup_by: _Optional[str] = ..., parts: _Optional[int] = ...) -> None: ...
 
 class Backoff(_message.Message):
     __slots__ = ("delay_ms", "growth", "delay_max_ms", "jitter_percent")
@@ -293,16 +295,18 @@ class LookupRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class LookupResponse(_message.Message):
-    __slots__ = ("uid", "version", "kind", "feature_level")
+    __slots__ = ("uid", "version", "kind", "feature_level", "parts")
     UID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     FEATURE_LEVEL_FIELD_NUMBER: _ClassVar[int]
+    PARTS_FIELD_NUMBER: _ClassVar[int]
     uid: int
     version: int
     kind: str
     feature_level: int
-    def __init__(self, uid: _Optional[int] = ..., version: _Optional[int] = ..., kind: _Optional[str] = ..., feature_level: _Optional[int] = ...) -> None: ...
+    parts: int
+    def __init__(self, uid: _Optional[int] = ..., version: _Optional[int] = ..., kind: _Optional[str] = ..., feature_level: _Optional[int] = ..., parts: _Optional[int] = ...) -> None: ...
 
 class PurgeQueueRequest(_message.Message):
     __slots__ = ("namespace", "name", "uid", "keep_in_flight", "forget_deduplication_ids")
@@ -561,7 +565,7 @@ class GetQueueRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class QueueInfo(_message.Message):
-    __slots__ = ("queue", "ready", "leased", "delayed", "bytes", "groups", "oldest_age_ms", "next_sequence", "producers", "sent_total", "acked_total", "delivered_total", "redelivered_total", "consumers", "leader_node", "unseen", "marks", "expired_total", "parked", "leaving", "dead_lettered_total", "priorities", "dropped_total", "last_consumer", "last_consumer_left_ms")
+    __slots__ = ("queue", "ready", "leased", "delayed", "bytes", "groups", "oldest_age_ms", "next_sequence", "producers", "sent_total", "acked_total", "delivered_total", "redelivered_total", "consumers", "leader_node", "unseen", "marks", "expired_total", "parked", "leaving", "dead_lettered_total", "priorities", "dropped_total", "last_consumer", "last_consumer_left_ms", "parts")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
     LEASED_FIELD_NUMBER: _ClassVar[int]
@@ -587,6 +591,7 @@ class QueueInfo(_message.Message):
     DROPPED_TOTAL_FIELD_NUMBER: _ClassVar[int]
     LAST_CONSUMER_FIELD_NUMBER: _ClassVar[int]
     LAST_CONSUMER_LEFT_MS_FIELD_NUMBER: _ClassVar[int]
+    PARTS_FIELD_NUMBER: _ClassVar[int]
     queue: Queue
     ready: int
     leased: int
@@ -612,7 +617,28 @@ class QueueInfo(_message.Message):
     dropped_total: int
     last_consumer: ConsumerInfo
     last_consumer_left_ms: int
-    def __init__(self, queue: _Optional[_Union[Queue, _Mapping]] = ..., ready: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., bytes: _Optional[int] = ..., groups: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., next_sequence: _Optional[int] = ..., producers: _Optional[int] = ..., sent_total: _Optional[int] = ..., acked_total: _Optional[int] = ..., delivered_total: _Optional[int] = ..., redelivered_total: _Optional[int] = ..., consumers: _Optional[_Iterable[_Union[ConsumerInfo, _Mapping]]] = ..., leader_node: _Optional[int] = ..., unseen: _Optional[int] = ..., marks: _Optional[_Iterable[_Union[Mark, _Mapping]]] = ..., expired_total: _Optional[int] = ..., parked: _Optional[int] = ..., leaving: _Optional[int] = ..., dead_lettered_total: _Optional[int] = ..., priorities: _Optional[_Iterable[_Union[PriorityInfo, _Mapping]]] = ..., dropped_total: _Optional[int] = ..., last_consumer: _Optional[_Union[ConsumerInfo, _Mapping]] = ..., last_consumer_left_ms: _Optional[int] = ...) -> None: ...
+    parts: _containers.RepeatedCompositeFieldContainer[PartInfo]
+    def __init__(self, queue: _Optional[_Union[Queue, _Mapping]] = ..., ready: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., bytes: _Optional[int] = ..., groups: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., next_sequence: _Optional[int] = ..., producers: _Optional[int] = ..., sent_total: _Optional[int] = ..., acked_total: _Optional[int] = ..., delivered_total: _Optional[int] = ..., redelivered_total: _Optional[int] = ..., consumers: _Optional[_Iterable[_Union[ConsumerInfo, _Mapping]]] = ..., leader_node: _Optional[int] = ..., unseen: _Optional[int] = ..., marks: _Optional[_Iterable[_Union[Mark, _Mapping]]] = ..., expired_total: _Optional[int] = ..., parked: _Optional[int] = ..., leaving: _Optional[int] = ..., dead_lettered_total: _Optional[int] = ..., priorities: _Optional[_Iterable[_Union[PriorityInfo, _Mapping]]] = ..., dropped_total: _Optional[int] = ..., last_consumer: _Optional[_Union[ConsumerInfo, _Mapping]] = ..., last_consumer_left_ms: _Optional[int] = ..., parts: _Optional[_Iterable[_Union[PartInfo, _Mapping]]] = ...) -> None: ...
+
+class PartInfo(_message.Message):
+    __slots__ = ("name", "uid", "shard", "leader_node", "ready", "leased", "sent_total", "next_sequence")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    UID_FIELD_NUMBER: _ClassVar[int]
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    LEADER_NODE_FIELD_NUMBER: _ClassVar[int]
+    READY_FIELD_NUMBER: _ClassVar[int]
+    LEASED_FIELD_NUMBER: _ClassVar[int]
+    SENT_TOTAL_FIELD_NUMBER: _ClassVar[int]
+    NEXT_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    uid: int
+    shard: int
+    leader_node: int
+    ready: int
+    leased: int
+    sent_total: int
+    next_sequence: int
+    def __init__(self, name: _Optional[str] = ..., uid: _Optional[int] = ..., shard: _Optional[int] = ..., leader_node: _Optional[int] = ..., ready: _Optional[int] = ..., leased: _Optional[int] = ..., sent_total: _Optional[int] = ..., next_sequence: _Optional[int] = ...) -> None: ...
 
 class PriorityInfo(_message.Message):
     __slots__ = ("priority", "oldest_age_ms")
@@ -1383,7 +1409,7 @@ class StatusRequest(_message.Message):
     def __init__(self, node: _Optional[int] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "node", "version", "nodes", "groups", "placements", "rebalancing", "feature_level", "clock", "resources", "health", "scrub")
+    __slots__ = ("cluster_id", "node", "version", "nodes", "groups", "placements", "rebalancing", "feature_level", "clock", "resources", "health", "scrub", "critical_domains", "queue_balance")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -1396,6 +1422,8 @@ class StatusResponse(_message.Message):
     RESOURCES_FIELD_NUMBER: _ClassVar[int]
     HEALTH_FIELD_NUMBER: _ClassVar[int]
     SCRUB_FIELD_NUMBER: _ClassVar[int]
+    CRITICAL_DOMAINS_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_BALANCE_FIELD_NUMBER: _ClassVar[int]
     cluster_id: bytes
     node: int
     version: str
@@ -1408,7 +1436,19 @@ class StatusResponse(_message.Message):
     resources: NodeResources
     health: NodeHealth
     scrub: ScrubStatus
-    def __init__(self, cluster_id: _Optional[bytes] = ..., node: _Optional[int] = ..., version: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupStatus, _Mapping]]] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., rebalancing: bool = ..., feature_level: _Optional[int] = ..., clock: _Optional[_Union[ClockStatus, _Mapping]] = ..., resources: _Optional[_Union[NodeResources, _Mapping]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., scrub: _Optional[_Union[ScrubStatus, _Mapping]] = ...) -> None: ...
+    critical_domains: _containers.RepeatedCompositeFieldContainer[CriticalDomain]
+    queue_balance: QueueBalance
+    def __init__(self, cluster_id: _Optional[bytes] = ..., node: _Optional[int] = ..., version: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupStatus, _Mapping]]] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., rebalancing: bool = ..., feature_level: _Optional[int] = ..., clock: _Optional[_Union[ClockStatus, _Mapping]] = ..., resources: _Optional[_Union[NodeResources, _Mapping]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., scrub: _Optional[_Union[ScrubStatus, _Mapping]] = ..., critical_domains: _Optional[_Iterable[_Union[CriticalDomain, _Mapping]]] = ..., queue_balance: _Optional[_Union[QueueBalance, _Mapping]] = ...) -> None: ...
+
+class CriticalDomain(_message.Message):
+    __slots__ = ("kind", "name", "groups")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    name: str
+    groups: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., groups: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class NodeHealth(_message.Message):
     __slots__ = ("conditions",)
@@ -1463,7 +1503,7 @@ class ClockStatus(_message.Message):
     def __init__(self, ahead_ms: _Optional[int] = ..., stepped_ms: _Optional[int] = ..., step_ms: _Optional[int] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("node", "client_address", "peer_address", "zone", "reachable", "state", "replicas", "disk", "version", "silent_since_ms", "repair_at_ms")
+    __slots__ = ("node", "client_address", "peer_address", "zone", "reachable", "state", "replicas", "disk", "version", "silent_since_ms", "repair_at_ms", "machine")
     NODE_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     PEER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
@@ -1475,6 +1515,7 @@ class NodeStatus(_message.Message):
     VERSION_FIELD_NUMBER: _ClassVar[int]
     SILENT_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     REPAIR_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    MACHINE_FIELD_NUMBER: _ClassVar[int]
     node: int
     client_address: str
     peer_address: str
@@ -1486,7 +1527,8 @@ class NodeStatus(_message.Message):
     version: str
     silent_since_ms: int
     repair_at_ms: int
-    def __init__(self, node: _Optional[int] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., zone: _Optional[str] = ..., reachable: bool = ..., state: _Optional[str] = ..., replicas: _Optional[int] = ..., disk: _Optional[bytes] = ..., version: _Optional[str] = ..., silent_since_ms: _Optional[int] = ..., repair_at_ms: _Optional[int] = ...) -> None: ...
+    machine: str
+    def __init__(self, node: _Optional[int] = ..., client_address: _Optional[str] = ..., peer_address: _Optional[str] = ..., zone: _Optional[str] = ..., reachable: bool = ..., state: _Optional[str] = ..., replicas: _Optional[int] = ..., disk: _Optional[bytes] = ..., version: _Optional[str] = ..., silent_since_ms: _Optional[int] = ..., repair_at_ms: _Optional[int] = ..., machine: _Optional[str] = ...) -> None: ...
 
 class Placement(_message.Message):
     __slots__ = ("group", "nodes", "learner_nodes", "leaving_nodes", "leader_node", "missing", "doing")
@@ -1539,6 +1581,68 @@ class RebalanceRequest(_message.Message):
 class RebalanceResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
+
+class AddShardsRequest(_message.Message):
+    __slots__ = ("total",)
+    TOTAL_FIELD_NUMBER: _ClassVar[int]
+    total: int
+    def __init__(self, total: _Optional[int] = ...) -> None: ...
+
+class AddShardsResponse(_message.Message):
+    __slots__ = ("total", "founding")
+    TOTAL_FIELD_NUMBER: _ClassVar[int]
+    FOUNDING_FIELD_NUMBER: _ClassVar[int]
+    total: int
+    founding: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, total: _Optional[int] = ..., founding: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class BalanceQueuesRequest(_message.Message):
+    __slots__ = ("namespace", "name", "enabled")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    ENABLED_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    enabled: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., enabled: bool = ...) -> None: ...
+
+class BalanceQueuesResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class QueueBalance(_message.Message):
+    __slots__ = ("enabled", "loads", "current_move")
+    ENABLED_FIELD_NUMBER: _ClassVar[int]
+    LOADS_FIELD_NUMBER: _ClassVar[int]
+    CURRENT_MOVE_FIELD_NUMBER: _ClassVar[int]
+    enabled: bool
+    loads: _containers.RepeatedCompositeFieldContainer[ShardLoad]
+    current_move: QueueMove
+    def __init__(self, enabled: bool = ..., loads: _Optional[_Iterable[_Union[ShardLoad, _Mapping]]] = ..., current_move: _Optional[_Union[QueueMove, _Mapping]] = ...) -> None: ...
+
+class ShardLoad(_message.Message):
+    __slots__ = ("shard", "load")
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    LOAD_FIELD_NUMBER: _ClassVar[int]
+    shard: int
+    load: int
+    def __init__(self, shard: _Optional[int] = ..., load: _Optional[int] = ...) -> None: ...
+
+class QueueMove(_message.Message):
+    __slots__ = ("namespace", "name", "from_shard", "to_shard", "copied_bytes", "automatic")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    FROM_SHARD_FIELD_NUMBER: _ClassVar[int]
+    TO_SHARD_FIELD_NUMBER: _ClassVar[int]
+    COPIED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    AUTOMATIC_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    from_shard: int
+    to_shard: int
+    copied_bytes: int
+    automatic: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., from_shard: _Optional[int] = ..., to_shard: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., automatic: bool = ...) -> None: ...
 
 class MoveQueueRequest(_message.Message):
     __slots__ = ("namespace", "name", "shard")
@@ -1681,3 +1785,69 @@ class UnreadableMessage(_message.Message):
     sequence: int
     is_lost: bool
     def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., sequence: _Optional[int] = ..., is_lost: bool = ...) -> None: ...
+
+class GetStandbysRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class GetStandbysResponse(_message.Message):
+    __slots__ = ("cluster_id", "is_standby", "nodes", "problems")
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    IS_STANDBY_FIELD_NUMBER: _ClassVar[int]
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    PROBLEMS_FIELD_NUMBER: _ClassVar[int]
+    cluster_id: bytes
+    is_standby: bool
+    nodes: _containers.RepeatedCompositeFieldContainer[StandbyNode]
+    problems: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, cluster_id: _Optional[bytes] = ..., is_standby: bool = ..., nodes: _Optional[_Iterable[_Union[StandbyNode, _Mapping]]] = ..., problems: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class StandbyNode(_message.Message):
+    __slots__ = ("node", "peer_address", "lag_ms")
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    PEER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    LAG_MS_FIELD_NUMBER: _ClassVar[int]
+    node: int
+    peer_address: str
+    lag_ms: int
+    def __init__(self, node: _Optional[int] = ..., peer_address: _Optional[str] = ..., lag_ms: _Optional[int] = ...) -> None: ...
+
+class PromoteRequest(_message.Message):
+    __slots__ = ("dry_run", "force")
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
+    dry_run: bool
+    force: bool
+    def __init__(self, dry_run: bool = ..., force: bool = ...) -> None: ...
+
+class PromoteResponse(_message.Message):
+    __slots__ = ("waits_for", "cluster_id", "former_cluster_id", "groups", "absent_nodes", "objections")
+    WAITS_FOR_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    FORMER_CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    ABSENT_NODES_FIELD_NUMBER: _ClassVar[int]
+    OBJECTIONS_FIELD_NUMBER: _ClassVar[int]
+    waits_for: str
+    cluster_id: bytes
+    former_cluster_id: bytes
+    groups: _containers.RepeatedCompositeFieldContainer[PromotedGroup]
+    absent_nodes: _containers.RepeatedScalarFieldContainer[int]
+    objections: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, waits_for: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., former_cluster_id: _Optional[bytes] = ..., groups: _Optional[_Iterable[_Union[PromotedGroup, _Mapping]]] = ..., absent_nodes: _Optional[_Iterable[int]] = ..., objections: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class PromotedGroup(_message.Message):
+    __slots__ = ("group", "complete_until_ms", "dropped_queues", "dropped_count", "emptied_queues", "emptied_count")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    COMPLETE_UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
+    DROPPED_QUEUES_FIELD_NUMBER: _ClassVar[int]
+    DROPPED_COUNT_FIELD_NUMBER: _ClassVar[int]
+    EMPTIED_QUEUES_FIELD_NUMBER: _ClassVar[int]
+    EMPTIED_COUNT_FIELD_NUMBER: _ClassVar[int]
+    group: int
+    complete_until_ms: int
+    dropped_queues: _containers.RepeatedScalarFieldContainer[str]
+    dropped_count: int
+    emptied_queues: _containers.RepeatedScalarFieldContainer[str]
+    emptied_count: int
+    def __init__(self, group: _Optional[int] = ..., complete_until_ms: _Optional[int] = ..., dropped_queues: _Optional[_Iterable[str]] = ..., dropped_count: _Optional[int] = ..., emptied_queues: _Optional[_Iterable[str]] = ..., emptied_count: _Optional[int] = ...) -> None: ...

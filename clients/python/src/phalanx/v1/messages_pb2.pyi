@@ -189,7 +189,7 @@ class Failure(_message.Message):
     def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ..., consumed: bool = ..., retry_delay_ms: _Optional[int] = ...) -> None: ...
 
 class ReceiveRequest(_message.Message):
-    __slots__ = ("namespace", "queue", "consumer_id", "request_id", "max_messages", "wait_ms", "lease_ms", "repeated", "auto_ack", "sequences", "remember_ms", "held_group", "keep_parked", "include_ready", "selector")
+    __slots__ = ("namespace", "queue", "consumer_id", "request_id", "max_messages", "wait_ms", "lease_ms", "repeated", "auto_ack", "sequences", "remember_ms", "held_group", "keep_parked", "include_ready", "selector", "probe")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -205,6 +205,7 @@ class ReceiveRequest(_message.Message):
     KEEP_PARKED_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_READY_FIELD_NUMBER: _ClassVar[int]
     SELECTOR_FIELD_NUMBER: _ClassVar[int]
+    PROBE_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     queue: str
     consumer_id: bytes
@@ -220,19 +221,24 @@ class ReceiveRequest(_message.Message):
     keep_parked: bool
     include_ready: bool
     selector: str
-    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., max_messages: _Optional[int] = ..., wait_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., repeated: bool = ..., auto_ack: bool = ..., sequences: _Optional[_Iterable[int]] = ..., remember_ms: _Optional[int] = ..., held_group: bool = ..., keep_parked: bool = ..., include_ready: bool = ..., selector: _Optional[str] = ...) -> None: ...
+    probe: bool
+    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., max_messages: _Optional[int] = ..., wait_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., repeated: bool = ..., auto_ack: bool = ..., sequences: _Optional[_Iterable[int]] = ..., remember_ms: _Optional[int] = ..., held_group: bool = ..., keep_parked: bool = ..., include_ready: bool = ..., selector: _Optional[str] = ..., probe: bool = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("deliveries", "ready", "queue_uid", "first_delivered_ms")
+    __slots__ = ("deliveries", "ready", "queue_uid", "first_delivered_ms", "available", "remembered")
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
     QUEUE_UID_FIELD_NUMBER: _ClassVar[int]
     FIRST_DELIVERED_MS_FIELD_NUMBER: _ClassVar[int]
+    AVAILABLE_FIELD_NUMBER: _ClassVar[int]
+    REMEMBERED_FIELD_NUMBER: _ClassVar[int]
     deliveries: _containers.RepeatedCompositeFieldContainer[Delivery]
     ready: int
     queue_uid: int
     first_delivered_ms: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., ready: _Optional[int] = ..., queue_uid: _Optional[int] = ..., first_delivered_ms: _Optional[_Iterable[int]] = ...) -> None: ...
+    available: bool
+    remembered: bool
+    def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., ready: _Optional[int] = ..., queue_uid: _Optional[int] = ..., first_delivered_ms: _Optional[_Iterable[int]] = ..., available: bool = ..., remembered: bool = ...) -> None: ...
 
 class Delivery(_message.Message):
     __slots__ = ("token", "sequence", "attempt", "deadline_ms", "enqueued_ms", "redelivery", "message", "lease_left_ms", "group_state")

@@ -190,6 +190,8 @@ impl AnyCall<'_> {
     ) -> Result<Response<AnyAnswer>, Status> {
         let attempt = || async {
             let entry = router::find_queue_at_leader(self.state, self.namespace, name).await?;
+            let entry = if entry.is_partitioned() { expected.check(entry)? } else { entry };
+            router::check_has_one_shard(&entry)?;
             let (group, uid) = (entry.group, entry.uid);
             let serve_expected = |replica: Arc<Replica>| async move {
                 let answer = serve(Arc::clone(&replica), expected.check(entry)?).await;

@@ -62,7 +62,10 @@ async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> R
     );
     let is_confirmed =
         |now: &QueueEntry| now.confirmed_version >= row.version && now.state() != QueueState::Creating;
+    let is_behind =
+        |part: &QueueEntry| part.state() != QueueState::Live || part.confirmed_version < part.version;
     let applied = wait_applied(replica, deadline, late, |catalog| match catalog.queue(row.uid) {
+        _ if catalog.parts_of(&row).any(is_behind) => None,
         // Its log stays for standalone subscriptions.
         Some(now) if is_deletion && now.state() != QueueState::Deleting => {
             let is_done = is_confirmed(now) && catalog.subscriptions(now).all(QueueEntry::is_standalone);

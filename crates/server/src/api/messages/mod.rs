@@ -7,6 +7,7 @@ mod at_leader;
 mod cancel;
 pub mod consume;
 mod header_changes;
+mod parts;
 mod payload;
 mod pipeline;
 mod pull;

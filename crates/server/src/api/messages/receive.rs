@@ -4,6 +4,7 @@
 //! id. Invariants: a repeated call gets what was leased under its request id, and never waits for anything
 //! else. After a repeated call was answered without messages, an earlier attempt that arrives late gets none.
 
+mod probe;
 mod selected;
 
 use std::sync::Arc;
@@ -60,6 +61,7 @@ struct ReceiveParams {
     held_group: bool,
     keep_parked: bool,
     include_ready: bool,
+    is_probe: bool,
     selector: Option<Arc<Selector>>,
     /// When to answer if there is no message.
     wait_until: Instant,
@@ -148,6 +150,7 @@ fn check_request(
         held_group: request.held_group,
         keep_parked: request.keep_parked,
         include_ready: request.include_ready,
+        is_probe: request.probe,
         selector: selector::parse(state, &request.selector, request.held_group)?,
         wait_until,
         deadline,
@@ -187,6 +190,9 @@ async fn serve(
     mut params: ReceiveParams,
     allowance: &Allowance,
 ) -> Result<v1::ReceiveResponse, Status> {
+    if params.is_probe {
+        return Box::pin(probe::serve(state, &local, &params)).await;
+    }
     let holder = (local.uid, Holder::Request(params.request));
     let reserved = allowance.reserve(holder, params.messages_max)?;
     params.messages_max = reserved.count;
@@ -263,6 +269,7 @@ fn response(local: &LocalQueue, deliveries: Vec<v1::Delivery>) -> v1::ReceiveRes
             deliveries,
             ready: machine.ready_count(local.uid),
             queue_uid: local.uid,
+            ..v1::ReceiveResponse::default()
         }
     })
 }

@@ -50,7 +50,9 @@ async fn serve(
     deadline: Instant,
 ) -> Result<v1::SendResponse, Status> {
     let send = Send { uid: local.uid, request: id, mandatory: request.mandatory, ..Send::default() };
-    let reply = match new_messages(&request.messages, local.settings.body_bytes_max) {
+    let messages = new_messages(&request.messages, local.settings.body_bytes_max)
+        .and_then(|messages| super::parts::accept(&request.queue, &local.settings, messages));
+    let reply = match messages {
         Ok(messages) => {
             let command = Command::from(CommandKind::Send(Send { messages, ..send }));
             local.replica.batcher.enqueue(command, deadline)?.await?

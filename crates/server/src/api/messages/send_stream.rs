@@ -172,7 +172,10 @@ impl SendSession {
         for batch in frame.batches {
             let messages = match batch.number {
                 0 => Err(status::invalid("batches.number", "must be at least 1")),
-                _ => accept_encoded(batch.messages, &self.queue_path, self.local.settings.body_bytes_max),
+                _ => accept_encoded(batch.messages, &self.queue_path, self.local.settings.body_bytes_max)
+                    .and_then(|messages| {
+                        super::parts::accept(&self.queue_path, &self.local.settings, messages)
+                    }),
             };
             let mut send = Send {
                 uid: self.local.uid,

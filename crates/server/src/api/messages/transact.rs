@@ -196,6 +196,12 @@ async fn serve(
         // If this is a repetition, the first attempt was applied before the reason for this refusal existed.
         Err(refusal) => return reply_or_refusal(&local, transaction_key, deadline, &refusal).await,
     };
+    state.catalog().group.read(|machine| {
+        machine
+            .catalog_state()
+            .into_iter()
+            .for_each(|catalog| state.balancer.note_transaction(catalog, &command));
+    });
     let via_outbox: Vec<bool> = command.sends.iter().map(|send| send.outbox_target != 0).collect();
     let settled_uids: Vec<QueueUid> = command.settles.iter().map(|settle| settle.uid).collect();
     let command = Command::from(CommandKind::Transaction(command));
@@ -258,7 +264,9 @@ async fn build_transaction(
             // This node may not know yet that the name has another queue, and the outbox does not check it.
             entry = router::find_queue_at_leader(state, namespace, name).await?;
         }
+        router::check_has_one_shard(&entry)?;
         let messages = new_messages(&send.messages, entry.settings.body_bytes_max)?;
+        let messages = super::parts::accept(name, &entry.settings, messages)?;
         sends.push(if entry.group == local.replica.id() {
             Send { uid: entry.uid, messages, mandatory: send.mandatory, ..Send::default() }
         } else {
@@ -388,6 +396,7 @@ async fn find_on_shard(
     name: &str,
 ) -> Result<QueueEntry, Status> {
     let entry = router::find_queue(state, namespace, convert::queue_name("queue", name)?).await?;
+    router::check_has_one_shard(&entry)?;
     if entry.group == local.replica.id() {
         return Ok(entry);
     }

@@ -3,8 +3,11 @@
 //! The catalog's leader makes changes of the catalog, and answers once the queue's shard has applied them.
 //! Reads are linearizable.
 
+mod by_sequence;
 mod consumers;
 mod groups;
+mod info;
+mod pages;
 pub mod peek;
 mod peek_by_id;
 pub mod policies;
@@ -16,8 +19,7 @@ pub mod selection_job;
 use phalanx_proto::v1;
 use phalanx_proto::v1::queues_server::Queues;
 use phalanx_state_machine::command::{
-    CommandKind, CreateQueue, DeleteMessages, DeletePolicy, DropSchedule, PauseSchedule, QueueKind, Redrive,
-    UpdateQueue,
+    CommandKind, CreateQueue, DeletePolicy, DropSchedule, PauseSchedule, QueueKind, UpdateQueue,
 };
 use phalanx_state_machine::reply::Reply;
 use tonic::{Request, Response, Status};
@@ -100,16 +102,7 @@ impl Queues for AdminApi {
     ) -> Result<Response<v1::DeleteMessagesResponse>, Status> {
         let call =
             self.admit(request, &authorize::DELETE_MESSAGES, |asked| queue(&asked.namespace, &asked.name))?;
-        let sequences = &call.request.sequences;
-        let delete =
-            |uid| Ok(CommandKind::DeleteMessages(DeleteMessages { uid, sequences: sequences.clone() }));
-        call.change_queue(&call.request.name, ExpectedQueue::Uid(call.request.uid), delete, |reply| {
-            match reply {
-                Reply::Deleted { removed, leased } => Ok(v1::DeleteMessagesResponse { removed, leased }),
-                other => Err(other),
-            }
-        })
-        .await
+        by_sequence::delete(&call).await
     }
 
     async fn redrive(
@@ -117,17 +110,7 @@ impl Queues for AdminApi {
         request: Request<v1::RedriveRequest>,
     ) -> Result<Response<v1::RedriveResponse>, Status> {
         let call = self.admit(request, &authorize::REDRIVE, |asked| queue(&asked.namespace, &asked.name))?;
-        let sequences = &call.request.sequences;
-        let redrive = |uid| Ok(CommandKind::Redrive(Redrive { uid, sequences: sequences.clone() }));
-        call.change_queue(&call.request.name, ExpectedQueue::Uid(call.request.uid), redrive, |reply| {
-            match reply {
-                Reply::Redriven { count: redriven, parked_count: left } => {
-                    Ok(v1::RedriveResponse { redriven, left })
-                }
-                other => Err(other),
-            }
-        })
-        .await
+        by_sequence::redrive(&call).await
     }
 
     async fn sift(&self, request: Request<v1::SiftRequest>) -> Result<Response<v1::SiftResponse>, Status> {
@@ -190,6 +173,10 @@ impl Queues for AdminApi {
             schedules::schedules_to_proto(rows.ok_or_else(peek::queue_gone)?)
         })
         .await
+        .or_else(|error| match status::has_reason(&error, status::Reason::QueuePartitioned) {
+            true => Ok(Response::new(v1::ListSchedulesResponse::default())),
+            false => Err(error),
+        })
     }
 
     async fn put_policy(
@@ -239,6 +226,7 @@ impl Queues for AdminApi {
                     version: entry.version,
                     kind,
                     feature_level: catalog.level(),
+                    parts: if entry.is_partitioned() { entry.settings.parts } else { 0 },
                 })
             });
             found.ok_or_else(|| status::queue_not_found(namespace, name))
@@ -252,15 +240,7 @@ impl Queues for AdminApi {
     ) -> Result<Response<v1::QueueInfo>, Status> {
         let call =
             self.admit(request, &authorize::GET_QUEUE, |asked| queue(&asked.namespace, &asked.name))?;
-        call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| {
-            let info = replica.group.read(|machine| machine.queue_info(entry.uid));
-            let info = info.ok_or_else(peek::queue_gone)?;
-            let mut info =
-                convert::queue_info_to_proto(&entry, info, replica.clock.now_ms(), call.state.node());
-            consumers::add_streams(&mut info, &call.state.dispatcher.directory, &replica, entry.uid);
-            Ok(info)
-        })
-        .await
+        info::get(&call).await
     }
 
     async fn list_queues(
@@ -283,10 +263,7 @@ impl Queues for AdminApi {
 
     async fn peek(&self, request: Request<v1::PeekRequest>) -> Result<Response<v1::PeekResponse>, Status> {
         let call = self.admit(request, &authorize::PEEK, |asked| queue(&asked.namespace, &asked.name))?;
-        call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| {
-            peek_by_id::peek(&call.state.dispatcher, &replica, entry.uid, &call.request).await
-        })
-        .await
+        pages::peek(&call).await
     }
 
     async fn list_groups(
@@ -295,10 +272,7 @@ impl Queues for AdminApi {
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
         let call =
             self.admit(request, &authorize::LIST_GROUPS, |asked| queue(&asked.namespace, &asked.name))?;
-        call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| {
-            groups::list_groups(&replica, entry.uid, &call.request).await
-        })
-        .await
+        pages::list_groups(&call).await
     }
 }
 

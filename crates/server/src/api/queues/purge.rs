@@ -1,5 +1,6 @@
 //! `Queues.PurgeQueue`. A purge that keeps the messages in flight takes an entry for each page of others.
 
+use futures::future::join_all;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{CommandKind, Purge};
 use phalanx_state_machine::limits::DELETE_MESSAGES_MAX;
@@ -7,13 +8,29 @@ use phalanx_state_machine::reply::Reply;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
-use crate::api::admin_call::{AdminCall, ExpectedQueue, submit};
+use crate::api::admin_call::{AdminCall, ExpectedQueue, all_changed, submit};
 use crate::net::forward::CallKind;
 use crate::replica::Replica;
 use crate::routing::catalog_reader::check_option_level;
 use crate::status;
 
 pub(super) async fn run(
+    call: &AdminCall<'_, v1::PurgeQueueRequest>,
+) -> Result<Response<v1::PurgeQueueResponse>, Status> {
+    let whole = match purge_one(call).await {
+        Err(refusal) => call.partitioned(refusal, &call.request.name, call.request.uid).await?,
+        answer => return answer,
+    };
+    let calls = call.for_parts(&whole, |request, part, uid| {
+        request.name = part.to_string();
+        request.uid = uid;
+    });
+    let purges: Vec<_> = calls.iter().map(purge_one).collect();
+    let removed = all_changed(join_all(purges).await)?.iter().map(|answer| answer.removed).sum();
+    Ok(Response::new(v1::PurgeQueueResponse { removed }))
+}
+
+async fn purge_one(
     call: &AdminCall<'_, v1::PurgeQueueRequest>,
 ) -> Result<Response<v1::PurgeQueueResponse>, Status> {
     let v1::PurgeQueueRequest { uid, keep_in_flight, forget_deduplication_ids: forget_dedup_ids, .. } =

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use phalanx_proto::v1;
+use phalanx_proto::{parts, v1};
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{CommandKind, DeleteMessages, MoveMessages, QueueKind, Redrive};
 use phalanx_state_machine::feature_level::SUBSCRIPTION_MOVES_LEVEL;
@@ -95,8 +95,7 @@ impl AdminCall<'_, v1::SiftRequest> {
                         answer.homeless += sequences.len() as u64;
                         continue;
                     };
-                    let command = CommandKind::MoveMessages(MoveMessages { uid, target, sequences });
-                    self.run_command(replica, command, &mut answer).await?;
+                    self.move_to(replica, uid, &target, sequences, &mut answer).await?;
                 }
             }
         }
@@ -111,6 +110,25 @@ impl AdminCall<'_, v1::SiftRequest> {
             && self.request.action() == v1::SiftAction::Move
             && !self.request.target.is_empty()
             && selection.is_none_or(|which| which.state == 0 && which.sequences.is_empty())
+    }
+
+    async fn move_to(
+        &self,
+        replica: &Replica,
+        uid: QueueUid,
+        target: &QueueEntry,
+        sequences: Vec<Sequence>,
+        answer: &mut v1::SiftResponse,
+    ) -> Result<(), Status> {
+        let by_uid = match target.is_partitioned() {
+            true => group_by_part(replica, uid, target, sequences).await?,
+            false => BTreeMap::from([(target.uid, sequences)]),
+        };
+        for (target, sequences) in by_uid {
+            let command = CommandKind::MoveMessages(MoveMessages { uid, target, sequences });
+            self.run_command(replica, command, answer).await?;
+        }
+        Ok(())
     }
 
     async fn run_command(
@@ -137,7 +155,7 @@ impl AdminCall<'_, v1::SiftRequest> {
         name: &str,
         from: &QueueEntry,
         to_origin: bool,
-    ) -> Result<Option<u64>, Status> {
+    ) -> Result<Option<QueueEntry>, Status> {
         if name.is_empty() {
             return Ok(None);
         }
@@ -153,7 +171,7 @@ impl AdminCall<'_, v1::SiftRequest> {
         }
     }
 
-    async fn find_target(&self, name: &str, from: &QueueEntry) -> Result<QueueUid, Status> {
+    async fn find_target(&self, name: &str, from: &QueueEntry) -> Result<QueueEntry, Status> {
         let found = router::find_queue_at_leader(self.state, &self.namespace, name).await;
         if let Ok(entry) = &found
             && entry.kind() == QueueKind::Subscription
@@ -163,10 +181,14 @@ impl AdminCall<'_, v1::SiftRequest> {
             self.admit_send_to(name)?;
         }
         let entry = found?;
-        if entry.uid == from.uid || entry.kind() == QueueKind::Binding {
+        if entry.part().is_some() {
+            return Err(status::invalid("target", "is a part: name its partitioned queue"));
+        }
+        let is_own = from.part().is_some_and(|part| part.whole == name);
+        if is_own || entry.uid == from.uid || entry.kind() == QueueKind::Binding {
             return Err(status::invalid("target", "must be another queue, a topic or a subscription"));
         }
-        Ok(entry.uid)
+        Ok(entry)
     }
 
     /// The topic stores the messages, so the caller must be allowed to publish to it.
@@ -197,4 +219,29 @@ fn group_by_origin(messages: &[(v1::Message, PeekedMessage)]) -> BTreeMap<String
         by_origin.entry(origin).or_default().push(seen.sequence);
     }
     by_origin
+}
+
+/// Groups messages of the queue `uid` by the uid of the part of `target` that has their ordering group.
+async fn group_by_part(
+    replica: &Replica,
+    uid: QueueUid,
+    target: &QueueEntry,
+    sequences: Vec<Sequence>,
+) -> Result<BTreeMap<QueueUid, Vec<Sequence>>, Status> {
+    let count = target.settings.parts;
+    let selection = v1::Selection { sequences, ..v1::Selection::default() };
+    let any_group = bytes::Bytes::new();
+    let matcher = Matcher::new(&any_group, false, Some(&selection))?;
+    let mut by_part: BTreeMap<QueueUid, Vec<Sequence>> = BTreeMap::new();
+    let mut next = Some(0);
+    while let Some(from) = next {
+        let page = matcher.page(replica, uid, from, PEEK_MESSAGES_MAX as usize, true).await?;
+        for (message, seen) in &page.messages {
+            let number = parts::of_message(&message.group, &message.deduplication_id, count);
+            let number = number.map_or(1 + seen.sequence % u64::from(count), u64::from);
+            by_part.entry(target.uid + number).or_default().push(seen.sequence);
+        }
+        next = page.next;
+    }
+    Ok(by_part)
 }

@@ -36,7 +36,13 @@ pub(super) async fn answer<Q>(
     match request.part() {
         StatsPart::History => answer.history = state.stats.history_sum(&views).await,
         StatsPart::Rows | StatsPart::RowsWithTrends => {
-            answer.page = Some(best_rows(&state.stats, &views, request)?)
+            answer.page = Some(best_rows(&state.stats, &views, request)?);
+            if request.uids.is_empty() {
+                answer
+                    .parts
+                    .extend(views.iter().flat_map(ShardView::rows).filter(|row| row.parts != 0).cloned());
+                answer.parts.iter_mut().for_each(|row| state.stats.add_trend(row));
+            }
         }
     }
     Ok(answer)
@@ -56,7 +62,7 @@ fn best_rows(
     let query = request.query.clone().unwrap_or_default();
     let selector = selector(&query)?;
     let is_wanted = |uid| request.uids.is_empty() || request.uids.binary_search(&uid).is_ok();
-    let all = views.iter().flat_map(ShardView::rows);
+    let all = views.iter().flat_map(ShardView::rows).filter(|row| row.parts == 0);
     let mut rows: Vec<_> = all.filter(|row| is_wanted(row.uid) && selector.selects(row)).collect();
     let matching = rows.len() as u64;
     query.keep_through_page(&mut rows);

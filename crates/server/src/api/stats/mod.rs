@@ -9,6 +9,7 @@ mod namespaces;
 
 use std::sync::Arc;
 
+use futures::future::try_join_all;
 use phalanx_proto::raft::v1::shard_stats_server::ShardStats;
 use phalanx_proto::raft::v1::{CollectStatsRequest, CollectStatsResponse};
 use phalanx_proto::v1;
@@ -18,12 +19,13 @@ use phalanx_state_machine::command::QueueKind;
 use phalanx_state_machine::limits::OUTBOX_PREFIX;
 use tonic::{Request, Response, Status};
 
-use super::admin_call::{AdminApi, ExpectedQueue, RequestTarget, queue};
+use super::admin_call::{AdminApi, AdminCall, ExpectedQueue, RequestTarget, queue};
 use super::queues::peek::queue_gone;
 use crate::auth::authorize;
 use crate::auth::caller::{Caller, Listener};
 use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
+use crate::stats::{history_sum, part_sums};
 use crate::status;
 
 /// The service `Stats`, and the part of it that nodes call.
@@ -37,6 +39,29 @@ pub(super) struct StatsApi {
 impl StatsApi {
     pub(super) fn new(state: Arc<NodeState>, listener: Listener) -> Self {
         Self { admin: AdminApi::new(Arc::clone(&state), listener), state, listener }
+    }
+
+    async fn stats_of_one(
+        &self,
+        call: &AdminCall<'_, v1::GetQueueStatsRequest>,
+    ) -> Result<Response<v1::QueueStats>, Status> {
+        call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| {
+            let mut row = self.row_of(&replica, &entry).await?;
+            self.state.stats.add_trend(&mut row);
+            Ok(row)
+        })
+        .await
+    }
+
+    async fn history_of_one(
+        &self,
+        call: &AdminCall<'_, v1::QueueHistoryRequest>,
+    ) -> Result<Response<v1::History>, Status> {
+        call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| {
+            let samples = self.state.stats.history_of(&self.row_of(&replica, &entry).await?);
+            Ok(v1::History { samples, missing_shards: Vec::new() })
+        })
+        .await
     }
 
     async fn row_of(&self, replica: &Replica, entry: &QueueEntry) -> Result<v1::QueueStats, Status> {
@@ -65,12 +90,14 @@ impl Stats for StatsApi {
     ) -> Result<Response<v1::QueueStats>, Status> {
         let rule = &authorize::GET_QUEUE_STATS;
         let call = self.admin.admit(request, rule, |asked| queue(&asked.namespace, &asked.name))?;
-        call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| {
-            let mut row = self.row_of(&replica, &entry).await?;
-            self.state.stats.add_trend(&mut row);
-            Ok(row)
-        })
-        .await
+        let whole = match self.stats_of_one(&call).await {
+            Err(refusal) => call.partitioned(refusal, &call.request.name, 0).await?,
+            answer => return answer,
+        };
+        let calls = call.for_parts(&whole, |request, part, _| request.name = part.to_string());
+        let reads: Vec<_> = calls.iter().map(|call| self.stats_of_one(call)).collect();
+        let answers = try_join_all(reads).await?.into_iter().map(Response::into_inner);
+        part_sums::of(answers.collect()).pop().map(Response::new).ok_or_else(queue_gone)
     }
 
     async fn queue_history(
@@ -79,11 +106,19 @@ impl Stats for StatsApi {
     ) -> Result<Response<v1::History>, Status> {
         let rule = &authorize::QUEUE_HISTORY;
         let call = self.admin.admit(request, rule, |asked| queue(&asked.namespace, &asked.name))?;
-        call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| {
-            let samples = self.state.stats.history_of(&self.row_of(&replica, &entry).await?);
-            Ok(v1::History { samples, missing_shards: Vec::new() })
-        })
-        .await
+        let whole = match self.history_of_one(&call).await {
+            Err(refusal) => call.partitioned(refusal, &call.request.name, 0).await?,
+            answer => return answer,
+        };
+        let calls = call.for_parts(&whole, |request, part, _| request.name = part.to_string());
+        let reads: Vec<_> = calls.iter().map(|call| self.history_of_one(call)).collect();
+        let answers = try_join_all(reads).await?.into_iter().map(Response::into_inner);
+        let mut samples = history_sum::merge(answers.map(|history| history.samples).collect());
+        for sample in &mut samples {
+            // Each part has counted the same consumers.
+            sample.consumers = sample.consumers.div_ceil(whole.settings.parts.into());
+        }
+        Ok(Response::new(v1::History { samples, missing_shards: Vec::new() }))
     }
 
     async fn cluster_history(

@@ -384,7 +384,7 @@ impl AccessControl {
             if self.cluster_secret.is_some() {
                 table.set_key_generations(catalog.iter().flat_map(|catalog| catalog.key_generations()));
             }
-            for entry in catalog.iter().flat_map(|catalog| catalog.dead_letter_namesakes()) {
+            for entry in catalog.iter().flat_map(|catalog| catalog.namesakes()) {
                 table.add_namesake(&entry.namespace, &entry.name);
             }
             (rules_digest(machine), table_digest(machine), table)

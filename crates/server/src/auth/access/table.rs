@@ -10,6 +10,7 @@ use std::sync::Arc;
 use phalanx_state_machine::command::{Access, AccessRule, Quota};
 use phalanx_state_machine::limits::COMMON_ROLE;
 use phalanx_state_machine::limits::OWN_DEAD_LETTER_SUFFIX;
+use phalanx_state_machine::parts::Part;
 
 use super::GATEWAY_PREFIX;
 use super::gateway::GATEWAY;
@@ -95,13 +96,14 @@ impl AccessTable {
         self.quotas.get(name).copied()
     }
 
-    /// Keeps the rules for `NAME` away from a `NAME/$deadletterqueue` that does not belong to it.
+    /// Keeps the rules for `NAME` away from a `NAME/$deadletterqueue` or `NAME~1of8` that is not its own.
     pub(super) fn add_namesake(&mut self, namespace: &str, name: &str) {
         self.namesakes.entry(namespace.to_owned()).or_default().insert(name.to_owned());
     }
 
     pub(super) fn applies_to(&self, rule: &AccessRule, namespace: &str, name: &str) -> bool {
         let is_namesake = || self.namesakes.get(namespace).is_some_and(|names| names.contains(name));
+        let name = Part::parse(name).filter(|_| !is_namesake()).map_or(name, |part| part.whole);
         let fits = name.strip_prefix(&rule.queue).is_some_and(|rest| {
             rule.is_prefix || rest.is_empty() || rest == OWN_DEAD_LETTER_SUFFIX && !is_namesake()
         });

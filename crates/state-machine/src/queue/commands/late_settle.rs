@@ -8,8 +8,9 @@
 //! A late nack, under the same condition, sets how long the message waits before its next delivery.
 
 use crate::command::{LateAck, SettleAction, SettleItem};
-use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, RECEIVER_OPTIONS_LEVEL};
-use crate::limits::{LEASE_MAX_MS, first_token};
+use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, RECEIVER_OPTIONS_LEVEL, STANDBY_LEVEL};
+use crate::limits::LEASE_MAX_MS;
+use crate::promotion::TOKENS_PER_EPOCH;
 use crate::queue::store::messages::SlotState;
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{SettleOutcome, SettleResult};
@@ -35,8 +36,12 @@ impl Queue {
         }
         // An earlier queue of this name had the same sequences, but other tokens.
         let leases = self.messages.leases();
+        // So had the first region of a promoted standby.
+        if context.level >= STANDBY_LEVEL && token / TOKENS_PER_EPOCH < leases.next_token() / TOKENS_PER_EPOCH {
+            return SettleResult::LeaseOver;
+        }
         let has_ended_here =
-            (first_token(self.uid())..leases.next_token()).contains(&token) && leases.get(token).is_none();
+            (self.first_token()..leases.next_token()).contains(&token) && leases.get(token).is_none();
         match item.action() {
             SettleAction::Ack if has_ended_here && self.remove_returned(late, context.level) => {
                 SettleResult::Acked

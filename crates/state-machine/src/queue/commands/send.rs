@@ -105,6 +105,9 @@ impl Queue {
         message: &NewMessage,
         now: ApplyTime,
     ) -> Result<(), Rejection> {
+        if self.settings().parts != 0 {
+            return Err(Rejection::Invalid("a partitioned queue has no schedules".into()));
+        }
         self.check_batch(
             &Send { messages: vec![message.clone()], ..Send::default() },
             self.settings().body_bytes_max,
@@ -145,6 +148,7 @@ impl Queue {
         if send.outbox_target != 0 && (self.topic().is_some() || send.outbox_target == self.uid()) {
             return Err(Rejection::Invalid("an outbox is a queue, and its messages go elsewhere".into()));
         }
+        self.check_part_takes_messages()?;
         self.check_batch(send, self.settings().body_bytes_max, now)?;
         let mut plan = self.plan_without_duplicates(send, now);
         self.check_room(send, &plan)?;

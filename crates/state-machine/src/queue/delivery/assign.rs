@@ -140,7 +140,8 @@ impl Queue {
 
     /// Consumers without a stream for which a reserved message became ready in this entry.
     pub(crate) fn take_consumers_to_wake(&mut self) -> Vec<Id128> {
-        self.consumers.take_consumers_to_wake()
+        // The streams of a part get credit only after a probe was answered.
+        self.consumers.take_consumers_to_wake(self.settings().parts != 0)
     }
 
     /// Leases messages of a run as long as `grant` has a lease for one of that size; a `lease_ms` of 0 means

@@ -11,8 +11,9 @@ pub(in crate::queue) struct Definition {
     /// The uid in the keys of its rows. A queue that came from another shard has a separate one, so that rows
     /// left over from an earlier migration cannot pass for its own.
     row_uid: QueueUid,
-    namespace: Box<str>,
-    name: Box<str>,
+    /// Namespace and name in one allocation, which keeps a queue in its size class of the allocator.
+    full_name: Box<str>,
+    namespace_bytes: usize,
     version: u64,
     /// `None`: the same as `settings`. That is usual, since the catalog fills in the defaults.
     requested_settings: Option<Box<QueueSettings>>,
@@ -25,14 +26,18 @@ fn resolve(requested: QueueSettings) -> (Option<Box<QueueSettings>>, QueueSettin
     ((requested != settings).then(|| Box::new(requested)), settings)
 }
 
+fn full_name(put: &PutQueue) -> Box<str> {
+    [put.namespace.as_str(), put.name.as_str()].concat().into()
+}
+
 impl Definition {
     pub(in crate::queue) fn new(put: &PutQueue, row_uid: QueueUid) -> Self {
         let (requested_settings, settings) = resolve(put.settings.clone());
         Self {
             uid: put.uid,
             row_uid,
-            namespace: put.namespace.as_str().into(),
-            name: put.name.as_str().into(),
+            full_name: full_name(put),
+            namespace_bytes: put.namespace.len(),
             version: put.version,
             requested_settings,
             settings,
@@ -47,8 +52,8 @@ impl Definition {
         self.version = put.version;
         (self.requested_settings, self.settings) =
             resolve(put.settings.clone().with_fixed_of(&self.settings));
-        self.namespace = put.namespace.as_str().into();
-        self.name = put.name.as_str().into();
+        self.full_name = full_name(put);
+        self.namespace_bytes = put.namespace.len();
         true
     }
 
@@ -63,13 +68,17 @@ impl Definition {
         self.uid
     }
 
+    pub(in crate::queue) fn set_row_uid(&mut self, row_uid: QueueUid) {
+        self.row_uid = row_uid;
+    }
+
     pub(in crate::queue) fn row_uid(&self) -> QueueUid {
         self.row_uid
     }
 
     /// Namespace and name, for people and for the catalog.
     pub(in crate::queue) fn full_name(&self) -> (&str, &str) {
-        (&self.namespace, &self.name)
+        self.full_name.split_at(self.namespace_bytes)
     }
 
     pub(in crate::queue) fn version(&self) -> u64 {

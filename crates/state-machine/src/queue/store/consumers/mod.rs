@@ -325,7 +325,11 @@ impl Consumers {
             let first = consumer.reserved.first().copied();
             consumer.sticky_key = first.filter(|rank| consumer.has_room(bytes_of(rank.sequence())));
             let next_for_receive = first.filter(|_| !consumer.attached() && !consumer.is_held_back());
-            if next_for_receive.is_some() && next_for_receive != consumer.next_for_receive {
+            let lacks_credit = consumer.credit.is_some()
+                && first.is_some()
+                && consumer.sticky_key.is_none()
+                && consumer.attached();
+            if lacks_credit || (next_for_receive.is_some() && next_for_receive != consumer.next_for_receive) {
                 self.to_wake.push(number);
             }
             consumer.next_for_receive = next_for_receive;
@@ -367,14 +371,17 @@ impl Consumers {
     }
 
     /// Consumers without a stream for which a reserved message became ready in this entry.
-    pub(in crate::queue) fn take_consumers_to_wake(&mut self) -> Vec<Id128> {
+    /// `with_streams`: also streams that lack the credit for theirs.
+    pub(in crate::queue) fn take_consumers_to_wake(&mut self, with_streams: bool) -> Vec<Id128> {
         let mut numbers = std::mem::take(&mut self.to_wake);
         numbers.sort_unstable();
         numbers.dedup();
         let still = |number: u64| {
             self.by_number
                 .get(&number)
-                .filter(|consumer| consumer.next_for_receive.is_some())
+                .filter(|consumer| {
+                    consumer.next_for_receive.is_some() || (with_streams && !consumer.reserved.is_empty())
+                })
                 .map(|consumer| consumer.id)
         };
         numbers.into_iter().filter_map(still).collect()

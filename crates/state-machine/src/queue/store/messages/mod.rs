@@ -29,6 +29,7 @@ mod offering;
 mod outbox;
 mod overtaken;
 mod packing;
+mod page_index;
 mod page_rewrite;
 mod parked;
 mod payloads;
@@ -43,7 +44,7 @@ use bytes::Bytes;
 
 use crate::ids::{Sequence, TimestampMs, Token};
 use crate::queue::collections::lazy::Lazy;
-use crate::queue::collections::seq_map::CHUNK;
+use crate::queue::collections::seq_map::{CHUNK, chunk_of, first_in_chunk};
 use crate::queue::store::consumers::Consumers;
 use crate::reply::Payload;
 use crate::rows::{PastDelivery, RoundRow};
@@ -59,6 +60,7 @@ pub(in crate::queue) use leases::{Lease, LeaseEnd, LeaseRun, Leases};
 pub(in crate::queue) use load::MessagesLoader;
 pub(in crate::queue) use offering::{IncomingMessage, MessageContent};
 pub(in crate::queue) use outbox::{Outbox, OutboxEntry, PendingTransfer};
+pub(crate) use page_index::IndexSpan;
 pub use page_rewrite::BodyCheck;
 pub(in crate::queue) use parked::Parked;
 pub(in crate::queue) use rank::Rank;
@@ -102,11 +104,11 @@ pub(in crate::queue) struct Messages {
 
 impl Messages {
     /// Of a new queue.
-    pub(in crate::queue) fn new(order: MessageOrder, first_token: Token) -> Self {
+    pub(in crate::queue) fn new(order: MessageOrder, first_sequence: Sequence, first_token: Token) -> Self {
         Self {
             order,
-            next_sequence: 1,
-            start_sequence: 1,
+            next_sequence: first_sequence,
+            start_sequence: first_sequence,
             leases: Leases::starting_at(first_token),
             ..Self::default()
         }
@@ -183,6 +185,27 @@ impl Messages {
     /// All messages from `from` on.
     pub(in crate::queue) fn iter_from(&self, from: Sequence) -> impl Iterator<Item = (Sequence, Slot)> {
         self.table.slots.iter_from(from)
+    }
+
+    /// Each chunk from that of `from` on: its number, its messages from there on, and their payload bytes.
+    pub(in crate::queue) fn chunk_sizes_from(&self, from: Sequence) -> impl Iterator<Item = (u64, u64, u64)> {
+        self.table.slots.chunks_from(chunk_of(from)).map(move |(number, chunk)| {
+            let skipped = from.saturating_sub(first_in_chunk(number));
+            let mut bytes = 0;
+            chunk.for_each(|at, slot| bytes += if at < skipped { 0 } else { u64::from(slot.payload_bytes) });
+            (number, chunk.live() & (u64::MAX << skipped), bytes)
+        })
+    }
+
+    /// The number of messages from `from` on, and their payload bytes.
+    pub(in crate::queue) fn size_from(&self, from: Sequence) -> (u64, u64) {
+        if self.iter().next().is_none_or(|(first, _)| from <= first) {
+            return (self.len(), self.bytes());
+        }
+        let chunks = self.chunk_sizes_from(from);
+        chunks.fold((0, 0), |(count, sum), (_, live, bytes)| {
+            (count + u64::from(live.count_ones()), sum + bytes)
+        })
     }
 
     /// All messages up to `from`, falling.

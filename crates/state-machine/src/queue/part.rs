@@ -1,0 +1,52 @@
+//! What a part of a partitioned queue does beyond an ordinary queue.
+
+use super::Queue;
+use crate::command::Receive;
+use crate::ids::{TimestampMs, Token};
+use crate::limits;
+use crate::parts::{Part, SEQUENCES_PER_PART};
+use crate::reply::Rejection;
+
+/// Sequences at the end of a part's range that only messages from other queues get: those cannot be refused.
+const SEQUENCES_RESERVED: u64 = SEQUENCES_PER_PART / 100;
+
+impl Queue {
+    fn part(&self) -> Option<Part<'_>> {
+        Part::of(self.full_name().1, self.settings())
+    }
+
+    pub(crate) fn is_partitioned(&self) -> bool {
+        self.settings().parts != 0 && self.part().is_none()
+    }
+
+    /// Tokens below this one are those of other queues.
+    pub(super) fn first_token(&self) -> Token {
+        self.part().map_or(limits::first_token(self.uid()), |part| part.first_token(self.uid()))
+    }
+
+    /// No consumer would find a message outside a part's range of sequences.
+    #[inline]
+    pub(super) fn check_part_takes_messages(&self) -> Result<(), Rejection> {
+        if self.settings().parts == 0 {
+            return Ok(());
+        }
+        let end = |part: Part<'_>| part.first_sequence() + SEQUENCES_PER_PART - SEQUENCES_RESERVED;
+        let why = match self.part() {
+            Some(part) if self.messages.next_sequence() < end(part) => return Ok(()),
+            Some(_) => "this part has used up its sequences: create another queue",
+            None => "a partitioned queue keeps its messages in its parts",
+        };
+        Err(Rejection::Invalid(why.into()))
+    }
+
+    /// Whether a message waits that this consumer may get.
+    pub(crate) fn has_offer_for(&self, receive: &Receive) -> bool {
+        let consumer =
+            self.consumers.number_of(receive.consumer).and_then(|number| self.consumers.get(number));
+        self.has_offer() || consumer.is_some_and(|consumer| !consumer.reserved.is_empty())
+    }
+
+    pub(crate) fn remembers(&self, receive: &Receive, now_ms: TimestampMs) -> bool {
+        self.idempotency.earlier_receive(receive.request, now_ms).is_some()
+    }
+}
