@@ -296,6 +296,7 @@ impl ClientBuilder {
         let router = Router::new(&addresses, self.settings.clone(), channels, credentials)?;
         let entropy = Entropy::new(self.seed);
         let shared = Shared {
+            known_parts: Arc::default(),
             feature_level: Arc::default(),
             router,
             entropy,

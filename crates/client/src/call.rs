@@ -169,6 +169,8 @@ fn final_error(idempotency: Idempotency, outcome_unknown: bool, error: Error) ->
         Error::OutcomeUnknown { message } if idempotency == Idempotency::ReadOnly => {
             Error::Unavailable { message }
         }
+        // An earlier attempt was refused, too, or has changed a queue that is gone.
+        error if error.is_partitioned() => error,
         error if outcome_unknown && idempotency != Idempotency::ReadOnly => error.into_unknown(),
         error => error,
     }

@@ -27,6 +27,7 @@ use crate::id::Id;
 use crate::limits;
 use crate::message::{Message, SendReceipt, Sent, sent_results};
 use crate::metrics::{Metrics, QueueMetrics};
+use crate::parts::KnownParts;
 use crate::producer::ProducerBuilder;
 use crate::receiver::Receiver;
 use crate::request::SharedRequester;
@@ -66,6 +67,7 @@ pub(crate) struct Shared {
     pub(crate) traceparent: Option<TraceSource>,
     /// The cluster has at least this level.
     pub(crate) feature_level: Arc<AtomicU32>,
+    pub(crate) known_parts: Arc<KnownParts>,
 }
 
 impl Client {
@@ -138,7 +140,8 @@ impl Client {
     }
 
     /// Sends a batch with one call. The batch is appended as a whole and in order, or not at all. Returns one
-    /// result for each message.
+    /// result for each message. In a partitioned queue, its ordering groups and deduplication ids must belong
+    /// to one part: see [`send_by_part`](Self::send_by_part).
     ///
     /// The call is retried until its deadline under one request id, so nothing is sent twice. For more than a
     /// few messages use a [`Producer`](crate::Producer).
@@ -231,15 +234,7 @@ impl Client {
             mandatory,
         };
         let since = Instant::now();
-        let call = self.shared.to_queue(&key, Idempotency::Idempotent);
-        let result = self
-            .shared
-            .call(call, |target, _| {
-                let request = request.clone();
-                async move { messages_client(&target).send(request).await }
-            })
-            .instrument(span.clone())
-            .await;
+        let result = self.shared.send(&key, &request).instrument(span.clone()).await;
         self.shared.queue_metrics(&key).report_send(count, since, &result);
         match &result {
             Ok(response) => drop(span.record("messaging.message.id", response.first_sequence)),

@@ -277,6 +277,12 @@ impl Error {
             || matches!(self, Self::Invalid { message } if message.contains("feature level"))
     }
 
+    /// Whether the call cannot serve a [partitioned](crate::ExtraQueueSettings::parts) queue.
+    #[must_use]
+    pub fn is_partitioned(&self) -> bool {
+        matches!(self, Self::Other { reason, .. } if reason == "QUEUE_PARTITIONED")
+    }
+
     /// Whether the queue, topic or subscription does not exist, or was deleted meanwhile.
     #[must_use]
     pub fn is_queue_missing(&self) -> bool {

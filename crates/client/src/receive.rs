@@ -36,6 +36,8 @@ pub struct ReceiveOptions {
     /// A repetition of the call under the same id gets what the first one leased, as far as those leases
     /// last. The server remembers ids for at least two minutes. Default: random.
     pub request_id: Option<Id>,
+    /// No call has had this `request_id` before, so the parts of a partitioned queue need not be searched.
+    pub is_first_attempt: bool,
     /// Most messages, 1 to 1,024. Default 1.
     pub messages: u32,
     /// How long to wait for the first message, at most 20 s. Default: not at all.
@@ -68,6 +70,7 @@ impl Default for ReceiveOptions {
     fn default() -> Self {
         Self {
             request_id: None,
+            is_first_attempt: false,
             messages: 1,
             wait: Duration::ZERO,
             lease: None,
@@ -179,7 +182,8 @@ impl Client {
             return Err(Error::Invalid { message: format!("wait: {wait} ms, at most {max}") });
         }
         let key = self.key(queue);
-        let received = trace::trace_receive(&key, self.shared.receive(&key, consumer, &options)).await?;
+        let receive = async { Ok(self.shared.receive(&key, consumer, &options).await?.0) };
+        let received = trace::trace_receive(&key, receive).await?;
         let (damaged, whole): (Vec<_>, Vec<_>) = received.into_iter().partition(|one| one.is_damaged);
         if !damaged.is_empty() {
             let sequences: Vec<u64> = damaged.iter().map(|one| one.sequence).collect();
@@ -196,7 +200,7 @@ impl Client {
 impl Shared {
     /// Calls `Receive`, and repeats it under one request id until it is answered. Messages that do not match
     /// their checksums are among the result.
-    pub(crate) async fn receive(
+    pub(crate) async fn receive_from(
         &self,
         queue: &QueueKey,
         consumer: Id,
@@ -223,6 +227,7 @@ impl Shared {
             keep_parked: options.keep_parked,
             include_ready: options.include_ready,
             selector: options.selector.clone(),
+            probe: false,
         };
         // Set once an earlier attempt may have been carried out.
         let repeated = AtomicBool::new(false);

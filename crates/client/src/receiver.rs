@@ -1,10 +1,13 @@
 //! Receives with unary calls, without a stream.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use parking_lot::Mutex;
+use phalanx_proto::parts;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -48,6 +51,13 @@ pub struct Receiver {
     consumer_id: Id,
     /// What all its receives have in common.
     options: ReceiveOptions,
+    /// Of the queue, or of each of its parts, from the first delivery on.
+    settlers: Box<Mutex<BTreeMap<QueueKey, Settler>>>,
+}
+
+/// The settles for one queue, and the task that sends them.
+#[derive(Clone)]
+struct Settler {
     settle_queue: Arc<SettleQueue>,
     task: Arc<AbortOnDropHandle<()>>,
 }
@@ -55,10 +65,23 @@ pub struct Receiver {
 impl Receiver {
     pub(crate) fn new(shared: Arc<Shared>, queue: QueueKey) -> Self {
         let consumer_id = shared.entropy.id();
+        Self { shared, queue, consumer_id, options: ReceiveOptions::default(), settlers: Box::default() }
+    }
+
+    fn settler(&self, queue: QueueKey) -> Settler {
+        self.settlers.lock().entry(queue).or_insert_with_key(|queue| self.start_settler(queue)).clone()
+    }
+
+    fn unanswered_count(&self) -> usize {
+        self.settlers.lock().values().map(|settler| settler.settle_queue.len()).sum()
+    }
+
+    fn start_settler(&self, queue: &QueueKey) -> Settler {
+        let Self { ref shared, consumer_id, .. } = *self;
         let settle_queue = Arc::new(SettleQueue::new(
             (queue.clone(), consumer_id),
             limits::SETTLE_DEADLINE,
-            shared.queue_metrics(&queue),
+            shared.queue_metrics(queue),
         ));
         let settle_writer = SettleWriter {
             shared: shared.clone(),
@@ -67,7 +90,7 @@ impl Receiver {
             settle_queue: settle_queue.clone(),
         };
         let task = Arc::new(AbortOnDropHandle::new(tokio::spawn(settle_writer.run())));
-        Self { shared, queue, consumer_id, options: ReceiveOptions::default(), settle_queue, task }
+        Settler { settle_queue, task }
     }
 
     /// Sets the lease of the deliveries. Default: the queue's lease.
@@ -151,7 +174,7 @@ impl Receiver {
 
     async fn receive_in_time(&self, messages: u32, wait: Duration) -> Result<Vec<Delivery>, Error> {
         let settles_deadline = Instant::now() + self.shared.settings.request_deadline;
-        while self.settle_queue.len() > SETTLES_WAITING_MAX {
+        while self.unanswered_count() > SETTLES_WAITING_MAX {
             if Instant::now() >= settles_deadline {
                 let message = format!("more than {SETTLES_WAITING_MAX} settles are not answered");
                 return Err(Error::Unavailable { message });
@@ -182,14 +205,17 @@ impl Receiver {
             sequences: sequences.to_vec(),
             ..self.options.clone()
         };
-        let received = self.shared.receive(&self.queue, self.consumer_id, &options).await?;
+        let (received, count) = self.shared.receive(&self.queue, self.consumer_id, &options).await?;
         let now = Instant::now();
         let deliveries = received.into_iter().filter_map(|received| {
             let granted = received.lease_left;
             let lease = Arc::new(Lease::new(received.token, now + granted, granted));
-            let task = Some(self.task.clone());
-            let delivery = Delivery::new(Box::new(received), lease, self.settle_queue.clone(), task)
-                .nack_if_damaged()?;
+            let Settler { settle_queue, task } = self.settler(match count {
+                0 => self.queue.clone(),
+                _ => self.queue.part(parts::of_token(received.token, count), count),
+            });
+            let delivery =
+                Delivery::new(Box::new(received), lease, settle_queue, Some(task)).nack_if_damaged()?;
             Some(if options.auto_ack { delivery.acked_by_server() } else { delivery })
         });
         Ok(deliveries.collect())

@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
 
-use phalanx_proto::v1;
+use futures::future::join_all;
+use phalanx_proto::{parts, v1};
 
 use crate::call::{Call, Idempotency};
 use crate::client::{Client, messages_client};
 use crate::error::Error;
+use crate::parts::{all_changed, positions_by_part};
+use crate::router::QueueKey;
 
 impl Client {
     /// Removes messages of a queue or topic that still wait for the time they were sent for, at most 16,384.
@@ -23,12 +26,27 @@ impl Client {
         sequences: &[u64],
     ) -> Result<Vec<u64>, Error> {
         let key = self.key(queue);
+        let v1::LookupResponse { uid, parts: count, .. } = self.shared.lookup(&key).await?;
+        if count == 0 {
+            return self.cancel_in(key, uid, sequences.to_vec()).await;
+        }
+        let mut cancels = Vec::new();
+        for (number, positions) in
+            positions_by_part(sequences.iter().map(|one| parts::of_sequence(*one, count)))
+        {
+            let own = positions.into_iter().map(|position| sequences[position]).collect();
+            cancels.push(self.cancel_in(key.part(number, count), uid + u64::from(number), own));
+        }
+        Ok(all_changed(join_all(cancels).await)?.concat())
+    }
+
+    async fn cancel_in(&self, key: QueueKey, uid: u64, sequences: Vec<u64>) -> Result<Vec<u64>, Error> {
         let request = v1::CancelScheduledRequest {
             namespace: key.namespace.to_string(),
             queue: key.name.to_string(),
-            sequences: sequences.iter().copied().collect::<BTreeSet<_>>().into_iter().collect(),
+            sequences: sequences.into_iter().collect::<BTreeSet<_>>().into_iter().collect(),
             // A delayed copy of the call must not reach a later queue of this name.
-            uid: self.shared.lookup(&key).await?.uid,
+            uid,
         };
         let is_repeated = AtomicBool::new(false);
         let call = Call {

@@ -3,7 +3,8 @@
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, SystemTime};
 
-use phalanx_proto::v1;
+use futures::future::join_all;
+use phalanx_proto::{parts, v1};
 use tokio::time::Instant;
 use tracing::Span;
 
@@ -16,6 +17,7 @@ use crate::id::Id;
 use crate::limits;
 use crate::message::{millis_or_default, to_millis};
 use crate::metrics::SettleKind;
+use crate::parts::{all_changed, in_order, positions_by_part};
 use crate::reject_details::RejectDetails;
 use crate::router::QueueKey;
 use crate::trace;
@@ -289,6 +291,34 @@ struct Settled {
 
 impl Shared {
     async fn settle_items(
+        &self,
+        queue: &QueueKey,
+        consumer: Id,
+        items: &[SettleItem],
+        details: Option<Box<v1::RejectDetails>>,
+        headers: Option<Box<v1::HeaderChanges>>,
+    ) -> Result<Vec<SettleOutcome>, Error> {
+        let (details, headers) = (&details, &headers);
+        self.with_parts(queue, |count| async move {
+            if count == 0 {
+                return self.settle_in(queue, consumer, items, details.clone(), headers.clone()).await;
+            }
+            let by_part = positions_by_part(items.iter().map(|item| parts::of_token(item.token, count)));
+            let mut settles = Vec::new();
+            for (number, positions) in &by_part {
+                let part = queue.part(*number, count);
+                let own: Vec<SettleItem> = positions.iter().map(|position| items[*position]).collect();
+                settles.push(async move {
+                    self.settle_in(&part, consumer, &own, details.clone(), headers.clone()).await
+                });
+            }
+            let outcomes = all_changed(join_all(settles).await)?;
+            Ok(in_order(by_part.into_values().flatten(), outcomes.into_iter().flatten()))
+        })
+        .await
+    }
+
+    async fn settle_in(
         &self,
         queue: &QueueKey,
         consumer: Id,

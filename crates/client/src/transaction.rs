@@ -6,14 +6,13 @@ use std::fmt;
 use bytes::Bytes;
 use phalanx_proto::v1;
 
-use crate::call::Idempotency;
-use crate::client::{Client, messages_client};
+use crate::client::Client;
 use crate::consumer::Delivery;
 use crate::error::Error;
 use crate::feature_level::HOLDS_LEVEL;
 use crate::header_changes::HeaderChanges;
 use crate::id::Id;
-use crate::message::{Message, Sent, sent_results};
+use crate::message::{Message, Sent};
 use crate::reject_details::RejectDetails;
 use crate::router::QueueKey;
 use crate::settle::SettleItem;
@@ -252,7 +251,7 @@ async fn execute(
     for (queue, consumer_id, state) in group_states {
         settle_of(&mut by_holder, &queue, consumer_id).kept.push(state);
     }
-    let counts: Vec<usize> = sends.iter().map(|send| send.messages.len()).collect();
+
     let request = v1::TransactRequest {
         namespace: client.namespace().to_owned(),
         request_id: client.random_id().to_bytes(),
@@ -261,20 +260,7 @@ async fn execute(
         cancels,
         ..v1::TransactRequest::default()
     };
-    let first = request.settles.first().map(|settle| &settle.queue);
-    let first = first.or(request.cancels.first().map(|cancel| &cancel.queue));
-    let Some(first) = first.or(request.sends.first().map(|send| &send.queue)) else {
-        return Ok(Vec::new());
-    };
-    let key: QueueKey = client.key(first);
-    let response = client
-        .shared
-        .call(client.shared.to_queue(&key, Idempotency::Idempotent), |target, _| {
-            let request = request.clone();
-            async move { messages_client(&target).transact(request).await }
-        })
-        .await?;
-    Ok(response.sent.iter().zip(counts).flat_map(|(sent, count)| sent_results(sent, count)).collect())
+    client.transact(&request).await
 }
 
 impl fmt::Debug for Transaction {

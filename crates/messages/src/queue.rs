@@ -1,6 +1,6 @@
 //! Searches a queue or subscription.
 
-use phalanx_client::{Admin, Client, Error, Peek, PeekPage, Peeked, QueueInfo};
+use phalanx_client::{Admin, Client, Error, PartInfo, Peek, PeekPage, Peeked, QueueInfo, SEQUENCES_PER_PART};
 use phalanx_gateway::inspect::DeadLetter;
 
 use crate::export::ExportRow;
@@ -17,6 +17,7 @@ const PAGE_MESSAGES_DEFAULT: usize = 10;
 pub struct InspectedQueue {
     /// As it was when it was opened.
     pub info: QueueInfo,
+    pub(crate) parts: Vec<PartInfo>,
     pub(crate) admin: Admin,
     pub(crate) location: Location,
 }
@@ -28,7 +29,7 @@ impl MessageReader {
     /// As [`Admin::queue_info`].
     pub async fn queue(&self, viewer: &Client, name: &str) -> Result<InspectedQueue, Error> {
         let admin = viewer.admin();
-        let info = admin.queue_info(name).await?;
+        let info = admin.extended().queue_info(name).await?;
         let uid = info.queue.uid;
         let topic_uid = match name.strip_prefix('/') {
             Some(own_name) => match Box::pin(admin.standalone_subscription(own_name)).await {
@@ -48,7 +49,7 @@ impl MessageReader {
             topic_uid,
             ids: self.ids(uid).await,
         };
-        Ok(InspectedQueue { info, admin, location })
+        Ok(InspectedQueue { parts: info.parts().to_vec(), info: info.base, admin, location })
     }
 }
 
@@ -89,7 +90,13 @@ impl InspectedQueue {
             peek.filter.clear();
             peek.max_messages = PAGE_MESSAGES_MAX;
         }
+        let is_rising = !peek.newest_first;
         let mut page = self.admin.peek(&self.location.name, peek).await?;
+        // No one sequence is the end of all parts, so a search would never leave a busy one.
+        page.messages.retain(|peeked| !self.is_new_in_part(peeked.sequence));
+        if let Some(next) = page.next_sequence.filter(|next| is_rising && self.is_new_in_part(*next)) {
+            page.next_sequence = Some(next.next_multiple_of(SEQUENCES_PER_PART));
+        }
         let Some(filter) = filter else { return Ok(page) };
         let mut unread = std::mem::take(&mut page.messages).into_iter();
         let matches = |peeked: &Peeked| {
@@ -108,6 +115,13 @@ impl InspectedQueue {
     /// As there.
     pub async fn end_sequence(&self) -> Result<u64, Error> {
         self.admin.end_sequence(&self.info).await
+    }
+
+    /// Whether a part has got this message since the queue was opened.
+    fn is_new_in_part(&self, sequence: u64) -> bool {
+        self.parts.iter().any(|part| {
+            (part.next_sequence..part.next_sequence.next_multiple_of(SEQUENCES_PER_PART)).contains(&sequence)
+        })
     }
 
     /// `None`: nodes can evaluate it.

@@ -7,6 +7,7 @@ use super::{
     Admin, AppliedPolicy, ExtraQueueSettings, ExtraSubscriptionSettings, ExtraTopicSettings, Policy, Queue,
     QueueInfo, QueueSettings, Subscription, SubscriptionSettings, Topic, TopicInfo, TopicSettings,
 };
+use crate::parts::PartInfo;
 
 /// Settings, or something that has settings, together with those that `T` has no field for.
 ///
@@ -20,6 +21,8 @@ pub struct Extended<T: Extensible> {
     pub extra: T::Extra,
     /// Of a queue: the same for each of its policies, in their order.
     policy_extras: Vec<ExtraQueueSettings>,
+    /// Of the info of a partitioned queue.
+    pub(super) parts: Vec<PartInfo>,
 }
 
 /// A type that can be [`Extended`]. Other crates cannot implement it.
@@ -51,12 +54,17 @@ impl Admin {
 impl<T: Extensible> Extended<T> {
     /// Puts both parts together.
     pub fn new(base: T, extra: T::Extra) -> Self {
-        Self { base, extra, policy_extras: Vec::new() }
+        Self { base, extra, policy_extras: Vec::new(), parts: Vec::new() }
     }
 
     /// The same extra settings with another base, such as a [`Policy`] around its settings.
     pub fn map<U: Extensible<Extra = T::Extra>>(self, change: impl FnOnce(T) -> U) -> Extended<U> {
-        Extended { base: change(self.base), extra: self.extra, policy_extras: self.policy_extras }
+        Extended {
+            base: change(self.base),
+            extra: self.extra,
+            policy_extras: self.policy_extras,
+            parts: Vec::new(),
+        }
     }
 }
 
@@ -79,11 +87,22 @@ impl Extended<Queue> {
 }
 
 impl Extended<QueueInfo> {
+    /// The parts of a partitioned queue, in their order; none for an ordinary one.
+    #[must_use]
+    pub fn parts(&self) -> &[PartInfo] {
+        &self.parts
+    }
+
     /// The queue, with all its settings.
     #[must_use]
     pub fn queue(&self) -> Extended<Queue> {
         let policy_extras = self.policy_extras.clone();
-        Extended { base: self.base.queue.clone(), extra: self.extra.clone(), policy_extras }
+        Extended {
+            base: self.base.queue.clone(),
+            extra: self.extra.clone(),
+            policy_extras,
+            parts: Vec::new(),
+        }
     }
 }
 

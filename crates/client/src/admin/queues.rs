@@ -11,6 +11,7 @@ use crate::call::Idempotency;
 use crate::client::queues_client;
 use crate::error::Error;
 use crate::limits;
+use crate::parts::PartInfo;
 
 impl Admin {
     /// Creates a queue. If a queue with the same name and settings exists already, returns that one.
@@ -245,7 +246,7 @@ impl ExtendedAdmin<'_> {
     pub async fn queue_info(self, name: &str) -> Result<Extended<QueueInfo>, Error> {
         let key = self.admin.client.key(name);
         let request = v1::GetQueueRequest { namespace: self.admin.namespace(), name: name.to_owned() };
-        let info = self
+        let mut info = self
             .admin
             .client
             .shared
@@ -254,7 +255,10 @@ impl ExtendedAdmin<'_> {
                 async move { queues_client(&target).get_queue(request).await }
             })
             .await?;
-        Ok(QueueInfo::from_wire(info))
+        let parts = std::mem::take(&mut info.parts);
+        let mut info = QueueInfo::from_wire(info);
+        info.parts = parts.into_iter().map(PartInfo::from_wire).collect();
+        Ok(info)
     }
 
     /// As [`Admin::list_queues_page`].

@@ -3,8 +3,6 @@
 use phalanx_proto::v1;
 
 use super::Admin;
-use crate::call::Idempotency;
-use crate::client::messages_client;
 use crate::error::Error;
 use crate::message::Message;
 
@@ -69,12 +67,7 @@ impl Admin {
             }],
             ..v1::TransactRequest::default()
         };
-        let (shared, key) = (&self.client.shared, self.client.key(queue));
-        let call = shared.call(shared.to_queue(&key, Idempotency::Idempotent), |target, _| {
-            let request = request.clone();
-            async move { messages_client(&target).transact(request).await }
-        });
-        call.await.map(drop)
+        self.client.transact(&request).await.map(drop)
     }
 
     /// Looks a name up, and fails unless the cluster is at [`TAKE_LEVEL`], which `what` needs.

@@ -11,6 +11,7 @@ use crate::call::Idempotency;
 use crate::client::queues_client;
 use crate::error::Error;
 use crate::message::nonzero_unix_ms;
+use crate::parts::PartInfo;
 use crate::router::QueueKey;
 
 const SUBSCRIPTION_MOVES_LEVEL: u32 = 9;
@@ -115,6 +116,8 @@ pub struct SelectionJob {
     /// With a rate: when the next page may begin.
     next_due: Option<Instant>,
     is_finished: bool,
+    /// Of a partitioned queue: the parts that are left, the next one last.
+    parts: Vec<PartInfo>,
 }
 
 impl Admin {
@@ -151,7 +154,7 @@ impl Admin {
         if !which.body_contains.is_empty() || which.state.is_some() {
             self.lookup_at_take_level(queue, "a selection by state or by a part of the body").await?;
         }
-        let info = self.queue_info(queue).await?;
+        let info = self.extended().queue_info(queue).await?;
         self.check_uid(queue, info.queue.uid)?;
         let (action, target) = match action {
             SelectionAction::Count => (v1::SiftAction::Count, String::new()),
@@ -175,7 +178,8 @@ impl Admin {
             max_messages: PAGE_MESSAGES_MAX,
         };
         let (admin, key) = (self.clone(), self.client.key(queue));
-        Ok(SelectionJob {
+        let parts = info.parts().iter().rev().cloned().collect();
+        let mut job = SelectionJob {
             admin,
             key,
             request,
@@ -183,7 +187,10 @@ impl Admin {
             rate: None,
             next_due: None,
             is_finished: false,
-        })
+            parts,
+        };
+        job.begin_next_part();
+        Ok(job)
     }
 
     /// A sequence above those of all present messages, and at most that of the next one. The `next_sequence`
@@ -210,14 +217,22 @@ impl Admin {
     /// # Errors
     /// Those of the move. An older node only tells whether the target exists.
     pub async fn check_move(&self, queue: &str, target: &str) -> Result<(), Error> {
+        let key = self.client.key(queue);
+        self.client
+            .shared
+            .with_parts(&key, |count| self.check_move_from(key.all_parts(count).remove(0), target))
+            .await
+    }
+
+    async fn check_move_from(&self, key: QueueKey, target: &str) -> Result<(), Error> {
         let request = v1::SiftRequest {
             namespace: self.namespace(),
-            name: queue.to_owned(),
+            name: key.name.to_string(),
             action: v1::SiftAction::CheckMove.into(),
             target: target.to_owned(),
             ..v1::SiftRequest::default()
         };
-        let (shared, key) = (&self.client.shared, self.client.key(queue));
+        let shared = &self.client.shared;
         let call = shared.call(shared.to_queue(&key, Idempotency::ReadOnly), |target, _| {
             let request = request.clone();
             async move { queues_client(&target).sift(request).await }
@@ -265,6 +280,9 @@ impl SelectionJob {
     /// `next_sequence` that the queue had then, so that it takes no message that has arrived since.
     pub fn before_sequence(mut self, end_sequence: u64) -> Self {
         self.request.end_sequence = self.request.end_sequence.min(end_sequence.max(1));
+        for part in &mut self.parts {
+            part.next_sequence = part.next_sequence.min(end_sequence.max(1));
+        }
         self
     }
 
@@ -298,9 +316,19 @@ impl SelectionJob {
         self.so_far.done += response.done;
         self.so_far.leased += response.leased;
         self.so_far.homeless += response.homeless;
-        self.is_finished = response.next_sequence == 0;
+        self.is_finished = response.next_sequence == 0 && !self.begin_next_part();
         self.request.from_sequence = response.next_sequence;
         Ok(Some(self.so_far))
+    }
+
+    /// Returns whether there is one.
+    fn begin_next_part(&mut self) -> bool {
+        let Some(part) = self.parts.pop() else { return false };
+        self.key = self.admin.client.key(&part.name);
+        self.request.name = part.name;
+        self.request.uid = part.uid;
+        self.request.end_sequence = part.next_sequence;
+        true
     }
 
     /// Processes all remaining pages.

@@ -220,6 +220,9 @@ pub struct ExtraQueueSettings {
     /// The header whose value is the deduplication id of a message that is forwarded here. More headers may
     /// follow after commas: the first of them that a message has is part of its id. Needs feature level 9.
     pub forward_dedup_by: Option<String>,
+    /// Spreads the queue over this many parts on different shards, at most 64. Order and deduplication then
+    /// hold within each ordering group, and limits for each part. Fixed at creation. Needs feature level 9.
+    pub parts: Option<u32>,
 }
 
 /// The settings of a subscription that [`SubscriptionSettings`] has no field for: see [`Extended`].
@@ -271,6 +274,7 @@ impl ExtraQueueSettings {
             || self.requires_group
             || self.ignore_groups
             || self.expires_counts_sends
+            || self.parts.is_some()
             || self.forward_dedup_by.is_some()
     }
 }
@@ -372,6 +376,7 @@ impl Extended<QueueSettings> {
             batch_by_group: self.extra.batch_by_group,
             priority_burst: self.extra.priority_burst.unwrap_or(0),
             shared_receives: self.extra.shared_receives,
+            parts: self.extra.parts.unwrap_or(0),
             expires_counts_sends: self.extra.expires_counts_sends,
             forward_dedup_by: self.extra.forward_dedup_by.clone().unwrap_or_default(),
         })
@@ -397,6 +402,7 @@ impl QueueSettings {
                 batch_by_group: settings.batch_by_group,
                 priority_burst: non_zero(settings.priority_burst),
                 shared_receives: settings.shared_receives,
+                parts: (settings.parts != 0).then_some(settings.parts),
                 ignore_groups: settings.ignore_groups,
                 expires_counts_sends: settings.expires_counts_sends,
                 forward_dedup_by: non_empty(settings.forward_dedup_by),

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use phalanx_proto::v1;
+use phalanx_proto::{parts, v1};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -80,6 +80,8 @@ pub struct Delivery {
     settle_task: Option<Arc<AbortOnDropHandle<()>>>,
     /// Whether it was acknowledged before the application saw it: at-most-once mode.
     is_acked: bool,
+    /// Counts the deliveries that wait for a handler. Tokens of different parts do not tell which came first.
+    pub(super) arrival: u64,
 }
 
 impl Delivery {
@@ -89,7 +91,7 @@ impl Delivery {
         settle_queue: Arc<SettleQueue>,
         settle_task: Option<Arc<AbortOnDropHandle<()>>>,
     ) -> Self {
-        Self { received, lease, settle_queue, settle_task, is_acked: false }
+        Self { received, lease, settle_queue, settle_task, is_acked: false, arrival: 0 }
     }
 
     /// Returns the delivery if its message matches its checksum. Otherwise gives the message back to the
@@ -146,6 +148,12 @@ impl Delivery {
     #[must_use]
     pub fn token(&self) -> u64 {
         self.lease.token
+    }
+
+    /// The queue that has delivered it: in a partitioned queue, one of the parts.
+    #[must_use]
+    pub fn source(&self) -> &Arc<str> {
+        &self.settle_queue.holder.0.name
     }
 
     /// Position of the message in its queue.
@@ -266,7 +274,7 @@ impl Delivery {
     pub fn extend(&self, lease: Option<Duration>) -> Settlement {
         let receiver = self.settle_queue.extend(&self.lease, millis_or_default(lease), true);
         let settle_task = self.settle_task.clone();
-        Settlement { receiver, _settle_task: settle_task }
+        Settlement { token: self.token(), receiver, _settle_task: settle_task }
     }
 
     fn settle(mut self, action: Action) -> Settlement {
@@ -287,10 +295,10 @@ impl Delivery {
             });
         }
         self.lease.mark_settling();
-        Settlement {
-            receiver: Some(self.settle_queue.settle_with(&self.lease, action, details)),
-            _settle_task: None,
-        }
+        let receiver = Some(self.settle_queue.settle_with(&self.lease, action, details));
+        // Only now, so that the settle goes ahead of the request for the next message.
+        self.lease.free_room();
+        Settlement { token: self.token(), receiver, _settle_task: None }
     }
 
     /// Stops extending the lease, which then runs out.
@@ -330,17 +338,25 @@ impl fmt::Debug for Delivery {
 /// this future does not cancel the settle.
 #[derive(Debug)]
 pub struct Settlement {
+    token: u64,
     receiver: Option<oneshot::Receiver<Result<(), Error>>>,
     _settle_task: Option<Arc<AbortOnDropHandle<()>>>,
 }
 
 impl Settlement {
+    /// Whether an earlier settle of the same consumer is answered before this one. Between the parts of a
+    /// partitioned queue, there is no such order.
+    #[must_use]
+    pub fn follows(&self, earlier: &Self) -> bool {
+        parts::of_token(self.token, u32::MAX) == parts::of_token(earlier.token, u32::MAX)
+    }
+
     /// A settlement whose result is already known.
     fn resolved(result: Result<(), Error>) -> Self {
         let (sender, receiver) = oneshot::channel();
         // Cannot fail: the receiver still exists.
         let _ = sender.send(result);
-        Self { receiver: Some(receiver), _settle_task: None }
+        Self { token: 0, receiver: Some(receiver), _settle_task: None }
     }
 }
 

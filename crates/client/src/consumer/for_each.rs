@@ -69,7 +69,7 @@ impl Consumer {
                 _ = &mut stop => break None,
                 () = handlers.step() => {}
                 delivery = consumer.next() => match delivery {
-                    Some(Ok(delivery)) => handlers.groups.push(delivery, consumer.in_flight.is_strict()),
+                    Some(Ok(delivery)) => handlers.groups.push(delivery, is_strict(&consumer)),
                     Some(Err(error)) => break Some(Err(error)),
                     None => break Some(Ok(())),
                 },
@@ -85,4 +85,8 @@ impl Consumer {
         let closed = consumer.close().await;
         ended.unwrap_or(closed)
     }
+}
+
+fn is_strict(consumer: &Consumer) -> bool {
+    consumer.attachments[0].in_flight.is_strict()
 }

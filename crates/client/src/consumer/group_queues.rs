@@ -35,11 +35,12 @@ pub(super) struct GroupQueues {
     /// Deliveries without a group.
     ungrouped: VecDeque<Arc<Delivery>>,
     groups: HashMap<Bytes, GroupQueue>,
-    /// Token of the first delivery of each group that is not being processed.
+    /// Arrival of the first delivery of each group that is not being processed.
     heads: BTreeMap<u64, Bytes>,
     /// Idle groups, which have no entry in `groups`, that need a lease check.
     groups_to_check: HashSet<Bytes>,
     check_all_groups: bool,
+    arrivals: u64,
     /// Deliveries in `ungrouped` and `groups`.
     waiting_count: usize,
     /// When `waiting_count` exceeds this, deliveries with ended leases are dropped. So there are at most
@@ -52,13 +53,15 @@ struct GroupQueue {
     deliveries: VecDeque<Arc<Delivery>>,
     is_busy: bool,
     needs_lease_check: bool,
-    /// The token under which the group is in `heads`.
+    /// The arrival under which the group is in `heads`.
     head: Option<u64>,
 }
 
 impl GroupQueues {
     /// Adds a delivery. `strict`: the whole queue is one group.
-    pub(super) fn push(&mut self, delivery: Delivery, strict: bool) {
+    pub(super) fn push(&mut self, mut delivery: Delivery, strict: bool) {
+        self.arrivals += 1;
+        delivery.arrival = self.arrivals;
         let delivery = Arc::new(delivery);
         self.waiting_count += 1;
         if self.waiting_count > self.sweep_at {
@@ -83,10 +86,10 @@ impl GroupQueues {
 
     /// The oldest delivery that may be processed. Its group is busy until `finished`.
     pub(super) fn next(&mut self) -> Option<NextDelivery> {
-        let ungrouped = self.ungrouped.front().map(|delivery| delivery.token());
-        let head = self.heads.first_key_value().map(|(token, _)| *token);
-        if let Some(token) = ungrouped
-            && head.is_none_or(|head| token < head)
+        let ungrouped = self.ungrouped.front().map(|delivery| delivery.arrival);
+        let head = self.heads.first_key_value().map(|(arrival, _)| *arrival);
+        if let Some(arrival) = ungrouped
+            && head.is_none_or(|head| arrival < head)
         {
             let delivery = self.ungrouped.pop_front()?;
             self.waiting_count -= 1;
@@ -132,7 +135,7 @@ impl GroupQueues {
         self.waiting_count = 0;
         let grouped = self.groups.drain().flat_map(|(_, group)| group.deliveries);
         let mut all: Vec<_> = self.ungrouped.drain(..).chain(grouped).collect();
-        all.sort_unstable_by_key(|delivery| delivery.token());
+        all.sort_unstable_by_key(|delivery| delivery.arrival);
         all
     }
 
@@ -157,14 +160,14 @@ impl GroupQueues {
 
     fn update_head(&mut self, key: Bytes) {
         let group = self.groups.get_mut(&key).expect("the caller checked that the group exists");
-        let first = group.deliveries.front().map(|delivery| delivery.token());
+        let first = group.deliveries.front().map(|delivery| delivery.arrival);
         let head = if group.is_busy { None } else { first };
         let before = std::mem::replace(&mut group.head, head);
         let is_idle = !group.is_busy && first.is_none();
         if before != head {
-            before.and_then(|token| self.heads.remove(&token));
-            if let Some(token) = head {
-                self.heads.insert(token, key.clone());
+            before.and_then(|arrival| self.heads.remove(&arrival));
+            if let Some(arrival) = head {
+                self.heads.insert(arrival, key.clone());
             }
         }
         if is_idle && self.groups.remove(&key).is_some_and(|group| group.needs_lease_check) {

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::delivery::ReturnReason;
 use super::lease::Lease;
 use super::settle_queue::LeaseUpdate;
+use super::shared_window::SharedWindow;
 use crate::error::Error;
 use crate::limits;
 use crate::metrics::QueueMetrics;
@@ -36,6 +37,8 @@ pub(super) struct InFlight {
     /// How long leases are extended; `None`: never.
     max_processing: Option<Duration>,
     metrics: QueueMetrics,
+    /// For a part of a partitioned queue.
+    pub(super) shared_window: Option<Arc<SharedWindow>>,
 }
 
 struct State {
@@ -72,7 +75,13 @@ impl InFlight {
             closing: false,
             ended: None,
         };
-        Self { state: Mutex::new(state), waker: AtomicWaker::new(), max_processing, metrics }
+        Self {
+            state: Mutex::new(state),
+            waker: AtomicWaker::new(),
+            max_processing,
+            metrics,
+            shared_window: None,
+        }
     }
 
     /// The next delivery for the application; `None` when there will be no more.
@@ -149,7 +158,10 @@ impl InFlight {
                 result = Err("a message that cannot be read");
                 break;
             };
-            let lease = Arc::new(Lease::new(token, deadline, state.lease));
+            let mut lease = Lease::new(token, deadline, state.lease);
+            lease.room =
+                self.shared_window.as_ref().map(|window| window.occupy(1, received.message.size() as u64));
+            let lease = Arc::new(lease);
             let extend_until = self.max_processing.map(|max| now + max);
             let entry = InFlightLease { lease: lease.clone(), extend_until, is_extending: false };
             state.in_flight.insert(token, entry);

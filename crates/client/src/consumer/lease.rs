@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::delivery::ReturnReason;
+use super::shared_window::Room;
 
 pub(crate) struct Lease {
     pub(crate) token: u64,
@@ -22,6 +23,8 @@ pub(crate) struct Lease {
     is_abandoned: AtomicBool,
     /// A settle has been requested.
     settling: AtomicBool,
+    /// In a partitioned queue: what the delivery takes of its consumer's window.
+    pub(super) room: Option<Room>,
 }
 
 impl Lease {
@@ -35,6 +38,7 @@ impl Lease {
             changed: Notify::new(),
             is_abandoned: AtomicBool::new(false),
             settling: AtomicBool::new(false),
+            room: None,
         }
     }
 
@@ -50,6 +54,7 @@ impl Lease {
     /// The first reason is kept.
     pub(crate) fn mark_lost(&self, reason: ReturnReason) {
         self.lost_reason.lock().get_or_insert(reason);
+        self.free_room();
         self.changed.notify_waiters();
     }
 
@@ -79,6 +84,12 @@ impl Lease {
                 () = changed => {}
                 () = tokio::time::sleep_until(deadline) => {}
             }
+        }
+    }
+
+    pub(super) fn free_room(&self) {
+        if let Some(room) = &self.room {
+            room.free();
         }
     }
 

@@ -1,7 +1,10 @@
 //! Consumers: a stream of deliveries that survives reconnects and leader changes.
 
+mod attachment;
 mod connect;
 mod credit;
+mod credit_parts;
+mod credit_queue;
 mod credit_stream;
 mod delivery;
 mod delivery_stream;
@@ -12,6 +15,7 @@ mod in_flight;
 pub(crate) mod lease;
 mod nack;
 pub(crate) mod settle_queue;
+mod shared_window;
 mod worker;
 
 pub use credit_stream::{CreditEvent, CreditStream};
@@ -22,13 +26,12 @@ pub use nack::Nack;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use futures::Stream;
+use futures::future::join_all;
 use phalanx_proto::v1;
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::client::Shared;
 use crate::error::Error;
@@ -36,10 +39,9 @@ use crate::id::Id;
 use crate::limits;
 use crate::message::millis_or_default;
 use crate::metrics::QueueMetrics;
+use crate::parts::refuse_options;
 use crate::router::QueueKey;
-use in_flight::InFlight;
-use settle_queue::SettleQueue;
-use worker::ConsumerWorker;
+use attachment::Attachment;
 
 /// Configures a [`Consumer`].
 ///
@@ -53,6 +55,7 @@ use worker::ConsumerWorker;
 /// # Ok(())
 /// # });
 /// ```
+#[derive(Clone)]
 #[must_use]
 pub struct ConsumerBuilder {
     shared: Arc<Shared>,
@@ -222,31 +225,25 @@ impl ConsumerBuilder {
         }
         self.shared.require_selectors(&self.queue, &self.selector).await?;
         let metrics = self.shared.queue_metrics(&self.queue);
-        let in_flight = Arc::new(InFlight::new(self.window, self.max_processing, metrics.clone()));
-        let first_incarnation = self.first_incarnation();
         let consumer_id = self.consumer_id.unwrap_or_else(|| self.shared.entropy.id());
-        let holder = (self.queue.clone(), consumer_id);
-        let settle_queue = Arc::new(SettleQueue::new(holder, self.settle_deadline, metrics.clone()));
-        let worker = ConsumerWorker {
-            shared: self.shared,
-            queue: self.queue,
-            consumer_id,
-            incarnation: AtomicU64::new(first_incarnation),
-            name: self.name,
-            client_address: self.client_address,
-            selector: self.selector,
-            lease_ms: self.lease_ms,
-            priority: self.priority,
-            exclusive: self.exclusive,
-            keep_leases: self.keep_leases,
-            auto_ack: self.auto_ack,
-            in_flight: in_flight.clone(),
-            settle_queue: settle_queue.clone(),
-            metrics: metrics.clone(),
-        };
-        let first = worker.open(self.open_deadline).await?;
-        let task = AbortOnDropHandle::new(tokio::spawn(worker.run(first)));
-        Ok(Consumer { consumer_id, in_flight, settle_queue, metrics, task, auto_ack: self.auto_ack })
+        let attachments =
+            self.shared.with_parts(&self.queue, |count| self.attach_parts(count, consumer_id)).await?;
+        let consumer = Consumer { consumer_id, attachments, next: 0, metrics };
+        consumer.share_window(self.window);
+        Ok(consumer)
+    }
+
+    /// The same options for each queue that has the messages. `count`: its parts, if it has any.
+    fn for_parts(&self, count: u32) -> Result<Vec<Self>, Error> {
+        if count != 0 {
+            refuse_options(&[
+                ("exclusive", self.exclusive),
+                ("priority", self.priority != 0),
+                ("selector", !self.selector.is_empty()),
+                ("held_group", self.held_group),
+            ])?;
+        }
+        Ok(self.queue.all_parts(count).into_iter().map(|queue| Self { queue, ..self.clone() }).collect())
     }
 
     /// The attach of a stream whose deliveries have no handles, without its incarnation.
@@ -288,11 +285,11 @@ impl ConsumerBuilder {
 /// been sent. Use [`close`](Self::close) for a clean end.
 pub struct Consumer {
     consumer_id: Id,
-    in_flight: Arc<InFlight>,
-    settle_queue: Arc<SettleQueue>,
+    /// One, or one for each part.
+    attachments: Vec<Attachment>,
+    /// The one whose delivery the application gets first.
+    next: usize,
     metrics: QueueMetrics,
-    task: AbortOnDropHandle<Result<(), Error>>,
-    auto_ack: bool,
 }
 
 impl Consumer {
@@ -325,8 +322,15 @@ impl Consumer {
     /// ```
     pub fn set_window(&self, messages: u32, bytes: u64) {
         let messages = messages.min(limits::CONSUMER_WINDOW_MESSAGES_MAX);
-        self.in_flight.set_window(v1::Window { messages, bytes: bytes.max(1) });
-        self.settle_queue.work.notify_one();
+        let window = v1::Window { messages, bytes: bytes.max(1) };
+        self.attachments.iter().for_each(|attachment| attachment.set_window(window));
+        self.share_window(window);
+    }
+
+    fn share_window(&self, window: v1::Window) {
+        if let Some(shared) = &self.attachments[0].in_flight.shared_window {
+            shared.set(window);
+        }
     }
 
     /// Closes the consumer: waits until all settles are answered, then returns all other deliveries at once,
@@ -334,42 +338,30 @@ impl Consumer {
     ///
     /// # Errors
     /// [`Error::OutcomeUnknown`] when this did not succeed within 5 s.
-    pub async fn close(mut self) -> Result<(), Error> {
-        if self.auto_ack {
-            // In this mode closing returns no messages, so release them here.
-            self.settle_queue.release(self.in_flight.take_ready());
-        }
-        self.in_flight.close();
-        self.settle_queue.work.notify_one();
-        match tokio::time::timeout(limits::CLOSE_DEADLINE, &mut self.task).await {
-            Ok(Ok(result)) => result,
-            Ok(Err(_)) | Err(_) => {
-                Err(Error::OutcomeUnknown { message: String::from("no reply to the close in time") })
-            }
-        }
+    pub async fn close(self) -> Result<(), Error> {
+        self.share_window(v1::Window::default());
+        let closes: Vec<_> = self.attachments.into_iter().map(Attachment::close).collect();
+        join_all(closes).await.into_iter().collect()
     }
 }
 
 impl Stream for Consumer {
     type Item = Result<Delivery, Error>;
 
-    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        loop {
-            let (received, lease) = match ready!(self.in_flight.poll_next(cx)) {
-                Some(Ok(leased)) => leased,
-                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
-                None => return Poll::Ready(None),
-            };
-            if let Some(delivery) =
-                Delivery::new(received, lease, self.settle_queue.clone(), None).nack_if_damaged()
-            {
-                return Poll::Ready(Some(Ok(if self.auto_ack {
-                    delivery.ack_on_receipt()
-                } else {
-                    delivery
-                })));
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        for _ in 0..self.attachments.len() {
+            let index = self.next;
+            self.next = if index + 1 == self.attachments.len() { 0 } else { index + 1 };
+            let Poll::Ready(item) = self.attachments[index].poll_next(cx) else { continue };
+            if !matches!(item, Some(Ok(_))) {
+                // The others end with it. `close` reports why.
+                self.attachments.swap(0, index);
+                self.attachments.truncate(1);
+                self.next = 0;
             }
+            return Poll::Ready(item);
         }
+        Poll::Pending
     }
 }
 

@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use phalanx_proto::v1;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::connect::{AttachedStream, connect};
 use super::in_flight::InFlight;
 use super::settle_queue::SettleQueue;
+use super::shared_window::StreamProgress;
 use crate::backoff::Backoff;
 use crate::client::Shared;
 use crate::error::Error;
@@ -82,6 +84,7 @@ impl ConsumerWorker {
             auto_ack: self.auto_ack && !is_closing,
             exclusive: self.exclusive,
             keep_leases: self.keep_leases,
+            with_credit: self.in_flight.shared_window.is_some(),
             ..v1::ConsumerAttach::default()
         };
         connect(&self.shared, &self.queue, attach).await
@@ -160,8 +163,14 @@ impl ConsumerWorker {
         let mut writable = true;
         let mut close_sent = false;
         let mut next = Some(first);
+        let progress = watch::Sender::new(StreamProgress::default());
+        let shared_window = self.in_flight.shared_window.as_ref();
+        let mut pull = shared_window.map(|window| Box::pin(window.pull(self, &frames, progress.subscribe())));
         let failure = loop {
             if let Some(response) = next.take() {
+                if pull.is_some() {
+                    progress.send_modify(|progress| *progress = progress.after(&response));
+                }
                 if let Err(what) = self.apply_response(response) {
                     break Failure::broken_protocol(&target.address, what);
                 }
@@ -189,6 +198,9 @@ impl ConsumerWorker {
                     Err(_) => writable = false,
                 },
                 () = self.settle_queue.work.notified(), if !has_unsent && !close_now => {}
+                Some(()) = OptionFuture::from(pull.as_mut()), if !close_sent => {
+                    break Failure::stalled(&target.address, limit);
+                }
             }
         };
         self.shared.update_router(Some(&self.queue), &target, &failure);

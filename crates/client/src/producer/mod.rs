@@ -5,6 +5,7 @@ mod connect;
 mod deferred_metrics;
 mod encoder;
 mod outcome;
+mod parts;
 mod send_all;
 mod state;
 mod unsent;
@@ -18,6 +19,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{join_all, try_join_all};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::client::Shared;
@@ -25,6 +27,7 @@ use crate::error::Error;
 use crate::limits;
 use crate::message::{Message, Sent};
 use crate::router::QueueKey;
+use parts::PartChoice;
 use window::{Window, WindowLimits};
 
 /// Configures a [`Producer`].
@@ -50,7 +53,7 @@ impl ProducerBuilder {
     }
 
     /// Most messages in the window, waiting and unconfirmed together; `enqueue` waits while it is full.
-    /// Default 1,024.
+    /// Default 1,024. Each part of a partitioned queue has such a window.
     pub fn window(mut self, messages: usize) -> Self {
         self.limits.messages = messages.max(1);
         self
@@ -135,14 +138,24 @@ impl ProducerBuilder {
     pub async fn open(mut self) -> Result<Producer, Error> {
         self.limits.linger = self.limits.linger.min(self.limits.send_deadline / 2);
         self.limits.checksums = self.shared.settings.checksums;
-        let metrics = self.shared.queue_metrics(&self.queue);
+        self.shared.with_parts(&self.queue, |count| self.open_parts(count)).await
+    }
+
+    async fn open_parts(&self, count: u32) -> Result<Producer, Error> {
+        let queues = self.queue.all_parts(count);
+        let opened = try_join_all(queues.into_iter().map(|queue| self.open_window(queue))).await?;
+        let (windows, _tasks) = opened.into_iter().unzip();
+        let choice = (count > 1).then(|| PartChoice::starting_at(self.shared.random_part(count)));
+        Ok(Producer { inner: Arc::new(Inner { windows, choice, _tasks }) })
+    }
+
+    async fn open_window(&self, queue: QueueKey) -> Result<(Arc<Window>, AbortOnDropHandle<()>), Error> {
+        let metrics = self.shared.queue_metrics(&queue);
         let id = self.shared.entropy.id();
         let window = Arc::new(Window::new(self.limits, id, metrics, self.shared.traceparent.clone()));
-        let worker =
-            worker::ProducerWorker { shared: self.shared, queue: self.queue, window: window.clone() };
+        let worker = worker::ProducerWorker { shared: self.shared.clone(), queue, window: window.clone() };
         let first = worker.open(self.open_deadline).await?;
-        let task = AbortOnDropHandle::new(tokio::spawn(worker.run(first)));
-        Ok(Producer { inner: Arc::new(Inner { window, _task: task }) })
+        Ok((window, AbortOnDropHandle::new(tokio::spawn(worker.run(first)))))
     }
 }
 
@@ -166,8 +179,11 @@ pub struct NotEnqueued {
 }
 
 struct Inner {
-    window: Arc<Window>,
-    _task: AbortOnDropHandle<()>,
+    /// One, or one for each part.
+    windows: Vec<Arc<Window>>,
+    /// With several parts.
+    choice: Option<PartChoice>,
+    _tasks: Vec<AbortOnDropHandle<()>>,
 }
 
 impl Producer {
@@ -189,7 +205,10 @@ impl Producer {
     /// [`Error::Unavailable`] when the window stayed full until the send deadline; [`Error::Invalid`] for a
     /// message that no queue accepts; [`Error::Closed`].
     pub async fn enqueue(&self, message: impl Into<Message>) -> Result<Confirmation, Error> {
-        self.inner.window.enqueue(message.into()).await
+        match &self.inner.choice {
+            None => self.inner.windows[0].enqueue(message.into()).await,
+            Some(choice) => Box::pin(choice.enqueue(&self.inner.windows, message.into())).await,
+        }
     }
 
     /// Adds a message to the window if there is room now.
@@ -197,7 +216,10 @@ impl Producer {
     /// # Errors
     /// Returns the message. If it can never be accepted, also says why.
     pub fn try_enqueue(&self, message: Message) -> Result<Confirmation, Box<NotEnqueued>> {
-        self.inner.window.try_enqueue(message)
+        match &self.inner.choice {
+            None => self.inner.windows[0].try_enqueue(message),
+            Some(choice) => choice.try_enqueue(&self.inner.windows, message),
+        }
     }
 
     /// Adds a batch to the window, and waits while that is full. The queue appends the batch as a whole or
@@ -211,7 +233,11 @@ impl Producer {
         I: IntoIterator,
         I::Item: Into<Message>,
     {
-        self.inner.window.enqueue_batch(messages.into_iter().map(Into::into).collect()).await
+        let messages = messages.into_iter().map(Into::into).collect();
+        match &self.inner.choice {
+            None => self.inner.windows[0].enqueue_batch(messages).await,
+            Some(choice) => Box::pin(choice.enqueue_batch(&self.inner.windows, messages)).await,
+        }
     }
 
     /// Sends the messages of a stream as fast as the window allows. Returns a stream with the result of each
@@ -252,7 +278,8 @@ impl Producer {
     /// The first error since the last flush that the application has not seen because it dropped the
     /// confirmation. So you can drop all confirmations and check for errors here.
     pub async fn flush(&self) -> Result<(), Error> {
-        self.inner.window.flush().await
+        let flushes: Vec<_> = self.inner.windows.iter().map(|window| window.flush()).collect();
+        join_all(flushes).await.into_iter().collect()
     }
 
     /// Flushes, then closes this producer and all its clones.
@@ -260,14 +287,14 @@ impl Producer {
     /// # Errors
     /// As [`flush`](Self::flush).
     pub async fn close(self) -> Result<(), Error> {
-        self.inner.window.close();
-        self.inner.window.flush().await
+        self.inner.windows.iter().for_each(|window| window.close());
+        self.flush().await
     }
 
     /// Number of messages in the window: waiting and unconfirmed.
     #[must_use]
     pub fn in_window(&self) -> usize {
-        self.inner.window.used()
+        self.inner.windows.iter().map(|window| window.used()).sum()
     }
 }
 

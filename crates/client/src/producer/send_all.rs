@@ -39,7 +39,7 @@ where
     S::Item: Into<Message>,
 {
     pub(super) fn new(producer: Producer, messages: S) -> Self {
-        let results_max = producer.inner.window.limits.messages;
+        let results_max = producer.inner.windows[0].limits.messages;
         Self {
             producer,
             input: Some(Box::pin(messages)),
@@ -51,7 +51,7 @@ where
 
     /// Takes messages until the window is full or the stream has none ready.
     fn fill(&mut self, cx: &mut Context<'_>) {
-        if self.producer.inner.window.has_stopped() {
+        if self.producer.inner.windows.iter().any(|window| window.has_stopped()) {
             self.input = None;
         }
         while self.results.len() < self.results_max {

@@ -289,6 +289,11 @@ impl Window {
     /// Waits until everything in the window is confirmed or has failed. Returns the first error that no
     /// caller saw.
     pub(super) async fn flush(&self) -> Result<(), Error> {
+        self.wait_for_results().await;
+        self.unreported.take().map_or(Ok(()), Err)
+    }
+
+    pub(super) async fn wait_for_results(&self) {
         let target = {
             let mut state = self.lock();
             state.flush_now()
@@ -301,7 +306,7 @@ impl Window {
             {
                 let state = self.lock();
                 if state.oldest_unresolved().is_none_or(|oldest| oldest >= target) {
-                    return self.unreported.take().map_or(Ok(()), Err);
+                    return;
                 }
             }
             progress.await;

@@ -71,6 +71,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
         div #health data-live { (sentence(request, &view)) }
         (numbers(&view))
         (chart::history(&history))
+        @if !view.info.parts().is_empty() { div #parts data-live { (parts(request, &view)) } }
         div #holders.stack data-live { (gateways.holders(request)) }
         div #groups data-live { @if view.info.groups > 0 { (group_card(request, &view)) } }
         div #consumers data-live { (consumers(request, &view.info)) }
@@ -124,7 +125,9 @@ fn head(request: &PageRequest, view: &QueueView) -> Markup {
                         ", "
                     }
                     @else { "In " (Visible(&queue.namespace)) ", " }
-                    "shard " (queue.shard) ", led by node " (view.info.leader_node) ", "
+                    @if view.info.parts().is_empty() {
+                        "shard " (queue.shard) ", led by node " (view.info.leader_node) ", "
+                    } @else { "partitioned, " }
                     a href=(link("activity")) {
                         @if queue.updated == queue.created { "created " } @else { "changed " }
                         (minute(queue.updated))
@@ -204,6 +207,23 @@ fn group_card(request: &PageRequest, view: &QueueView) -> Markup {
     card("Oldest ordering groups", all, content)
 }
 
+fn parts(request: &PageRequest, view: &QueueView) -> Markup {
+    let rows = html! {
+        @for part in view.info.parts() {
+            tr {
+                td { a.name href=(request.link_to("queue", &part.name)) { (Visible(&part.name)) } }
+                td { (part.shard) }
+                td { "node " (part.leader_node) }
+                td { (thousands(part.ready)) }
+                td { (thousands(part.leased)) }
+                td { (thousands(part.sent_total)) }
+            }
+        }
+    };
+    let head = columns(&["Part", "Shard", "Leader", "Ready", "In flight", "Sent"]);
+    card("Parts", html! {}, table("Parts", "n4", head, rows))
+}
+
 fn consumers(request: &PageRequest, info: &QueueInfo) -> Markup {
     let mut consumers: Vec<&ConsumerInfo> = info.consumers.iter().collect();
     consumers.sort_by_key(|consumer| (&consumer.name, consumer.consumer_id.map(|id| id.to_u128())));
@@ -265,7 +285,7 @@ fn settings(request: &PageRequest, view: &QueueView) -> Markup {
     };
     let missing = view.permissions.lacks(AccessAction::Cluster);
     let other_shard = html! {
-        @if !view.stats.is_subscription {
+        @if !view.stats.is_subscription && view.info.parts().is_empty() {
             (button("Move to another shard …", &request.link_to("move-queue", request.name()), "", missing))
         }
     };

@@ -2,6 +2,8 @@
 
 mod blocking;
 mod manual;
+#[cfg(test)]
+mod parts;
 
 use std::time::Duration;
 

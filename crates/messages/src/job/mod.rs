@@ -63,6 +63,7 @@ impl InspectedQueue {
         which.parked |= action == SelectionAction::Redrive;
         let action =
             if action == SelectionAction::Move(String::new()) { SelectionAction::MoveBack } else { action };
+        self.check_end(&which, &action, options)?;
         let has_local_filter = self.local_filter(&which.filter)?.is_some();
         if let SelectionAction::Move(target) = &action {
             match self.admin.check_move(name, target).await {
@@ -110,6 +111,25 @@ impl InspectedQueue {
         };
         Box::pin(job.prepare(has_local_filter)).await?;
         Ok(job)
+    }
+
+    /// The end of a partitioned queue shows that messages have arrived since, but not which.
+    fn check_end(
+        &self,
+        which: &Selection,
+        action: &SelectionAction,
+        options: JobOptions,
+    ) -> Result<(), Error> {
+        let has_grown =
+            !self.parts.is_empty() && options.end_sequence.is_some_and(|end| end != self.info.next_sequence);
+        let is_harmless =
+            options.is_dry_run || *action == SelectionAction::Redrive || !which.sequences.is_empty();
+        if !has_grown || is_harmless {
+            return Ok(());
+        }
+        let message = "the partitioned queue has got messages since these were counted: count again, \
+                       or work on one part at a time";
+        Err(Error::Invalid { message: message.to_owned() })
     }
 
     async fn may_browse(&self) -> bool {

@@ -7,6 +7,7 @@ pub mod copy;
 mod dead_letters;
 mod export;
 mod group_state;
+mod parts;
 pub mod peek;
 pub mod policy;
 mod replace;
@@ -79,6 +80,8 @@ struct InfoJson {
     consumers: Vec<ConsumerJson>,
     last_consumer: Option<ConsumerJson>,
     last_consumer_left_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    parts: Vec<serde_json::Value>,
 }
 
 #[derive(Serialize)]
@@ -102,8 +105,9 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
                 }
                 None => admin.extended().create_queue(&name, &colocate_with, settings, annotations).await?,
             };
-            show(common.output, &queue_json(&queue), || {
-                format!("queue {} is on shard {}", queue.name, queue.shard)
+            show(common.output, &queue_json(&queue), || match queue.extra.parts {
+                Some(count) => format!("queue {} has {}", queue.name, parts::counted(count)),
+                None => format!("queue {} is on shard {}", queue.name, queue.shard),
             })
         }
         QueueCommand::List { internal } => {
@@ -200,17 +204,17 @@ fn list(mut queues: Vec<Extended<Queue>>, shows_internal: bool, output: OutputFo
         }
         let mut head = vec!["queue", "shard", "state", "settings version"];
         head.extend(rows.iter().any(|queue| queue.object.is_some()).then_some("made as"));
-        let row = |queue: &QueueJson| {
+        let row = |(queue, listed): (&QueueJson, &Extended<Queue>)| {
             let mut cells = vec![
                 queue.name.clone(),
-                queue.shard.to_string(),
+                listed.extra.parts.map_or(queue.shard.to_string(), parts::counted),
                 queue.state.clone(),
                 queue.version.to_string(),
             ];
             cells.extend(queue.object.iter().map(|object| object.text(&queue.name)));
             cells
         };
-        table(&head, rows.iter().map(row).collect())
+        table(&head, rows.iter().zip(&queues).map(row).collect())
     })
 }
 
@@ -231,7 +235,12 @@ fn info(info: &Extended<QueueInfo>, output: OutputFormat) -> Outcome {
         let queue = info.queue();
         let mut rows = vec![
             ("queue", format!("{}/{} ({})", queue.namespace, queue.name, queue.state)),
-            ("shard", format!("{}, led by node {}", queue.shard, info.leader_node)),
+            (
+                "shard",
+                info.extra
+                    .parts
+                    .map_or(format!("{}, led by node {}", queue.shard, info.leader_node), parts::counted),
+            ),
             ("ready", thousands(info.ready)),
             ("  of these delayed", thousands(info.delayed)),
             ("leased", thousands(info.leased)),
@@ -287,6 +296,7 @@ fn extra_lines(info: &Extended<QueueInfo>) -> Vec<String> {
     }
     lines.extend(info.marks.iter().map(|mark| format!("mark {} at sequence {}", mark.name, mark.sequence)));
     lines.extend(consumers::last_consumer_line(info));
+    lines.extend(info.extra.parts.map(|_| parts::text(info.parts())));
     lines
 }
 
@@ -335,6 +345,7 @@ fn info_json(info: &Extended<QueueInfo>) -> InfoJson {
         consumers: info.consumers.iter().map(ConsumerJson::of).collect(),
         last_consumer: info.last_consumer.as_ref().map(ConsumerJson::of),
         last_consumer_left_ms: info.last_consumer_left.map(print::unix_ms),
+        parts: info.parts().iter().map(parts::json).collect(),
     }
 }
 

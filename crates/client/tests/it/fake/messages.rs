@@ -264,6 +264,8 @@ impl Messages for Node {
         }
         let fault = cluster.lock().receive_faults.pop_front().unwrap_or(Fault::None);
         self.respond_with_fault(fault, || v1::ReceiveResponse {
+            available: false,
+            remembered: false,
             queue_uid: 0,
             first_delivered_ms: Vec::new(),
             ready: 0,

@@ -1,0 +1,111 @@
+//! A consumer's task and deliveries for one queue, or for one part of a partitioned queue.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::task::{Context, Poll, ready};
+
+use futures::future::try_join_all;
+use phalanx_proto::v1;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::in_flight::InFlight;
+use super::settle_queue::SettleQueue;
+use super::shared_window::SharedWindow;
+use super::worker::ConsumerWorker;
+use super::{ConsumerBuilder, Delivery};
+use crate::error::Error;
+use crate::id::Id;
+use crate::limits;
+
+pub(super) struct Attachment {
+    pub(super) in_flight: Arc<InFlight>,
+    settle_queue: Arc<SettleQueue>,
+    task: AbortOnDropHandle<Result<(), Error>>,
+    auto_ack: bool,
+}
+
+impl ConsumerBuilder {
+    /// Parts deliver nothing until their shared window is set, so a failure here leaves no lease behind.
+    pub(super) async fn attach_parts(&self, count: u32, consumer_id: Id) -> Result<Vec<Attachment>, Error> {
+        let window = (count != 0).then(Arc::<SharedWindow>::default);
+        let parts = self.for_parts(count)?.into_iter();
+        let attaches: Vec<_> = parts.map(|part| part.attach(consumer_id, window.clone())).collect();
+        try_join_all(attaches).await
+    }
+
+    async fn attach(
+        self,
+        consumer_id: Id,
+        shared_window: Option<Arc<SharedWindow>>,
+    ) -> Result<Attachment, Error> {
+        let metrics = self.shared.queue_metrics(&self.queue);
+        let mut in_flight = InFlight::new(self.window, self.max_processing, metrics.clone());
+        in_flight.shared_window = shared_window;
+        let in_flight = Arc::new(in_flight);
+        let first_incarnation = self.first_incarnation();
+        let holder = (self.queue.clone(), consumer_id);
+        let settle_queue = Arc::new(SettleQueue::new(holder, self.settle_deadline, metrics.clone()));
+        let worker = ConsumerWorker {
+            shared: self.shared,
+            queue: self.queue,
+            consumer_id,
+            incarnation: AtomicU64::new(first_incarnation),
+            name: self.name,
+            client_address: self.client_address,
+            selector: self.selector,
+            lease_ms: self.lease_ms,
+            priority: self.priority,
+            exclusive: self.exclusive,
+            keep_leases: self.keep_leases,
+            auto_ack: self.auto_ack,
+            in_flight: in_flight.clone(),
+            settle_queue: settle_queue.clone(),
+            metrics,
+        };
+        let first = worker.open(self.open_deadline).await?;
+        let task = AbortOnDropHandle::new(tokio::spawn(worker.run(first)));
+        Ok(Attachment { in_flight, settle_queue, task, auto_ack: self.auto_ack })
+    }
+}
+
+impl Attachment {
+    #[inline]
+    pub(super) fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Delivery, Error>>> {
+        loop {
+            let (received, lease) = match ready!(self.in_flight.poll_next(cx)) {
+                Some(Ok(leased)) => leased,
+                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
+                None => return Poll::Ready(None),
+            };
+            if let Some(delivery) =
+                Delivery::new(received, lease, self.settle_queue.clone(), None).nack_if_damaged()
+            {
+                return Poll::Ready(Some(Ok(if self.auto_ack {
+                    delivery.ack_on_receipt()
+                } else {
+                    delivery
+                })));
+            }
+        }
+    }
+
+    pub(super) fn set_window(&self, window: v1::Window) {
+        self.in_flight.set_window(window);
+        self.settle_queue.work.notify_one();
+    }
+
+    pub(super) async fn close(mut self) -> Result<(), Error> {
+        if self.auto_ack {
+            // In this mode closing returns no messages, so release them here.
+            self.settle_queue.release(self.in_flight.take_ready());
+        }
+        self.in_flight.close();
+        self.settle_queue.work.notify_one();
+        match tokio::time::timeout(limits::CLOSE_DEADLINE, &mut self.task).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(_)) | Err(_) => {
+                Err(Error::OutcomeUnknown { message: String::from("no reply to the close in time") })
+            }
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Spreads an application's credit over the parts of a queue.
+//!
+//! Parts that may have messages take turns. Each gets some of the credit with a drain, so that it gives back
+//! at once what it cannot use. Invariant: the parts never have more credit together than the application.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use futures::future::{OptionFuture, join_all, select_all};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+use super::CreditEvent;
+use super::credit_queue::QueueStream;
+use super::shared_window::PULL_WAIT;
+use crate::error::Error;
+use crate::parts::Pace;
+
+/// A part that was too slow gets twice the time for its next turn, up to this.
+const PULL_WAIT_MAX: Duration = Duration::from_secs(8);
+
+/// Its methods are those of [`CreditStream`](super::CreditStream).
+pub(super) struct PartStreams {
+    parts: Vec<PartStream>,
+    /// Indexes of the parts that wait for credit.
+    line: VecDeque<usize>,
+    /// At most one for each part.
+    probes: JoinSet<(usize, Pace)>,
+    /// Messages that the application may still be given.
+    credit: u32,
+    is_draining: bool,
+}
+
+struct PartStream {
+    stream: QueueStream,
+    pace: Pace,
+    pull: Option<Pull>,
+    pull_wait: Duration,
+    is_probed: bool,
+}
+
+/// Credit that a part has not answered yet.
+#[derive(Clone, Copy)]
+struct Pull {
+    asked: u32,
+    got: u32,
+    overdue_at: Instant,
+}
+
+enum Event {
+    Stream(usize, CreditEvent),
+    Offer(usize, Pace),
+    Overdue,
+}
+
+impl PartStreams {
+    pub(super) fn new(streams: Vec<QueueStream>, first_number: u32) -> Self {
+        let mut line: VecDeque<usize> = (0..streams.len()).collect();
+        line.rotate_left(first_number as usize - 1);
+        let part = |stream| PartStream {
+            stream,
+            pace: Pace::default(),
+            pull: None,
+            pull_wait: PULL_WAIT,
+            is_probed: false,
+        };
+        Self {
+            parts: streams.into_iter().map(part).collect(),
+            line,
+            probes: JoinSet::new(),
+            credit: 0,
+            is_draining: false,
+        }
+    }
+
+    pub(super) fn set_credit(&mut self, messages: u32) {
+        self.credit = messages;
+        self.is_draining = false;
+        for index in 0..self.parts.len() {
+            if self.parts[index].pull.is_some() && self.lent() > messages {
+                self.parts[index].take_credit_back();
+                self.line.push_front(index);
+            }
+        }
+    }
+
+    /// Asks each part anew, because a probe may be behind.
+    pub(super) fn drain(&mut self) {
+        self.is_draining = true;
+        for index in 0..self.parts.len() {
+            match self.parts[index].pull {
+                Some(_) => self.parts[index].stream.drain(),
+                None => self.join_line(index),
+            }
+        }
+    }
+
+    pub(super) async fn next(&mut self) -> Result<CreditEvent, Error> {
+        loop {
+            self.lend_credit();
+            if self.is_draining && self.parts.iter().all(|part| part.pull.is_none()) {
+                self.set_credit(0);
+                return Ok(CreditEvent::Drained);
+            }
+            match self.next_event().await? {
+                Event::Stream(index, CreditEvent::Deliveries(mut messages)) => {
+                    let count = messages.len() as u32;
+                    self.credit -= count;
+                    if let Some(pull) = &mut self.parts[index].pull {
+                        pull.got += count;
+                    }
+                    for message in &mut messages {
+                        message.queue_uid = message.queue_uid.map(|uid| uid.saturating_sub(index as u64 + 1));
+                    }
+                    return Ok(CreditEvent::Deliveries(messages));
+                }
+                Event::Stream(index, CreditEvent::Drained) => self.end_pull(index),
+                Event::Offer(index, pace) => {
+                    self.parts[index].pace = pace;
+                    self.parts[index].is_probed = false;
+                    self.join_line(index);
+                }
+                Event::Overdue => self.pass_over_slow_parts(),
+            }
+        }
+    }
+
+    pub(super) async fn stop(&mut self) -> Result<(), Error> {
+        self.set_credit(0);
+        for index in 0..self.parts.len() {
+            self.parts[index].take_credit_back();
+            self.join_line(index);
+        }
+        let stops: Vec<_> = self.parts.iter_mut().map(|part| part.stream.stop()).collect();
+        join_all(stops).await.into_iter().collect()
+    }
+
+    pub(super) async fn detach(self) -> Result<(), Error> {
+        let detaches: Vec<_> = self.parts.into_iter().map(|part| part.stream.detach()).collect();
+        join_all(detaches).await.into_iter().collect()
+    }
+
+    /// Cancel safe.
+    async fn next_event(&mut self) -> Result<Event, Error> {
+        let overdue_at = self.parts.iter().filter_map(|part| Some(part.pull?.overdue_at)).min();
+        let events: Vec<_> = self.parts.iter_mut().map(|part| Box::pin(part.stream.next())).collect();
+        Ok(tokio::select! {
+            biased;
+            Some(offer) = self.probes.join_next(), if !self.is_draining => {
+                let (index, pace) = offer.map_err(|_| Error::Closed)?;
+                Event::Offer(index, pace)
+            }
+            (event, index, _) = select_all(events) => Event::Stream(index, event?),
+            Some(()) = OptionFuture::from(overdue_at.map(sleep_until)) => Event::Overdue,
+        })
+    }
+
+    fn lent(&self) -> u32 {
+        self.parts.iter().filter_map(|part| part.pull).map(|pull| pull.asked - pull.got).sum()
+    }
+
+    fn lend_credit(&mut self) {
+        let mut free = self.credit - self.lent();
+        while free > 0
+            && let Some(index) = self.line.pop_front()
+        {
+            let part = &mut self.parts[index];
+            let asked = free.min(part.pace.wanted);
+            part.stream.set_credit(asked);
+            part.stream.drain();
+            part.pull = Some(Pull { asked, got: 0, overdue_at: Instant::now() + part.pull_wait });
+            free -= asked;
+        }
+    }
+
+    fn end_pull(&mut self, index: usize) {
+        let part = &mut self.parts[index];
+        part.pull_wait = PULL_WAIT;
+        match part.pull.take() {
+            Some(pull) if part.pace.note_pull(pull.asked, pull.got) => self.join_line(index),
+            _ => self.probe(index),
+        }
+    }
+
+    fn pass_over_slow_parts(&mut self) {
+        for index in 0..self.parts.len() {
+            let part = &mut self.parts[index];
+            if part.pull.is_some_and(|pull| pull.overdue_at <= Instant::now()) {
+                part.take_credit_back();
+                part.pull_wait = PULL_WAIT_MAX.min(2 * part.pull_wait);
+                // A drain says that no part has more, so it must hear from this one.
+                if self.is_draining { self.join_line(index) } else { self.probe(index) }
+            }
+        }
+    }
+
+    fn join_line(&mut self, index: usize) {
+        if self.parts[index].pull.is_none() && !self.line.contains(&index) {
+            self.line.push_back(index);
+        }
+    }
+
+    fn probe(&mut self, index: usize) {
+        let part = &mut self.parts[index];
+        if !std::mem::replace(&mut part.is_probed, true) {
+            let offer = part.stream.wait_for_offer(part.pace);
+            self.probes.spawn(async move { (index, offer.await) });
+        }
+    }
+}
+
+impl PartStream {
+    fn take_credit_back(&mut self) {
+        self.pull = None;
+        self.stream.set_credit(0);
+    }
+}

@@ -1,0 +1,152 @@
+//! One window for a consumer's streams to all parts of a queue.
+//!
+//! The streams have no standing credit. One whose part has messages waits in line for room in the window, and
+//! asks for that many at once. So no part starves, and a busy consumer holds nothing that another could take.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use phalanx_proto::v1;
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::worker::ConsumerWorker;
+use crate::parts::Pace;
+
+/// How long a part that does not answer keeps its room from the others.
+pub(super) const PULL_WAIT: Duration = Duration::from_millis(500);
+/// How long a stream waits for a quarter of the window, before it takes less. Each request is a log entry.
+const GATHER_WAIT: Duration = Duration::from_millis(2);
+
+#[derive(Default)]
+pub(super) struct SharedWindow {
+    usage: Mutex<Usage>,
+    /// First come, first served.
+    line: tokio::sync::Mutex<()>,
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct Usage {
+    window: v1::Window,
+    messages: u32,
+    bytes: u64,
+}
+
+/// Room for a delivery, or for those that were asked for. Dropping it frees the room.
+pub(super) struct Room {
+    window: Arc<SharedWindow>,
+    messages: u32,
+    bytes: u64,
+    is_freed: AtomicBool,
+}
+
+/// What one stream has brought.
+#[derive(Clone, Copy, Default)]
+pub(super) struct StreamProgress {
+    deliveries: u64,
+    drains: u64,
+}
+
+impl StreamProgress {
+    pub(super) fn after(self, frame: &v1::ConsumeResponse) -> Self {
+        Self {
+            deliveries: self.deliveries + frame.deliveries.len() as u64,
+            drains: self.drains + u64::from(frame.drained),
+        }
+    }
+}
+
+impl SharedWindow {
+    pub(super) fn set(&self, window: v1::Window) {
+        self.usage.lock().window = window;
+        self.changed.notify_one();
+    }
+
+    pub(super) fn occupy(self: &Arc<Self>, messages: u32, bytes: u64) -> Room {
+        let mut usage = self.usage.lock();
+        usage.messages += messages;
+        usage.bytes += bytes;
+        Room { window: Arc::clone(self), messages, bytes, is_freed: AtomicBool::new(false) }
+    }
+
+    /// Waits for room for 1 to `wanted` messages.
+    async fn reserve(self: &Arc<Self>, wanted: u32) -> Room {
+        let _first_in_line = self.line.lock().await;
+        let mut gather_until = None;
+        loop {
+            let (size, free) = self.size_and_free();
+            if free == 0 {
+                self.changed.notified().await;
+                continue;
+            }
+            let until = *gather_until.get_or_insert_with(|| Instant::now() + GATHER_WAIT);
+            if free >= wanted.min(size / 4) || Instant::now() >= until {
+                // Half of it, so that the application has work while the next request is on its way.
+                return self.occupy(free.min(wanted).min(size.div_ceil(2)), 0);
+            }
+            let _ = timeout_at(until, self.changed.notified()).await;
+        }
+    }
+
+    fn size_and_free(&self) -> (u32, u32) {
+        let Usage { window, messages, bytes } = *self.usage.lock();
+        (window.messages, if bytes < window.bytes { window.messages.saturating_sub(messages) } else { 0 })
+    }
+
+    /// Asks for the deliveries of one stream. Returns when its node does not answer.
+    pub(super) async fn pull(
+        self: &Arc<Self>,
+        worker: &ConsumerWorker,
+        frames: &mpsc::Sender<v1::ConsumeRequest>,
+        mut progress: watch::Receiver<StreamProgress>,
+    ) {
+        let mut pace = Pace::default();
+        let mut has_more = false;
+        loop {
+            if !has_more {
+                pace = Arc::clone(&worker.shared)
+                    .wait_for_offer(worker.queue.clone(), worker.consumer_id, pace)
+                    .await;
+            }
+            let room = self.reserve(pace.wanted).await;
+            let before = *progress.borrow();
+            let credit =
+                Some(v1::Credit { until: before.deliveries + u64::from(room.messages), drain: true });
+            {
+                let mut answered = std::pin::pin!(async {
+                    // These fail if the call has ended. Its responses say why.
+                    let _ = frames.send(v1::ConsumeRequest { credit, ..v1::ConsumeRequest::default() }).await;
+                    let _ = progress.wait_for(|now| now.drains > before.drains).await;
+                });
+                let is_late = timeout(PULL_WAIT, &mut answered).await.is_err();
+                room.free();
+                if is_late && timeout(worker.shared.settings.stall_timeout, answered).await.is_err() {
+                    return;
+                }
+            }
+            has_more =
+                pace.note_pull(room.messages, (progress.borrow().deliveries - before.deliveries) as u32);
+        }
+    }
+}
+
+impl Room {
+    pub(super) fn free(&self) {
+        if !self.is_freed.swap(true, Ordering::Relaxed) {
+            let mut usage = self.window.usage.lock();
+            usage.messages -= self.messages;
+            usage.bytes -= self.bytes;
+            drop(usage);
+            self.window.changed.notify_one();
+        }
+    }
+}
+
+impl Drop for Room {
+    fn drop(&mut self) {
+        self.free();
+    }
+}

@@ -1,0 +1,135 @@
+//! Unary sends, to an ordinary queue or to the right part.
+
+use futures::future::join_all;
+use phalanx_proto::{checksum, parts, v1};
+
+use super::{all_changed, in_order, only_part, positions_by_part};
+use crate::call::Idempotency;
+use crate::client::{Client, Shared, messages_client};
+use crate::error::Error;
+use crate::id::Id;
+use crate::message::{Message, SendReceipt};
+use crate::router::QueueKey;
+
+impl Client {
+    /// Like [`send_with_receipt`](Self::send_with_receipt), for a batch that may belong to several parts of a
+    /// partitioned queue. Each part appends its share as a whole, or not at all.
+    ///
+    /// # Errors
+    /// As [`send`](Self::send). [`Error::OutcomeUnknown`] also if only some parts have their shares: repeat
+    /// the call with the same `request_id`.
+    pub async fn send_by_part(
+        &self,
+        queue: &str,
+        messages: Vec<Message>,
+        request_id: Id,
+    ) -> Result<SendReceipt, Error> {
+        if !messages.iter().any(|message| message.part(1).is_some()) {
+            return self.send_with_receipt(queue, messages, request_id).await;
+        }
+        let key = self.key(queue);
+        if let count @ 2.. = self.shared.known_parts.count(&key) {
+            return Box::pin(self.send_shares(queue, count, &messages, request_id)).await;
+        }
+        let result = self.send_with_receipt(queue, messages.clone(), request_id).await;
+        // After such a refusal, the number of parts has just been looked up.
+        match self.shared.known_parts.count(&key) {
+            count @ 2.. if matches!(result, Err(Error::Invalid { .. })) => {
+                Box::pin(self.send_shares(queue, count, &messages, request_id)).await
+            }
+            _ => result,
+        }
+    }
+
+    /// The number of a queue's parts, if this client has found it to be partitioned. Makes no call.
+    #[must_use]
+    pub fn known_parts(&self, queue: &str) -> Option<u32> {
+        Some(self.shared.known_parts.count(&self.key(queue))).filter(|count| *count != 0)
+    }
+
+    async fn send_shares(
+        &self,
+        queue: &str,
+        count: u32,
+        messages: &[Message],
+        request_id: Id,
+    ) -> Result<SendReceipt, Error> {
+        let any = messages.iter().find_map(|message| message.part(count)).unwrap_or(1);
+        let by_part = positions_by_part(messages.iter().map(|message| message.part(count).unwrap_or(any)));
+        let mut sends = Vec::new();
+        for (number, positions) in &by_part {
+            let share: Vec<Message> = positions.iter().map(|position| messages[*position].clone()).collect();
+            // If the queue has other parts by now, two shares may meet, and must not look like a repetition.
+            let variant =
+                if by_part.len() == 1 { 0 } else { u128::from(count) << 96 | u128::from(*number) << 64 };
+            sends.push(self.send_with_receipt(queue, share, Id::from_u128(request_id.to_u128() ^ variant)));
+        }
+        let receipts = all_changed(join_all(sends).await)?;
+        let queue_uid = receipts[0].queue_uid;
+        let sent = in_order(by_part.into_values().flatten(), receipts.into_iter().flat_map(|one| one.sent));
+        Ok(SendReceipt { sent, queue_uid })
+    }
+}
+
+impl Message {
+    /// The part that it goes to in a partitioned queue of `count` parts, from 1; `None`: any.
+    #[must_use]
+    pub fn part(&self, count: u32) -> Option<u32> {
+        parts::of_message(&self.group, &self.deduplication_id, count)
+    }
+}
+
+impl Shared {
+    pub(crate) async fn send(
+        &self,
+        queue: &QueueKey,
+        request: &v1::SendRequest,
+    ) -> Result<v1::SendResponse, Error> {
+        self.with_parts(queue, |count| async move {
+            match count {
+                0 => self.send_to(queue, request).await,
+                _ => Box::pin(self.send_to_part(queue, count, request.clone())).await,
+            }
+        })
+        .await
+    }
+
+    async fn send_to_part(
+        &self,
+        queue: &QueueKey,
+        count: u32,
+        mut request: v1::SendRequest,
+    ) -> Result<v1::SendResponse, Error> {
+        let number = only_part(
+            request.messages.iter().filter_map(|message| part_of(message, count)),
+            "the messages of the batch",
+        )?;
+        // A repetition must come to the part that remembers it.
+        let number = number.unwrap_or_else(|| parts::of_key(&request.request_id, count));
+        let part = queue.part(number, count);
+        request.queue = part.name.to_string();
+        request.messages.iter_mut().for_each(|message| readdress(message, &part));
+        let response = self.send_to(&part, &request).await?;
+        Ok(v1::SendResponse { queue_uid: response.queue_uid.saturating_sub(number.into()), ..response })
+    }
+
+    async fn send_to(&self, queue: &QueueKey, request: &v1::SendRequest) -> Result<v1::SendResponse, Error> {
+        self.call(self.to_queue(queue, Idempotency::Idempotent), |target, _| {
+            let request = request.clone();
+            async move { messages_client(&target).send(request).await }
+        })
+        .await
+    }
+}
+
+pub(super) fn part_of(message: &v1::Message, count: u32) -> Option<u32> {
+    parts::of_message(&message.group, &message.deduplication_id, count)
+}
+
+/// A checksum covers the name of the queue that gets the message.
+pub(super) fn readdress(message: &mut v1::Message, part: &QueueKey) {
+    if message.checksum.is_some() {
+        message.sent_to = format!("{}/{}", part.namespace, part.name);
+        message.checksum = Some(checksum::of(&message.sent_to, &message.body));
+    }
+}
