@@ -62,6 +62,8 @@ pub(crate) struct Call {
     pub(crate) path: Option<String>,
     /// Id that an SDK gives all attempts of one call.
     pub(crate) invocation_id: Option<String>,
+    /// An SDK may have made this call before.
+    pub(crate) may_be_retry: bool,
     /// The trace that the call belongs to, as X-Ray writes it.
     pub(crate) trace_header: Option<String>,
 }

@@ -31,6 +31,8 @@ use crate::{actions, limits, move_runner, sns};
 
 /// The same in all attempts of an SDK's call.
 const INVOCATION_ID: &str = "amz-sdk-invocation-id";
+/// Such as `attempt=1; max=3`.
+const ATTEMPT: &str = "amz-sdk-request";
 /// The trace of a call, as programs with X-Ray send it.
 const TRACE_ID: &str = "x-amzn-trace-id";
 
@@ -173,6 +175,9 @@ impl SqsGateway {
             base_url: self.base_url(&head.headers),
             path: (protocol != Protocol::Json).then(|| head.uri.path().trim_matches('/').to_owned()),
             invocation_id: header_text(&head.headers, INVOCATION_ID).map(str::to_owned),
+            may_be_retry: head.headers.contains_key(INVOCATION_ID)
+                && !header_text(&head.headers, ATTEMPT)
+                    .is_some_and(|text| text.split(';').any(|field| field.trim() == "attempt=1")),
             trace_header: header_text(&head.headers, TRACE_ID).map(str::to_owned),
             state: Arc::clone(&self.0),
         };

@@ -61,14 +61,13 @@ pub(super) struct QueueConsumer {
     /// Deliveries that the client holds.
     pub(super) unacked_count: u32,
     pub(super) unacked_bytes: u64,
-    /// Settles are answered in order, so this one stands for all.
-    pub(super) last_settlement: Option<Settlement>,
+    pub(super) last_settlements: LastSettlements,
     /// Whether the window has room for the largest message.
     pub(super) is_widened: bool,
     pub(super) has_delivered_since_tick: bool,
     pub(super) is_scheduled: bool,
-    /// The last release of a consumer that is not active.
-    last_release: Option<Settlement>,
+    /// The last releases of a consumer that is not active.
+    last_releases: LastSettlements,
     pub(super) prefetch: u16,
     pub(super) is_exclusive: bool,
     pub(super) listing: ConsumerGuard,
@@ -77,6 +76,19 @@ pub(super) struct QueueConsumer {
     stream: Consumer,
     connection: Arc<Connection>,
     _counted: GaugeGuard,
+}
+
+/// A queue, or each of its parts, answers settles in order. So the last one of each stands for all.
+#[derive(Default)]
+pub(super) struct LastSettlements(Vec<Settlement>);
+
+impl LastSettlements {
+    pub(super) fn add(&mut self, settlement: Settlement) {
+        match self.0.iter_mut().find(|earlier| settlement.follows(earlier)) {
+            Some(earlier) => *earlier = settlement,
+            None => self.0.push(settlement),
+        }
+    }
 }
 
 impl QueueConsumer {
@@ -116,8 +128,8 @@ impl QueueConsumer {
             waiting: ReadAhead::new(connection.gateway.delivery_memory.empty_reservation()),
             unacked_count: 0,
             unacked_bytes: 0,
-            last_settlement: None,
-            last_release: None,
+            last_settlements: LastSettlements::default(),
+            last_releases: LastSettlements::default(),
             is_widened: false,
             has_delivered_since_tick: false,
             is_scheduled: false,
@@ -135,7 +147,7 @@ impl QueueConsumer {
         let mut cx = Context::from_waker(waker);
         // Looked at first: what arrived before the answer to a release must be released too, or it would
         // overtake the released messages.
-        self.last_release.take_if(|release| release.poll_unpin(&mut cx).is_ready());
+        self.last_releases.0.retain_mut(|release| release.poll_unpin(&mut cx).is_pending());
         self.waiting.drop_lost();
         while let Poll::Ready(next) = self.stream.poll_next_unpin(&mut cx) {
             self.waiting.push(next.unwrap_or(Err(Error::Closed))?);
@@ -143,7 +155,7 @@ impl QueueConsumer {
         if self.state != ConsumerState::Active && !self.waiting.is_empty() {
             // The later messages of an ordering group must go first.
             for delivery in self.waiting.take_all().into_iter().rev() {
-                self.last_release = Some(delivery.release());
+                self.last_releases.add(delivery.release());
             }
             waker.wake_by_ref();
         }
@@ -174,15 +186,15 @@ impl QueueConsumer {
 
     /// Whether a paused consumer can resume without changing the order of its messages.
     pub(super) fn has_released_all(&self) -> bool {
-        self.waiting.is_empty() && self.last_release.is_none()
+        self.waiting.is_empty() && self.last_releases.0.is_empty()
     }
 
     /// Waits until the cluster has answered all settles. A delivery whose settle failed comes again.
     pub(super) async fn flush(&mut self, waker: &Waker) {
-        if let Some(settlement) = self.last_settlement.take() {
+        while let Some(settlement) = self.last_settlements.0.pop() {
             let _ = settlement.await;
         }
-        while let Some(release) = self.last_release.take_if(|_| self.state == ConsumerState::Cancelled) {
+        while let Some(release) = self.last_releases.0.pop_if(|_| self.state == ConsumerState::Cancelled) {
             let _ = release.await;
             // If the queue has ended the consumer, there is nothing more to release.
             let _ = self.receive(waker);

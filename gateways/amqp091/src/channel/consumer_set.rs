@@ -219,7 +219,9 @@ impl ConsumerSet {
             consumer.listing.set_held(consumer.unacked_count.into());
             consumer.unacked_bytes -= u64::from(credit.bytes);
             consumer.update_window(self.shared_prefetch);
-            consumer.last_settlement = settle().or(consumer.last_settlement.take());
+            if let Some(settlement) = settle() {
+                consumer.last_settlements.add(settlement);
+            }
             self.unflushed.insert(credit.consumer_id);
             self.schedule(credit.consumer_id);
         }

@@ -107,6 +107,11 @@ impl Channel {
             self.send(BasicGetEmpty::default());
             return Ok(());
         };
+        let mut message_count = u32::try_from(delivery.ready_count()).unwrap_or(u32::MAX);
+        if *delivery.source() != queue {
+            // A part has counted only its own messages.
+            message_count = session.queues().check(&queue).await.map_or(message_count, |now| now.messages);
+        }
         // The receive may have waited for a leader.
         if self.connection.output.is_revoked() {
             return Ok(());
@@ -117,7 +122,6 @@ impl Channel {
         let redelivered = delivery.redelivery().is_some();
         self.connection.count(if method.no_ack { Event::GetAutoAck } else { Event::GetManualAck }, 1);
         self.connection.count(Event::Redelivered, redelivered.into());
-        let message_count = u32::try_from(delivery.ready_count()).unwrap_or(u32::MAX);
         let answer = BasicGetOk { delivery_tag, redelivered, exchange, routing_key, message_count };
         self.connection.output.send_message(self.number, answer, &properties, &body);
         if !method.no_ack {

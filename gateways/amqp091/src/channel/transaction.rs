@@ -133,9 +133,11 @@ impl Channel {
     /// `false` also if a queue is gone, which would fail a transaction of Phalanx.
     async fn share_a_shard(&self, queues: &[Arc<str>]) -> Result<bool, ReplyError> {
         let admin = self.connection.session.own_client().admin();
-        let lookups: Vec<_> = queues.iter().map(|queue| admin.queue_info(queue)).collect();
+        let lookups: Vec<_> = queues.iter().map(|queue| admin.extended().queue_info(queue)).collect();
         match try_join_all(lookups).await {
-            Ok(infos) => Ok(infos.iter().all(|info| info.queue.shard == infos[0].queue.shard)),
+            Ok(infos) => Ok(infos
+                .iter()
+                .all(|info| info.parts().is_empty() && info.queue.shard == infos[0].queue.shard)),
             Err(error) if error.is_queue_missing() || matches!(error, Error::Invalid { .. }) => Ok(false),
             Err(error) => Err(error.into()),
         }

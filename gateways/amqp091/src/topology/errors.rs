@@ -75,6 +75,7 @@ impl From<Error> for ReplyError {
                 ReplyCode::PreconditionFailed
             }
             Error::Other { reason, .. } if reason == "QUOTA_EXCEEDED" => ReplyCode::PreconditionFailed,
+            _ if error.is_partitioned() => ReplyCode::PreconditionFailed,
             Error::Overloaded { .. } | Error::TooManyConsumers { .. } => ReplyCode::ResourceError,
             _ => ReplyCode::InternalError,
         };

@@ -3,10 +3,11 @@
 //! Invariant: one call at a time is made for each caller and queue, so the transfers of a link are stored in
 //! order. The memory of their connection counts their encoded form; decoded copies are counted here.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use futures::future::join_all;
 use phalanx_amqp10::DeliveryState;
 use phalanx_client::limits::SEND_MESSAGES_MAX;
 use phalanx_client::{Error as ClientError, Message};
@@ -90,7 +91,10 @@ impl Batcher {
         let Some(mut lane) = self.waiting.push(key, unsent) else { return };
         tokio::spawn(async move {
             while let Some(batch) = lane.next_batch(fitting_count) {
-                store(&lane.key().1, batch.into()).await;
+                let queue = &lane.key().1;
+                let stores: Vec<_> =
+                    split_by_part(queue, batch.into()).into_iter().map(|share| store(queue, share)).collect();
+                join_all(stores).await;
             }
         });
     }
@@ -135,6 +139,19 @@ fn fitting_count(waiting: &VecDeque<Unsent>) -> usize {
         bytes <= CALL_BYTES
     });
     fitting.count()
+}
+
+/// A call goes to one part of a partitioned queue. If the parts are not known yet, halving separates them.
+fn split_by_part(queue: &str, batch: VecDeque<Unsent>) -> Vec<VecDeque<Unsent>> {
+    let parts =
+        batch.front().and_then(|first| (first.transfer.pipeline.client_for)(queue).known_parts(queue));
+    let Some(count) = parts else { return vec![batch] };
+    let mut shares: BTreeMap<Option<u32>, VecDeque<Unsent>> = BTreeMap::new();
+    for unsent in batch {
+        let part = unsent.prepare().unwrap_or_default().iter().find_map(|message| message.part(count));
+        shares.entry(part).or_default().push_back(unsent);
+    }
+    shares.into_values().collect()
 }
 
 /// A queue refuses a call as a whole. Halving it finds the transfer that is the cause.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use phalanx_client::headers::dead_letter;
 use phalanx_client::lineage::{KIND, Lineage};
-use phalanx_client::{Client, Error, Message, Record};
+use phalanx_client::{Client, Error, Message, Record, SEQUENCES_PER_PART};
 
 use crate::{LookupCache, Retention};
 pub use origin::{Origin, dead_letter_header};
@@ -94,8 +94,7 @@ impl MessageIdCache {
 
 fn former_queues_in(record: &Record) -> Option<impl Iterator<Item = (ClusterQueue, FormerQueue)>> {
     let cluster = u64::from_str_radix(record.key.split_once('.')?.0, 16).ok()?;
-    // Each restore raises the uid, so the way back ends.
-    let lineage = Lineage::read(&record.value).filter(|lineage| lineage.uid_shift > 0)?;
+    let lineage = Lineage::read(&record.value)?;
     Some(lineage.sequence_ends.into_iter().filter_map(move |(uid, sequence_end)| {
         let queue =
             ClusterQueue { cluster: lineage.former_cluster, uid: uid.checked_sub(lineage.uid_shift)? };
@@ -140,12 +139,16 @@ impl MessageIds {
     }
 
     fn first_queue(&self, mut queue: ClusterQueue, sequence: u64) -> ClusterQueue {
-        while let Some(former) =
-            self.former_queues.get(&queue).filter(|former| sequence < former.sequence_end)
-        {
+        // Each part of a partitioned queue has a record of its own, by the uids behind that of the queue.
+        let part = sequence / SEQUENCES_PER_PART;
+        queue.uid = queue.uid.wrapping_add(part);
+        // A promotion keeps the uids, so wrong records could form a cycle.
+        for _ in 0..self.former_queues.len() {
+            let former = self.former_queues.get(&queue).filter(|former| sequence < former.sequence_end);
+            let Some(former) = former else { break };
             queue = former.queue;
         }
-        queue
+        ClusterQueue { uid: queue.uid.wrapping_sub(part), ..queue }
     }
 
     fn was_restored(&self, cluster: u64) -> bool {

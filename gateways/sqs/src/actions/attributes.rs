@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::call::{Answer, Call, QueueAddress};
 use crate::queue::attributes::{self, AttributeValues};
-use crate::queue::{name, store};
+use crate::queue::{name, parts, store};
 use crate::wire::Input;
 use crate::wire::errors::{ApiError, INVALID_ATTRIBUTE_VALUE};
 use crate::wire::input::invalid_value;
@@ -30,6 +30,9 @@ pub(super) async fn set(call: &Call, mut input: Input) -> Result<Answer, ApiErro
     }
     let values = attributes::check(given, is_fifo)?;
     check_dead_letter_queue(call, &address, &values).await?;
+    if parts::depend_on_parts(&values) {
+        parts::check(&values, store::find(&address.client, &address.name).await?.extra.parts)?;
+    }
     let apply = |settings: &mut _, annotations: &mut _| attributes::apply(&values, settings, annotations);
     // The queues of other clients keep their ways, unless their retention is set through SQS.
     let change = if values.contains_key("MessageRetentionPeriod") {

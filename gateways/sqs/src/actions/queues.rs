@@ -8,7 +8,7 @@ use super::listing::{self, Page};
 use super::tags;
 use crate::call::{Answer, Call, QueueAddress};
 use crate::queue::attributes::{self, AttributeValues};
-use crate::queue::{StoredQueue, name, store};
+use crate::queue::{StoredQueue, name, parts, store};
 use crate::wire::Input;
 use crate::wire::errors::{ApiError, QUEUE_NAME_EXISTS};
 use crate::wire::input::invalid_value;
@@ -36,7 +36,9 @@ pub(super) async fn create(call: &Call, mut input: Input) -> Result<Answer, ApiE
             let (mut settings, mut annotations) = (attributes::new_settings(is_fifo), Annotations::new());
             attributes::apply(&wanted, &mut settings, &mut annotations)?;
             tags::add(tags, &mut annotations)?;
-            match store::create(&address.client, &queue_name, settings, annotations).await {
+            let count = parts::wanted(&wanted);
+            parts::check(&wanted, count)?;
+            match store::create(&address.client, &queue_name, settings, count, annotations).await {
                 Ok(()) => {}
                 // Somebody else has created it meanwhile.
                 Err(Error::AlreadyExists { .. }) => {

@@ -67,6 +67,7 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
     };
     let mut options = ReceiveOptions::default();
     options.request_id = Some(request_id);
+    options.is_first_attempt = attempt_id.is_none() && !call.may_be_retry;
     options.messages = messages as u32;
     options.wait = wait;
     options.remember_for = attempt_id.is_some().then_some(ATTEMPT_ID_WINDOW);
@@ -87,6 +88,7 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
         () = call.state.shutdown.cancelled() => {
             // The repetition gets what was leased meanwhile. After an empty answer, nobody would ask for it.
             receive.options.wait = Duration::ZERO;
+            receive.options.is_first_attempt = false;
             receive.run().await
         }
     };
@@ -170,6 +172,7 @@ impl Drop for PendingReceive {
         let (address, consumer, mut options) = (self.address.clone(), self.consumer, self.options.clone());
         let permit = self.permit.take();
         // A repetition learns what was leased.
+        options.is_first_attempt = false;
         options.wait = Duration::ZERO;
         tokio::spawn(async move {
             let received = address.client.receive_as(&address.name, consumer, options).await;

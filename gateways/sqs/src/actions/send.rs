@@ -48,7 +48,7 @@ pub(super) async fn send(call: &Call, mut input: Input) -> Result<Answer, ApiErr
     Ok(new.result(&ids, uid, sent[0]).into())
 }
 
-/// Sends the valid messages of a batch. Phalanx stores all of them or none.
+/// Sends the valid messages of a batch. A queue, or each of its parts, stores all of them or none.
 pub(super) async fn send_batch(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let address = call.queue_address(&mut input)?;
     let entries = read_entries(&mut input, "Entries")?;
@@ -86,8 +86,9 @@ pub(super) async fn send_batch(call: &Call, mut input: Input) -> Result<Answer, 
     sender::write(call, &mut messages).await?;
     let request_id = call.request_id("SendMessageBatch", &address);
     // A refusal is about the queue or the caller, so the call fails: many programs never read `Failed`.
+    // Only a FIFO batch can span parts, and its repetition is deduplicated.
     let SendReceipt { sent, queue_uid, .. } =
-        address.client.send_with_receipt(&address.name, messages, request_id).await?;
+        address.client.send_by_part(&address.name, messages, request_id).await?;
     let uid = call.current_uid(&address, &queue, queue_uid, sent[0].sequence).await;
     let results = accepted.iter().zip(sent).map(|((id, new), sent)| {
         let mut result = new.result(&ids, uid, sent);

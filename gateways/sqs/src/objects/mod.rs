@@ -52,6 +52,7 @@ impl SqsCatalog {
             base_url: self.base_url.clone(),
             path: None,
             invocation_id: None,
+            may_be_retry: false,
             trace_header: None,
         })
     }

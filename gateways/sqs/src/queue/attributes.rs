@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Annotations, DeadLetterReason, QueueSettings};
-use phalanx_gateway::SettingEffect::{self, AsInOriginal, Different, Irrelevant};
+use phalanx_gateway::SettingEffect::{self, AsInOriginal, Different, Irrelevant, Own};
 
+use super::parts::PARTS;
 use super::redrive_policy::{AllowedSources, RedrivePolicy};
 use super::store::StoredQueue;
 use super::{Arn, name};
@@ -92,6 +93,12 @@ pub(crate) const ATTRIBUTES: &[(&str, Of, Form, SettingEffect)] = &[
         Of::Fifo,
         Form::Choice(&["perQueue", "perMessageGroupId"]),
         Irrelevant("there is no such quota"),
+    ),
+    (
+        PARTS,
+        Of::All,
+        Form::Number(1, 64),
+        Own("only in Phalanx: makes a [partitioned queue](../guide/partitioned-queues.md)"),
     ),
     ("ApproximateNumberOfMessages", Of::All, Form::Computed, AsInOriginal),
     ("ApproximateNumberOfMessagesNotVisible", Of::All, Form::Computed, AsInOriginal),
@@ -222,6 +229,8 @@ pub fn apply(
             }
             // The name says it.
             "FifoQueue" => false,
+            // A setting that only a new queue gets.
+            PARTS => false,
             _ => true,
         };
         let key = format!("{ANNOTATION}{name}");
@@ -292,11 +301,12 @@ pub fn read(stored: &StoredQueue, arn: &Arn) -> AttributeValues {
         let defaults = [
             ("FifoQueue", "true"),
             ("ContentBasedDeduplication", "false"),
-            ("DeduplicationScope", "queue"),
+            ("DeduplicationScope", if stored.extra.parts.is_some() { "messageGroup" } else { "queue" }),
             ("FifoThroughputLimit", "perQueue"),
         ];
         values.extend(defaults.map(|(name, value)| (name, value.to_owned())));
     }
+    values.extend(stored.extra.parts.map(|count| (PARTS, count.to_string())));
     for (name, ..) in ATTRIBUTES {
         if let Some(value) = kept(stored, name) {
             values.insert(name, value.to_owned());

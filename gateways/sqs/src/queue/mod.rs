@@ -5,6 +5,7 @@ pub mod attributes;
 pub mod cache;
 pub mod move_task;
 pub mod name;
+pub(crate) mod parts;
 pub mod policy;
 pub mod redrive_policy;
 pub mod store;

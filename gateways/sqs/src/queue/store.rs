@@ -41,10 +41,13 @@ pub async fn create(
     client: &Client,
     name: &str,
     settings: QueueSettings,
+    parts: Option<u32>,
     annotations: Annotations,
 ) -> Result<(), Error> {
     let admin = client.admin();
-    let settings = Extended::new(settings, as_in_sqs(ExtraQueueSettings::default(), name));
+    let mut settings = Extended::new(settings, as_in_sqs(ExtraQueueSettings::default(), name));
+    settings.extra.parts = parts;
+    settings.fair_by.take_if(|_| parts.is_some());
     write_settings(settings, |settings| {
         admin.extended().create_queue(name, "", settings, annotations.clone())
     })

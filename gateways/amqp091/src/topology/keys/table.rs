@@ -1,6 +1,6 @@
 //! Every argument and policy key that RabbitMQ gives a meaning, and what it does here.
 
-use phalanx_gateway::SettingEffect::{AsInOriginal, Different, Irrelevant, Refused};
+use phalanx_gateway::SettingEffect::{AsInOriginal, Different, Irrelevant, Own, Refused};
 
 use super::Keys;
 use super::Place::{Binding, Consumer, Exchange, Policy, Queue, QuorumQueue};
@@ -63,6 +63,11 @@ pub(super) const TABLE: &[Keys] = &[
         names: &["single-active-consumer"],
         places: &[Queue],
         effect: Different("a quorum queue refuses `basic.get` only while messages wait for that consumer"),
+    },
+    Keys {
+        names: &["phalanx-parts"],
+        places: &[Queue],
+        effect: Own("only in Phalanx: makes a [partitioned queue](../guide/partitioned-queues.md)"),
     },
     Keys {
         names: &["message-deduplication"],

@@ -104,6 +104,7 @@ impl Queues<'_> {
     ) -> Result<Extended<QueueSettings>> {
         let limits = &self.session.host.length_limits;
         let mut settings = Extended::from(declared.settings(name));
+        settings.extra.parts = declared.parts();
         limits.count_only_ready(&mut settings).await?;
         if limits.has_ready_max().await? {
             declared.add_delivery_settings(&mut settings);

@@ -15,7 +15,7 @@ use crate::topology::errors::{ObjectName, Result, precondition_failed};
 
 pub(crate) const ANNOTATION: &str = "amqp";
 /// The arguments that are checked, and that must be the same in every declaration.
-const KNOWN_ARGUMENTS: [&str; 11] = [
+const KNOWN_ARGUMENTS: [&str; 12] = [
     "x-expires",
     "x-message-ttl",
     "x-dead-letter-exchange",
@@ -27,6 +27,7 @@ const KNOWN_ARGUMENTS: [&str; 11] = [
     "x-overflow",
     "x-single-active-consumer",
     "x-delivery-limit",
+    "x-phalanx-parts",
 ];
 /// Returns after which a quorum queue gives a message up, unless it says otherwise.
 const DELIVERY_LIMIT_DEFAULT: u64 = 20;
@@ -191,6 +192,10 @@ impl DeclaredQueue {
         settings.extra != before
     }
 
+    pub(super) fn parts(&self) -> Option<u32> {
+        self.arguments.get("x-phalanx-parts")?.as_u64()?.try_into().ok()
+    }
+
     /// The dead-letter exchange that the declaration itself names.
     pub(in crate::topology) fn own_dead_letter_exchange(&self) -> Option<&str> {
         arguments::text(&self.arguments, "x-dead-letter-exchange")
@@ -243,15 +248,15 @@ impl DeclaredQueue {
 /// Checks a value of a policy, or of the argument with `x-` before this key. The error has RabbitMQ's words.
 pub(in crate::topology) fn check_argument(key: &str, value: &Value) -> Result<(), String> {
     let is_integer = key.starts_with("max-")
-        || matches!(key, "expires" | "message-ttl" | "delivery-limit" | "consumer-timeout");
+        || matches!(key, "expires" | "message-ttl" | "delivery-limit" | "consumer-timeout" | "phalanx-parts");
     if is_integer {
         let number =
             value.as_i64().ok_or_else(|| format!("\"expected integer, got {}\"", type_name(value)))?;
         let fault = match (key, number) {
             ("delivery-limit", _) => return Ok(()),
             (_, ..0) => "value_negative",
-            ("expires", 0) => "value_zero",
-            ("max-priority", 256..) => "max_value_exceeded",
+            ("expires" | "phalanx-parts", 0) => "value_zero",
+            ("max-priority", 256..) | ("phalanx-parts", 65..) => "max_value_exceeded",
             ("expires" | "message-ttl", _) if number.unsigned_abs() > EXPIRATION_MS_MAX => "value_too_large",
             _ => return Ok(()),
         };

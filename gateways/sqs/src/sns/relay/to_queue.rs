@@ -134,6 +134,11 @@ async fn deliver(
                 refusals.alone_through = refusals.alone_through.max(sequence);
                 return Ok(false);
             }
+            // One part may have refused its share.
+            Err(Error::OutcomeUnknown { .. }) if count > 1 && target.queue.extra.parts.is_some() => {
+                refusals.alone_through = refusals.alone_through.max(sequence);
+                return Ok(false);
+            }
             sent => sent?,
         }
         route.count(outcome, count);
@@ -170,7 +175,12 @@ impl Target {
     /// Moves the messages from the backlog to the queue.
     async fn send(&self, route: &Route<'_>, batch: Vec<Notification>) -> Result<(), Error> {
         let is_foreign = self.client.namespace() != route.relay.client.namespace();
-        if self.queue.is_fifo() || is_foreign || ready_bytes_max(&self.queue).is_some() {
+        // The counts of a partitioned queue do not show that one part is full.
+        if self.queue.is_fifo()
+            || is_foreign
+            || self.queue.extra.parts.is_some()
+            || ready_bytes_max(&self.queue).is_some()
+        {
             self.send_copies(route, &batch).await?;
             let acks: Vec<_> = batch.into_iter().map(|one| one.delivery.ack()).collect();
             return try_join_all(acks).await.map(drop);
@@ -190,7 +200,11 @@ impl Target {
         }
         self.check_sizes(route, batch).await?;
         let messages: Vec<Message> = batch.iter().map(|one| self.adapt(one, false)).collect();
-        self.client.send(self.name(), messages).await.map(drop).inspect_err(|_| self.forget(route))
+        self.client
+            .send_by_part(self.name(), messages, self.client.random_id())
+            .await
+            .map(drop)
+            .inspect_err(|_| self.forget(route))
     }
 
     /// Refuses a body above the limit of ready bytes. The queue would only say that it is full, and
@@ -221,7 +235,9 @@ impl Target {
         // A limit of bytes is seldom reached exactly.
         let is_reached =
             |(used, limit): (u64, Option<u64>)| limit.is_some_and(|limit| used >= limit - limit / 1_000);
-        settings.overflow == Overflow::Reject && usage.into_iter().any(is_reached)
+        self.queue.extra.parts.is_none()
+            && settings.overflow == Overflow::Reject
+            && usage.into_iter().any(is_reached)
     }
 
     fn name(&self) -> &str {
