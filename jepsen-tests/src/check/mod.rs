@@ -27,9 +27,11 @@ mod history_builder;
 mod incarnations;
 mod lease_exclusivity;
 mod logs;
+mod moves;
 mod nothing_lost;
 mod one_active;
 pub mod overflow;
+pub mod parts;
 mod reads;
 mod recovery;
 mod schedules;
@@ -181,6 +183,8 @@ pub fn check(events: &[Event]) -> CheckResults {
             return CheckResults { findings: vec![finding] };
         }
     };
+    let between_parts = parts::check(&index);
+    let index = parts::split(index);
     let findings = vec![
         nothing_lost::check(&index),
         exactly_once_send::check(&index),
@@ -188,6 +192,7 @@ pub fn check(events: &[Event]) -> CheckResults {
         fifo_by_search::check(&index),
         lease_exclusivity::check(&index),
         groups::check(&index),
+        between_parts,
         one_active::check(&index),
         delays::check(&index),
         expiry::check(&index),
@@ -210,6 +215,7 @@ pub fn check(events: &[Event]) -> CheckResults {
         cluster::digests(&index),
         cluster::liveness(&index),
         cluster::unplanned_stops(&index),
+        moves::check(&index),
         self_healing::check(&index),
         health::check(&index),
         cluster::coverage(&index),

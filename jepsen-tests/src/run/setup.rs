@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::Settings;
+use crate::check::parts::PARTS;
 use crate::cluster::{Cluster, ClusterConfig, Node};
 use crate::machine::{ControlledMachines, Machines};
 use crate::nemesis::{DESCRIPTORS_MAX, Fault, Needs, SLOW_COPY_LOG_BYTES};
@@ -49,7 +50,7 @@ pub async fn build(settings: &Settings) -> Result<(Cluster, Box<dyn Machines>), 
         binary: settings.binary.clone(),
         dir,
         data_dirs,
-        shards: SHARDS,
+        shards: if settings.workload == "parts" { PARTS.into() } else { SHARDS },
         copies,
         engine,
         gateways: gateways::needed_by(&settings.workload),

@@ -34,6 +34,8 @@ pub struct ConsumerBehaviour {
     pub wait_ms: u64,
     /// Most settles that it waits for at once.
     pub open_max: usize,
+    /// The window of its stream.
+    pub window: u32,
     /// Rests half of the time.
     pub rests: bool,
     /// Lets the server acknowledge what it delivers.
@@ -52,6 +54,7 @@ impl Default for ConsumerBehaviour {
             settles_late: 0,
             wait_ms: 500,
             open_max: OPEN_MAX,
+            window: 64,
             rests: false,
             auto_ack: false,
             avoids_trials: false,
@@ -130,8 +133,11 @@ pub async fn by_stream(mut actor: Actor, habits: ConsumerBehaviour) {
             actor.rest(time).await;
             continue;
         }
-        let builder =
-            actor.client.consumer(&actor.calls.queue).window(64).settle_deadline(Duration::from_secs(10));
+        let builder = actor
+            .client
+            .consumer(&actor.calls.queue)
+            .window(habits.window)
+            .settle_deadline(Duration::from_secs(10));
         let builder = if habits.auto_ack { builder.auto_ack() } else { builder };
         let Ok(mut consumer) = builder.open().await else {
             actor.rest(PAUSE).await;

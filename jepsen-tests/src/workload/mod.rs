@@ -14,6 +14,7 @@ pub mod gateways;
 mod group_states;
 mod health;
 mod incarnations;
+pub mod parts;
 mod produce;
 mod queues;
 mod reads;
@@ -33,7 +34,7 @@ use client::{AbandonedAttempts, RecordedCalls};
 use queues::{DELIVERIES_MAX, lease};
 
 /// Every workload, and its description.
-pub const ALL: [(&str, &str); 31] = [
+pub const ALL: [(&str, &str); 32] = [
     ("queue", "producers, pipelined and by call; consumers that sometimes nack"),
     ("fifo", "one message at a time, by calls, with receives of an empty queue"),
     ("groups", "ordering groups and a strict queue, with consumers that nack"),
@@ -64,6 +65,7 @@ pub const ALL: [(&str, &str); 31] = [
         "backlogs of large messages that leaders read back from disk: plain, strict, auto-ack, at rest",
     ),
     ("archive", "the same, with 24 MiB at rest"),
+    ("parts", "partitioned queues of 8 parts on 8 shards: plain, with ordering groups, with repeated sends"),
     ("health", "`phalanx check` every second, and sends to each shard through each node"),
     ("amqp", "pika: confirms, consumers, dead letters, and transactions that consume and publish"),
     ("amqp-get", "pika: one message at a time, by `basic.get`"),
@@ -315,6 +317,7 @@ impl Clients {
             "reads" => client_mix::reads(self),
             "backlog" => backlog::start(self, backlog::RESTING_MESSAGES).await,
             "archive" => backlog::start(self, backlog::ARCHIVE_MESSAGES).await,
+            "parts" => parts::start(self, client).await,
             "health" => health::start(self, client).await,
             "mixed" => {
                 for (workload, _) in ALL.iter().take_while(|(name, _)| *name != "mixed") {

@@ -224,6 +224,8 @@ pub enum EventKind {
     Exclusive(ExclusiveEvent),
     /// An event of the queue whose groups are held.
     Hold(HoldEvent),
+    /// A message of the partitioned queue was confirmed, or delivered. `number` counts within its group.
+    InPart { group: u8, number: u64, sequence: u64, is_delivered: bool },
     /// A sample of a replica.
     Replica(Replica),
     /// A fault begins.
@@ -238,6 +240,10 @@ pub enum EventKind {
     Stopped { node: u64, why: String, planted: Option<&'static str> },
     /// A process has left a pointer without its value. `is_damaged`: a bit has flipped in that value log.
     ValueLost { node: u64, place: String, is_damaged: bool },
+    /// The last move of a queue was given up.
+    MoveFailed { uid: u64, why: String },
+    /// A replica could start from its pages, but not from their indexes.
+    WrongPageIndex { node: u64, group: u64 },
 }
 
 /// An event with its simulated time.

@@ -169,10 +169,13 @@ impl Index {
             | EventKind::SingleClient { .. }
             | EventKind::Exclusive(_)
             | EventKind::Hold(_)
+            | EventKind::InPart { .. }
             | EventKind::Fault { .. }
             | EventKind::Clock { .. }
             | EventKind::Healed
             | EventKind::ValueLost { .. }
+            | EventKind::WrongPageIndex { .. }
+            | EventKind::MoveFailed { .. }
             | EventKind::Stopped { .. } => {}
         }
     }

@@ -24,9 +24,12 @@ mod index;
 mod leaders;
 mod lease_exclusivity;
 mod machine_time;
+mod moves;
 mod nothing_lost;
 mod one_active;
 mod overflow;
+mod page_indexes;
+mod parts;
 mod reads;
 mod remembered_answers;
 mod schedules;
@@ -71,6 +74,7 @@ pub const RULES: &[(&str, Rule)] = &[
     ("one-message-per-firing", schedules::check),
     ("queues-end-with-their-consumer", exclusive::check),
     ("one-holder", holds::check),
+    ("groups-keep-their-part", parts::check),
     ("equal-digests", digests::check),
     ("one-leader-per-term", leaders::check),
     ("applied-never-back", applied::check),
@@ -78,6 +82,8 @@ pub const RULES: &[(&str, Rule)] = &[
     ("time-within-a-term", time_within_term::check),
     ("time-of-day", time_of_day::check),
     ("value-before-pointer", value_log::check),
+    ("exact-moves", moves::check),
+    ("indexes-match-pages", page_indexes::check),
     ("no-unplanned-stop", unplanned_stops::check),
 ];
 

@@ -12,6 +12,7 @@ mod holds;
 mod incarnations;
 mod nodes;
 mod outcome;
+mod parts;
 mod producer;
 mod reader;
 mod receiver;
@@ -72,6 +73,10 @@ const EXCLUSIVE_QUEUE: u64 = 17;
 const HOLDS_QUEUE: u64 = 30;
 /// Percentage of runs that have it.
 const HOLDS_PERCENT: u64 = 50;
+/// Number of the partitioned queue.
+const PARTS_QUEUE: u64 = 73;
+/// Percentage of runs that have it.
+const PARTS_PERCENT: u64 = 25;
 /// Deadline of a call, retries included.
 const CALL_DEADLINE: Duration = Duration::from_secs(4);
 /// A client leaves a node that has owed it an answer for this long.
@@ -110,12 +115,14 @@ enum Role {
     Exclusive,
     GroupSender,
     Holder,
+    PartSender,
+    PartConsumer,
 }
 
 impl Role {
     /// Whether it counts among [`SharedState::sending`].
     fn sends(self) -> bool {
-        !matches!(self, Self::Consumer | Self::Receiver | Self::Reader | Self::Holder)
+        !matches!(self, Self::Consumer | Self::Receiver | Self::Reader | Self::Holder | Self::PartConsumer)
     }
 }
 
@@ -245,6 +252,12 @@ impl Workload {
             hosts[0].extend([(queue.clone(), Role::GroupSender), (queue.clone(), Role::Holder)]);
             hosts[1].push((queue, Role::Holder));
         }
+        let mut random = Random::new(seed, 73);
+        if random.chance(PARTS_PERCENT) {
+            let queue = shape(PARTS_QUEUE, &mut random);
+            hosts[0].push((queue.clone(), Role::PartSender));
+            hosts.iter_mut().for_each(|roles| roles.push((queue.clone(), Role::PartConsumer)));
+        }
         Self { seed, queues, hosts, recorder, shared, addresses }
     }
 
@@ -325,6 +338,8 @@ async fn act(role: Role, actor: Actor) {
         Role::Exclusive => exclusive::run(actor).await,
         Role::GroupSender => holds::send(actor).await,
         Role::Holder => holds::hold(actor).await,
+        Role::PartSender => parts::send(actor).await,
+        Role::PartConsumer => parts::consume(actor).await,
     }
 }
 

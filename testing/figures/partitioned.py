@@ -1,0 +1,46 @@
+"""What a message of a partitioned queue costs, and how evenly its parts and nodes share the work."""
+
+import json
+import subprocess
+import time
+from collections.abc import Iterator
+
+from phalanx_harness import Cluster, cpu_seconds, wait_until
+from programs import Setup, started
+from samples import Sample
+
+#: 0 is an ordinary queue.
+PARTS = [0, 1, 2, 4, 8]
+SHARDS = 8
+SECONDS = 6
+TABLE = "Partitioned queue, W2"
+
+
+def measure(setup: Setup) -> Iterator[Sample]:
+    with Cluster(setup.phalanx, shards=SHARDS, wal="") as nodes:
+        for count in PARTS:
+            row = f"parts: {count}" if count else "ordinary"
+            for column, value in _run(nodes, count, max(3, setup.scaled(SECONDS))).items():
+                yield Sample(TABLE, row, column, value)
+
+
+def _run(nodes: Cluster, count: int, seconds: int) -> dict[str, float]:
+    command = [nodes.binary, "bench", "w2", "--seconds", seconds, "-o", "json"]
+    command += ["--parts", count] if count else []
+    before = [cpu_seconds([pid]) for pid in nodes.pids()]
+    with started(*command, env=nodes.environment(), stdout=subprocess.PIPE) as bench:
+        wait_until("the queue is there", lambda: nodes.ask("queue", "list"))
+        name = nodes.ask("queue", "list")[0]["name"]
+        # The queue is deleted when the run ends.
+        time.sleep(seconds - 1.5)
+        info = nodes.ask("queue", "info", name)
+        (result,) = json.loads(bench.communicate()[0])
+        assert bench.returncode == 0, result
+    used = [cpu_seconds([pid]) - earlier for pid, earlier in zip(nodes.pids(), before)]
+    sent = [part["sent_total"] for part in info.get("parts", [info])]
+    return {
+        "Messages/s": result["sent_per_second"],
+        "CPU of the nodes, µs a message": 1e6 * sum(used) / (result["sent_per_second"] * result["seconds"]),
+        "Busiest part, % of messages": 100 * max(sent) / sum(sent),
+        "Busiest node, % of CPU": 100 * max(used) / sum(used),
+    }
