@@ -57,6 +57,24 @@ impl MachineLoader {
         rows.try_for_each(|(key, value)| self.0.load_row(&key, &value))
     }
 
+    /// Takes what [`Machine::page_index`] has made, in place of the pages from `key` on. Their payloads stay
+    /// in the checkpoint.
+    ///
+    /// # Errors
+    /// As [`Machine::load`]. The pages themselves may still be sound.
+    pub fn load_page_index(&mut self, key: &Bytes, index: &Bytes) -> Result<(), LoadError> {
+        let loader = &mut self.0;
+        let (row_uid, first) = rows::parse_page_key(key).ok_or("an index of other rows than pages")?;
+        if loader.previous_key.replace(key.clone()).is_none_or(|before| before >= *key) {
+            return Err("rows are out of order".into());
+        }
+        match &mut loader.queue {
+            Some((uid, queue)) if *uid == row_uid => queue.load_page_index(first, index),
+            // Without its queue it is garbage, as a page would be.
+            _ => loader.load_queue_row(&key[1..], index),
+        }
+    }
+
     /// The machine, after the last row.
     ///
     /// # Errors
@@ -146,6 +164,14 @@ impl Loader {
         Ok(())
     }
 
+    /// Does a part of what the current queue needs after its last row, for about so many messages. Errors are
+    /// kept for the end, so replicas may do different amounts.
+    pub(super) fn prepare_some(&mut self, messages: usize) {
+        if let Some((_, queue)) = &mut self.queue {
+            queue.prepare_some(messages);
+        }
+    }
+
     /// Called after the last row of a restore.
     pub(super) fn finish_restored(&mut self) -> Result<(), LoadError> {
         self.finish_queue()?;
@@ -167,6 +193,10 @@ impl Loader {
     /// The machine so far.
     pub(super) fn machine(&mut self) -> &mut Machine {
         &mut self.machine
+    }
+
+    pub(super) fn loaded(&self) -> &Machine {
+        &self.machine
     }
 
     /// The machine, when all its queues are complete.

@@ -56,9 +56,27 @@ impl Machine {
     #[must_use]
     pub fn page_at(&self, key: &[u8]) -> Option<StoredPage> {
         let (row_uid, first) = rows::parse_page_key(key)?;
+        self.owner_of_rows(row_uid)?.page_at(first)
+    }
+
+    /// The queue or topic that has its payloads in the page under a key. It costs as much as [`Self::page_at`].
+    #[must_use]
+    pub fn owner_of_page(&self, key: &[u8]) -> Option<QueueUid> {
+        let (row_uid, _) = rows::parse_page_key(key)?;
+        self.owner_of_rows(row_uid).filter(|queue| queue.topic_uid().is_none()).map(Queue::uid)
+    }
+
+    /// As [`Self::page_at`], if the owner is known.
+    #[must_use]
+    pub fn page_in(&self, owner: QueueUid, key: &[u8]) -> Option<StoredPage> {
+        let (row_uid, first) = rows::parse_page_key(key)?;
+        self.queue(owner).filter(|queue| queue.row_uid() == row_uid)?.page_at(first)
+    }
+
+    fn owner_of_rows(&self, row_uid: QueueUid) -> Option<&Queue> {
         let is_owner = |queue: &&Queue| queue.row_uid() == row_uid;
         let mut all = self.queues.values().chain(self.topics.values()).map(Box::as_ref);
-        self.queue(row_uid).filter(is_owner).or_else(|| all.find(is_owner))?.page_at(first)
+        self.queue(row_uid).filter(is_owner).or_else(|| all.find(is_owner))
     }
 
     /// The payload of a live message, or its length if it is not in memory.

@@ -96,8 +96,7 @@ impl Replicas {
             let spills = !self.steady.index.is_multiple_of(4);
             if random.chance(50) {
                 let resident_bytes_max = if spills { 0 } else { u64::MAX };
-                self.restarting =
-                    self.rows.load_within(self.steady.machine.kind(), resident_bytes_max).unwrap();
+                self.restarting = self.rows.restart(&self.restarting, resident_bytes_max).unwrap();
             } else if spills {
                 let uids: Vec<_> = self.restarting.queue_uids().collect();
                 uids.into_iter().for_each(|uid| _ = self.restarting.spill(uid, u64::MAX));

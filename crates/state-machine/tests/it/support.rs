@@ -9,6 +9,8 @@ use phalanx_state_machine::ids::{Id128, Sequence};
 use phalanx_state_machine::machine::{Entry, LoadError, Machine, MachineKind};
 use phalanx_state_machine::reply::Applied;
 
+use crate::page_indexes::PageIndexes;
+
 /// SplitMix64 (Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014).
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
@@ -99,6 +101,7 @@ impl Driver {
 #[derive(Clone, Debug, Default)]
 pub struct Rows {
     pub rows: BTreeMap<Bytes, Bytes>,
+    pub indexes: PageIndexes,
 }
 
 impl Rows {
@@ -109,6 +112,7 @@ impl Rows {
         let mut seen = std::collections::BTreeSet::new();
         for change in changes.rows {
             assert!(seen.insert(change.key.clone()), "two changes of one key in one batch: {:?}", change.key);
+            self.indexes.invalidate(&change.key);
             match change.value {
                 Some(value) => self.rows.insert(change.key, value),
                 None => self.rows.remove(&change.key),
@@ -118,6 +122,7 @@ impl Rows {
             for (start, end) in changes.garbage {
                 let dead: Vec<Bytes> = self.rows.range(start..end).map(|(key, _)| key.clone()).collect();
                 for key in dead {
+                    self.indexes.invalidate(&key);
                     self.rows.remove(&key);
                 }
             }

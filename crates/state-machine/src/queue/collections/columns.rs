@@ -1,7 +1,7 @@
 //! Rows of numbers, stored by column: each value as its distance from the lowest one of its column, in as few
 //! bits as the highest needs (frame of reference). A column of zeros takes no room.
 //!
-//! One row is read without decoding the others.
+//! One row is read without decoding the others. Page indexes store this layout.
 
 use super::seq_map::CHUNK;
 
@@ -16,8 +16,8 @@ const NARROW_BITS_MAX: u32 = 56;
 /// Reading is fastest if the columns that are mostly 0 come last.
 pub(crate) type Row = [u64; COLUMNS];
 
-/// At most [`CHUNK`] rows. The owner knows how many.
-#[derive(Debug)]
+/// At most [`CHUNK`] rows. The owner knows how many. By default, all are zeros.
+#[derive(Debug, Default)]
 pub(crate) struct Columns {
     /// The header, then the base and the distances of each narrow column. Empty if all values are 0.
     narrow: Box<[u64]>,
@@ -72,6 +72,66 @@ impl Columns {
         Self { narrow: narrow.into(), wide: wide.into() }
     }
 
+    /// The stored form: the narrow words, then the wide ones, little-endian.
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        self.narrow.iter().chain(&self.wide).flat_map(|word| word.to_le_bytes()).collect()
+    }
+
+    /// Reads the stored form of `count` rows; `None` if its length does not fit its header.
+    pub(crate) fn from_bytes(bytes: &[u8], count: usize) -> Option<Self> {
+        let (words, []) = bytes.as_chunks::<8>() else { return None };
+        let mut narrow_words = words.len().min(1);
+        let mut wide_words = 0;
+        for byte in words.first().copied().unwrap_or_default() {
+            match u32::from(byte & !HAS_BASE) {
+                u64::BITS if byte & HAS_BASE == 0 => wide_words += count,
+                width @ ..=NARROW_BITS_MAX => {
+                    narrow_words += usize::from(byte & HAS_BASE != 0) + words_for(count, width);
+                }
+                _ => return None,
+            }
+        }
+        let (narrow, wide) = words.split_at_checked(narrow_words)?;
+        let read = |words: &[[u8; 8]]| words.iter().map(|word| u64::from_le_bytes(*word)).collect();
+        (wide.len() == wide_words).then(|| Self { narrow: read(narrow), wide: read(wide) })
+    }
+
+    fn header(&self) -> [u8; COLUMNS] {
+        self.narrow.first().copied().unwrap_or(0).to_le_bytes()
+    }
+
+    /// Whether a column takes no room, and so has only zeros.
+    pub(crate) fn is_zero(&self, column: usize) -> bool {
+        self.header()[column] == 0
+    }
+
+    /// Reads all the rows that it was made of, several times as fast as one by one.
+    pub(crate) fn read_all(&self, rows: &mut [Row]) {
+        rows.fill([0; COLUMNS]);
+        let mut narrow = self.narrow.get(1..).unwrap_or_default();
+        let mut wide = &self.wide[..];
+        for (column, byte) in self.header().into_iter().enumerate().filter(|(_, byte)| *byte != 0) {
+            let mut base = 0;
+            if byte & HAS_BASE != 0 {
+                base = narrow[0];
+                narrow = &narrow[1..];
+            }
+            match u32::from(byte & !HAS_BASE) {
+                0 => rows.iter_mut().for_each(|row| row[column] = base),
+                u64::BITS => {
+                    rows.iter_mut().zip(wide).for_each(|(row, value)| row[column] = *value);
+                    wide = &wide[rows.len()..];
+                }
+                width => {
+                    for (index, row) in rows.iter_mut().enumerate() {
+                        row[column] = base.wrapping_add(read_distance(narrow, index, width));
+                    }
+                    narrow = &narrow[words_for(rows.len(), width)..];
+                }
+            }
+        }
+    }
+
     /// The row at `index`, of the `count` that it was made of.
     pub(crate) fn row(&self, index: usize, count: usize) -> Row {
         let mut row = [0; COLUMNS];
@@ -92,7 +152,7 @@ impl Columns {
                     wide_at += count;
                 }
                 width => {
-                    *value += read_distance(&self.narrow[narrow_at..], index, width);
+                    *value = value.wrapping_add(read_distance(&self.narrow[narrow_at..], index, width));
                     narrow_at += words_for(count, width);
                 }
             }
@@ -140,6 +200,9 @@ mod tests {
             for (index, row) in rows.iter().enumerate() {
                 prop_assert_eq!(&columns.row(index, rows.len()), row);
             }
+            let mut all = noise;
+            Columns::from_bytes(&columns.to_bytes(), rows.len()).unwrap().read_all(&mut all);
+            prop_assert_eq!(all, rows);
         });
     }
 

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use crate::command::{PutQueue, QueueKind, Source};
-use crate::ids::QueueUid;
+use crate::ids::{QueueUid, Sequence};
 use crate::invariants::ensure;
 use crate::limits::{COUNTER_END, SOURCES_MAX};
 use crate::machine::LoadError;
@@ -142,6 +142,17 @@ impl QueueLoader {
                 self.queue.group_states.load_row(suffix, &decode(value, "row of a group's state")?)
             }
         }
+    }
+
+    /// Takes an index in place of the pages from `first` on.
+    pub(crate) fn load_page_index(&mut self, first: Sequence, index: &Bytes) -> Result<(), LoadError> {
+        ensure(self.queue.subscription().is_none(), "a page index of a subscription")?;
+        self.messages.load_page_index(first, index)
+    }
+
+    /// Does a part of [`Self::finish`], for about so many messages. No row may follow.
+    pub(crate) fn prepare_some(&mut self, messages: usize) {
+        self.messages.prepare_some(&mut self.queue.consumers, messages);
     }
 
     /// The uid of the queue, which may differ from the one in its keys.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::ids::Sequence;
 use crate::machine::StoredPage;
-use crate::queue::{BodyCheck, Queue, SearchStep};
+use crate::queue::{BodyCheck, IndexSpan, Queue, SearchStep};
 use crate::reply::Payload;
 use crate::rows::{self, PageRow};
 
@@ -50,6 +50,19 @@ impl Queue {
         let next = self.messages.search_sparse_pages(from, step, |first| firsts.push(first));
         pages.extend(firsts.into_iter().filter_map(|first| self.page_at(first)));
         next
+    }
+
+    /// The first page from the chunk of `from` on. The pages of a subscription do not count.
+    pub(crate) fn first_page_from(&self, from: Sequence) -> Option<Sequence> {
+        self.messages.first_page_from(from).filter(|_| self.topic_uid().is_none())
+    }
+
+    pub(crate) fn index_span(&self, first: Sequence, end_max: Sequence) -> IndexSpan {
+        self.messages.index_span(first, end_max)
+    }
+
+    pub(crate) fn page_index(&self, span: &IndexSpan) -> Option<Bytes> {
+        self.messages.page_index(span)
     }
 
     pub(crate) fn body_check(&self, sequence: Sequence) -> Option<BodyCheck> {

@@ -4,6 +4,7 @@
 //! not packed is in `unpacked_chunks`.
 
 use crate::ids::Sequence;
+use crate::queue::collections::columns::Columns;
 use crate::queue::collections::seq_map::{PackedMap, chunk_of};
 
 /// With so many unpacked chunks, they are packed without waiting for a checkpoint. This bounds the work of
@@ -29,7 +30,15 @@ struct ChunkMeta {
 }
 
 impl HoldCounts {
-    /// A message was appended, or loaded.
+    /// A chunk was loaded, with these messages and so many bytes of payload.
+    pub(super) fn push_chunk(&mut self, chunk: u64, live: u64, bytes: u64) {
+        let meta =
+            ChunkMeta { bytes_before: self.published_bytes, has_begun: true, in_unpacked_chunks: false };
+        self.counts.push_packed(chunk, live, Columns::default(), meta);
+        self.published_bytes += bytes;
+    }
+
+    /// A message was appended.
     pub(super) fn push(&mut self, sequence: Sequence, bytes: u32) {
         let meta = self.counts.push(sequence, 0);
         if !meta.has_begun {

@@ -328,8 +328,8 @@ impl Queue {
     /// After a load: starts counting the holds of all messages.
     pub(super) fn load_hold_counts(&mut self) {
         let Role::Topic(topic) = &mut self.role else { return };
-        for (sequence, slot) in self.messages.iter() {
-            topic.hold_counts.push(sequence, slot.payload_bytes);
+        for (chunk, live, bytes) in self.messages.chunk_sizes_from(0) {
+            topic.hold_counts.push_chunk(chunk, live, bytes);
         }
         self.messages.delayed().sequences().for_each(|sequence| topic.hold(sequence));
     }

@@ -39,11 +39,12 @@ impl Queue {
     }
 
     fn count_waiting(&mut self, topic: &Self) -> Result<(), String> {
-        let (mut waiting, mut waiting_bytes) = (0, 0);
-        for (_, slot) in self.waiting_from(topic, 0) {
-            waiting += 1;
-            waiting_bytes += u64::from(slot.payload_bytes);
-        }
+        let (waiting, waiting_bytes) = if self.subscription().is_some_and(|own| own.matches.is_none()) {
+            topic.messages.size_from(self.messages.next_sequence())
+        } else {
+            let sizes = self.waiting_from(topic, 0).map(|(_, slot)| u64::from(slot.payload_bytes));
+            sizes.fold((0, 0), |(count, sum), bytes| (count + 1, sum + bytes))
+        };
         let Some(subscription) = self.subscription_mut() else { return Ok(()) };
         (subscription.waiting, subscription.waiting_bytes) = (waiting, waiting_bytes);
         if subscription.matches.as_ref().is_some_and(|matches| matches.count() != waiting) {

@@ -114,10 +114,7 @@ impl Queue {
     pub(in crate::queue) fn count_retained(&mut self) {
         let Some(Topic { retained, .. }) = self.topic() else { return };
         let mut counted = RetainedTail::starting_at(retained.from);
-        for (_, slot) in self.messages.iter_from(counted.from) {
-            counted.count += 1;
-            counted.bytes += u64::from(slot.payload_bytes);
-        }
+        (counted.count, counted.bytes) = self.messages.size_from(counted.from);
         if let Some(topic) = self.topic_mut() {
             topic.retained = counted;
         }

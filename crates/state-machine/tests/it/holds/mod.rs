@@ -133,7 +133,7 @@ impl World {
         self.replica.apply_without_effects(at_level(level, entry(index, now_ms, vec![kind])));
         if self.random.chance(30) {
             self.rows.checkpoint(&mut self.replica, true);
-            self.replica = self.rows.load_within(SHARD, 0).unwrap();
+            self.replica = self.rows.restart(&self.replica, 0).unwrap();
             invariants::check(&self.replica).unwrap();
         }
         assert_eq!(self.replica.digest(), self.machine().digest());

@@ -66,21 +66,25 @@ impl Backlog {
 
     /// Holds for the machine after all of it was read, and at every moment of a load.
     #[track_caller]
-    fn costs_at_most(self, bytes_max: f64) {
+    fn costs_at_most(mut self, bytes_max: f64) {
+        self.rows.add_indexes(&self.driver.machine);
         // The first clone of a row allocates its reference count.
         drop(self.rows.clone());
         let (loaded, peak) = with_peak(|| self.rows.load_within(KIND, 0).unwrap());
         assert_eq!(loaded.digest(), self.driver.machine.digest());
-        let [held, loaded] = [self.driver.machine, loaded].map(|machine| {
+        let (indexed, pages_read) = self.rows.load_indexed(KIND).unwrap();
+        assert_eq!((indexed.digest(), pages_read), (loaded.digest(), 0));
+        let [held, loaded, indexed] = [self.driver.machine, loaded, indexed].map(|machine| {
             invariants::check(&machine).unwrap();
             let before = live_bytes();
             drop(machine);
             before - live_bytes()
         });
-        let costs = [held, loaded, peak - self.load_bytes_max].map(|bytes| bytes as f64 / MESSAGES as f64);
+        let costs =
+            [held, loaded, indexed, peak - self.load_bytes_max].map(|bytes| bytes as f64 / MESSAGES as f64);
         assert!(
             held > 0 && costs.iter().all(|cost| *cost <= bytes_max),
-            "filled, loaded, while loading: {costs:.1?}"
+            "filled, loaded, from indexes, while loading: {costs:.1?}"
         );
     }
 }

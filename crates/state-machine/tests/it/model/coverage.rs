@@ -9,7 +9,7 @@ use phalanx_state_machine::reply::{Applied, Effect, Rejection, Reply, ReturnReas
 pub const HISTORIES_MIN: u64 = 1_000;
 
 /// What random histories must meet.
-const EXPECTED: [&str; 71] = [
+const EXPECTED: [&str; 72] = [
     "a higher priority comes first",
     "another tenant comes first",
     "dropped to make room",
@@ -52,6 +52,7 @@ const EXPECTED: [&str; 71] = [
     "parked, its group goes on",
     "purged",
     "queue gone",
+    "loaded from indexes",
     "packed by a load",
     "packed by a spill",
     "unpacked by an entry",

@@ -258,6 +258,8 @@ impl World {
     }
 
     fn checkpoint(&mut self, step: &Step) -> Check {
+        // Before the checkpoint, so that memory is ahead of the rows.
+        self.rows.add_indexes(&self.stored);
         match step.checkpoint {
             Checkpoint::None => {}
             Checkpoint::TakeOfMain => self.main_rows.checkpoint(&mut self.main, true),
@@ -266,7 +268,10 @@ impl World {
                 self.rows.checkpoint(&mut self.stored, sweep);
                 let resident_bytes_max = if self.index.is_multiple_of(2) { 0 } else { u64::MAX };
                 self.stored =
-                    self.rows.load_within(KIND, resident_bytes_max).map_err(|why| format!("{why}"))?;
+                    self.rows.restart(&self.stored, resident_bytes_max).map_err(|why| format!("{why}"))?;
+                if resident_bytes_max == 0 && !self.rows.indexes.is_empty() {
+                    self.coverage.met("loaded from indexes");
+                }
                 if invariants::packed_count(&self.stored) > 0 {
                     self.coverage.met("packed by a load");
                 }

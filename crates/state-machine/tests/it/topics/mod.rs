@@ -436,7 +436,8 @@ impl World {
             self.driver.machine.spill(TOPIC, u64::MAX - 1);
         }
         let resident_bytes_max = if self.driver.index.is_multiple_of(2) { 0 } else { u64::MAX };
-        let loaded = self.rows.load_within(KIND, resident_bytes_max).expect("what was written is read");
+        let loaded =
+            self.rows.restart(&self.driver.machine, resident_bytes_max).expect("what was written is read");
         assert_eq!(loaded.digest(), self.driver.machine.digest());
         assert_eq!(loaded.next_due_ms(), self.driver.machine.next_due_ms());
         if self.random.chance(50) {

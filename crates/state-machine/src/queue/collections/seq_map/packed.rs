@@ -4,6 +4,8 @@
 //! return entries by value and leave a chunk packed. Any change unpacks its chunk, until the owner packs it
 //! again.
 
+use std::marker::PhantomData;
+
 use super::{CHUNK, Chunk, SeqMap, Storage, bit_of, bits, bits_down, chunk_of, first_in_chunk};
 use crate::queue::collections::columns::{COLUMNS, Columns, Row};
 
@@ -81,6 +83,24 @@ impl<T: Pack, M: Default> PackedChunk<T, M> {
         matches!(self.slots, Packable::Packed(_))
     }
 
+    /// Its entries, if they are packed.
+    pub(crate) fn columns(&self) -> Option<&Columns> {
+        if let Packable::Packed(columns) = &self.slots { Some(columns) } else { None }
+    }
+
+    /// Calls `visit` with each entry and its position. For all of them, this is faster than [`Self::at`].
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(u64, T)) {
+        let Some(columns) = self.columns() else {
+            return bits(self.live)
+                .filter_map(|at| Some((at, self.at(at)?)))
+                .for_each(|(at, entry)| visit(at, entry));
+        };
+        let rows = &mut [[0; COLUMNS]; CHUNK as usize][..self.present.count_ones() as usize];
+        columns.read_all(rows);
+        let live = bits(self.present).zip(rows).filter(|(at, _)| self.live & (1 << at) != 0);
+        live.for_each(|(at, row)| visit(at, T::from_row(*row)));
+    }
+
     /// The entry at a position of `live`.
     #[inline]
     pub(crate) fn at(&self, position: u64) -> Option<T> {
@@ -137,6 +157,15 @@ impl<T: Pack, M: Default> PackedMap<T, M> {
     #[inline]
     pub(crate) fn read<R>(&self, number: u64, read: impl FnOnce(&T) -> R) -> Option<R> {
         self.chunk(chunk_of(number))?.read(bit_of(number), read)
+    }
+
+    /// Appends a whole chunk behind all others. `columns` has a row for each bit of `live`, which is not 0.
+    pub(crate) fn push_packed(&mut self, chunk: u64, live: u64, columns: Columns, meta: M) {
+        assert!(self.chunks.back().is_none_or(|(last, _)| *last < chunk), "numbers only rise");
+        let packed =
+            Chunk { present: live, live, slots: Packable::Packed(columns), meta, entry: PhantomData };
+        self.chunks.push_back((chunk, Some(Box::new(packed))));
+        self.len += live.count_ones() as usize;
     }
 
     /// Packs a chunk, if it is there.

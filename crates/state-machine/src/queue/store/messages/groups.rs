@@ -142,6 +142,11 @@ impl Groups {
         index
     }
 
+    /// Counts one message more for a group that has some.
+    pub(super) fn acquire_again(&mut self, index: u32) {
+        self.slots[index as usize].message_count += 1;
+    }
+
     /// Counts one message less; without messages the group is removed.
     pub(super) fn release(&mut self, index: u32) {
         if index == NO_GROUP {

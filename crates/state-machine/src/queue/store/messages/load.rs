@@ -1,5 +1,7 @@
 //! Loads messages and leases from the rows of a checkpoint, and builds chains and indexes again.
 
+mod page_index;
+
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -9,6 +11,7 @@ use super::delayed::DueTime;
 use super::fair_queue::FairShare;
 use super::groups::NO_GROUP;
 use super::leases::{Lease, Leases};
+use super::load_chains::ChainProgress;
 use super::outbox::Outbox;
 use super::slot::{Slot, SlotFlags, SlotState, base_hash, body_bytes};
 use super::{MessageOrder, Messages, rows};
@@ -41,6 +44,7 @@ pub(in crate::queue) struct MessagesLoader {
     has_garbage: bool,
     /// The chunk of the last page or state row.
     open_chunk: u64,
+    chains: ChainProgress,
 }
 
 impl MessagesLoader {
@@ -77,6 +81,7 @@ impl MessagesLoader {
             missing_in_topic,
             has_garbage: false,
             open_chunk: 0,
+            chains: ChainProgress::default(),
         })
     }
 
@@ -375,6 +380,11 @@ impl MessagesLoader {
         Ok(())
     }
 
+    /// Does a part of [`Self::finish`], for about so many messages. No row may follow.
+    pub(in crate::queue) fn prepare_some(&mut self, consumers: &mut Consumers, messages: usize) {
+        self.messages.link_chunks(consumers, &mut self.chains, messages.div_ceil(CHUNK as usize));
+    }
+
     /// Called after the last row. Returns the messages, and whether the checkpoint has rows of purged ones.
     pub(in crate::queue) fn finish(
         mut self,
@@ -383,7 +393,7 @@ impl MessagesLoader {
         let lost = self.missing_in_topic.iter().any(|sequence| self.messages.get(*sequence).is_some());
         ensure(!lost, "a message that its topic does not have")?;
         self.messages.pack_chunk(self.open_chunk);
-        self.messages.build_chains(consumers)?;
+        self.messages.build_chains(consumers, self.chains)?;
         let Messages { table, leases, .. } = &mut self.messages;
         for (_, chunk) in table.slots.chunks_from_mut(0) {
             (chunk.meta.in_dirty_chunks, chunk.meta.dirty) = (false, 0);

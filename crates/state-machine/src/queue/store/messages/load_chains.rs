@@ -1,44 +1,90 @@
 //! Builds the chains of groups and the indexes of ready messages again, after a load.
 
 use super::Messages;
+use super::groups::NO_GROUP;
 use super::slot::{Slot, SlotState};
-use crate::ids::Sequence;
+use crate::ids::{Sequence, Token};
 use crate::invariants::ensure;
 use crate::machine::LoadError;
-use crate::queue::collections::seq_map::{CHUNK, PackedChunk, bits};
+use crate::queue::collections::seq_map::{CHUNK, bits};
 use crate::queue::store::consumers::Consumers;
 
 /// With so many chunks that were unpacked for their links, they are packed again.
 const RELINKED_CHUNKS_MAX: usize = 256;
 
+/// How far the chains are built.
+#[derive(Default)]
+pub(super) struct ChainProgress {
+    next_chunk: u64,
+    /// Each with its chain.
+    leased_overtaken: Vec<(u32, Sequence, Token)>,
+    failure: Option<LoadError>,
+}
+
 impl Messages {
-    /// Links the chains and finds the messages that are ready.
-    pub(super) fn build_chains(&mut self, consumers: &mut Consumers) -> Result<(), LoadError> {
-        let chunks: Vec<u64> = self.table.slots.chunks_from(0).map(|(number, _)| number).collect();
-        let mut leased_overtaken = Vec::new();
-        for number in chunks {
+    /// Does a part of [`Self::build_chains`].
+    pub(super) fn link_chunks(
+        &mut self,
+        consumers: &mut Consumers,
+        progress: &mut ChainProgress,
+        count: usize,
+    ) {
+        if !self.offers() {
+            return;
+        }
+        for _ in 0..count {
+            let next = self.table.slots.chunks_from(progress.next_chunk).next().map(|(number, _)| number);
+            let Some(number) = next.filter(|_| progress.failure.is_none()) else { return };
             if self.table.relinked_chunks.len() >= RELINKED_CHUNKS_MAX {
                 self.pack_relinked();
             }
-            let live = self.table.slots.chunk(number).map_or(0, PackedChunk::live);
-            for sequence in bits(live).map(|position| number * CHUNK + position) {
-                let Some(slot) = self.table.get(sequence) else { continue };
-                let (state, token, is_overtaken) = (slot.state, slot.state_value, slot.is_overtaken());
-                match self.chain_of(slot.group) {
-                    None if state == SlotState::Ready && self.offers() => self.offer_loaded(sequence, &slot),
-                    None => {}
-                    Some(chain_id) if is_overtaken => {
-                        self.overtaken.insert(chain_id, sequence, state == SlotState::Ready);
-                        if state == SlotState::Leased {
-                            leased_overtaken.push((chain_id, sequence, token));
-                        }
+            progress.failure = self.link_chunk(consumers, number, progress).err();
+            progress.next_chunk = number + 1;
+        }
+    }
+
+    fn link_chunk(
+        &mut self,
+        consumers: &mut Consumers,
+        number: u64,
+        progress: &mut ChainProgress,
+    ) -> Result<(), LoadError> {
+        let is_strict = self.chain_of(NO_GROUP).is_some();
+        let Some(chunk) = self.table.slots.chunk_mut(number) else { return Ok(()) };
+        let live = chunk.live();
+        // Rounds and changed headers would be in a state row.
+        if !is_strict && chunk.meta.state_rows == 0 && chunk.columns().is_some_and(Slot::are_plain) {
+            chunk.meta.fresh = live;
+            self.table.fresh_count += u64::from(live.count_ones());
+            return Ok(());
+        }
+        for sequence in bits(live).map(|position| number * CHUNK + position) {
+            let Some(slot) = self.table.get(sequence) else { continue };
+            match self.chain_of(slot.group) {
+                None if slot.state == SlotState::Ready => self.offer_loaded(sequence, &slot),
+                None => {}
+                Some(chain_id) if slot.is_overtaken() => {
+                    self.overtaken.insert(chain_id, sequence, slot.state == SlotState::Ready);
+                    if slot.state == SlotState::Leased {
+                        progress.leased_overtaken.push((chain_id, sequence, slot.state_value));
                     }
-                    Some(chain_id) => self.link_loaded(consumers, chain_id, sequence)?,
                 }
+                Some(chain_id) => self.link_loaded(consumers, chain_id, sequence)?,
             }
         }
+        Ok(())
+    }
+
+    /// Links the chains and finds the messages that are ready.
+    pub(super) fn build_chains(
+        &mut self,
+        consumers: &mut Consumers,
+        mut progress: ChainProgress,
+    ) -> Result<(), LoadError> {
+        self.link_chunks(consumers, &mut progress, usize::MAX);
+        progress.failure.map_or(Ok(()), Err)?;
         self.pack_relinked();
-        for (chain_id, sequence, token) in leased_overtaken {
+        for (chain_id, sequence, token) in progress.leased_overtaken {
             let holder = self.leases.get(token).map_or(0, |lease| lease.consumer);
             let is_alone = self.groups.chain(chain_id).leased == 0;
             let may_have_it = self.held_by(consumers, chain_id).map_or(is_alone, |only| only == holder);

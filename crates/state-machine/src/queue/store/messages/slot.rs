@@ -8,7 +8,7 @@ use super::groups::NO_GROUP;
 use crate::digest;
 use crate::ids::{Sequence, TimestampMs};
 use crate::limits::PRIORITY_MAX;
-use crate::queue::collections::columns::Row;
+use crate::queue::collections::columns::{Columns, Row};
 use crate::queue::collections::seq_map::Pack;
 use crate::queue::delivery::suspects::LossRecord;
 use crate::reply::ParkReason;
@@ -121,7 +121,8 @@ impl Default for Slot {
 }
 
 impl Pack for Slot {
-    /// What is usual for a message that waits on disk becomes 0, which takes no room.
+    /// What is usual for a message that waits on disk becomes 0, which takes no room. Page indexes store this
+    /// layout.
     fn to_row(&self) -> Row {
         let Self {
             base_hash,
@@ -153,6 +154,7 @@ impl Pack for Slot {
         [base_hash, enqueued_ms, sizes, small, group.into(), next, prev, last]
     }
 
+    #[inline]
     fn from_row([base_hash, enqueued_ms, sizes, small, group, next, prev, last]: Row) -> Self {
         let [flags, is_resident, state, losses] = (small as u32).to_le_bytes();
         let is_ready = state == SlotState::Ready as u8;
@@ -196,6 +198,40 @@ pub(in crate::queue) fn body_bytes(payload: &[u8]) -> u32 {
 }
 
 impl Slot {
+    /// The column of a packed slot with its flags, its state and its attempts.
+    const SMALL_COLUMN: usize = 3;
+    /// The column with its group plus 1; 0 = none.
+    pub(super) const GROUP_COLUMN: usize = 4;
+
+    /// Whether all these packed slots are ready for their first delivery, without a group or a priority.
+    pub(super) fn are_plain(columns: &Columns) -> bool {
+        columns.is_zero(Self::SMALL_COLUMN) && columns.is_zero(Self::GROUP_COLUMN)
+    }
+
+    /// The slot as its page alone describes it, with the payload left there.
+    #[inline]
+    pub(super) fn as_in_page(&self) -> Self {
+        Self {
+            base_hash: self.base_hash,
+            enqueued_ms: self.enqueued_ms,
+            payload_bytes: self.payload_bytes,
+            body_bytes: self.body_bytes,
+            group: self.group,
+            spilled: self.payload_bytes != 0,
+            flags: SlotFlags::new(self.priority(), self.is_tombstone(), false),
+            ..Self::default()
+        }
+    }
+
+    /// Whether a row is the packed form of what [`Self::as_in_page`] returns.
+    #[inline]
+    pub(super) fn is_as_in_page(&[_, _, sizes, small, _, next, prev, envelope]: &Row) -> bool {
+        let is_resident = u64::from(sizes == 0) << u8::BITS;
+        small & !u64::from(SlotFlags::PRIORITY | SlotFlags::TOMBSTONE) == is_resident
+            && next | prev | sizes >> u32::BITS == 0
+            && envelope <= sizes
+    }
+
     /// What it counts in `ready_bytes_max`.
     #[inline]
     pub(in crate::queue) fn ready_bytes(&self) -> u64 {
