@@ -2,23 +2,25 @@
 //!
 //! The rules:
 //! - openraft starts only on a machine that was loaded completely and has the digest in its manifest;
+//! - a checkpoint is rejected only for its rows, never for its page indexes;
 //! - if only the checkpoint is damaged, the replica keeps its vote, its log and its id: what it has promised
 //!   is still known;
 //! - if the log is damaged, promises may be lost, so the replica id must not be used again
 //!   ([`OpenError::LogDamaged`]).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use phalanx_proto::raft::v1;
-use phalanx_state_machine::machine::Machine;
-use phalanx_storage::checkpoint::{ManifestFields, ReplicaCheckpoint};
+use phalanx_state_machine::machine::{LoadError, Machine, MachineKind, MachineLoader};
+use phalanx_storage::checkpoint::{CheckpointItem, ManifestFields, ReplicaCheckpoint};
 use phalanx_storage::wal::{DurableCallback, GroupState};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::blocking;
-use crate::checkpoint::writer::{CheckpointStore, StoreContext, machine_of};
+use crate::checkpoint::writer::{CheckpointStore, StoreContext};
 use crate::codec::replica_of_vote;
 use crate::context::{GroupSpec, NodeContext};
 use crate::error::OpenError;
@@ -31,11 +33,20 @@ use crate::types::StoredMembership;
 /// Pause before the peers are asked again.
 const REFILL_PAUSE: Duration = Duration::from_millis(200);
 
+/// How much of a checkpoint is read to open it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reading {
+    /// Pages that have an index are left to the scrubber.
+    Indexes,
+    Whole,
+}
+
 /// Opens the machine of a replica.
 pub(crate) async fn open(
     context: &Arc<NodeContext>,
     connections: &Arc<Connections>,
     spec: &GroupSpec,
+    reading: Reading,
 ) -> Result<MachineStore, OpenError> {
     let log_damaged = |why| OpenError::LogDamaged { group: spec.group, replica: spec.replica, why };
     if let Some(why) = context.wal.quarantine_of(spec.group) {
@@ -43,7 +54,18 @@ pub(crate) async fn open(
     }
     let log = context.wal.state(spec.group);
     check_replica(spec, &log)?;
-    match load_from_disk(context, spec, &log).await? {
+    let mut loaded = load_from_disk(context, spec, &log, reading).await?;
+    if let Err(why) = &loaded
+        && delete_indexes(context, spec).await?
+        && reading == Reading::Indexes
+    {
+        tracing::warn!(group_id = spec.group, why, "the checkpoint is read again, without its page indexes");
+        loaded = load_from_disk(context, spec, &log, Reading::Whole).await?;
+        if let Ok(store) = &loaded {
+            store.checkpoint().had_wrong_index.store(true, Ordering::Relaxed);
+        }
+    }
+    match loaded {
         Ok(store) => Ok(store),
         Err(why) => {
             tracing::error!(
@@ -55,6 +77,19 @@ pub(crate) async fn open(
             context.sink.refills(spec.group, &why);
             refill(context, connections, spec, &log, why).await
         }
+    }
+}
+
+/// Has later starts check everything, the engine's own files included. Returns `false` if there was no index.
+async fn delete_indexes(context: &NodeContext, spec: &GroupSpec) -> Result<bool, OpenError> {
+    let engine = Arc::clone(&context.engine);
+    let replica = spec.replica;
+    match blocking::run(&context.executor, move || ReplicaCheckpoint::delete_summaries(engine, replica)).await
+    {
+        Ok(Ok(had_any)) => Ok(had_any),
+        Ok(Err(source)) if source.is_fatal() => Err(OpenError::Storage { group: spec.group, source }),
+        // The next checkpoint deletes them.
+        Ok(Err(_)) | Err(_) => Ok(true),
     }
 }
 
@@ -95,13 +130,14 @@ async fn load_from_disk(
     context: &Arc<NodeContext>,
     spec: &GroupSpec,
     log: &GroupState,
+    reading: Reading,
 ) -> Result<Result<MachineStore, String>, OpenError> {
     let storage = |source| OpenError::Storage { group: spec.group, source };
     let (engine, replica, batch) = (Arc::clone(&context.engine), spec.replica, log.checkpoint_batch);
     let kind = spec.kind;
     let opened = blocking::run(&context.executor, move || {
-        // A replica starts as a follower, and followers keep no payloads that a checkpoint has.
-        ReplicaCheckpoint::open_reading(engine, replica, batch, |rows| machine_of(kind, rows, 0))
+        let uses_indexes = reading == Reading::Indexes;
+        ReplicaCheckpoint::open_reading(engine, replica, batch, uses_indexes, |items| load_items(kind, items))
     });
     let (rows, loaded) = match opened.await {
         Ok(Ok(opened)) => opened,
@@ -138,6 +174,24 @@ async fn load_from_disk(
         Ok(state) => Ok(machine_store(context, spec, state, checkpoint)),
         Err(error) => Err(error.to_string()),
     })
+}
+
+fn load_items(
+    kind: MachineKind,
+    items: &mut dyn Iterator<Item = CheckpointItem>,
+) -> Result<Machine, LoadError> {
+    let mut items = items.peekable();
+    if items.peek().is_none() {
+        // A checkpoint from before the first batch.
+        return Ok(Machine::new(kind));
+    }
+    // A replica starts as a follower, and followers keep no payloads that a checkpoint has.
+    let mut loader = MachineLoader::new(kind, 0);
+    items.try_for_each(|item| match item {
+        CheckpointItem::Row(key, value) => loader.load(std::iter::once((key, value))),
+        CheckpointItem::Summary(key, index) => loader.load_page_index(&key, &index),
+    })?;
+    loader.finish()
 }
 
 /// Says why entries are missing between checkpoint and log, if they are.

@@ -19,8 +19,9 @@ struct Scenario {
     rounds: u64,
 }
 
-const SCENARIOS: [Scenario; 5] = [
+const SCENARIOS: [Scenario; 6] = [
     Scenario { nemesis: "rot", workload: "backlog,health", rounds: 2 },
+    Scenario { nemesis: "rot-restart", workload: "backlog", rounds: 2 },
     Scenario { nemesis: "hung-disk", workload: "backlog,health", rounds: 1 },
     Scenario { nemesis: "descriptors", workload: "backlog,health", rounds: 1 },
     Scenario { nemesis: "slow-copy", workload: "archive,health", rounds: 1 },

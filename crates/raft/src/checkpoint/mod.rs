@@ -2,7 +2,9 @@
 
 pub mod checkpoint_backlog;
 pub mod log_holds;
+pub mod move_reader;
 pub mod page_compaction;
+pub mod page_indexer;
 pub mod payload_budget;
 pub mod read_back;
 pub mod reader;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId, Sequence};
-use phalanx_state_machine::machine::Machine;
+use phalanx_state_machine::machine::{BodyCheck, Machine};
 use phalanx_state_machine::rows;
 use tokio::time::Instant;
 
@@ -111,6 +111,13 @@ impl PageCache {
         }
     }
 
+    fn remove(&mut self, page_key: &PageKey) {
+        if let Some((_, bytes)) = self.pages.remove(page_key) {
+            self.bytes -= bytes;
+            self.order.retain(|other| other != page_key);
+        }
+    }
+
     /// Forgets a group that was closed.
     pub(crate) fn forget(&mut self, group: RaftGroupId) {
         self.order.retain(|(of, _)| *of != group);
@@ -128,7 +135,8 @@ impl Group {
             for _ in 0..ATTEMPTS_MAX {
                 let (mut page, mut missing_key) = (Page::default(), None);
                 read.failed.clear();
-                for (sequence, key) in self.page_keys(uid, &sequences) {
+                for (check, key) in self.page_keys(uid, &sequences) {
+                    let sequence = check.sequence;
                     if !page.contains_key(&sequence) && missing_key.as_ref() != Some(&key) {
                         let loaded = self.load_page((self.id(), key.clone()), sequence).await;
                         let report = |why: &String| {
@@ -136,10 +144,12 @@ impl Group {
                         };
                         page = loaded.inspect_err(report).unwrap_or_default();
                     }
-                    if let Some(payload) = page.get(&sequence) {
+                    // A checksum does not show a payload that was wrong before its page was written.
+                    if let Some(payload) = page.get(&sequence).filter(|payload| check.matches(payload)) {
                         read.found.insert(sequence, payload.clone());
                     } else {
                         read.failed.push(sequence);
+                        self.context.payload_budget.read_back_cache.lock().remove(&(self.id(), key.clone()));
                         missing_key = Some(key);
                     }
                 }
@@ -154,10 +164,11 @@ impl Group {
 
     /// The keys of the pages that hold the payloads, for messages that still exist. One call for all of them,
     /// because under load each access to the machine waits for its lock.
-    fn page_keys(&self, uid: QueueUid, sequences: &[Sequence]) -> Vec<(Sequence, Bytes)> {
+    fn page_keys(&self, uid: QueueUid, sequences: &[Sequence]) -> Vec<(BodyCheck, Bytes)> {
         self.read(|machine| {
-            let keys =
-                sequences.iter().map(|&sequence| Some((sequence, machine.page_key_of(uid, sequence)?)));
+            let keys = sequences
+                .iter()
+                .map(|&sequence| machine.body_check(uid, sequence).zip(machine.page_key_of(uid, sequence)));
             keys.flatten().collect()
         })
     }

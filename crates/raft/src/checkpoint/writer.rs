@@ -4,12 +4,15 @@
 //! them; a checkpoint of the old machine is never written after a received snapshot was installed.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use phalanx_state_machine::machine::{Changes, LoadError, Machine, MachineKind};
-use phalanx_storage::checkpoint::{CheckpointInstall, Manifest, ManifestFields, ReplicaCheckpoint};
+use phalanx_storage::checkpoint::{
+    CheckpointInstall, Manifest, ManifestFields, NewSummary, ReplicaCheckpoint,
+};
 use phalanx_storage::fail_point::FailPoint;
 use phalanx_storage::wal::{DurableCallback, Wal};
 
@@ -41,6 +44,10 @@ pub(crate) struct CheckpointStore {
     write_lock: tokio::sync::Mutex<()>,
     durable: Mutex<DurableCheckpoints>,
     copies: Copies,
+    /// The size of the pages that the start has left out, until the scrubber has read them all.
+    pub(crate) unread_bytes: AtomicU64,
+    /// See [`crate::Group::had_wrong_index`].
+    pub(crate) had_wrong_index: AtomicBool,
     /// Why no checkpoint can be added to the stored rows: damage has cost changes that the machine forgot.
     breakage: Mutex<Option<phalanx_storage::Error>>,
     /// Each job holds a share of it. `false`: the replica is closed, and another one may use its rows.
@@ -86,6 +93,8 @@ impl CheckpointStore {
             group,
             kind,
             copies: Copies::new(group, kind, rows.clone(), &shared),
+            unread_bytes: rows.summarized_bytes().into(),
+            had_wrong_index: AtomicBool::new(false),
             rows: Arc::new(rows),
             wal: shared.wal,
             executor: shared.executor,
@@ -206,6 +215,21 @@ impl CheckpointStore {
                 }
             }
         }
+    }
+
+    /// Stores the page indexes that `make` returns, between two checkpoints. Returns how many were stored. The
+    /// caller must not drop this future.
+    pub(crate) async fn write_indexes(
+        &self,
+        make: impl FnOnce() -> Vec<NewSummary> + Send + 'static,
+    ) -> Result<usize, phalanx_storage::Error> {
+        let _gate = self.write_lock.lock().await;
+        self.breakage().map_or(Ok(()), Err)?;
+        self.run_job(move |rows| rows.add_summaries(make())).await.inspect_err(|error| {
+            if error.is_fatal() {
+                self.report_fatal("write page indexes", error);
+            }
+        })
     }
 
     /// Replaces all rows by those that `take` returns, in a generation of their own. Until that has
@@ -347,7 +371,7 @@ impl CheckpointStore {
 }
 
 /// Builds a state machine from rows, with at most `resident_bytes_max` of payloads in memory.
-pub(crate) fn machine_of(
+fn machine_of(
     kind: MachineKind,
     rows: impl Iterator<Item = (Bytes, Bytes)>,
     resident_bytes_max: u64,

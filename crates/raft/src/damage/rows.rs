@@ -85,8 +85,14 @@ impl Group {
             (Ok(_), None) => return Ok(RowState::Sound),
             (Err(error), _) => return Err(error.to_string()),
         };
-        let is_damaged = intact.is_none();
+        let mut is_damaged = intact.is_none();
         let mut found = intact.unwrap_or_default();
+        for check in &page.live {
+            if found.get(&check.sequence).is_some_and(|payload| !check.matches(payload)) {
+                found.remove(&check.sequence);
+                is_damaged = true;
+            }
+        }
         let wanted: Vec<Sequence> =
             page.live.iter().map(|check| check.sequence).filter(|one| !found.contains_key(one)).collect();
         if wanted.is_empty() {

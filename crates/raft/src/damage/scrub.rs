@@ -1,12 +1,16 @@
 //! Reads through the checkpoint of a replica while it changes.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use phalanx_state_machine::machine::Machine;
 use phalanx_state_machine::rows;
 use phalanx_storage::Error;
+use phalanx_storage::checkpoint::SummaryCheck;
 
 use crate::group::Group;
+use crate::machine_store::MachineStore;
 
 /// How far a pass through a checkpoint is.
 ///
@@ -28,6 +32,47 @@ impl Group {
         self.store().checkpoint().rows().manifest().map_or(0, |manifest| manifest.row_bytes)
     }
 
+    /// Of those, the pages that have an index, which a start does not read, bytes.
+    #[must_use]
+    pub fn indexed_bytes(&self) -> u64 {
+        self.store().checkpoint().rows().summarized_bytes()
+    }
+
+    /// What this replica's start did not read, bytes; 0 once a pass has ended.
+    #[must_use]
+    pub fn unread_bytes(&self) -> u64 {
+        self.store().checkpoint().unread_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether this replica failed to start from its page indexes, although its rows were sound. That costs only
+    /// time, so tests would not notice it otherwise.
+    #[must_use]
+    pub fn had_wrong_index(&self) -> bool {
+        self.store().checkpoint().had_wrong_index.load(Ordering::Relaxed)
+    }
+
+    /// Checks the next page index from a key on; `None` at the end. A damaged one is made again. If the store
+    /// has lost pages under it, the replica writes no checkpoints until it is refilled.
+    ///
+    /// # Errors
+    /// As [`Self::scrub_step`].
+    pub fn scrub_index(&self, from: Bytes) -> BoxFuture<'_, Result<Option<SummaryCheck>, Error>> {
+        Box::pin(async move {
+            let checkpoint = self.store().checkpoint();
+            match checkpoint.run_job(move |rows| rows.check_summary(&from)).await {
+                Err(error @ Error::Corrupt { .. }) => {
+                    checkpoint.suspend(error).await;
+                    Ok(None)
+                }
+                Err(error) if error.is_fatal() => {
+                    checkpoint.report_fatal("delete a page index", &error);
+                    Err(error)
+                }
+                checked => checked,
+            }
+        })
+    }
+
     /// Reads about `bytes_max` of the next rows, and returns how many bytes that were; `None` at the end. It
     /// notes the rows that are damaged, and pages that lack payloads, which another replica may have by now.
     ///
@@ -40,17 +85,35 @@ impl Group {
     ) -> BoxFuture<'a, Result<Option<u64>, Error>> {
         Box::pin(async move {
             let after = cursor.after.clone();
+            let store = self.store().clone();
             let reading = self.store().checkpoint().run_job(move |rows| {
                 let step = rows.scrub(after.as_deref(), bytes_max)?;
-                let lacking = step.sound.iter().filter(|(key, row)| Machine::has_lost_payloads(key, row));
-                lacking.for_each(|(key, _)| rows.note_damaged(key));
+                for table in step.sound.chunk_by(|one, other| rows::is_same_table(&one.0, &other.0)) {
+                    wrong_pages(&store, table).into_iter().for_each(|key| rows.note_damaged(key));
+                }
                 Ok(step.last_key.zip(Some(step.bytes)))
             });
-            let Some((last_key, bytes)) = reading.await? else { return Ok(None) };
+            let Some((last_key, bytes)) = reading.await? else {
+                self.store().checkpoint().unread_bytes.store(0, Ordering::Relaxed);
+                return Ok(None);
+            };
             cursor.advance(last_key, bytes, self.stored_bytes());
             Ok(Some(bytes))
         })
     }
+}
+
+/// Of some rows of one table, the pages that lack the payload of a live message, or have a wrong one.
+fn wrong_pages<'a>(store: &MachineStore, table: &'a [(Bytes, Bytes)]) -> Vec<&'a Bytes> {
+    let Some(uid) = store.read(|state| state.machine.owner_of_page(&table[0].0)) else { return Vec::new() };
+    let is_wrong = |(key, row): &&(Bytes, Bytes)| {
+        let Some(page) = store.read(|state| state.machine.page_in(uid, key)) else { return false };
+        let payloads = Machine::payloads_in_page(row).unwrap_or_default();
+        page.live
+            .iter()
+            .any(|check| payloads.get(&check.sequence).is_none_or(|payload| !check.matches(payload)))
+    };
+    table.iter().filter(is_wrong).map(|(key, _)| key).collect()
 }
 
 impl ScrubCursor {

@@ -75,7 +75,7 @@ fn has_condition(cluster: &TestCluster, node: u64, kind: ConditionKind) -> Optio
     cluster.node(node).state().conditions().iter().any(|one| one.kind == kind).then_some(())
 }
 
-async fn checkpoint_all(cluster: &TestCluster, nodes: &[u64]) {
+pub async fn checkpoint_all(cluster: &TestCluster, nodes: &[u64]) {
     agree(cluster).await;
     for replica in nodes.iter().flat_map(|node| cluster.node(*node).state().replicas()) {
         replica.group.checkpoint_now().await.unwrap();
@@ -154,7 +154,7 @@ async fn j7_a_follower_that_needs_entries_which_are_damaged_everywhere_gets_a_co
 }
 
 /// Flips a bit of a message in a store that has no value log, and so keeps its pages as values.
-fn damage_page(engine: &dyn Engine, text: &str) {
+pub fn damage_page(engine: &dyn Engine, text: &str) {
     let pairs = engine.scan(&[1], &[0xff], usize::MAX, usize::MAX).unwrap();
     let position = |value: &Bytes| memmem::find(value, text.as_bytes());
     let (key, value) = pairs.into_iter().find(|(_, value)| position(value).is_some()).expect("it is stored");

@@ -1,4 +1,4 @@
-//! Bits flip under a node that runs.
+//! Bits flip under a node that runs, or while it is down.
 
 use std::io;
 use std::time::Duration;
@@ -22,6 +22,8 @@ const SCRUB_TIME: Duration = Duration::from_secs(10);
 const ENGINE_BITS: usize = 16;
 /// Bits flip in this part of a body, bytes. A checkpoint stores a very large row in several pieces.
 const START_BYTES: usize = 4_096;
+/// Time in which a resting backlog gets its page index.
+const INDEX_TIME: Duration = Duration::from_secs(6);
 
 impl Nemesis {
     /// Damages one kind of file, and waits for the repair.
@@ -49,6 +51,33 @@ impl Nemesis {
             // Consumers reach these within seconds, and may do so before the scrubber.
             flipped.extend(files.flip_within(&self.moving_bodies(MOVING_MESSAGES * 7 / 8), random)?);
         }
+        self.note_flips(victim, &flipped);
+        let Some(needed) = needed else {
+            tokio::time::sleep(SCRUB_TIME).await;
+            return Ok(());
+        };
+        self.await_intact(victim, &files, &needed, &flipped[0]).await
+    }
+
+    /// Kills a node, damages a body that nobody consumes, starts the node, and waits for the repair.
+    pub(super) async fn rot_while_down(&mut self, victim: u64, random: &mut SmallRng) -> io::Result<()> {
+        tokio::time::sleep(INDEX_TIME).await;
+        self.kill(&[victim]).await?;
+        let dir = self.cluster.node(victim).data_dir().to_owned();
+        let files = StoredFiles { dir: &dir, kind: FileKind::Values };
+        let needed =
+            self.confirmed(RESTING).choose(random).map(|value| start_of_body(*value, RESTING_BODY_BYTES));
+        let flipped = files.flip_within(needed.as_slice(), random)?;
+        self.cluster.start(victim)?;
+        let Some((needed, place)) = needed.zip(flipped.first()) else {
+            self.note_untested(Cure::Repair, &format!("node {victim} has no body to damage"));
+            return Ok(());
+        };
+        self.note_flips(victim, &flipped);
+        self.await_intact(victim, &files, &needed, place).await
+    }
+
+    fn note_flips(&self, victim: u64, flipped: &[String]) {
         let facts = Facts {
             node: Some(victim),
             flips: Some(flipped.len() as u64),
@@ -56,12 +85,17 @@ impl Nemesis {
             ..Facts::default()
         };
         self.recorder.note(Function::Damage, Kind::Info, facts);
-        let Some(needed) = needed else {
-            tokio::time::sleep(SCRUB_TIME).await;
-            return Ok(());
-        };
+    }
+
+    async fn await_intact(
+        &mut self,
+        victim: u64,
+        files: &StoredFiles<'_>,
+        needed: &[u8],
+        place: &str,
+    ) -> io::Result<()> {
         let is_intact = async |_: &Self| {
-            Ok(if files.hold(&needed)? { Ok(()) } else { Err(format!("{} is still damaged", flipped[0])) })
+            Ok(if files.hold(needed)? { Ok(()) } else { Err(format!("{place} is still damaged")) })
         };
         self.await_cure(Cure::Repair, victim, REPAIR_DEADLINE, is_intact).await
     }

@@ -58,6 +58,7 @@ impl Nemesis {
             Fault::RotEngine => self.rot(victim, FileKind::Engine, random).await?,
             Fault::RotLog => self.rot(victim, FileKind::Log, random).await?,
             Fault::RotIdentity => self.rot(victim, FileKind::Identity, random).await?,
+            Fault::RotRestart => self.rot_while_down(victim, random).await?,
             Fault::HungDisk => self.hang_disk(victim).await?,
             Fault::Descriptors => self.use_up_descriptors(victim).await?,
             Fault::SlowCopy => return self.replace_under_load(victim).await,

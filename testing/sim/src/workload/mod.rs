@@ -3,6 +3,7 @@
 //! Clients know a cluster by its addresses, and nothing of the world around them. Whatever they do and see
 //! goes into the history.
 
+mod backlog;
 mod consumer;
 mod dead_letters;
 mod delivery_options;
@@ -284,7 +285,13 @@ impl Workload {
             let queues = self.queues.clone();
             let name = format!("clients-{host}");
             let network = host_network(&name);
+            let has_backlog = self.seed.is_multiple_of(3);
             let future = async move {
+                if prepares && has_backlog {
+                    let client = client(&addresses, &network, u64::MAX - 72);
+                    backlog::prepare(&client).await;
+                    tokio::spawn(backlog::grow(client, shared.clone()));
+                }
                 if prepares {
                     prepare(client(&addresses, &network, u64::MAX - 1), &queues, &shared).await;
                 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use phalanx_state_machine::command::QueueKind;
-use phalanx_state_machine::machine::QueueInfo;
+use phalanx_state_machine::machine::{Machine, QueueInfo};
 
 use super::{SimMachine, World};
 use crate::determinism;
@@ -34,11 +34,27 @@ impl World {
                     wall_offset_ms: wall.offset_ms(),
                     opened_term: opened,
                 };
+                if self.last_samples.get(&(id, status.group)).is_none_or(|last| last.process != start) {
+                    self.indexed_starts += u64::from(shard.group.unread_bytes() > 0);
+                    if shard.group.had_wrong_index() {
+                        self.recorder.add(EventKind::WrongPageIndex { node: id, group: status.group });
+                    }
+                }
                 if self.last_samples.get(&(id, status.group)) != Some(&replica) {
                     self.last_samples.insert((id, status.group), replica.clone());
                     self.recorder.add(EventKind::Replica(replica));
+                    if status.is_leader {
+                        shard.group.read(|machine| self.record_failed_moves(machine));
+                    }
                 }
             }
+        }
+    }
+
+    fn record_failed_moves(&self, machine: &Machine) {
+        let all = machine.catalog_state().into_iter().flat_map(|catalog| catalog.queues());
+        for entry in all.filter(|entry| !entry.move_failure.is_empty()) {
+            self.recorder.add(EventKind::MoveFailed { uid: entry.uid, why: entry.move_failure.clone() });
         }
     }
 
@@ -56,6 +72,7 @@ impl World {
     pub fn value_log_counts(&self) -> BTreeMap<String, u64> {
         let all = || self.nodes.iter().map(|machine| machine.store.counts());
         BTreeMap::from([
+            ("starts from indexes".to_owned(), self.indexed_starts),
             ("value files created".to_owned(), all().map(|counts| counts.files_created).sum()),
             ("value files removed".to_owned(), all().map(|counts| counts.files_removed).sum()),
             ("values swept".to_owned(), all().map(|counts| counts.values_swept).sum()),

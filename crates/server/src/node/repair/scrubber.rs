@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use phalanx_raft::damage::ScrubCursor;
 use phalanx_storage::Error;
 use tokio::sync::watch;
@@ -15,8 +16,12 @@ use crate::control::replica_manager::ReplicaManager;
 use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 
-/// Longest pause before the first pass. The start has just read everything.
+/// Longest pause before the first pass. The start and [`read_after_start`] read everything.
 const FIRST_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Pause before the pages are read that a start has left out: elections and catching up come first.
+const AFTER_START_PAUSE: Duration = Duration::from_secs(2);
+/// Those pages are read at this many times the rate of a pass. Nobody has checked them while it was down.
+const AFTER_START_RATE_FACTOR: u64 = 8;
 /// What one step reads, bytes. It takes a thread of the executor for about a millisecond.
 const STEP_BYTES: usize = 256 * 1024;
 /// A step counts for at least this many bytes: small rows take more time than their size says.
@@ -33,11 +38,14 @@ struct Scrubber<'a> {
     repair_rounds: watch::Receiver<u64>,
     /// Regular passes leave the engine's files alone until then.
     next_renewal: Instant,
+    /// It reads what the start has left out, beside the passes.
+    is_after_start: bool,
 }
 
 /// Runs for ever.
 pub(super) async fn run(state: &NodeState, manager: &ReplicaManager, repair_rounds: watch::Receiver<u64>) {
-    let mut scrubber = Scrubber { state, manager, repair_rounds, next_renewal: Instant::now() };
+    let mut scrubber =
+        Scrubber { state, manager, repair_rounds, next_renewal: Instant::now(), is_after_start: false };
     let interval =
         Some(Duration::from_secs(state.config.scrub.interval_seconds)).filter(|pause| !pause.is_zero());
     let mut pause = interval.map(|interval| interval.min(FIRST_PAUSE_MAX));
@@ -46,6 +54,32 @@ pub(super) async fn run(state: &NodeState, manager: &ReplicaManager, repair_roun
         scrubber.pass(is_requested).await;
         state.scrub.end_pass();
         pause = interval;
+    }
+}
+
+/// Reads each replica once that has started from page indexes, whatever the interval of passes is.
+pub(super) async fn read_after_start(
+    state: &NodeState,
+    manager: &ReplicaManager,
+    repair_rounds: watch::Receiver<u64>,
+) {
+    let mut scrubber =
+        Scrubber { state, manager, repair_rounds, next_renewal: Instant::now(), is_after_start: true };
+    loop {
+        tokio::time::sleep(AFTER_START_PAUSE).await;
+        let mut is_done =
+            manager.hosted_replicas().iter().all(|hosted| state.replica(hosted.group).is_some());
+        for replica in state.replicas().into_iter().filter(|replica| replica.group.unread_bytes() > 0) {
+            let checked = scrubber.check_rows(&replica).await;
+            if checked.is_err() && !replica.stop.is_cancelled() {
+                scrubber.report(&format!("the checkpoint of group {}", replica.id()), checked);
+                is_done = false;
+                tokio::time::sleep(FIRST_PAUSE_MAX).await;
+            }
+        }
+        if is_done {
+            return;
+        }
     }
 }
 
@@ -113,7 +147,22 @@ impl Scrubber<'_> {
         Ok(())
     }
 
+    async fn check_indexes(&self, replica: &Replica) -> Result<(), Error> {
+        let mut from = Bytes::new();
+        while let Some(checked) = replica.group.scrub_index(from).await? {
+            if checked.bytes.is_none() {
+                self.state.scrub.count_found(1);
+                let text = "a page index was damaged, and is made again".to_owned();
+                self.state.scrub.repaired(Some(replica.id()), 1, text);
+            }
+            self.pause_for(checked.bytes.unwrap_or(0)).await;
+            from = checked.end;
+        }
+        Ok(())
+    }
+
     async fn check_rows(&mut self, replica: &Replica) -> Result<(), Error> {
+        self.check_indexes(replica).await?;
         let mut cursor = ScrubCursor::default();
         while let Some(bytes) = replica.group.scrub_step(&mut cursor, STEP_BYTES).await? {
             self.pace(bytes).await;
@@ -144,8 +193,16 @@ impl Scrubber<'_> {
     }
 
     async fn pace(&self, bytes: u64) {
-        self.state.scrub.count_read(bytes);
-        let seconds = bytes.max(STEP_BYTES_MIN) as f64 / self.state.config.scrub.bytes_per_second as f64;
+        if !self.is_after_start {
+            self.state.scrub.count_read(bytes);
+        }
+        self.pause_for(bytes).await;
+    }
+
+    async fn pause_for(&self, bytes: u64) {
+        let factor = if self.is_after_start { AFTER_START_RATE_FACTOR } else { 1 };
+        let rate = self.state.config.scrub.bytes_per_second.saturating_mul(factor);
+        let seconds = bytes.max(STEP_BYTES_MIN) as f64 / rate as f64;
         tokio::time::sleep(Duration::from_secs_f64(seconds)).await;
     }
 }
