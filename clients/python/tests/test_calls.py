@@ -65,6 +65,18 @@ class Calls(unittest.TestCase):
         self.assertEqual(asked, [1, 2, 3])
 
     @fake.on_the_loop
+    async def test_a_move_that_leaves_the_queue_where_it_was_says_why(self) -> None:
+        async def move(request: admin_pb2.MoveQueueRequest, _: Any) -> admin_pb2.MoveQueueResponse:
+            return admin_pb2.MoveQueueResponse(shard=1, moving=request.shard == 2, failure="it was cancelled")
+
+        node = fake.Node()
+        node.unary(rpc.MOVE_QUEUE, move)
+        async with node, aio.Client([node.address]) as client:
+            await client.admin.move_queue("orders", 1)
+            with self.assertRaisesRegex(phalanx.Invalid, "it was cancelled"):
+                await client.admin.move_queue("orders", 2)
+
+    @fake.on_the_loop
     async def test_an_access_key_hides_its_secret_and_is_revoked_once(self) -> None:
         revoked: List[str] = []
 

@@ -113,6 +113,8 @@ class QueueStats:
     acked_total: int
     #: When these numbers were read. With the totals, two reads give rates over the time between them.
     read_at: datetime
+    #: Of a partitioned queue: the number of its parts. It has their sums.
+    parts: int = 0
 
     @classmethod
     def from_wire(cls, row: pb.QueueStats) -> QueueStats:
@@ -146,6 +148,7 @@ class QueueStats:
             delivered_total=row.delivered_total,
             acked_total=row.acked_total,
             read_at=time_of(row.read_at_ms),
+            parts=row.parts,
         )
 
 

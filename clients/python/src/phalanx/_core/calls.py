@@ -16,6 +16,7 @@ from phalanx.v1 import messages_pb2 as pb
 
 _HOLDS_LEVEL_SETTINGS = {
     "forward_to",
+    "parts",
     "requires_group",
     "ignore_groups",
     "expires_counts_sends",
@@ -85,7 +86,7 @@ async def cancel_scheduled(core: Core, queue: QueueKey, sequences: Iterable[int]
         sequences=sorted(set(sequences)),
     )
     # A delayed copy of the call must not reach a later queue of this name.
-    request.uid = (await _lookup(core, queue)).uid
+    request.uid = (await lookup(core, queue)).uid
     unknown_attempts: List[bool] = []
     response = await core.call(
         rpc.CANCEL_SCHEDULED,
@@ -102,7 +103,7 @@ async def cancel_scheduled(core: Core, queue: QueueKey, sequences: Iterable[int]
 async def require_holds_level(core: Core, queue: QueueKey, what: str) -> None:
     """Refuses fields that older nodes would ignore. A level never falls, so one success is enough."""
     if core.feature_level < limits.HOLDS_LEVEL:
-        core.feature_level = (await _lookup(core, queue)).feature_level
+        core.feature_level = (await lookup(core, queue)).feature_level
     _check_holds_level(core, what)
 
 
@@ -129,6 +130,7 @@ def _check_holds_level(core: Core, what: str) -> None:
         raise errors.Other(text, reason="UNSUPPORTED")
 
 
-async def _lookup(core: Core, queue: QueueKey) -> admin_pb2.LookupResponse:
+async def lookup(core: Core, queue: QueueKey) -> admin_pb2.LookupResponse:
+    """What a name stands for."""
     request = admin_pb2.LookupRequest(namespace=queue.namespace, name=queue.name)
     return await core.call(rpc.LOOKUP, request, Idempotency.READ_ONLY)

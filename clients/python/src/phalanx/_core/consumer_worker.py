@@ -6,7 +6,7 @@ import asyncio
 import logging
 import time
 from dataclasses import dataclass
-from typing import List, Optional, Tuple, Union
+from typing import List, Optional, Protocol, Tuple, Union
 
 from phalanx import errors, limits
 from phalanx._core import rpc, status
@@ -20,6 +20,7 @@ from phalanx._core.settle_queue import ACK, DAMAGED, RELEASE, Action, SettleQueu
 from phalanx._core.stall import Stall
 from phalanx._core.status import ErrorClass, Failure
 from phalanx._core.stream import OpenStream, connect, first_of, open_first
+from phalanx.delivery import SettleTarget
 from phalanx.v1 import messages_pb2 as pb
 
 _log = logging.getLogger("phalanx")
@@ -57,8 +58,43 @@ def window_of(messages: int, size: int) -> pb.Window:
     return pb.Window(messages=min(max(messages, 0), limits.CONSUMER_WINDOW_MESSAGES_MAX), bytes=max(size, 1))
 
 
+class _DeliverySource(Protocol):
+    is_closing: bool
+    has_ended: bool
+    error: Optional[errors.Error]
+    changed: Notify
+
+    def next(self) -> Optional[LeasedMessage]: ...
+
+
+async def next_delivery(
+    source: _DeliverySource, auto_acker: Optional[SettleTarget], timeout: Optional[float]
+) -> Optional[LeasedMessage]:
+    """See :meth:`ConsumerWorker.next`."""
+    end = None if timeout is None else time.monotonic() + timeout
+    while True:
+        received = source.next()
+        if received is not None and auto_acker is not None:
+            auto_acker.settle(received[1], ACK, is_awaited=False)
+            received[1].is_acked = True
+        if received is not None or source.is_closing:
+            return received
+        if source.has_ended:
+            error, source.error = source.error, None
+            if error is not None:
+                raise error
+            return None
+        left = None if end is None else end - time.monotonic()
+        if left is not None and left <= 0:
+            return None
+        await source.changed.wait(left)
+
+
 class ConsumerWorker:
     """One consumer and its tasks."""
+
+    #: Whether its streams deliver only for what `_next_credit` returns.
+    _with_credit = False
 
     def __init__(self, core: Core, queue: QueueKey, options: ConsumerOptions) -> None:
         self._core = core
@@ -74,6 +110,7 @@ class ConsumerWorker:
         self.in_flight = InFlight(window, options.max_processing)
         self._settle_queue = SettleQueue(options.settle_deadline)
         self._work = Notify()
+        self._is_attached = False
         #: The first frame of a stream that was just attached. `_read` processes it.
         self._first: Optional[pb.ConsumeResponse] = None
         self._tasks: List[asyncio.Future[None]] = []
@@ -98,23 +135,7 @@ class ConsumerWorker:
 
         Raises the error that ended the consumer, once.
         """
-        end = None if timeout is None else time.monotonic() + timeout
-        while True:
-            received = self.in_flight.next()
-            if received is not None and self._options.auto_ack:
-                self.settle(received[1], ACK, is_awaited=False)
-                received[1].is_acked = True
-            if received is not None or self.in_flight.is_closing:
-                return received
-            if self.in_flight.has_ended:
-                error, self.in_flight.error = self.in_flight.error, None
-                if error is not None:
-                    raise error
-                return None
-            left = None if end is None else end - time.monotonic()
-            if left is not None and left <= 0:
-                return None
-            await self.in_flight.changed.wait(left)
+        return await next_delivery(self.in_flight, self if self.auto_ack else None, timeout)
 
     def settle(self, lease: Lease, action: Action, is_awaited: bool = True) -> asyncio.Future[None]:
         """Requests a settle or an extension."""
@@ -190,6 +211,7 @@ class ConsumerWorker:
             exclusive=self._options.exclusive,
             keep_leases=self._options.keep_leases,
             selector=self._options.selector,
+            with_credit=self._with_credit,
         )
         self._incarnation += 1
 
@@ -244,9 +266,11 @@ class ConsumerWorker:
             return status.stalled(stream.target.address, limit)
 
         close_sent = asyncio.Event()
+        self._is_attached = True
         try:
             end = await first_of(self._read(stream, stall, close_sent), self._write(stream, stall, close_sent), watch())
         finally:
+            self._is_attached = False
             stream.end()
         if end == _CLOSED:
             return None
@@ -264,9 +288,15 @@ class ConsumerWorker:
                 return _CLOSED if close_sent.is_set() else status.stream_ended(stream.target.address)
             if not self._apply_response(frame):
                 return status.broken_protocol(stream.target.address, "more deliveries than the window allows")
-            stall.progress(self._settle_queue.has_unanswered or close_sent.is_set())
+            stall.progress(self._awaits_answer() or close_sent.is_set())
             self._work.notify_waiters()
             frame = await stream.read()
+
+    def _next_credit(self) -> Optional[pb.Credit]:
+        return None
+
+    def _awaits_answer(self) -> bool:
+        return self._settle_queue.has_unanswered
 
     def _apply_response(self, frame: pb.ConsumeResponse) -> bool:
         if frame.HasField("attached"):
@@ -289,16 +319,17 @@ class ConsumerWorker:
     async def _write(self, stream: _Stream, stall: Stall, close_sent: asyncio.Event) -> None:
         """Returns when the stream has ended. `_read` returns the reason."""
         while True:
-            if self._settle_queue.has_unsent or self.in_flight.window_changed:
+            credit = self._next_credit()
+            if self._settle_queue.has_unsent or self.in_flight.window_changed or credit is not None:
                 frame = pb.ConsumeRequest(
-                    settle=self._settle_queue.next_frame(), window=self.in_flight.changed_window()
+                    settle=self._settle_queue.next_frame(), window=self.in_flight.changed_window(), credit=credit
                 )
-            elif self.in_flight.is_closing and not self._settle_queue.has_unanswered and not close_sent.is_set():
+            elif self.in_flight.is_closing and not self._awaits_answer() and not close_sent.is_set():
                 frame = pb.ConsumeRequest(close=True)
                 close_sent.set()
             else:
                 await self._work.wait()
                 continue
-            stall.set_waiting(self._settle_queue.has_unanswered or close_sent.is_set())
+            stall.set_waiting(self._awaits_answer() or close_sent.is_set())
             if not await stream.write(frame):
                 return

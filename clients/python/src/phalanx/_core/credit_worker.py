@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from typing import Dict, List, Optional, Union
+from typing import Dict, List, Optional, Sequence, Union
 
 from phalanx import errors
 from phalanx._core import rpc, status
@@ -50,6 +50,11 @@ class CreditWorker:
         self._damaged: List[pb.TokenRange] = []
         self._task: Optional[asyncio.Future[None]] = None
         self._begin_counts()
+
+    def take_arrived(self) -> Sequence[pb.Delivery]:
+        """Oldest first."""
+        arrived, self.arrived = self.arrived, {}
+        return list(arrived.values())
 
     async def open(self) -> None:
         """Attaches the first stream."""

@@ -64,6 +64,13 @@ class InFlight:
         self.unwanted: List[Lease] = []
         self._max_processing = max_processing
 
+    def __len__(self) -> int:
+        return len(self._in_flight)
+
+    def count_in_use(self) -> int:
+        """The deliveries that the application still works on, or will."""
+        return sum(entry.lease.is_in_use and entry.lease.lost_reason is None for entry in self._in_flight.values())
+
     def next(self) -> Optional[LeasedMessage]:
         """The next delivery for the application, if there is one.
 

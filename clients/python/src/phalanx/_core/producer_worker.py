@@ -87,15 +87,19 @@ class ProducerWorker:
 
         Raises the first error since the last call that no caller has seen.
         """
+        await self.wait_for_results()
+        error = self.window.unreported_errors.take()
+        if error is not None:
+            raise error
+
+    async def wait_for_results(self) -> None:
+        """Like :meth:`flush`, but reports no error."""
         target = self.window.next_ordinal
         while True:
             oldest = self.window.oldest_unresolved()
             if oldest is None or oldest.ordinal >= target:
                 break
             await self._progress.wait()
-        error = self.window.unreported_errors.take()
-        if error is not None:
-            raise error
 
     async def close(self) -> None:
         """Accepts no more messages, flushes, and ends the tasks."""

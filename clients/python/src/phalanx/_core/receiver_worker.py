@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from typing import List, Optional, Sequence, Tuple
+from typing import Dict, List, Optional, Sequence, Tuple
 
 from phalanx import errors, limits
 from phalanx._core import calls
@@ -14,6 +14,7 @@ from phalanx._core.call import Core, random_id
 from phalanx._core.in_flight import LeasedMessage
 from phalanx._core.lease import Lease
 from phalanx._core.notify import Notify
+from phalanx._core.parts import layout, unary
 from phalanx._core.router import QueueKey
 from phalanx._core.settle_queue import DAMAGED, Action, SettleQueue
 from phalanx.message import is_whole
@@ -39,6 +40,9 @@ class ReceiverWorker:
         self._settle_queue = SettleQueue(limits.SETTLE_DEADLINE_S)
         self._progress = Notify()
         self._task: Optional[asyncio.Future[None]] = None
+        #: The parts of a partitioned queue. Each has a worker for its settles, so that none waits for another.
+        self._parts: Sequence[QueueKey] = ()
+        self._part_workers: Dict[QueueKey, ReceiverWorker] = {}
 
     @property
     def holder(self) -> Tuple[QueueKey, bytes]:
@@ -48,7 +52,7 @@ class ReceiverWorker:
     async def receive(self, max_messages: int, wait: float) -> List[LeasedMessage]:
         """Leases messages. Makes several calls if `wait` is longer than one call may wait."""
         settles_deadline = time.monotonic() + self._core.settings.request_deadline
-        while len(self._settle_queue) > limits.SETTLES_WAITING_MAX:
+        while sum(len(worker._settle_queue) for worker in self._all_workers()) > limits.SETTLES_WAITING_MAX:
             left = settles_deadline - time.monotonic()
             if left <= 0:
                 raise errors.Unavailable(f"more than {limits.SETTLES_WAITING_MAX} settles are not answered")
@@ -73,10 +77,14 @@ class ReceiverWorker:
             selector=self._selector,
             sequences=sequences,
         )
-        deliveries = (await calls.receive(self._core, self._queue, request, wait)).deliveries
+        response, self._parts = await unary.receive(self._core, self._queue, request, wait)
+        for part in set(self._parts) - self._part_workers.keys():
+            worker = self._part_workers[part] = ReceiverWorker(self._core, part, self._lease_ms, self._auto_ack, "")
+            worker.consumer_id = self.consumer_id
+            worker._progress = self._progress
         now = time.monotonic()
         received: List[LeasedMessage] = []
-        for delivery in deliveries:
+        for delivery in response.deliveries:
             lease = Lease(delivery.token, now + delivery.lease_left_ms / 1000)
             lease.is_acked = self._auto_ack
             if is_whole(delivery.message):
@@ -87,6 +95,9 @@ class ReceiverWorker:
 
     def settle(self, lease: Lease, action: Action, is_awaited: bool = True) -> asyncio.Future[None]:
         """Requests a settle or an extension."""
+        if self._parts:
+            part = self._parts[layout.of_token(lease.token, len(self._parts))]
+            return self._part_workers[part].settle(lease, action, is_awaited)
         future = self._settle_queue.add(lease, action, is_awaited)
         if self._settle_queue.has_unsent and (self._task is None or self._task.done()):
             self._task = asyncio.ensure_future(self._run())
@@ -94,6 +105,9 @@ class ReceiverWorker:
             since, lasts = time.monotonic(), action.lease_ms / 1000 if action.lease_ms else lease.granted_s
             future.add_done_callback(lambda settled: _extended(settled, lease, since, lasts))
         return future
+
+    def _all_workers(self) -> List[ReceiverWorker]:
+        return [self, *self._part_workers.values()]
 
     async def _run(self) -> None:
         expiring = asyncio.ensure_future(self._expire())
@@ -135,12 +149,13 @@ class ReceiverWorker:
 
     async def close(self) -> None:
         """Waits until all settles are answered."""
-        if self._task is not None and not self._task.done():
-            await asyncio.wait([self._task], timeout=limits.CLOSE_DEADLINE_S)
+        if tasks := [worker._task for worker in self._all_workers() if worker._task is not None]:
+            await asyncio.wait(tasks, timeout=limits.CLOSE_DEADLINE_S)
         await self.abort()
 
     async def abort(self) -> None:
         """Ends at once."""
+        await layout.wait_for_all(worker.abort() for worker in self._part_workers.values())
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)

@@ -20,6 +20,8 @@ from phalanx.v1 import messages_pb2 as pb
 
 #: `ErrorInfo.domain` of the statuses that Phalanx nodes create.
 _DOMAIN = "phalanx"
+#: The reason with which nodes refuse a call about messages that does not name a part.
+PARTITIONED = "QUEUE_PARTITIONED"
 _DETAILS_KEY = "grpc-status-details-bin"
 _ERROR_INFO = "type.googleapis.com/google.rpc.ErrorInfo"
 _RETRY_INFO = "type.googleapis.com/google.rpc.RetryInfo"
@@ -57,6 +59,7 @@ REASONS: Dict[str, Tuple[ErrorClass, Type[errors.Error]]] = {
     "TOO_MANY_CONSUMERS": (ErrorClass.REFUSED, errors.TooManyConsumers),
     "LEASE_OVER": (ErrorClass.REFUSED, errors.LeaseOver),
     "QUEUE_EXCLUSIVE": (ErrorClass.REFUSED, errors.Exclusive),
+    "QUEUE_PARTITIONED": (ErrorClass.REFUSED, errors.Other),
     "GROUP_HELD": (ErrorClass.REFUSED, errors.GroupHeld),
     "HOLD_LOST": (ErrorClass.REFUSED, errors.HoldLost),
     "QUOTA_EXCEEDED": (ErrorClass.REFUSED, errors.Other),

@@ -7,7 +7,7 @@ import copy
 import logging
 import weakref
 from types import TracebackType
-from typing import Callable, Iterable, List, Optional, Tuple, Type, Union
+from typing import Callable, Iterable, List, Optional, Sequence, Tuple, Type, Union
 
 import grpc
 
@@ -16,6 +16,11 @@ from phalanx._core import calls, numbered, rpc
 from phalanx._core.call import Core, Idempotency, random_id
 from phalanx._core.consumer_worker import ConsumerOptions, ConsumerWorker, window_of
 from phalanx._core.credit_worker import CreditWorker
+from phalanx._core.parts import unary
+from phalanx._core.parts.consumer import AnyConsumer, PartitionedConsumer
+from phalanx._core.parts.credit import AnyCredit, PartitionedCredit
+from phalanx._core.parts.layout import with_parts
+from phalanx._core.parts.producer import AnyProducer, PartitionedProducer
 from phalanx._core.producer_worker import ProducerWorker
 from phalanx._core.receiver_worker import ReceiverWorker
 from phalanx._core.router import QueueKey
@@ -33,12 +38,12 @@ from phalanx.aio.records import Records
 from phalanx.aio.requests import Handler, Requester, serve
 from phalanx.aio.topic_log import TopicLog
 from phalanx.aio.transaction import Transaction
-from phalanx.call_types import ReceivedMessage, SettleItem, SettleOutcome, outcomes_of
+from phalanx.call_types import ReceivedMessage, SettleItem, SettleOutcome
 from phalanx.message import Message, MessageLike, Sent, all_to_wire, is_whole, seal, sent_of
 from phalanx.v1 import admin_pb2, messages_pb2
 
 _log = logging.getLogger("phalanx")
-_Worker = Union[ProducerWorker, ConsumerWorker, CreditWorker, ReceiverWorker]
+_Worker = Union[AnyProducer, AnyConsumer, AnyCredit, ReceiverWorker]
 
 
 class Client(HoldCalls):
@@ -192,15 +197,8 @@ class Client(HoldCalls):
             that it was not.
         """
         wire = all_to_wire(messages)
-        seal(wire, self._core.settings.sealed_for(self.namespace, queue))
-        request = messages_pb2.SendRequest(
-            namespace=self.namespace,
-            queue=queue,
-            messages=wire,
-            request_id=request_id or random_id(),
-            mandatory=mandatory,
-        )
-        response = await self._core.call(rpc.SEND, request, Idempotency.IDEMPOTENT, self._key(queue))
+        request = messages_pb2.SendRequest(messages=wire, request_id=request_id or random_id(), mandatory=mandatory)
+        response = await unary.send(self._core, self._key(queue), request)
         return list(sent_of(response, len(wire)))
 
     async def send_numbered(
@@ -228,7 +226,7 @@ class Client(HoldCalls):
         Returns the sequences of those that it removed: the others were due, or gone. Needs only the right to
         send, and feature level 9. A topic needs ``keep_scheduled``.
         """
-        return await calls.cancel_scheduled(self._core, self._key(queue), sequences)
+        return await unary.cancel_scheduled(self._core, self._key(queue), list(sequences))
 
     async def receive_as(
         self,
@@ -287,7 +285,7 @@ class Client(HoldCalls):
             keep_parked=keep_parked,
             include_ready=include_ready,
         )
-        response = await calls.receive(self._core, self._key(queue), request, wait)
+        response, _ = await unary.receive(self._core, self._key(queue), request, wait)
         deliveries = response.deliveries
         damaged = [delivery.token for delivery in deliveries if not is_whole(delivery.message)]
         if damaged:
@@ -307,13 +305,7 @@ class Client(HoldCalls):
 
         :raises OutcomeUnknown: no reply came. The call can be repeated.
         """
-        left, outcomes = list(items), []
-        while left:
-            page, left = left[: limits.SETTLES_PER_FRAME], left[limits.SETTLES_PER_FRAME :]
-            wire = [item.to_wire() for item in page]
-            answer, is_repeated = await calls.settle(self._core, self._key(queue), consumer_id, wire)
-            outcomes += outcomes_of(page, answer, is_repeated)
-        return outcomes
+        return await unary.settle(self._core, self._key(queue), consumer_id, list(items))
 
     async def producer(
         self,
@@ -352,10 +344,17 @@ class Client(HoldCalls):
         sealed_for = self._core.settings.sealed_for(self.namespace, queue)
         window, window_bytes = max(window, 1), max(window_bytes, 1)
         bounds = WindowLimits(window, window_bytes, coalesce, send_deadline, mandatory, sealed_for, stop_on_refusal)
-        worker = ProducerWorker(self._core, self._key(queue), bounds)
-        self._handles.add(worker)
-        await worker.open(open_deadline)
-        return Producer(worker)
+        key = self._key(queue)
+
+        async def open_worker(parts: Sequence[QueueKey]) -> AnyProducer:
+            worker: AnyProducer = (
+                PartitionedProducer(self._core, parts, bounds) if parts else ProducerWorker(self._core, key, bounds)
+            )
+            self._handles.add(worker)
+            await worker.open(open_deadline)
+            return worker
+
+        return Producer(await with_parts(self._core, key, open_worker))
 
     async def consumer(
         self,
@@ -417,10 +416,19 @@ class Client(HoldCalls):
             keep_leases,
             selector,
         )
-        worker = ConsumerWorker(self._core, self._key(queue), options)
-        self._handles.add(worker)
-        await worker.open(open_deadline)
-        return Consumer(worker)
+        key = self._key(queue)
+
+        async def open_worker(parts: Sequence[QueueKey]) -> AnyConsumer:
+            worker: AnyConsumer = (
+                PartitionedConsumer(self._core, key, parts, options)
+                if parts
+                else ConsumerWorker(self._core, key, options)
+            )
+            self._handles.add(worker)
+            await worker.open(open_deadline)
+            return worker
+
+        return Consumer(await with_parts(self._core, key, open_worker))
 
     async def credit_stream(
         self,
@@ -452,10 +460,19 @@ class Client(HoldCalls):
             selector=selector,
             with_credit=True,
         )
-        worker = CreditWorker(self._core, attach, open_deadline)
-        self._handles.add(worker)
-        await worker.open()
-        return CreditStream(worker)
+        key = self._key(queue)
+
+        async def open_worker(parts: Sequence[QueueKey]) -> AnyCredit:
+            worker: AnyCredit = (
+                PartitionedCredit(self._core, parts, attach, open_deadline)
+                if parts
+                else CreditWorker(self._core, attach, open_deadline)
+            )
+            self._handles.add(worker)
+            await worker.open()
+            return worker
+
+        return CreditStream(await with_parts(self._core, key, open_worker))
 
     def receiver(
         self, queue: str, *, lease: Optional[float] = None, auto_ack: bool = False, selector: str = ""

@@ -6,8 +6,8 @@ import asyncio
 from types import TracebackType
 from typing import Optional, Type
 
-from phalanx._core.consumer_worker import ConsumerWorker
 from phalanx._core.lease import ReturnReason
+from phalanx._core.parts.consumer import AnyConsumer
 from phalanx._core.settle_queue import ACK, DEFER, RELEASE, Action
 from phalanx.delivery import BaseDelivery, RejectHeaders, extend_action, nack_action, reject_action
 
@@ -103,7 +103,7 @@ class Consumer:
     not end it. ``async with`` closes it.
     """
 
-    def __init__(self, worker: ConsumerWorker) -> None:
+    def __init__(self, worker: AnyConsumer) -> None:
         self._worker = worker
 
     @property

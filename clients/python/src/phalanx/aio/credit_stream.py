@@ -7,8 +7,8 @@ import time
 from typing import List, Optional
 
 from phalanx import errors, limits
-from phalanx._core import calls
-from phalanx._core.credit_worker import CreditWorker
+from phalanx._core.parts import unary
+from phalanx._core.parts.credit import AnyCredit
 from phalanx.call_types import ReceivedMessage, SettleItem
 
 
@@ -19,7 +19,7 @@ class CreditStream:
     ``async with``. Its methods raise the error that has ended it, such as `HoldLost`.
     """
 
-    def __init__(self, worker: CreditWorker) -> None:
+    def __init__(self, worker: AnyCredit) -> None:
         self._worker = worker
         #: The id that holds the leases.
         self.consumer_id = worker.consumer_id
@@ -37,9 +37,9 @@ class CreditStream:
         end = None if timeout is None else time.monotonic() + timeout
         while self._worker.error is None:
             left = None if end is None else end - time.monotonic()
-            if self._worker.arrived or (left is not None and left <= 0):
-                arrived, self._worker.arrived = self._worker.arrived, {}
-                return [ReceivedMessage.from_wire(delivery) for delivery in arrived.values()]
+            arrived = self._worker.take_arrived()
+            if arrived or (left is not None and left <= 0):
+                return [ReceivedMessage.from_wire(delivery) for delivery in arrived]
             await self._worker.changed.wait(left)
         raise self._worker.error
 
@@ -81,7 +81,5 @@ class CreditStream:
     async def _release_rest(self) -> None:
         self._worker.credit = 0
         # The later ones of a group go first, because a return also ends the leases behind it.
-        items = [SettleItem.release(message.token).to_wire() for message in reversed(await self.drain())]
-        for start in range(0, len(items), limits.SETTLES_PER_FRAME):
-            page = items[start : start + limits.SETTLES_PER_FRAME]
-            await calls.settle(self._worker.core, self._worker.queue, self.consumer_id, page)
+        items = [SettleItem.release(message.token) for message in reversed(await self.drain())]
+        await unary.settle(self._worker.core, self._worker.queue, self.consumer_id, items)

@@ -6,7 +6,7 @@ import asyncio
 from types import TracebackType
 from typing import Iterable, List, Optional, Type
 
-from phalanx._core.producer_worker import ProducerWorker
+from phalanx._core.parts.producer import AnyProducer
 from phalanx.message import MessageLike, Sent, all_to_wire, to_wire
 
 
@@ -17,7 +17,7 @@ class Producer:
     across reconnects and leader changes. ``async with`` closes it.
     """
 
-    def __init__(self, worker: ProducerWorker) -> None:
+    def __init__(self, worker: AnyProducer) -> None:
         self._worker = worker
 
     async def send(self, message: MessageLike) -> Sent:

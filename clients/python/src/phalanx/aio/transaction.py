@@ -5,13 +5,14 @@ from __future__ import annotations
 from typing import Dict, Iterable, List, Optional, Tuple
 
 from phalanx import errors
-from phalanx._core import calls, rpc
-from phalanx._core.call import Core, Idempotency, random_id
+from phalanx._core import calls
+from phalanx._core.call import Core, random_id
+from phalanx._core.parts.transaction import transact
 from phalanx._core.router import QueueKey
 from phalanx._core.settle_queue import ACK, REJECT, RELEASE
 from phalanx.call_types import SettleItem
 from phalanx.delivery import BaseDelivery
-from phalanx.message import MessageLike, Sent, all_to_wire, seal, sent_of
+from phalanx.message import MessageLike, Sent, all_to_wire, seal
 from phalanx.v1 import messages_pb2 as pb
 
 
@@ -125,5 +126,4 @@ class Transaction:
         key = QueueKey(self._namespace, queues[0])
         if request.cancels or any(one.items or one.HasField("held_group_state") for one in request.settles):
             await calls.require_holds_level(self._core, key, "this transaction")
-        response = await self._core.call(rpc.TRANSACT, request, Idempotency.IDEMPOTENT, key)
-        return [one for answer, send in zip(response.sent, sends) for one in sent_of(answer, len(send.messages))]
+        return await transact(self._core, request)

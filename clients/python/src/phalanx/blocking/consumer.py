@@ -8,8 +8,8 @@ import threading
 from types import TracebackType
 from typing import List, Optional, Sequence, Type
 
-from phalanx._core.consumer_worker import ConsumerWorker
 from phalanx._core.lease import ReturnReason
+from phalanx._core.parts.consumer import AnyConsumer
 from phalanx._core.receiver_worker import ReceiverWorker
 from phalanx._core.settle_queue import ACK, DEFER, RELEASE, Action
 from phalanx.blocking import loop
@@ -118,7 +118,7 @@ class Consumer:
     not end it. ``with`` closes it, and so may another thread.
     """
 
-    def __init__(self, worker: ConsumerWorker) -> None:
+    def __init__(self, worker: AnyConsumer) -> None:
         self._worker = worker
         self._lock = threading.Lock()
 

@@ -9,7 +9,7 @@ from typing import Any, Iterable, List, Optional, Type
 
 from phalanx import errors
 from phalanx._core.confirmation import Confirmation
-from phalanx._core.producer_worker import ProducerWorker
+from phalanx._core.parts.producer import AnyProducer
 from phalanx._core.window import check
 from phalanx.blocking import loop
 from phalanx.message import MessageLike, Sent, all_to_wire, to_wire
@@ -58,7 +58,7 @@ class Producer:
     across reconnects and leader changes. Threads may share a producer. ``with`` closes it.
     """
 
-    def __init__(self, worker: ProducerWorker) -> None:
+    def __init__(self, worker: AnyProducer) -> None:
         self._worker = worker
         self._lock = threading.Lock()
         #: Messages that fit into the window and have not been passed to the loop yet. They are passed

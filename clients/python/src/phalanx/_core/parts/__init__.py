@@ -1,0 +1,1 @@
+"""Partitioned queues: calls about messages go to the parts, which are ordinary queues."""
