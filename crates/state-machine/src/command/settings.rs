@@ -391,6 +391,7 @@ impl QueueSettings {
             overflow: self.overflow().into(),
             ready_max: self.ready_max.min(LENGTH_MAX),
             ready_bytes_max: self.ready_bytes_max.min(BYTES_MAX),
+            parts: self.parts.min(PARTS_MAX),
             // In later settings 0 stays, also in `max_deliveries`: rows of older queues have it, too.
             ..self.clone()
         }
