@@ -9,8 +9,8 @@ from phalanx_harness import Cluster, cpu_seconds, wait_until
 from programs import Setup, started
 from samples import Sample
 
-#: 0 is an ordinary queue.
-PARTS = [0, 1, 2, 4, 8]
+#: Parts, 0 for an ordinary queue, and the clients' window. Parts that share a window get smaller batches.
+CASES = [(0, 256), (1, 256), (2, 256), (4, 256), (8, 256), (2, 512), (4, 1024), (8, 2048), (0, 2048)]
 SHARDS = 8
 SECONDS = 6
 TABLE = "Partitioned queue, W2"
@@ -18,14 +18,14 @@ TABLE = "Partitioned queue, W2"
 
 def measure(setup: Setup) -> Iterator[Sample]:
     with Cluster(setup.phalanx, shards=SHARDS, wal="") as nodes:
-        for count in PARTS:
+        for count, window in CASES:
             row = f"parts: {count}" if count else "ordinary"
-            for column, value in _run(nodes, count, max(3, setup.scaled(SECONDS))).items():
-                yield Sample(TABLE, row, column, value)
+            for column, value in _run(nodes, count, window, max(3, setup.scaled(SECONDS))).items():
+                yield Sample(TABLE, f"{row}, window {window}", column, value)
 
 
-def _run(nodes: Cluster, count: int, seconds: int) -> dict[str, float]:
-    command = [nodes.binary, "bench", "w2", "--seconds", seconds, "-o", "json"]
+def _run(nodes: Cluster, count: int, window: int, seconds: int) -> dict[str, float]:
+    command = [nodes.binary, "bench", "w2", "--seconds", seconds, "--window", window, "-o", "json"]
     command += ["--parts", count] if count else []
     before = [cpu_seconds([pid]) for pid in nodes.pids()]
     with started(*command, env=nodes.environment(), stdout=subprocess.PIPE) as bench:
