@@ -78,7 +78,7 @@ PARTS = [
     Part("growth", growth.measure, is_repeated=False),
     Part("moves/pause", moves.pause, is_repeated=False),
     Part("moves/balance", moves.balance, is_repeated=False),
-    Part("shards", idle_shards.measure, is_repeated=False),
+    *(Part(f"shards/{count}", partial(idle_shards.measure, count), False) for count in idle_shards.SHARDS),
 ]
 
 

@@ -15,6 +15,8 @@ from programs import Setup, started
 from samples import Sample
 
 SHARDS = [8, 256]
+#: Shards and queues that are added in one step.
+GROWTH = 16
 CONSUMERS = 8
 #: Replicas compare their digests once, 10 s after their last entry.
 QUIET_S = 12
@@ -28,18 +30,26 @@ LEADS = re.compile(r'(\d{4}-[\d-]+T[\d:.]+Z).*\bleads(?:"| group_id)')
 LOSSES = {"Led after a kill, s": signal.SIGKILL, "Led after a freeze, s": signal.SIGSTOP}
 
 
-def measure(setup: Setup) -> Iterator[Sample]:
-    """Each shard has a queue, and some of these have a waiting consumer."""
-    for count in map(setup.scaled, SHARDS):
-        with Cluster(setup.phalanx, shards=min(count, max(SHARDS))) as nodes:
-            file = nodes.directory / "queues.toml"
-            file.write_text("".join(f"[[queue]]\nname = 'q{number}'\n" for number in range(count)))
-            nodes.ask("apply", "--file", file)
-            row = f"{count} shards"
-            yield Sample("Idle cluster", row, "% of a core", _percent_with_consumers(setup, nodes, count))
-            yield Sample("Idle cluster", row, "MiB", sum(map(memory_mib, nodes.pids())))
-            for column, how in LOSSES.items():
-                yield Sample("Idle cluster", row, column, _failover_s(nodes, how))
+def measure(shards: int, setup: Setup) -> Iterator[Sample]:
+    """There are as many queues as shards, and some have a waiting consumer."""
+    count = min(setup.scaled(shards), max(SHARDS))
+    with Cluster(setup.phalanx, shards=min(count, GROWTH)) as nodes:
+        _grow(nodes, count)
+        row = f"{count} shards"
+        yield Sample("Idle cluster", row, "% of a core", _percent_with_consumers(setup, nodes, count))
+        yield Sample("Idle cluster", row, "MiB", sum(map(memory_mib, nodes.pids())))
+        for column, how in LOSSES.items():
+            yield Sample("Idle cluster", row, column, _failover_s(nodes, how))
+
+
+def _grow(nodes: Cluster, count: int) -> None:
+    file = nodes.directory / "queues.toml"
+    for first in range(0, count, GROWTH):
+        total = min(first + GROWTH, count)
+        if first > 0:
+            nodes.ask("cluster", "add-shards", f"--total={total}")
+        file.write_text("".join(f"[[queue]]\nname = 'q{number}'\n" for number in range(first, total)))
+        nodes.ask("apply", "--file", file)
 
 
 def _percent_with_consumers(setup: Setup, nodes: Cluster, queues: int) -> float:
