@@ -17,6 +17,7 @@ async fn started_on(machines: &[&str]) -> TestCluster {
         let config = cluster.config_mut(id);
         config.node.machine = (*machine).to_owned();
         config.cluster.auto_shards = false;
+        config.cluster.auto_balance = true;
         config.cluster.join = config.peers.iter().map(|peer| &*peer.peer).collect::<Vec<_>>().join(",");
         config.peers.truncate(3);
     }

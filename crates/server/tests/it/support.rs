@@ -148,6 +148,8 @@ impl TestCluster {
             config.admin.listen = listen.reserve();
             config.peers = if nodes == 1 { Vec::new() } else { peers.clone() };
             config.cluster.shards = 3;
+            // Tests put leaders where they need them.
+            config.cluster.auto_balance = false;
             config.limits.request_bytes = 128 * 1024;
             config.wal.segment_bytes = 1024 * 1024;
             config.wal.budget_bytes = 8 * 1024 * 1024;
