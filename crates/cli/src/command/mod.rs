@@ -23,12 +23,18 @@ pub mod server;
 pub mod top;
 pub mod topic;
 
+use std::time::Duration;
+
 use phalanx_client::{Client, ClientBuilder, Error};
 use phalanx_terminal::output::Failure;
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::absence;
+use crate::absence::{self, WhenAbsent};
 use crate::args::CommonArgs;
 use crate::context::{ClusterConnection, Credentials, read_secret};
+
+/// Pause between two attempts to connect.
+const CONNECT_PAUSE: Duration = Duration::from_millis(200);
 
 /// Connects to the cluster that the options, the environment or a context name.
 pub async fn connect(common: &CommonArgs) -> Result<Client, Failure> {
@@ -37,9 +43,8 @@ pub async fn connect(common: &CommonArgs) -> Result<Client, Failure> {
 
 /// Connects to this cluster.
 pub async fn connect_to(destination: ClusterConnection) -> Result<Client, Failure> {
-    let builder = client_builder(&destination)?;
     let client = tokio::select! {
-        client = builder.connect() => client,
+        client = keep_connecting(&destination) => client?,
         failure = absence::watch(&destination) => return Err(failure),
     };
     client.map_err(|error| {
@@ -49,6 +54,25 @@ pub async fn connect_to(destination: ClusterConnection) -> Result<Client, Failur
             "{error} (servers{from}: {servers}; is a cluster running? `phalanx dev` starts one)"
         ))
     })
+}
+
+/// A client gives up connecting after ten seconds, but a job may have a longer `--timeout` for a cluster that
+/// is starting. The outer error is about the options.
+async fn keep_connecting(destination: &ClusterConnection) -> Result<Result<Client, Error>, Failure> {
+    let begin = Instant::now();
+    let mut outcome = client_builder(destination)?.connect().await;
+    while destination.when_absent == WhenAbsent::Wait && matches!(outcome, Err(Error::Unavailable { .. })) {
+        let builder = client_builder(destination)?;
+        let attempt = async {
+            sleep(CONNECT_PAUSE).await;
+            builder.connect().await
+        };
+        match timeout(destination.timeout.saturating_sub(begin.elapsed()), attempt).await {
+            Ok(next) => outcome = next,
+            Err(_) => break,
+        }
+    }
+    Ok(outcome)
 }
 
 /// The addresses, certificates and credentials of a cluster.
@@ -87,5 +111,23 @@ pub fn with_hint_if_missing(hint: String) -> impl FnOnce(Error) -> Failure {
             failure.message.push_str(&format!(" ({hint})"));
         }
         failure
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::args::Cli;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_command_waits_for_its_cluster_as_long_as_its_timeout_says() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = silent.local_addr().unwrap().to_string();
+        let cli = Cli::parse_from(["phalanx", "check", "--servers", &address, "--timeout", "35s"]);
+        let begin = Instant::now();
+        assert!(connect(&cli.common).await.is_err());
+        assert_eq!(begin.elapsed().as_secs(), 35);
     }
 }
