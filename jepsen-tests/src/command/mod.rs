@@ -9,6 +9,7 @@ mod processes;
 mod progress;
 mod run;
 mod soak;
+mod standby;
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -53,13 +54,15 @@ enum Command {
     /// Run all workloads in turn, under all faults that this machine can cause, until the time is over. From
     /// 45 minutes on, there must also have been enough strikes of each kind.
     Soak(SoakArgs),
+    /// Run a cluster with a distant standby region, and check or measure that.
+    Standby(standby::StandbyArgs),
     /// What every change must pass: three runs of half a minute each, with several workloads, kills,
     /// partitions and pauses; and one through the gateways.
     Smoke(ClusterOptions),
-    /// Check that nodes heal while they run, and that `phalanx check` tells the truth meanwhile: five runs,
+    /// Check that nodes heal while they run, and that `phalanx check` tells the truth meanwhile: six runs,
     /// about eight minutes.
     Ailments {
-        /// Only these runs: `rot`, `hung-disk`, `descriptors`, `slow-copy`, `outage`.
+        /// Only these runs: `rot`, `rot-restart`, `hung-disk`, `descriptors`, `slow-copy`, `outage`.
         only: Vec<String>,
         #[command(flatten)]
         place: ClusterOptions,
@@ -202,6 +205,7 @@ pub fn main() -> ExitCode {
         Command::Run(args) => run::run(&args),
         Command::Check { history } => judge(&history),
         Command::Failover(args) => failover::failover(&args),
+        Command::Standby(args) => standby::standby(args),
         Command::Soak(args) => soak::soak(&args),
         Command::Canaries { only, place } => canaries::canaries(&only, &place),
         Command::Ailments { only, place } => ailments::ailments(&only, &place),
