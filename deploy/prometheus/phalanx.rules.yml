@@ -135,6 +135,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes no entries: its disk is full"
 
+      - alert: PhalanxStandbyLags
+        expr: min by (job, standby) (phalanx_standby_lag_seconds) > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the standby {{ $labels.standby }} lags by more than a minute"
+
       - alert: PhalanxLogOverBudget
         expr: phalanx_log_used_bytes > phalanx_log_budget_bytes
         for: 5m

@@ -13,6 +13,7 @@ pub mod history;
 pub mod machine;
 pub mod nemesis;
 pub mod net;
+pub mod regions;
 pub mod report;
 pub mod run;
 pub mod survey;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::catalog::Catalog;
-use crate::command::{Batch, CheckDigest, CommandKind, TermStart};
+use crate::command::{Batch, CheckDigest, CommandKind, JournalChange, JournalSweep, TermStart};
 use crate::digest;
 use crate::effects::Effects;
 use crate::feature_level::LEVEL_IN_BATCHES;
@@ -25,9 +25,12 @@ mod checkpoint;
 mod commands;
 mod interface;
 mod invariants;
+mod journal;
 mod loader;
 mod logs;
+mod page_index;
 mod pages;
+mod promotion;
 mod publish;
 mod queries;
 pub mod queue_migration;
@@ -40,14 +43,16 @@ pub use crate::queue::selectors::{
     HeaderWatch, IdKey, MatchSet, ScannedMessage, Selector, SelectorView, StreamRoom,
 };
 pub use crate::queue::{BodyCheck, LogView, OffsetMessage};
-pub use activity::QueueActivity;
+pub use activity::{QueueActivity, QueueUsage};
 pub use interface::{
     Changes, Conditions, ConsumerInfo, DelayedPage, Entry, GroupInfo, GroupKey, GroupKeyPage, GroupPage,
     Holder, LoadError, MachineKind, MessagePage, MessageState, OutboxMessage, OutboxPage, PeekQuery,
     PeekScope, PeekedMessage, QueueInfo, QueueNumbers, ReplayTask, RowChange, StateFilter, TransferInfo,
     TransferRoute,
 };
+pub use journal::{Journal, MovingQueue};
 pub use loader::MachineLoader;
+pub use page_index::{PageRange, PageRangeSearch};
 pub use pages::StoredPage;
 pub use phalanx_filter::{Fields, IdKind};
 pub use sparse_pages::SparsePageSearch;
@@ -118,6 +123,8 @@ pub struct Machine {
     restored_bytes: u64,
     /// Restored rows were taken for a checkpoint that is not known to be durable yet.
     restored_unconfirmed: bool,
+    /// Changes of queues that this replica copies to another shard. Not part of the state.
+    journal: Option<Box<Journal>>,
 }
 
 impl Machine {
@@ -172,6 +179,7 @@ impl Machine {
             restoring: None,
             restored_bytes: 0,
             restored_unconfirmed: false,
+            journal: None,
         };
         machine.record_digest();
         machine
@@ -218,13 +226,20 @@ impl Machine {
                 Some(kind) if self.kind == MachineKind::Catalog => {
                     self.catalog.apply(self.now_ms, self.wall, kind)
                 }
-                Some(kind) => self.apply_shard(kind, effects),
+                Some(kind) => {
+                    let reply = self.apply_shard(kind, effects);
+                    if self.journal.is_some() {
+                        self.journal_command(kind, &reply);
+                    }
+                    reply
+                }
             };
             sent += sent_count(&reply);
             replies.push(reply);
         }
         self.applied_index = self.applied_index.max(entry.index);
         self.finish_entry(effects);
+        self.finish_journal_entry();
         // Even the smallest item takes two steps: one to free it, one to see that nothing is left.
         let added = self.deferred_frees.len() - deferred_before;
         self.free_deferred(sent / limits::FREE_SENDS_PER_CHUNK + 2 * added);
@@ -234,29 +249,43 @@ impl Machine {
     /// Does what is due by time, as much as one entry may.
     fn sweep(&mut self, effects: &mut Effects) {
         let (mut budget, mut forget) = (limits::DUE_PER_ENTRY_MAX, limits::FORGET_PER_ENTRY_MAX);
-        let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
         for uid in self.due_queues() {
             if budget == 0 || forget == 0 {
                 break;
             }
-            if let Some(topic) = self.topics.get_mut(&uid) {
-                mark_touched(&mut self.touched, topic);
-                topic.sweep(
-                    &mut ApplyContext { now_ms, level, wall, effects, topic: None },
-                    &mut budget,
-                    &mut forget,
-                );
-                self.expired.extend(topic.has_expired().then_some(uid));
-            } else {
-                let mut has_expired = false;
-                self.with_queue(uid, effects, |queue, context| {
-                    queue.sweep(context, &mut budget, &mut forget);
-                    has_expired = queue.has_expired();
-                    Reply::Done
-                });
-                // The commands of this entry must find it gone.
-                self.expired.extend(has_expired.then_some(uid));
-            }
+            let sweep = JournalSweep { uid, timers_max: budget as u32, forgotten_max: forget as u32 };
+            journal::record(&mut self.journal, uid, || JournalChange::Sweep(sweep));
+            self.sweep_queue(uid, &mut budget, &mut forget, 0, effects);
+        }
+    }
+
+    fn sweep_queue(
+        &mut self,
+        uid: QueueUid,
+        budget: &mut usize,
+        forget: &mut usize,
+        shift_ms: i64,
+        effects: &mut Effects,
+    ) {
+        let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
+        if let Some(topic) = self.topics.get_mut(&uid) {
+            mark_touched(&mut self.touched, topic);
+            topic.sweep(
+                &mut ApplyContext { now_ms, level, wall, effects, topic: None },
+                budget,
+                forget,
+                shift_ms,
+            );
+            self.expired.extend(topic.has_expired().then_some(uid));
+        } else {
+            let mut has_expired = false;
+            self.with_queue(uid, effects, |queue, context| {
+                queue.sweep(context, budget, forget, shift_ms);
+                has_expired = queue.has_expired();
+                Reply::Done
+            });
+            // The commands of this entry must find it gone.
+            self.expired.extend(has_expired.then_some(uid));
         }
     }
 
@@ -267,13 +296,16 @@ impl Machine {
         self.term = start.term;
         let uids: Vec<QueueUid> =
             self.queues.iter().filter(|(_, queue)| queue.has_attached()).map(|(uid, _)| *uid).collect();
-        for uid in uids {
-            self.with_queue(uid, effects, |queue, context| {
-                queue.detach_all(context);
-                Reply::Done
-            });
-        }
+        uids.into_iter().for_each(|uid| self.detach_all(uid, effects));
         Reply::Done
+    }
+
+    fn detach_all(&mut self, uid: QueueUid, effects: &mut Effects) {
+        journal::record(&mut self.journal, uid, || JournalChange::DetachAll(uid));
+        self.with_queue(uid, effects, |queue, context| {
+            queue.detach_all(context);
+            Reply::Done
+        });
     }
 
     /// Compares this replica's digest after an entry with the leader's.

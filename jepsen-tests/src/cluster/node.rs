@@ -31,7 +31,7 @@ pub struct Node {
 
 impl Node {
     /// Writes its configuration; starts nothing.
-    pub(super) fn new(
+    pub(crate) fn new(
         id: u64,
         dir: &Path,
         data_dir: &Path,
@@ -120,7 +120,7 @@ impl Node {
     ///
     /// # Errors
     /// When it cannot be started.
-    pub(super) fn spawn(&mut self) -> io::Result<u32> {
+    pub(crate) fn spawn(&mut self) -> io::Result<u32> {
         let log = File::options().create(true).append(true).open(self.log_path())?;
         let mut command = match self.wrapper.split_first() {
             Some((program, words)) => {

@@ -86,7 +86,11 @@ impl Region {
             nodes.push(node);
         }
         let addresses = NODES.map(|node| format!("http://{}", address(region, node, PORTS[0])));
-        Ok(Self { nodes, pids, client: Client::builder().addresses(addresses).build()? })
+        Ok(Self {
+            nodes,
+            pids,
+            client: Client::builder().addresses(addresses).request_deadline(WAIT_MAX).build()?,
+        })
     }
 
     /// The lags that this region shows. An unknown one is the longest.

@@ -13,6 +13,7 @@ mod platform_test;
 mod random;
 mod report;
 mod run;
+mod standby;
 mod trace;
 mod workload;
 mod world;

@@ -59,6 +59,7 @@ fn setup() -> Setup {
         value_log: ValueLogLimits { value_bytes_min: 256, file_bytes_max: 16 * 1024 },
         nodes: 3,
         has_spare: false,
+        standbys: 0,
         replicas: 3,
         shards: 2,
         segment_bytes: 16 * 1024 * 1024,

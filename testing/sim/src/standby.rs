@@ -247,9 +247,7 @@ async fn verify(client: Client, confirmed: Confirmed, report: Promotion) -> Outc
         group.complete_until.unwrap_or(UNIX_EPOCH).duration_since(UNIX_EPOCH)?.as_millis() as u64;
     let lost: Vec<_> = confirmed.iter().filter(|(number, _)| !kept["plain"].contains(number)).collect();
     match lost.iter().find(|(_, confirmed_ms)| **confirmed_ms < complete_ms) {
-        Some(lost) if group.emptied_count == 0 => {
-            Err(format!("{lost:?} is lost, in spite of {group:?}").into())
-        }
-        _ => Ok(lost.len()),
+        Some(lost) => Err(format!("{lost:?} is lost, in spite of {group:?}").into()),
+        None => Ok(lost.len()),
     }
 }

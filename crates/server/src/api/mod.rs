@@ -24,6 +24,7 @@ pub(crate) use messages::{accept_encoded, check_messages, new_messages};
 
 use std::sync::Arc;
 
+use phalanx_proto::raft::v1::region_server::RegionServer;
 use phalanx_proto::raft::v1::shard_stats_server::ShardStatsServer;
 use phalanx_proto::v1::access_control_server::AccessControlServer;
 use phalanx_proto::v1::backups_server::BackupsServer;
@@ -35,6 +36,7 @@ use phalanx_proto::v1::logs_server::LogsServer;
 use phalanx_proto::v1::messages_server::MessagesServer;
 use phalanx_proto::v1::queues_server::QueuesServer;
 use phalanx_proto::v1::records_server::RecordsServer;
+use phalanx_proto::v1::standby_server::StandbyServer;
 use phalanx_proto::v1::stats_server::StatsServer;
 use phalanx_proto::v1::topics_server::TopicsServer;
 use tonic::service::Routes;
@@ -57,7 +59,8 @@ pub fn routes(state: &Arc<NodeState>, listener: Listener) -> Routes {
     let stats = stats::StatsApi::new(Arc::clone(state), listener);
     let for_nodes = match listener {
         Listener::Client => Routes::default(),
-        Listener::Peer => Routes::new(ShardStatsServer::new(stats.clone())),
+        Listener::Peer => Routes::new(ShardStatsServer::new(stats.clone()))
+            .add_service(RegionServer::new(cluster::standby::RegionApi(Arc::clone(state)))),
     };
     for_nodes
         .add_service(StatsServer::new(stats).max_decoding_message_size(request_bytes_max))
@@ -69,6 +72,7 @@ pub fn routes(state: &Arc<NodeState>, listener: Listener) -> Routes {
         .add_service(AccessControlServer::new(admin.clone()).max_decoding_message_size(request_bytes_max))
         .add_service(BackupsServer::new(admin.clone()).max_decoding_message_size(request_bytes_max))
         .add_service(GatewaysServer::new(admin.clone()).max_decoding_message_size(request_bytes_max))
+        .add_service(StandbyServer::new(admin.clone()).max_decoding_message_size(request_bytes_max))
         .add_service(RecordsServer::new(records).max_decoding_message_size(request_bytes_max))
         .add_service(ClusterServer::new(admin).max_decoding_message_size(request_bytes_max))
         .add_service(MessagesServer::new(messages).max_decoding_message_size(request_bytes_max))

@@ -112,9 +112,12 @@ struct OpenDisk {
 }
 
 /// Ignores all effects, since no client is served.
-struct IgnoreEffects;
+pub(crate) struct IgnoreEffects;
 
 impl EffectSink for IgnoreEffects {
+    fn takes_effects(&self, _: RaftGroupId) -> bool {
+        false
+    }
     fn applied(&self, _: RaftGroupId, _: &Machine, _: Vec<Effect>) {}
     fn compared(&self, _: RaftGroupId, _: u64, _: bool) {}
 }

@@ -7,7 +7,7 @@
 
 mod create;
 pub mod from_disks;
-mod lineage;
+pub(crate) mod lineage;
 mod order;
 mod read;
 mod restore;

@@ -119,7 +119,7 @@ async fn write_first_entry(state: &NodeState) {
     }
 }
 
-fn bootstrap(plan: &ClusterPlan) -> Bootstrap {
+pub(crate) fn bootstrap(plan: &ClusterPlan) -> Bootstrap {
     let nodes = plan.nodes.iter().map(|node| NodeRow {
         node: node.node,
         disk_id: node.store_id,
@@ -188,11 +188,26 @@ async fn attempt_row(state: &NodeState, uid: QueueUid) -> AttemptResult {
 
 async fn apply_row(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> {
     if let Some(moving) = entry.migration {
-        return queue_migration::resume(state, entry, moving).await;
+        let is_open = moving.is_live && !moving.given_up && entry.state() != QueueState::Deleting;
+        if !is_open {
+            return queue_migration::resume(state, entry, moving).await;
+        }
+        // The source's leader copies it. Meanwhile it takes new settings as usual.
+        if entry.confirmed_version == entry.version {
+            let changed = state.catalog().wait_until(|machine| {
+                (machine.catalog_state()?.queue(entry.uid) != Some(entry)).then_some(())
+            });
+            return changed.await.ok_or_else(|| status::unavailable("the node is stopping"));
+        }
     }
     if let Some(left) = entry.previous_shard {
+        // A standby that lags can hold up the end for long. That must cost no entries, nor delay new settings.
+        let is_live = entry.state() == QueueState::Live;
+        if is_live && entry.confirmed_version == entry.version {
+            crate::routing::standbys::check_lag_ms(state)?;
+        }
         queue_migration::open_on_target(state, entry, left).await?;
-        if entry.state() != QueueState::Creating {
+        if entry.state() == QueueState::Deleting || (is_live && entry.confirmed_version == entry.version) {
             return queue_migration::clean_up(state, entry, left).await;
         }
     }
@@ -209,7 +224,7 @@ async fn apply_row(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> 
                 tell_target(state, entry, CommandKind::OpenInbox).await?;
             }
         }
-        run_on_shard(state, entry.group, put_queue(entry)).await?;
+        run_on_shard(state, entry.group, CommandKind::PutQueue(put_of(entry))).await?;
     }
     let confirm = ConfirmQueue { uid: entry.uid, version: entry.version, dropped };
     let reply = state.catalog().batcher.submit(Command::from(CommandKind::ConfirmQueue(confirm))).await?;
@@ -220,8 +235,8 @@ async fn apply_row(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> 
     }
 }
 
-fn put_queue(entry: &QueueEntry) -> CommandKind {
-    CommandKind::PutQueue(PutQueue {
+pub(crate) fn put_of(entry: &QueueEntry) -> PutQueue {
+    PutQueue {
         uid: entry.uid,
         version: entry.version,
         namespace: entry.namespace.clone(),
@@ -231,7 +246,7 @@ fn put_queue(entry: &QueueEntry) -> CommandKind {
         kind: entry.kind,
         source: entry.source.clone(),
         start: entry.start.clone(),
-    })
+    }
 }
 
 async fn run_on_shard(state: &NodeState, group: RaftGroupId, kind: CommandKind) -> Result<(), Status> {

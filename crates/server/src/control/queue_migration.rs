@@ -7,6 +7,8 @@
 //! 4. The new shard opens the queue.
 //! 5. The old shard deletes its rows.
 //!
+//! From feature level 9 on, [`super::live_move`] takes the place of the first three.
+//!
 //! Each attempt starts from the beginning with a new number, so that rows of an earlier attempt do not count.
 //! A migration that is refused or takes too long is given up, and the queue opens again on the old shard.
 //! Invariant: a shard opens a queue only when the catalog can no longer assign it to another shard.
@@ -117,6 +119,10 @@ pub(crate) async fn clean_up(
     if !is_known {
         return Err(status::unavailable("not every queue that moved with it is open yet"));
     }
+    // A standby that has seen the queue leave but not arrive would lose it in a promotion.
+    if entry.state() != QueueState::Deleting {
+        crate::routing::standbys::wait_until_current(state).await?;
+    }
     run_step(state, left.shard, entry.uid, left.migration_id, HandOverStep::Forget).await?;
     record_step(state, entry.uid, left.migration_id, MoveStep::End, String::new()).await.map(drop)
 }
@@ -126,20 +132,15 @@ async fn give_up(state: &NodeState, entry: &QueueEntry, moving: Migration) -> Re
     let Migration { shard, id: number, row_uids_through: through, .. } = moving;
     if number > 0 {
         run_step(state, entry.group, entry.uid, number, HandOverStep::Reopen).await?;
-        let (rows, next) = (Vec::new(), RestoreNext::GiveUp.into());
-        let forget = Restore {
-            uids_above: number,
-            uids_through: through,
-            step: u64::MAX,
-            rows,
-            next,
-            ..Restore::default()
-        };
-        if let Err(error) =
-            run_on_leader(state, shard, Command::from(CommandKind::Restore(forget)), PAGE_DEADLINE).await
-        {
-            // Rows that are left there are deleted when the next restore begins.
-            tracing::debug!(group_id = shard, message = error.message(), "a shard has nothing to forget");
+        let next = RestoreNext::GiveUp.into();
+        let forget = Restore { uids_above: number, uids_through: through, next, ..Restore::default() };
+        // The first step ends an earlier attempt, if this one has not reached the shard.
+        for step in [1, u64::MAX] {
+            let command = CommandKind::Restore(Restore { step, ..forget.clone() });
+            if tokio::time::timeout(PAGE_DEADLINE, run_with_retry(state, shard, command)).await.is_err() {
+                tracing::warn!(group_id = shard, "an abandoned copy stays until the next move to its shard");
+                break;
+            }
         }
     }
     record_step(state, entry.uid, number, MoveStep::End, String::new()).await.map(drop)
@@ -205,7 +206,7 @@ async fn record_step(
     step: MoveStep,
     why: String,
 ) -> Result<QueueEntry, Status> {
-    let command = StepMove { uid, migration_id: number, step: step.into(), reason: why };
+    let command = StepMove { uid, migration_id: number, step: step.into(), reason: why, copied_bytes: 0 };
     match state.catalog().batcher.submit(Command::from(CommandKind::StepMove(command))).await? {
         Reply::Queue(entry) => Ok(*entry),
         other => reply_result(&other).map(|_| QueueEntry::default()),

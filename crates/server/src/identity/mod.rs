@@ -8,6 +8,7 @@
 //! main file. If both are damaged, the node does not start; it never makes a new identity in their place.
 
 mod plan;
+pub mod standby;
 pub mod store;
 
 use std::collections::BTreeMap;

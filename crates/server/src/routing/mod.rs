@@ -2,8 +2,10 @@
 //! leader.
 
 pub(crate) mod attached_gateways;
+pub(crate) mod balancer_inputs;
 pub mod catalog_reader;
 pub mod node_state;
 pub mod remote_command;
 pub mod resources;
 pub mod router;
+pub mod standbys;

@@ -62,6 +62,8 @@ pub struct NodeStateFields {
     pub stats: NodeStats,
     /// Metrics of the clients' calls.
     pub call_metrics: Arc<ClientCalls>,
+    /// The standby nodes that follow the cluster.
+    pub standbys: super::standbys::Standbys,
     /// The other nodes.
     pub peers: Arc<Peers>,
     /// What is being changed about the members of groups that this node leads, as text for `cluster status`.
@@ -72,6 +74,7 @@ pub struct NodeStateFields {
     pub(crate) gateways: super::attached_gateways::AttachedGateways,
     /// Writes the metrics of the gateways in this process.
     pub(crate) gateway_metrics: OnceLock<Box<dyn Fn() -> String + Send + Sync>>,
+    pub(crate) balancer: super::balancer_inputs::BalancerInputs,
     pub(crate) catalog: Arc<Replica>,
     pub(crate) replicas: RwLock<BTreeMap<RaftGroupId, Arc<Replica>>>,
 }

@@ -24,8 +24,8 @@ const STANDBYS_MAX: usize = 256;
 pub(crate) const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Largest message of the service `Region`, bytes: the inventory of a million queues.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 1024 * 1024 * 1024;
-/// Longest wait for standbys, ms. Those that lag by more are not waited for.
-const WAIT_MS_MAX: u64 = 5_000;
+/// Longest wait for standbys, ms. One that lags by more cannot be waited for.
+const WAIT_MS_MAX: u64 = 10_000;
 const WAIT_POLL: Duration = Duration::from_millis(50);
 /// Time that the catalog has to store the record of a standby.
 const RECORD_DEADLINE: Duration = Duration::from_secs(1);
@@ -58,21 +58,6 @@ impl LagReport {
 impl Standbys {
     pub(crate) fn new(file: StandbyFile, clock: Arc<dyn Clock>) -> Self {
         Self { file, clock, reports: Mutex::default() }
-    }
-
-    /// Waits, for a few seconds at most, until the standbys in contact have all that is confirmed by now.
-    pub(crate) async fn wait_until_current(&self) {
-        let began = self.clock.monotonic();
-        loop {
-            let now = self.clock.monotonic();
-            let awaited_lags_ms = now.saturating_sub(began).as_millis() as u64..WAIT_MS_MAX;
-            let is_awaited =
-                |report: &LagReport| report.lag_ms_at(now).is_some_and(|ms| awaited_lags_ms.contains(&ms));
-            if !self.reports.lock().values().any(is_awaited) {
-                return;
-            }
-            tokio::time::sleep(WAIT_POLL).await;
-        }
     }
 
     /// Returns whether the record of the standby is to be checked.
@@ -134,6 +119,36 @@ pub(crate) fn list(state: &NodeState) -> Vec<v1::StandbyNode> {
         });
         nodes.take(STANDBYS_MAX).collect()
     })
+}
+
+/// The largest lag of the standbys; `None` if there are none.
+///
+/// # Errors
+/// One lags by too much for a move of a queue to end.
+pub(crate) fn check_lag_ms(state: &NodeState) -> Result<Option<u64>, tonic::Status> {
+    let nodes = list(state);
+    match nodes.iter().find(|node| node.lag_ms.is_none_or(|lag_ms| lag_ms > WAIT_MS_MAX)) {
+        None => Ok(nodes.iter().filter_map(|node| node.lag_ms).max()),
+        Some(v1::StandbyNode { peer_address, .. }) => Err(crate::status::new(
+            crate::status::Reason::Invalid,
+            format!(
+                "queues do not move while the standby {peer_address} lags: if it is gone for good, run \
+                 `phalanx cluster forget-standby`"
+            ),
+        )),
+    }
+}
+
+/// Waits until all standbys have what is confirmed by now. Fails like [`check_lag_ms`].
+pub(crate) async fn wait_until_current(state: &NodeState) -> Result<(), tonic::Status> {
+    let began = state.clock.monotonic();
+    loop {
+        let waited_ms = state.clock.monotonic().saturating_sub(began).as_millis() as u64;
+        if check_lag_ms(state)? < Some(waited_ms) {
+            return Ok(());
+        }
+        tokio::time::sleep(WAIT_POLL).await;
+    }
 }
 
 /// The wanted entries, as far as they fit into one response.

@@ -12,7 +12,8 @@ use crate::message_calls::{
     Consumer, assert_reason, attach, create, message, receive_request, send_request, settle_item,
     settle_request, tokens,
 };
-use crate::support::{TestCluster, http_get};
+use crate::standby;
+use crate::support::{TestCluster, eventually, http_get};
 
 async fn page(cluster: &TestCluster, id: u64) -> String {
     let (code, page) = http_get(&cluster.node(id).addresses().admin, "/metrics").await;
@@ -105,6 +106,10 @@ async fn every_metric_is_described_and_every_description_is_of_one() {
     let mut cluster = TestCluster::new(3);
     (1..=3).for_each(|id| cluster.config_mut(id).metrics.queues_max = 1);
     cluster.start_all().await;
+    let mut region = TestCluster::new(1);
+    let following = standby::follow(&cluster, &mut region);
+    eventually("a standby follows", async || standby::lag_metric(&cluster).await).await;
+    following.abort();
     create(&cluster, 1, "orders", v1::QueueSettings::default()).await;
     let pages = [page(&cluster, 1).await, page(&cluster, 2).await, page(&cluster, 3).await].concat();
     let heads = pages.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());

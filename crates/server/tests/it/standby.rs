@@ -72,6 +72,8 @@ async fn a_standby_is_promoted_by_the_copied_rules_once_the_first_region_is_gone
 
     first.start_all().await;
     assert_eq!(lag_metric(&first).await, Some(f64::INFINITY), "a silent standby is missed after a restart");
+    let refusal = root.admin().move_queue("orders", 2).await.unwrap_err();
+    assert!(refusal.to_string().contains("while the standby"), "{refusal}");
     root.admin().forget_standby(&standby.config(1).peer.listen).await.unwrap();
     assert_eq!(lag_metric(&first).await, None);
     first.stop_all().await;

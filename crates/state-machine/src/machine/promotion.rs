@@ -15,7 +15,8 @@ impl Machine {
         let deleted: Vec<QueueUid> = self.tombstones.iter().copied().collect();
         let uids = queues.iter().map(|queue| queue.row_uid).chain(deleted.last().copied());
         let last_uid = uids.fold(self.last_restored_uid(), u64::max);
-        Inventory { queues, deleted, moved: self.migrations.keys().copied().collect(), last_uid }
+        let closed = self.queue_uids().filter(|uid| self.is_closed_or_moved(*uid)).collect();
+        Inventory { queues, deleted, closed, moved: self.migrations.keys().copied().collect(), last_uid }
     }
 
     fn held_queues(&self, is_staged: bool) -> Vec<HeldQueue> {
@@ -38,6 +39,10 @@ impl Machine {
                 queue.fence(context);
                 Reply::Done
             });
+        }
+        for topic in self.topics.values_mut() {
+            mark_touched(&mut self.touched, topic);
+            topic.skip_offsets();
         }
         self.finish_entry(effects);
     }

@@ -7,10 +7,11 @@
 //! closed queue; at most one shard serves a queue.
 
 use super::restore::catalog_command_uid;
-use super::{Machine, RowChange, invalid, mark_touched, queue_gone};
+use super::{Machine, RowChange, invalid, mark_touched};
 use crate::command::{CommandKind, HandOver, HandOverStep};
 use crate::digest;
 use crate::effects::Effects;
+use crate::feature_level::LIVE_MOVES_LEVEL;
 use crate::ids::QueueUid;
 use crate::limits::TOMBSTONES_MAX;
 use crate::machine::LoadError;
@@ -30,6 +31,8 @@ enum Phase {
     Closed,
     MovedAway,
     ServedHere,
+    /// Served here, while another shard gets a copy.
+    Copying,
 }
 
 impl MigrationState {
@@ -38,11 +41,17 @@ impl MigrationState {
         Self { id, phase: Phase::ServedHere }
     }
 
+    /// The state after a promotion, which ends every migration.
+    pub(super) fn ended(self, is_here: bool) -> Self {
+        Self { phase: if is_here { Phase::ServedHere } else { Phase::MovedAway }, ..self }
+    }
+
     pub(super) fn from_row(row: MigrationRow) -> Result<Self, LoadError> {
         let phase = match row.phase {
             1 => Phase::Closed,
             2 => Phase::MovedAway,
             3 => Phase::ServedHere,
+            4 => Phase::Copying,
             _ => return Err(LoadError("a move in an unknown phase".into())),
         };
         Ok(Self { id: row.migration_id, phase })
@@ -50,7 +59,7 @@ impl MigrationState {
 
     /// Whether this shard serves the queue.
     pub(super) fn is_served_here(self) -> bool {
-        self.phase == Phase::ServedHere
+        matches!(self.phase, Phase::ServedHere | Phase::Copying)
     }
 
     fn to_row(self) -> MigrationRow {
@@ -58,6 +67,7 @@ impl MigrationState {
             Phase::Closed => 1,
             Phase::MovedAway => 2,
             Phase::ServedHere => 3,
+            Phase::Copying => 4,
         };
         MigrationRow { migration_id: self.id, phase }
     }
@@ -114,20 +124,28 @@ impl Machine {
             | (Ok(HandOverStep::Forget), Some(Phase::MovedAway)) => Reply::Done,
             (Ok(HandOverStep::Open), None) => self.open(migration_id, effects),
             (Ok(HandOverStep::Close), None) => self.close(command, effects),
-            (Ok(HandOverStep::Reopen), None | Some(Phase::Closed)) => self.reopen(uid, migration_id),
+            (Ok(HandOverStep::Copy), None | Some(Phase::Copying)) if self.level >= LIVE_MOVES_LEVEL => {
+                self.begin_copy(command)
+            }
+            (Ok(HandOverStep::Close), Some(Phase::Copying)) => {
+                self.close_all(self.migrating_queues(migration_id), migration_id, effects)
+            }
+            (Ok(HandOverStep::Reopen), None | Some(Phase::Closed | Phase::Copying)) => {
+                self.reopen(uid, migration_id)
+            }
             (Ok(HandOverStep::Forget), Some(Phase::Closed)) => self.forget(migration_id, effects),
             _ => invalid("the move is at another step"),
         }
     }
 
     /// A queue, or a topic behind its subscriptions and bindings.
-    fn with_members(&self, uid: QueueUid) -> Vec<QueueUid> {
+    pub(super) fn with_members(&self, uid: QueueUid) -> Vec<QueueUid> {
         let topic = self.topics.get(&uid).and_then(|queue| queue.topic());
         topic.into_iter().flat_map(|topic| topic.subscriptions()).chain([uid]).collect()
     }
 
     /// All queues on this shard that migrate under that id.
-    fn migrating_queues(&self, migration_id: u64) -> Vec<QueueUid> {
+    pub(super) fn migrating_queues(&self, migration_id: u64) -> Vec<QueueUid> {
         let known =
             self.migrations.iter().filter(|(_, migration)| migration.id == migration_id).map(|(uid, _)| *uid);
         known.filter(|uid| self.is_root(*uid)).flat_map(|uid| self.with_members(uid)).collect()
@@ -139,24 +157,40 @@ impl Machine {
         self.queue(uid).is_some_and(|queue| queue.topic_uid().is_none())
     }
 
-    fn close(&mut self, command: &HandOver, effects: &mut Effects) -> Reply {
+    /// The migration for which a queue or topic is being copied.
+    pub(super) fn copying_id(&self, uid: QueueUid) -> Option<u64> {
+        self.migrations.get(&uid).filter(|known| known.phase == Phase::Copying).map(|known| known.id)
+    }
+
+    /// All that moves by this command.
+    fn named_queues(&self, command: &HandOver) -> Result<Vec<QueueUid>, Rejection> {
         let HandOver { uid, migration_id, ref colocated, .. } = *command;
         if self.queue(uid).is_none() {
-            return if self.is_closed_or_moved(uid) { queue_moved() } else { queue_gone() };
+            return Err(if self.is_closed_or_moved(uid) { Rejection::Moved } else { Rejection::QueueGone });
         }
         if !self.is_root(uid) {
-            return invalid("a subscription or binding moves with its topic");
+            return Err(Rejection::Invalid("a subscription or binding moves with its topic".into()));
         }
         // Queues that were dropped meanwhile, or are part of a later migration, stay out.
         let is_earlier = |uid| self.migrations.get(uid).is_none_or(|migration| migration.id < migration_id);
         let others = colocated.iter().filter(|uid| self.is_root(**uid) && is_earlier(uid));
-        let all: Vec<QueueUid> = others.chain([&uid]).flat_map(|uid| self.with_members(*uid)).collect();
+        Ok(others.chain([&uid]).flat_map(|uid| self.with_members(*uid)).collect())
+    }
+
+    fn begin_copy(&mut self, command: &HandOver) -> Reply {
+        let copying = MigrationState { id: command.migration_id, phase: Phase::Copying };
+        self.named_queues(command).map_or_else(Reply::Rejected, |all| self.serve_all(all, copying))
+    }
+
+    fn close(&mut self, command: &HandOver, effects: &mut Effects) -> Reply {
+        let named = self.named_queues(command);
+        named.map_or_else(Reply::Rejected, |all| self.close_all(all, command.migration_id, effects))
+    }
+
+    fn close_all(&mut self, all: Vec<QueueUid>, migration_id: u64, effects: &mut Effects) -> Reply {
         for member in all {
             if self.queues.get(&member).is_some_and(|queue| queue.has_attached()) {
-                self.with_queue(member, effects, |queue, context| {
-                    queue.detach_all(context);
-                    Reply::Done
-                });
+                self.detach_all(member, effects);
             }
             self.change_migration(member, MigrationState { id: migration_id, phase: Phase::Closed });
             effects.push(Effect::QueueMoved { uid: member });
@@ -169,24 +203,28 @@ impl Machine {
         if self.queue(uid).is_none() {
             return if self.is_closed_or_moved(uid) { invalid("the queue has left") } else { Reply::Done };
         }
-        let now_ms = self.now_ms;
         // They may have been closed by an earlier attempt, under another id.
-        let closed = self.migrations.get(&uid).filter(|migration| migration.phase == Phase::Closed).copied();
-        for member in
-            closed.map_or_else(|| self.with_members(uid), |migration| self.migrating_queues(migration.id))
-        {
+        let moving =
+            self.migrations.get(&uid).filter(|known| matches!(known.phase, Phase::Closed | Phase::Copying));
+        let all = moving.map_or_else(|| self.with_members(uid), |known| self.migrating_queues(known.id));
+        self.serve_all(all, MigrationState { id: migration_id, phase: Phase::ServedHere })
+    }
+
+    fn serve_all(&mut self, all: Vec<QueueUid>, migration: MigrationState) -> Reply {
+        for member in all {
             if self.is_closed_or_moved(member)
                 && let Some(queue) = self.queues.get_mut(&member)
             {
-                queue.restart_resume_times(now_ms);
+                queue.restart_resume_times(self.now_ms);
             }
-            self.change_migration(member, MigrationState { id: migration_id, phase: Phase::ServedHere });
+            self.change_migration(member, migration);
         }
         Reply::Done
     }
 
     fn forget(&mut self, migration_id: u64, effects: &mut Effects) -> Reply {
-        for member in self.migrating_queues(migration_id) {
+        // Topics first: a subscription that leaves its topic releases each of its messages there.
+        for member in self.migrating_queues(migration_id).into_iter().rev() {
             // The queue was not deleted, so the effects that say so are dropped.
             self.remove_queue(member, &mut Effects::dropped());
             self.set_migration(member, Some(MigrationState { id: migration_id, phase: Phase::MovedAway }));

@@ -18,6 +18,8 @@ use crate::ids::{QueueUid, RaftGroupId, Sequence};
 /// A promotion skips at least one whole epoch of each queue's tokens: more than the first region can have
 /// given unseen.
 pub const TOKENS_PER_EPOCH: u64 = 1 << 36;
+/// The same for the offsets of a topic. One empty batch of Kafka can span them.
+pub const OFFSETS_SKIPPED: u64 = 1 << 30;
 
 /// What a shard holds.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -34,6 +36,9 @@ pub struct Inventory {
     /// The highest uid that it has heard of.
     #[prost(uint64, tag = "4")]
     pub last_uid: QueueUid,
+    /// Those of its queues that are closed for a move.
+    #[prost(uint64, repeated, tag = "5")]
+    pub closed: Vec<QueueUid>,
 }
 
 /// A queue, topic, subscription or binding in an [`Inventory`].

@@ -17,6 +17,8 @@ pub struct ShardLosses {
     pub dropped: Vec<String>,
     /// Queues that had left one shard and not reached the other. Their messages are lost.
     pub emptied: Vec<String>,
+    /// It reopens a queue that may have gone on in another shard, so it lacks what that one lacks.
+    pub undoes_move: bool,
     /// For each queue that stays: the first sequence that it lacks.
     pub sequence_ends: BTreeMap<QueueUid, Sequence>,
 }
@@ -65,6 +67,10 @@ pub fn plan(
     catalog.queues().for_each(|entry| planner.place(entry, put_of));
     catalog.queues().for_each(|entry| planner.correct_inboxes(entry));
     planner.remove_strays(catalog);
+    for (group, inventory) in inventories {
+        let stays = |uid| planner.homes.get(uid) == Some(group);
+        planner.losses.entry(*group).or_default().undoes_move = inventory.closed.iter().any(stays);
+    }
     (planner.promotion, planner.losses)
 }
 

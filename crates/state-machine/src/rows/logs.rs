@@ -23,6 +23,9 @@ pub struct RecordLogRow {
     /// The first message that is compacted; 0 = compaction was not turned on after the creation.
     #[prost(uint64, tag = "6")]
     pub compacted_from: Sequence,
+    /// The offset behind those that the last promotion has skipped; 0: there was none.
+    #[prost(uint64, tag = "7")]
+    pub gap_end: u64,
 }
 
 /// The records of a message. Without this, a message is one record at the offset `sequence - 1`. Stored.

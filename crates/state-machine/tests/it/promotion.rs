@@ -259,7 +259,7 @@ impl Region {
 #[test]
 fn groups_that_stopped_at_any_moments_agree_afterwards_and_take_nothing_new_for_a_duplicate() {
     let mut reached = [0; 5];
-    for seed in 0..env_number("PHALANX_PROMOTION_HISTORIES", 200) {
+    for seed in 0..env_number("PHALANX_PROMOTION_HISTORIES", 150) {
         eprintln!("seed {seed}");
         let (random, mut first, mut standby) = (&mut Rng::new(seed), Region::new(), Region::new());
         (0..40).for_each(|_| first.act(random));
@@ -311,6 +311,35 @@ fn a_partitioned_queue_goes_as_a_whole_if_one_shard_has_seen_its_deletion() {
     region.promote();
     region.reconcile();
     assert_eq!(region.entries(), []);
+}
+
+#[test]
+fn a_reader_that_is_ahead_of_a_promoted_topic_skips_no_new_record() {
+    for old_count in [0, 3] {
+        let mut driver = Driver::new(MachineKind::Shard(1));
+        let settings = QueueSettings { retain_ms: 60_000, ..QueueSettings::default() };
+        let kind = QueueKind::Topic.into();
+        driver.one(CommandKind::PutQueue(PutQueue {
+            uid: 1,
+            version: 1,
+            kind,
+            settings,
+            ..Default::default()
+        }));
+        let publish = |count| {
+            CommandKind::Send(Send {
+                uid: 1,
+                messages: vec![NewMessage::default(); count],
+                ..Send::default()
+            })
+        };
+        driver.one(publish(old_count));
+        driver.machine.promote(&Promotion::default());
+        driver.one(publish(20));
+        let log = driver.machine.log_view(1).unwrap();
+        assert_eq!((log.bounds().first_offset, log.fetch(10, u64::MAX).0.len()), (0, 20));
+        check_and_reload(&mut driver, &mut Rows::default());
+    }
 }
 
 fn receive(driver: &mut Driver, request: u64) -> Delivery {

@@ -172,7 +172,9 @@ impl<'a> LogRecord<'a> {
     }
 }
 
-fn time_text(time_ms: u64) -> String {
+/// A time of day in UTC, as RFC 3339 writes it.
+#[must_use]
+pub fn time_text(time_ms: u64) -> String {
     if time_ms >= TIME_MS_LIMIT {
         return format!("{time_ms} ms");
     }

@@ -10,6 +10,7 @@ mod fail_points;
 mod platform_test;
 mod processes;
 mod run;
+mod standby;
 mod sweep;
 
 use std::process::ExitCode;
@@ -29,6 +30,8 @@ const USAGE: &str = "usage:
                                                                      a process ends at every boundary of a persist
   phalanx-sim canaries [--seeds MAX] [--from S] [--jobs J] [--only NAME] [--json]
                                                                      bugs planted on purpose: each must be found
+  phalanx-sim standby --seed N [--transport tonic|message] [--trace FILE]
+                                                                     a standby region follows, and is promoted
   phalanx-sim seams [--seed N | --check]                             the simulated platform alone: start, 1,000 sends, one leader killed";
 
 /// Exit code of a run that shows nothing, and of a wrong command line.
@@ -41,6 +44,7 @@ pub fn dispatch(arguments: &[&str]) -> ExitCode {
         Some((&"sweep", rest)) => sweep::command(rest),
         Some((&"failpoints", rest)) => fail_points::command(rest),
         Some((&"canaries", rest)) => canaries::command(rest),
+        Some((&"standby", rest)) => standby::command(rest),
         Some((&"seams", rest)) => platform_test::command(rest),
         _ => Err(USAGE.to_owned()),
     };

@@ -29,3 +29,11 @@ fn seeds_are_sound_and_the_same_seed_gives_the_same_trace() {
         }
     }
 }
+
+#[test]
+fn a_promoted_standby_region_has_all_that_its_report_claims() {
+    for seed in ["1", "2"] {
+        let (code, text) = sim(&["standby", "--transport", "message", "--seed", seed]);
+        assert_eq!(code, Some(0), "{text}");
+    }
+}

@@ -81,7 +81,7 @@ pub(super) fn check_majorities(state: &StandbyState, survey: &Survey) -> Result<
 }
 
 /// What only force overrides.
-pub(super) fn objections(state: &StandbyState, survey: &Survey) -> Vec<String> {
+fn objections(state: &StandbyState, survey: &Survey) -> Vec<String> {
     let mut objections = Vec::new();
     if survey.values().any(|node| node.sees_first_region) {
         objections.push("the first region serves, so both would deliver the same messages".to_owned());
@@ -140,13 +140,14 @@ async fn compare(state: &StandbyState, survey: &Survey, surveyed_ms: u64) -> Res
     next_indexes.insert(0, next_index);
     let (changes, losses) = planned.ok_or(NO_CATALOG)?;
     let complete_ms = |group| Some(surveyed_ms.saturating_sub(furthest.get(&group)?.lag_ms?));
+    let earliest_ms = groups.iter().map(|group| complete_ms(*group)).min().flatten();
     let none = ShardLosses::default();
     let describe = |group| {
-        let ShardLosses { dropped, emptied, .. } = losses.get(&group).unwrap_or(&none);
-        let limiting = if dropped.is_empty() { group } else { CATALOG };
+        let ShardLosses { dropped, emptied, undoes_move, .. } = losses.get(&group).unwrap_or(&none);
+        let depends_on_others = *undoes_move || !dropped.is_empty();
         v1::PromotedGroup {
             group,
-            complete_until_ms: complete_ms(group).min(complete_ms(limiting)),
+            complete_until_ms: if depends_on_others { earliest_ms } else { complete_ms(group) },
             dropped_queues: dropped.iter().take(NAMES_MAX).cloned().collect(),
             dropped_count: dropped.len() as u64,
             emptied_queues: emptied.iter().take(NAMES_MAX).cloned().collect(),
@@ -165,7 +166,10 @@ async fn compare(state: &StandbyState, survey: &Survey, surveyed_ms: u64) -> Res
 /// What a promotion would report now.
 pub(super) async fn rehearse(state: &StandbyState, survey: &Survey) -> Result<v1::PromoteResponse, String> {
     let report = compare(state, survey, state.platform.clock.wall_ms()).await?.report;
-    Ok(v1::PromoteResponse { objections: objections(state, survey), ..report })
+    let mut objections = objections(state, survey);
+    let emptied = report.groups.iter().filter_map(|group| group.emptied_queues.first());
+    objections.extend(emptied.map(|name| format!("{name:?} was moving, and would lose all its messages")));
+    Ok(v1::PromoteResponse { objections, ..report })
 }
 
 /// The decision for nodes that are level. The survey must be fresh.

@@ -108,13 +108,11 @@ impl Standby for StandbyApi {
             }
             let survey = state.survey().await;
             decision::check_majorities(state, &survey).map_err(refusal)?;
+            let report = decision::rehearse(state, &survey).await.map_err(status::unavailable)?;
             if dry_run {
-                return decision::rehearse(state, &survey)
-                    .await
-                    .map(Response::new)
-                    .map_err(status::unavailable);
+                return Ok(Response::new(report));
             }
-            let objections = decision::objections(state, &survey);
+            let objections = report.objections;
             if !force && !objections.is_empty() && !state.ordered.is_cancelled() {
                 return Err(refusal(format!("not promoted without --force: {}", objections.join("; "))));
             }

@@ -13,6 +13,7 @@ use crate::ids::{Offset, Sequence, TimestampMs};
 use crate::invariants::ensure;
 use crate::limits::{BATCH_RECORDS_END, BODY_BYTES_MAX, COUNTER_END, MESSAGE_RECORDS_MAX};
 use crate::machine::LoadError;
+use crate::promotion::OFFSETS_SKIPPED;
 use crate::queue::persist::rows::RowWriter;
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Appended, LogBounds, Rejection};
@@ -45,10 +46,12 @@ impl RecordLog {
             keys_from,
             tombstones_from,
             compacted_from,
+            gap_end,
         } = self.row;
         digest::words(102, &[extra_records, start_offset, retain_from, self.producers.hash_sum])
             ^ digest::words_if_used(145, &[keys_from, tombstones_from])
             ^ digest::words_if_used(160, &[compacted_from])
+            ^ digest::words_if_used(274, &[gap_end])
     }
 
     /// Writes the rows that changed.
@@ -114,7 +117,26 @@ impl Queue {
         }
         let first = self.messages.iter_from(self.kept_from()).next();
         let kept = first.map_or(end_offset, |(first, _)| self.messages.span_of(first).offset(first));
+        // A reader within the gap of a promotion has missed nothing.
+        let kept = if kept == row.gap_end { kept.saturating_sub(OFFSETS_SKIPPED) } else { kept };
         LogBounds { first_offset: kept.max(row.start_offset), end_offset }
+    }
+
+    /// Leaves out the offsets that the first region may have given unseen. A reader that has got that far
+    /// would skip new records.
+    pub(crate) fn skip_offsets(&mut self) {
+        let settings = self.settings();
+        let is_retained = settings.retain_ms != 0 || settings.retain_bytes != 0 || self.is_compact();
+        // Gateways count on the offsets of their own topics.
+        let is_internal = self.full_name().1.starts_with(crate::limits::GATEWAY_PREFIX);
+        if is_internal || !(is_retained || self.record_log().is_some()) {
+            return;
+        }
+        let gap_end = self.log_bounds().end_offset + OFFSETS_SKIPPED;
+        if let Some(log) = self.record_log_mut() {
+            log.row.extra_records += OFFSETS_SKIPPED;
+            log.row.gap_end = gap_end;
+        }
     }
 
     /// Appends a batch to a topic. A refusal changes nothing, except that expired ids may be forgotten.

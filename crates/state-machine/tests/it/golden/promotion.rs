@@ -23,3 +23,9 @@ fn a_promotion_keeps_its_bytes() {
     };
     super::check(NAMES[0], &promotion);
 }
+
+#[test]
+fn the_gap_of_a_log_keeps_its_bytes() {
+    let row = phalanx_state_machine::rows::RecordLogRow { gap_end: 5, ..Default::default() };
+    assert_eq!(prost::Message::encode_to_vec(&row), [56, 5]);
+}

@@ -22,6 +22,12 @@ pub(in crate::queue) struct LaterLease {
 }
 
 impl Messages {
+    /// Leaves out the rest of this epoch of tokens, and the whole next one.
+    pub(in crate::queue) fn skip_token_epoch(&mut self) {
+        use crate::promotion::TOKENS_PER_EPOCH;
+        self.leases.next_token = (self.leases.next_token / TOKENS_PER_EPOCH + 2) * TOKENS_PER_EPOCH;
+    }
+
     /// Ends a lease. The caller says what becomes of the message.
     fn take_lease(&mut self, consumers: &mut Consumers, token: Token) -> Option<Lease> {
         let run = LeaseRun::of(token, self.leases.get(token)?);
