@@ -294,6 +294,8 @@ pub const RECENT_DIGESTS_MAX: usize = 256;
 
 /// Most payload bytes in one page row; a longer payload has a page of its own.
 pub const PAGE_BYTES_MAX: usize = 8 * 1024;
+/// Most messages of an arriving queue that one step of a live move indexes.
+pub const PREPARED_MESSAGES_MAX: usize = 128 * 1024;
 
 const MIB: u64 = 1024 * 1024;
 const DAY_MS: u64 = 86_400_000;

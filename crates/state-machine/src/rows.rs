@@ -102,6 +102,21 @@ pub struct RestoreRow {
     /// The queue of which rows are still missing; 0 = none.
     #[prost(uint64, tag = "6")]
     pub incomplete_uid: QueueUid,
+    /// Whether its queues change.
+    #[prost(enumeration = "CopyState", tag = "7")]
+    pub copy_state: i32,
+}
+
+/// How staged queues relate to their source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum CopyState {
+    /// They are as their rows came.
+    Frozen = 0,
+    /// The source serves them, and they follow its changes.
+    Following = 1,
+    /// They have the state in which the source closed them.
+    Proved = 2,
 }
 
 /// A queue that migrated here or elsewhere, or is about to. Stored.
@@ -110,7 +125,7 @@ pub struct MigrationRow {
     /// The newest migration that this shard has heard of.
     #[prost(uint64, tag = "1")]
     pub migration_id: u64,
-    /// 1 closed here, 2 gone to another shard, 3 served here.
+    /// 1 closed here, 2 gone to another shard, 3 served here, 4 served here and being copied.
     #[prost(uint32, tag = "2")]
     pub phase: u32,
 }

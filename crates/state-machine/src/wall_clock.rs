@@ -30,6 +30,15 @@ impl WallClock {
         (self.offset_ms, self.last_step_ms) = (offset_ms, self.last_step_ms.max(1));
     }
 
+    /// The same clock for a machine time that is ahead by so much.
+    pub(crate) fn shifted(self, by_ms: i64) -> Self {
+        let last_step_ms = match self.last_step_ms {
+            never @ (0 | 1) => never,
+            time_ms => time_ms.saturating_add_signed(by_ms).max(1),
+        };
+        Self { offset_ms: self.offset_ms.saturating_sub(by_ms), last_step_ms }
+    }
+
     /// Whether an entry has carried a time of day yet.
     #[must_use]
     pub fn is_known(self) -> bool {

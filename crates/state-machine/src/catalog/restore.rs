@@ -148,6 +148,7 @@ impl Catalog {
         if self.level() < GATEWAY_OPTIONS_LEVEL {
             entry.owner.clear();
         }
+        entry.is_balanced &= self.level() >= crate::feature_level::LIVE_MOVES_LEVEL;
         entry.annotations = with_own_memory(&entry.annotations);
         entry
     }

@@ -62,7 +62,7 @@ pub struct CreateQueue {
     #[prost(string, tag = "9")]
     pub target: String,
     /// Of a queue or topic: another one of its namespace, whose shard it is to share. Empty = the shard with
-    /// the fewest queues.
+    /// the least load.
     #[prost(string, tag = "40")]
     pub colocate_with: String,
     /// Of a queue: another one of its namespace, with which it is deleted. Empty = none.

@@ -2,7 +2,9 @@
 //!
 //! The shard that has the queue closes it, so that nothing changes it any more. Its rows go to the other
 //! shard as those of a backup do ([`Restore`](super::Restore)). Then the catalog names that shard, and the
-//! first one drops the queue.
+//! first one drops the queue. In a *live* move the rows go first, and [`CatchUp`](super::CatchUp) follows.
+
+use std::collections::BTreeMap;
 
 #[cfg(doc)]
 use super::CommandKind;
@@ -20,7 +22,7 @@ pub struct HandOver {
     /// What the shard has to do.
     #[prost(enumeration = "HandOverStep", tag = "3")]
     pub step: i32,
-    /// To close: other queues and topics that migrate with it.
+    /// To copy or to close: other queues and topics that migrate with it.
     #[prost(uint64, repeated, tag = "4")]
     pub colocated: Vec<QueueUid>,
 }
@@ -37,6 +39,9 @@ pub enum HandOverStep {
     Forget = 2,
     /// Serve it: it has arrived here, and the catalog names this shard.
     Open = 3,
+    /// Serve it while it is copied, also if an earlier attempt has closed it. Its bindings with queues that
+    /// stay work as between shards.
+    Copy = 4,
 }
 
 /// See [`CommandKind::MoveQueue`]. Repeating it is answered with the row as it is.
@@ -68,6 +73,9 @@ pub struct StepMove {
     /// Why the migration is given up, for messages to users; cut to 255 bytes.
     #[prost(string, tag = "4")]
     pub reason: String,
+    /// With `Progress`: what this attempt has copied.
+    #[prost(uint64, tag = "5")]
+    pub copied_bytes: u64,
 }
 
 /// A step of a migration, as the catalog records it.
@@ -82,6 +90,8 @@ pub enum MoveStep {
     GiveUp = 2,
     /// It is over: the shard that does not have the queue any more, or has it again, has been told.
     End = 3,
+    /// A live move says how far it is.
+    Progress = 4,
 }
 
 /// See [`CommandKind::RaiseLevel`]. The level never falls.
@@ -90,4 +100,45 @@ pub struct RaiseLevel {
     /// The new level.
     #[prost(uint32, tag = "1")]
     pub level: u32,
+}
+
+/// See [`CommandKind::BalanceQueues`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct BalanceQueues {
+    /// What to do.
+    #[prost(enumeration = "BalanceAction", tag = "1")]
+    pub action: i32,
+    /// The queue or topic to pin, unpin or move.
+    #[prost(uint64, tag = "2")]
+    pub uid: QueueUid,
+    /// Where to move it.
+    #[prost(uint64, tag = "3")]
+    pub shard: RaftGroupId,
+    /// The loads to record, by shard: messages sent and acknowledged per second, plus stored MiB.
+    #[prost(btree_map = "uint64, uint64", tag = "4")]
+    pub loads: BTreeMap<RaftGroupId, u64>,
+}
+
+/// See [`BalanceQueues`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum BalanceAction {
+    /// Replace the loads by which new queues are placed.
+    RecordLoads = 0,
+    /// Move queues automatically.
+    SwitchOn = 1,
+    /// Stop that, and cancel such a move.
+    SwitchOff = 2,
+    /// The same for one queue, and all that share its shard.
+    Pin = 3,
+    /// Let the balancer move them.
+    Unpin = 4,
+    /// Begin an automatic move, if it is allowed.
+    Move = 5,
+}
+
+impl From<BalanceAction> for BalanceQueues {
+    fn from(action: BalanceAction) -> Self {
+        Self { action: action.into(), ..Self::default() }
+    }
 }

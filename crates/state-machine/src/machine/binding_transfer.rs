@@ -55,6 +55,10 @@ impl Machine {
         if self.queue(target).is_none() || self.is_closed_or_moved(target) {
             return;
         }
+        // The copy of a moving queue could not replay a cascade through queues that stay.
+        if self.copying_id(topic.uid()) != self.copying_id(target) {
+            return;
+        }
         let count_max =
             TRANSFERS_PER_COMMAND_MAX.saturating_sub(cascade.transferred_count).min(SEND_MESSAGES_MAX);
         let mut next = queue.outgoing(topic, count_max, SEND_BYTES_MAX).peekable();

@@ -18,6 +18,7 @@ impl Machine {
         let mut changes = std::mem::take(&mut self.pending_changes);
         self.restored_unconfirmed |= std::mem::take(&mut self.restored_bytes) > 0;
         changes.rows.extend(self.restoring.as_mut().and_then(RestoreState::take_change));
+        self.take_copy_changes(&mut changes);
         for uid in std::mem::take(&mut self.dirty) {
             if let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, uid) {
                 queue.take_changes(&mut changes);
@@ -45,6 +46,7 @@ impl Machine {
     /// is set.
     pub fn checkpoint_done(&mut self, spill: bool) {
         self.restored_unconfirmed = false;
+        self.copy_checkpoint_done();
         for uid in std::mem::take(&mut self.unconfirmed) {
             if let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, uid) {
                 queue.checkpoint_done(spill);
@@ -58,7 +60,8 @@ impl Machine {
     /// About how many rows and bytes [`Self::take_changes`] would return.
     #[must_use]
     pub fn dirty_estimate(&self) -> (usize, u64) {
-        let (rows, bytes) = self.catalog_state().map_or((0, 0), Catalog::dirty_estimate);
+        let (rows, bytes) =
+            self.catalog_state().map_or_else(|| self.copy_dirty_estimate(), Catalog::dirty_estimate);
         let pending = self.pending_changes.rows.len() + self.rewritten_pages.len();
         (
             rows + self.dirty_rows + pending,

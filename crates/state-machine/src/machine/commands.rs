@@ -103,6 +103,7 @@ impl Machine {
             CommandKind::CloseInbox(inbox) => self.close_inbox(*inbox),
             CommandKind::HandOver(command) => self.hand_over(command, effects),
             CommandKind::Restore(restore) => self.restore(restore),
+            CommandKind::CatchUp(command) => self.catch_up(command),
             _ => Reply::Rejected(Rejection::Unsupported),
         }
     }

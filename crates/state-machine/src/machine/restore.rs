@@ -5,7 +5,10 @@
 //! Payloads stay in the checkpoint, so memory holds only what was not written yet. The queues of a backup are
 //! put to use with the catalog's first command about one of them, migrated queues when they are opened.
 //! Invariants: a step counts once; steps of an older restore than the newest do nothing; until they are in
-//! use, time changes nothing in these queues.
+//! use, only the journal of a live move changes these queues.
+
+mod catch_up;
+mod replay;
 
 use std::fmt;
 use std::ops::Bound;
@@ -20,7 +23,7 @@ use crate::digest;
 use crate::effects::Effects;
 use crate::ids::QueueUid;
 use crate::reply::Reply;
-use crate::rows::{self, RestoreRow, Table};
+use crate::rows::{self, CopyState, RestoreRow, Table};
 
 /// The newest restore. It is remembered after its end, so that late commands do nothing.
 pub(super) struct RestoreState {
@@ -31,6 +34,7 @@ pub(super) struct RestoreState {
     /// Hash over all rows that were taken.
     rows_hash: u64,
     phase: Phase,
+    copy_state: CopyState,
     /// The checkpoint has an older row of this state.
     is_dirty: bool,
 }
@@ -51,7 +55,15 @@ impl fmt::Debug for RestoreState {
 impl RestoreState {
     fn new(uids_above: QueueUid, uids_through: QueueUid, staging: Machine) -> Self {
         let phase = Phase::Loading(Box::new(Loader::new(staging, 0)));
-        Self { uids_above, uids_through, step: 0, rows_hash: 0, phase, is_dirty: true }
+        Self {
+            uids_above,
+            uids_through,
+            step: 0,
+            rows_hash: 0,
+            phase,
+            copy_state: CopyState::Frozen,
+            is_dirty: true,
+        }
     }
 
     /// The state that a checkpoint holds. The rows of its queues come later.
@@ -79,6 +91,7 @@ impl RestoreState {
             step: row.step,
             rows_hash: row.rows_hash,
             phase,
+            copy_state: CopyState::try_from(row.copy_state).map_err(|_| "a copy in an unknown state")?,
             is_dirty: false,
         })
     }
@@ -91,7 +104,8 @@ impl RestoreState {
             Phase::Complete(_) => (4, 0),
         };
         let Self { uids_above, uids_through, step, rows_hash, .. } = *self;
-        RestoreRow { uids_above, uids_through, step, rows_hash, phase, incomplete_uid }
+        let copy_state = self.copy_state.into();
+        RestoreRow { uids_above, uids_through, step, rows_hash, phase, incomplete_uid, copy_state }
     }
 
     /// The row of this state, if the checkpoint has an older one.
@@ -105,8 +119,11 @@ impl RestoreState {
 
     /// Its part of the machine's digest.
     pub(super) fn digest(&self) -> u64 {
-        let RestoreRow { uids_above, uids_through, step, rows_hash, phase, incomplete_uid } = self.to_row();
+        let RestoreRow { uids_above, uids_through, step, rows_hash, phase, incomplete_uid, .. } =
+            self.to_row();
+        let copy = [self.copy_state as u64, self.copy().map_or(0, |copy| copy.digest_sum)];
         digest::words(22, &[uids_above, uids_through, step, rows_hash, u64::from(phase), incomplete_uid])
+            ^ digest::words_if_used(22, &copy)
     }
 
     /// The loader with the queues that are not in use yet.
@@ -117,13 +134,18 @@ impl RestoreState {
         }
     }
 
+    /// Whether the queues only wait to be put to use.
+    fn is_complete(&self) -> bool {
+        matches!(self.phase, Phase::Complete(_)) && self.copy_state != CopyState::Following
+    }
+
     fn is_in_range(&self, uid: QueueUid) -> bool {
         uid > self.uids_above && uid <= self.uids_through
     }
 
     /// Whether the queues are complete and the uid is one of theirs, or of one that was left out.
     fn is_ready_with(&self, uid: QueueUid) -> bool {
-        matches!(self.phase, Phase::Complete(_)) && self.is_in_range(uid)
+        self.is_complete() && self.is_in_range(uid)
     }
 
     /// Whether that queue comes from another shard: it keeps its uid.
@@ -139,7 +161,7 @@ impl RestoreState {
     /// The queues, once all of them are complete.
     pub(super) fn complete_queues(&self) -> impl Iterator<Item = QueueUid> {
         let loader = match &self.phase {
-            Phase::Complete(loader) => Some(loader),
+            Phase::Complete(loader) => self.is_complete().then_some(loader),
             Phase::Loading(_) | Phase::InUse | Phase::GivenUp => None,
         };
         loader.into_iter().flat_map(|loader| loader.uids())
@@ -295,8 +317,7 @@ impl Machine {
 
     /// Opens the queues of a migration: this shard serves them from now on.
     pub(super) fn open(&mut self, number: u64, effects: &mut Effects) -> Reply {
-        let is_complete =
-            |known: &RestoreState| known.uids_above == number && matches!(known.phase, Phase::Complete(_));
+        let is_complete = |known: &RestoreState| known.uids_above == number && known.is_complete();
         if !self.restoring.as_ref().is_some_and(is_complete) {
             return invalid("the queue has not come here by that move");
         }
@@ -306,7 +327,7 @@ impl Machine {
 
     /// Moves the staged queues into this machine. Consumers of a backup's queues count as lost; those of
     /// migrated queues may resume.
-    fn open_restored(&mut self, effects: &mut Effects) {
+    pub(super) fn open_restored(&mut self, effects: &mut Effects) {
         let Some(restoring) = &mut self.restoring else { return };
         restoring.is_dirty = true;
         let number = restoring.uids_above;
@@ -332,6 +353,19 @@ impl Machine {
         }
     }
 
+    /// The machine with the queues that could be opened now.
+    pub(super) fn complete_staged(&self) -> Option<&Self> {
+        match &self.restoring.as_ref().filter(|restoring| restoring.is_complete())?.phase {
+            Phase::Complete(loader) => Some(loader.loaded()),
+            _ => None,
+        }
+    }
+
+    /// The last uid that a restore or a move has reserved here.
+    pub(super) fn last_restored_uid(&self) -> QueueUid {
+        self.restoring.as_ref().map_or(0, |restoring| restoring.uids_through)
+    }
+
     /// Whether the uid is reserved for a backup whose rows are still coming.
     pub(super) fn is_being_restored(&self, uid: QueueUid) -> bool {
         let loading = self.restoring.as_ref().filter(|known| matches!(known.phase, Phase::Loading(_)));
@@ -351,6 +385,7 @@ impl Machine {
         self.routes_opened_total += other.pending_routes.len() as u64;
         self.pending_routes.append(&mut other.pending_routes);
         self.dirty.append(&mut other.dirty);
+        self.unconfirmed.append(&mut other.unconfirmed);
         self.dirty_rows += other.dirty_rows;
         self.dirty_bytes += other.dirty_bytes;
         self.resident_bytes += other.resident_bytes;
@@ -360,7 +395,7 @@ impl Machine {
     }
 
     /// Discards the rows of a restore that is not in use.
-    fn discard_restored(&mut self) {
+    pub(super) fn discard_restored(&mut self) {
         let Some(restoring) = &mut self.restoring else { return };
         let (after, through) = (restoring.uids_above, restoring.uids_through);
         let loader = match std::mem::replace(&mut restoring.phase, Phase::GivenUp) {
@@ -374,7 +409,9 @@ impl Machine {
         // Rows that no checkpoint has yet must not get into one: the garbage ranges cover only what was
         // written before.
         let is_restored = |uid| uid > after && uid <= through;
-        self.pending_changes.rows.retain(|row| !rows::row_uid_of(&row.key).is_some_and(is_restored));
+        self.pending_changes
+            .rows
+            .retain(|row| row.value.is_none() || !rows::row_uid_of(&row.key).is_some_and(is_restored));
         let (uids, deferred) = loader.into_deferred_frees();
         for uid in uids {
             self.pending_changes

@@ -10,8 +10,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::binding_transfer::Cascade;
-use super::{Machine, mark_touched, queue_gone, queue_mut};
-use crate::command::{Send, Settle, SettleAction, SettleItem, Transaction};
+use super::{Machine, journal, mark_touched, queue_gone, queue_mut};
+use crate::command::{JournalChange, Send, Settle, SettleAction, SettleItem, Transaction};
 use crate::effects::Effects;
 use crate::feature_level::{
     PLANS_COUNTED_LEVEL, TAKE_LEVEL, TRANSACTION_RESULTS_LEVEL, TRANSACTION_TARGETS_LEVEL,
@@ -37,6 +37,7 @@ impl Machine {
         if let Some(reply) = recording_queue.reply_without_append(&key, now_ms) {
             return reply;
         }
+        journal::record(&mut self.journal, command.uid, || JournalChange::MakeRoom(key.clone()));
         let checked =
             recording_queue.check_room_for_request(&key, now_ms).and_then(|()| self.check_parts(command));
         let reply = match checked {
@@ -45,6 +46,7 @@ impl Machine {
         };
         if let Some(recording_queue) = queue_mut(&mut self.queues, &mut self.topics, command.uid) {
             recording_queue.remember_sent(&key, &reply, now_ms);
+            journal::record_result(&mut self.journal, command.uid, &key, &reply);
         }
         if self.level >= TRANSACTION_RESULTS_LEVEL && command.request.is_some() {
             self.remember_in_other_queues(command, &key, &reply);
@@ -61,9 +63,11 @@ impl Machine {
         let others: BTreeSet<QueueUid> = settled.chain(command.sends.iter().map(|send| send.uid)).collect();
         for uid in others.into_iter().filter(|uid| *uid != command.uid) {
             let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, uid) else { continue };
+            journal::record(&mut self.journal, uid, || JournalChange::MakeRoom(Send { uid, ..key.clone() }));
             if queue.check_room_for_request(key, self.now_ms).is_ok() {
                 mark_touched(&mut self.touched, queue);
                 queue.remember_sent(key, reply, self.now_ms);
+                journal::record_result(&mut self.journal, uid, key, reply);
             }
         }
     }
@@ -109,6 +113,7 @@ impl Machine {
                 mark_touched(&mut self.touched, queue);
             }
             topics += usize::from(queue.topic().is_some());
+            journal::record(&mut self.journal, send.uid, || JournalChange::Plan(send.clone()));
             plans.push(queue.prepare_send(send, now)?);
         }
         if topics > 1 && self.level < TRANSACTION_TARGETS_LEVEL {
@@ -126,7 +131,13 @@ impl Machine {
 
     /// Takes first, since a settle may have the next message of a group delivered. Then settles, sends to
     /// queues, and publishes. Returns the results of the sends, in their order.
-    fn execute(&mut self, command: &Transaction, plans: Vec<SendPlan>, effects: &mut Effects) -> Vec<Sent> {
+    pub(super) fn execute(
+        &mut self,
+        command: &Transaction,
+        plans: Vec<SendPlan>,
+        effects: &mut Effects,
+    ) -> Vec<Sent> {
+        self.journal_execution(command);
         for take in &command.takes {
             self.with_queue(take.uid, effects, |queue, context| queue.delete_messages(context, take));
         }

@@ -57,6 +57,7 @@ pub(crate) fn shifted(table: Table, value: &Bytes, by_ms: i64) -> Result<Bytes, 
                 for past in &mut message.past_deliveries {
                     shift(&mut past.delivered_ms);
                     shift(&mut past.ended_ms);
+                    shift(&mut past.first_delivered_ms);
                 }
                 message.outbox_entry.iter_mut().for_each(|leaving| shift(&mut leaving.left_ms));
             }

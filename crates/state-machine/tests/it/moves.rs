@@ -144,7 +144,7 @@ fn migrate(from: &mut Replicas, to: &mut Replicas, all: &[u64], number: u64, ran
 }
 
 /// Prints the seed if a check fails in its scope.
-struct SeedOnPanic(u64);
+pub struct SeedOnPanic(pub u64);
 
 impl Drop for SeedOnPanic {
     fn drop(&mut self) {
@@ -270,21 +270,22 @@ fn a_move_that_is_given_up_leaves_the_queue_and_its_orders_do_nothing_when_they_
     invariants::check(&driver.machine).unwrap();
 }
 
-fn move_to(name: &str, shard: u64) -> CommandKind {
+pub fn move_to(name: &str, shard: u64) -> CommandKind {
     CommandKind::MoveQueue(MoveQueue { namespace: "default".into(), name: name.into(), shard })
 }
 
-fn step(uid: u64, number: u64, step: MoveStep) -> CommandKind {
+pub fn step(uid: u64, number: u64, step: MoveStep) -> CommandKind {
     CommandKind::StepMove(StepMove {
         uid,
         migration_id: number,
         step: step.into(),
         reason: "too slow".into(),
+        copied_bytes: 0,
     })
 }
 
 /// Begins an attempt at a migration, and returns its id.
-fn begin(driver: &mut Driver, uid: u64) -> u64 {
+pub fn begin(driver: &mut Driver, uid: u64) -> u64 {
     row(driver.one(step(uid, 0, MoveStep::Begin))).migration.unwrap().id
 }
 
@@ -333,7 +334,7 @@ fn the_catalog_moves_one_queue_at_a_time_and_says_where_it_is() {
     assert_eq!(rows.load(MachineKind::Catalog).unwrap().digest(), driver.machine.digest());
 }
 
-fn create_beside(name: &str, neighbour: &str) -> CommandKind {
+pub fn create_beside(name: &str, neighbour: &str) -> CommandKind {
     let CommandKind::CreateQueue(create) = create(name) else { unreachable!("it creates a queue") };
     CommandKind::CreateQueue(CreateQueue { colocate_with: neighbour.into(), ..create })
 }

@@ -5,15 +5,36 @@
 
 use phalanx_canary::Canary;
 
+use crate::command::MoveProof;
 use crate::digest::{self, words_if_used};
 use crate::queue::Queue;
 
 impl Queue {
     /// Hash of everything in the logical state of the queue. Call at the end of an entry.
     pub(crate) fn digest(&mut self) -> u64 {
+        self.digest_with(words_if_used(58, &[self.row_uid() ^ self.uid()]))
+    }
+
+    /// Hashes that leave out where its rows are.
+    pub(crate) fn move_proof(&mut self) -> MoveProof {
+        let numbers = self.numbers(None);
+        let counters = [
+            self.uid(),
+            self.counters_hash(),
+            numbers.ready_count,
+            numbers.delayed_count,
+            numbers.parked_count,
+            numbers.leaving_count,
+            numbers.leased_count,
+            numbers.bytes,
+        ];
+        MoveProof { digest: self.digest_with(0), counters: digest::words(58, &counters) }
+    }
+
+    fn digest_with(&mut self, row_uid_hash: u64) -> u64 {
         let consumers = self.consumers.update_digest();
         let sums = [
-            self.head_hash(),
+            self.head_hash() ^ row_uid_hash,
             self.role.hash(),
             self.messages.hash_sum(),
             consumers,
@@ -101,7 +122,6 @@ impl Queue {
                 &[u64::from(settings.dead_letter_on), u64::from(settings.count_all_deliveries)],
             )
             ^ words_if_used(57, &[fair_by])
-            ^ words_if_used(58, &[self.row_uid() ^ self.uid()])
             ^ words_if_used(70, &[u64::from(self.consumers.slow_start())])
             ^ words_if_used(155, &[self.priority_turn])
             ^ settings.hash_of_newer()

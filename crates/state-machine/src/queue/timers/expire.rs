@@ -24,7 +24,15 @@ enum DueTimer {
 impl Queue {
     /// Ends up to `budget` due leases, delays and messages, forgets up to `forget` ids, and assigns what
     /// became ready.
-    pub(crate) fn sweep(&mut self, context: &mut ApplyContext<'_>, budget: &mut usize, forget: &mut usize) {
+    ///
+    /// `shift_ms` is 0, except in the copy of a moving queue: see [`Self::forget_due_ms`].
+    pub(crate) fn sweep(
+        &mut self,
+        context: &mut ApplyContext<'_>,
+        budget: &mut usize,
+        forget: &mut usize,
+        shift_ms: i64,
+    ) {
         self.consumers.end_trials(context.now_ms, budget);
         while *budget > 0 {
             let Some(due) = self.first_due(context.now()) else {
@@ -61,7 +69,7 @@ impl Queue {
             };
             *budget = budget.saturating_sub(ended.max(1));
         }
-        if self.forget_due_ms().is_some_and(|due| due <= context.now_ms) {
+        if self.forget_due_ms(shift_ms).is_some_and(|due| due <= context.now_ms) {
             self.idempotency.forget(context.now_ms, forget);
             self.forget_record_producers(context.now_ms, forget);
         }
@@ -124,9 +132,11 @@ impl Queue {
         ended
     }
 
-    /// When remembered ids should be freed: in steps, so that they cause few ticks.
-    pub(in crate::queue) fn forget_due_ms(&self) -> Option<TimestampMs> {
+    /// When remembered ids should be freed: in steps, so that they cause few ticks. The copy of a moving queue,
+    /// whose times are ahead by `shift_ms`, must keep the steps of its source.
+    pub(in crate::queue) fn forget_due_ms(&self, shift_ms: i64) -> Option<TimestampMs> {
         let first = self.idempotency.due_ms().into_iter().chain(self.record_producers_due_ms()).min()?;
-        Some(first.div_ceil(FORGET_STEP_MS).saturating_mul(FORGET_STEP_MS))
+        let steps = first.saturating_add_signed(shift_ms.saturating_neg()).div_ceil(FORGET_STEP_MS);
+        Some(steps.saturating_mul(FORGET_STEP_MS).saturating_add_signed(shift_ms))
     }
 }

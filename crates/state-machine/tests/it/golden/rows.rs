@@ -105,6 +105,7 @@ fn golden_row_of_a_restore() {
             rows_hash: 4_000_000_000,
             phase: 1,
             incomplete_uid: 105,
+            copy_state: 0,
         },
     );
 }
