@@ -89,8 +89,9 @@ pub async fn ask_move(request: &PageRequest) -> PageResult<Confirmation> {
     let content = html! {
         p {
             (name(queue)) " is on shard " (info.queue.shard) ". While its " (size(info.bytes))
-            " move, its producers "
-            "and consumers wait. Order, leases and deduplication are kept."
+            " move, its producers and consumers "
+            @if cluster.queue_balance().is_some() { "go on, but for a moment. " } @else { "wait. " }
+            "Order, leases and deduplication are kept."
         }
         label {
             "To"

@@ -1,7 +1,9 @@
 //! What the catalog's leader does with queues, nodes and replicas, and how every node follows the catalog.
 
 pub mod catalog_reconciler;
+pub mod live_move;
 pub mod placement;
+pub mod queue_balancer;
 pub mod queue_migration;
 pub mod replace_replica;
 pub mod replica_manager;

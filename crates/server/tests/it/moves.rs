@@ -121,3 +121,32 @@ async fn a_topic_takes_its_subscriptions_and_bindings_along() {
     );
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn queues_that_a_transaction_uses_together_are_pinned_and_the_balancer_can_be_switched_off() {
+    let mut cluster = TestCluster::started(1).await;
+    let client = Client::connect([cluster.client_address(1)]).await.unwrap();
+    let admin = client.admin();
+    let names = ["in", "far", "unused", "out"];
+    for name in names {
+        admin.create_queue(name, QueueSettings::default()).await.unwrap();
+    }
+    assert_eq!(shard_of(&client, "in").await, shard_of(&client, "out").await, "by chance");
+    client.transaction().send("in", ["1"]).send("far", ["2"]).send("out", ["3"]).commit().await.unwrap();
+    let catalog = cluster.node(1).state().catalog().group.clone();
+    let is_balanced = |name| {
+        catalog.read(|machine| machine.catalog_state().unwrap().lookup("default", name).unwrap().is_balanced)
+    };
+    eventually("both are pinned", async || {
+        (names.map(is_balanced) == [false, true, true, false]).then_some(())
+    })
+    .await;
+    admin.balance_queues(Some("in"), true).await.unwrap();
+    assert!(is_balanced("in"));
+    for enabled in [false, true] {
+        admin.balance_queues(None, enabled).await.unwrap();
+        let status = cluster.cluster(1).status(phalanx_proto::v1::StatusRequest::default()).await.unwrap();
+        assert_eq!(status.into_inner().queue_balance.unwrap().enabled, enabled);
+    }
+    cluster.stop_all().await;
+}

@@ -13,7 +13,7 @@ const STORED_OFFSET_MS: i64 = 3_600_000;
 const SLOW: Duration = Duration::from_millis(900);
 
 fn fresh(wall_ms: u64) -> TimeResponse {
-    TimeResponse { in_step: false, machine_time_ms: 1, wall_ms }
+    TimeResponse { in_step: false, machine_time_ms: 1, wall_ms, wall_offset_ms: 0 }
 }
 
 fn verdict(answers: &[TimeResponse], own_wall_ms: u64, replicas: usize) -> GroupTime {
@@ -27,7 +27,8 @@ fn verdict(answers: &[TimeResponse], own_wall_ms: u64, replicas: usize) -> Group
 
 #[test]
 fn whoever_was_there_knows() {
-    let there = |machine_time_ms| TimeResponse { in_step: true, machine_time_ms, wall_ms: 99 };
+    let there =
+        |machine_time_ms| TimeResponse { in_step: true, machine_time_ms, wall_ms: 99, wall_offset_ms: 0 };
     assert_eq!(verdict(&[there(5)], 700, 3), GroupTime::Known(5));
     assert_eq!(verdict(&[fresh(900), there(5)], 700, 3), GroupTime::Known(5));
     assert_eq!(verdict(&[there(6), there(5)], 700, 3), GroupTime::Known(6));
@@ -69,7 +70,10 @@ impl TimeSources for SlowGroup<'_> {
         let machine_time_ms = wall_ms.saturating_add_signed(-STORED_OFFSET_MS);
         let (delay, answer) = match self.peers[node as usize] {
             Peer::Started(delay) => (delay, Some(fresh(wall_ms))),
-            Peer::InStep => (Duration::ZERO, Some(TimeResponse { in_step: true, machine_time_ms, wall_ms })),
+            Peer::InStep => (
+                Duration::ZERO,
+                Some(TimeResponse { in_step: true, machine_time_ms, wall_ms, wall_offset_ms: 0 }),
+            ),
             Peer::Silent => (SLOW, None),
         };
         sleep(delay).await;

@@ -1,0 +1,91 @@
+//! How queues are spread over the shards.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use phalanx_proto::v1;
+
+use super::Admin;
+use crate::call::Idempotency;
+use crate::client::cluster_client;
+use crate::error::Error;
+
+/// The balancer of queues, as a [`NodeReport`](super::NodeReport) has it. It displays as one line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueBalance {
+    /// Whether queues are moved automatically.
+    pub enabled: bool,
+    /// Messages sent and acknowledged per second, plus stored MiB, of the shards on which a lasting load of
+    /// 100 or more was measured.
+    pub loads: BTreeMap<u64, u64>,
+    /// The queue that is being copied.
+    pub current_move: Option<QueueMove>,
+}
+
+/// A queue or topic on its way to another shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueMove {
+    /// Empty if the caller may not see the queue.
+    pub namespace: String,
+    /// Likewise.
+    pub name: String,
+    /// The shard that still serves it.
+    pub from_shard: u64,
+    /// The shard that gets it.
+    pub to_shard: u64,
+    /// What the present attempt has copied.
+    pub copied_bytes: u64,
+    /// Whether the balancer asked for the move.
+    pub automatic: bool,
+}
+
+impl QueueBalance {
+    pub(super) fn from_wire(wire: v1::QueueBalance) -> Self {
+        let current_move = wire.current_move.map(|moving| {
+            let v1::QueueMove { namespace, name, from_shard, to_shard, copied_bytes, automatic } = moving;
+            QueueMove { namespace, name, from_shard, to_shard, copied_bytes, automatic }
+        });
+        let loads = wire.loads.into_iter().map(|one| (one.shard, one.load)).collect();
+        Self { enabled: wire.enabled, loads, current_move }
+    }
+}
+
+impl fmt::Display for QueueBalance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.enabled { "on" } else { "off" })?;
+        if let Some((shard, load)) = self.loads.iter().max_by_key(|(_, load)| **load) {
+            write!(f, "; shard {shard} has the highest load, {load}")?;
+        }
+        let Some(QueueMove { name, from_shard, to_shard, copied_bytes, .. }) = &self.current_move else {
+            return Ok(());
+        };
+        let name = if name.is_empty() { "a queue".to_owned() } else { format!("{name:?}") };
+        write!(
+            f,
+            "; {name} moves from shard {from_shard} to {to_shard}, {} MiB are copied",
+            copied_bytes >> 20
+        )
+    }
+}
+
+impl Admin {
+    /// Allows or forbids automatic moves: of one queue or topic with all that are colocated with it, or with
+    /// `None` in the whole cluster. Needs feature level 9.
+    ///
+    /// # Errors
+    /// [`Error::QueueNotFound`]; [`Error::Invalid`] for an empty name.
+    pub async fn balance_queues(&self, queue: Option<&str>, enabled: bool) -> Result<(), Error> {
+        if queue == Some("") {
+            return Err(Error::Invalid { message: "the name of the queue is empty".to_owned() });
+        }
+        let name = queue.unwrap_or_default().to_owned();
+        let request = v1::BalanceQueuesRequest { namespace: self.namespace(), name, enabled };
+        let call = self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| {
+            let request = request.clone();
+            async move { cluster_client(&target).balance_queues(request).await }
+        });
+        call.await.map(drop)
+    }
+}

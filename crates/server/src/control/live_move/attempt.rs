@@ -1,0 +1,182 @@
+//! One attempt at a live move: the rows, then the changes, and while the queue is closed the last of those.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use phalanx_raft::checkpoint::move_reader::{MoveJournal, MoveRows};
+use phalanx_state_machine::catalog::QueueState;
+use phalanx_state_machine::command::{CommandKind, HandOver, HandOverStep, MoveStep, StepMove};
+use phalanx_state_machine::ids::QueueUid;
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::destination::Destination;
+use super::{MoveFailure, WantedMove, record};
+use crate::control::queue_balancer::is_backup_running;
+use crate::replica::Replica;
+use crate::routing::node_state::NodeState;
+use crate::routing::remote_command::run_local;
+
+/// Time that the destination has for the last changes. Each further attempt gets as much more, so that a slow
+/// cluster can move queues, too.
+const CLOSED_TIME: Duration = Duration::from_millis(600);
+/// A move is given up if the destination has not gained on the source for this long.
+const GAIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time between two notes of the progress in the catalog.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(super) struct Attempt<'a> {
+    state: &'a NodeState,
+    source: &'a Replica,
+    wanted: WantedMove,
+    copied_bytes: AtomicU64,
+}
+
+impl<'a> Attempt<'a> {
+    pub(super) fn new(state: &'a NodeState, source: &'a Replica, wanted: WantedMove) -> Self {
+        Self { state, source, wanted, copied_bytes: AtomicU64::new(0) }
+    }
+
+    /// On success the queue is closed, and the destination has proved that it has the same state.
+    pub(super) async fn run(&self) -> Result<(), MoveFailure> {
+        let migration = self.wanted.migration;
+        self.mark_queues().await?;
+        let destination = Destination::begin(self.state, self.source, migration, &self.copied_bytes).await?;
+        let group = Arc::clone(&self.source.group);
+        let (journal, rows) = MoveJournal::begin(group, migration.id, migration.row_uids_through).await?;
+        let outcome = tokio::select! {
+            biased;
+            why = journal.keep_spooling() => Err(why.into()),
+            error = self.keep_reporting() => Err(error.into()),
+            outcome = self.copy(rows, &journal, destination).boxed() => outcome,
+        };
+        if outcome.is_err() {
+            // Clients need not wait for the catalog. If this fails, its next step reopens the queue.
+            _ = self.hand_over(HandOverStep::Reopen, Vec::new()).await;
+        }
+        outcome
+    }
+
+    /// Tells the source which queues move.
+    async fn mark_queues(&self) -> Result<(), Status> {
+        let WantedMove { uid, migration, .. } = self.wanted;
+        let catalog = self.state.catalog();
+        let all = catalog.group.read(|machine| {
+            let catalog = machine.catalog_state()?;
+            Some(catalog.migrating_with(catalog.queue(uid)?).map(|entry| entry.uid).collect())
+        });
+        let mut all: Vec<QueueUid> = all.unwrap_or_default();
+        // Later subscriptions come through the journal, or are created on the destination.
+        all.retain(|uid| *uid <= migration.id);
+        // This reopens what an earlier attempt has closed. Only then can all of them be created.
+        self.hand_over(HandOverStep::Copy, all.clone()).await?;
+        let created = catalog.wait_until(|machine| {
+            let catalog = machine.catalog_state()?;
+            let mut entries = all.iter().filter_map(|uid| catalog.queue(*uid));
+            entries.all(|entry| entry.state() != QueueState::Creating).then_some(())
+        });
+        created.await.ok_or_else(|| self.source.not_leader())?;
+        self.hand_over(HandOverStep::Copy, all).await
+    }
+
+    async fn copy(
+        &self,
+        mut rows: MoveRows,
+        journal: &MoveJournal,
+        mut destination: Destination<'_>,
+    ) -> Result<(), MoveFailure> {
+        let WantedMove { uid, from, migration } = self.wanted;
+        let mut read = rows.next_rows().await?;
+        while !read.is_empty() {
+            let (next, sent) = futures::future::join(rows.next_rows(), destination.send_rows(read)).await;
+            sent?;
+            read = next?;
+        }
+        drop(rows);
+        destination.prepare_queue().await?;
+        catch_up(journal, &mut destination).await?;
+        self.check_before_closing(&destination).await?;
+        catch_up(journal, &mut destination).await?;
+        let began = Instant::now();
+        let closing =
+            tokio::time::timeout(CLOSED_TIME * migration.attempts, self.close(journal, &mut destination));
+        closing.await.map_err(|_| "the last changes took too long".to_owned())??;
+        let closed_ms = began.elapsed().as_millis() as u64;
+        let bytes = self.copied_bytes.load(Ordering::Relaxed);
+        tracing::info!(
+            uid,
+            from,
+            to = migration.shard,
+            bytes,
+            closed_ms,
+            "a queue was copied to another shard"
+        );
+        Ok(())
+    }
+
+    async fn check_before_closing(&self, destination: &Destination<'_>) -> Result<(), MoveFailure> {
+        destination.check_shift().await?;
+        if self.wanted.migration.is_automatic && is_backup_running(self.state).await {
+            return Err(MoveFailure::Final("the switch would have failed a running backup".to_owned()));
+        }
+        // Without a catalog, the queue would stay closed.
+        Ok(self.report_progress().await?)
+    }
+
+    async fn close(
+        &self,
+        journal: &MoveJournal,
+        destination: &mut Destination<'_>,
+    ) -> Result<(), MoveFailure> {
+        self.hand_over(HandOverStep::Close, Vec::new()).await?;
+        loop {
+            let page = journal.next_page().await?;
+            let proof = journal.proof(self.wanted.uid).await?;
+            destination.send_changes(page, proof).await?;
+            if proof.is_some() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn keep_reporting(&self) -> Status {
+        loop {
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
+            if let Err(error) = self.report_progress().await {
+                return error;
+            }
+        }
+    }
+
+    async fn report_progress(&self) -> Result<(), Status> {
+        let copied_bytes = self.copied_bytes.load(Ordering::Relaxed);
+        record(self.state, StepMove { copied_bytes, ..self.wanted.step(MoveStep::Progress) }).await.map(drop)
+    }
+
+    async fn hand_over(&self, step: HandOverStep, colocated: Vec<QueueUid>) -> Result<(), Status> {
+        let WantedMove { uid, migration, .. } = self.wanted;
+        let command = HandOver { uid, migration_id: migration.id, step: step.into(), colocated };
+        run_local(self.source, CommandKind::HandOver(command).into()).boxed().await.map(drop)
+    }
+}
+
+/// Sends changes until at most a page of them is left.
+async fn catch_up(journal: &MoveJournal, destination: &mut Destination<'_>) -> Result<(), MoveFailure> {
+    let mut fewest = u64::MAX;
+    let mut gained = Instant::now();
+    loop {
+        destination.send_changes(journal.next_page().await?, None).await?;
+        let left = journal.page_count().await?;
+        if left <= 1 {
+            return Ok(());
+        }
+        if left < fewest {
+            fewest = left;
+            gained = Instant::now();
+        } else if gained.elapsed() > GAIN_TIMEOUT {
+            return Err(MoveFailure::Final("it changes faster than the other shard can follow".to_owned()));
+        }
+    }
+}
