@@ -47,9 +47,11 @@ step_proto-api() { .ci/proto-api; }
 step_rust-api() { nice -n "$IDLE_NICENESS" .ci/rust-api "$lint_target"; }
 step_released-build() { nice -n "$RELEASE_NICENESS" .ci/released binaries; }
 
-# The tests of the installer and of the build cache.
+# The tests of the installer, the build cache, and the judge of .ci/kubernetes.
 step_scripts() {
-  testing/harness/run testing/harness/tests/test_install.py && testing/harness/run .ci/tests/test_build_cache.py
+  testing/harness/run testing/harness/tests/test_install.py &&
+    testing/harness/run .ci/tests/test_build_cache.py &&
+    testing/harness/run testing/kubernetes/tests/test_ledger.py
 }
 
 step_clippy() {
@@ -99,6 +101,7 @@ step_servicebus() { .ci/gateway-servicebus "$phalanx"; }
 step_amqp10() { .ci/gateway-amqp10 "$phalanx"; }
 step_round-trip() { .ci/round-trip "$phalanx"; }
 step_dead-letters() { .ci/with-clients crates/cli/tests/clients/dead_letters.py "$(realpath "$phalanx")"; }
+step_partitioned() { .ci/with-clients crates/cli/tests/clients/partitioned.py "$(realpath "$phalanx")"; }
 step_migrate() { .ci/migrate "$phalanx"; }
 step_console() { .ci/console "$phalanx"; }
 step_monitoring() { .ci/monitoring "$phalanx"; }
