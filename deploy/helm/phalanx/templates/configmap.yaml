@@ -4,6 +4,8 @@ kind: ConfigMap
 metadata:
   name: {{ include "phalanx.fullname" . }}
   labels: {{- include "phalanx.labels" . | nindent 4 }}
+  annotations:
+    phalanx/nodes: {{ include "phalanx.nodes" . | quote }}
 data:
   phalanx.toml: |
     {{- include "phalanx.config" . | nindent 4 }}

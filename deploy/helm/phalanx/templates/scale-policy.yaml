@@ -18,10 +18,15 @@ spec:
         operations: [UPDATE]
         resources: [statefulsets, statefulsets/scale]
         resourceNames: [{{ include "phalanx.fullname" . }}]
+      - apiGroups: [""]
+        apiVersions: [v1]
+        operations: [UPDATE]
+        resources: [configmaps]
+        resourceNames: [{{ include "phalanx.fullname" . }}]
   variables:
     # A Scale leaves 0 out.
-    - {name: wanted, expression: "object.?spec.?replicas.orValue(0)"}
-    - {name: running, expression: "oldObject.?spec.?replicas.orValue(0)"}
+    - {name: wanted, expression: "dyn(object).?spec.?replicas.orValue(0)"}
+    - {name: running, expression: "dyn(oldObject).?spec.?replicas.orValue(0)"}
     - {name: shrinks, expression: "variables.wanted > 0 && variables.wanted < variables.running"}
     - {name: isScale, expression: "request.kind.kind == 'Scale'"}
   validations:
@@ -29,10 +34,15 @@ spec:
       message: {{ $replicas }} replicas need as many nodes; 0 stops the cluster
     - expression: variables.running > 0 || variables.wanted == 0 || variables.wanted >= {{ $nodes }}
       message: stopped nodes cannot drain; first start all {{ $nodes }}, then lower the number
+    # Tools apply each object by itself. The pods that stay could not start with the file of a single node.
+    - expression: >-
+        request.kind.kind != 'ConfigMap' || dyn(object).data['phalanx.toml'].contains('id = 2') ||
+        oldObject.metadata.?annotations[?'phalanx/nodes'].orValue('0') in ['0', '1']
+      message: {{ $replicas }} replicas need as many nodes, so their configuration stays
     # A rollback to an older chart would take the permissions from nodes that have yet to drain.
     - expression: >-
         !variables.shrinks || variables.isScale || [object, oldObject].all(set,
-        set.spec.template.metadata.?annotations[?'phalanx/drains-itself'].hasValue())
+        dyn(set).spec.template.metadata.?annotations[?'phalanx/drains-itself'].hasValue())
       message: nodes of version 0.1.0 do not drain themselves; change size and version in separate steps
     {{- if and $nodes (or (eq $nodes 1) .Values.kafka.external.advertise) }}
     - expression: "!variables.isScale || variables.wanted <= {{ $nodes }}"
