@@ -44,7 +44,7 @@ def parse() -> argparse.Namespace:
     run.add_argument("scenarios", nargs="+", choices=[*FORMS, *SCENARIOS])
     run.add_argument("--judge-pauses", action="store_true", help="fail for a pause of more than 2 s")
     run.add_argument("--rate", type=positive, default=4, help="messages a second on each queue")
-    run.add_argument("--jobs", type=positive, default=3, help="scenarios at the same time")
+    run.add_argument("--jobs", type=positive, default=2, help="scenarios at the same time")
     run.add_argument("--source", type=existing, default=ROOT, help="take deploy/ and clients/ from there")
     run.add_argument("--in", dest="folder", type=existing, help="use the cluster that `up` runs there")
     run.add_argument("--logs", type=Path, help="keep the pods' logs and the clients' events there")

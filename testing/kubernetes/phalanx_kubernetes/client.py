@@ -7,6 +7,7 @@ With the variables CA_FILE, USER_NAME and PASSWORD it uses TLS and logs in.
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import itertools
 import json
@@ -119,17 +120,18 @@ def send_kafka(lane: str) -> None:
 def receive_kafka() -> None:
     # A static member, so that the group does not wait for the pod that this one replaces.
     group = {"group.id": "readers", "group.instance.id": "reader", "auto.offset.reset": "earliest"}
-    consumer = confluent_kafka.Consumer(kafka() | group)
-    consumer.subscribe([TOPIC])
-    while True:
-        message = consumer.poll()
-        if message.error():
-            print(message.error())
-        else:
-            # Kafka has no flag. A consumer knows a record that it reads again by its offset.
-            record(
-                "received", LANES["kafka"][message.partition()], int(message.value()), message.offset(), True
-            )
+    with contextlib.closing(confluent_kafka.Consumer(kafka() | group)) as consumer:
+        consumer.subscribe([TOPIC])
+        while True:
+            message = consumer.poll()
+            if not (error := message.error()):
+                lane = LANES["kafka"][message.partition()]
+                # Kafka has no flag. A consumer knows a record that it reads again by its offset.
+                record("received", lane, int(message.value()), message.offset(), True)
+            elif error.fatal() or error.code() == confluent_kafka.KafkaError._FATAL:
+                raise confluent_kafka.KafkaException(error)
+            else:
+                print(error)
 
 
 def prepare() -> None:
@@ -166,7 +168,8 @@ def kafka_round_trip() -> None:
     assert producer.flush(60) == 0
     consumer = confluent_kafka.Consumer(kafka() | {"group.id": "outside", "auto.offset.reset": "earliest"})
     consumer.subscribe(["outside"])
-    assert sorted(int(message.value()) for message in consumer.consume(8, 60)) == list(range(8))
+    found = sorted(message.value().decode() for _ in range(8) if (message := consumer.poll(30)))
+    assert found == list(map(str, range(8))), f"received {found}"
     consumer.close()
     print(*(f"{broker.host}:{broker.port}" for broker in admin.list_topics().brokers.values()))
 

@@ -27,9 +27,12 @@ def connect(site: Installation, port: int) -> ssl.SSLSocket:
 
 
 def get(site: Installation, port: int, path: str, authorization: str = "") -> tuple[int, str]:
+    headers = {"ibm-mq-rest-csrf-token": "any"} if path.startswith("/ibmmq/") else {}
+    if authorization:
+        headers["Authorization"] = authorization
     connection = http.client.HTTPConnection(site.host, port)
     with connect(site, port) as connection.sock:
-        connection.request("GET", path, headers={"Authorization": authorization} if authorization else {})
+        connection.request("GET", path, headers=headers)
         response = connection.getresponse()
         return response.status, response.read().decode()
 
@@ -55,8 +58,8 @@ def amqp_1_0_accepts(site: Installation, port: int, login: Login) -> bool:
         stream.sendall(SASL_HEADER + struct.pack(">IBBH", 8 + len(sasl_init), 2, 1, 0) + sasl_init)
         assert reader.read(len(SASL_HEADER)) == SASL_HEADER, "the port does not speak AMQP 1.0"
         _mechanisms, outcome = (reader.read(int.from_bytes(reader.read(4)) - 4) for _ in range(2))
-    # Its only field is an unsigned byte, and 0 is `ok`.
-    return outcome.endswith(b"\x50\x00")
+    # After the header, the descriptor and the head of the list: an unsigned byte, where 0 is `ok`.
+    return outcome[10:12] == b"\x50\x00"
 
 
 def check_all(site: Installation, traffic: Traffic) -> None:
@@ -75,8 +78,9 @@ def check_all(site: Installation, traffic: Traffic) -> None:
             status, body = get(site, port, path, authorization)
             assert status == expected, f"{path} answers {status}, not {expected}: {body}"
 
-    assert amqp_1_0_accepts(site, ports["amqp"], ADMINISTRATOR)
-    assert not amqp_1_0_accepts(site, ports["amqp"], Login("shop", "wrong"))
-    assert get(site, ports["sqs"], "/?Action=ListQueues&Version=2012-11-05")[0] == 403
+    assert amqp_1_0_accepts(site, ports["amqp"], ADMINISTRATOR), "AMQP 1.0 refuses the administrator"
+    assert not amqp_1_0_accepts(site, ports["amqp"], Login("shop", "wrong")), "AMQP 1.0 takes any password"
+    status, body = get(site, ports["sqs"], "/?Action=ListQueues&Version=2012-11-05")
+    assert "MissingAuthenticationToken" in body, f"SQS answers {status} without a signature: {body}"
     round_trip = traffic.command(site.host, "sqs_round_trip")
     site.clients.kubectl("exec", "--stdin", "send", "--", *round_trip, stdin=" ".join(key))

@@ -20,7 +20,7 @@ from .plan import Plan
 #: In place of the chart's, because all machines share a few cores.
 REQUESTS = {"cpu": "250m", "memory": "256Mi"}
 #: A node fills its log's space at its first start, and all machines share one disk.
-WAL = {"segment_bytes": 16 << 20, "budget_bytes": 96 << 20}
+WAL_BUDGET_BYTES = 320 << 20
 POD_INDEX = "apps.kubernetes.io/pod-index"
 
 
@@ -64,7 +64,7 @@ class Installation(Namespace):
         here = {
             "image": {"tag": self.plan.tag},
             "resources": {"requests": REQUESTS},
-            "extraEnvVars": [{"name": f"PHALANX_WAL_{key.upper()}", "value": str(WAL[key])} for key in WAL],
+            "extraEnvVars": [{"name": "PHALANX_WAL_BUDGET_BYTES", "value": str(WAL_BUDGET_BYTES)}],
             "podLabels": {"scenario": self.name},
         }
         chart = self.deploy / "helm/phalanx"

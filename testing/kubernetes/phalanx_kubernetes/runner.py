@@ -14,7 +14,7 @@ from .cluster.layout import State
 from .installation import Installation
 from .plan import RELEASED_TAG, Plan
 from .report import HEADING, Row
-from .scenarios import CORDONING, SCENARIOS
+from .scenarios import SCENARIOS, WAVES
 from .traffic import Traffic
 
 
@@ -25,7 +25,7 @@ def run_scenario(state: State, plan: Plan, name: str) -> list[Row]:
             SCENARIOS[name](site, traffic)
         except Exception as error:
             print(f"{name} failed:\n{traceback.format_exc()}\n{site.describe()}")
-            return [*traffic.rows, Row(name, "did not finish", problem=str(error).partition("\n")[0] or "?")]
+            return [*traffic.rows, Row(name, "did not finish", problem=str(error).partition("\n")[0])]
         return traffic.rows
 
 
@@ -34,11 +34,12 @@ def main(state: State, plan: Plan) -> int:
     images.load_phalanx(state, Path(plan.binary), f"phalanx:{plan.tag}")
     if plan.released_binary:
         images.load_phalanx(state, Path(plan.released_binary), f"phalanx:{RELEASED_TAG}")
-    rows = [row for name in plan.scenarios if name in CORDONING for row in run_scenario(state, plan, name)]
+    rows: list[Row] = []
     with ThreadPoolExecutor(plan.jobs) as pool:
-        others = [name for name in plan.scenarios if name not in CORDONING]
-        for some in pool.map(lambda name: run_scenario(state, plan, name), others):
-            rows += some
+        for wave in WAVES:
+            names = [name for name in wave if name in plan.scenarios]
+            for some in pool.map(lambda name: run_scenario(state, plan, name), names):
+                rows += some
 
     print("", HEADING, *rows, sep="\n")
     broken = sum(row.is_broken() for row in rows)

@@ -15,9 +15,11 @@ from phalanx_harness import wait_until
 from . import isolation, layout
 from .api import Api, is_ready
 from .layout import BRIDGE, CONTROL_ADDRESS, Daemons, State, machine_address, machine_name, module, run
-from .lifetime import CPU_SHARES, START_S_MAX
+from .lifetime import START_S_MAX
 from .volumes import Provisioner
 
+#: Against 1024 for each thread of the control plane.
+MACHINE_CPU_SHARES = 4096
 # With the cache that many clusters have: a name may give a pod's old address for 30 seconds.
 COREFILE = """.:53 {{
     bind {address}
@@ -143,7 +145,7 @@ def main(state: State, machine_count: int, lifetime_s: int) -> None:
     wait_until("the API server answers", lambda: daemons.check() and answers(), START_S_MAX)
     for number in machines:
         cgroup = isolation.ChildCgroup(machine_name(number))
-        cgroup.create(CPU_SHARES)
+        cgroup.create(MACHINE_CPU_SHARES)
         command = module("cluster.machine", state.folder, str(number))
         daemons.start(machine_name(number), *cgroup.joining(), *isolation.unshared(), *command)
     start_controllers(state, daemons)

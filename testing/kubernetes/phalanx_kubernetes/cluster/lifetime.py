@@ -73,7 +73,7 @@ def run_inside(state: State, *command: str | Path) -> int:
         raise CannotRun(f"no cluster runs in {state.folder}")
     files = {"net": "net", "mount": "mnt", "pid": "pid_for_children"}
     namespaces = [f"--{kind}={process}/ns/{file}" for kind, file in files.items()]
-    # With the cluster's share of the processor, but behind its pods.
-    joining = [*isolation.joining(isolation.cgroups_of(process.name)), "nice", "--adjustment=5"]
+    # For the cluster's share of the processor.
+    joining = isolation.joining(isolation.cgroups_of(process.name))
     entering = [*joining, "nsenter", *namespaces, "env", f"--chdir={Path.cwd()}"]
     return subprocess.run([*entering, *command], env=state.variables()).returncode

@@ -71,7 +71,6 @@ def by_helm(site: Installation, traffic: Traffic) -> None:
             "arbitraryUser": True,
             "podSecurityContext": ARBITRARY_USER,
             "kafka": {"external": {"type": "NodePort", "advertise": "{hostIP}:3109{id}"}},
-            "secretFiles": ["phalanx-users"],
         }
         site.release("install", values(site), values=options)
         wait_for_nodes(site, 3)

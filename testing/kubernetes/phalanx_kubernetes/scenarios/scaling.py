@@ -49,6 +49,8 @@ def without_helm(site: Installation, traffic: Traffic) -> None:
     with traffic.step("3 to 5 by template | apply"):
         synchronise("5")
         wait_for_nodes(site, 5)
-    with traffic.step("1 pod by template | apply is refused"):
+    with traffic.step("1 pod by apply is refused; delete a pod"):
         expect_refusal("denied", synchronise, "1")
+        # The other objects were applied all the same, and a pod must still start with them.
+        site.kubectl("delete", "pod", "phalanx-2")
         wait_for_nodes(site, 5)
