@@ -58,7 +58,8 @@ fn config(region: u8, node: u64, data_dir: &std::path::Path) -> String {
         format!("{{ id = {id}, client = '{client}', peer = '{peer}' }}")
     });
     format!(
-        "insecure = true\npeers = [{}]\nnode = {{ id = {node}, data_dir = '{}' }}\nclient.listen = '{client}'\n\
+        "insecure = true\npeers = [{}]\nnode = {{ id = {node}, data_dir = '{}' }}\n\
+         client.listen = '{client}'\n\
          peer.listen = '{peer}'\nadmin.listen = '{admin}'\n\
          wal = {{ segment_bytes = 16777216, budget_bytes = 134217728 }}\nlimits.request_bytes = 1572864\n",
         peers.join(", "),

@@ -28,7 +28,11 @@ async fn declared_access_replaces_rules_keeps_passwords_and_prunes_only_on_reque
     let first = json!({
         "cert:billing": { "roles": ["shop"], "limits": { "rate": "1MiB" } },
         "role:shop": { "rules": [{ "allow": ["send", "receive"], "queues": "orders.*" }] },
-        "user:ann": { "roles": ["shop"], "password_file": password, "rules": [{ "deny": "send", "queues": "orders.us" }] },
+        "user:ann": {
+            "roles": ["shop"],
+            "password_file": password,
+            "rules": [{ "deny": "send", "queues": "orders.us" }],
+        },
     });
     apply("--dry-run", &first.to_string()).ok();
     assert!(!ann_may("send orders.eu"));

@@ -217,8 +217,8 @@ impl CheckpointStore {
         }
     }
 
-    /// Stores the page indexes that `make` returns, between two checkpoints. Returns how many were stored. The
-    /// caller must not drop this future.
+    /// Stores the page indexes that `make` returns, between two checkpoints. Returns how many were stored.
+    /// The caller must not drop this future.
     pub(crate) async fn write_indexes(
         &self,
         make: impl FnOnce() -> Vec<NewSummary> + Send + 'static,

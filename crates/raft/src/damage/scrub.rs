@@ -44,8 +44,8 @@ impl Group {
         self.store().checkpoint().unread_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether this replica failed to start from its page indexes, although its rows were sound. That costs only
-    /// time, so tests would not notice it otherwise.
+    /// Whether this replica failed to start from its page indexes, although its rows were sound. That costs
+    /// only time, so tests would not notice it otherwise.
     #[must_use]
     pub fn had_wrong_index(&self) -> bool {
         self.store().checkpoint().had_wrong_index.load(Ordering::Relaxed)

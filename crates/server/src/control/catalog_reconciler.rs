@@ -201,7 +201,8 @@ async fn apply_row(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> 
         }
     }
     if let Some(left) = entry.previous_shard {
-        // A standby that lags can hold up the end for long. That must cost no entries, nor delay new settings.
+        // A standby that lags can hold up the end for long. That must cost no entries, nor delay new
+        // settings.
         let is_live = entry.state() == QueueState::Live;
         if is_live && entry.confirmed_version == entry.version {
             crate::routing::standbys::check_lag_ms(state)?;

@@ -1,7 +1,7 @@
 //! The file that marks the disk of a standby node, and holds its promotion.
 //!
-//! It is a checksum and a [`StandbyRecord`], and is replaced atomically. It stays after a promotion, for nodes
-//! that have missed the decision, and for operators who ask for the report again.
+//! It is a checksum and a [`StandbyRecord`], and is replaced atomically. It stays after a promotion, for
+//! nodes that have missed the decision, and for operators who ask for the report again.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -59,7 +59,8 @@ impl Machine {
         self.owner_of_rows(row_uid)?.page_at(first)
     }
 
-    /// The queue or topic that has its payloads in the page under a key. It costs as much as [`Self::page_at`].
+    /// The queue or topic that has its payloads in the page under a key. It costs as much as
+    /// [`Self::page_at`].
     #[must_use]
     pub fn owner_of_page(&self, key: &[u8]) -> Option<QueueUid> {
         let (row_uid, _) = rows::parse_page_key(key)?;

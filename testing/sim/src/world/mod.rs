@@ -98,7 +98,8 @@ impl World {
             .build();
         let mut network = transport.network(seed);
         let machine = |id| SimMachine::new(id, setup, seed, network.as_mut());
-        let nodes: Vec<SimMachine> = (1..=setup.nodes + setup.standbys + u64::from(setup.has_spare)).map(machine).collect();
+        let nodes: Vec<SimMachine> =
+            (1..=setup.nodes + setup.standbys + u64::from(setup.has_spare)).map(machine).collect();
         for machine in &nodes {
             let machine = machine.clone();
             sim.host(machine.name(), move || machine.clone().run());

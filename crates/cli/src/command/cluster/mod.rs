@@ -61,7 +61,9 @@ pub async fn run(command: ClusterCommand, common: &CommonArgs) -> Outcome {
     let admin = tokio::select! {
         biased;
         client = connect_to(destination) => client?.admin(),
-        shown = standby::show_own_status(common), if matches!(command, ClusterCommand::Status(_)) => return shown,
+        shown = standby::show_own_status(common), if matches!(command, ClusterCommand::Status(_)) => {
+            return shown;
+        }
     };
     run_connected(command, admin, common).await
 }

@@ -201,7 +201,8 @@ fn text(cluster: &ClusterView) -> String {
     let id = status.cluster_id.map(|id| id.to_string()).unwrap_or_default();
     let rebalancing = if status.rebalancing { "; replicas and leaders are being spread evenly" } else { "" };
     format!(
-        "cluster {id}, feature level {}, as node {} sees it{rebalancing}\n{}\n{notes}{}{}\n{}\nits own replicas\n{}",
+        "cluster {id}, feature level {}, as node {} sees it{rebalancing}\n{}\n{notes}{}{}\n{}\n\
+         its own replicas\n{}",
         status.feature_level,
         status.node,
         Verdict::of(cluster).line(),

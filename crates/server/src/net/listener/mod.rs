@@ -46,8 +46,8 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Streams of one connection that were opened and reset before they were accepted: more are taken for a rapid
 /// reset attack.
 const PENDING_RESETS_MAX: usize = 20;
-/// The same for a peer, whose groups may all give up a vote while this node stalls. Closing the connection for
-/// that would cut the heartbeats of the others, and cause more elections.
+/// The same for a peer, whose groups may all give up a vote while this node stalls. Closing the connection
+/// for that would cut the heartbeats of the others, and cause more elections.
 const PEER_PENDING_RESETS_MAX: usize = 1024;
 /// Headers of one request, bytes.
 const HEADER_LIST_BYTES_MAX: u32 = 16 * 1024;

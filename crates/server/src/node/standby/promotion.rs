@@ -5,7 +5,8 @@
 //!    where the decision says.
 //! 3. When a majority has stored it, each node rewrites its replicas and then its identity.
 //!
-//! Invariant: a disk stores only one decision ever, so at most one is carried out. Every step may be repeated.
+//! Invariant: a disk stores only one decision ever, so at most one is carried out. Every step may be
+//! repeated.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

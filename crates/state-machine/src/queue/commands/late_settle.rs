@@ -37,7 +37,8 @@ impl Queue {
         // An earlier queue of this name had the same sequences, but other tokens.
         let leases = self.messages.leases();
         // So had the first region of a promoted standby.
-        if context.level >= STANDBY_LEVEL && token / TOKENS_PER_EPOCH < leases.next_token() / TOKENS_PER_EPOCH {
+        if context.level >= STANDBY_LEVEL && token / TOKENS_PER_EPOCH < leases.next_token() / TOKENS_PER_EPOCH
+        {
             return SettleResult::LeaseOver;
         }
         let has_ended_here =

@@ -132,8 +132,8 @@ impl Queue {
         ended
     }
 
-    /// When remembered ids should be freed: in steps, so that they cause few ticks. The copy of a moving queue,
-    /// whose times are ahead by `shift_ms`, must keep the steps of its source.
+    /// When remembered ids should be freed: in steps, so that they cause few ticks. The copy of a moving
+    /// queue, whose times are ahead by `shift_ms`, must keep the steps of its source.
     pub(in crate::queue) fn forget_due_ms(&self, shift_ms: i64) -> Option<TimestampMs> {
         let first = self.idempotency.due_ms().into_iter().chain(self.record_producers_due_ms()).min()?;
         let steps = first.saturating_add_signed(shift_ms.saturating_neg()).div_ceil(FORGET_STEP_MS);

@@ -77,8 +77,8 @@ impl WriteState {
         ValuePointer::decode(key, stored).into_iter().for_each(|pointer| self.files.add_live(pointer));
     }
 
-    /// From the first summary on, adds the number of the next file to a batch, unless the tree has it. Returns
-    /// what the tree has after the batch.
+    /// From the first summary on, adds the number of the next file to a batch, unless the tree has it.
+    /// Returns what the tree has after the batch.
     pub(super) fn store_next_file(&self, changes: &mut Changes, has_summary: bool) -> Option<u64> {
         let number = (has_summary || self.stored_next_file.is_some()).then(|| self.files.next_number())?;
         if self.stored_next_file != Some(number) {
