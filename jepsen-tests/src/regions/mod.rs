@@ -1,4 +1,4 @@
-//! Two regions of three nodes on 127.78.0.0/16. The standbys reach the first region over a [`LongLink`].
+//! Two regions of three nodes on 127.78.0.0/16. The standbys reach the first region over a `LongLink`.
 
 mod long_link;
 pub mod outage;

@@ -1,10 +1,10 @@
 //! A standby node: it follows a cluster in another region until it is promoted (ADR 0074).
 //!
 //! This is a stage of a node's start. The node is a member of no cluster meanwhile, and serves no clients.
-//! - [`replicas`] opens a replica of the catalog, and of each shard that the [`layout`] puts here.
-//! - [`follow`] polls the first region and the other standbys, its siblings. [`lag`] judges their responses.
-//! - [`promotion`] agrees with the siblings on one [`decision`], and carries that out.
-//! - [`services`] answers siblings and operators.
+//! - `replicas` opens a replica of the catalog, and of each shard that the `layout` puts here.
+//! - `follow` polls the first region and the other standbys, its siblings. `lag` judges their responses.
+//! - `promotion` agrees with the siblings on one `decision`, and carries that out.
+//! - `services` answers siblings and operators.
 
 mod decision;
 mod follow;
