@@ -2,7 +2,7 @@
 
 The rules and their tests, the format of the nodes' pages, every expression of the dashboard and every metric of the
 alerts; that a healthy cluster raises no alert, and a killed node one. A fourth node, alone in a job of its
-own, has all gateways.
+own, has all gateways and a standby.
 """
 
 import json
@@ -11,10 +11,11 @@ import re
 import signal
 import subprocess
 import sys
+import tomllib
 import urllib.request
 
 from gateway_traffic import LAG, use_gateways
-from phalanx_harness import ROOT, wait_until
+from phalanx_harness import ROOT, free_ports, wait_until
 from phalanx_harness.watched import DASHBOARD, RULES, WatchedCluster, expression
 
 #: The threshold of PhalanxSlowDisk, seconds.
@@ -34,6 +35,7 @@ def check(watched: WatchedCluster) -> None:
     wait_until("all objects are read", lambda: watched.query("min(phalanx_objects_readable) == 1"))
     wait_until("there is an alert for the pushes", lambda: "PhalanxPushesFailing" in alerts(watched, "gateways"))
     assert "PhalanxGatewayErrors" not in alerts(watched, "gateways"), "the mistakes were those of clients"
+    wait_until("the standby follows", lambda: watched.query("phalanx_standby_lag_seconds < 60"))
     metrics = sorted(set(re.findall(r"phalanx_\w+", RULES.read_text())))
     silent = [asked for asked in expressions + metrics if not watched.query(asked)]
     assert not silent, f"no data for {silent}"
@@ -79,6 +81,21 @@ def start_gateways(watched: WatchedCluster) -> str:
     return str(announced["nodes"][0]["admin"])
 
 
+def start_standby(watched: WatchedCluster) -> None:
+    followed = tomllib.loads((watched.directory / "gateways/node-1/config.toml").read_text())
+    client, peer, admin = (f"127.0.0.1:{port}" for port in free_ports(3))
+    config = watched.directory / "standby.toml"
+    config.write_text(f"""
+        node = {{ id = 1, data_dir = '{watched.directory}/standby', preallocate = false }}
+        peers = [{{ id = 1, client = '{client}', peer = '{peer}' }}]
+        client.listen = '{client}'
+        peer.listen = '{peer}'
+        admin.listen = '{admin}'
+        cluster.standby_of = '{followed["peer"]["listen"]}'
+    """)
+    watched.start(watched.binary, "server", "--config", config)
+
+
 def check_format(address: str) -> None:
     with urllib.request.urlopen(f"http://{address}/metrics") as page:
         # The names of kafka_exporter are not ours to choose.
@@ -94,6 +111,7 @@ def main() -> None:
         check_format(watched.admin_addresses[1])
         use(watched)
         gateways = start_gateways(watched)
+        start_standby(watched)
         watched.watch(gateways=gateways)
         check(watched)
         check_format(gateways)
