@@ -110,8 +110,8 @@ fn damage(rng: &mut Rng, bytes: &mut Vec<u8>) {
 fn a_command_from_a_newer_version_is_answered_unsupported() {
     for kind in KINDS {
         let mut driver = prepared_machine(kind);
-        // Field 34 of `Command`: a kind that this version does not know.
-        let newer = Command::decode([0x92, 0x02, 0x00].as_slice()).unwrap();
+        // Field 2047 of `Command`: a kind that this version does not know.
+        let newer = Command::decode([0xfa, 0x7f, 0x00].as_slice()).unwrap();
         assert_eq!(newer.kind, None);
         let batch = Batch::new(driver.now_ms, vec![newer]);
         let applied = driver.machine.apply(Entry { index: 50, term: 1, batch });
