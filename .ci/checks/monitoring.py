@@ -11,7 +11,6 @@ import re
 import signal
 import subprocess
 import sys
-import tomllib
 import urllib.request
 
 from gateway_traffic import LAG, use_gateways
@@ -82,7 +81,8 @@ def start_gateways(watched: WatchedCluster) -> str:
 
 
 def start_standby(watched: WatchedCluster) -> None:
-    followed = tomllib.loads((watched.directory / "gateways/node-1/config.toml").read_text())
+    their_config = (watched.directory / "gateways/node-1/config.toml").read_text()
+    (followed,) = re.findall(r'^peer = "(.*)"', their_config, re.MULTILINE)
     client, peer, admin = (f"127.0.0.1:{port}" for port in free_ports(3))
     config = watched.directory / "standby.toml"
     config.write_text(f"""
@@ -91,7 +91,7 @@ def start_standby(watched: WatchedCluster) -> None:
         client.listen = '{client}'
         peer.listen = '{peer}'
         admin.listen = '{admin}'
-        cluster.standby_of = '{followed["peer"]["listen"]}'
+        cluster.standby_of = '{followed}'
     """)
     watched.start(watched.binary, "server", "--config", config)
 
