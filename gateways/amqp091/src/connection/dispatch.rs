@@ -21,9 +21,6 @@ use crate::codec::{FieldValue, Frame, Method, MethodId, Payload};
 use crate::error::{ReplyCode, ReplyError};
 use crate::limits::{CHANNELS_TOTAL_MAX, COMMAND_OVERHEAD_BYTES, CONTENT_GRACE};
 
-/// A client that writes so many frames at once does not wait for each answer. A publish has three.
-const STREAMING_FRAMES_MIN: usize = 8;
-
 pub(super) struct Dispatcher {
     connection: Arc<Connection>,
     /// The charges bound the commands that wait.
@@ -52,19 +49,11 @@ impl Dispatcher {
 
     pub(super) async fn read(&mut self, input: &mut Input) -> Result<Infallible, ConnectionEnd> {
         loop {
-            let mut frame_count = 0;
             while let Some((frame, bytes)) = input.next_frame()? {
-                frame_count += 1;
                 self.dispatch(frame, bytes).await?;
             }
             self.connection.output.wait_for_answer_room().await?;
             self.wait_for_input(input).await?;
-            if frame_count >= STREAMING_FRAMES_MIN
-                && let Some(end) = self.connection.gateway.batcher.read_rounds.end(self.received_at)
-            {
-                input.gather_until(end).await;
-                self.received_at = Instant::now();
-            }
         }
     }
 

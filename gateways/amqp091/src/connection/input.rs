@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use futures::FutureExt as _;
 use phalanx_gateway::Socket;
 use tokio::io::{AsyncReadExt as _, ReadHalf};
-use tokio::time::Instant;
 
 use super::ConnectionEnd;
 use crate::codec::{DecodeError, Frame, Method, MethodId, Payload};
@@ -16,8 +14,6 @@ use crate::limits::LOGIN_FRAME_BYTES_MAX;
 /// Room for one read, bytes. It follows the traffic, so that idle connections are small.
 const READ_BYTES_MIN: usize = 1024;
 const READ_BYTES_MAX: usize = 128 * 1024;
-/// So much is passed on without waiting for more, bytes.
-const GATHERED_BYTES: usize = 64 * 1024;
 
 pub(super) struct Input {
     socket: ReadHalf<Box<dyn Socket>>,
@@ -52,26 +48,6 @@ impl Input {
             }
             Err(error) => Err(error.into()),
         }
-    }
-
-    /// Adds what arrives until `end`. If the socket ends meanwhile, the next [`fill`](Self::fill) says so.
-    pub(super) async fn gather_until(&mut self, end: Instant) {
-        if self.fill_until_drained() {
-            tokio::time::sleep_until(end).await;
-            self.fill_until_drained();
-        }
-    }
-
-    /// Returns whether more is worth waiting for.
-    fn fill_until_drained(&mut self) -> bool {
-        while self.buffer.len() < GATHERED_BYTES {
-            match self.fill().now_or_never() {
-                Some(Ok(())) => {}
-                Some(Err(_)) => return false,
-                None => return true,
-            }
-        }
-        false
     }
 
     /// The next method of the handshake.

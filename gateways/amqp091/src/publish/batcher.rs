@@ -17,7 +17,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::publication::{Outcome, Publication};
-use super::read_rounds::ReadRounds;
 use super::target::Target;
 use crate::error::{ReplyCode, ReplyError};
 use crate::limits::{BATCH_BYTES, SENDING_BYTES_MAX, SENDING_BYTES_MIN};
@@ -84,19 +83,13 @@ impl Unsent {
 pub(crate) struct Batcher {
     waiting: KeyedBatcher<BatchKey, Unsent>,
     sending_bytes: Semaphore,
-    pub(crate) read_rounds: ReadRounds,
     shutdown: CancellationToken,
 }
 
 impl Batcher {
     pub(crate) fn new(shutdown: CancellationToken) -> Self {
         let sending_bytes = Semaphore::new(SENDING_BYTES_MAX);
-        Self {
-            waiting: KeyedBatcher::with_stripes(STRIPES),
-            sending_bytes,
-            read_rounds: ReadRounds::default(),
-            shutdown,
-        }
+        Self { waiting: KeyedBatcher::with_stripes(STRIPES), sending_bytes, shutdown }
     }
 
     /// Sends a message to a queue, and reports the outcome to the publication.
@@ -201,7 +194,6 @@ impl Batcher {
             let started = Instant::now();
             // Boxed, so that tasks that wait for a permit are small.
             let Err(error) = Box::pin(client.send_with_id(queue, messages, request_id)).await else {
-                self.read_rounds.note_call(batch.len(), started, Instant::now());
                 return Ok(());
             };
             drop(permit);

@@ -3,7 +3,6 @@
 mod batcher;
 mod direct_reply;
 mod publication;
-mod read_rounds;
 mod target;
 
 pub(crate) use batcher::{Batcher, Publisher};
