@@ -16,7 +16,7 @@ const LASTING_ROUNDS: usize = 6;
 const REST_ROUNDS: u64 = 360;
 /// The least gap between two shards that is worth a move. It must also be a third of the higher load.
 const GAP_MIN: u64 = 200;
-/// A queue with less than this part of its shard's load is not worth its pause.
+/// Queues that together have less than this part of their shard's load are not worth their pauses.
 const SHARE_DIVISOR: u64 = 200;
 
 #[derive(Default)]
@@ -90,12 +90,20 @@ impl Planner {
         let mut best = None;
         for (from, history) in &self.shards {
             let Some((load, _)) = history.range().filter(|(load, _)| *load >= GAP_MIN) else { continue };
+            let mut best_here = None;
+            let mut movable_load = 0_u64;
             for queue in history.movable.iter().filter(|queue| !self.resting.contains_key(&queue.uid)) {
                 let avoided = avoided(queue.uid);
                 let Some((other, to)) = destinations.iter().find(|(_, to)| !avoided.contains(to)) else {
                     continue;
                 };
-                best = best.max(gain(load, *other, queue.load).map(|gain| (gain, queue.uid, *from, *to)));
+                if let Some(gain) = gain(load, *other, queue.load) {
+                    movable_load += queue.load;
+                    best_here = best_here.max(Some((gain, queue.uid, *from, *to)));
+                }
+            }
+            if movable_load > load / SHARE_DIVISOR {
+                best = best.max(best_here);
             }
         }
         let (_, uid, from, to) = best?;
@@ -109,7 +117,7 @@ impl Planner {
 /// By how much a move lowers the higher of two loads; `None` if it is not worthwhile.
 fn gain(source: u64, destination: u64, queue: u64) -> Option<u64> {
     let gap = source.checked_sub(destination).filter(|gap| *gap >= GAP_MIN.max(source / 3))?;
-    (queue > source / SHARE_DIVISOR && queue <= gap / 3 * 2).then(|| queue.min(gap - queue))
+    (queue > 0 && queue <= gap / 3 * 2).then(|| queue.min(gap - queue))
 }
 
 #[cfg(test)]
@@ -142,6 +150,15 @@ mod tests {
         let mut layout = [(1, 1_000); 8];
         assert_eq!(balance(&mut Planner::default(), &mut layout, 2_000, &[]), 6);
         assert!(measure(&layout).iter().all(|shard| shard.load == 2_000), "{layout:?}");
+    }
+
+    #[test]
+    fn hundreds_of_equal_queues_spread_and_then_stay() {
+        let planner = &mut Planner::default();
+        let mut layout = [(1, 100); 240];
+        assert!(balance(planner, &mut layout, 1_500, &[]) <= 180);
+        assert!(measure(&layout).iter().all(|shard| shard.load >= 4_000), "{layout:?}");
+        assert_eq!(balance(planner, &mut layout, 500, &[]), 0);
     }
 
     #[test]
