@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use phalanx_raft::checkpoint::move_reader::{MoveJournal, MoveRows};
-use phalanx_state_machine::catalog::QueueState;
+use phalanx_state_machine::catalog::{Migration, QueueState};
 use phalanx_state_machine::command::{CommandKind, HandOver, HandOverStep, MoveStep, StepMove};
 use phalanx_state_machine::ids::QueueUid;
 use tokio::time::Instant;
@@ -19,8 +19,7 @@ use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::run_local;
 
-/// Time that the destination has for the last changes. Each further attempt gets as much more, so that a slow
-/// cluster can move queues, too.
+/// Time that the destination has for the last changes.
 const CLOSED_TIME: Duration = Duration::from_millis(600);
 /// A move is given up if the destination has not gained on the source for this long.
 const GAIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -100,9 +99,8 @@ impl<'a> Attempt<'a> {
         self.check_before_closing(&destination).await?;
         catch_up(journal, &mut destination).await?;
         let began = Instant::now();
-        let closing =
-            tokio::time::timeout(CLOSED_TIME * migration.attempts, self.close(journal, &mut destination));
-        closing.await.map_err(|_| "the last changes took too long".to_owned())??;
+        let closing = tokio::time::timeout(closed_time(migration), self.close(journal, &mut destination));
+        closing.await.map_err(|_| too_slow(migration))??;
         let closed_ms = began.elapsed().as_millis() as u64;
         let bytes = self.copied_bytes.load(Ordering::Relaxed);
         tracing::info!(
@@ -162,6 +160,17 @@ impl<'a> Attempt<'a> {
     }
 }
 
+/// An operator's move gets more time with each attempt, so that a slow cluster can move queues, too.
+fn closed_time(migration: Migration) -> Duration {
+    if migration.is_automatic { CLOSED_TIME } else { CLOSED_TIME * migration.attempts }
+}
+
+/// The balancer does not try again: for a waiting client, the pauses could add up.
+fn too_slow(migration: Migration) -> MoveFailure {
+    let why = "the last changes took too long".to_owned();
+    if migration.is_automatic { MoveFailure::Final(why) } else { MoveFailure::Interrupted(why) }
+}
+
 /// Sends changes until at most a page of them is left.
 async fn catch_up(journal: &MoveJournal, destination: &mut Destination<'_>) -> Result<(), MoveFailure> {
     let mut fewest = u64::MAX;
@@ -178,5 +187,20 @@ async fn catch_up(journal: &MoveJournal, destination: &mut Destination<'_>) -> R
         } else if gained.elapsed() > GAIN_TIMEOUT {
             return Err(MoveFailure::Final("it changes faster than the other shard can follow".to_owned()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_operators_move_may_pause_longer_or_again() {
+        let manual = Migration { attempts: 3, ..Migration::default() };
+        assert_eq!(closed_time(manual), CLOSED_TIME * 3);
+        assert!(matches!(too_slow(manual), MoveFailure::Interrupted(_)));
+        let automatic = Migration { is_automatic: true, ..manual };
+        assert_eq!(closed_time(automatic), CLOSED_TIME);
+        assert!(matches!(too_slow(automatic), MoveFailure::Final(_)));
     }
 }
