@@ -2,15 +2,21 @@
 
 use phalanx_state_machine::catalog::{Migration, QueueEntry};
 use phalanx_state_machine::command::{
-    BalanceAction, BalanceQueues, CatchUp, Command, CommandKind, JournalChange, JournalEntry, JournalResult,
-    JournalStep, JournalSubscription, JournalSweep, MoveProof, MoveStep, Purge, PutQueue, Send, StepMove,
-    Transaction,
+    BalanceAction, BalanceQueues, Bootstrap, CatchUp, Command, CommandKind, HandOver, HandOverStep,
+    JournalChange, JournalEntry, JournalResult, JournalStep, JournalSubscription, JournalSweep, MoveProof,
+    MoveStep, Purge, PutQueue, Send, StepMove, Transaction,
 };
-use phalanx_state_machine::rows::{CopyState, RestoreRow, SendResultRow};
+use phalanx_state_machine::machine::MachineKind;
+use phalanx_state_machine::rows::{CopyState, MigrationRow, RestoreRow, SendResultRow};
 
-use super::{bytes, check};
+use super::{bytes, check, from_hex, path};
+use crate::catalog::plan;
+use crate::support::{Driver, Rows};
 
-pub const NAMES: [&str; 6] = [
+pub const NAMES: [&str; 9] = [
+    "live-move-copy",
+    "row-migration-copying",
+    "catalog-header-balance",
     "command-catch-up",
     "command-balance-queues",
     "live-move-progress",
@@ -63,4 +69,29 @@ fn golden_journal() {
         "live-move-journal",
         &JournalEntry { now_ms: 13, level: 14, wall_offset_ms: -15, wall_stepped_ms: 16, steps },
     );
+}
+
+#[test]
+fn golden_copying() {
+    let step = HandOverStep::Copy.into();
+    check("live-move-copy", &HandOver { uid: 1, migration_id: 2, step, colocated: vec![3] });
+    check("row-migration-copying", &MigrationRow { migration_id: 2, phase: 4 });
+}
+
+/// The header's type is private, so the file has only these fields of the row.
+#[test]
+fn golden_balance_in_the_catalog_header() {
+    let mut driver = Driver::new(MachineKind::Catalog);
+    driver.one(CommandKind::Bootstrap(Bootstrap { level: 9, ..plan(3) }));
+    driver.one(CommandKind::BalanceQueues(BalanceAction::SwitchOff.into()));
+    let record = BalanceQueues { loads: [(2, 500)].into(), ..BalanceAction::RecordLoads.into() };
+    driver.one(CommandKind::BalanceQueues(record.clone()));
+    let mut stored = Rows::default();
+    stored.checkpoint(&mut driver.machine, true);
+    let old = from_hex(&std::fs::read_to_string(path("catalog-header-balance")).unwrap());
+    assert!(stored.rows.values().any(|row| row.ends_with(&old)));
+    let loaded = stored.load(MachineKind::Catalog).unwrap();
+    let catalog = loaded.catalog_state().unwrap();
+    assert!(!catalog.balances_queues());
+    assert_eq!(catalog.shard_loads(), &record.loads);
 }

@@ -10,7 +10,7 @@ use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::{Journal, MachineKind};
 use phalanx_state_machine::reply::{Rejection, Reply};
 use phalanx_state_machine::restore::migrated_row;
-use phalanx_state_machine::rows::{Table, queue_row_key, queue_row_range};
+use phalanx_state_machine::rows::{MigrationRow, Table, migration_key, queue_row_key, queue_row_range};
 
 use crate::catalog::invalid;
 use crate::moves::{SeedOnPanic, close, hand_over};
@@ -217,5 +217,7 @@ fn the_next_attempt_reopens_what_the_last_one_has_closed() {
     assert_eq!(source.one(hand_over(QUEUE, 500, HandOverStep::Copy)), Reply::Done);
     assert!(matches!(source.one(workload::send_body(b"late")), Reply::Sent(_)));
     moving.stored.checkpoint(&mut source.machine, true);
+    let row: MigrationRow = prost::Message::decode(&moving.stored.rows[&migration_key(QUEUE)][..]).unwrap();
+    assert_eq!(row, MigrationRow { migration_id: 500, phase: 4 });
     assert_eq!(moving.stored.load(MachineKind::Shard(1)).unwrap().digest(), source.machine.digest());
 }
