@@ -3,6 +3,7 @@
 mod cluster;
 mod committer;
 mod copies;
+mod feature_level;
 mod leadership;
 mod quarantine;
 mod replication;
