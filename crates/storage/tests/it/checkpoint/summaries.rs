@@ -2,13 +2,16 @@
 
 use std::fs;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use phalanx_storage::Error;
-use phalanx_storage::checkpoint::{CheckpointItem, Engine, MemoryEngine, NewSummary, ReplicaCheckpoint};
+use phalanx_storage::checkpoint::{
+    CheckpointItem, Engine, MemoryEngine, NewSummary, ReplicaCheckpoint, open_redb,
+};
 
-use super::value_log::{body, files, fill, open, remove, tidy};
+use super::value_log::{body, files, fill, open, remove, tidy, with_small_files};
 use super::{all_rows, fields, put};
 
 fn key(number: u16) -> Bytes {
@@ -106,10 +109,20 @@ fn a_row_that_vanishes_under_a_summary_is_found_after_the_start() {
 
 #[test]
 fn values_that_a_start_has_not_counted_keep_their_files_and_give_them_back() {
+    check_uncounted_values(open);
+}
+
+#[test]
+fn redb_starts_from_summaries_and_keeps_the_files_under_them() {
+    check_uncounted_values(|dir| with_small_files(open_redb(dir).unwrap()));
+}
+
+fn check_uncounted_values(open: fn(&Path) -> Arc<dyn Engine>) {
     let dir = tempfile::tempdir().unwrap();
     drop(summarized(&open(dir.path())));
     let engine = open(dir.path());
-    let (checkpoint, _) = start(&engine).unwrap();
+    let (checkpoint, read) = start(&engine).unwrap();
+    assert_eq!(read, "0 1 [2] [5] 29");
     // The first file keeps only values that the start has counted, and the second only others.
     remove(&checkpoint, 2..10);
     let replaced = (20..30).map(|number| put(key(number), body(0))).collect();

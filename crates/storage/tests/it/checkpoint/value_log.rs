@@ -15,7 +15,10 @@ const PAGE_BYTES: u64 = 10_000;
 const PAGES_PER_FILE: u16 = 10;
 
 pub(super) fn open(dir: &Path) -> Arc<dyn Engine> {
-    let engine = open_sled(dir).unwrap();
+    with_small_files(open_sled(dir).unwrap())
+}
+
+pub(super) fn with_small_files(engine: Arc<dyn Engine>) -> Arc<dyn Engine> {
     engine.enable_value_log(PAGE_BYTES * u64::from(PAGES_PER_FILE));
     engine
 }
