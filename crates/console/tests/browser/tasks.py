@@ -86,11 +86,14 @@ def what_does_it_say(hand, shop):
 
 
 def send_back(hand, shop):
-    """Send back what failed, 100 a second"""
+    """Send back what failed, at a limited rate"""
     shop.failed_before = shop.info("failed")["ready"]
     hand.link("Dead letters", "nav.side")
     hand.link("Send back …")
     hand.sees("phalanx queue move failed --servers [\\d.:]+ --namespace shop --back --rate 100")
+    # At that rate, the job could end before `stop_it`. At this one, it outlasts all time limits on the way there.
+    hand.page.get_by_label("Messages a second").fill("1")
+    hand.sees(r"--back --rate 1(?!\d)")
     hand.button(f"Send back {shop.failed_before:,} messages")
     hand.sees(rf"Sending back from failed[1-9][\d,]* of {shop.failed_before:,}", "#jobs")
 
