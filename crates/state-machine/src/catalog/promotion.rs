@@ -3,7 +3,7 @@
 use super::rows::HeaderRow;
 use super::{Catalog, QueueEntry, QueueState};
 use crate::command::DeleteQueue;
-use crate::ids::replica_slot;
+use crate::ids::{CATALOG, replica_slot};
 use crate::promotion::{Promotion, QueueCorrection};
 
 /// More changes of records than the first region can have made unseen.
@@ -13,11 +13,13 @@ impl Catalog {
     pub(crate) fn promote(&mut self, promotion: &Promotion) {
         let cluster = &promotion.cluster;
         let replicas = cluster.groups.iter().flat_map(|row| &row.replicas);
+        let shards = cluster.groups.iter().filter(|row| row.group != CATALOG);
+        let replica_count = shards.map(|row| row.replicas.len()).fold(self.replicas_per_shard(), usize::max);
         self.replace_header(&HeaderRow {
             cluster: Some(cluster.cluster),
             last_uid: promotion.last_uid,
             last_slot: replicas.map(|row| replica_slot(row.replica)).fold(self.last_slot(), u64::max),
-            replicas_per_shard: self.replicas_per_shard() as u32,
+            replicas_per_shard: replica_count as u32,
             balancing: false,
             restore: self.restore.filter(|range| range.done),
             ..self.header()

@@ -365,3 +365,18 @@ fn a_token_of_the_first_region_settles_nothing_not_even_late_and_new_ones_are_hi
     driver.one(CommandKind::Settle(Settle { uid: 1, consumer: id(1), items: vec![ack] }));
     assert!(receive(&mut driver, 2).token > old + promotion::TOKENS_PER_EPOCH);
 }
+
+#[test]
+fn shards_are_to_have_as_many_replicas_as_the_region_with_more() {
+    let with_replicas = |count: usize| {
+        let mut cluster = plan(SHARDS);
+        cluster.groups.iter_mut().skip(1).for_each(|row| row.replicas.truncate(count));
+        cluster
+    };
+    for (first, standby, expected) in [(1, 3, 3), (3, 1, 3), (1, 1, 1)] {
+        let mut driver = Driver::new(MachineKind::Catalog);
+        assert_eq!(driver.one(CommandKind::Bootstrap(with_replicas(first))), Reply::Done);
+        driver.machine.promote(&Promotion { cluster: with_replicas(standby), ..Promotion::default() });
+        assert_eq!(driver.machine.catalog_state().unwrap().replicas_per_shard(), expected);
+    }
+}
