@@ -9,7 +9,7 @@ use phalanx_proto::raft::v1::{
 };
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::Catalog;
-use phalanx_state_machine::command::NodeState;
+use phalanx_state_machine::command::{GroupRow, NodeState};
 use phalanx_state_machine::ids::{CATALOG, NodeId, RaftGroupId};
 use phalanx_state_machine::machine::Machine;
 use phalanx_state_machine::promotion::{self, Inventory, Promotion, ShardLosses};
@@ -80,6 +80,11 @@ pub(super) fn check_majorities(state: &StandbyState, survey: &Survey) -> Result<
     Ok(())
 }
 
+/// On how many nodes the first region keeps a message. A shard has more for a while when a replica moves.
+fn lasting_replica_count<'a>(shards: impl Iterator<Item = &'a GroupRow>, wanted: usize) -> usize {
+    shards.map(|row| row.replicas.len()).max().unwrap_or(0).min(wanted)
+}
+
 /// What only force overrides.
 fn objections(state: &StandbyState, survey: &Survey) -> Vec<String> {
     let mut objections = Vec::new();
@@ -94,7 +99,7 @@ fn objections(state: &StandbyState, survey: &Survey) -> Vec<String> {
         let shards = || catalog.groups().filter(|row| row.group != CATALOG && row.is_open());
         let empty = shards().filter(|row| furthest.get(&row.group).is_none_or(|best| best.next_index == 0));
         objections.extend(empty.map(|row| format!("no standby has an open copy of shard {}", row.group)));
-        let promised = shards().map(|row| row.replicas.len()).max().unwrap_or(0);
+        let promised = lasting_replica_count(shards(), catalog.replicas_per_shard());
         if replica_count < promised {
             objections.push(format!("messages would be kept on {replica_count} nodes instead of {promised}"));
         }
@@ -224,5 +229,20 @@ fn new_plan(state: &StandbyState, survey: &Survey) -> WirePlan {
         nodes: nodes.collect(),
         groups: groups.collect(),
         level: state.read_catalog(Catalog::level).unwrap_or(0),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use phalanx_state_machine::command::ReplicaRow;
+
+    use super::*;
+
+    #[test]
+    fn a_replica_that_moves_is_not_counted_twice() {
+        for (placed, expected) in [(1, 1), (3, 3), (4, 3)] {
+            let shard = GroupRow { replicas: vec![ReplicaRow::default(); placed], ..GroupRow::default() };
+            assert_eq!(lasting_replica_count(std::iter::once(&shard), 3), expected);
+        }
     }
 }
