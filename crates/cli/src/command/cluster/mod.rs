@@ -55,13 +55,14 @@ pub async fn run(command: ClusterCommand, common: &CommonArgs) -> Outcome {
         _ => {}
     }
     let mut destination = ClusterConnection::of(common)?;
-    if matches!(command, ClusterCommand::Status(StatusArgs { wait: true })) && common.timeout.is_none() {
+    let wait = matches!(command, ClusterCommand::Status(StatusArgs { wait: true }));
+    if wait && common.timeout.is_none() {
         destination.when_absent = WhenAbsent::NoteAndWait;
     }
     let admin = tokio::select! {
         biased;
         client = connect_to(destination) => client?.admin(),
-        shown = standby::show_own_status(common), if matches!(command, ClusterCommand::Status(_)) => {
+        shown = standby::show_own_status(wait, common), if matches!(command, ClusterCommand::Status(_)) => {
             return shown;
         }
     };

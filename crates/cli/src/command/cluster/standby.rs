@@ -1,5 +1,7 @@
 //! The commands about a standby region: its part of `cluster status`, `promote` and `forget-standby`.
 
+use std::time::Duration;
+
 use phalanx_client::{Admin, PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
 use phalanx_terminal::messages::partitions::time_text;
 use phalanx_terminal::messages::print::unix_ms;
@@ -17,18 +19,36 @@ fn admin(common: &CommonArgs) -> Result<Admin, Failure> {
 }
 
 /// Shows the status of a standby. Never returns if the server is none.
-pub(super) async fn show_own_status(common: &CommonArgs) -> Outcome {
-    let Some(standbys) = admin(common)?.standbys().await.ok().filter(|found| found.is_standby) else {
-        return std::future::pending().await;
+pub(super) async fn show_own_status(wait: bool, common: &CommonArgs) -> Outcome {
+    let admin = admin(common)?;
+    let mut last_note = String::new();
+    let standbys = loop {
+        let Some(standbys) = admin.standbys().await.ok().filter(|found| found.is_standby) else {
+            return std::future::pending().await;
+        };
+        let why = awaited(standbys.nodes.iter().map(|node| (node.node, node.lag)));
+        let Some(why) = why.filter(|_| wait) else { break standbys };
+        report_progress(&mut last_note, why);
+        tokio::time::sleep(POLL_PAUSE).await;
     };
     let cluster = standbys.cluster_id.map(|id| id.to_string());
     let all =
         json!({ "standby_of": cluster, "standbys": nodes_json(&standbys), "problems": standbys.problems });
-    show(common.output, &all, || {
-        let of =
-            cluster.as_ref().map_or("a cluster that it has not reached".into(), |id| format!("cluster {id}"));
-        format!("this node is a standby of {of}\n{}{}", nodes_text(&standbys), standbys.problems.join("\n"))
-    })
+    show(common.output, &all, || own_text(&standbys))
+}
+
+fn own_text(standbys: &Standbys) -> String {
+    let of =
+        standbys.cluster_id.map_or("a cluster that it has not reached".into(), |id| format!("cluster {id}"));
+    let mut lines = vec![format!("this node is a standby of {of}\n{}", nodes_text(standbys))];
+    lines.extend(standbys.problems.iter().cloned());
+    lines.join("\n")
+}
+
+/// What `--wait` waits for, given the id and the lag of each standby.
+fn awaited(lags: impl IntoIterator<Item = (u64, Option<Duration>)>) -> Option<String> {
+    let (node, _) = lags.into_iter().find(|(_, lag)| lag.is_none())?;
+    Some(format!("standby {node} does not answer, or has no whole copy yet"))
 }
 
 pub(super) fn nodes_json(standbys: &Standbys) -> Vec<Value> {
@@ -128,4 +148,23 @@ fn report_text(promotion: &Promotion) -> String {
         None => "nothing was changed".to_owned(),
     });
     lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn status_waits_for_a_standby_without_a_copy() {
+        assert!(awaited([(1, Some(Duration::ZERO)), (2, None)]).unwrap().starts_with("standby 2 "));
+        assert_eq!(awaited([(1, Some(Duration::ZERO))]), None);
+    }
+
+    #[test]
+    fn a_line_break_parts_the_table_from_the_problems() {
+        let mut standbys = Standbys::default();
+        let without = own_text(&standbys);
+        standbys.problems.push("the disk is full".to_owned());
+        assert_eq!(own_text(&standbys), format!("{without}\nthe disk is full"));
+    }
 }
