@@ -19,7 +19,7 @@ use std::collections::VecDeque;
 
 /// A batch of up to this share of the cache of bodies bypasses the page cache. The entries of larger ones may
 /// leave that cache before they are applied and replicated, and would then be read from the disk.
-const DIRECT_CACHE_DIVISOR: usize = 8;
+const DIRECT_CACHE_DIVISOR: usize = 2;
 /// A sparse segment is left once this share of it is written.
 const SPARSE_FILL_DIVISOR: u64 = 64;
 
