@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
+use super::split_value::{SplitValue, map_values};
 use crate::Error;
 use crate::fail_point::FailPoint;
 
@@ -41,6 +42,14 @@ pub trait Engine: Send + Sync + 'static {
     /// # Errors
     /// [`Error::DiskFull`] when nothing was applied for lack of space; [`Error::Engine`].
     fn write(&self, batch: Vec<(Vec<u8>, Option<Bytes>)>) -> Result<(), Error>;
+
+    /// As [`Engine::write`]. An engine with a value log saves a copy of each large value.
+    ///
+    /// # Errors
+    /// As [`Engine::write`].
+    fn write_split(&self, batch: Vec<(Vec<u8>, Option<SplitValue>)>) -> Result<(), Error> {
+        self.write(map_values(batch, SplitValue::join))
+    }
 
     /// Makes all batches durable.
     ///

@@ -6,7 +6,7 @@
 //! A row longer than [`PIECE_BYTES_MAX`] is split into pieces under keys of their own. Each piece says how
 //! many there are.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{BufMut as _, Bytes};
 
 use crate::Error;
 use crate::format::Fields;
@@ -30,12 +30,17 @@ pub(super) fn crc(key: &[u8], pieces: u16, payload: &[u8]) -> u32 {
 
 /// Frames one piece of a row that has `pieces` of them.
 pub(super) fn encode(key: &[u8], pieces: u16, payload: &[u8]) -> Bytes {
-    let mut framed = BytesMut::with_capacity(HEAD_BYTES + payload.len());
-    framed.put_u8(VERSION);
-    framed.put_u32_le(crc(key, pieces, payload));
-    framed.put_u16_le(pieces);
-    framed.put_slice(payload);
-    framed.freeze()
+    [&head(key, pieces, payload), payload].concat().into()
+}
+
+/// What goes before the payload.
+pub(super) fn head(key: &[u8], pieces: u16, payload: &[u8]) -> [u8; HEAD_BYTES] {
+    let mut head = [0; HEAD_BYTES];
+    let mut fields = &mut head[..];
+    fields.put_u8(VERSION);
+    fields.put_u32_le(crc(key, pieces, payload));
+    fields.put_u16_le(pieces);
+    head
 }
 
 /// Number of pieces and payload of a framed value.

@@ -121,7 +121,7 @@ impl CheckpointInstall {
         }
         let engine = &self.inner.engine;
         engine.hit_fail_point(FailPoint::new(WriteKind::Install, WriteStep::Before))?;
-        engine.write(batch)?;
+        engine.write_split(batch)?;
         engine.hit_fail_point(FailPoint::new(WriteKind::Install, WriteStep::Written))?;
         self.manifest = manifest;
         Ok(())

@@ -93,14 +93,18 @@ impl Manifest {
 
     /// Adds a stored pair to the totals.
     pub(super) fn add(&mut self, key: &[u8], framed: &[u8]) {
-        self.row_bytes = self.row_bytes.wrapping_add((key.len() + framed.len()) as u64);
-        self.row_digest = self.row_digest.wrapping_add(frame::fingerprint(framed, framed.len()));
+        self.add_by_start(key, framed, framed.len());
+    }
+
+    /// As [`Self::add`], for a value of `bytes` that begins with `start`.
+    pub(super) fn add_by_start(&mut self, key: &[u8], start: &[u8], bytes: usize) {
+        self.row_bytes = self.row_bytes.wrapping_add((key.len() + bytes) as u64);
+        self.row_digest = self.row_digest.wrapping_add(frame::fingerprint(start, bytes));
     }
 
     /// As [`Self::add`], for a pair that is stored already.
     pub(super) fn add_head(&mut self, key: &[u8], head: &ValueHead) {
-        self.row_bytes = self.row_bytes.wrapping_add((key.len() + head.bytes) as u64);
-        self.row_digest = self.row_digest.wrapping_add(frame::fingerprint(&head.start, head.bytes));
+        self.add_by_start(key, &head.start, head.bytes);
     }
 
     /// Subtracts a stored pair from the totals.

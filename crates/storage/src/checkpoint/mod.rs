@@ -1,4 +1,4 @@
-//! Checkpoints: the state of each replica's state machine, at most a second old, as rows of a key-value
+//! Checkpoints: the state of each replica's state machine, some seconds old at most, as rows of a key-value
 //! engine.
 //!
 //! The engine is not trusted. Each row carries a checksum over its key and value. Each batch carries a
@@ -24,6 +24,7 @@ mod rows;
 mod scratch;
 mod sled_engine;
 mod space_reserve;
+mod split_value;
 mod store_maintenance;
 mod stream;
 mod summaries;
@@ -43,6 +44,7 @@ pub use redb_engine::open_redb;
 pub use replica::ReplicaCheckpoint;
 pub use scratch::ScratchRows;
 pub use sled_engine::{SledOptions, open_sled, open_sled_with};
+pub use split_value::SplitValue;
 pub use store_maintenance::{QuarantinedStore, maintain, open_or_quarantine, quarantine};
 pub use stream::RowStream;
 pub use summaries::{NewSummary, SummaryCheck};

@@ -184,12 +184,12 @@ impl ReplicaCheckpoint {
             inner.change_row(&mut manifest, key, value.as_ref(), &mut batch)?;
             inner.summaries.lock().invalidate(key);
         }
-        batch.push((keyspace::manifest(inner.replica), Some(manifest.encode(inner.replica))));
+        batch.push((keyspace::manifest(inner.replica), Some(manifest.encode(inner.replica).into())));
         inner.save_for_streams(&rows)?;
         reached(WriteStep::Before)?;
         {
             let _no_reads = inner.pinned.lock();
-            inner.write(batch)?;
+            inner.write_split(batch)?;
         }
         reached(WriteStep::Written)?;
         inner.engine.flush()?;

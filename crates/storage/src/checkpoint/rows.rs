@@ -16,6 +16,7 @@ use super::frame::{self, PIECE_BYTES_MAX};
 use super::garbage::Garbage;
 use super::manifest::Manifest;
 use super::pins::Pins;
+use super::split_value::{SplitBatch, SplitValue};
 use super::summary_set::SummarySet;
 
 /// Stored pairs read in one step of a scan.
@@ -79,7 +80,7 @@ impl ReplicaRows {
         manifest: &mut Manifest,
         key: &[u8],
         value: Option<&Bytes>,
-        batch: &mut Batch,
+        batch: &mut SplitBatch,
     ) -> Result<(), Error> {
         let generation = manifest.generation;
         let before = self.subtract_row(manifest, key)?;
@@ -91,10 +92,11 @@ impl ReplicaRows {
             })?;
             for piece in 0..pieces {
                 let from = usize::from(piece) * PIECE_BYTES_MAX;
-                let payload = &value[from..value.len().min(from + PIECE_BYTES_MAX)];
+                let payload = value.slice(from..value.len().min(from + PIECE_BYTES_MAX));
                 let stored_key = keyspace::row(self.replica, generation, key, piece);
-                let framed = frame::encode(&stored_key, pieces, payload);
-                manifest.add(&stored_key, &framed);
+                let head = frame::head(&stored_key, pieces, &payload);
+                let framed = SplitValue::new(head, payload);
+                manifest.add_by_start(&stored_key, &head, framed.len());
                 batch.push((stored_key, Some(framed)));
             }
             manifest.row_count += 1;

@@ -51,7 +51,7 @@ impl ScratchRows {
         for (key, value) in rows {
             self.inner.change_row(&mut totals, &prefixed(key), value.as_ref(), &mut batch)?;
         }
-        self.inner.engine.write(batch)?;
+        self.inner.engine.write_split(batch)?;
         self.totals = totals;
         Ok(())
     }

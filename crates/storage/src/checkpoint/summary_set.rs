@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::engine::Engine;
 use super::rows::{Batch, ReplicaRows};
+use super::split_value::{SplitBatch, SplitValue, map_values};
 use super::store_maintenance::for_each_head;
 use crate::Error;
 use crate::keyspace::SummaryKey;
@@ -76,10 +77,14 @@ impl SummarySet {
 
 impl ReplicaRows {
     /// Writes a batch, and deletes the obsolete summaries with it. The caller holds the writer lock.
-    pub(super) fn write(&self, mut batch: Batch) -> Result<(), Error> {
+    pub(super) fn write(&self, batch: Batch) -> Result<(), Error> {
+        self.write_split(map_values(batch, SplitValue::from))
+    }
+
+    pub(super) fn write_split(&self, mut batch: SplitBatch) -> Result<(), Error> {
         // They go first, because the batch may have a new summary under the same key.
         batch.splice(..0, self.summaries.lock().obsolete.iter().map(|key| (key.clone(), None)));
-        self.engine.write(batch)?;
+        self.engine.write_split(batch)?;
         self.summaries.lock().obsolete = Vec::new();
         Ok(())
     }

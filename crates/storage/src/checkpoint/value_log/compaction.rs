@@ -115,10 +115,10 @@ impl ValueLogEngine {
         let pairs = self.tree.scan(from, keyspace::ALL_KEYS.1, STEP_PAIRS, STEP_BYTES)?;
         let next_key = pairs.last().map(|(key, _)| [&key[..], &[0]].concat());
         // A pointer would vouch for a damaged value.
-        let misplaced = pairs
-            .into_iter()
-            .filter(|(key, stored)| self.belongs_in_log(key, stored) && frame::decode(key, stored).is_ok());
-        let moved: Vec<_> = misplaced.map(|(key, stored)| (key, Some(stored))).collect();
+        let misplaced = pairs.into_iter().filter(|(key, stored)| {
+            self.belongs_in_log(key, stored.len()) && frame::decode(key, stored).is_ok()
+        });
+        let moved: Vec<_> = misplaced.map(|(key, stored)| (key, Some(stored.into()))).collect();
         if !moved.is_empty() {
             self.write_locked(&mut writes, moved)?;
         }
@@ -140,7 +140,9 @@ impl ValueLogEngine {
             {
                 bytes += pointer.bytes as usize;
                 match reader.read(pointer) {
-                    Ok(value) if value.starts_with(&pointer.start) => moved.push((key.clone(), Some(value))),
+                    Ok(value) if value.starts_with(&pointer.start) => {
+                        moved.push((key.clone(), Some(value.into())))
+                    }
                     // A new pointer would vouch for the damage.
                     outcome => {
                         let path = file_path(&self.dir, pointer.file);

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use phalanx_canary::Canary;
 
 use super::disk::{AppendFile, BLOCK_BYTES, ValueDisk};
 use super::pointer::ValuePointer;
 use crate::Error;
+use crate::checkpoint::split_value::SplitValue;
 
 const EXTENSION: &str = ".values";
 /// The newest file is closed early if none of it is needed and it has this share of a whole one.
@@ -59,7 +59,7 @@ impl ValueFiles {
     }
 
     /// Writes values one after the other, durably. They count as live from now on.
-    pub(super) fn append(&mut self, values: &[&Bytes]) -> Result<Vec<ValuePointer>, Error> {
+    pub(super) fn append(&mut self, values: &[&SplitValue]) -> Result<Vec<ValuePointer>, Error> {
         let appended = self.write_and_sync(values);
         match &appended {
             Ok(pointers) => pointers.iter().for_each(|pointer| self.add_live(*pointer)),
@@ -73,18 +73,18 @@ impl ValueFiles {
         self.sync_failure.clone().map_or(Ok(()), |why| Err(Error::SyncFailed { why }))
     }
 
-    fn write_and_sync(&mut self, values: &[&Bytes]) -> Result<Vec<ValuePointer>, Error> {
+    fn write_and_sync(&mut self, values: &[&SplitValue]) -> Result<Vec<ValuePointer>, Error> {
         let active = match self.active.take() {
             Some(active) => active,
             None => self.create()?,
         };
         let &mut ActiveFile { number, ref file } = self.active.insert(active);
         let mut offset = self.usage[&number].bytes.next_multiple_of(BLOCK_BYTES);
-        let parts: Vec<&[u8]> = values.iter().map(|value| &value[..]).collect();
+        let parts: Vec<&[u8]> = values.iter().flat_map(|value| value.parts()).collect();
         file.write(offset, &parts)?;
         let mut pointers = Vec::with_capacity(values.len());
         for value in values {
-            let start = value.first_chunk().copied().unwrap_or_default();
+            let start = value.start();
             pointers.push(ValuePointer { file: number, offset, bytes: value.len() as u32, start });
             offset += value.len() as u64;
         }

@@ -34,7 +34,8 @@ use self::pointer::{ValuePointer, head_of};
 use self::reader::ValueReader;
 use super::engine::{Engine, StoreCondition, ValueHead};
 use super::rewriting_engine::{OpenStore, RewritingEngine};
-use super::rows::{Batch, batch_bytes};
+use super::rows::Batch;
+use super::split_value::{SplitBatch, SplitValue, map_values};
 use super::store_maintenance::quarantine;
 use crate::fail_point::FailPoint;
 use crate::{Error, keyspace};
@@ -147,18 +148,19 @@ impl ValueLogEngine {
         Some(self.file_bytes_max.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
     }
 
-    fn belongs_in_log(&self, key: &[u8], value: &Bytes) -> bool {
+    fn belongs_in_log(&self, key: &[u8], value_bytes: usize) -> bool {
         let is_cold = || Some(self.is_cold.get()?(&keyspace::row_key(key)?));
-        self.limits.is_large(value)
-            || (COLD_VALUE_BYTES_MIN..VALUE_BYTES_MIN).contains(&value.len()) && is_cold() == Some(true)
+        self.limits.is_large(value_bytes)
+            || (COLD_VALUE_BYTES_MIN..VALUE_BYTES_MIN).contains(&value_bytes) && is_cold() == Some(true)
     }
 
-    fn write_locked(&self, writes: &mut WriteState, batch: Batch) -> Result<(), Error> {
+    fn write_locked(&self, writes: &mut WriteState, batch: SplitBatch) -> Result<(), Error> {
         let WriteState { files, uncounted, .. } = writes;
         files.check_syncs()?;
-        let batch_bytes = batch_bytes(&batch);
+        let sizes = batch.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, SplitValue::len));
+        let batch_bytes = sizes.sum::<usize>() as u64;
         // A key that came twice would have its old value counted out twice.
-        let mut changes: Changes = batch.into_iter().collect();
+        let mut changes: BTreeMap<Vec<u8>, Option<SplitValue>> = batch.into_iter().collect();
         let has_summary =
             changes.iter().any(|(key, value)| key.starts_with(keyspace::SUMMARIES.0) && value.is_some());
         if has_summary && self.file_bytes_max().is_none() {
@@ -176,16 +178,17 @@ impl ValueLogEngine {
             }
         }
         let values = changes.iter_mut().filter_map(|(key, value)| Some((key, value.as_mut()?)));
-        let for_log: Vec<_> = values.filter(|(key, value)| self.belongs_in_log(key, value)).collect();
+        let for_log: Vec<_> = values.filter(|(key, value)| self.belongs_in_log(key, value.len())).collect();
         if self.file_bytes_max().is_some() && !for_log.is_empty() {
             // Space that the values take is lost if the tree then finds none, and acknowledgements need it.
             if self.disk.has_space_for(TREE_HEADROOM_BYTES + 2 * batch_bytes) {
                 append_values(files, for_log)?;
                 self.log_bytes.store(files.bytes(), Ordering::Relaxed);
-            } else if for_log.iter().any(|(_, value)| self.limits.is_large(value)) {
+            } else if for_log.iter().any(|(_, value)| self.limits.is_large(value.len())) {
                 return Err(Error::DiskFull { path: self.dir.clone() });
             }
         }
+        let mut changes: Changes = map_values(changes, SplitValue::join);
         let mut added_bytes = 0;
         for (key, stored) in changes.iter().filter_map(|(key, stored)| Some((key, stored.as_ref()?))) {
             if uncounted.contains(key) {
@@ -211,22 +214,26 @@ fn pair_bytes(key: &[u8], stored: &[u8]) -> u64 {
 }
 
 impl ValueLogLimits {
-    fn is_large(self, value: &Bytes) -> bool {
-        (self.value_bytes_min..=u32::MAX as usize).contains(&value.len())
+    fn is_large(self, value_bytes: usize) -> bool {
+        (self.value_bytes_min..=u32::MAX as usize).contains(&value_bytes)
     }
 }
 
 /// Appends values to the log, and puts their pointers in their place.
-fn append_values(files: &mut ValueFiles, pairs: Vec<(&Vec<u8>, &mut Bytes)>) -> Result<(), Error> {
+fn append_values(files: &mut ValueFiles, pairs: Vec<(&Vec<u8>, &mut SplitValue)>) -> Result<(), Error> {
     let pointers = files.append(&pairs.iter().map(|(_, value)| &**value).collect::<Vec<_>>())?;
     for ((key, value), pointer) in pairs.into_iter().zip(pointers) {
-        *value = pointer.encode(key);
+        *value = pointer.encode(key).into();
     }
     Ok(())
 }
 
 impl Engine for ValueLogEngine {
     fn write(&self, batch: Batch) -> Result<(), Error> {
+        self.write_split(map_values(batch, SplitValue::from))
+    }
+
+    fn write_split(&self, batch: SplitBatch) -> Result<(), Error> {
         self.write_locked(&mut self.writes.lock(), batch)
     }
 

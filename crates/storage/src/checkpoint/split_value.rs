@@ -1,0 +1,55 @@
+//! A value on its way to the engine, whose head is not yet joined to its payload.
+//!
+//! Joining them copies every body into new memory. The value log writes both from where they are.
+
+use bytes::Bytes;
+
+use super::frame::HEAD_BYTES;
+
+/// Changes of stored pairs; `None` deletes.
+pub(super) type SplitBatch = Vec<(Vec<u8>, Option<SplitValue>)>;
+
+/// See [`Engine::write_split`](super::Engine::write_split).
+#[derive(Clone, Debug)]
+pub struct SplitValue {
+    head: Option<[u8; HEAD_BYTES]>,
+    rest: Bytes,
+}
+
+impl From<Bytes> for SplitValue {
+    fn from(whole: Bytes) -> Self {
+        Self { head: None, rest: whole }
+    }
+}
+
+impl SplitValue {
+    pub(super) fn new(head: [u8; HEAD_BYTES], payload: Bytes) -> Self {
+        Self { head: Some(head), rest: payload }
+    }
+
+    pub(super) fn parts(&self) -> [&[u8]; 2] {
+        [self.head.as_slice().as_flattened(), &self.rest]
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.parts()[0].len() + self.rest.len()
+    }
+
+    /// The first bytes, filled up with zeros.
+    pub(super) fn start<const BYTES: usize>(&self) -> [u8; BYTES] {
+        let mut bytes = self.parts().into_iter().flatten().copied();
+        std::array::from_fn(|_| bytes.next().unwrap_or(0))
+    }
+
+    pub(super) fn join(self) -> Bytes {
+        if self.head.is_some() { self.parts().concat().into() } else { self.rest }
+    }
+}
+
+/// Turns the values of a batch from one form into the other.
+pub(super) fn map_values<Old, New, Pairs: FromIterator<(Vec<u8>, Option<New>)>>(
+    pairs: impl IntoIterator<Item = (Vec<u8>, Option<Old>)>,
+    convert: impl Fn(Old) -> New,
+) -> Pairs {
+    pairs.into_iter().map(|(key, value)| (key, value.map(&convert))).collect()
+}
