@@ -81,6 +81,10 @@ impl GroupBacklog {
         bytes.load(Ordering::Relaxed).saturating_sub(half) as f64 / half as f64
     }
 
+    pub(crate) fn slows_sends(&self) -> bool {
+        self.fullness() > 0.0
+    }
+
     /// The group is closed: even if a reference to it remains, it must not slow down the others.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Relaxed);

@@ -9,6 +9,7 @@ pub mod payload_budget;
 pub mod read_back;
 pub mod reader;
 pub mod replica_maintenance;
+mod schedule;
 pub mod store_gc;
 #[cfg(test)]
 pub mod tests;

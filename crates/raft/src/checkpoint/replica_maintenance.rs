@@ -13,6 +13,7 @@ use phalanx_state_machine::machine::Machine;
 use phalanx_storage::checkpoint::VALUE_FILE_BYTES;
 use tokio::time::Instant;
 
+use super::schedule::UnwrittenChanges;
 use crate::blocking;
 use crate::group::Group;
 use crate::groups::Groups;
@@ -24,9 +25,16 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The same for a sleeping group that had nothing to do, unless [`call_sleepers`] calls it.
 const ASLEEP_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
+/// An applied entry, and when it was first seen.
+struct SeenEntry {
+    index: Option<u64>,
+    at: Instant,
+}
+
 /// Runs until the group stops or its storage fails, which has been reported then.
 pub(crate) async fn run(group: Arc<Group>) {
     let mut last_checkpoint = Instant::now();
+    let mut last_entry = SeenEntry { index: None, at: last_checkpoint };
     let mut is_done = false;
     loop {
         tokio::select! {
@@ -41,7 +49,7 @@ pub(crate) async fn run(group: Arc<Group>) {
             group.context.engine.enable_value_log(VALUE_FILE_BYTES);
         }
         let is_pinning = pinned_index(&group).is_some();
-        if is_pinning || is_due(&group, last_checkpoint) {
+        if is_pinning || is_due(&group, last_checkpoint, &mut last_entry) {
             last_checkpoint = Instant::now();
             // After damage, checkpoints go on when the replica is repaired.
             if let Err(error) = checkpoint(&group, is_pinning).await
@@ -113,17 +121,25 @@ fn pinned_index(group: &Group) -> Option<u64> {
     oldest.or_else(|| wal.retire_through(group.id()))
 }
 
-fn is_due(group: &Group, last: Instant) -> bool {
-    let options = group.options();
-    let durable = group.store().checkpoint().durable().map(|fields| fields.index);
-    let (applied, (rows, bytes)) =
-        group.store().read(|state| (state.applied, state.machine.dirty_estimate()));
-    if applied.map(|id| id.index) == durable {
-        return false;
-    }
-    rows >= options.checkpoint_rows
-        || bytes >= options.checkpoint_bytes
-        || last.elapsed() >= options.checkpoint_interval
+fn is_due(group: &Group, last: Instant, last_entry: &mut SeenEntry) -> bool {
+    let store = group.store();
+    let durable = store.checkpoint().durable().map(|fields| fields.index);
+    store.read(|state| {
+        let applied = state.applied.map(|id| id.index);
+        if applied != last_entry.index {
+            *last_entry = SeenEntry { index: applied, at: Instant::now() };
+        }
+        let (rows, bytes) = state.machine.dirty_estimate();
+        let changes = UnwrittenChanges {
+            queues: state.machine.dirty_queues(),
+            rows,
+            bytes,
+            age: last.elapsed(),
+            quiet: last_entry.at.max(last).elapsed(),
+            are_awaited: state.machine.awaits_checkpoint() || store.backlog().slows_sends(),
+        };
+        applied != durable && changes.are_due(group.options())
+    })
 }
 
 /// Writes a checkpoint, tells Raft about it, and purges the log up to the previous one.

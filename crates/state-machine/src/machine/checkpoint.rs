@@ -69,6 +69,12 @@ impl Machine {
         )
     }
 
+    /// How many queues [`Self::take_changes`] would write rows of.
+    #[must_use]
+    pub fn dirty_queues(&self) -> usize {
+        self.dirty.len()
+    }
+
     /// Drops payloads up to `through` from memory if a durable checkpoint holds them. Returns the bytes
     /// freed.
     pub fn spill(&mut self, uid: QueueUid, through: Sequence) -> u64 {
