@@ -52,7 +52,7 @@ pub(crate) async fn watch_peers(groups: Arc<Groups>, stop: CancellationToken) {
     let watched: Arc<Mutex<BTreeMap<String, CancellationToken>>> = Arc::default();
     let mut pause = Duration::ZERO;
     while stop.run_until_cancelled(sleep_about(pause)).await.is_some() {
-        pause = MEMBERS_INTERVAL;
+        pause = groups.survey_pause(MEMBERS_INTERVAL);
         let peers = groups.peer_addresses();
         groups.connections().retain(|address| peers.contains(address));
         let mut watched = watched.lock();

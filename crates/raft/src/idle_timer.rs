@@ -7,8 +7,22 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::groups::Groups;
+
 /// Distance between the moments at which these timers fire.
 const STEP: Duration = Duration::from_millis(250);
+/// See [`Groups::survey_pause`]: it counts once for so many groups, up to [`SURVEY_STRETCH_MAX`] times.
+const GROUPS_PER_STRETCH: usize = 32;
+const SURVEY_STRETCH_MAX: usize = 4;
+
+impl Groups {
+    /// The pause of a task that looks at every group for something rare. With hundreds of groups, such tasks
+    /// are much of what an idle node does.
+    #[must_use]
+    pub fn survey_pause(&self, shortest: Duration) -> Duration {
+        shortest * (self.all().len() / GROUPS_PER_STRETCH).clamp(1, SURVEY_STRETCH_MAX) as u32
+    }
+}
 
 /// Waits for `duration`, give or take 125 ms. Waits below 250 ms are exact.
 pub async fn sleep_about(duration: Duration) {

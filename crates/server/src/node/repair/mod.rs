@@ -96,7 +96,10 @@ impl Repairer {
             self.report();
             while self.reopened.try_join_next().is_some() {}
             rounds.send_modify(|count| *count += 1);
-            phalanx_raft::sleep_about(CHECK_INTERVAL).await;
+            let is_sound = self.rows.is_empty() && self.segments.is_empty() && self.told.is_empty();
+            let pause =
+                if is_sound { self.state.groups.survey_pause(CHECK_INTERVAL) } else { CHECK_INTERVAL };
+            phalanx_raft::sleep_about(pause).await;
         }
     }
 
