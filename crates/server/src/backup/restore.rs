@@ -52,6 +52,8 @@ pub(crate) async fn restore(
     state: &NodeState,
     mut chunks: FrameStream<v1::BackupChunk>,
 ) -> Result<v1::RestoreBackupResponse, Status> {
+    // The beginning of a move would end the restore.
+    let _no_moves = state.balancer.hold_for_backup();
     let has_cluster = state.catalog().wait_until(|machine| machine.catalog_state()?.cluster());
     has_cluster.await.ok_or_else(|| status::unavailable("the node is stopping"))?;
     let mut reader = Reader::default();
