@@ -7,13 +7,12 @@ from programs import Setup, output
 from samples import Sample
 
 LOAD_S = 5
-ROWS = {"speed-without": "without standbys", "speed-with": "with three standbys"}
 
 
 def measure(setup: Setup) -> Iterator[Sample]:
-    for part, row in ROWS.items():
-        with tempfile.TemporaryDirectory() as folder:
-            options = ["--binary", setup.phalanx, "--out", folder, "--time", setup.scaled(LOAD_S)]
-            for line in output(setup.jepsen, "standby", part, *options).splitlines():
-                column, value = line.split(": ")
-                yield Sample("Sends in the first region", row, column, float(value))
+    with tempfile.TemporaryDirectory() as folder:
+        options = ["--binary", setup.phalanx, "--out", folder, "--time", setup.scaled(LOAD_S)]
+        for line in output(setup.jepsen, "standby", "speed", *options).splitlines():
+            name, value = line.split(": ")
+            row, column = name.split("; ")
+            yield Sample("Sends in the first region", row, column, float(value))

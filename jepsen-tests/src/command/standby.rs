@@ -14,7 +14,7 @@ use crate::regions::{Settings, outage, speed};
 pub struct StandbyArgs {
     #[arg(value_enum, default_value = "outage")]
     part: Part,
-    /// Seconds of the outage, or of sends at the fixed rate. Default: 600, or 5.
+    /// Seconds of the outage, or of each kind of sends. Default: 600, or 5.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     time: Option<u64>,
     /// Messages a second.
@@ -35,10 +35,8 @@ pub struct StandbyArgs {
 enum Part {
     /// Cut the link, mend it, kill the first region, promote, and check what is left.
     Outage,
-    /// Measure sends in the first region with standbys.
-    SpeedWith,
-    /// The same without.
-    SpeedWithout,
+    /// Measure sends in the first region beside those in a cluster without standbys.
+    Speed,
 }
 
 /// Prints a line `name: value` for each figure.
@@ -53,7 +51,7 @@ pub fn standby(args: StandbyArgs) -> Result<Verdict, String> {
     let runtime = tokio::runtime::Runtime::new().map_err(|error| error.to_string())?;
     let outcome = match args.part {
         Part::Outage => runtime.block_on(outage::run(&settings)),
-        part => runtime.block_on(speed::run(&settings, part == Part::SpeedWith)).map(|all| (all, Vec::new())),
+        Part::Speed => runtime.block_on(speed::run(&settings)).map(|all| (all, Vec::new())),
     };
     let (figures, violations) =
         outcome.map_err(|error| format!("{error}; see {}", settings.dir.display()))?;

@@ -19,6 +19,7 @@ const NODES: [u64; 3] = [1, 2, 3];
 const FIRST: u8 = 1;
 const STANDBY: u8 = 2;
 const LINK: u8 = 3;
+const WITHOUT_STANDBYS: u8 = 4;
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 /// Longest wait for standbys that catch up, or are promoted.
 const WAIT_MAX: Duration = Duration::from_secs(300);
@@ -68,7 +69,7 @@ fn config(region: u8, node: u64, data_dir: &std::path::Path) -> String {
 }
 
 impl Region {
-    fn start(settings: &Settings, region: u8, wrapper: &[&str]) -> Outcome<Self> {
+    fn start(settings: &Settings, region: u8) -> Outcome<Self> {
         let (mut nodes, mut pids) = (Vec::new(), Vec::new());
         for id in NODES {
             let dir = settings.dir.join(format!("region-{region}-node-{id}"));
@@ -76,9 +77,8 @@ impl Region {
             if data_dir.exists() {
                 return Err(format!("{} holds an earlier run", dir.display()).into());
             }
-            let wrapper = wrapper.iter().map(ToString::to_string).collect();
             let mut node =
-                Node::new(id, &dir, &data_dir, &config(region, id, &data_dir), wrapper, &settings.binary)?;
+                Node::new(id, &dir, &data_dir, &config(region, id, &data_dir), Vec::new(), &settings.binary)?;
             if region == STANDBY {
                 let sources = NODES.map(|node| address(LINK, node, PORTS[1]));
                 node.set_environment("PHALANX_CLUSTER_STANDBY_OF", sources.join(","));

@@ -12,6 +12,8 @@ use super::{BODY_BYTES, FIRST, Outcome, POLL_PAUSE, Region, STANDBY, Settings, W
 const QUEUES: [&str; 2] = ["one", "two"];
 /// Load with a sound link, before and after the outage.
 const CALM: Duration = Duration::from_secs(4);
+/// Later, a restarted standby would try the members' own addresses, which lead past the link.
+const CUT_AFTER_RESTART_MAX: Duration = Duration::from_secs(15);
 
 /// When each message of a queue was confirmed, by its number.
 type Confirmed = Arc<Mutex<Vec<SystemTime>>>;
@@ -22,7 +24,8 @@ type Confirmed = Arc<Mutex<Vec<SystemTime>>>;
 /// The run did not come to its end.
 pub async fn run(settings: &Settings) -> Outcome<(Vec<(&'static str, f64)>, Vec<String>)> {
     let link = link(settings).await?;
-    let (first, mut standby) = (Region::start(settings, FIRST, &[])?, Region::start(settings, STANDBY, &[])?);
+    let first = Region::start(settings, FIRST)?;
+    let mut standby = Region::start(settings, STANDBY)?;
     let (confirmed, mut senders) = (QUEUES.map(|_| Confirmed::default()), JoinSet::new());
     for (queue, confirmed) in QUEUES.into_iter().zip(&confirmed) {
         first.client.admin().create_queue(queue, QueueSettings::default()).await?;
@@ -38,9 +41,10 @@ pub async fn run(settings: &Settings) -> Outcome<(Vec<(&'static str, f64)>, Vec<
     }
 
     link.set_cut(true);
-    tokio::time::sleep(settings.length / 2).await;
+    let after_restart = (settings.length / 2).min(CUT_AFTER_RESTART_MAX);
+    tokio::time::sleep(settings.length - after_restart).await;
     restart(&mut standby).await?;
-    tokio::time::sleep(settings.length / 2).await;
+    tokio::time::sleep(after_restart).await;
     let lags = [first.lags().await?, standby.lags().await?].concat();
     if lags.iter().any(|lag| *lag < settings.length) {
         violations.push(format!("after a cut of {:?}, the lags are {lags:?}", settings.length));

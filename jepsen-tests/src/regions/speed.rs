@@ -1,84 +1,98 @@
-//! Sends in the first region, with or without standbys.
+//! Sends in the first region, beside those in a cluster without standbys.
 //!
-//! Real standbys have machines of their own. Here they run at the lowest priority, but share the disk.
+//! Real standbys have machines of their own. Here they take cores and disk from both clusters alike, because
+//! these are measured at the same time. What differs is the work that the first region does for them.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use phalanx_client::{Client, QueueSettings};
+use futures::future::{try_join, try_join_all};
+use phalanx_client::QueueSettings;
 
-use super::{BODY_BYTES, FIRST, Outcome, Region, STANDBY, Settings, link};
+use super::{BODY_BYTES, FIRST, Outcome, Region, STANDBY, Settings, WITHOUT_STANDBYS, link};
 
 const QUEUE: &str = "speed";
 const WINDOW: usize = 1_024;
-/// Messages at full speed, for each second of [`Settings::length`].
-const BURST_PER_SECOND: u64 = 100_000;
+/// Time for new nodes to write the segments of their logs.
+const WARM_UP: Duration = Duration::from_secs(6);
 /// The unit of the times in `/proc`.
 const TICK_US: f64 = 10_000.0;
 
-/// Returns figures with their names. Processor times include sending everything to the standbys.
+struct Throughput {
+    per_second: f64,
+    processor_us_per_message: f64,
+}
+
+/// Returns figures, each named `row; column`.
 ///
 /// # Errors
 /// The run did not come to its end.
-pub async fn run(settings: &Settings, has_standbys: bool) -> Outcome<Vec<(&'static str, f64)>> {
+pub async fn run(settings: &Settings) -> Outcome<Vec<(&'static str, f64)>> {
     let _link = link(settings).await?;
-    let first = Region::start(settings, FIRST, &[])?;
-    let standby =
-        has_standbys.then(|| Region::start(settings, STANDBY, &["nice", "-n", "19"])).transpose()?;
-    first.client.admin().create_queue(QUEUE, QueueSettings::default()).await?;
-    // Both kinds of runs get this time for checkpoints and new segments of the log.
-    let rest = async || {
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        if has_standbys {
-            first.wait_for_standbys().await?;
-        }
-        processor_us(&first)
-    };
-    let before_us = rest().await?;
-    let latencies = paced(&first.client, settings).await?;
-    let paced_us = processor_us(&first)?;
-    let count = BURST_PER_SECOND * settings.length.as_secs();
-    let took = burst(&first.client, count).await?;
-    let burst_us = rest().await?;
-    let percentile_ms = |percent: usize| latencies[latencies.len() * percent / 100].as_secs_f64() * 1e3;
-    for region in standby.into_iter().chain([first]) {
+    let first = Region::start(settings, FIRST)?;
+    let standby = Region::start(settings, STANDBY)?;
+    let plain = Region::start(settings, WITHOUT_STANDBYS)?;
+    for region in [&first, &plain] {
+        region.client.admin().create_queue(QUEUE, QueueSettings::default()).await?;
+    }
+    tokio::time::sleep(WARM_UP).await;
+    first.wait_for_standbys().await?;
+    let [times_with, times_without] = single_sends([&first, &plain], settings).await?;
+    let (with, without) = try_join(full_window(&first, settings), full_window(&plain, settings)).await?;
+    let catching_up = first.wait_for_standbys().await?;
+    for region in [standby, first, plain] {
         region.destroy().await?;
     }
+    let percentile_ms =
+        |times: &[Duration], percent: usize| times[times.len() * percent / 100].as_secs_f64() * 1e3;
     Ok(vec![
-        ("Fixed rate, p50 ms", percentile_ms(50)),
-        ("Fixed rate, p99 ms", percentile_ms(99)),
-        ("Fixed rate, CPU µs per message", (paced_us - before_us) / latencies.len() as f64),
-        ("Full speed, sent/s", count as f64 / took.as_secs_f64()),
-        ("Full speed, CPU µs per message", (burst_us - paced_us) / count as f64),
+        ("without standbys; Single sends, p50 µs", 1e3 * percentile_ms(&times_without, 50)),
+        ("without standbys; p99 ms", percentile_ms(&times_without, 99)),
+        ("without standbys; Full window, sent/s", without.per_second),
+        ("without standbys; CPU µs a message", without.processor_us_per_message),
+        ("with standbys; Single sends, p50 µs", 1e3 * percentile_ms(&times_with, 50)),
+        ("with standbys; p99 ms", percentile_ms(&times_with, 99)),
+        ("with standbys; Full window, sent/s", with.per_second),
+        ("with standbys; CPU µs a message", with.processor_us_per_message),
+        ("with standbys; Caught up after, s", catching_up.as_secs_f64()),
     ])
 }
 
-/// The sorted times of single sends.
-async fn paced(client: &Client, settings: &Settings) -> Outcome<Vec<Duration>> {
-    let producer = client.producer(QUEUE).open().await?;
+/// Sends to the regions in turn. Returns the sorted times of each.
+async fn single_sends(regions: [&Region; 2], settings: &Settings) -> Outcome<[Vec<Duration>; 2]> {
+    let producers = try_join_all(regions.map(|region| region.client.producer(QUEUE).open())).await?;
     let mut ticks = tokio::time::interval(Duration::from_secs(1) / settings.rate);
-    let mut latencies = Vec::new();
+    let mut times = [Vec::new(), Vec::new()];
     for _ in 0..u64::from(settings.rate) * settings.length.as_secs() {
-        ticks.tick().await;
-        let began = Instant::now();
-        producer.send(vec![0_u8; BODY_BYTES]).await?;
-        latencies.push(began.elapsed());
+        for (producer, times) in producers.iter().zip(&mut times) {
+            ticks.tick().await;
+            let began = Instant::now();
+            producer.send(vec![0_u8; BODY_BYTES]).await?;
+            times.push(began.elapsed());
+        }
     }
-    latencies.sort_unstable();
-    Ok(latencies)
+    times.iter_mut().for_each(|times| times.sort_unstable());
+    Ok(times)
 }
 
-async fn burst(client: &Client, count: u64) -> Outcome<Duration> {
-    let producer = client.producer(QUEUE).window(WINDOW).open().await?;
-    let (began, mut in_flight) = (Instant::now(), VecDeque::new());
-    for _ in 0..count {
+async fn full_window(region: &Region, settings: &Settings) -> Outcome<Throughput> {
+    let producer = region.client.producer(QUEUE).window(WINDOW).open().await?;
+    let before_us = processor_us(region)?;
+    let began = Instant::now();
+    let mut in_flight = VecDeque::new();
+    let mut count = 0.0;
+    while began.elapsed() < settings.length {
         in_flight.push_back(producer.enqueue(vec![0_u8; BODY_BYTES]).await?);
+        count += 1.0;
         if in_flight.len() > WINDOW {
             in_flight.pop_front().expect("it is not empty").await?;
         }
     }
-    futures::future::try_join_all(in_flight).await?;
-    Ok(began.elapsed())
+    try_join_all(in_flight).await?;
+    Ok(Throughput {
+        per_second: count / began.elapsed().as_secs_f64(),
+        processor_us_per_message: (processor_us(region)? - before_us) / count,
+    })
 }
 
 fn processor_us(region: &Region) -> Outcome<f64> {
