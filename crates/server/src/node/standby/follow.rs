@@ -33,6 +33,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const POLL_DEADLINE: Duration = Duration::from_secs(30);
 /// Time between two checks for nodes that have joined or left the first region.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
+/// See [`waits_for_seeds`].
+const SEEDS_WAIT: Duration = Duration::from_secs(30);
 /// Most copies that a node receives at a time.
 const COPIES_MAX: usize = 2;
 /// Pause after a copy has failed.
@@ -89,12 +91,13 @@ pub(super) async fn run(state: &Arc<StandbyState>) -> Infallible {
         tasks.spawn(Arc::clone(source).keep_polling().boxed());
     }
     let mut discovered: BTreeMap<String, DropGuard> = BTreeMap::new();
+    let started = Instant::now();
     loop {
         tokio::time::sleep(DISCOVERY_INTERVAL).await;
         let seeds = || configured.iter().filter(|source| source.sibling.is_none());
         let mut nodes = state.read_catalog(nodes_of).unwrap_or_default();
-        // A configured address may be the only way to its node, and is known by its first response.
-        if seeds().filter(|seed| seed.node.load(Ordering::Relaxed) == 0).count() >= nodes.len() {
+        let silent_seeds = seeds().filter(|seed| seed.node.load(Ordering::Relaxed) == 0).count();
+        if waits_for_seeds(silent_seeds, nodes.len(), started.elapsed()) {
             nodes.clear();
         }
         nodes.retain(|row| seeds().all(|seed| seed.node.load(Ordering::Relaxed) != row.node));
@@ -110,6 +113,12 @@ pub(super) async fn run(state: &Arc<StandbyState>) -> Infallible {
         }
         while tasks.try_join_next().is_some() {}
     }
+}
+
+/// A configured address may be the only way to its node, and is known by its first response. But all nodes
+/// that were configured may have been replaced since.
+fn waits_for_seeds(silent_seeds: usize, nodes: usize, waited: Duration) -> bool {
+    silent_seeds >= nodes && waited < SEEDS_WAIT
 }
 
 impl Source {
@@ -247,5 +256,17 @@ impl Source {
             }
         });
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_addresses_in_the_catalog_are_tried_when_no_configured_one_answers() {
+        assert!(waits_for_seeds(3, 3, Duration::ZERO));
+        assert!(!waits_for_seeds(3, 3, SEEDS_WAIT));
+        assert!(!waits_for_seeds(1, 3, Duration::ZERO));
     }
 }
