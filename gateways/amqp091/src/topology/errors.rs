@@ -96,6 +96,6 @@ pub(super) fn check_name(kind: &str, name: &str) -> Result<()> {
         return Ok(());
     }
     Err(precondition_failed(format!(
-        "a {kind} name must have 1 to {SHORT_STRING_BYTES_MAX} bytes and no control characters: {name:?}"
+        "the {kind} name must have 1 to {SHORT_STRING_BYTES_MAX} bytes and no control characters: {name:?}"
     )))
 }
