@@ -108,7 +108,7 @@ impl Channel {
                     self.consumers.settle(credit, || Some(delivery.ack()));
                 } else {
                     let unacked = Unacked {
-                        delivery: Box::new(delivery),
+                        delivery,
                         queue,
                         origin: Origin::Consumer(credit),
                         delivered_at: *now.get_or_insert_with(Instant::now),

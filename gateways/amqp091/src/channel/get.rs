@@ -133,7 +133,7 @@ impl Channel {
                 AbortOnDropHandle::new(tokio::spawn(extend_leases(client, Arc::clone(leases))))
             });
             let unacked = Unacked {
-                delivery: Box::new(delivery),
+                delivery,
                 queue,
                 origin: Origin::Get(delivery_tag),
                 delivered_at: Instant::now(),

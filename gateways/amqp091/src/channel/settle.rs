@@ -14,7 +14,7 @@ use crate::topology::DeclaredTimeout;
 
 /// A delivery that the client holds. The gateway keeps its lease, not its message.
 pub(super) struct Unacked {
-    pub(super) delivery: Box<Delivery>,
+    pub(super) delivery: Delivery,
     pub(super) queue: Arc<str>,
     pub(super) origin: Origin,
     pub(super) delivered_at: Instant,
@@ -96,7 +96,7 @@ impl Channel {
     }
 
     pub(super) fn settle_now(&mut self, Unacked { delivery, origin, .. }: Unacked, disposition: Disposition) {
-        self.end_delivery(origin, || Some(disposition.apply(*delivery)));
+        self.end_delivery(origin, || Some(disposition.apply(delivery)));
     }
 
     /// Makes room for the next delivery. `settle` returns what a flush must wait for.

@@ -95,7 +95,7 @@ impl Channel {
                 continue;
             }
             self.end_delivery(unacked.origin, || {
-                settlements.push(disposition.apply(*unacked.delivery));
+                settlements.push(disposition.apply(unacked.delivery));
                 None
             });
         }
@@ -157,7 +157,7 @@ impl Channel {
         for (_, unacked, disposition) in
             open.settles.extract_if(.., |(_, _, how)| *how != Disposition::Requeue)
         {
-            let delivery = *unacked.delivery;
+            let delivery = unacked.delivery;
             atomic =
                 if disposition == Disposition::Ack { atomic.ack(delivery) } else { atomic.reject(delivery) };
             origins.push(unacked.origin);
