@@ -16,6 +16,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::congestion::Congestion;
 use super::publication::{Outcome, Publication};
 use super::target::Target;
 use crate::error::{ReplyCode, ReplyError};
@@ -83,13 +84,19 @@ impl Unsent {
 pub(crate) struct Batcher {
     waiting: KeyedBatcher<BatchKey, Unsent>,
     sending_bytes: Semaphore,
+    congestion: Congestion,
     shutdown: CancellationToken,
 }
 
 impl Batcher {
     pub(crate) fn new(shutdown: CancellationToken) -> Self {
         let sending_bytes = Semaphore::new(SENDING_BYTES_MAX);
-        Self { waiting: KeyedBatcher::with_stripes(STRIPES), sending_bytes, shutdown }
+        Self {
+            waiting: KeyedBatcher::with_stripes(STRIPES),
+            sending_bytes,
+            congestion: Congestion::default(),
+            shutdown,
+        }
     }
 
     /// Sends a message to a queue, and reports the outcome to the publication.
@@ -106,6 +113,12 @@ impl Batcher {
         tokio::spawn(async move {
             while let Some(batch) = lane.next_batch(fitting_count) {
                 batcher.store(&publisher, &lane.key().queue, &batch).await;
+                let count = batch.len();
+                // This frees their memory, for which the publishers may wait.
+                let bytes = batch.into_iter().map(|sent| sent.bytes).sum();
+                if let Some(wait) = batcher.congestion.wait_after(count, bytes) {
+                    let _ = tokio::time::timeout(wait, lane.gather(count)).await;
+                }
             }
         });
     }
@@ -194,6 +207,7 @@ impl Batcher {
             let started = Instant::now();
             // Boxed, so that tasks that wait for a permit are small.
             let Err(error) = Box::pin(client.send_with_id(queue, messages, request_id)).await else {
+                self.congestion.record(started.elapsed());
                 return Ok(());
             };
             drop(permit);

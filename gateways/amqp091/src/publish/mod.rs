@@ -1,6 +1,7 @@
 //! The way of published messages into their queues, which all connections share.
 
 mod batcher;
+mod congestion;
 mod direct_reply;
 mod publication;
 mod target;

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::sync::Arc;
+use std::task::{Poll, Waker};
 
 use hashbrown::HashTable;
 use parking_lot::{Mutex, MutexGuard};
@@ -47,6 +48,8 @@ type Stripe<K, T> = HashTable<Waiting<K, T>>;
 struct Waiting<K, T> {
     key: K,
     items: VecDeque<T>,
+    /// The lane is woken at this number of items.
+    wake_at: Option<(usize, Waker)>,
 }
 
 impl<K, T> KeyedBatcher<K, T> {
@@ -71,9 +74,12 @@ impl<K: Hash + Eq + Clone, T> KeyedBatcher<K, T> {
         let mut stripe = self.stripe(hash);
         if let Some(waiting) = stripe.find_mut(hash, |waiting| waiting.key == key) {
             waiting.items.push_back(item);
+            if let Some((_, lane)) = waiting.wake_at.take_if(|(count, _)| waiting.items.len() >= *count) {
+                lane.wake();
+            }
             return None;
         }
-        let waiting = Waiting { key: key.clone(), items: VecDeque::from([item]) };
+        let waiting = Waiting { key: key.clone(), items: VecDeque::from([item]), wake_at: None };
         stripe.insert_unique(hash, waiting, |waiting| self.hasher.hash_one(&waiting.key));
         Some(Lane { batcher: self.clone(), key, hash, has_ended: false })
     }
@@ -101,6 +107,24 @@ impl<K: Eq, T> Lane<K, T> {
     /// The key whose items these are.
     pub fn key(&self) -> &K {
         &self.key
+    }
+
+    /// Resolves when `more` items have come beside those that wait now. For a lane that has not ended.
+    pub async fn gather(&mut self, more: usize) {
+        let mut wanted = None;
+        std::future::poll_fn(|cx| {
+            let mut stripe = self.batcher.stripe(self.hash);
+            let Some(waiting) = stripe.find_mut(self.hash, |waiting| waiting.key == self.key) else {
+                return Poll::Ready(());
+            };
+            let count = *wanted.get_or_insert(waiting.items.len() + more);
+            if waiting.items.len() >= count {
+                return Poll::Ready(());
+            }
+            waiting.wake_at = Some((count, cx.waker().clone()));
+            Poll::Pending
+        })
+        .await;
     }
 
     /// Takes the oldest items: as many as `count` says, and at least one. `count` runs under a lock.

@@ -66,3 +66,19 @@ fn the_items_of_each_thread_and_key_stay_in_order() {
     }
     assert!(is_idle(&batcher));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lane_that_gathers_is_woken_by_the_last_item_that_it_waits_for() {
+    let batcher = KeyedBatcher::default();
+    let mut lane = batcher.push("a", 1).unwrap();
+    let gathered = tokio::spawn(async move {
+        lane.gather(2).await;
+        lane.next_batch(VecDeque::len)
+    });
+    for item in [2, 3] {
+        tokio::task::yield_now().await;
+        assert!(batcher.push("a", item).is_none());
+    }
+    let batch = tokio::time::timeout(std::time::Duration::from_secs(1), gathered).await;
+    assert_eq!(batch.unwrap().unwrap().unwrap(), [1, 2, 3]);
+}
