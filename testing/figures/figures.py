@@ -23,6 +23,7 @@ import footprint
 import growth
 import idle_shards
 import moves
+import paired
 import partitioned
 import programs
 import restart
@@ -33,7 +34,7 @@ from programs import Setup, build, output
 from samples import Sample, tables
 
 #: Time limit of a part, seconds. It grows with `--scale`.
-PART_S_MAX = 150
+PART_S_MAX = 400
 
 
 class Part(NamedTuple):
@@ -48,21 +49,16 @@ def side_by_side(workload: str, *systems: str, is_repeated: bool = True) -> list
     return [Part(f"{workload}/{system}", partial(measure, system), is_repeated) for system in systems]
 
 
-def baseline(name: str, measure: Callable[[Setup], Iterator[Sample]], is_repeated: bool = True) -> Part:
-    return Part(f"{name}/baseline", partial(workloads.on_baseline, measure), is_repeated)
-
-
 BESIDE_RABBITMQ = ["phalanx", "phalanx-amqp", "rabbitmq"]
 PARTS = [
     *(Part(f"footprint/{name}", partial(footprint.measure, name)) for name in footprint.SERVERS),
-    baseline("w2", partial(workloads.bench, "w2", "phalanx")),
     *side_by_side("w2", *workloads.SYSTEMS),
-    baseline("w1", partial(workloads.bench, "w1", "phalanx")),
     *side_by_side("w1", *workloads.SYSTEMS),
     *side_by_side("w3", *BESIDE_RABBITMQ, is_repeated=False),
     *side_by_side("w5", *BESIDE_RABBITMQ, is_repeated=False),
     Part("busy-queues", workloads.busy_queues, is_repeated=False),
-    baseline("kafka", workloads.kafka, is_repeated=False),
+    Part("baseline", paired.measure, is_repeated=False),
+    Part("kafka/baseline", partial(workloads.on_baseline, workloads.kafka), is_repeated=False),
     Part("kafka", workloads.kafka, is_repeated=False),
     Part("sqs", workloads.sqs, is_repeated=False),
     Part("pubsub", workloads.pubsub, is_repeated=False),

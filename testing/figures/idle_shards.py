@@ -15,15 +15,17 @@ from programs import Setup, started
 from samples import Sample
 
 SHARDS = [8, 256]
+STATES = {"asleep": "", "awake": "idle_shards_sleep = false"}
+TRIALS = 3
 #: Shards and queues that are added in one step.
 GROWTH = 16
 CONSUMERS = 8
-#: Replicas compare their digests once, 10 s after their last entry.
-QUIET_S = 12
+#: Replicas compare their digests once, 10 s after their last entry, and only then stay asleep.
+QUIET_S = 20
 #: Measurements whose mean is taken, since some timers are longer than one of them.
 WINDOWS = 3
 FALL_ASLEEP_S = 3
-FAILOVER_S_MAX = 4
+FAILOVER_S_MAX = 3
 #: The line that a new leader logs, with its time.
 LEADS = re.compile(r'(\d{4}-[\d-]+T[\d:.]+Z).*\bleads(?:"| group_id)')
 #: A frozen process neither answers nor refuses, like one that is cut off.
@@ -33,13 +35,15 @@ LOSSES = {"Led after a kill, s": signal.SIGKILL, "Led after a freeze, s": signal
 def measure(shards: int, setup: Setup) -> Iterator[Sample]:
     """There are as many queues as shards, and some have a waiting consumer."""
     count = min(setup.scaled(shards), max(SHARDS))
-    with Cluster(setup.phalanx, shards=min(count, GROWTH)) as nodes:
-        _grow(nodes, count)
-        row = f"{count} shards"
-        yield Sample("Idle cluster", row, "% of a core", _percent_with_consumers(setup, nodes, count))
-        yield Sample("Idle cluster", row, "MiB", sum(map(memory_mib, nodes.pids())))
-        for column, how in LOSSES.items():
-            yield Sample("Idle cluster", row, column, _failover_s(nodes, how))
+    for state, config in STATES.items():
+        with Cluster(setup.phalanx, shards=min(count, GROWTH), cluster_config=config) as nodes:
+            _grow(nodes, count)
+            row = f"{count} shards, {state}"
+            yield Sample("Idle cluster", row, "% of a core", _percent_with_consumers(setup, nodes, count))
+            yield Sample("Idle cluster", row, "MiB", sum(map(memory_mib, nodes.pids())))
+            for _ in range(setup.scaled(TRIALS)):
+                for column, how in LOSSES.items():
+                    yield Sample("Idle cluster", row, column, _failover_s(nodes, how))
 
 
 def _grow(nodes: Cluster, count: int) -> None:

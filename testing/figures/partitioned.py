@@ -10,14 +10,17 @@ from programs import Setup, started
 from samples import Sample
 
 #: Parts, 0 for an ordinary queue, and the clients' window. Parts that share a window get smaller batches.
-CASES = [(0, 256), (1, 256), (2, 256), (4, 256), (8, 256), (2, 512), (4, 1024), (8, 2048), (0, 2048)]
+CASES = [(0, 256), (1, 256), (2, 512), (4, 1024), (8, 2048), (8, 256)]
 SHARDS = 8
-SECONDS = 6
+SECONDS = 4
+#: `phalanx bench` sends for this long before it counts.
+WARM_UP_S = 1
 TABLE = "Partitioned queue, W2"
 
 
 def measure(setup: Setup) -> Iterator[Sample]:
     with Cluster(setup.phalanx, shards=SHARDS, wal="") as nodes:
+        nodes.wait_preallocated()
         for count, window in CASES:
             row = f"parts: {count}" if count else "ordinary"
             for column, value in _run(nodes, count, window, max(3, setup.scaled(SECONDS))).items():
@@ -39,8 +42,9 @@ def _run(nodes: Cluster, count: int, window: int, seconds: int) -> dict[str, flo
     used = [cpu_seconds([pid]) - earlier for pid, earlier in zip(nodes.pids(), before)]
     sent = [part["sent_total"] for part in info.get("parts", [info])]
     return {
-        "Messages/s": result["sent_per_second"],
-        "CPU of the nodes, µs a message": 1e6 * sum(used) / (result["sent_per_second"] * result["seconds"]),
+        "Sent/s": result["sent_per_second"],
+        "Consumed/s": result["consumed_per_second"],
+        "CPU s per million": 1e6 * sum(used) / (result["sent_per_second"] * (seconds + WARM_UP_S)),
         "Busiest part, % of messages": 100 * max(sent) / sum(sent),
         "Busiest node, % of CPU": 100 * max(used) / sum(used),
     }

@@ -123,6 +123,8 @@ def kafka(setup: Setup) -> Iterator[Sample]:
     for topic, step, rate in _matches(r"(\w+), (produce|fetch): (\S+) records/s", text):
         column = f"{step.title()}, records/s"
         yield Sample("The partition stores", KAFKA_TOPICS[topic], column, float(rate.replace(",", "")))
+    for topic, seconds in _matches(r"(\w+), nodes: (\S+)", text):
+        yield Sample("The partition stores", KAFKA_TOPICS[topic], "CPU s per million", float(seconds))
     for quantile, ms in _matches(r"(p\d+) (\S+) ms", text):
         yield Sample("Steady load", "confluent-kafka", f"Confirmed, {quantile} ms", float(ms))
 

@@ -9,6 +9,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -48,6 +49,7 @@ class Cluster:
         *,
         nodes: tuple[int, ...] = NODES,
         shards: int = SHARDS,
+        cluster_config: str = "",
         wal: str = SMALL_WAL,
         gateway: str = "",
         gateway_config: str = "",
@@ -55,6 +57,8 @@ class Cluster:
         console_config: str = "",
     ) -> None:
         """`wal` has the sections `[wal]` and `[limits]`; empty, it gives the defaults.
+
+        `cluster_config` has further keys of `[cluster]`.
 
         `gateway` names a section of `[gateway]`, which each node then serves on its `gateway_ports`. With a name
         in `console`, each serves the console on its `console_ports`. `gateway_config` and `console_config` have
@@ -65,6 +69,7 @@ class Cluster:
         self.nodes = nodes
         self.gateway = gateway
         self._shards = shards
+        self._cluster_config = cluster_config
         self._gateway_config = gateway_config
         self._console = console
         self._console_config = console_config
@@ -128,6 +133,23 @@ class Cluster:
         """Waits until all nodes are ready."""
         for node in self.nodes:
             wait_until(f"node {node} is ready", functools.partial(self._is_ready, node), timeout_s)
+
+    def wait_preallocated(self) -> None:
+        """Waits until the nodes' logs have stopped growing. Until then, the disk is too busy for a measurement."""
+
+        def blocks() -> int:
+            total = 0
+            for path in self.directory.glob("*/data/wal/*"):
+                with contextlib.suppress(FileNotFoundError):
+                    total += path.stat().st_blocks
+            return total
+
+        def is_unchanged() -> bool:
+            before = blocks()
+            time.sleep(1)
+            return blocks() == before
+
+        wait_until("the logs are preallocated", is_unchanged)
 
     def kill(self, node: int) -> None:
         """Kills a node with SIGKILL and waits until its process has ended."""
@@ -211,7 +233,7 @@ class Cluster:
         text += f"[client]\nlisten = '127.0.0.1:{self.client_ports[node]}'\n"
         text += f"[peer]\nlisten = '127.0.0.1:{self.peer_ports[node]}'\n"
         text += f"[admin]\nlisten = '127.0.0.1:{self.admin_ports[node]}'\n"
-        text += f"[cluster]\nshards = {self._shards}\n"
+        text += f"[cluster]\nshards = {self._shards}\n{self._cluster_config}\n"
         for peer in self.nodes:
             text += f"[[peers]]\nid = {peer}\npeer = '127.0.0.1:{self.advertised_peer_ports[peer]}'\n"
             text += f"client = '127.0.0.1:{self.client_ports[peer]}'\n"

@@ -16,6 +16,7 @@ from brokers import Brokers
 from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 from kafka.record.default_records import DefaultRecordBatchBuilder
+from phalanx_harness import cpu_seconds
 
 RECORD_BYTES = 256
 #: The load at which latency is measured: records a second.
@@ -72,6 +73,7 @@ def ready_batches(nodes, topic, count):
     leader = admin.list_topics(topic).topics[topic].partitions[0].leader
     request = ready_request(topic)
     requests = max(1, count // READY_BATCH_RECORDS)
+    before_s = cpu_seconds(nodes.pids())
     start = time.monotonic()
     with socket.create_connection(("127.0.0.1", nodes.gateway_ports[leader])) as gateway:
         responses = gateway.makefile("rb")
@@ -81,9 +83,11 @@ def ready_batches(nodes, topic, count):
             if number < requests:
                 gateway.sendall(request)
     seconds = time.monotonic() - start
+    nodes_s = cpu_seconds(nodes.pids()) - before_s
     (end,) = admin.list_offsets({TopicPartition(topic, 0): OffsetSpec.latest()}).values()
     assert end.result().offset == requests * READY_BATCH_RECORDS
     print(f"{topic}, produce: {end.result().offset / seconds:,.0f} records/s")
+    print(f"{topic}, nodes: {1e6 * nodes_s / end.result().offset:.2f} CPU s per million")
 
 
 def latency(nodes, topic, steady_s):
@@ -116,6 +120,7 @@ def main(binary, count="1000000", steady_s="10"):
     with nodes:
         nodes.create("whole", "lz4", "ready", "steady")
         nodes.create("messages", **{"phalanx.messages": "true"})
+        nodes.wait_preallocated()
         throughput(nodes, "whole", int(count), "none")
         throughput(nodes, "lz4", int(count), "lz4")
         ready_batches(nodes, "ready", int(count))
