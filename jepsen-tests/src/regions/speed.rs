@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use futures::future::{try_join, try_join_all};
-use phalanx_client::QueueSettings;
+use phalanx_client::{Producer, QueueSettings};
 
 use super::{BODY_BYTES, FIRST, Outcome, Region, STANDBY, Settings, WITHOUT_STANDBYS, link};
 
@@ -79,9 +79,19 @@ async fn full_window(region: &Region, settings: &Settings) -> Outcome<Throughput
     let producer = region.client.producer(QUEUE).window(WINDOW).open().await?;
     let before_us = processor_us(region)?;
     let began = Instant::now();
+    // In one task, the first of two loads would use up the budget of each turn.
+    let count = tokio::spawn(keep_sending(producer, began + settings.length)).await??;
+    Ok(Throughput {
+        per_second: count / began.elapsed().as_secs_f64(),
+        processor_us_per_message: (processor_us(region)? - before_us) / count,
+    })
+}
+
+/// Returns the number of messages, when all are confirmed.
+async fn keep_sending(producer: Producer, until: Instant) -> Outcome<f64> {
     let mut in_flight = VecDeque::new();
     let mut count = 0.0;
-    while began.elapsed() < settings.length {
+    while Instant::now() < until {
         in_flight.push_back(producer.enqueue(vec![0_u8; BODY_BYTES]).await?);
         count += 1.0;
         if in_flight.len() > WINDOW {
@@ -89,10 +99,7 @@ async fn full_window(region: &Region, settings: &Settings) -> Outcome<Throughput
         }
     }
     try_join_all(in_flight).await?;
-    Ok(Throughput {
-        per_second: count / began.elapsed().as_secs_f64(),
-        processor_us_per_message: (processor_us(region)? - before_us) / count,
-    })
+    Ok(count)
 }
 
 fn processor_us(region: &Region) -> Outcome<f64> {
