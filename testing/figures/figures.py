@@ -50,17 +50,19 @@ def side_by_side(workload: str, *systems: str, is_repeated: bool = True) -> list
 
 
 BESIDE_RABBITMQ = ["phalanx", "phalanx-amqp", "rabbitmq"]
+OTHER_SYSTEMS = [system for system in workloads.SYSTEMS if system not in BESIDE_RABBITMQ]
 PARTS = [
-    *(Part(f"footprint/{name}", partial(footprint.measure, name)) for name in footprint.SERVERS),
-    *side_by_side("w2", *workloads.SYSTEMS),
-    *side_by_side("w1", *workloads.SYSTEMS),
-    *side_by_side("w3", *BESIDE_RABBITMQ, is_repeated=False),
+    *(Part(f"footprint/{name}", partial(footprint.measure, name), False) for name in footprint.SERVERS),
+    *side_by_side("w2", *BESIDE_RABBITMQ),
+    *side_by_side("w2", *OTHER_SYSTEMS, is_repeated=False),
+    *side_by_side("w1", *workloads.SYSTEMS, is_repeated=False),
+    *side_by_side("w3", *BESIDE_RABBITMQ),
     *side_by_side("w5", *BESIDE_RABBITMQ, is_repeated=False),
-    Part("busy-queues", workloads.busy_queues, is_repeated=False),
+    Part("busy-queues", workloads.busy_queues),
     Part("baseline", paired.measure, is_repeated=False),
-    Part("kafka/baseline", partial(workloads.on_baseline, workloads.kafka), is_repeated=False),
-    Part("kafka", workloads.kafka, is_repeated=False),
-    Part("sqs", workloads.sqs, is_repeated=False),
+    Part("kafka/baseline", partial(workloads.on_baseline, workloads.kafka)),
+    Part("kafka", workloads.kafka),
+    Part("sqs", workloads.sqs),
     Part("pubsub", workloads.pubsub, is_repeated=False),
     Part("partition", workloads.partition, is_repeated=False),
     Part("w7", partial(workloads.bench, "w7", "phalanx"), is_repeated=False),
@@ -69,8 +71,8 @@ PARTS = [
     Part("backlog", capacity.backlog, is_repeated=False),
     Part("restart", restart.measure, is_repeated=False),
     Part("queues", capacity.queues, is_repeated=False),
-    Part("parts", partitioned.measure, is_repeated=False),
-    Part("standby", standby.measure, is_repeated=False),
+    Part("parts", partitioned.measure),
+    Part("standby", standby.measure),
     Part("growth", growth.measure, is_repeated=False),
     Part("moves/pause", moves.pause, is_repeated=False),
     Part("moves/balance", moves.balance, is_repeated=False),
@@ -87,7 +89,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--jepsen", type=Path, help="the binary of jepsen-tests")
     parser.add_argument("--rounds", type=int, default=3, help="default: 3")
     parser.add_argument("--scale", type=float, default=1, help="factor for sizes and durations; default: 1")
-    parser.add_argument("--minutes", type=float, default=19, help="then nothing is repeated; default: 19")
+    parser.add_argument("--minutes", type=float, default=60, help="then nothing is repeated; default: 60")
     parser.add_argument("--out", type=Path, default=ROOT / "target/figures", help="default: target/figures")
     options = parser.parse_args()
     if options.rounds < 1 or options.scale <= 0:
