@@ -91,7 +91,10 @@ def bench(workload: str, system: str, setup: Setup) -> Iterator[Sample]:
         runs.write(line)
     for table, columns in [(workload.upper(), COLUMNS[workload]), ("All workloads", CHECKS)]:
         for path, title in columns.items():
-            yield Sample(table, SYSTEMS[system], title, _field(json.loads(line), path))
+            record = json.loads(line)
+            # A system that delivers nothing while it is measured has no latency of deliveries.
+            if not path.startswith("end_to_end_ms") or record["end_to_end_ms"]:
+                yield Sample(table, SYSTEMS[system], title, _field(record, path))
 
 
 def on_baseline(measure: Callable[[Setup], Iterator[Sample]], setup: Setup) -> Iterator[Sample]:
