@@ -24,7 +24,7 @@ use crate::codec::{decode_entry, decode_vote, encode_payload, encode_vote};
 use crate::context::{Executor, FatalError};
 use crate::types::{Entry, LogId, Types, Vote, log_id, position};
 
-/// Pause before offering entries again to a log that is full or busy.
+/// Pause before offering entries again to a log that is busy.
 const RETRY: Duration = Duration::from_millis(5);
 /// Bytes of entries read at a time when applying.
 const APPLY_BYTES: usize = 4 * 1024 * 1024;
@@ -178,7 +178,8 @@ impl LogStore {
         }
     }
 
-    /// Offers entries until the log accepts them.
+    /// Offers entries until the log accepts them. This must not wait for space: the task that calls it also
+    /// carries out the purges that would make some.
     async fn append_when_possible(
         &self,
         entries: Vec<LogEntry>,
@@ -194,7 +195,7 @@ impl LogStore {
                     flushed.io_completed(result.map_err(io_error));
                 }
             });
-            match self.wal.append(self.group, entries.clone(), done) {
+            match self.wal.append_admitted(self.group, entries.clone(), done) {
                 Ok(()) => return Ok(()),
                 Err(error) if error.is_retryable() => tokio::time::sleep(RETRY).await,
                 Err(error) => return Err(io_error(error)),

@@ -142,6 +142,24 @@ fn a_copy_ends_although_more_is_written_meanwhile_than_the_log_holds() {
 }
 
 #[test]
+fn a_follower_catches_up_although_an_append_is_larger_than_the_free_part_of_its_log() {
+    let large_log = WalOptions { budget_bytes: 16 << 20, ..small_log() };
+    let mut cluster = Cluster::start_with(1, RaftOptions { log_keep_entries: 1_000, ..options() }, large_log);
+    cluster.agree(1);
+    let follower = cluster.others(cluster.leader(1))[0];
+    cluster.kill(follower);
+    cluster.send(1, 4 * MESSAGES, &BODY);
+    cluster.wal_options = WalOptions { budget_bytes: 3 << 20, ..small_log() };
+    cluster.boot(follower);
+    let digest = cluster.agree(1).digest;
+    cluster.kill(follower);
+    cluster.boot(follower);
+    assert_eq!(cluster.agree(1).digest, digest);
+    assert!(!was_called(&cluster, follower, "PushCopy"));
+    cluster.no_fatal();
+}
+
+#[test]
 fn a_copy_goes_on_where_it_was_after_a_broken_call_restarts_and_a_change_of_leader() {
     let mut cluster = Cluster::start(1, options());
     let follower = leave_behind(&mut cluster, 2 * MESSAGES, &BODY);

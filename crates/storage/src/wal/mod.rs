@@ -45,7 +45,7 @@ use crate::fail_point::FailPoint;
 use bytes::Bytes;
 use committer::Committer;
 use parking_lot::Mutex;
-use shared::{LogAction, Shared};
+use shared::{LogAction, Shared, WhenFull};
 use slots::Slots;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -109,9 +109,30 @@ impl Wal {
     /// Refused without any effect: [`Error::OutOfOrder`], [`Error::TooLarge`], [`Error::Overloaded`],
     /// [`Error::DiskFull`], [`Error::Quarantined`]. On an error `done` is dropped uncalled.
     pub fn append(&self, group: u64, entries: Vec<LogEntry>, done: DurableCallback) -> Result<(), Error> {
+        self.append_with(group, entries, done, WhenFull::Refuse)
+    }
+
+    /// As [`Self::append`], but entries that find no space wait in memory, and purges pass them. The caller
+    /// bounds them: it must admit no more while the log [is full](Self::is_full).
+    pub fn append_admitted(
+        &self,
+        group: u64,
+        entries: Vec<LogEntry>,
+        done: DurableCallback,
+    ) -> Result<(), Error> {
+        self.append_with(group, entries, done, WhenFull::Wait)
+    }
+
+    fn append_with(
+        &self,
+        group: u64,
+        entries: Vec<LogEntry>,
+        done: DurableCallback,
+        when_full: WhenFull,
+    ) -> Result<(), Error> {
         let wake = {
             let mut shared = self.shared.lock();
-            shared.check_append(group, &entries, &self.options)?;
+            shared.check_append(group, &entries, &self.options, when_full)?;
             shared.append(group, entries, done);
             shared.waker_if_first()
         };

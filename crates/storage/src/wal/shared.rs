@@ -15,6 +15,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+/// What becomes of entries for which the log has no space.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WhenFull {
+    Refuse,
+    Wait,
+}
+
 /// Batches whose cached bodies are tracked. Bodies of older batches are evicted even if the cache is not
 /// full.
 const CACHED_BATCHES_MAX: usize = 16 * 1024;
@@ -143,6 +150,7 @@ impl Shared {
         group: u64,
         entries: &[LogEntry],
         options: &WalOptions,
+        when_full: WhenFull,
     ) -> Result<(), Error> {
         self.check_group(group)?;
         self.check_group_limit(group, options)?;
@@ -160,12 +168,16 @@ impl Shared {
             }
             bytes += entry.body.len();
         }
+        let lacks_space = (self.pending_bytes + bytes) as u64 > self.free_bytes;
+        if lacks_space && when_full == WhenFull::Wait {
+            return Ok(());
+        }
         // A single append is always accepted: otherwise one larger than the limit would be refused for ever.
         if self.pending_bytes > 0 && self.pending_bytes + bytes > options.pending_bytes_max {
             let (pending_bytes, bytes_max) = (self.pending_bytes as u64, options.pending_bytes_max as u64);
             return Err(Error::Overloaded { pending_bytes, bytes_max });
         }
-        if (self.pending_bytes + bytes) as u64 > self.free_bytes {
+        if lacks_space {
             return Err(Error::DiskFull { path: self.dir.clone() });
         }
         Ok(())
