@@ -143,11 +143,11 @@ pub struct RaftOptions {
     /// After this time, a proposal without a reply ends with an unknown outcome. An isolated leader would
     /// keep it for ever.
     pub proposal_timeout: Duration,
-    /// A checkpoint is written after this time if anything has changed.
+    /// A checkpoint is written after this time if anything has changed. Many busy queues stretch it.
     pub checkpoint_interval: Duration,
     /// A checkpoint is written at this many changed rows.
     pub checkpoint_rows: usize,
-    /// A checkpoint is written at this many changed bytes.
+    /// A checkpoint is written at this many changed bytes. Many busy queues stretch that, too.
     pub checkpoint_bytes: u64,
     /// Pause between two searches for pages that have no index.
     pub page_index_interval: Duration,
