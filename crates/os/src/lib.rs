@@ -12,6 +12,7 @@
 compile_error!("Phalanx needs Linux or macOS: see docs/reference/platforms.md");
 
 pub mod descriptors;
+mod huge_page;
 #[cfg(target_os = "linux")]
 mod linux;
 mod portable;
@@ -24,6 +25,8 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+pub use huge_page::HugePage;
+
 /// Set to `1`, this variable makes a process on Linux take the portable path. It is meant for tests.
 pub const PORTABLE_VARIABLE: &str = "PHALANX_TEST_PORTABLE";
 
@@ -31,6 +34,9 @@ pub const PORTABLE_VARIABLE: &str = "PHALANX_TEST_PORTABLE";
 pub trait System: Sync {
     /// Opens an existing file for writes of whole blocks that bypass the page cache.
     fn open_direct(&self, path: &Path) -> io::Result<File>;
+
+    /// Memory for large direct writes. It has ordinary pages if the system has no huge one to spare.
+    fn huge_page(&self) -> io::Result<HugePage>;
 
     /// Grows a file that ends at `end` by `bytes` of allocated blocks. `false`: that cannot be done here.
     fn allocate(&self, file: &File, end: u64, bytes: u64) -> io::Result<bool>;

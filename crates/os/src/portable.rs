@@ -11,7 +11,7 @@ use rustix::io::{ioctl_fionread, retry_on_intr};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::{BarrierCounts, PipeState, System};
+use crate::{BarrierCounts, HugePage, PipeState, System};
 
 /// Zeros that are written at a time, bytes.
 const ZEROS_BYTES: usize = 1024 * 1024;
@@ -23,6 +23,10 @@ pub(crate) struct Portable;
 impl System for Portable {
     fn open_direct(&self, _: &Path) -> io::Result<File> {
         Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn huge_page(&self) -> io::Result<HugePage> {
+        HugePage::map()
     }
 
     fn allocate(&self, file: &File, end: u64, bytes: u64) -> io::Result<bool> {

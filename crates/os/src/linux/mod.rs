@@ -16,13 +16,21 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::ClockId;
 
 use crate::portable::{has_reader, read_clock};
-use crate::{BarrierCounts, PORTABLE_VARIABLE, PipeState, System};
+use crate::{BarrierCounts, HugePage, PORTABLE_VARIABLE, PipeState, System};
 
 pub(crate) struct Linux;
 
 impl System for Linux {
     fn open_direct(&self, path: &Path) -> io::Result<File> {
         File::options().write(true).custom_flags(libc::O_DIRECT).open(path)
+    }
+
+    fn huge_page(&self) -> io::Result<HugePage> {
+        let page = HugePage::map()?;
+        if let Err(error) = page.0.advise(memmap2::Advice::HugePage) {
+            tracing::debug!(%error, "this kernel has no transparent huge pages");
+        }
+        Ok(page)
     }
 
     fn allocate(&self, file: &File, end: u64, bytes: u64) -> io::Result<bool> {

@@ -9,17 +9,28 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use phalanx_os::system;
+use parking_lot::Mutex;
+use phalanx_os::{HugePage, system};
 
 use super::open_waiting;
 use crate::format::BLOCK_BYTES;
 
-/// Most that is copied to an aligned address and written at a time, bytes.
-const COPY_BYTES_MAX: usize = 1024 * 1024;
+/// From this size on, a write is copied to a huge page, bytes. That costs less than the disk would spend on
+/// its scattered pages.
+const HUGE_BYTES_MIN: usize = 64 * 1024;
+/// Huge pages that are kept between writes: one for each of the two logs.
+const SPARE_PAGES_MAX: usize = 2;
 
-/// Bytes from the start of `buffer` to an address from which it can be written without a copy.
+static SPARE_PAGES: Mutex<Vec<HugePage>> = Mutex::new(Vec::new());
+
+/// Bytes from the start of `buffer` to an address that suits a direct write.
 pub(crate) fn alignment_gap(buffer: &[u8]) -> usize {
     buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES
+}
+
+/// `None` if no memory can be mapped, which must not fail a write: that would end the log.
+fn take_huge_page() -> Option<HugePage> {
+    SPARE_PAGES.lock().pop().or_else(|| system().huge_page().ok())
 }
 
 /// A second descriptor of a file. `None`: the file could not be opened for direct I/O.
@@ -35,33 +46,53 @@ impl DirectWriter {
 
     /// Writes `parts` one after the other from `offset` on, then zeros up to the end of the block. `file` is
     /// the ordinary descriptor, for what the file system cannot write directly.
-    pub(crate) fn write_blocks(&self, file: &File, mut offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+    pub(crate) fn write_blocks(&self, file: &File, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        let bytes = parts.iter().map(|part| part.len()).sum::<usize>().next_multiple_of(BLOCK_BYTES);
         if let [blocks] = parts
-            && alignment_gap(blocks) == 0
-            && blocks.len().is_multiple_of(BLOCK_BYTES)
+            && blocks.len() == bytes
+            && (self.0.is_none() || bytes < HUGE_BYTES_MIN && alignment_gap(blocks) == 0)
         {
             return self.write(file, offset, blocks);
         }
-        let bytes = parts.iter().map(|part| part.len()).sum::<usize>().next_multiple_of(BLOCK_BYTES);
-        let step = bytes.clamp(BLOCK_BYTES, COPY_BYTES_MAX);
-        // It never grows, so `start` stays at an address that is a multiple of the block size.
-        let mut buffer = Vec::<u8>::with_capacity(BLOCK_BYTES + step);
-        let start = alignment_gap(&buffer);
-        buffer.resize(start, 0);
+        let Some(mut page) = (bytes >= HUGE_BYTES_MIN).then(take_huge_page).flatten() else {
+            let step = bytes.min(HUGE_BYTES_MIN);
+            let mut buffer = vec![0; BLOCK_BYTES + step];
+            let start = alignment_gap(&buffer);
+            return self.write_through(&mut buffer[start..][..step], file, offset, parts);
+        };
+        let written = self.write_through(page.bytes(), file, offset, parts);
+        let mut spare = SPARE_PAGES.lock();
+        if spare.len() < SPARE_PAGES_MAX {
+            spare.push(page);
+        }
+        written
+    }
+
+    /// `buffer` is aligned, and has whole blocks. What it held before never reaches the file.
+    fn write_through(
+        &self,
+        buffer: &mut [u8],
+        file: &File,
+        mut offset: u64,
+        parts: &[&[u8]],
+    ) -> io::Result<()> {
+        let mut filled = 0;
         for mut part in parts.iter().copied() {
             while !part.is_empty() {
-                let (now, later) = part.split_at(part.len().min(start + step - buffer.len()));
-                buffer.extend_from_slice(now);
+                let (now, later) = part.split_at(part.len().min(buffer.len() - filled));
+                buffer[filled..][..now.len()].copy_from_slice(now);
+                filled += now.len();
                 part = later;
-                if buffer.len() == start + step {
-                    self.write(file, offset, &buffer[start..])?;
-                    offset += step as u64;
-                    buffer.truncate(start);
+                if filled == buffer.len() {
+                    self.write(file, offset, buffer)?;
+                    offset += filled as u64;
+                    filled = 0;
                 }
             }
         }
-        buffer.resize(start + (buffer.len() - start).next_multiple_of(BLOCK_BYTES), 0);
-        self.write(file, offset, &buffer[start..])
+        let last = &mut buffer[..filled.next_multiple_of(BLOCK_BYTES)];
+        last[filled..].fill(0);
+        self.write(file, offset, last)
     }
 
     fn write(&self, file: &File, offset: u64, blocks: &[u8]) -> io::Result<()> {
@@ -88,8 +119,17 @@ mod tests {
 
     #[test]
     fn parts_of_any_size_are_written_in_a_row_and_padded_with_or_without_direct_io() {
-        let data: Vec<u8> = (0..3 * COPY_BYTES_MAX).map(|at| (at % 251) as u8).collect();
-        let sizes = [0, 1, BLOCK_BYTES, BLOCK_BYTES + 1, COPY_BYTES_MAX, 2 * COPY_BYTES_MAX + 7];
+        let data: Vec<u8> = (0..3 * HugePage::BYTES).map(|at| (at % 251) as u8).collect();
+        // The last two end where their page still has earlier data.
+        let sizes = [
+            0,
+            1,
+            BLOCK_BYTES,
+            BLOCK_BYTES + 1,
+            HugePage::BYTES,
+            2 * HugePage::BYTES + 7,
+            HUGE_BYTES_MIN + 1,
+        ];
         for (bytes, is_direct) in sizes.into_iter().flat_map(|bytes| [(bytes, true), (bytes, false)]) {
             let (first, second) = data[..bytes].split_at(bytes / 3);
             let found = content_after(|path, file| {
