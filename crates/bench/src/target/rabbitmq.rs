@@ -9,12 +9,11 @@ use std::task::Poll;
 use futures::future::{self, BoxFuture};
 use futures::{FutureExt as _, StreamExt as _};
 use lapin::options::{
-    BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, BasicQosOptions, ConfirmSelectOptions,
-    QueueDeclareOptions, QueueDeleteOptions,
+    BasicAckOptions, BasicCancelOptions, BasicConsumeOptions, BasicPublishOptions, BasicQosOptions,
+    ConfirmSelectOptions, QueueDeclareOptions, QueueDeleteOptions,
 };
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties};
-use tokio_util::task::TaskTracker;
 
 use super::{Consumer, Delivery, Producer, SendError, Target};
 use crate::Error;
@@ -86,7 +85,7 @@ impl Target for RabbitMq {
         channel.basic_qos(prefetch, BasicQosOptions::default()).await?;
         let options = BasicConsumeOptions::default();
         let consumer = channel.basic_consume(queue.into(), "".into(), options, FieldTable::default()).await?;
-        Ok(RabbitMqConsumer { connection, consumer, acks: TaskTracker::new() })
+        Ok(RabbitMqConsumer { connection, consumer, channel: channel.into() })
     }
 }
 
@@ -139,8 +138,7 @@ fn broken(error: lapin::Error) -> SendError {
 pub struct RabbitMqConsumer {
     connection: Connection,
     consumer: lapin::Consumer,
-    /// At most as many as the prefetch count.
-    acks: TaskTracker,
+    channel: Arc<Channel>,
 }
 
 impl Consumer for RabbitMqConsumer {
@@ -148,21 +146,21 @@ impl Consumer for RabbitMqConsumer {
 
     async fn next(&mut self) -> Result<Option<Self::Delivery>, Error> {
         let delivery = self.consumer.next().await.transpose()?;
-        Ok(delivery.map(|delivery| RabbitMqDelivery { delivery, acks: self.acks.clone() }))
+        Ok(delivery.map(|delivery| RabbitMqDelivery { delivery, channel: Arc::clone(&self.channel) }))
     }
 
     async fn close(self) -> Result<(), Error> {
-        self.acks.close();
-        self.acks.wait().await;
+        // Its answer comes after the server has read the channel's acks.
+        self.channel.basic_cancel(self.consumer.tag(), BasicCancelOptions::default()).await?;
         Ok(self.connection.close(0, "".into()).await?)
     }
 }
 
-/// A delivery, with the acks of its consumer that are not written yet.
+/// A delivery, with the channel for its ack.
 #[derive(Debug)]
 pub struct RabbitMqDelivery {
     delivery: lapin::message::Delivery,
-    acks: TaskTracker,
+    channel: Arc<Channel>,
 }
 
 impl Delivery for RabbitMqDelivery {
@@ -176,8 +174,8 @@ impl Delivery for RabbitMqDelivery {
 
     /// An ack fails only with its channel, and the consumer reports that.
     async fn ack(self) -> Result<(), Error> {
-        let acker = self.delivery.acker;
-        self.acks.spawn(async move { acker.ack(BasicAckOptions::default()).await });
+        // The first poll queues the frame. The delivery's own `ack` would pass through two more tasks.
+        let _ = self.channel.basic_ack(self.delivery.delivery_tag, BasicAckOptions::default()).now_or_never();
         Ok(())
     }
 }
