@@ -195,7 +195,7 @@ impl LogStore {
                     flushed.io_completed(result.map_err(io_error));
                 }
             });
-            match self.wal.append_admitted(self.group, entries.clone(), done) {
+            match self.wal.append(self.group, entries.clone(), done) {
                 Ok(()) => return Ok(()),
                 Err(error) if error.is_retryable() => tokio::time::sleep(RETRY).await,
                 Err(error) => return Err(io_error(error)),

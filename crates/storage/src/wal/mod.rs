@@ -45,7 +45,7 @@ use crate::fail_point::FailPoint;
 use bytes::Bytes;
 use committer::Committer;
 use parking_lot::Mutex;
-use shared::{LogAction, Shared, WhenFull};
+use shared::{LogAction, Shared};
 use slots::Slots;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -106,33 +106,15 @@ impl Wal {
     /// Appends entries that follow the group's last one. They are readable at once; `done` is called after
     /// the sync.
     ///
+    /// Entries that find no space wait in memory, and purges pass them. The caller bounds them: it must admit
+    /// no more while the log [is full](Self::is_full).
+    ///
     /// Refused without any effect: [`Error::OutOfOrder`], [`Error::TooLarge`], [`Error::Overloaded`],
-    /// [`Error::DiskFull`], [`Error::Quarantined`]. On an error `done` is dropped uncalled.
+    /// [`Error::Quarantined`]. On an error `done` is dropped uncalled.
     pub fn append(&self, group: u64, entries: Vec<LogEntry>, done: DurableCallback) -> Result<(), Error> {
-        self.append_with(group, entries, done, WhenFull::Refuse)
-    }
-
-    /// As [`Self::append`], but entries that find no space wait in memory, and purges pass them. The caller
-    /// bounds them: it must admit no more while the log [is full](Self::is_full).
-    pub fn append_admitted(
-        &self,
-        group: u64,
-        entries: Vec<LogEntry>,
-        done: DurableCallback,
-    ) -> Result<(), Error> {
-        self.append_with(group, entries, done, WhenFull::Wait)
-    }
-
-    fn append_with(
-        &self,
-        group: u64,
-        entries: Vec<LogEntry>,
-        done: DurableCallback,
-        when_full: WhenFull,
-    ) -> Result<(), Error> {
         let wake = {
             let mut shared = self.shared.lock();
-            shared.check_append(group, &entries, &self.options, when_full)?;
+            shared.check_append(group, &entries, &self.options)?;
             shared.append(group, entries, done);
             shared.waker_if_first()
         };
@@ -279,7 +261,7 @@ impl Wal {
         self.shared.lock().pressure.clone()
     }
 
-    /// True while entries are refused for lack of space. Sends should be refused before they are proposed.
+    /// True while further entries may find no space. Sends must be refused before they are proposed.
     pub fn is_full(&self) -> bool {
         let shared = self.shared.lock();
         shared.free_bytes < (shared.pending_bytes + self.options.batch_bytes_max) as u64

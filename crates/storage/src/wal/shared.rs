@@ -12,15 +12,7 @@ use super::types::{DurableCallback, LogEntry, LogPosition, LogPressure, WalStats
 use crate::error::Error;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
-use std::path::PathBuf;
 use std::sync::Arc;
-
-/// What becomes of entries for which the log has no space.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum WhenFull {
-    Refuse,
-    Wait,
-}
 
 /// Batches whose cached bodies are tracked. Bodies of older batches are evicted even if the cache is not
 /// full.
@@ -86,11 +78,10 @@ pub(super) struct Shared {
     cache_bytes: usize,
     /// For each batch, oldest first: its groups, each with the index of its last entry in the batch.
     cached_batches: VecDeque<Vec<(u64, u64)>>,
-    dir: PathBuf,
 }
 
 impl Shared {
-    pub(super) fn new(dir: PathBuf, groups: BTreeMap<u64, GroupLog>, node: Option<&NodeQuarantine>) -> Self {
+    pub(super) fn new(groups: BTreeMap<u64, GroupLog>, node: Option<&NodeQuarantine>) -> Self {
         Self {
             groups,
             node_quarantine: node.map(|node| node.why.clone()),
@@ -109,7 +100,6 @@ impl Shared {
             last_append_id: 0,
             cache_bytes: 0,
             cached_batches: VecDeque::new(),
-            dir,
         }
     }
 
@@ -150,7 +140,6 @@ impl Shared {
         group: u64,
         entries: &[LogEntry],
         options: &WalOptions,
-        when_full: WhenFull,
     ) -> Result<(), Error> {
         self.check_group(group)?;
         self.check_group_limit(group, options)?;
@@ -168,17 +157,14 @@ impl Shared {
             }
             bytes += entry.body.len();
         }
-        let lacks_space = (self.pending_bytes + bytes) as u64 > self.free_bytes;
-        if lacks_space && when_full == WhenFull::Wait {
+        // The caller would wait after a refusal, and so could not purge.
+        if (self.pending_bytes + bytes) as u64 > self.free_bytes {
             return Ok(());
         }
         // A single append is always accepted: otherwise one larger than the limit would be refused for ever.
         if self.pending_bytes > 0 && self.pending_bytes + bytes > options.pending_bytes_max {
             let (pending_bytes, bytes_max) = (self.pending_bytes as u64, options.pending_bytes_max as u64);
             return Err(Error::Overloaded { pending_bytes, bytes_max });
-        }
-        if lacks_space {
-            return Err(Error::DiskFull { path: self.dir.clone() });
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 //!
 //! A file is filled under the name `.new`, synced, renamed, and only used once the inventory names it: a file
 //! that is incomplete under its final name is damaged. Two slots are kept free: one for control records while
-//! entries are refused, and one for the next start.
+//! entries find no space, and one for the next start.
 
 use super::batch::{BatchBuilder, BatchKind};
 use super::inventory::{Inventory, SlotUse};

@@ -268,7 +268,10 @@ mod tests {
         let mut waiting = Vec::new();
         let mut next = 1..1_000;
         let refused = next.find(|index| {
-            let Ok(durable) = append(&wal, *index) else { return true };
+            if wal.is_full() {
+                return true;
+            }
+            let durable = append(&wal, *index).unwrap();
             // An entry that was accepted before the committer noticed the full disk waits for space.
             let stored = eventually(|| match durable.try_recv() {
                 Ok(result) => Some(result.is_ok()),
@@ -284,7 +287,8 @@ mod tests {
         // Wait until nothing is left that could wake the committer.
         std::thread::sleep(HEARTBEAT_INTERVAL * 2);
         disk.set_free_bytes(None);
-        waiting.push(eventually(|| append(&wal, refused).ok()));
+        eventually(|| (!wal.is_full()).then_some(()));
+        waiting.push(append(&wal, refused).unwrap());
         for durable in waiting {
             durable.recv_timeout(SOON).expect("the committer answers").expect("there is space");
         }

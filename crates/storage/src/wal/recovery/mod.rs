@@ -227,7 +227,7 @@ fn start(
     let file = slots.files[slot as usize].clone().expect("a free slot has a file");
     let mut committer = Committer::new(log_state, file, last_number + 1, incarnation, &options);
     tail_copy::write_head(&mut committer, slot, &moved, tail.as_ref(), &mut groups);
-    let mut shared = Shared::new(dir.to_path_buf(), groups, committer.log_state.node_quarantine.as_ref());
+    let mut shared = Shared::new(groups, committer.log_state.node_quarantine.as_ref());
     shared.files.clone_from(&slots.files);
     shared.incarnations = vec![0; slots.files.len()];
     for segment in &committer.log_state.segments {

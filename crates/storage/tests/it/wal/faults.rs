@@ -61,25 +61,23 @@ fn what_recovery_reports_after_a_failed_sync_survives_a_power_cut() {
     }
 }
 
-/// Appends until an entry is refused. Returns how many were accepted.
+/// Appends until the log is full, as a node does. Returns how many were accepted.
 fn fill(wal: &phalanx_storage::wal::Wal, first: u64, answers: &Results) -> u64 {
     let mut index = first;
-    loop {
-        match wal.append(1, entries(1, index..=index, 1, 5000), answers.done(index)) {
-            Ok(()) => index += 1,
-            Err(Error::DiskFull { .. }) => return index - first,
-            Err(error) => panic!("{error}"),
-        }
+    while !wal.is_full() {
+        wal.append(1, entries(1, index..=index, 1, 5000), answers.done(index)).unwrap();
+        index += 1;
         match wal.commit_pending() {
             Ok(_) | Err(Error::DiskFull { .. }) => {}
             Err(error) => panic!("{error}"),
         }
         assert!(index < 10_000, "never full");
     }
+    index - first
 }
 
 #[test]
-fn a_full_disk_refuses_entries_keeps_votes_and_purges_and_resumes() {
+fn a_full_log_says_so_keeps_votes_and_purges_and_resumes() {
     // Space for at least four segments: a full one, the next one, and two in reserve.
     for space in [200_000, 300_000, 500_000] {
         let disk = SimDisk::new(1);
