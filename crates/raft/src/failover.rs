@@ -46,6 +46,9 @@ const STAGGER_MIN: Duration = Duration::from_millis(5);
 /// The time doubles up to this for slow networks. It also applies once a follower asks for real votes, which
 /// have to be synced.
 const STAGGER_MAX: Duration = Duration::from_millis(40);
+/// The elections of a node queue behind each other, so that time is at least this for each of its groups.
+/// Attempts that came sooner would only lengthen the queue, and split votes.
+const STAGGER_PER_GROUP: Duration = Duration::from_micros(250);
 
 /// Watches every peer that a group of this node has a replica on, until `stop`.
 pub(crate) async fn watch_peers(groups: Arc<Groups>, stop: CancellationToken) {
@@ -134,8 +137,8 @@ fn is_refused(status: &Status) -> bool {
     false
 }
 
-/// Tries to replace a leader whose process is gone.
-pub(crate) async fn replace_leader(group: Arc<Group>, address: String) {
+/// Tries to replace a leader whose process is gone. This node has `group_count` groups.
+pub(crate) async fn replace_leader(group: Arc<Group>, address: String, group_count: u32) {
     let Some(Candidacy { vote, rank, followers }) = candidacy(&group, &address).await else { return };
     // A transfer of leadership to the dead leader itself has only one effect: it ends the lease of the vote
     // that this replica gave it.
@@ -148,7 +151,8 @@ pub(crate) async fn replace_leader(group: Arc<Group>, address: String) {
     // takes over anyway. Followers pause for different times, so that two which have split the vote do not
     // collide again.
     let until = Instant::now() + group.options().election_max * 2;
-    let mut stagger = STAGGER_MIN;
+    let mut stagger = STAGGER_MIN.max(STAGGER_PER_GROUP * group_count);
+    let stagger_max = STAGGER_MAX.max(stagger);
     tokio::time::sleep(stagger * rank).await;
     let mut last_seen = vote;
     while Instant::now() < until {
@@ -163,10 +167,11 @@ pub(crate) async fn replace_leader(group: Arc<Group>, address: String) {
                 return;
             }
         } else {
-            (last_seen, stagger) = (now, STAGGER_MAX);
+            last_seen = now;
+            stagger = stagger_max;
         }
         tokio::time::sleep(stagger * (followers + rank)).await;
-        stagger = (stagger * 2).min(STAGGER_MAX);
+        stagger = (stagger * 2).min(stagger_max);
     }
 }
 

@@ -111,6 +111,16 @@ impl Groups {
         self.open.read().values().cloned().collect()
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.open.read().len()
+    }
+
+    /// Whether no replica of this node is awake.
+    #[must_use]
+    pub fn are_all_asleep(&self) -> bool {
+        self.open.read().values().all(|group| group.is_asleep())
+    }
+
     /// Opens a replica: loads its checkpoint, checks it, and starts Raft on it. A damaged checkpoint is
     /// refilled from a peer first, which may take until `refill_timeout`; a damaged log is never used again.
     ///
@@ -248,9 +258,10 @@ impl Groups {
 
     /// Tries to replace the leader of every group that is led from `address`.
     pub(crate) fn replace_leaders_at(&self, address: &str) {
+        let group_count = self.count() as u32;
         for group in self.all() {
             let stop = group.stop.clone();
-            let replace = failover::replace_leader(group, address.to_owned());
+            let replace = failover::replace_leader(group, address.to_owned(), group_count);
             runtime::spawn(async move { stop.run_until_cancelled(replace).await });
         }
     }

@@ -20,7 +20,7 @@ impl Groups {
     /// are much of what an idle node does.
     #[must_use]
     pub fn survey_pause(&self, shortest: Duration) -> Duration {
-        shortest * (self.all().len() / GROUPS_PER_STRETCH).clamp(1, SURVEY_STRETCH_MAX) as u32
+        shortest * (self.count() / GROUPS_PER_STRETCH).clamp(1, SURVEY_STRETCH_MAX) as u32
     }
 }
 

@@ -42,7 +42,8 @@ impl Group {
         let checkpoint = self.store().checkpoint().durable().map_or(0, |fields| fields.index);
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
-        let is_voter = metrics.membership_config.voter_ids().any(|voter| voter == self.replica());
+        let configs = metrics.membership_config.membership().get_joint_config();
+        let is_voter = configs.iter().any(|voters| voters.contains(&self.replica()));
         let own_committed = metrics.local_committed.map(|id| id.index);
         ReplicaProgress {
             leader_silent_for: heartbeat.map(|heartbeat| heartbeat.at.elapsed()),

@@ -61,7 +61,24 @@ async fn watch(state: &NodeState, probes: &Health, reporter: &HealthReporter, mu
         }
         pause = if state.health.was_ready() { CHECK_INTERVAL } else { start_poll::next_pause(pause) };
         phalanx_raft::sleep_about(pause).await;
+        if conditions.is_empty() {
+            pause += rest_while_asleep(state, probes).await;
+        }
     }
+}
+
+/// Skips some looks at a node whose many replicas all sleep. A write or a lost peer wakes one of them.
+/// Returns the time that counts for a stall: none after a wake-up, since the stall can only have begun then.
+async fn rest_while_asleep(state: &NodeState, probes: &Health) -> Duration {
+    let mut rested = Duration::ZERO;
+    while state.groups.are_all_asleep() && !probes.is_log_stalled() {
+        if rested + CHECK_INTERVAL >= state.groups.survey_pause(CHECK_INTERVAL) {
+            return rested;
+        }
+        phalanx_raft::sleep_about(CHECK_INTERVAL).await;
+        rested += CHECK_INTERVAL;
+    }
+    Duration::ZERO
 }
 
 async fn report_readiness(state: &NodeState, probes: &Health, reporter: &HealthReporter) {
