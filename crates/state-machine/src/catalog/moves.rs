@@ -61,6 +61,7 @@ impl Catalog {
         let moving = self.migrating().next().cloned();
         if let Some(moving) = moving {
             if moving.migration.map_or(moving.is_balanced, |migration| migration.is_automatic) {
+                self.queue_to_move(command)?;
                 self.cancel_move(moving, "an operator moved a queue");
                 // The caller repeats it, until that move has ended.
                 return Err(Rejection::Moved);
@@ -88,17 +89,10 @@ impl Catalog {
         }
     }
 
-    /// Begins to move a queue or topic to another shard.
-    pub(super) fn begin_move(
-        &mut self,
-        now_ms: TimestampMs,
-        command: &MoveQueue,
-        is_automatic: bool,
-    ) -> Result<Reply, Rejection> {
+    /// The named queue or topic, if it could move to the named shard once no other is moving.
+    fn queue_to_move(&self, command: &MoveQueue) -> Result<&QueueEntry, Rejection> {
         let entry = self.lookup(&command.namespace, &command.name);
         let entry = entry.filter(|entry| entry.state() != QueueState::Deleting).ok_or(Rejection::NotFound)?;
-        let uid = entry.uid;
-        let row = |entry: &QueueEntry| Ok(Reply::Queue(Box::new(entry.clone())));
         if self.level() < MIGRATION_LEVEL {
             return Err(invalid(format!(
                 "queues move from feature level {MIGRATION_LEVEL} on, and the cluster is at {}: when all nodes run this version, run \
@@ -123,6 +117,19 @@ impl Catalog {
         if !self.open_shards().contains(&command.shard) {
             return Err(invalid(format!("shard {} is still being added: try again", command.shard)));
         }
+        Ok(entry)
+    }
+
+    /// Begins to move a queue or topic to another shard.
+    pub(super) fn begin_move(
+        &mut self,
+        now_ms: TimestampMs,
+        command: &MoveQueue,
+        is_automatic: bool,
+    ) -> Result<Reply, Rejection> {
+        let entry = self.queue_to_move(command)?;
+        let uid = entry.uid;
+        let row = |entry: &QueueEntry| Ok(Reply::Queue(Box::new(entry.clone())));
         if entry.migration.as_ref().is_some_and(|moving| moving.shard == command.shard && !moving.given_up) {
             return row(entry);
         }

@@ -64,6 +64,16 @@ fn an_operator_or_a_pin_ends_an_automatic_move_and_forbids_the_next() {
 }
 
 #[test]
+fn a_mistyped_move_is_refused_and_leaves_an_automatic_one_running() {
+    let mut driver = started(3);
+    let uid = created(&mut driver, create("orders"));
+    row(driver.one(balance(BalanceAction::Move, uid)));
+    assert_eq!(driver.one(move_to("odrers", 2)), Reply::Rejected(Rejection::NotFound));
+    assert!(invalid(driver.one(move_to("orders", 22))).contains("no shard 22"));
+    assert!(!entry(&driver, uid).migration.unwrap().given_up);
+}
+
+#[test]
 fn a_queue_from_before_the_balancer_stays_until_it_is_released() {
     let mut driver = Driver::new(MachineKind::Catalog);
     driver.one(CommandKind::Bootstrap(Bootstrap { level: 8, ..plan(3) }));
