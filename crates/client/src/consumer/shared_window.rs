@@ -17,7 +17,7 @@ use crate::parts::Pace;
 
 /// How long a part that does not answer keeps its room from the others.
 pub(super) const PULL_WAIT: Duration = Duration::from_millis(500);
-/// How long a stream waits for a quarter of the window, before it takes less. Each request is a log entry.
+/// How long a stream waits for enough of the window, before it takes less. Each request is a log entry.
 const GATHER_WAIT: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
@@ -73,7 +73,10 @@ impl SharedWindow {
     }
 
     /// Waits for room for 1 to `wanted` messages.
-    async fn reserve(self: &Arc<Self>, wanted: u32) -> Room {
+    ///
+    /// A stream takes at most half of the window, so that the application has work while the next request is
+    /// on its way. But it has one request at a time: if it `is_bottleneck`, that would halve the rate.
+    async fn reserve(self: &Arc<Self>, wanted: u32, is_bottleneck: bool) -> Room {
         let _first_in_line = self.line.lock().await;
         let mut gather_until = None;
         loop {
@@ -83,12 +86,18 @@ impl SharedWindow {
                 continue;
             }
             let until = *gather_until.get_or_insert_with(|| Instant::now() + GATHER_WAIT);
-            if free >= wanted.min(size / 4) || Instant::now() >= until {
-                // Half of it, so that the application has work while the next request is on its way.
-                return self.occupy(free.min(wanted).min(size.div_ceil(2)), 0);
+            let enough = if is_bottleneck { size } else { size / 4 };
+            let most = if is_bottleneck { size } else { size.div_ceil(2) };
+            if free >= wanted.min(enough) || Instant::now() >= until {
+                return self.occupy(free.min(wanted).min(most), 0);
             }
             let _ = timeout_at(until, self.changed.notified()).await;
         }
+    }
+
+    /// Whether the application had nothing left when `got` deliveries came, and no other stream wants room.
+    fn waited_only_for(&self, got: u32) -> bool {
+        self.usage.lock().messages <= got && self.line.try_lock().is_ok()
     }
 
     fn size_and_free(&self) -> (u32, u32) {
@@ -105,13 +114,14 @@ impl SharedWindow {
     ) {
         let mut pace = Pace::default();
         let mut has_more = false;
+        let mut is_bottleneck = false;
         loop {
             if !has_more {
                 pace = Arc::clone(&worker.shared)
                     .wait_for_offer(worker.queue.clone(), worker.consumer_id, pace)
                     .await;
             }
-            let room = self.reserve(pace.wanted).await;
+            let room = self.reserve(pace.wanted, is_bottleneck).await;
             let before = *progress.borrow();
             let credit =
                 Some(v1::Credit { until: before.deliveries + u64::from(room.messages), drain: true });
@@ -127,8 +137,9 @@ impl SharedWindow {
                     return;
                 }
             }
-            has_more =
-                pace.note_pull(room.messages, (progress.borrow().deliveries - before.deliveries) as u32);
+            let got = (progress.borrow().deliveries - before.deliveries) as u32;
+            has_more = pace.note_pull(room.messages, got);
+            is_bottleneck = has_more && self.waited_only_for(got);
         }
     }
 }

@@ -51,6 +51,20 @@ async fn a_window_of_one_holds_one_message_and_serves_all_parts_in_turn() {
     assert_eq!(served.len(), PARTS as usize);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_quick_consumer_gets_whole_windows_from_the_only_busy_part() {
+    let (_broker, client) = partitioned().await;
+    client.send("q", vec![for_part(3); 640]).await.unwrap();
+    let mut consumer = client.consumer("q").window(64).open().await.unwrap().ready_chunks(64);
+    let mut sizes = Vec::new();
+    while sizes.iter().sum::<usize>() < 640 {
+        let deliveries = consumer.next().await.unwrap();
+        sizes.push(deliveries.len());
+        deliveries.into_iter().for_each(|delivery| drop(delivery.unwrap().ack()));
+    }
+    assert!(sizes.iter().filter(|size| **size == 64).count() >= 8, "{sizes:?}");
+}
+
 #[tokio::test]
 async fn one_group_can_fill_the_whole_window_of_a_consumer_that_waits() {
     let (_broker, client) = partitioned().await;
