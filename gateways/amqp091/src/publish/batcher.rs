@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::congestion::Congestion;
+use super::congestion::CallCongestion;
 use super::publication::{Outcome, Publication};
 use super::target::Target;
 use crate::error::{ReplyCode, ReplyError};
@@ -84,7 +84,7 @@ impl Unsent {
 pub(crate) struct Batcher {
     waiting: KeyedBatcher<BatchKey, Unsent>,
     sending_bytes: Semaphore,
-    congestion: Congestion,
+    congestion: CallCongestion,
     shutdown: CancellationToken,
 }
 
@@ -94,7 +94,7 @@ impl Batcher {
         Self {
             waiting: KeyedBatcher::with_stripes(STRIPES),
             sending_bytes,
-            congestion: Congestion::default(),
+            congestion: CallCongestion::default(),
             shutdown,
         }
     }

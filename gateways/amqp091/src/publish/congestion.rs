@@ -23,7 +23,7 @@ const GATHERED_COUNTS: std::ops::Range<usize> = 4..256;
 const GATHERED_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Default)]
-pub(super) struct Congestion(Mutex<CallTimes>);
+pub(super) struct CallCongestion(Mutex<CallTimes>);
 
 #[derive(Default)]
 struct CallTimes {
@@ -32,7 +32,7 @@ struct CallTimes {
     queueing_delay: Duration,
 }
 
-impl Congestion {
+impl CallCongestion {
     /// Notes a call that has stored its messages.
     pub(super) fn record(&self, took: Duration) {
         let mut times = self.0.lock();
@@ -56,13 +56,13 @@ impl Congestion {
 mod tests {
     use super::*;
 
-    fn record(congestion: &Congestion, calls: usize, ms: u64) {
+    fn record(congestion: &CallCongestion, calls: usize, ms: u64) {
         (0..calls).for_each(|_| congestion.record(Duration::from_millis(ms)));
     }
 
     #[test]
     fn distant_nodes_and_a_single_stall_cause_no_wait() {
-        let congestion = Congestion::default();
+        let congestion = CallCongestion::default();
         record(&congestion, 100, 80);
         record(&congestion, 1, 5_000);
         assert_eq!(congestion.wait_after(32, 8_000), None);
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn only_small_batches_of_a_window_wait_and_only_while_calls_queue() {
-        let congestion = Congestion::default();
+        let congestion = CallCongestion::default();
         record(&congestion, 1, 1);
         record(&congestion, 100, 500);
         assert!((WAIT_MAX / 2..=WAIT_MAX).contains(&congestion.wait_after(32, 8_000).unwrap()));
