@@ -16,7 +16,7 @@ from samples import Sample
 
 SHARDS = [8, 256]
 STATES = {"asleep": "", "awake": "idle_shards_sleep = false"}
-TRIALS = 3
+TRIALS = 5
 #: Shards and queues that are added in one step.
 GROWTH = 16
 CONSUMERS = 8
@@ -39,6 +39,8 @@ def measure(shards: int, setup: Setup) -> Iterator[Sample]:
         with Cluster(setup.phalanx, shards=min(count, GROWTH), cluster_config=config) as nodes:
             _grow(nodes, count)
             row = f"{count} shards, {state}"
+            # The next pass is then ten minutes away. In a window of seconds, it would count far too much.
+            nodes.ask("cluster", "scrub", "--start", "--wait")
             yield Sample("Idle cluster", row, "% of a core", _percent_with_consumers(setup, nodes, count))
             yield Sample("Idle cluster", row, "MiB", sum(map(memory_mib, nodes.pids())))
             for _ in range(setup.scaled(TRIALS)):
