@@ -901,6 +901,8 @@ class ClusterStatus:
     resources: Optional[NodeResources] = None
     #: Zones and machines whose loss would stop groups.
     critical_domains: Tuple[CriticalDomain, ...] = ()
+    #: The idle groups whose replicas on that node sleep.
+    sleeping_groups: Tuple[int, ...] = ()
 
     @classmethod
     def from_wire(cls, status: pb.StatusResponse) -> ClusterStatus:
@@ -921,7 +923,8 @@ class ClusterStatus:
         )
         resources = NodeResources.from_wire(status.resources) if status.HasField("resources") else None
         domains = tuple(CriticalDomain(one.kind, one.name, tuple(one.groups)) for one in status.critical_domains)
-        return cls(status.cluster_id, status.node, status.version, nodes, groups, resources, domains)
+        asleep = tuple(status.sleeping_groups)
+        return cls(status.cluster_id, status.node, status.version, nodes, groups, resources, domains, asleep)
 
 
 @dataclass(frozen=True)

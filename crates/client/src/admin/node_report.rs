@@ -31,6 +31,8 @@ pub struct NodeReport {
     pub machines: BTreeMap<u64, String>,
     /// Zones and machines whose loss would stop groups. An older node reports none.
     pub critical_domains: Vec<CriticalDomain>,
+    /// The idle groups whose replicas on this node sleep.
+    pub sleeping_groups: Vec<u64>,
     /// Loads and moves of queues; `None` below feature level 9.
     pub queue_balance: Option<QueueBalance>,
 }
@@ -81,6 +83,7 @@ impl NodeReport {
             queue_balance: None,
             machines: BTreeMap::new(),
             critical_domains: Vec::new(),
+            sleeping_groups: Vec::new(),
         }
     }
 
@@ -98,6 +101,7 @@ impl NodeReport {
             scrub,
             machines,
             critical_domains,
+            sleeping_groups: std::mem::take(&mut answer.sleeping_groups),
             ..Self::inferred_from(ClusterStatus::from_wire(answer))
         };
         report.queue_balance = queue_balance;

@@ -45,7 +45,10 @@ pub async fn show(request: &PageRequest) -> PageResult {
                 (banner(Tone::Well, text, html! {}))
             }
             @if let Some(balance) = cluster.queue_balance() {
-                p.quiet { "Balancing of queues: " (Visible(&balance.to_string())) "." }
+                p.quiet {
+                    "Balancing of queues: " (Visible(&balance.to_string())) ". "
+                    "Idle shards that sleep: " (cluster.sleeping_shards().len()) "."
+                }
             }
             @for domain in cluster.critical_domains() {
                 p.quiet { "Note: " (Visible(&domain.to_string())) "." }

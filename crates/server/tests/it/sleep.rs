@@ -38,6 +38,10 @@ async fn a_shard_with_a_waiting_consumer_sleeps_in_good_health_and_wakes_for_a_s
     for node in 1..=3 {
         assert!(cluster.node(node).state().conditions().iter().all(|one| one.group != Some(shard)));
     }
+    eventually("the status says so", async || {
+        client.admin().report().await.unwrap().sleeping_groups.contains(&shard).then_some(())
+    })
+    .await;
     // Without a client, whose retry would hide a refusal.
     let tick = Command::from(CommandKind::Tick(Tick {}));
     cluster.node(leader).state().replica(shard).unwrap().batcher.submit(tick).await.unwrap();

@@ -1,7 +1,7 @@
 //! State of the cluster, combined from the status of every node. Each node is asked, because it knows its own
 //! replicas best.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -85,6 +85,15 @@ impl ClusterView {
     /// Zones and machines whose loss would stop groups. That is no trouble: many clusters have one zone.
     pub fn critical_domains(&self) -> &[CriticalDomain] {
         self.reports.get(&self.status.node).map_or(&[], |report| &report.critical_domains)
+    }
+
+    /// The shards whose leaders sleep. A follower's sleep outlasts the first write, so it does not count.
+    pub fn sleeping_shards(&self) -> BTreeSet<u64> {
+        let of_leaders = self.reports.iter().flat_map(|(node, report)| {
+            let led = report.status.groups.iter().filter(|row| row.leader_node == Some(*node));
+            led.map(|row| row.group).filter(|group| *group != 0 && report.sleeping_groups.contains(group))
+        });
+        of_leaders.collect()
     }
 
     /// Loads and moves of queues; `None` below feature level 9.

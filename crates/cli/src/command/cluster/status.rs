@@ -32,6 +32,7 @@ pub(super) struct StatusJson {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     standbys: Vec<serde_json::Value>,
     critical_domains: Vec<CriticalDomainJson>,
+    sleeping_shards: Vec<u64>,
 }
 
 #[derive(Serialize)]
@@ -198,6 +199,9 @@ fn text(cluster: &ClusterView) -> String {
     let mut notes: String =
         cluster.critical_domains().iter().map(|domain| format!("note: {domain}\n")).collect();
     notes.extend(cluster.queue_balance().map(|balance| format!("balancing of queues: {balance}\n")));
+    if let count @ 1.. = cluster.sleeping_shards().len() {
+        notes += &format!("idle shards that sleep: {count}\n");
+    }
     let id = status.cluster_id.map(|id| id.to_string()).unwrap_or_default();
     let rebalancing = if status.rebalancing { "; replicas and leaders are being spread evenly" } else { "" };
     format!(
@@ -285,5 +289,6 @@ pub(super) fn json(cluster: &ClusterView) -> StatusJson {
         feature_level: status.feature_level,
         standbys: Vec::new(),
         critical_domains: cluster.critical_domains().iter().map(domain).collect(),
+        sleeping_shards: cluster.sleeping_shards().into_iter().collect(),
     }
 }

@@ -56,6 +56,12 @@ impl Cluster for AdminApi {
             queue_balance: queue_balance::status(state, &call.caller),
             rebalancing: is_rebalancing(state),
             critical_domains: members::critical_domains(state),
+            sleeping_groups: state
+                .replicas()
+                .iter()
+                .filter(|one| one.group.is_asleep())
+                .map(|one| one.id())
+                .collect(),
             feature_level: members::feature_level(state),
             clock: Some(clock_to_proto(state.catalog().clock.time_of_day().status())),
             resources: Some(resources::report(state)),
