@@ -112,6 +112,8 @@ fn a_read_sees_what_was_acknowledged_before_it() {
         cluster.block_on(group.read_barrier(PATIENCE)).expect("a quorum confirms");
         assert_eq!(cluster.sent_total(leader, 1), count);
     }
+    // A quorum needs only one follower, so this one may not have heard of the leader yet.
+    cluster.agree(1);
     let follower = cluster.group(cluster.others(leader)[0], 1);
     let refused = cluster.block_on(follower.read_barrier(PATIENCE)).expect_err("it does not lead");
     assert!(
