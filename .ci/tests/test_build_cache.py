@@ -95,10 +95,32 @@ class BuildCache(unittest.TestCase):
         self.check_out()
         self.expect("one 2", ["base", "app"])
 
-    def test_a_checkout_at_another_path_builds_its_own_crates(self):
+    def test_a_checkout_at_another_path_builds_only_what_has_changed(self):
         self.run_ci()
-        self.check_out(name="elsewhere")
-        self.expect("one 2", ["base", "app"])
+        self.check_out(name="else where")
+        self.expect("one 2", [])
+        self.check_out(name="third")
+        self.expect("one 2", [])
+        self.check_out(TWO, name="fourth")
+        self.expect("two 2", ["base", "app"])
+
+    def test_a_crate_that_knows_its_path_is_built_again_at_another(self):
+        changes = {"app/src/main.rs": 'fn main() { println!(env!("CARGO_MANIFEST_DIR")); }'}
+        self.check_out(changes, name="first one")
+        self.run_ci()
+        self.check_out(changes, name="builds nothing")
+        self.run_ci("true")
+        self.check_out(changes)
+        self.expect(f"{self.checkout}/app", ["app"])
+
+    def test_a_build_script_that_tells_its_path_runs_again_at_another(self):
+        script = """fn main() {
+            println!("cargo::rerun-if-changed=build.rs");
+            println!("cargo::rustc-env=COUNT={}", std::env::current_dir().unwrap().display());
+        }"""
+        for name in ["checkout", "elsewhere"]:
+            self.check_out({"base/build.rs": script}, name)
+            self.expect(f"one {self.checkout}/base", ["base", "app"])
 
     def test_a_cache_from_the_future_is_not_trusted(self):
         self.run_ci()
