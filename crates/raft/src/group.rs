@@ -31,6 +31,8 @@ use crate::checkpoint::reader::CheckpointReader;
 use crate::codec::{Body, ENTRY_BYTES_MAX};
 use crate::context::{GroupSpec, NodeContext, RaftOptions};
 use crate::error::{ChangeError, ProposeError};
+use crate::groups::Groups;
+use crate::log_store::LogStore;
 use crate::machine_store::MachineStore;
 use crate::membership::leadership::Leadership;
 use crate::opaque::Opaque;
@@ -54,6 +56,7 @@ pub struct Group {
     pub(crate) context: Arc<NodeContext>,
     pub(crate) connections: Arc<Connections>,
     raft: Opaque<Raft>,
+    pub(crate) log: LogStore,
     store: Opaque<MachineStore>,
     leadership: watch::Receiver<Leadership>,
     budget: ProposalBudget,
@@ -132,14 +135,15 @@ impl ReceivePermit {
 
 impl Group {
     pub(crate) fn new(
+        groups: &Groups,
         spec: GroupSpec,
-        context: Arc<NodeContext>,
-        connections: Arc<Connections>,
         raft: Raft,
+        log: LogStore,
         store: MachineStore,
         leadership: watch::Receiver<Leadership>,
         stop: CancellationToken,
     ) -> Self {
+        let context = Arc::clone(groups.context());
         let options = context.options.clone();
         let budget = ProposalBudget::new(options.proposals_max, options.proposal_bytes_max);
         let receiving = Arc::new(AtomicU64::new(0));
@@ -150,8 +154,9 @@ impl Group {
             spec,
             options,
             context,
-            connections,
+            connections: Arc::clone(groups.connections()),
             raft: Opaque::new(raft),
+            log,
             store: Opaque::new(store),
             leadership,
             budget,

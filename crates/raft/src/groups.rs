@@ -179,10 +179,10 @@ impl Groups {
             group: spec.group,
             replica: spec.replica,
             chunk_timeout: options.snapshot_chunk_timeout,
-            unreadable: log.unreadable_entry(),
+            unreadable: Arc::clone(log.unreadable()),
         };
         let config = config_of(options, spec.group).map_err(|error| refused(error.to_string()))?;
-        let built = Raft::build(spec.replica, Arc::new(config), network, log, store.clone()).await;
+        let built = Raft::build(spec.replica, Arc::new(config), network, log.clone(), store.clone()).await;
         let raft = built.map_err(|fatal| refused(fatal.to_string()))?;
         let members = raft.server_metrics();
         let address_of = move |replica: ReplicaId| {
@@ -194,8 +194,7 @@ impl Groups {
         let stop = self.stop.child_token();
         let (current, leadership) = watch::channel(Leadership::default());
         store.set_leadership(leadership.clone());
-        let connections = Arc::clone(&self.connections);
-        let group = Group::new(spec, Arc::clone(context), connections, raft, store, leadership, stop);
+        let group = Group::new(self, spec, raft, log, store, leadership, stop);
         self.track_leadership(&group, current);
         Ok(Arc::new(group))
     }

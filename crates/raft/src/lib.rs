@@ -33,6 +33,7 @@ mod snapshot;
 mod standby;
 mod transport;
 mod types;
+mod unreadable_entries;
 mod watchdog;
 
 pub use checkpoint::payload_budget::PayloadBudget;

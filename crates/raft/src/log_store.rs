@@ -10,7 +10,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::Stream;
@@ -23,6 +23,7 @@ use crate::blocking;
 use crate::codec::{decode_entry, decode_vote, encode_payload, encode_vote};
 use crate::context::{Executor, FatalError};
 use crate::types::{Entry, LogId, Types, Vote, log_id, position};
+use crate::unreadable_entries::UnreadableEntries;
 
 /// Pause before offering entries again to a log that is busy.
 const RETRY: Duration = Duration::from_millis(5);
@@ -31,24 +32,6 @@ const APPLY_BYTES: usize = 4 * 1024 * 1024;
 
 /// Pause after entries for a follower turned out to be damaged, so that they are not read in a hot loop.
 const DAMAGED_PAUSE: Duration = Duration::from_millis(250);
-
-/// Where the entries begin that a follower needs and that cannot be read.
-///
-/// The log gets rid of them by a purge, and the follower then gets a copy. But openraft purges nothing that
-/// an open stream of appends still needs, so the transport ends a stream that is stuck there.
-#[derive(Clone, Default)]
-pub(crate) struct UnreadableEntry(Arc<AtomicU64>);
-
-impl UnreadableEntry {
-    /// Stored as the index plus one, because a log may begin at 0.
-    fn set(&self, index: Option<u64>) {
-        self.0.store(index.map_or(0, |index| index + 1), Ordering::Relaxed);
-    }
-
-    pub(crate) fn is(&self, index: u64) -> bool {
-        self.0.load(Ordering::Relaxed) == index + 1
-    }
-}
 
 /// How the log is read from the disk.
 type ReadLog = fn(&Wal, u64, Range<u64>, usize) -> Result<Vec<LogEntry>, phalanx_storage::Error>;
@@ -61,7 +44,9 @@ pub(crate) struct LogStore {
     group: u64,
     replica: u64,
     append_bytes_max: usize,
-    unreadable: UnreadableEntry,
+    unreadable: Arc<UnreadableEntries>,
+    /// The Raft task waits until its vote is durable, and does nothing else meanwhile.
+    is_saving_vote: Arc<AtomicBool>,
     on_fatal: Arc<dyn Fn(FatalError) + Send + Sync>,
 }
 
@@ -84,13 +69,27 @@ impl LogStore {
             group,
             replica,
             append_bytes_max,
-            unreadable: UnreadableEntry::default(),
+            unreadable: Arc::default(),
+            is_saving_vote: Arc::default(),
             on_fatal,
         }
     }
 
-    pub(crate) fn unreadable_entry(&self) -> UnreadableEntry {
-        self.unreadable.clone()
+    pub(crate) fn unreadable(&self) -> &Arc<UnreadableEntries> {
+        &self.unreadable
+    }
+
+    /// Purges up to `upto` if the Raft task cannot: its vote waits behind entries, and these wait for the
+    /// space that the purge would free. The caller must ask openraft for the same purge until it has made it.
+    pub(crate) fn purge_if_vote_waits(&self, upto: u64) {
+        if !self.is_saving_vote.load(Ordering::Relaxed) || !self.wal.is_full() {
+            return;
+        }
+        let is_purged = self.wal.state(self.group).purged.is_some_and(|(_, purged)| purged >= upto);
+        if !is_purged && let Some(term) = self.wal.term_of(self.group, upto) {
+            self.unreadable.note_purge_ahead(upto);
+            self.wal.purge(self.group, (term, upto), self.report_failure("purge"));
+        }
     }
 
     /// A callback for an operation that nobody waits for: it only reports a failure.
@@ -168,7 +167,7 @@ impl LogStore {
                 // Only a read for a peer says this.
                 Err(phalanx_storage::Error::Corrupt { .. }) => {
                     tokio::time::sleep(DAMAGED_PAUSE).await;
-                    self.unreadable.set(Some(start));
+                    self.unreadable.set_damaged(Some(start));
                     return Ok(Vec::new());
                 }
                 Err(error) => return Err(io_error(error)),
@@ -268,7 +267,10 @@ impl RaftLogStorage<Types> for LogStore {
             let _ = done.send(result);
         });
         self.wal.save_vote(self.group, encode_vote(vote, self.replica), done);
-        match saved.await {
+        self.is_saving_vote.store(true, Ordering::Relaxed);
+        let saved = saved.await;
+        self.is_saving_vote.store(false, Ordering::Relaxed);
+        match saved {
             Ok(result) => result.map_err(io_error),
             Err(_) => Err(io::Error::other("the log was closed before the vote was saved")),
         }
@@ -306,7 +308,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
-        self.unreadable.set(None);
+        self.unreadable.set_damaged(None);
         self.wal.truncate_after(
             self.group,
             last_log_id.as_ref().map(position),
@@ -364,6 +366,28 @@ mod tests {
         let mut log = purged_log(32 * 1024, Arc::default());
         assert_eq!(indexes_from(&mut log, 6).await, [6, 7, 8]);
         assert!(indexes_from(&mut log, 4).await.is_empty(), "entries 4 and 5 are gone: 6 must not follow 3");
+    }
+
+    #[tokio::test]
+    async fn entries_purged_for_a_waiting_vote_are_unreadable_until_openraft_purges_them() {
+        let mut log = purged_log(32 * 1024, Arc::default());
+        let entry = |index| LogEntry { index, term: 1, body: vec![0; 16 * 1024].into() };
+        log.wal.append(3, (10..100).map(entry).collect(), Box::new(drop)).unwrap();
+        log.purge_if_vote_waits(7);
+        assert_eq!(indexes_from(&mut log, 6).await, [6, 7, 8], "a full log alone is no reason");
+
+        let mut voter = log.clone();
+        let vote = Vote::new(2, 7);
+        let mut saving = std::pin::pin!(voter.save_vote(&vote));
+        assert!(futures::poll!(&mut saving).is_pending());
+        log.purge_if_vote_waits(7);
+        assert_eq!(log.wal.state(3).purged, Some((1, 7)));
+        assert!(log.unreadable.contains(6) && log.unreadable.contains(7) && !log.unreadable.contains(8));
+
+        log.unreadable.note_known_purge(6);
+        assert_eq!(log.unreadable.purged_ahead(), Some(7));
+        log.unreadable.note_known_purge(7);
+        assert!(!log.unreadable.contains(7));
     }
 
     #[tokio::test]

@@ -67,9 +67,10 @@ pub(crate) async fn run(group: Arc<Group>) {
         }
         group.store().checkpoint().copies().expire(applied);
         spill(&group);
+        let owes_purge = repeat_purge(&group).await;
         let has_garbage = collect_garbage(&group).await;
         let durable = group.store().checkpoint().durable().map(|fields| fields.index);
-        is_done = !is_pinning && !has_garbage && applied == durable;
+        is_done = !is_pinning && !owes_purge && !has_garbage && applied == durable;
     }
 }
 
@@ -176,9 +177,29 @@ async fn purge(group: &Group) {
     if upto <= purged {
         return;
     }
+    group.log.purge_if_vote_waits(upto);
+    ask_for_purge(group, upto).await;
+}
+
+async fn ask_for_purge(group: &Group, upto: u64) {
     if let Err(error) = group.raft().trigger().purge_log(upto).await {
         tracing::debug!(group_id = group.id(), %error, "a stopped group keeps its log");
     }
+}
+
+/// Has openraft repeat a purge that was made without it. Returns whether to look again.
+async fn repeat_purge(group: &Group) -> bool {
+    let unreadable = group.log.unreadable();
+    let Some(upto) = unreadable.purged_ahead() else { return false };
+    let known = group.raft().metrics().borrow_watched().purged;
+    if let Some(known) = known.filter(|known| known.index >= upto) {
+        unreadable.note_known_purge(known.index);
+        return true;
+    }
+    // It purges only as far as the last checkpoint that it has heard of. An error means that it has stopped.
+    let _ = group.raft().trigger().snapshot().await;
+    ask_for_purge(group, upto).await;
+    true
 }
 
 /// Frees the log's oldest segment of entries that cannot be purged, because this replica does not learn

@@ -29,9 +29,9 @@ use super::connections::{Connections, PeerConnection};
 use super::multiplex::receiver::Answers;
 use super::wire::{self, RpcRoute};
 use crate::idle_timer::in_about;
-use crate::log_store::UnreadableEntry;
 use crate::snapshot::{SnapshotHandle, copy_calls};
 use crate::types::{PeerNode, Snapshot, Types, Vote};
+use crate::unreadable_entries::UnreadableEntries;
 
 /// An append stream must be set up within this time.
 const STREAM_SETUP: Duration = Duration::from_secs(2);
@@ -55,7 +55,7 @@ pub(crate) struct ClientFactory {
     pub group: u64,
     pub replica: u64,
     pub chunk_timeout: Duration,
-    pub unreadable: UnreadableEntry,
+    pub unreadable: Arc<UnreadableEntries>,
 }
 
 /// The client for one replica.
@@ -66,7 +66,7 @@ pub(crate) struct Client {
     address: String,
     route: RpcRoute,
     chunk_timeout: Duration,
-    unreadable: UnreadableEntry,
+    unreadable: Arc<UnreadableEntries>,
     /// The client is for heartbeats, which share the control connection with those of other groups.
     is_for_heartbeats: bool,
 }
@@ -79,7 +79,7 @@ impl ClientFactory {
             address: node.address.clone(),
             route: RpcRoute { cluster: self.cluster, group: self.group, from: self.replica, to: target },
             chunk_timeout: self.chunk_timeout,
-            unreadable: self.unreadable.clone(),
+            unreadable: Arc::clone(&self.unreadable),
             is_for_heartbeats: heartbeats,
         }
     }
@@ -179,14 +179,15 @@ impl Client {
         let Some(first) = input.next().await else {
             return Ok(Box::pin(futures::stream::empty()));
         };
-        let unreadable = self.unreadable.clone();
+        let unreadable = Arc::clone(&self.unreadable);
         let is_stuck = move |request: &AppendEntriesRequest<Types>| {
-            request.entries.is_empty() && unreadable.is(request.prev_log_id.map_or(0, |id| id.index + 1))
+            request.entries.is_empty()
+                && unreadable.contains(request.prev_log_id.map_or(0, |id| id.index + 1))
         };
         // Only an error makes openraft decide anew between entries and a copy. A stream that ends is opened
         // again, and fails here.
         if is_stuck(&first) {
-            return Err(RPCError::Unreachable(Unreachable::from_string("its next entry is damaged here")));
+            return Err(RPCError::Unreachable(Unreachable::from_string("its next entry is unreadable here")));
         }
         let input = input.take_while(move |request| std::future::ready(!is_stuck(request)));
         let later = super::commit_coalescing::coalesce(self.route.group, input);

@@ -300,6 +300,11 @@ impl Cluster {
         self.node(id).fatal.lock().truncate(said);
     }
 
+    /// The log of a running node.
+    pub fn wal_of(&self, id: u64) -> Arc<Wal> {
+        Arc::clone(&self.running(id).wal)
+    }
+
     /// The log of a node that is down.
     pub fn log_of(&self, id: u64) -> Arc<Wal> {
         assert!(!self.is_up(id), "node {id} is running");

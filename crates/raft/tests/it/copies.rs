@@ -26,7 +26,7 @@ static BODY: [u8; BODY_BYTES] = [b'x'; BODY_BYTES];
 const MESSAGES: usize = 48;
 const SHARD_BYTES: usize = MESSAGES * BODY_BYTES;
 
-fn options() -> RaftOptions {
+pub fn options() -> RaftOptions {
     RaftOptions {
         log_keep_entries: 0,
         snapshot_chunk_bytes: BODY_BYTES,
@@ -38,7 +38,7 @@ fn options() -> RaftOptions {
     }
 }
 
-fn small_log() -> WalOptions {
+pub fn small_log() -> WalOptions {
     WalOptions {
         segment_bytes: 256 << 10,
         budget_bytes: 2 << 20,
@@ -93,7 +93,7 @@ fn damage_a_message(cluster: &Cluster, id: u64) -> Vec<(Vec<u8>, Option<Bytes>)>
     vec![(key, Some(value))]
 }
 
-fn was_called(cluster: &Cluster, id: u64, method: &str) -> bool {
+pub fn was_called(cluster: &Cluster, id: u64, method: &str) -> bool {
     cluster.node(id).calls.lock().contains(&format!("/phalanx.raft.v1.Raft/{method}"))
 }
 
@@ -138,24 +138,6 @@ fn a_copy_ends_although_more_is_written_meanwhile_than_the_log_holds() {
     cluster.kill(follower);
     cluster.boot(follower);
     assert_eq!(cluster.agree(1).digest, digest);
-    cluster.no_fatal();
-}
-
-#[test]
-fn a_follower_catches_up_although_an_append_is_larger_than_the_free_part_of_its_log() {
-    let large_log = WalOptions { budget_bytes: 16 << 20, ..small_log() };
-    let mut cluster = Cluster::start_with(1, RaftOptions { log_keep_entries: 1_000, ..options() }, large_log);
-    cluster.agree(1);
-    let follower = cluster.others(cluster.leader(1))[0];
-    cluster.kill(follower);
-    cluster.send(1, 4 * MESSAGES, &BODY);
-    cluster.wal_options = WalOptions { budget_bytes: 3 << 20, ..small_log() };
-    cluster.boot(follower);
-    let digest = cluster.agree(1).digest;
-    cluster.kill(follower);
-    cluster.boot(follower);
-    assert_eq!(cluster.agree(1).digest, digest);
-    assert!(!was_called(&cluster, follower, "PushCopy"));
     cluster.no_fatal();
 }
 

@@ -4,6 +4,7 @@ mod cluster;
 mod committer;
 mod copies;
 mod feature_level;
+mod full_log;
 mod leadership;
 mod quarantine;
 mod replication;

@@ -1,10 +1,10 @@
-//! An engine that counts what passes, and lets a test decide when a copy may store its next rows.
+//! An engine that counts what passes, and lets a test decide when a copy or a checkpoint may store its rows.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, RwLock};
 use phalanx_storage::Error;
 use phalanx_storage::checkpoint::{Engine, MemoryEngine, ValueHead};
 use phalanx_storage::fail_point::{FailPoint, WriteKind, WriteStep};
@@ -18,6 +18,8 @@ pub struct WatchedEngine {
     /// Values that were read by their keys, as the sender of a copy does, bytes.
     pub read_bytes: AtomicUsize,
     pub written_bytes: AtomicUsize,
+    /// No checkpoint is written while a test holds this for writing.
+    pub checkpoints: RwLock<()>,
     gate: Mutex<Gate>,
     gate_changed: Condvar,
 }
@@ -104,6 +106,9 @@ impl Engine for WatchedEngine {
     }
 
     fn hit_fail_point(&self, point: FailPoint) -> Result<(), Error> {
+        if point == FailPoint::new(WriteKind::Checkpoint, WriteStep::Before) {
+            drop(self.checkpoints.read());
+        }
         let mut gate = self.gate.lock();
         if point != FailPoint::new(WriteKind::Install, WriteStep::Before) {
             return Ok(());
