@@ -134,6 +134,24 @@ async fn a_copy_leaves_the_queue_as_it_is_and_goes_on_where_it_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_has_all_messages_that_share_a_deduplication_id() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run("queue create orders --parts 2").ok();
+    for group in ["a", "b", "c"] {
+        shell.run(&format!("send orders {group} --group {group} --dedup-id first")).ok();
+    }
+    for (target, options, ids_removed) in [("whole", "", 2), ("parted", " --parts 3", 0)] {
+        shell.run(&format!("queue create {target}{options}")).ok();
+        let report = shell.json(&format!("queue copy orders {target}"));
+        assert_eq!((&report["copied"], &report["ids_removed"]), (&3.into(), &ids_removed.into()), "{target}");
+        assert_eq!(shell.json(&format!("queue info {target}"))["ready"], 3);
+    }
+    assert_eq!(shell.json("queue copy orders parted")["duplicates"], 3);
+    cluster.stop().await.expect("a clean end");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_that_cannot_run_ends_consume_and_costs_no_attempt() {
     let dir = tempfile::tempdir().expect("a directory");
     let (mut cluster, shell) = start(dir.path(), 1).await;

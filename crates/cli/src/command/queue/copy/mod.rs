@@ -4,6 +4,8 @@
 //! sequences, and none after one that was refused. So a copy that continues from there neither skips a
 //! message nor copies one twice.
 
+mod copied_ids;
+
 use phalanx_client::{Client, Peek, PeekState, Peeked};
 use phalanx_terminal::messages::stream_send::{StreamResult, StreamSend};
 use phalanx_terminal::output::{Failure, Outcome, messages, show, thousands};
@@ -13,6 +15,7 @@ use serde_json::json;
 use crate::args::{CommonArgs, CopyArgs};
 use crate::command::queue::selection_job;
 use crate::command::{connect, with_create_hint};
+use copied_ids::CopiedIds;
 
 /// Messages that are read at a time.
 const PAGE: u32 = 1_000;
@@ -26,7 +29,10 @@ pub async fn run(source: &Client, args: &CopyArgs, common: &CommonArgs) -> Outco
     let target = connect(&target(args, common)).await?;
     let opened = StreamSend::open(&target, &args.target, false).await;
     let mut stream = opened.map_err(with_create_hint("queue", &args.target))?;
-    let read_result = send_messages(source, args, &mut stream).await;
+    // Somebody who may only send to the target cannot ask. Then more ids are removed, but nothing is lost.
+    let info = target.admin().extended().queue_info(&args.target).await;
+    let mut ids = CopiedIds::new(info.is_ok_and(|info| !info.parts().is_empty()));
+    let read_result = send_messages(source, args, &mut stream, &mut ids).await;
     let result = stream.finish().await;
     let failure = match (&result.refusal, read_result) {
         (Some((failure, (sequence, _))), _) => Some(Failure {
@@ -47,6 +53,7 @@ pub async fn run(source: &Client, args: &CopyArgs, common: &CommonArgs) -> Outco
         "target": args.target,
         "copied": result.count - result.duplicates,
         "duplicates": result.duplicates,
+        "ids_removed": ids.removed_count,
         "last_sequence": result.last.map(|(sequence, _)| sequence),
     });
     show(common.output, &document, || {
@@ -54,7 +61,11 @@ pub async fn run(source: &Client, args: &CopyArgs, common: &CommonArgs) -> Outco
         let mut text = format!("{copied} of queue {} copied to {}", args.source, args.target);
         if result.duplicates > 0 {
             let known = thousands(result.duplicates);
-            text.push_str(&format!("; {known} were there already, by their deduplication ids"));
+            text.push_str(&format!("; {known} left out, because it knew their deduplication ids"));
+        }
+        if ids.removed_count > 0 {
+            let removed = thousands(ids.removed_count);
+            text.push_str(&format!("; {removed} copied without a deduplication id that an earlier one has"));
         }
         text
     })
@@ -83,7 +94,12 @@ fn target(args: &CopyArgs, common: &CommonArgs) -> CommonArgs {
 }
 
 /// Sends the current messages of the queue, page by page, until the stream ends or a signal arrives.
-async fn send_messages(source: &Client, args: &CopyArgs, stream: &mut StreamSend) -> Outcome {
+async fn send_messages(
+    source: &Client,
+    args: &CopyArgs,
+    stream: &mut StreamSend,
+    ids: &mut CopiedIds,
+) -> Outcome {
     let queue = selection_job::inspect(source, &args.source).await?;
     let mut stop = StopSignals::watch()?;
     // Messages that are sent meanwhile are not copied, because they could be copies themselves.
@@ -97,8 +113,13 @@ async fn send_messages(source: &Client, args: &CopyArgs, stream: &mut StreamSend
             if stop.has_arrived() {
                 return Err(Failure::new("the copy was interrupted"));
             }
+            if peeked.state == PeekState::Leaving {
+                continue;
+            }
             let position = (peeked.sequence, peeked.sequence);
-            if peeked.state != PeekState::Leaving && !stream.send(copy(peeked), position).await {
+            let mut message = copy(peeked);
+            ids.make_distinct(&mut message);
+            if !stream.send(message, position).await {
                 return Ok(());
             }
         }

@@ -1,0 +1,50 @@
+//! The deduplication ids that a copy has sent.
+//!
+//! A queue can hold several messages with one id: they were sent further apart than its window, or belong to
+//! different groups of a partitioned queue. Their copies arrive together, and the target would keep only one.
+
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, RandomState};
+
+use phalanx_client::Message;
+
+/// Ids that are remembered at least. A queue remembers no more.
+const IDS_MIN: usize = 1_000_000;
+
+pub(super) struct CopiedIds {
+    /// A partitioned target counts an id within its ordering group.
+    is_by_group: bool,
+    hasher: RandomState,
+    /// Hashes suffice: a collision costs a message its id, and nothing else.
+    newer: HashSet<u64>,
+    older: HashSet<u64>,
+    /// Messages that have lost their id.
+    pub(super) removed_count: u64,
+}
+
+impl CopiedIds {
+    pub(super) fn new(is_by_group: bool) -> Self {
+        Self {
+            is_by_group,
+            hasher: RandomState::new(),
+            newer: HashSet::new(),
+            older: HashSet::new(),
+            removed_count: 0,
+        }
+    }
+
+    /// Removes the id of a message that the target would take for a repeat of an earlier copy.
+    pub(super) fn make_distinct(&mut self, message: &mut Message) {
+        if message.deduplication_id.is_empty() {
+            return;
+        }
+        let group = self.is_by_group.then_some(&message.group);
+        let hash = self.hasher.hash_one((group, &message.deduplication_id));
+        if self.older.contains(&hash) || !self.newer.insert(hash) {
+            message.deduplication_id.clear();
+            self.removed_count += 1;
+        } else if self.newer.len() == IDS_MIN {
+            self.older = std::mem::take(&mut self.newer);
+        }
+    }
+}
