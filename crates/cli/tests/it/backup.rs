@@ -8,7 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use phalanx_client::{Client, Conditions, Id, Message, QueueSettings, SubscriptionSettings, TopicSettings};
+use phalanx_client::{
+    Annotations, Client, Conditions, Extended, Id, Message, QueueSettings, SubscriptionSettings,
+    TopicSettings,
+};
 use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 use tokio::task::JoinSet;
 
@@ -125,6 +128,9 @@ async fn prepare(client: &Client) {
     admin.create_queue(ORDERS, QueueSettings::default()).await.expect("a new queue");
     admin.create_topic(NEWS, TopicSettings::default()).await.expect("a new topic");
     admin.create_queue(COPIES, QueueSettings::default()).await.expect("a new queue");
+    let mut partitioned = Extended::<QueueSettings>::default();
+    partitioned.extra.parts = Some(2);
+    admin.extended().create_queue("parted", "", partitioned, Annotations::new()).await.expect("a new queue");
     admin.create_subscription(NEWS, "audit", SubscriptionSettings::default()).await.expect("a new one");
     admin.create_binding(NEWS, "copy", COPIES, Conditions::default(), None).await.expect("a new one");
 }
@@ -177,7 +183,7 @@ async fn a_backup_under_load_has_all_that_was_confirmed_and_forgets_no_send() {
     assert!(checked.contains("can be restored"), "{checked}");
     let (mut new, client) = start(&dir.path().join("new"), 1, 3).await;
     let restored = ok(&phalanx(&new.addresses(), &["backup", "restore", &file.display().to_string()]));
-    assert!(restored.contains("2 queues, 1 topics, 1 subscriptions, 1 bindings"), "{restored}");
+    assert!(restored.contains("3 queues, 1 topics, 1 subscriptions, 1 bindings"), "{restored}");
 
     // Repeated sends are recognized both before and after the messages are consumed.
     for round in 0..2 {

@@ -360,7 +360,10 @@ impl<'a> RestoreProgress<'a> {
     }
 
     fn response(&self, bytes: u64) -> v1::RestoreBackupResponse {
-        let count = |kind: QueueKind| self.entries.iter().filter(|entry| entry.kind() == kind).count() as u64;
+        let is_listed = |entry: &&QueueEntry| entry.part().is_none();
+        let count = |kind: QueueKind| {
+            self.entries.iter().filter(is_listed).filter(|entry| entry.kind() == kind).count() as u64
+        };
         v1::RestoreBackupResponse {
             queues: count(QueueKind::Queue),
             topics: count(QueueKind::Topic),

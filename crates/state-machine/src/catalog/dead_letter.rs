@@ -97,11 +97,16 @@ impl Catalog {
         if wanted.is_empty() {
             return Ok(QueueSettings { dead_letter_uid: 0, ..settings });
         }
-        self.check_target_has_no_parts(namespace, wanted, "dead_letter")?;
-        let target = self.lookup(namespace, wanted).filter(|target| {
-            matches!(target.kind(), QueueKind::Queue | QueueKind::Topic) && !target.is_deleted()
-        });
         let before = before.filter(|before| before.dead_letter == wanted);
+        if before.is_none() {
+            self.check_target_has_no_parts(namespace, wanted, "dead_letter")?;
+        }
+        // A partitioned queue that has taken the name of a deleted target does not take its place.
+        let target = self.lookup(namespace, wanted).filter(|target| {
+            matches!(target.kind(), QueueKind::Queue | QueueKind::Topic)
+                && !target.is_deleted()
+                && target.settings.parts == 0
+        });
         match target.map(|target| target.uid).or(before.map(|before| before.dead_letter_uid)) {
             Some(uid) => Ok(QueueSettings { dead_letter_uid: uid, ..settings }),
             None => Err(Rejection::Invalid(format!(

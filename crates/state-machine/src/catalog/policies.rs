@@ -243,6 +243,11 @@ impl Catalog {
         let settings = self.with_dead_letter_uid(&command.namespace, command.settings.clone(), before)?;
         let policy = PutPolicy { settings, ..command.clone() };
         check_policy(&policy).map_err(Rejection::Invalid)?;
+        if let Some(part) = self.lookup(&policy.namespace, &policy.pattern).and_then(QueueEntry::part) {
+            let text =
+                format!("{:?} is a part of {:?}: a policy must match that", policy.pattern, part.whole);
+            return Err(Rejection::Invalid(text));
+        }
         if self.cluster.is_none() {
             return Err(Rejection::Invalid("the cluster has no catalog yet: bootstrap it first".to_owned()));
         }

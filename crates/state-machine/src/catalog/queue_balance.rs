@@ -3,7 +3,7 @@
 //! The catalog's leader measures the loads and plans the moves. The catalog checks each move again, since
 //! an operator may have placed the queue meanwhile.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::rows::HeaderRow;
 use super::{Catalog, QueueEntry, invalid};
@@ -113,9 +113,13 @@ impl Catalog {
         self.balances_queues() && self.colocated_queues(entry).all(is_free)
     }
 
-    /// Sets it for all that share a shard with the queue.
+    /// Sets it for all that share a shard with the queue, or with one of its parts.
     pub(super) fn set_balanced(&mut self, uid: QueueUid, is_balanced: bool) -> Result<(), Rejection> {
-        let all = self.colocated_queues(self.root_of(uid).ok_or(Rejection::NotFound)?);
+        let root = self.root_of(uid).ok_or(Rejection::NotFound)?;
+        let colocations: BTreeSet<QueueUid> =
+            self.parts_of(root).chain([root]).map(QueueEntry::colocation_uid).collect();
+        let all =
+            self.queues().filter(|one| one.source.is_none() && colocations.contains(&one.colocation_uid()));
         let changed: Vec<_> = all.filter(|one| one.is_balanced != is_balanced).cloned().collect();
         changed.into_iter().for_each(|one| self.put_queue(QueueEntry { is_balanced, ..one }));
         Ok(())

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use phalanx_state_machine::catalog::QueueState;
-use phalanx_state_machine::command::{CommandKind, PutPolicy, QueueSettings, RaiseLevel, UpdateQueue};
+use phalanx_state_machine::command::{
+    BalanceAction, BalanceQueues, CommandKind, PutPolicy, QueueSettings, RaiseLevel, UpdateQueue,
+};
 use phalanx_state_machine::machine::MachineKind;
 use phalanx_state_machine::reply::{Rejection, Reply};
 
@@ -18,6 +20,25 @@ fn at_level(level: u32) -> Driver {
 
 fn with_parts(parts: u32) -> QueueSettings {
     QueueSettings { parts, ..QueueSettings::default() }
+}
+
+fn update(name: &str, settings: QueueSettings) -> CommandKind {
+    CommandKind::UpdateQueue(UpdateQueue {
+        namespace: "default".into(),
+        name: name.into(),
+        settings,
+        ..UpdateQueue::default()
+    })
+}
+
+fn put_policy(pattern: &str, settings: QueueSettings) -> CommandKind {
+    CommandKind::PutPolicy(PutPolicy {
+        namespace: "default".into(),
+        name: "policy".into(),
+        pattern: pattern.into(),
+        settings,
+        ..PutPolicy::default()
+    })
 }
 
 #[test]
@@ -45,6 +66,8 @@ fn what_cannot_hold_between_parts_is_refused_with_its_reason() {
     ] {
         assert!(invalid(driver.one(create_with("other", settings))).contains(why), "{why}");
     }
+    let settings = QueueSettings { lease_ms: 5_000, ..with_parts(0) };
+    assert!(invalid(driver.one(put_policy("q~1of2", settings))).contains("is a part of"));
     assert!(invalid(driver.one(delete("q~1of2"))).contains("is a part of"));
     row(driver.one(create_with("source", QueueSettings { forward_to: "later".into(), ..with_parts(0) })));
     assert!(invalid(driver.one(create_with("later", with_parts(2)))).contains("forwards to this name"));
@@ -55,6 +78,30 @@ fn what_cannot_hold_between_parts_is_refused_with_its_reason() {
     ));
 }
 
+#[test]
+fn the_one_name_pins_and_releases_all_parts() {
+    let mut driver = at_level(9);
+    let whole = row(driver.one(create_with("q", with_parts(3))));
+    for (action, is_balanced) in [(BalanceAction::Pin, false), (BalanceAction::Unpin, true)] {
+        driver.one(CommandKind::BalanceQueues(BalanceQueues { uid: whole.uid, ..action.into() }));
+        let parts = driver.machine.catalog_state().unwrap().parts_of(&whole);
+        assert_eq!(parts.map(|part| part.is_balanced).collect::<Vec<_>>(), [is_balanced; 3]);
+    }
+}
+
+#[test]
+fn a_queue_can_be_changed_after_a_partitioned_one_has_taken_the_name_of_its_dead_letter_target() {
+    let mut driver = at_level(9);
+    let target = row(driver.one(create("dead")));
+    let settings = QueueSettings { dead_letter: "dead".into(), ..with_parts(0) };
+    row(driver.one(create_with("q", settings.clone())));
+    driver.one(delete("dead"));
+    driver.one(confirm_dropped(target.uid));
+    row(driver.one(create_with("dead", with_parts(2))));
+    let changed = row(driver.one(update("q", QueueSettings { lease_ms: 9_000, ..settings })));
+    assert_eq!((changed.settings.lease_ms, changed.settings.dead_letter_uid), (9_000, target.uid));
+}
+
 fn random_command(random: &mut Rng, last_uid: u64) -> CommandKind {
     let name = *random.pick(&["a", "b", "a~1of2"]);
     let lease_ms = random.below(3) * 1_000;
@@ -62,19 +109,8 @@ fn random_command(random: &mut Rng, last_uid: u64) -> CommandKind {
     let settings = QueueSettings { lease_ms, forward_to, ..with_parts(random.below(3) as u32) };
     match random.below(12) {
         0 | 1 => create_with(name, settings),
-        2 | 3 => CommandKind::UpdateQueue(UpdateQueue {
-            namespace: "default".into(),
-            name: name.into(),
-            settings,
-            ..UpdateQueue::default()
-        }),
-        4 => CommandKind::PutPolicy(PutPolicy {
-            namespace: "default".into(),
-            name: "policy".into(),
-            pattern: name.into(),
-            settings: QueueSettings { lease_ms, ..with_parts(0) },
-            ..PutPolicy::default()
-        }),
+        2 | 3 => update(name, settings),
+        4 => put_policy(name, QueueSettings { lease_ms, ..with_parts(0) }),
         5 => delete(name),
         _ => confirm_dropped(random.below(last_uid + 1)),
     }
