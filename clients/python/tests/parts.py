@@ -85,6 +85,21 @@ def parts_share_a_window(client: phalanx.Client) -> None:
         consumer.next(TIMEOUT_S)
 
 
+def one_part_may_fill_the_bytes_of_the_window(client: phalanx.Client) -> None:
+    create(client, "bytes")
+    client.send_batch("bytes", [Message(b"x" * 10_000, group=LAST)] * 20)
+    with client.consumer("bytes", window=100, window_bytes=85_000) as consumer:
+        held = [consumer.next(TIMEOUT_S) for _ in range(8)]
+        assert all(held) and counts(client, "bytes")[1] <= 9
+        consumer.set_window(100, 50_000)
+        client.send("bytes", Message("small", group=FIRST))
+        assert consumer.next(1.0) is None, "the other parts wait for room"
+        for delivery in held:
+            delivery.ack()
+        while (delivery := consumer.next(TIMEOUT_S)).body != b"small":
+            delivery.ack()
+
+
 def parts_share_credit(client: phalanx.Client) -> None:
     create(client, "credit", 8)
     with client.credit_stream("credit") as stream:
@@ -141,6 +156,7 @@ def main() -> None:
         calls_find_their_parts_and_repeat_nothing(client)
         a_name_is_followed_to_other_parts(client)
         parts_share_a_window(client)
+        one_part_may_fill_the_bytes_of_the_window(client)
         parts_share_credit(client)
         a_transaction_settles_in_one_part_and_sends_to_any(client)
         a_refusal_stops_all_parts(client)

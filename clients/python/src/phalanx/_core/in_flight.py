@@ -33,6 +33,7 @@ LeasedMessage = Tuple[pb.Delivery, Lease]
 @dataclass
 class _InFlightLease:
     lease: Lease
+    body_bytes: int
     #: The lease is extended until then; `None`: never.
     extend_until: Optional[float]
     #: Whether an extension has been sent and not answered.
@@ -56,6 +57,8 @@ class InFlight:
         self.has_ended = False
         self.changed = Notify()
         self._in_flight: Dict[int, _InFlightLease] = {}
+        #: The size of their bodies.
+        self.body_bytes = 0
         self._ready: Deque[LeasedMessage] = deque()
         #: Leases of messages that do not match their checksums. They must be returned.
         self.damaged: List[Lease] = []
@@ -125,7 +128,9 @@ class InFlight:
             if len(self._in_flight) >= _IN_FLIGHT_MAX:
                 return False
             lease = Lease(delivery.token, deadline)
-            self._in_flight[delivery.token] = _InFlightLease(lease, self._extend_until(now))
+            body_bytes = len(delivery.message.body)
+            self._in_flight[delivery.token] = _InFlightLease(lease, body_bytes, self._extend_until(now))
+            self.body_bytes += body_bytes
             if not is_whole(delivery.message):
                 self.damaged.append(lease)
             elif self._attached_paused:
@@ -135,10 +140,14 @@ class InFlight:
         self.changed.notify_waiters()
         return True
 
+    def _remove(self, token: int) -> Lease:
+        entry = self._in_flight.pop(token)
+        self.body_bytes -= entry.body_bytes
+        return entry.lease
+
     def _mark_lost(self, token: int, reason: ReturnReason) -> None:
-        entry = self._in_flight.pop(token, None)
-        if entry is not None:
-            entry.lease.mark_lost(reason)
+        if token in self._in_flight:
+            self._remove(token).mark_lost(reason)
 
     def lease_ended(self, ended: pb.LeaseEnded) -> None:
         """The server has ended a lease."""
@@ -157,7 +166,7 @@ class InFlight:
             elif update.lost:
                 self._mark_lost(update.token, ReturnReason.EXPIRED)
             else:
-                del self._in_flight[update.token]
+                self._remove(update.token)
 
     def tokens(self) -> List[pb.TokenRange]:
         """The tokens of all deliveries in flight, as ranges that contain no other token."""
@@ -183,7 +192,7 @@ class InFlight:
         for token, entry in list(self._in_flight.items()):
             lease = entry.lease
             if not lease.is_in_use and not lease.is_settling and lease.deadline <= now:
-                del self._in_flight[token]
+                self._remove(token)
                 continue
             allowed = entry.extend_until is not None and now < entry.extend_until
             if allowed and not entry.is_extending and lease.is_in_use and lease.deadline <= now + self.lease_s / 2:

@@ -51,6 +51,11 @@ class _PartWorker(ConsumerWorker):
         """Its share of the window. Settles count until they are answered, unless the part cannot be reached."""
         return self._lent + (len(self.in_flight) if self._is_attached else self.in_flight.count_in_use())
 
+    @property
+    def used_bytes(self) -> int:
+        """A part that cannot be reached cannot free its bytes, and must not stop the others."""
+        return self.in_flight.body_bytes if self._is_attached else 0
+
     async def pull(self, credit: int) -> int:
         """Asks for what is ready, and returns how many messages came."""
         self._unsent_credit = self._lent = credit
@@ -126,8 +131,8 @@ class PartitionedConsumer:
         self.in_flight = Arrivals()
         #: Notified when the window may have become free.
         self.room = Notify()
-        self._window = window_of(max(options.window_messages, 1), options.window_bytes).messages
-        options = replace(options, consumer_id=self.consumer_id, window_bytes=options.window_bytes // len(parts))
+        self._window = window_of(max(options.window_messages, 1), options.window_bytes)
+        options = replace(options, consumer_id=self.consumer_id)
         self._parts = [_PartWorker(core, part, options, self) for part in parts]
         #: Parts get their credit in the order in which they wait for this.
         self._line = asyncio.Lock()
@@ -150,9 +155,9 @@ class PartitionedConsumer:
 
     def set_window(self, messages: int, size: int) -> None:
         """With 0 messages no part gets credit."""
-        self._window = window_of(messages, size).messages
+        self._window = window_of(messages, size)
         for part in self._parts:
-            part.set_window(max(messages, 1), size // len(self._parts))
+            part.set_window(max(messages, 1), size)
         self.room.notify_waiters()
 
     async def close(self) -> None:
@@ -189,13 +194,18 @@ class PartitionedConsumer:
         self.in_flight.order.clear()
         self.in_flight.changed.notify_waiters()
 
+    def _free_messages(self) -> int:
+        if sum(part.used_bytes for part in self._parts) >= self._window.bytes:
+            return 0
+        return self._window.messages - sum(part.used for part in self._parts)
+
     async def _keep_pulling(self, part: _PartWorker) -> None:
         while True:
             async with self._line:
-                while (free := self._window - sum(one.used for one in self._parts)) <= 0:
+                while (free := self._free_messages()) <= 0:
                     # No frame tells of leases that end while their part cannot be reached.
                     await self.room.wait(_PULL_WAIT_S)
-            credit = min(free, (self._window + 1) // 2, part.probe.wanted)
+            credit = min(free, (self._window.messages + 1) // 2, part.probe.wanted)
             got = await part.pull(credit)
             part.probe.note_pull(got)
             if got < credit:
