@@ -252,6 +252,8 @@ pub struct Catalog {
     queue_balancing_off: bool,
     /// See [`Self::shard_loads`].
     shard_loads: BTreeMap<RaftGroupId, u64>,
+    /// See [`Self::promotion_count`].
+    promotion_count: u32,
     /// The feature level, which all nodes know; 0 = 1.
     level: u32,
     /// The newest restore of a backup.

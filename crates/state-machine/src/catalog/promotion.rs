@@ -10,6 +10,12 @@ use crate::promotion::{Promotion, QueueCorrection};
 const RECORD_VERSIONS_SKIPPED: u64 = 1 << 24;
 
 impl Catalog {
+    /// How many promotions have led to this cluster.
+    #[must_use]
+    pub fn promotion_count(&self) -> u32 {
+        self.promotion_count
+    }
+
     pub(crate) fn promote(&mut self, promotion: &Promotion) {
         let cluster = &promotion.cluster;
         let replicas = cluster.groups.iter().flat_map(|row| &row.replicas);
@@ -21,6 +27,7 @@ impl Catalog {
             last_slot: replicas.map(|row| replica_slot(row.replica)).fold(self.last_slot(), u64::max),
             replicas_per_shard: replica_count as u32,
             balancing: false,
+            promotion_count: self.promotion_count.saturating_add(1),
             restore: self.restore.filter(|range| range.done),
             ..self.header()
         });

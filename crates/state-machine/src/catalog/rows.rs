@@ -62,6 +62,9 @@ pub(super) struct HeaderRow {
     /// See [`Catalog::shard_loads`].
     #[prost(btree_map = "uint64, uint64", tag = "31")]
     pub(super) shard_loads: BTreeMap<RaftGroupId, u64>,
+    /// See [`Catalog::promotion_count`].
+    #[prost(uint32, tag = "32")]
+    pub(super) promotion_count: u32,
 }
 
 /// The uids of a restore. Stored.
@@ -177,6 +180,7 @@ impl Catalog {
             restore: self.restore,
             queue_balancing_off: self.queue_balancing_off,
             shard_loads: self.shard_loads.clone(),
+            promotion_count: self.promotion_count,
         }
     }
 
@@ -217,6 +221,7 @@ impl Catalog {
             catalog.restore = header.restore;
             catalog.queue_balancing_off = header.queue_balancing_off;
             catalog.shard_loads.clone_from(&header.shard_loads);
+            catalog.promotion_count = header.promotion_count;
         });
     }
 

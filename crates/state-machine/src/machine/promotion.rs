@@ -31,20 +31,31 @@ impl Machine {
         match self.kind {
             MachineKind::Catalog => self.catalog.promote(promotion),
             MachineKind::Shard(group) => {
-                self.correct(promotion.shards.get(&group).unwrap_or(&ShardCorrection::default()), effects);
+                let none = ShardCorrection::default();
+                let correction = promotion.shards.get(&group).unwrap_or(&none);
+                self.correct(correction, effects);
+                // They begin with the counters of a new queue, but clients know those of the lost one.
+                for put in &correction.created {
+                    (0..promotion.earlier_count).for_each(|_| self.fence(put.uid, effects));
+                }
             }
         }
-        for uid in self.queues.keys().copied().collect::<Vec<_>>() {
-            self.with_queue(uid, effects, |queue, context| {
-                queue.fence(context);
-                Reply::Done
-            });
-        }
-        for topic in self.topics.values_mut() {
+        let uids: Vec<QueueUid> = self.queues.keys().chain(self.topics.keys()).copied().collect();
+        uids.into_iter().for_each(|uid| self.fence(uid, effects));
+        self.finish_entry(effects);
+    }
+
+    /// Skips the offsets of a topic, or the tokens of anything else.
+    fn fence(&mut self, uid: QueueUid, effects: &mut Effects) {
+        if let Some(topic) = self.topics.get_mut(&uid) {
             mark_touched(&mut self.touched, topic);
             topic.skip_offsets();
+            return;
         }
-        self.finish_entry(effects);
+        self.with_queue(uid, effects, |queue, context| {
+            queue.fence(context);
+            Reply::Done
+        });
     }
 
     fn correct(&mut self, correction: &ShardCorrection, effects: &mut Effects) {

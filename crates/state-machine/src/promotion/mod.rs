@@ -88,6 +88,9 @@ pub struct Promotion {
     /// The shards that do not match the catalog.
     #[prost(btree_map = "uint64, message", tag = "5")]
     pub shards: BTreeMap<RaftGroupId, ShardCorrection>,
+    /// Promotions before this one. A queue that is created anew skips their tokens and offsets, too.
+    #[prost(uint32, tag = "6")]
+    pub earlier_count: u32,
 }
 
 /// New values for a row of the catalog. Its shard has to confirm it again. Stored.

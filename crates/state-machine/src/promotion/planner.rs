@@ -49,7 +49,11 @@ pub fn plan(
         deleted: BTreeSet::new(),
         moved: BTreeSet::new(),
         homes: BTreeMap::new(),
-        promotion: Promotion { last_uid: last_uid + UIDS_SKIPPED, ..Promotion::default() },
+        promotion: Promotion {
+            last_uid: last_uid + UIDS_SKIPPED,
+            earlier_count: catalog.promotion_count(),
+            ..Promotion::default()
+        },
         losses: BTreeMap::new(),
     };
     for (&group, inventory) in inventories {

@@ -367,6 +367,31 @@ fn a_token_of_the_first_region_settles_nothing_not_even_late_and_new_ones_are_hi
 }
 
 #[test]
+fn a_queue_whose_shard_is_lost_in_a_second_promotion_gives_no_token_again() {
+    let mut region = Region::new();
+    region.create(QueueKind::Queue, "", "");
+    let mut last_token = 0;
+    for request in 1..=3 {
+        region.reconcile();
+        let entry = region.entries().remove(0);
+        region.send(&entry);
+        let receive = Receive {
+            uid: entry.uid,
+            consumer: id(1),
+            request: id(request),
+            messages_max: 1,
+            ..Default::default()
+        };
+        let reply = region.apply(entry.group, CommandKind::Receive(receive));
+        let Reply::Received { deliveries, .. } = reply else { panic!("{reply:?}") };
+        assert!(deliveries[0].token > last_token, "after {} promotions", request - 1);
+        last_token = deliveries[0].token;
+        region.groups[entry.group as usize] = (Driver::new(MachineKind::Shard(entry.group)), Rows::default());
+        region.promote();
+    }
+}
+
+#[test]
 fn shards_are_to_have_as_many_replicas_as_the_region_with_more() {
     let with_replicas = |count: usize| {
         let mut cluster = plan(SHARDS);

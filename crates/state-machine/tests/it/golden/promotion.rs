@@ -1,10 +1,15 @@
 //! The changes of a promotion, which a standby stores before it makes them.
 
 use phalanx_state_machine::catalog::records::RecordRow;
-use phalanx_state_machine::command::{Bootstrap, PutQueue};
+use phalanx_state_machine::command::{Bootstrap, CommandKind, PutQueue};
+use phalanx_state_machine::machine::MachineKind;
 use phalanx_state_machine::promotion::{InboxCorrection, Promotion, QueueCorrection, ShardCorrection};
 
-pub const NAMES: [&str; 1] = ["promotion"];
+use super::{from_hex, path};
+use crate::catalog::plan;
+use crate::support::{Driver, Rows};
+
+pub const NAMES: [&str; 3] = ["promotion", "promotion-repeated", "catalog-header-promoted"];
 
 #[test]
 fn a_promotion_keeps_its_bytes() {
@@ -20,8 +25,23 @@ fn a_promotion_keeps_its_bytes() {
         corrections: vec![QueueCorrection { uid: 9, group: 10, version: 11, is_deleted: true }],
         records: vec![RecordRow { key: "k".into(), ..RecordRow::default() }],
         shards: [(12, shard)].into(),
+        earlier_count: 0,
     };
     super::check(NAMES[0], &promotion);
+    super::check(NAMES[1], &Promotion { earlier_count: 13, ..Promotion::default() });
+}
+
+/// The header's type is private, so the file has only this field of the row.
+#[test]
+fn the_count_of_promotions_keeps_its_bytes() {
+    let mut driver = Driver::new(MachineKind::Catalog);
+    driver.one(CommandKind::Bootstrap(Bootstrap { level: 9, ..plan(3) }));
+    driver.machine.promote(&Promotion { cluster: plan(3), ..Promotion::default() });
+    let mut stored = Rows::default();
+    stored.checkpoint(&mut driver.machine, true);
+    let old = from_hex(&std::fs::read_to_string(path(NAMES[2])).unwrap());
+    assert!(stored.rows.values().any(|row| row.ends_with(&old)));
+    assert_eq!(stored.load(MachineKind::Catalog).unwrap().catalog_state().unwrap().promotion_count(), 1);
 }
 
 #[test]
