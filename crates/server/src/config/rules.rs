@@ -222,10 +222,17 @@ fn check_cluster(config: &NodeConfig) -> Result<(), ConfigError> {
     require((1..=SHARDS_MAX).contains(&shards), "cluster.shards", || {
         format!("cluster.shards is {shards}, must be 1 to {SHARDS_MAX}")
     })?;
+    // As from a template whose variables are not set. The node would found a cluster, and serve clients.
+    let standby_of = &config.cluster.standby_of;
+    require(
+        standby_of.is_empty() || config.standby_sources().next().is_some(),
+        "cluster.standby_of",
+        || format!("cluster.standby_of is {standby_of:?}, which names no node"),
+    )?;
     for source in config.standby_sources() {
         let is_other = config.members().iter().all(|member| member.peer != source);
         require(
-            is_other && split_address(source).is_some_and(|(_, port)| port != 0),
+            is_other && split_address(source).is_some_and(|(host, port)| port != 0 && !host.contains('/')),
             "cluster.standby_of",
             || format!("cluster.standby_of has {source:?}, which is not host:port of a node outside peers"),
         )?;

@@ -105,6 +105,9 @@ fn each_rule_refuses_what_it_is_for() {
     refused(&[("PHALANX_PEERS", &eight.join(","))], "peers.count");
     refused(&[("PHALANX_CLUSTER_SHARDS", "0")], "cluster.shards");
     refused(&[("PHALANX_CLUSTER_SHARDS", "257")], "cluster.shards");
+    for sources in [",", " , ", "http://east-1:7520"] {
+        refused(&[("PHALANX_CLUSTER_STANDBY_OF", sources)], "cluster.standby_of");
+    }
     refused(&[("PHALANX_CLUSTER_REPLICAS", "2")], "cluster.replicas");
     refused(&[("PHALANX_CLUSTER_REPLICAS", "5")], "cluster.replicas");
     refused(&[("PHALANX_WAL_SEGMENT_BYTES", "1048577")], "wal.segment_bytes");
