@@ -124,15 +124,20 @@ impl Admin {
     /// move, up to five minutes. Dropping the future does not stop the move.
     ///
     /// # Errors
-    /// [`Error::Invalid`], with the reason, when the queue was not moved.
+    /// [`Error::Invalid`], with the reason, when the queue was not moved. [`Error::OutcomeUnknown`] when the
+    /// move has begun, and the cluster no longer answers.
     pub async fn move_queue(&self, name: &str, shard: u64) -> Result<(), Error> {
+        if shard == 0 {
+            return Err(Error::Invalid { message: "there is no shard 0: they begin at 1".to_owned() });
+        }
         let mut request = v1::MoveQueueRequest { namespace: self.namespace(), name: name.to_owned(), shard };
         loop {
             let call = self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| {
                 let request = request.clone();
                 async move { cluster_client(&target).move_queue(request).await }
             });
-            let now = call.await?;
+            let now =
+                call.await.map_err(|error| if request.shard == 0 { while_waiting(error) } else { error })?;
             if !now.moving {
                 let message =
                     if now.failure.is_empty() { "another move replaced it".to_owned() } else { now.failure };
@@ -163,14 +168,16 @@ impl Admin {
     ///
     /// # Errors
     /// [`Error::Invalid`] when `total` is not 1 to 256, or too few nodes answer for the replicas of a shard.
-    /// It needs feature level 9.
+    /// [`Error::OutcomeUnknown`] when the cluster has begun, and no longer answers. It needs feature level 9.
     pub async fn add_shards(&self, total: u64) -> Result<u64, Error> {
+        let mut has_begun = false;
         loop {
             let call =
                 self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| async move {
                     cluster_client(&target).add_shards(v1::AddShardsRequest { total }).await
                 });
-            let now = call.await?;
+            let now = call.await.map_err(|error| if has_begun { while_waiting(error) } else { error })?;
+            has_begun = true;
             if now.total >= total && now.founding.iter().all(|shard| *shard > total) {
                 return Ok(now.total);
             }
@@ -189,4 +196,10 @@ impl Admin {
             });
         call.await.map(drop)
     }
+}
+
+/// The error of a call that waits for a change which the cluster has accepted. It must not say that nothing
+/// was done.
+fn while_waiting(error: Error) -> Error {
+    if error.is_retryable() { error.into_unknown() } else { error }
 }

@@ -114,6 +114,8 @@ async fn a_topic_takes_its_subscriptions_and_bindings_along() {
         matches!(&refused, Err(Error::Invalid { message }) if message.contains("move the topic")),
         "{refused:?}"
     );
+    let refusal = admin.move_queue("copies", 0).await.unwrap_err();
+    assert!(refusal.to_string().contains("there is no shard 0"), "{refusal}");
     let nowhere = admin.move_queue("copies", 99).await;
     assert!(
         matches!(&nowhere, Err(Error::Invalid { message }) if message.contains("no shard 99")),

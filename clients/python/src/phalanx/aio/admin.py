@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Iterable, List, Optional, Tuple
+from contextlib import contextmanager
+from typing import Iterable, Iterator, List, Optional, Tuple
 
 from phalanx import errors, limits
 from phalanx._core import calls, rpc
@@ -35,6 +36,17 @@ from phalanx.v1 import admin_pb2 as pb
 
 #: Pause between two checks of shards that were added, seconds.
 _SHARDS_POLL_S = 1.0
+
+
+@contextmanager
+def _after_acceptance() -> Iterator[None]:
+    """While the cluster carries out a change, no error may say that nothing was done."""
+    try:
+        yield
+    except errors.Error as error:
+        if error.retryable:
+            raise error.unknown() from error
+        raise
 
 
 class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
@@ -357,22 +369,30 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
 
         Returns how many it has: a cluster with more stays as it is. Needs feature level 9.
         """
-        while True:
-            now = await self._core.call(rpc.ADD_SHARDS, pb.AddShardsRequest(total=total), Idempotency.IDEMPOTENT)
-            if now.total >= total and all(shard > total for shard in now.founding):
-                return int(now.total)
-            await asyncio.sleep(_SHARDS_POLL_S)
+        request = pb.AddShardsRequest(total=total)
+        now = await self._core.call(rpc.ADD_SHARDS, request, Idempotency.IDEMPOTENT)
+        with _after_acceptance():
+            while now.total < total or any(shard <= total for shard in now.founding):
+                await asyncio.sleep(_SHARDS_POLL_S)
+                now = await self._core.call(rpc.ADD_SHARDS, request, Idempotency.IDEMPOTENT)
+        return int(now.total)
 
     async def move_queue(self, name: str, shard: int) -> None:
         """Moves a queue or topic to another shard, and waits until it is there. The balancer leaves it there.
 
         :raises Invalid: it was not moved; the text says why.
+        :raises OutcomeUnknown: the move has begun, and the cluster no longer answers.
         """
+        if shard == 0:
+            raise errors.Invalid("there is no shard 0: they begin at 1")
         request = pb.MoveQueueRequest(namespace=self._namespace, name=name, shard=shard)
-        while (now := await self._core.call(rpc.MOVE_QUEUE, request, Idempotency.IDEMPOTENT)).moving:
-            # 0 only asks for the progress.
-            request.shard = 0
-            await asyncio.sleep(_SHARDS_POLL_S)
+        now = await self._core.call(rpc.MOVE_QUEUE, request, Idempotency.IDEMPOTENT)
+        # 0 only asks for the progress.
+        request.shard = 0
+        with _after_acceptance():
+            while now.moving:
+                await asyncio.sleep(_SHARDS_POLL_S)
+                now = await self._core.call(rpc.MOVE_QUEUE, request, Idempotency.IDEMPOTENT)
         if now.shard != shard:
             raise errors.Invalid(now.failure or "another move replaced it")
 
