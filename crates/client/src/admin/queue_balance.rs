@@ -31,21 +31,24 @@ pub struct QueueMove {
     pub namespace: String,
     /// Likewise.
     pub name: String,
-    /// The shard that still serves it.
+    /// The shard that it leaves.
     pub from_shard: u64,
     /// The shard that gets it.
     pub to_shard: u64,
-    /// What the present attempt has copied.
+    /// What the present attempt has copied; 0 after the switch.
     pub copied_bytes: u64,
     /// Whether the balancer asked for the move.
     pub automatic: bool,
+    /// The new shard serves it. The old one keeps its copy until all standbys have the new one.
+    pub switched: bool,
 }
 
 impl QueueBalance {
     pub(super) fn from_wire(wire: v1::QueueBalance) -> Self {
         let current_move = wire.current_move.map(|moving| {
-            let v1::QueueMove { namespace, name, from_shard, to_shard, copied_bytes, automatic } = moving;
-            QueueMove { namespace, name, from_shard, to_shard, copied_bytes, automatic }
+            let v1::QueueMove { namespace, name, from_shard, to_shard, copied_bytes, automatic, switched } =
+                moving;
+            QueueMove { namespace, name, from_shard, to_shard, copied_bytes, automatic, switched }
         });
         let loads = wire.loads.into_iter().map(|one| (one.shard, one.load)).collect();
         Self { enabled: wire.enabled, loads, current_move }
@@ -58,15 +61,19 @@ impl fmt::Display for QueueBalance {
         if let Some((shard, load)) = self.loads.iter().max_by_key(|(_, load)| **load) {
             write!(f, "; shard {shard} has the highest load, {load}")?;
         }
-        let Some(QueueMove { name, from_shard, to_shard, copied_bytes, .. }) = &self.current_move else {
-            return Ok(());
-        };
+        self.current_move.as_ref().map_or(Ok(()), |moving| write!(f, "; {moving}"))
+    }
+}
+
+impl fmt::Display for QueueMove {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, from_shard, to_shard, copied_bytes, switched, .. } = self;
         let name = if name.is_empty() { "a queue".to_owned() } else { format!("{name:?}") };
-        write!(
-            f,
-            "; {name} moves from shard {from_shard} to {to_shard}, {} MiB are copied",
-            copied_bytes >> 20
-        )
+        if *switched {
+            let rest = "keeps its copy until all standbys have the new one";
+            return write!(f, "{name} is served by shard {to_shard}; shard {from_shard} {rest}");
+        }
+        write!(f, "{name} moves from shard {from_shard} to {to_shard}, {} MiB are copied", copied_bytes >> 20)
     }
 }
 

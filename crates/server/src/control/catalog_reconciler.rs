@@ -203,12 +203,13 @@ async fn apply_row(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> 
     if let Some(left) = entry.previous_shard {
         // A standby that lags can hold up the end for long. That must cost no entries, nor delay new
         // settings.
-        let is_live = entry.state() == QueueState::Live;
-        if is_live && entry.confirmed_version == entry.version {
+        let is_confirmed = entry.state() == QueueState::Live && entry.confirmed_version == entry.version;
+        let may_end = is_confirmed || entry.state() == QueueState::Deleting;
+        if may_end && queue_migration::has_live_queue(state, entry) {
             crate::routing::standbys::check_lag_ms(state)?;
         }
         queue_migration::open_on_target(state, entry, left).await?;
-        if entry.state() == QueueState::Deleting || (is_live && entry.confirmed_version == entry.version) {
+        if may_end {
             return queue_migration::clean_up(state, entry, left).await;
         }
     }

@@ -120,11 +120,28 @@ pub(crate) async fn clean_up(
         return Err(status::unavailable("not every queue that moved with it is open yet"));
     }
     // A standby that has seen the queue leave but not arrive would lose it in a promotion.
-    if entry.state() != QueueState::Deleting {
-        crate::routing::standbys::wait_until_current(state).await?;
+    if has_live_queue(state, entry) {
+        let changed = state
+            .catalog()
+            .wait_until(|machine| (machine.catalog_state()?.queue(entry.uid) != Some(entry)).then_some(()));
+        tokio::select! {
+            biased;
+            current = crate::routing::standbys::wait_until_current(state) => current?,
+            // New settings must not wait for a standby. The caller comes back.
+            _ = changed => return Ok(()),
+        }
     }
     run_step(state, left.shard, entry.uid, left.migration_id, HandOverStep::Forget).await?;
     record_step(state, entry.uid, left.migration_id, MoveStep::End, String::new()).await.map(drop)
+}
+
+/// Whether this queue, or one that has moved with it, is open on its new shard and not being deleted.
+pub(crate) fn has_live_queue(state: &NodeState, entry: &QueueEntry) -> bool {
+    let is_live = |one: &QueueEntry| one.state() == QueueState::Live;
+    is_live(entry)
+        || state.catalog().group.read(|machine| {
+            machine.catalog_state().is_some_and(|catalog| catalog.migrating_with(entry).any(is_live))
+        })
 }
 
 /// Gives a migration up: the queue opens again on its old shard.

@@ -74,10 +74,43 @@ async fn a_standby_is_promoted_by_the_copied_rules_once_the_first_region_is_gone
     assert_eq!(lag_metric(&first).await, Some(f64::INFINITY), "a silent standby is missed after a restart");
     let refusal = root.admin().move_queue("orders", 2).await.unwrap_err();
     assert!(refusal.to_string().contains("while the standby"), "{refusal}");
+    root.admin().move_queue("orders", 1).await.expect("naming its own shard would cancel a move");
     root.admin().forget_standby(&standby.config(1).peer.listen).await.unwrap();
     assert_eq!(lag_metric(&first).await, None);
     first.stop_all().await;
     let refusal = follow(&standby, &mut first).await.unwrap().err().unwrap();
     assert!(refusal.to_string().contains("empty data directory"), "{refusal}");
     standby.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_old_copy_of_colocated_queues_outlasts_a_deletion_until_the_standby_has_the_new_one() {
+    let mut first = TestCluster::started(1).await;
+    let mut standby = TestCluster::new(1);
+    let client = Client::builder().addresses([first.client_address(1)]).build().unwrap();
+    let admin = client.admin();
+    let shard = admin.create_queue("orders", QueueSettings::default()).await.unwrap().shard;
+    admin.create_queue_beside("beside", "orders", QueueSettings::default()).await.unwrap();
+    let following = follow(&first, &mut standby);
+    eventually("it follows", async || lag_metric(&first).await.filter(|lag| *lag < 1.0)).await;
+    following.abort();
+    drop(following.await);
+
+    let mover = client.admin();
+    let moving = tokio::spawn(async move { mover.move_queue("orders", shard % 3 + 1).await });
+    let is_switched = async || {
+        let current_move = admin.report().await.ok()?.queue_balance?.current_move;
+        current_move.filter(|moving| moving.switched).map(drop)
+    };
+    eventually("the new shard serves them", is_switched).await;
+    let mut deleting = std::pin::pin!(admin.delete_queue("orders"));
+    assert!(tokio::time::timeout(Duration::from_secs(2), &mut deleting).await.is_err());
+    client.send("beside", ["served meanwhile"]).await.unwrap();
+    assert!(is_switched().await.is_some());
+
+    admin.forget_standby(&standby.config(1).peer.listen).await.unwrap();
+    eventually("the move ends", async || is_switched().await.is_none().then_some(())).await;
+    assert_eq!(admin.queue_info("beside").await.unwrap().ready, 1);
+    moving.abort();
+    first.stop_all().await;
 }

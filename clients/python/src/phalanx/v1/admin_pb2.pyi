@@ -1631,20 +1631,22 @@ class ShardLoad(_message.Message):
     def __init__(self, shard: _Optional[int] = ..., load: _Optional[int] = ...) -> None: ...
 
 class QueueMove(_message.Message):
-    __slots__ = ("namespace", "name", "from_shard", "to_shard", "copied_bytes", "automatic")
+    __slots__ = ("namespace", "name", "from_shard", "to_shard", "copied_bytes", "automatic", "switched")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     FROM_SHARD_FIELD_NUMBER: _ClassVar[int]
     TO_SHARD_FIELD_NUMBER: _ClassVar[int]
     COPIED_BYTES_FIELD_NUMBER: _ClassVar[int]
     AUTOMATIC_FIELD_NUMBER: _ClassVar[int]
+    SWITCHED_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     from_shard: int
     to_shard: int
     copied_bytes: int
     automatic: bool
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., from_shard: _Optional[int] = ..., to_shard: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., automatic: bool = ...) -> None: ...
+    switched: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., from_shard: _Optional[int] = ..., to_shard: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., automatic: bool = ..., switched: bool = ...) -> None: ...
 
 class MoveQueueRequest(_message.Message):
     __slots__ = ("namespace", "name", "shard")

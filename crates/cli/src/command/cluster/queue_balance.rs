@@ -1,14 +1,36 @@
 //! `cluster move-queue` and `cluster balance-queues`.
 
+use std::convert::Infallible;
+use std::time::Duration;
+
 use phalanx_client::{Admin, QueueBalance};
 use phalanx_terminal::output::{Outcome, show};
 use serde_json::{Value, json};
 
+use super::report_progress;
 use crate::args::CommonArgs;
 
+/// As often as the catalog hears of the progress.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+
 pub(super) async fn move_queue(admin: &Admin, name: &str, shard: u64, common: &CommonArgs) -> Outcome {
-    admin.move_queue(name, shard).await?;
+    tokio::select! {
+        moved = admin.move_queue(name, shard) => moved?,
+        never = report_move(admin) => match never {},
+    }
     show(common.output, &json!({ "moved": name, "shard": shard }), || format!("{name} is on shard {shard}"))
+}
+
+/// Says on standard error how far the move is. The move itself reports what fails.
+async fn report_move(admin: &Admin) -> Infallible {
+    let mut last_note = String::new();
+    loop {
+        tokio::time::sleep(REPORT_INTERVAL).await;
+        let balance = admin.report().await.ok().and_then(|report| report.queue_balance);
+        if let Some(moving) = balance.and_then(|balance| balance.current_move) {
+            report_progress(&mut last_note, moving.to_string());
+        }
+    }
 }
 
 pub(super) async fn switch(
@@ -36,6 +58,7 @@ pub(super) fn to_json(balance: &QueueBalance) -> Value {
             "to_shard": moving.to_shard,
             "copied_bytes": moving.copied_bytes,
             "automatic": moving.automatic,
+            "switched": moving.switched,
         })
     });
     json!({ "enabled": balance.enabled, "loads": loads, "current_move": current_move })

@@ -227,7 +227,13 @@ pub(in crate::api) async fn move_queue(
     let namespace = convert::namespace(&request.namespace)?.to_owned();
     let name = convert::queue_name("name", &request.name)?.to_owned();
     if request.shard > 0 {
-        crate::routing::standbys::check_lag_ms(state)?;
+        if let Err(lag) = crate::routing::standbys::check_lag_ms(state) {
+            // Naming the present shard cancels a move, which needs no standby.
+            let entry = catalog_reader::find_entry(state, &namespace, &name, DECIDE_DEADLINE).await?;
+            if entry.is_some_and(|entry| entry.group != request.shard) {
+                return Err(lag);
+            }
+        }
         let (namespace, name) = (namespace.clone(), name.clone());
         let command = CommandKind::MoveQueue(MoveQueue { namespace, name, shard: request.shard });
         run_on_leader(state, CATALOG, Command::from(command), DECIDE_DEADLINE).await?;

@@ -1,6 +1,7 @@
 //! `BalanceQueues`, and what the status says about loads and moves.
 
 use phalanx_proto::v1;
+use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{BalanceAction, BalanceQueues, CommandKind};
 use phalanx_state_machine::feature_level::LIVE_MOVES_LEVEL;
 use tonic::Status;
@@ -31,17 +32,7 @@ pub(super) async fn switch(state: &NodeState, request: v1::BalanceQueuesRequest)
 pub(super) fn status(state: &NodeState, caller: &Caller) -> Option<v1::QueueBalance> {
     let mut balance = state.catalog().group.read(|machine| {
         let catalog = machine.catalog_state().filter(|catalog| catalog.level() >= LIVE_MOVES_LEVEL)?;
-        let current_move = catalog.migrating().find_map(|entry| {
-            let migration = entry.migration.filter(|migration| !migration.given_up)?;
-            Some(v1::QueueMove {
-                namespace: entry.namespace.clone(),
-                name: entry.name.clone(),
-                from_shard: entry.group,
-                to_shard: migration.shard,
-                copied_bytes: migration.copied_bytes,
-                automatic: migration.is_automatic,
-            })
-        });
+        let current_move = catalog.migrating().find_map(move_of);
         let loads = catalog.shard_loads().iter().map(|(&shard, &load)| v1::ShardLoad { shard, load });
         Some(v1::QueueBalance { enabled: catalog.balances_queues(), loads: loads.collect(), current_move })
     })?;
@@ -52,4 +43,28 @@ pub(super) fn status(state: &NodeState, caller: &Caller) -> Option<v1::QueueBala
         moving.name.clear();
     }
     Some(balance)
+}
+
+fn move_of(entry: &QueueEntry) -> Option<v1::QueueMove> {
+    let named =
+        v1::QueueMove { namespace: entry.namespace.clone(), name: entry.name.clone(), ..Default::default() };
+    if let Some(left) = entry.previous_shard {
+        // An operator's move pins its queue.
+        let automatic = entry.is_balanced;
+        return Some(v1::QueueMove {
+            from_shard: left.shard,
+            to_shard: entry.group,
+            automatic,
+            switched: true,
+            ..named
+        });
+    }
+    let migration = entry.migration.filter(|migration| !migration.given_up)?;
+    Some(v1::QueueMove {
+        from_shard: entry.group,
+        to_shard: migration.shard,
+        copied_bytes: migration.copied_bytes,
+        automatic: migration.is_automatic,
+        ..named
+    })
 }
