@@ -6,7 +6,7 @@ use phalanx_state_machine::catalog::{QueueEntry, QueueState};
 use phalanx_state_machine::command::{
     Bootstrap, CommandKind, CreateQueue, DeleteQueue, DropQueue, HandOverStep, Inbox, LateAck, MoveMessages,
     MoveQueue, MoveStep, NewMessage, PutQueue, QueueKind, QueueSettings, Receive, Restore, RestoreNext, Send,
-    Settle, SettleAction, SettleItem, StepMove, TokenRange, Transfer, TransferMessage, Transferred,
+    Settle, SettleAction, SettleItem, StepMove, Tick, TokenRange, Transfer, TransferMessage, Transferred,
     UpdateQueue,
 };
 use phalanx_state_machine::feature_level::LEVEL;
@@ -387,6 +387,8 @@ fn a_queue_whose_shard_is_lost_in_a_second_promotion_gives_no_token_again() {
         assert!(deliveries[0].token > last_token, "after {} promotions", request - 1);
         last_token = deliveries[0].token;
         region.groups[entry.group as usize] = (Driver::new(MachineKind::Shard(entry.group)), Rows::default());
+        // A machine has rows from its first entry on.
+        (1..=SHARDS).for_each(|shard| _ = region.apply(shard, CommandKind::Tick(Tick {})));
         region.promote();
     }
 }
