@@ -1,5 +1,7 @@
 # The steps of .ci/run, one function for each: step_NAME. A step that cannot run here returns 2.
 
+source .ci/like-clippy.sh
+
 target=${CARGO_TARGET_DIR:-target}
 phalanx=$target/release/phalanx
 # Built with the tests: in one build with the release binary it would give that other dependencies than
@@ -60,7 +62,7 @@ step_clippy() {
 }
 
 step_documentation() {
-  RUSTDOCFLAGS="-D warnings" run_cargo "$IDLE_NICENESS" "$lint_target/debug" \
+  RUSTDOCFLAGS="-D warnings" like_clippy run_cargo "$IDLE_NICENESS" "$lint_target/debug" \
     doc --workspace --locked --no-deps --quiet --target-dir "$lint_target"
 }
 
