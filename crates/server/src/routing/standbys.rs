@@ -132,8 +132,8 @@ pub(crate) fn check_lag_ms(state: &NodeState) -> Result<Option<u64>, tonic::Stat
         Some(v1::StandbyNode { peer_address, .. }) => Err(crate::status::new(
             crate::status::Reason::Invalid,
             format!(
-                "queues do not move while the standby {peer_address} lags: try again later, or if it is gone for \
-                 good, run `phalanx cluster forget-standby`"
+                "queues do not move while the standby {peer_address} lags: try again later, or if it is \
+                 gone for good, run `phalanx cluster forget-standby`"
             ),
         )),
     }
