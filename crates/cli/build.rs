@@ -6,6 +6,8 @@
 //! | with changes that are not committed | `0.2.0+1a2b3c4d.dirty` |
 //! | with `PHALANX_BUILD=name`, for sources without their history | `0.2.0+name` |
 //! | without optimisation | `0.2.0+debug` |
+//!
+//! It also sets `PHALANX_OPT_LEVEL`, the optimisation level of this crate.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -26,6 +28,8 @@ fn main() {
     };
     let suffix = build.map(|build| format!("+{build}")).unwrap_or_default();
     println!("cargo::rustc-env=PHALANX_VERSION={}{suffix}", env!("CARGO_PKG_VERSION"));
+    let opt_level = env::var("OPT_LEVEL").expect("cargo sets it for each build script");
+    println!("cargo::rustc-env=PHALANX_OPT_LEVEL={opt_level}");
 }
 
 /// The commit that is built. `None`: the sources are no checkout, or there is no git.

@@ -2,8 +2,9 @@
 
 use std::process::ExitCode;
 
-// All systems are measured with the same allocator, so that no client pays for another's choice.
-use phalanx_allocator as _;
+/// All systems are measured with the same allocator, so that no client pays for another's choice.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     phalanx_bench::command::main()

@@ -7,12 +7,12 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use futures::future::{join_all, pending};
-use phalanx_terminal::output::{Failure, is_attended, note};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::sleep;
 use tonic::transport::Uri;
 
 use crate::context::ClusterConnection;
+use crate::terminal::output::{Failure, is_attended, note};
 
 /// Pause before the first probe. Most clusters have responded by then, and get no further connection.
 const PROBE_DELAY: Duration = Duration::from_millis(200);

@@ -3,10 +3,11 @@
 
 use clap::Args;
 use phalanx_client::Annotations;
-use phalanx_terminal::output::thousands;
 pub use phalanx_values::annotations::DeclaredAnnotations;
 use phalanx_values::escape::escape_line;
 use phalanx_values::parse::header;
+
+use crate::terminal::output::thousands;
 
 /// Most bytes of a value that tables show.
 const SHOWN_BYTES_MAX: usize = 100;

@@ -23,8 +23,8 @@ mod topic;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
+pub use crate::terminal::output::OutputFormat;
 use clap::{Args, Parser, Subcommand};
-pub use phalanx_terminal::output::OutputFormat;
 use phalanx_values::parse;
 
 pub use access::{

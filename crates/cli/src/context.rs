@@ -10,7 +10,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use phalanx_terminal::output::Failure;
 use phalanx_values::document::{self, Format};
 use serde::{Deserialize, Serialize};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
@@ -18,6 +17,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 use crate::absence::WhenAbsent;
 use crate::args::CommonArgs;
 use crate::files::{self, path_error};
+use crate::terminal::output::Failure;
 
 /// Default time limit of one request, seconds.
 const TIMEOUT_DEFAULT_S: u64 = 15;

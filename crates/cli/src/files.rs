@@ -5,8 +5,9 @@ use std::io::{self, Read, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use phalanx_terminal::output::{Failure, thousands};
 use phalanx_values::document;
+
+use crate::terminal::output::{Failure, thousands};
 
 /// Largest file of definitions, configuration or contexts, bytes.
 const DOCUMENT_BYTES_MAX: u64 = 64 * 1024 * 1024;

@@ -7,11 +7,11 @@ use phalanx_client::{Admin, Annotations, Error};
 use phalanx_gateway::objects::{Owner, Role, Stored};
 use phalanx_gateway::{PART_MARK, RESERVED_PREFIX};
 use phalanx_host::PROTOCOLS;
-use phalanx_terminal::output::{Failure, Outcome};
 use phalanx_values::escape::escape_line;
 use serde::Serialize;
 
 use crate::resources::{DELETED_PREFIX, Resource, kind_path};
+use crate::terminal::output::{Failure, Outcome};
 
 /// After this wait for a shard, the catalog is searched instead.
 const SHARD_WAIT_MAX: Duration = Duration::from_secs(1);

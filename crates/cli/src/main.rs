@@ -14,15 +14,20 @@ mod gateway_data;
 mod object_kinds;
 mod resources;
 mod settings;
+mod terminal;
 mod usage;
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser as _};
-use phalanx_allocator as _;
-use phalanx_terminal::output::{self, EXIT_FAILED, Failure, Outcome};
 
 use crate::args::{Cli, ClusterCommand, Command};
+use crate::terminal::output::{self, EXIT_FAILED, Failure, Outcome};
+
+/// Each message costs a node about a dozen allocations, and another thread frees many of them
+/// (docs/adr/0022).
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The version with what tells its builds apart; see `build.rs`.
 const VERSION: &str = env!("PHALANX_VERSION");

@@ -7,10 +7,10 @@ use phalanx_gateway::objects::{
     Detail, Kind, Object, ObjectError, ObjectId, Objects, PAGE_OBJECTS_MAX, Query, Section,
 };
 use phalanx_host::PROTOCOLS;
-use phalanx_terminal::output::{EXIT_FAILED, EXIT_UNKNOWN, Failure};
 use phalanx_values::format::listed;
 
 use crate::resources::kind_path;
+use crate::terminal::output::{EXIT_FAILED, EXIT_UNKNOWN, Failure};
 
 /// Kinds that are listed at the same time.
 const CONCURRENT_LISTS_MAX: usize = 8;

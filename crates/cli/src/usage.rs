@@ -4,11 +4,11 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{Arg, CommandFactory as _};
-use phalanx_terminal::output::{self, EXIT_USAGE};
 use phalanx_values::parse;
 
 use crate::args::Cli;
 use crate::command::cluster::check::EXIT_CHECK_UNKNOWN;
+use crate::terminal::output::{self, EXIT_USAGE};
 
 /// Prints what clap reports. Help and version are results; everything else is one line on standard error.
 pub fn report(error: &clap::Error) -> ExitCode {

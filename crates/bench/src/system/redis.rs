@@ -31,8 +31,6 @@ impl System for RedisServer {
         peer::make_dir(&data_dir)?;
         let port = ports[0].client.to_string();
         let mut command = Command::new(PROGRAM);
-        // `cargo run` passes on the setting for rustc's allocator, which Redis would read as its own.
-        command.env_remove("MALLOC_CONF");
         command.args(["--bind", "127.0.0.1", "--port", &port, "--save", "", "--daemonize", "no"]);
         command.args(["--appendonly", "yes", "--appendfsync", "always", "--dir"]).arg(&data_dir);
         let version = peer::version(NAME, Path::new(PROGRAM), "--version").await?;

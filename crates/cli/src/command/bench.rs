@@ -10,12 +10,12 @@ use phalanx_bench::report::Quantiles;
 use phalanx_bench::target::{Phalanx, Target as _};
 use phalanx_client::{Annotations, Client, Extended, QueueSettings};
 use phalanx_local_cluster::DataDir;
-use phalanx_terminal::output::{self, Failure, Outcome, show, table, thousands};
 use serde::Serialize;
 
 use crate::args::{BenchArgs, CommonArgs, OutputFormat, Workload};
 use crate::command::connect;
-use crate::command::demo::start_cluster;
+use crate::command::demo::{start_cluster, warn_if_unoptimised};
+use crate::terminal::output::{self, Failure, Outcome, show, table, thousands};
 
 /// Results of one workload.
 #[derive(Serialize)]
@@ -72,6 +72,7 @@ pub async fn run(args: BenchArgs, common: &CommonArgs) -> Outcome {
     if let Some(mut cluster) = cluster {
         cluster.stop().await?;
     }
+    warn_if_unoptimised();
     present(&results, common.output)?;
     match results.iter().find(|figures| figures.verdict != Violations::default()) {
         Some(Figures { workload, verdict, .. }) => Err(Failure::new(format!(

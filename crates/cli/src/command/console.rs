@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use phalanx_console::{ConsoleOptions, SignIn};
 use phalanx_host::console::bind_default;
 use phalanx_host::{Binder, Services};
-use phalanx_terminal::output::{self, Failure, Outcome, note};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::{CommonArgs, ConsoleArgs, OutputFormat};
 use crate::command::connect;
 use crate::context::ClusterConnection;
+use crate::terminal::output::{self, Failure, Outcome, note};
 
 /// Runs `phalanx console`.
 pub async fn run(args: ConsoleArgs, common: &CommonArgs) -> Outcome {

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use phalanx_terminal::messages::consume::{ConsumeOptions, consume};
-use phalanx_terminal::output::Outcome;
-
 use crate::args::{CommonArgs, ConsumeArgs, OutputFormat};
 use crate::command::{connect, with_create_hint};
+use crate::terminal::messages::consume::{ConsumeOptions, consume};
+use crate::terminal::output::Outcome;
 
 /// Runs `phalanx consume`.
 pub async fn run(args: ConsumeArgs, common: &CommonArgs) -> Outcome {

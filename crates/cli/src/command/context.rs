@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
-use phalanx_terminal::output::{Failure, Outcome, show, table};
 use serde::Serialize;
 
 use crate::args::{CommonArgs, ContextCommand};
 use crate::context::{Context, Contexts, Login, TlsFiles};
+use crate::terminal::output::{Failure, Outcome, show, table};
 
 #[derive(Serialize)]
 struct ListJson<'a> {

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use phalanx_client::{Client, QueueSettings};
 use phalanx_local_cluster::{ClusterOptions, DataDir, LocalCluster};
-use phalanx_terminal::messages::numbered::{self, ArrivalLog, BODY_BYTES, WINDOW};
-use phalanx_terminal::output::{self, Failure, Outcome, pairs, show, thousands};
 use serde::Serialize;
 use tokio::sync::watch;
 
 use crate::args::{CommonArgs, DemoArgs, OutputFormat};
+use crate::terminal::messages::numbered::{self, ArrivalLog, BODY_BYTES, WINDOW};
+use crate::terminal::output::{self, Failure, Outcome, pairs, show, thousands};
 
 const QUEUE: &str = "demo";
 /// Five segments, so that three nodes on one machine need little disk.
@@ -80,6 +80,7 @@ pub async fn run(args: DemoArgs, common: &CommonArgs) -> Outcome {
     let agree = replicas_agree(&client, &cluster).await?;
     let report = report(&args, &confirmations, killed, killed_at, &arrivals, agree);
     cluster.stop().await?;
+    warn_if_unoptimised();
     present(&report, common.output)
 }
 
@@ -89,6 +90,13 @@ pub async fn start_cluster(data: &DataDir) -> Result<LocalCluster, Failure> {
     options.config = WAL_CONFIG.to_owned();
     options.janitor_pipe = data.janitor_pipe();
     Ok(LocalCluster::start(&options).await?)
+}
+
+/// Says so if this binary is unoptimised, so that nobody takes its rates for those of a release.
+pub fn warn_if_unoptimised() {
+    if env!("PHALANX_OPT_LEVEL") == "0" {
+        output::note("this build is not optimised, so its rates mean little: measure a build with --release");
+    }
 }
 
 fn joined<T>(result: Result<T, tokio::task::JoinError>) -> Result<T, Failure> {

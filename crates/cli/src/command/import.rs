@@ -4,11 +4,11 @@ use std::path::Path;
 
 use phalanx_gateway_amqp091::import_definitions;
 use phalanx_gateway_ibmmq::Definitions;
-use phalanx_terminal::output::{Failure, Outcome, show, thousands};
 
 use crate::args::{CommonArgs, ImportCommand};
 use crate::command::connect;
 use crate::files;
+use crate::terminal::output::{Failure, Outcome, show, thousands};
 
 /// Largest file, bytes: room for as many queues and bindings as a cluster may have.
 pub const FILE_BYTES_MAX: u64 = 128 << 20;

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use clap::{Command, CommandFactory as _};
-use phalanx_terminal::output::{Failure, Outcome, show};
 
 use crate::args::{Cli, CommonArgs};
+use crate::terminal::output::{Failure, Outcome, show};
 
 /// Runs `phalanx man`: writes a page for each command, `phalanx.1`, `phalanx-queue.1`,
 /// `phalanx-queue-create.1`, ...

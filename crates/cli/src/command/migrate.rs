@@ -7,10 +7,10 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use clap::{CommandFactory as _, Parser as _};
-use phalanx_terminal::output::{Failure, Outcome};
 
 use crate::args::{Cli, OutputFormat};
 use crate::context::ClusterConnection;
+use crate::terminal::output::{Failure, Outcome};
 
 const PROGRAM: &str = "phalanx-migrate";
 const HOW_TO_INSTALL: &str = "install it with `pip install phalanx_client-*.whl phalanx_migrate-*.whl` from \

@@ -26,12 +26,12 @@ pub mod topic;
 use std::time::Duration;
 
 use phalanx_client::{Client, ClientBuilder, Error};
-use phalanx_terminal::output::Failure;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::absence::{self, WhenAbsent};
 use crate::args::CommonArgs;
 use crate::context::{ClusterConnection, Credentials, read_secret};
+use crate::terminal::output::Failure;
 
 /// Pause between two attempts to connect.
 const CONNECT_PAUSE: Duration = Duration::from_millis(200);

@@ -1,10 +1,9 @@
 //! `phalanx namespace list`.
 
-use phalanx_terminal::output::{Outcome, show, table};
-
 use crate::args::{CommonArgs, NamespaceCommand};
 use crate::command::connect;
 use crate::command::queue::stats::with_upgrade_hint;
+use crate::terminal::output::{Outcome, show, table};
 
 /// Runs `phalanx namespace ...`.
 pub async fn run(command: NamespaceCommand, common: &CommonArgs) -> Outcome {

@@ -7,12 +7,12 @@ use futures::future::join_all;
 use phalanx_client::{
     Client, Delivery, HeaderChanges, HoldOptions, Id, Receiver, RejectDetails, SettleItem, Settlement,
 };
-use phalanx_terminal::messages::message_output::{self, MessageOutput};
-use phalanx_terminal::messages::print;
-use phalanx_terminal::output::{self, Failure, Outcome};
 
 use crate::args::{CommonArgs, OutputFormat, ReceiveArgs};
 use crate::command::{connect, with_create_hint};
+use crate::terminal::messages::message_output::{self, MessageOutput};
+use crate::terminal::messages::print;
+use crate::terminal::output::{self, Failure, Outcome};
 
 /// While a slow reader reads, leases are extended after this part of their time.
 const EXTENSIONS_PER_LEASE: u32 = 3;

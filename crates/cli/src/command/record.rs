@@ -5,8 +5,6 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use phalanx_client::{Record, RecordChange, Records, limits};
-use phalanx_terminal::messages::print::text_or_base64;
-use phalanx_terminal::output::{self, Failure, Outcome, show, table, thousands};
 use phalanx_values::escape::escape_body;
 use serde_json::{Map, Value, json};
 
@@ -15,6 +13,8 @@ use crate::args::{
 };
 use crate::command::connect;
 use crate::gateway_data::check_not_internal;
+use crate::terminal::messages::print::text_or_base64;
+use crate::terminal::output::{self, Failure, Outcome, show, table, thousands};
 
 /// Runs `phalanx record ...`.
 pub async fn run(command: RecordCommand, common: &CommonArgs) -> Outcome {

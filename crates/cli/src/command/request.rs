@@ -5,10 +5,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use phalanx_client::{Delivery, Message, Nack};
-use phalanx_terminal::messages::message_input::BODY_BYTES_MAX;
-use phalanx_terminal::messages::print;
-use phalanx_terminal::output::{self, Failure, Outcome, messages};
-use phalanx_terminal::worker::{StopSignals, run_command};
 use phalanx_values::escape::escape_body;
 use serde_json::Map;
 use tokio::sync::{Mutex, Notify};
@@ -16,6 +12,10 @@ use tokio::sync::{Mutex, Notify};
 use crate::args::{CommonArgs, OutputFormat, ReplyArgs, RequestArgs};
 use crate::command::{connect, with_create_hint};
 use crate::files;
+use crate::terminal::messages::message_input::BODY_BYTES_MAX;
+use crate::terminal::messages::print;
+use crate::terminal::output::{self, Failure, Outcome, messages};
+use crate::terminal::worker::{StopSignals, run_command};
 
 /// Runs `phalanx request`.
 pub async fn request(args: RequestArgs, common: &CommonArgs) -> Outcome {

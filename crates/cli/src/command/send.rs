@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use phalanx_client::{Message, Sent};
-use phalanx_terminal::messages::message_input::BODY_BYTES_MAX;
-use phalanx_terminal::messages::stream_send::StreamSend;
-use phalanx_terminal::output::{Failure, Outcome, messages, show, thousands};
 
 use crate::args::{CommonArgs, SendArgs};
 use crate::command::{connect, with_create_hint};
 use crate::files;
+use crate::terminal::messages::message_input::BODY_BYTES_MAX;
+use crate::terminal::messages::stream_send::StreamSend;
+use crate::terminal::output::{Failure, Outcome, messages, show, thousands};
 
 /// Runs `phalanx send`.
 pub async fn run(args: SendArgs, common: &CommonArgs) -> Outcome {

@@ -4,12 +4,13 @@ use phalanx_client::{
     Admin, Error, Message, QueueFilter, QueueStatsQuery, QueueStatsReader, Schedule, ScheduleInfo,
 };
 use phalanx_gateway::objects::ObjectError;
-use phalanx_terminal::messages::{json_message, print};
-use phalanx_terminal::output::millis;
 use phalanx_values::cluster::group_names;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value, json};
+
+use crate::terminal::messages::{json_message, print};
+use crate::terminal::output::millis;
 
 /// Queues of one page of statistics.
 const PAGE_QUEUES_MAX: u32 = 1_000;

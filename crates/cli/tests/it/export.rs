@@ -1,4 +1,5 @@
-//! `export` and `apply` of native things. `dev/objects.rs` and `.ci/round-trip` cover those of gateways.
+//! `export` and `apply` of native things. `dev/objects.rs` and the suite `round-trip` cover those of
+//! gateways.
 
 use serde_json::json;
 

@@ -68,4 +68,5 @@ mod transactions;
 mod transfers;
 mod waiting;
 
-use phalanx_allocator as _;
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -86,6 +86,14 @@ pub struct World {
 impl World {
     /// Creates machines with empty disks, and starts them.
     pub fn new(seed: u64, setup: &Setup, transport: Transport, recorder: Recorder) -> Self {
+        #[expect(clippy::assertions_on_constants, reason = "other tests must still compile without the flag")]
+        {
+            assert!(
+                cfg!(tokio_unstable),
+                "a seed repeats its run only with `--cfg tokio_unstable`. RUSTFLAGS replaces the flags of \
+                 .cargo/config.toml: add that flag to it, or unset it"
+            );
+        }
         remember_panics();
         let mut sim = turmoil::Builder::new()
             .rng_seed(seed)

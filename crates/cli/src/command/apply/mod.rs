@@ -11,7 +11,6 @@ use std::path::Path;
 use indicatif::ProgressBar;
 use phalanx_client::Client;
 use phalanx_gateway::objects::Objects;
-use phalanx_terminal::output::{self, Failure, Outcome, progress, show};
 use phalanx_values::document;
 use phalanx_values::escape::escape_line;
 
@@ -21,6 +20,7 @@ use crate::command::export::check_complete;
 use crate::command::queue::confirm;
 use crate::files;
 use crate::resources::ResourceFile;
+use crate::terminal::output::{self, Failure, Outcome, progress, show};
 use crate::usage::showing_warnings;
 use namespace_plan::NamespacePlan;
 

@@ -7,7 +7,6 @@ use phalanx_client::Client;
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Change, Definition, ObjectError, ObjectId, Objects, Section};
 use phalanx_host::PROTOCOLS;
-use phalanx_terminal::output::{Failure, Outcome, note};
 
 use super::object_steps::{CONCURRENT_QUESTIONS_MAX, ObjectStep};
 use crate::gateway_data::Ownership;
@@ -15,6 +14,7 @@ use crate::object_kinds::{self, title};
 use crate::resources::{
     DeclaredPolicy, DeclaredSchedule, POLICY, Plan, Resource, ResourceChange, ResourceFile, SCHEDULE, plan,
 };
+use crate::terminal::output::{Failure, Outcome, note};
 
 pub(super) struct NamespacePlan {
     pub(super) client: Client,

@@ -7,9 +7,9 @@ use std::pin::pin;
 use futures::stream::{self, StreamExt as _};
 use indicatif::ProgressBar;
 use phalanx_client::{Admin, Error, SubscriptionStart, TopicName};
-use phalanx_terminal::output::{Failure, Outcome};
 
 use crate::resources::{Resource, ResourceChange};
+use crate::terminal::output::{Failure, Outcome};
 
 /// Steps of one kind that run at the same time. The cluster puts many of them into one entry of its log.
 const CONCURRENT_STEPS_MAX: usize = 256;

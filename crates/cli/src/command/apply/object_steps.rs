@@ -5,9 +5,9 @@ use std::cell::Cell;
 use futures::stream::{self, StreamExt as _};
 use indicatif::ProgressBar;
 use phalanx_gateway::objects::{Change, Definition, ObjectError, ObjectId, Objects};
-use phalanx_terminal::output::{Failure, Outcome};
 
 use crate::object_kinds::{change_failure, title};
+use crate::terminal::output::{Failure, Outcome};
 
 /// Questions that gateways get at the same time.
 pub(super) const CONCURRENT_QUESTIONS_MAX: usize = 32;

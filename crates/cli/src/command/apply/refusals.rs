@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use phalanx_client::{AccessAction, AccessQuestion, QueueSettings, SubscriptionSettings, TopicSettings};
 use phalanx_gateway::objects::{Inputs, ObjectError, Objects};
 use phalanx_server::api::precheck::{self, Refusal};
-use phalanx_terminal::output::Outcome;
 
 use super::namespace_plan::NamespacePlan;
 use crate::object_kinds::title;
 use crate::resources::{Resource, ResourceChange};
+use crate::terminal::output::Outcome;
 
 /// Questions of one check of access.
 const QUESTIONS_MAX: usize = 1_000;

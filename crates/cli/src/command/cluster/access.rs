@@ -6,7 +6,6 @@ use std::path::Path;
 
 use phalanx_client::{Access, AccessAction, AccessKey, AccessNames, AccessRule, Admin, Error, Quota};
 use phalanx_gateway::config::require_origin;
-use phalanx_terminal::output::{Failure, Outcome, print_json, show, table_of_lists};
 use serde::Serialize;
 use serde_json::json;
 
@@ -14,6 +13,7 @@ use super::{access_apply, access_check};
 use crate::args::{AccessCommand, ActionArg, CommonArgs, LimitArgs, RuleArgs};
 use crate::command::connect;
 use crate::context::{ClusterConnection, read_secret};
+use crate::terminal::output::{Failure, Outcome, print_json, show, table_of_lists};
 
 /// Attempts to change an entry while others change it, too.
 const ATTEMPTS_MAX: u32 = 8;

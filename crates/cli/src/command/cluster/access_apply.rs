@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use phalanx_client::{Access, Admin};
-use phalanx_terminal::output::{Failure, Outcome, show, table};
 use serde::Serialize;
 
 use super::access::ROLE;
@@ -14,6 +13,7 @@ use crate::args::{AccessApplyArgs, CommonArgs};
 use crate::command::apply::file_error;
 use crate::command::queue::confirm;
 use crate::context::ClusterConnection;
+use crate::terminal::output::{Failure, Outcome, show, table};
 
 #[derive(Serialize)]
 struct Step {

@@ -1,7 +1,6 @@
 //! `phalanx access check`: who calls, what a caller may do, and which rule decides.
 
 use phalanx_client::{AccessAction, AccessDecision, AccessQuestion};
-use phalanx_terminal::output::{EXIT_FAILED, Failure, Outcome, show};
 use serde::Serialize;
 
 use super::access::{RuleJson, actions_of, name_of};
@@ -9,6 +8,7 @@ use crate::absence;
 use crate::args::{AccessCheckArgs, CommonArgs};
 use crate::command::client_builder;
 use crate::context::ClusterConnection;
+use crate::terminal::output::{EXIT_FAILED, Failure, Outcome, show};
 
 /// The answer, as `--output json` shows it.
 #[derive(Serialize)]

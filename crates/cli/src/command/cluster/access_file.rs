@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use phalanx_client::{Access, AccessRule, Quota};
-use phalanx_terminal::output::Failure;
 use phalanx_values::document;
 use phalanx_values::units::SizeArg;
 use serde::Deserialize;
@@ -14,6 +13,7 @@ use crate::args::parse_actions;
 use crate::command::apply::file_error;
 use crate::context::read_secret;
 use crate::files;
+use crate::terminal::output::Failure;
 
 /// An entry as it shall be.
 pub(super) struct DeclaredAccess {

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use phalanx_client::{AuditEntry, AuditQuery};
-use phalanx_terminal::messages::print::unix_ms;
-use phalanx_terminal::output::{Outcome, duration, note, show, table, thousands};
 use serde::Serialize;
 
 use crate::args::{AuditArgs, CommonArgs};
 use crate::command::connect;
+use crate::terminal::messages::print::unix_ms;
+use crate::terminal::output::{Outcome, duration, note, show, table, thousands};
 
 /// The entries, as `--output json` shows them.
 #[derive(Default, Serialize)]

@@ -10,8 +10,6 @@ use phalanx_backup::{Frame, Reader};
 use phalanx_bucket::Object;
 use phalanx_client::Admin;
 use phalanx_server::backup::{BackupContents, verify};
-use phalanx_terminal::output::progress;
-use phalanx_terminal::output::{self, Failure, Outcome, pairs, show, thousands};
 use serde::Serialize;
 use tokio::fs;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -20,6 +18,8 @@ use tokio_util::io::SyncIoBridge;
 use super::backup_folder::BackupFolder;
 use crate::args::{BackupCommand, CommonArgs, OutputFormat};
 use crate::command::connect;
+use crate::terminal::output::progress;
+use crate::terminal::output::{self, Failure, Outcome, pairs, show, thousands};
 
 /// Size of the chunks in which a file is read, bytes.
 const CHUNK_BYTES: usize = 64 * 1024;

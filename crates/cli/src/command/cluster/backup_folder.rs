@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use phalanx_bucket::Folder;
-use phalanx_terminal::output::{Failure, Outcome, note, show, table, thousands};
 use serde::Serialize;
 use time::OffsetDateTime;
 
 use crate::args::CommonArgs;
 use crate::files::path_error;
+use crate::terminal::output::{Failure, Outcome, note, show, table, thousands};
 
 /// The time in a name, with `0` for each digit. Names sort by it.
 const TIME_SHAPE: &str = "00000000T000000Z";

@@ -5,13 +5,13 @@ use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Error, QueueInfo};
-use phalanx_terminal::output::{self, Failure, Outcome, duration, millis};
 use phalanx_values::cluster::{ClusterView, group_name};
 use serde::Serialize;
 
 use super::verdict::{Severity, Verdict};
 use crate::args::{CheckArgs, CheckCommand, CheckQueueArgs, CommonArgs};
 use crate::command::connect;
+use crate::terminal::output::{self, Failure, Outcome, duration, millis};
 
 /// A change of the clocks is reported for this long.
 const CLOCK_STEP_REPORTED: Duration = Duration::from_secs(24 * 60 * 60);

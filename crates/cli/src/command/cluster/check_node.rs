@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use phalanx_server::config::split_address;
-use phalanx_terminal::output::Failure;
 use phalanx_values::escape::escape_line;
 use reqwest::redirect::Policy;
 
 use super::check::Finding;
 use crate::args::CommonArgs;
+use crate::terminal::output::Failure;
 
 const ADMIN_PORT_DEFAULT: u16 = 7620;
 const TIMEOUT_DEFAULT_S: u64 = 3;

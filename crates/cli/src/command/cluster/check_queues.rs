@@ -6,7 +6,6 @@ use phalanx_host::PROTOCOLS;
 use phalanx_messages::{dead_letter_queues, keep_troubled};
 use phalanx_proto::queue_stats::QueueSelector;
 use phalanx_proto::v1::ListQueueStatsRequest;
-use phalanx_terminal::output::thousands;
 use phalanx_values::escape::escape_line;
 use phalanx_values::harm::{Subject, Survey, queues_in_trouble};
 
@@ -14,6 +13,7 @@ use super::check::Finding;
 use super::verdict::Severity;
 use crate::args::QueueNameArgs;
 use crate::object_kinds::{Kinds, Listing, title};
+use crate::terminal::output::thousands;
 
 /// Problems that the line names. Further ones are counted.
 const NAMED_MAX: usize = 5;

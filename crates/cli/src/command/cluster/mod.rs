@@ -20,7 +20,6 @@ pub mod verdict;
 use std::time::Duration;
 
 use phalanx_client::{Admin, NodeChange, Upgrade};
-use phalanx_terminal::output::{Outcome, note, show};
 use phalanx_values::cluster::ClusterView;
 use serde::Serialize;
 
@@ -29,6 +28,7 @@ use crate::args::{ClusterCommand, CommonArgs, StatusArgs};
 use crate::command::connect_to;
 use crate::command::server::recover;
 use crate::context::ClusterConnection;
+use crate::terminal::output::{Outcome, note, show};
 
 /// Pause between two status requests while the command waits.
 const POLL_PAUSE: Duration = Duration::from_millis(500);

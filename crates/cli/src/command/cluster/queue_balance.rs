@@ -4,11 +4,11 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use phalanx_client::{Admin, QueueBalance};
-use phalanx_terminal::output::{Outcome, show};
 use serde_json::{Value, json};
 
 use super::report_progress;
 use crate::args::CommonArgs;
+use crate::terminal::output::{Outcome, show};
 
 /// As often as the catalog hears of the progress.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{ClusterStatus, NodeResources, NodeStatus};
-use phalanx_terminal::messages::print::unix_ms;
-use phalanx_terminal::output::{duration, millis, table, thousands};
 use phalanx_values::cluster::ClusterView;
 use serde::Serialize;
+
+use crate::terminal::messages::print::unix_ms;
+use crate::terminal::output::{duration, millis, table, thousands};
 
 /// The numbers of the nodes that have reported some.
 pub(super) type ResourcesByNode = BTreeMap<u64, NodeResources>;

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use phalanx_client::{Admin, ConditionKind, NodeReport, ScrubStatus};
-use phalanx_terminal::messages::print::unix_ms;
-use phalanx_terminal::output::{Failure, Outcome, duration, note, show, table, thousands};
 use phalanx_values::cluster::ClusterView;
 use serde::Serialize;
 
 use super::{POLL_PAUSE, group_name, report_progress};
 use crate::args::CommonArgs;
+use crate::terminal::messages::print::unix_ms;
+use crate::terminal::output::{Failure, Outcome, duration, note, show, table, thousands};
 
 #[derive(Serialize)]
 struct ScrubJson {

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use phalanx_client::{Admin, PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
-use phalanx_terminal::messages::partitions::time_text;
-use phalanx_terminal::messages::print::unix_ms;
-use phalanx_terminal::output::{Failure, Outcome, show, table};
 use serde_json::{Value, json};
 
 use super::{POLL_PAUSE, group_name, node_list, report_progress};
 use crate::args::CommonArgs;
 use crate::command::client_builder;
 use crate::context::ClusterConnection;
+use crate::terminal::messages::partitions::time_text;
+use crate::terminal::messages::print::unix_ms;
+use crate::terminal::output::{Failure, Outcome, show, table};
 
 /// A client that does not wait for a node that serves.
 fn admin(common: &CommonArgs) -> Result<Admin, Failure> {

@@ -4,8 +4,6 @@ use phalanx_client::{
     Admin, ClusterStatus, ConditionKind, CriticalDomain, GroupStatus, NodeStatus, Placement,
 };
 use phalanx_proto::health::HEALTHY;
-use phalanx_terminal::messages::print::unix_ms;
-use phalanx_terminal::output::{Failure, Outcome, show, table, thousands};
 use phalanx_values::cluster::{ClusterTrouble, ClusterView};
 use serde::Serialize;
 
@@ -13,6 +11,8 @@ use super::resources::{self, ResourcesJson};
 use super::verdict::{Verdict, one_line};
 use super::{POLL_PAUSE, group_name, node_list, report_progress, standby};
 use crate::args::CommonArgs;
+use crate::terminal::messages::print::unix_ms;
+use crate::terminal::output::{Failure, Outcome, show, table, thousands};
 
 /// The cluster, as `--output json` shows it.
 #[derive(Serialize)]

@@ -6,11 +6,11 @@ use std::io;
 
 use phalanx_host::dev::{DevGateways, DevPort};
 use phalanx_local_cluster::{DataDir, Node};
-use phalanx_terminal::output::{Failure, Outcome, explain_write_error, note, write_stdout};
 use serde::{Serialize, Serializer};
 
 use super::layout::{DEFAULT_PORT, Layout};
 use crate::args::{DevArgs, OutputFormat, Preset};
+use crate::terminal::output::{Failure, Outcome, explain_write_error, note, write_stdout};
 
 /// All addresses, as `--output json` shows them.
 #[derive(Serialize)]

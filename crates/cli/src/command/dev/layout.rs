@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use phalanx_local_cluster::{ClusterOptions, DataDir, Error, PortReservation, Ports};
-use phalanx_terminal::output::{Failure, note};
 use serde::Deserialize;
 
 use crate::args::{DevArgs, url_host};
+use crate::terminal::output::{Failure, note};
 
 /// Where clients look for the first node by default.
 pub const DEFAULT_PORT: u16 = 7420;

@@ -11,13 +11,13 @@ use phalanx_host::dev::{DevGateways, GatewayOptions, Selection};
 use phalanx_host::node::StopRequests;
 use phalanx_host::{Binder, Services};
 use phalanx_local_cluster::DataDir;
-use phalanx_terminal::output::{Failure, Outcome, note};
 
 use self::announcement::Announcement;
 use self::layout::Layout;
 use self::nodes::Nodes;
 use self::setup::Setup;
 use crate::args::{CommonArgs, DevArgs, OutputFormat, Preset};
+use crate::terminal::output::{Failure, Outcome, note};
 
 /// Wait for clients to leave, if their data is removed anyway. Tests often leave connections open.
 const CLIENTS_WAIT_MAX: Duration = Duration::from_millis(50);

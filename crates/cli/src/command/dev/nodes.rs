@@ -9,11 +9,11 @@ use phalanx_host::Config;
 use phalanx_host::dev::{DevConnection, EmbeddedNode};
 use phalanx_host::node::ProcessOptions;
 use phalanx_local_cluster::{LocalCluster, Node, START_DEADLINE};
-use phalanx_terminal::output::{Failure, Outcome, note};
 use tokio::time::{sleep, timeout};
 
 use super::layout::Layout;
 use crate::command::server::exit;
+use crate::terminal::output::{Failure, Outcome, note};
 
 /// Pause between two checks whether the nodes still run.
 const WATCH_PAUSE: Duration = Duration::from_millis(500);

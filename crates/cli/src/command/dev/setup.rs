@@ -6,12 +6,12 @@ use phalanx_client::Client;
 use phalanx_gateway_amqp091::import_definitions;
 use phalanx_gateway_ibmmq::Definitions;
 use phalanx_gateway_servicebus::EmulatorConfig;
-use phalanx_terminal::output::{Failure, Outcome, note};
 
 use crate::args::{CommonArgs, DevArgs, Preset};
 use crate::command::{apply, import};
 use crate::files;
 use crate::resources::ResourceFile;
+use crate::terminal::output::{Failure, Outcome, note};
 
 /// Files that are read before anything starts, so that a mistake shows at once.
 pub struct Setup<'a> {

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use phalanx_client::Client;
 use phalanx_gateway::objects::{Query, Section};
-use phalanx_terminal::output::{self, Failure, Outcome};
 use phalanx_values::escape::escape_line;
 use phalanx_values::format::listed;
 
@@ -16,6 +15,7 @@ use crate::command::connect;
 use crate::command::queue::stats::with_upgrade_hint;
 use crate::object_kinds::Kinds;
 use crate::resources::ResourceFile;
+use crate::terminal::output::{self, Failure, Outcome};
 use namespace::NamespaceExport;
 
 /// TOML that is cut off is mostly still valid, but lacks queues and settings. These two lines reveal that.

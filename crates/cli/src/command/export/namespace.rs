@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use phalanx_client::{Client, Error};
 use phalanx_gateway::objects::{ObjectError, Objects};
 use phalanx_host::PROTOCOLS;
-use phalanx_terminal::output::Failure;
 
 use super::{native, some_of};
 use crate::gateway_data::{Ownership, is_internal};
 use crate::resources::{DeclaredObject, DeclaredPolicy, DeclaredSchedule, POLICY, ResourceFile, SCHEDULE};
+use crate::terminal::output::Failure;
 
 #[derive(Default)]
 pub(super) struct NamespaceExport {

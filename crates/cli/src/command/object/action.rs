@@ -2,13 +2,13 @@
 
 use phalanx_client::Client;
 use phalanx_gateway::objects::{self, Action, Inputs, ObjectId, Objects};
-use phalanx_terminal::output::{Failure, Outcome, note, show};
 
 use super::{json, text};
 use crate::args::{CommonArgs, ObjectChangeArgs};
 use crate::command::connect;
 use crate::command::queue::confirm;
 use crate::object_kinds::{Kinds, change_failure, failure, title};
+use crate::terminal::output::{Failure, Outcome, note, show};
 
 pub(super) const DELETE: &str = "delete";
 

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use phalanx_client::{Client, QueueStatsQuery, QueueStatsReader};
 use phalanx_gateway::objects::{Object, ObjectId, PAGE_OBJECTS_MAX, Query, Section, Stored};
 use phalanx_host::PROTOCOLS;
-use phalanx_terminal::output::{EXIT_FAILED, Failure, Outcome, show, table};
 
 use super::json;
 use super::list::fail_if_incomplete;
@@ -15,6 +14,7 @@ use crate::command::queue::stats::with_upgrade_hint;
 use crate::gateway_data::{hidden_prefix, is_hidden};
 use crate::object_kinds::{Kinds, Listing, search_text};
 use crate::resources::kind_path;
+use crate::terminal::output::{EXIT_FAILED, Failure, Outcome, show, table};
 
 /// The protocol of what no gateway made.
 const NATIVE: &str = "native";

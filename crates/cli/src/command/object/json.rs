@@ -1,8 +1,9 @@
 //! Objects as `--output json` shows them: plain values under the keys of their fields.
 
 use phalanx_gateway::objects::{Detail, Edge, Field, Object, Outcome, Stored, Table, Value};
-use phalanx_terminal::messages::print::text_or_base64;
 use serde_json::{Map, Value as Json, json};
+
+use crate::terminal::messages::print::text_or_base64;
 
 pub(super) fn object(object: &Object) -> Json {
     let trouble = object.trouble.as_ref().map(|one| json!({ "harm": one.harm.name(), "text": one.text }));

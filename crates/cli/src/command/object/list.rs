@@ -2,12 +2,12 @@
 
 use phalanx_client::{Client, Error};
 use phalanx_gateway::objects::{Object, Query, Section, Stored};
-use phalanx_terminal::output::{Failure, Outcome, show};
 
 use super::{instead_of_native, json, text};
 use crate::args::{CommonArgs, ObjectListArgs, OutputFormat};
 use crate::command::{connect, with_create_hint};
 use crate::object_kinds::{Kinds, Listing, failure, search_text, title};
+use crate::terminal::output::{Failure, Outcome, show};
 
 /// Objects of one kind that a list may have.
 const LISTED_MAX: usize = 1_000_000;

@@ -11,7 +11,6 @@ mod text;
 use phalanx_client::{Client, Error};
 use phalanx_gateway::objects::{Detail, Inputs, ObjectError, PAGE_OBJECTS_MAX, Query, Section, Stored};
 use phalanx_host::PROTOCOLS;
-use phalanx_terminal::output::{Failure, Outcome, note, show, table};
 use serde_json::json;
 
 use crate::args::{
@@ -21,6 +20,7 @@ use crate::args::{
 use crate::command::connect;
 use crate::object_kinds::{Kinds, failure};
 use crate::resources::kind_path;
+use crate::terminal::output::{Failure, Outcome, note, show, table};
 pub use action::delete;
 pub use list::children as list_children;
 pub use text::objects as objects_text;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use phalanx_gateway::objects::{Action, Detail, Edge, Field, Object, Outcome, Table, Value};
-use phalanx_terminal::output::{duration, pairs, table, thousands};
 use phalanx_values::escape::{escape, escape_line};
 use time::OffsetDateTime;
 
 use crate::command::queue::stats::rate;
 use crate::resources::kind_path;
+use crate::terminal::output::{duration, pairs, table, thousands};
 
 const TREND_BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 /// Width of a trend, characters.

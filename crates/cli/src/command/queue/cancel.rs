@@ -1,10 +1,10 @@
 //! `phalanx queue cancel`.
 
 use phalanx_client::Client;
-use phalanx_terminal::output::{Failure, Outcome, messages, show};
 use serde_json::json;
 
 use crate::args::CommonArgs;
+use crate::terminal::output::{Failure, Outcome, messages, show};
 
 /// Runs `phalanx queue cancel`.
 pub async fn run(client: &Client, name: &str, mut sequences: Vec<u64>, common: &CommonArgs) -> Outcome {

@@ -3,13 +3,13 @@
 use std::time::SystemTime;
 
 use phalanx_client::{Admin, ConsumerInfo, QueueInfo};
-use phalanx_terminal::messages::print;
-use phalanx_terminal::output::{Outcome, duration, millis, show, table, thousands};
 use phalanx_values::escape::escape_line;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::args::OutputFormat;
+use crate::terminal::messages::print;
+use crate::terminal::output::{Outcome, duration, millis, show, table, thousands};
 
 /// Runs `phalanx queue consumers`.
 pub async fn consumers(admin: &Admin, name: &str, output: OutputFormat) -> Outcome {

@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use phalanx_client::{Client, Peek};
-use phalanx_terminal::output::{Outcome, messages, show, table, thousands};
 use phalanx_values::escape::escape_line;
 use serde_json::{Value, json};
 
 use super::selection_job::{for_each, inspect, to_selection};
 use crate::args::{CommonArgs, SelectionArgs};
+use crate::terminal::output::{Outcome, messages, show, table, thousands};
 
 /// Receivers may give each message a reason of its own.
 const GROUPS_MAX: usize = 1_000;

@@ -2,11 +2,11 @@
 
 use phalanx_client::Client;
 use phalanx_messages::export::ExportFormat;
-use phalanx_terminal::messages::print;
-use phalanx_terminal::output::{self, Outcome};
 
 use super::selection_job::{for_each, inspect, to_selection};
 use crate::args::{MessageExportArgs, MessageFormatArg};
+use crate::terminal::messages::print;
+use crate::terminal::output::{self, Outcome};
 
 /// Runs `phalanx queue export`.
 pub async fn run(client: &Client, args: &MessageExportArgs) -> Outcome {

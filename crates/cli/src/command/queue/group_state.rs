@@ -1,12 +1,12 @@
 //! `phalanx queue group-keys` and `group-state`.
 
 use phalanx_client::Admin;
-use phalanx_terminal::messages::print::text_or_base64;
-use phalanx_terminal::output::{self, Outcome, show, table};
 use phalanx_values::escape::escape;
 use serde_json::{Value, json};
 
 use crate::args::CommonArgs;
+use crate::terminal::messages::print::text_or_base64;
+use crate::terminal::output::{self, Outcome, show, table};
 
 const PAGE_KEYS: u32 = 1_000;
 

@@ -27,11 +27,11 @@ use crate::args::{CommonArgs, OutputFormat, QueueCommand};
 use crate::command::{connect, object};
 use crate::gateway_data::{OwnerJson, check_not_internal, check_not_part, is_hidden};
 use crate::settings::{self, SettingsJson};
-use consumers::ConsumerJson;
-use phalanx_terminal::messages::print;
-use phalanx_terminal::output::{
+use crate::terminal::messages::print;
+use crate::terminal::output::{
     self, Failure, Outcome, duration, messages, millis, pairs, show, table, thousands,
 };
+use consumers::ConsumerJson;
 use policy::{AppliedJson, applied};
 
 /// A queue, as `--output json` shows it.

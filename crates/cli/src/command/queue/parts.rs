@@ -1,8 +1,9 @@
 //! How the parts of a partitioned queue are shown.
 
 use phalanx_client::PartInfo;
-use phalanx_terminal::output::{table, thousands};
 use serde_json::{Value, json};
+
+use crate::terminal::output::{table, thousands};
 
 pub(super) fn counted(count: u32) -> String {
     if count == 1 { "1 part".to_owned() } else { format!("{count} parts") }

@@ -7,14 +7,14 @@ use phalanx_client::{
     ReturnReason,
 };
 use phalanx_messages::{InspectedQueue, MessageView, export};
-use phalanx_terminal::messages::print;
-use phalanx_terminal::output::{self, Failure, Outcome, duration, messages, millis, show, table, thousands};
 use phalanx_values::escape::{escape, escape_line};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::args::{GroupOrder, GroupsArgs, OutputFormat, PeekArgs};
 use crate::command::queue::selection_job;
+use crate::terminal::messages::print;
+use crate::terminal::output::{self, Failure, Outcome, duration, messages, millis, show, table, thousands};
 
 /// Messages per request.
 const PAGE: u64 = 1_000;

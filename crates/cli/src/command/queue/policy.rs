@@ -1,13 +1,13 @@
 //! `phalanx policy`: settings for all queues whose names match a pattern.
 
 use phalanx_client::{AppliedPolicy, Extended, Policy, QueueSettings};
-use phalanx_terminal::output::{Outcome, show, table};
 use phalanx_values::settings::SettingValues;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::args::{CommonArgs, OutputFormat, PolicyArgs, PolicyCommand};
 use crate::command::connect;
+use crate::terminal::output::{Outcome, show, table};
 
 /// A policy, as `--output json` shows it.
 #[derive(Serialize)]

@@ -1,10 +1,10 @@
 //! `phalanx queue replace`: gives a message another body and sends it on, in one transaction.
 
 use phalanx_client::{Admin, Message, Peek, headers};
-use phalanx_terminal::output::{Failure, Outcome, show};
 use serde_json::json;
 
 use crate::args::{OutputFormat, ReplaceArgs};
+use crate::terminal::output::{Failure, Outcome, show};
 
 /// Runs `phalanx queue replace`.
 pub async fn run(admin: &Admin, args: ReplaceArgs, output: OutputFormat) -> Outcome {

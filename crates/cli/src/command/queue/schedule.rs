@@ -3,13 +3,13 @@
 use std::time::SystemTime;
 
 use phalanx_client::{Message, Schedule, ScheduleInfo};
-use phalanx_terminal::messages::print;
-use phalanx_terminal::output::{Outcome, duration, millis, show, table, thousands};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::args::{CommonArgs, OutputFormat, ScheduleArgs, ScheduleCommand};
 use crate::command::{connect, with_create_hint};
+use crate::terminal::messages::print;
+use crate::terminal::output::{Outcome, duration, millis, show, table, thousands};
 
 /// A schedule, as `--output json` shows it.
 #[derive(Serialize)]

@@ -4,14 +4,14 @@ use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Client, MessageState, Peek, Peeked, Selection, SelectionAction};
 use phalanx_messages::{InspectedQueue, JobOptions, JobProgress, MessageReader, filter};
-use phalanx_terminal::output::progress;
-use phalanx_terminal::output::{Failure, Outcome, messages, note, show, thousands};
 use phalanx_values::escape::escape_line;
 use serde_json::json;
 
 use crate::args::{OutputFormat, SelectionArgs, SelectionJobArgs, StateArg};
 use crate::command::queue::confirm;
 use crate::command::queue::peek;
+use crate::terminal::output::progress;
+use crate::terminal::output::{Failure, Outcome, messages, note, show, thousands};
 
 const PAGE_MESSAGES: u32 = 1_000;
 

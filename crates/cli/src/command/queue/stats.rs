@@ -8,11 +8,11 @@ use phalanx_client::{
 };
 use phalanx_host::PROTOCOLS;
 use phalanx_messages::dead_letter_queues;
-use phalanx_terminal::messages::print::unix_ms;
-use phalanx_terminal::output::{self, Failure, Outcome, duration, millis, show, table, thousands};
 use serde_json::{Value, json};
 
 use crate::args::{OutputFormat, QueueStatsArgs};
+use crate::terminal::messages::print::unix_ms;
+use crate::terminal::output::{self, Failure, Outcome, duration, millis, show, table, thousands};
 
 /// Time between the two reads that an estimate needs for its rates.
 const ESTIMATE_PAUSE: Duration = Duration::from_secs(1);

@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use phalanx_server::net::tls::NODE_NAME;
-use phalanx_terminal::output::{Failure, Outcome, show};
 use rcgen::string::Ia5String;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -16,6 +15,7 @@ use time::{Duration, OffsetDateTime};
 
 use crate::args::{CertArgs, CertCommand, CommonArgs};
 use crate::files::{self, path_error};
+use crate::terminal::output::{Failure, Outcome, show};
 
 /// Default validity of a CA, days.
 const CA_DAYS: u16 = 3650;

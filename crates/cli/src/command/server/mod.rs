@@ -5,10 +5,10 @@ pub mod recover;
 
 use phalanx_host::Config;
 use phalanx_host::node::{self, ProcessOptions};
-use phalanx_terminal::output::{self, Failure, Outcome};
 
 use crate::args::ServerArgs;
 use crate::files;
+use crate::terminal::output::{self, Failure, Outcome};
 
 /// Runs `phalanx server`.
 pub async fn run(args: ServerArgs) -> Outcome {

@@ -2,13 +2,13 @@
 
 use futures::StreamExt as _;
 use phalanx_server::backup::from_disks::{Recovery, RecoveryReport};
-use phalanx_terminal::output::{Failure, Outcome, note, show, thousands};
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::args::{CommonArgs, RecoverArgs};
 use crate::command::cluster::backup::{Created, to_file};
+use crate::terminal::output::{Failure, Outcome, note, show, thousands};
 
 /// Chunks of the backup that may wait to be written.
 const CHUNKS_AHEAD: usize = 4;

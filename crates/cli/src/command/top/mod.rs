@@ -10,8 +10,8 @@ use phalanx_client::QueueStatsReader;
 
 use crate::args::{CommonArgs, TopArgs};
 use crate::command::connect;
+use crate::terminal::output::{self, Failure, Outcome};
 
-use phalanx_terminal::output::{self, Failure, Outcome};
 use sample::Sample;
 use screen::Screen;
 

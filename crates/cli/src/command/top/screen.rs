@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 
 use phalanx_client::QueueStats;
 use phalanx_proto::health::HEALTHY;
-use phalanx_terminal::output::{duration, millis, thousands};
 use phalanx_values::escape::escape_line;
 use ratatui::Frame;
 use ratatui::backend::TestBackend;
@@ -17,6 +16,7 @@ use serde::Serialize;
 use super::sample::Sample;
 use crate::args::TopOrder;
 use crate::command::cluster::verdict::{Severity, Verdict};
+use crate::terminal::output::{duration, millis, thousands};
 
 /// Contents of the screen, and the document of `--once --output json`.
 #[derive(Debug, Serialize)]

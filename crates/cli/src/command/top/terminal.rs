@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use phalanx_client::{Admin, QueueStatsReader};
-use phalanx_terminal::output::{Failure, Outcome};
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers};
 use tokio::sync::mpsc;
@@ -12,6 +11,7 @@ use tokio::time::Instant;
 use super::sample::Sample;
 use super::screen::{Screen, line};
 use crate::args::TopOrder;
+use crate::terminal::output::{Failure, Outcome};
 
 /// Time within which the thread that reads keys notices that it is no longer needed.
 const KEY_POLL: Duration = Duration::from_millis(100);

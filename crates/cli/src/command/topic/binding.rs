@@ -1,8 +1,6 @@
 //! `phalanx binding`: forwards messages from a topic to a queue or another topic.
 
 use phalanx_client::{Binding, BindingInfo, Client, Conditions, Error};
-use phalanx_terminal::messages::print;
-use phalanx_terminal::output::{Failure, Outcome, duration, millis, pairs, show, table, thousands};
 use serde::Serialize;
 
 use super::partitioned::PartitionedTopic;
@@ -10,6 +8,8 @@ use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{BindingCommand, CommonArgs, ConditionArgs, OutputFormat};
 use crate::command::queue::confirm;
 use crate::command::{connect, object, with_hint_if_missing};
+use crate::terminal::messages::print;
+use crate::terminal::output::{Failure, Outcome, duration, millis, pairs, show, table, thousands};
 
 /// A binding, as `--output json` shows it.
 #[derive(Serialize)]

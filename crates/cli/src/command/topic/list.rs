@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use phalanx_client::Client;
 use phalanx_gateway::objects::{Query, Section, Stored};
-use phalanx_terminal::output::{Outcome, note, print_json, print_line, table};
 
 use super::{TopicJson, topic_json};
 use crate::args::OutputFormat;
 use crate::command::object::objects_text;
 use crate::gateway_data::is_hidden;
 use crate::object_kinds::{Kinds, Listing};
+use crate::terminal::output::{Outcome, note, print_json, print_line, table};
 
 pub(super) async fn run(client: &Client, shows_internal: bool, output: OutputFormat) -> Outcome {
     let mut topics = client.admin().extended().list_topics().await?;

@@ -11,8 +11,6 @@ mod subscription;
 
 use phalanx_client::{Client, Extended, QueueSettings, Topic, TopicInfo, TopicSettings};
 use phalanx_gateway::objects::{Section, Stored};
-use phalanx_terminal::messages::print;
-use phalanx_terminal::output::{Failure, Outcome, duration, messages, millis, pairs, show, thousands};
 use phalanx_values::settings::settings_of;
 use serde::Serialize;
 
@@ -23,6 +21,8 @@ use crate::command::{connect, object, with_create_hint};
 use crate::gateway_data::{OwnerJson, check_not_internal, check_not_part};
 use crate::resources::DELETED_PREFIX;
 use crate::settings::SettingsJson;
+use crate::terminal::messages::print;
+use crate::terminal::output::{Failure, Outcome, duration, messages, millis, pairs, show, thousands};
 pub use subscription::subscription;
 use subscription::{SubscriptionJson, subscriptions_of, subscriptions_table};
 

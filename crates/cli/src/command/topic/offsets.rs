@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use phalanx_client::{Client, Error, FetchedMessage, LogBounds, TopicLog};
-use phalanx_terminal::messages::print;
-use phalanx_terminal::output::{self, Failure, Outcome, pairs, show, table};
 use serde_json::{Map, Value, json};
 
 use super::partitioned::PartitionedTopic;
 use crate::args::OutputFormat;
 use crate::command::queue::confirm;
+use crate::terminal::messages::print;
+use crate::terminal::output::{self, Failure, Outcome, pairs, show, table};
 
 /// Runs `phalanx topic offsets`.
 pub async fn offsets(client: &Client, name: &str, since_ms: Option<u64>, output: OutputFormat) -> Outcome {

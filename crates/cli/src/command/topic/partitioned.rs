@@ -7,10 +7,10 @@ use phalanx_client::{Admin, Error, Place};
 use phalanx_gateway::PART_MARK;
 use phalanx_gateway::objects::{Role, Section, Stored};
 use phalanx_host::PROTOCOLS;
-use phalanx_terminal::output::{self, Failure, Outcome};
 
 use crate::args::CommonArgs;
 use crate::command::connect;
+use crate::terminal::output::{self, Failure, Outcome};
 
 /// It has at least one partition.
 pub(super) struct PartitionedTopic {

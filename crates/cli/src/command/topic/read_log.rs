@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use phalanx_client::{Admin, Client, LogMessage};
-use phalanx_terminal::messages::partitions::{self, LogCursor, RecordFormat};
-use phalanx_terminal::messages::print;
-use phalanx_terminal::output::{self, Failure, Outcome};
 use serde_json::{Map, json};
 
 use super::offsets::find_partitioned;
 use super::partitioned::{PartitionedTopic, split_name};
 use crate::args::{CommonArgs, OutputFormat, ReadArgs};
+use crate::terminal::messages::partitions::{self, LogCursor, RecordFormat};
+use crate::terminal::messages::print;
+use crate::terminal::output::{self, Failure, Outcome};
 
 /// Messages per request.
 const PAGE: u32 = 500;

@@ -6,11 +6,11 @@ use phalanx_client::Client;
 use phalanx_host::PROTOCOLS;
 use phalanx_messages::export::ExportFormat;
 use phalanx_messages::{LogSearch, MessageReader};
-use phalanx_terminal::messages::print;
-use phalanx_terminal::output::{self, Outcome};
 use tokio::time::Instant;
 
 use crate::args::{LogSearchArgs, OutputFormat};
+use crate::terminal::messages::print;
+use crate::terminal::output::{self, Outcome};
 
 const PAGE_MESSAGES: usize = 10_000;
 /// What was found is printed at least this often.

@@ -1,13 +1,13 @@
 //! `phalanx subscribe`: prints messages as they are published to a topic.
 
 use phalanx_client::{Admin, Client, Subscription, SubscriptionSettings};
-use phalanx_terminal::messages::partitions::{self, RecordFormat};
-use phalanx_terminal::output::{self, Failure, Outcome};
-use phalanx_terminal::worker::StopSignals;
 
 use super::partitioned::PartitionedTopic;
 use crate::args::{CommonArgs, ConsumeArgs, OutputFormat, SubscribeArgs};
 use crate::command::{connect, consume};
+use crate::terminal::messages::partitions::{self, RecordFormat};
+use crate::terminal::output::{self, Failure, Outcome};
+use crate::terminal::worker::StopSignals;
 
 /// Messages in flight.
 const WINDOW: u32 = 256;

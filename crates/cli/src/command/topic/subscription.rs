@@ -4,8 +4,6 @@ use phalanx_client::{
     Admin, Annotations, Client, Error, Extended, Place, StandaloneSubscription, Subscription,
     SubscriptionSettings, SubscriptionStart, TopicName,
 };
-use phalanx_terminal::messages::print;
-use phalanx_terminal::output::{Failure, Outcome, show, table};
 use serde::Serialize;
 
 use super::partitioned::PartitionedTopic;
@@ -14,6 +12,8 @@ use crate::args::{CommonArgs, OutputFormat, StandaloneArgs, SubscriptionCommand}
 use crate::command::queue::confirm;
 use crate::command::{connect, object, with_create_hint};
 use crate::settings::SettingsJson;
+use crate::terminal::messages::print;
+use crate::terminal::output::{Failure, Outcome, show, table};
 
 /// A subscription, as `--output json` shows it.
 #[derive(Serialize)]

@@ -1,4 +1,4 @@
-//! The objects of gateways in commands and files. `.ci/round-trip` adds their real clients.
+//! The objects of gateways in commands and files. The suite `round-trip` adds their real clients.
 
 use std::fs;
 use std::path::Path;

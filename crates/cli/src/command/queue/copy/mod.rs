@@ -7,14 +7,14 @@
 mod copied_ids;
 
 use phalanx_client::{Client, Peek, PeekState, Peeked};
-use phalanx_terminal::messages::stream_send::{StreamResult, StreamSend};
-use phalanx_terminal::output::{Failure, Outcome, messages, show, thousands};
-use phalanx_terminal::worker::StopSignals;
 use serde_json::json;
 
 use crate::args::{CommonArgs, CopyArgs};
 use crate::command::queue::selection_job;
 use crate::command::{connect, with_create_hint};
+use crate::terminal::messages::stream_send::{StreamResult, StreamSend};
+use crate::terminal::output::{Failure, Outcome, messages, show, thousands};
+use crate::terminal::worker::StopSignals;
 use copied_ids::CopiedIds;
 
 /// Messages that are read at a time.

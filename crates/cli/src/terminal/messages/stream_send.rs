@@ -2,14 +2,13 @@
 
 use std::io::{self, Read};
 
-use futures::future::BoxFuture;
 use phalanx_client::{Client, Confirmation, Error, Message, Producer, Sent};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use crate::messages::message_input;
-use crate::output::progress;
-use crate::output::{Failure, thousands};
+use crate::terminal::messages::message_input;
+use crate::terminal::output::progress;
+use crate::terminal::output::{Failure, thousands};
 
 /// Most sends without a confirmation.
 const WINDOW: usize = 4_096;
@@ -47,57 +46,22 @@ impl StreamSend {
     ///
     /// # Errors
     /// If the queue or topic does not accept producers.
-    pub fn open(client: &Client, queue: &str, is_mandatory: bool) -> BoxFuture<'static, Result<Self, Error>> {
+    pub async fn open(client: &Client, queue: &str, is_mandatory: bool) -> Result<Self, Error> {
         let producer = client.producer(queue).window(WINDOW).stop_on_refusal();
         let producer = if is_mandatory { producer.mandatory() } else { producer };
-        Box::pin(async move {
-            let producer = producer.open().await?;
-            let (confirmations, waiting) = mpsc::channel(WINDOW);
-            Ok(Self {
-                producer,
-                confirmations,
-                ended: tokio::spawn(collect_confirmations(waiting)),
-                refusal: None,
-            })
+        let producer = producer.open().await?;
+        let (confirmations, waiting) = mpsc::channel(WINDOW);
+        Ok(Self {
+            producer,
+            confirmations,
+            ended: tokio::spawn(collect_confirmations(waiting)),
+            refusal: None,
         })
     }
 
     /// Sends the next message. `false`: the stream has ended, and [`finish`](Self::finish) returns the
     /// reason.
-    pub fn send(&mut self, message: Message, position: SourcePosition) -> BoxFuture<'_, bool> {
-        Box::pin(self.enqueue(message, position))
-    }
-
-    /// Sends the lines or the JSON objects of `input`, until it ends or one is refused. A message gets each
-    /// field of `defaults` that it does not set. Returns why the input is invalid, if it is.
-    ///
-    /// # Errors
-    /// If no thread can be started.
-    pub fn send_input(
-        &mut self,
-        input: Box<dyn Read + Send>,
-        is_json: bool,
-        defaults: Message,
-    ) -> BoxFuture<'_, io::Result<Option<String>>> {
-        Box::pin(async move {
-            let mut chunks = message_input::read(input, is_json)?;
-            while let Some(chunk) = chunks.recv().await {
-                for read in chunk {
-                    let read = match read {
-                        Ok(read) => read,
-                        Err(why) => return Ok(Some(why)),
-                    };
-                    let lines = (read.first_line, read.last_line);
-                    if !self.enqueue(with_defaults(read.message, &defaults), lines).await {
-                        return Ok(None);
-                    }
-                }
-            }
-            Ok(None)
-        })
-    }
-
-    async fn enqueue(&mut self, message: Message, position: SourcePosition) -> bool {
+    pub async fn send(&mut self, message: Message, position: SourcePosition) -> bool {
         match self.producer.enqueue(message).await {
             Ok(confirmation) => self.confirmations.send((confirmation, position)).await.is_ok(),
             Err(error) => {
@@ -105,6 +69,33 @@ impl StreamSend {
                 false
             }
         }
+    }
+
+    /// Sends the lines or the JSON objects of `input`, until it ends or one is refused. A message gets each
+    /// field of `defaults` that it does not set. Returns why the input is invalid, if it is.
+    ///
+    /// # Errors
+    /// If no thread can be started.
+    pub async fn send_input(
+        &mut self,
+        input: Box<dyn Read + Send>,
+        is_json: bool,
+        defaults: Message,
+    ) -> io::Result<Option<String>> {
+        let mut chunks = message_input::read(input, is_json)?;
+        while let Some(chunk) = chunks.recv().await {
+            for read in chunk {
+                let read = match read {
+                    Ok(read) => read,
+                    Err(why) => return Ok(Some(why)),
+                };
+                let lines = (read.first_line, read.last_line);
+                if !self.send(with_defaults(read.message, &defaults), lines).await {
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Waits until the outcome of all messages is known.

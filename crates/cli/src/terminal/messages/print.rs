@@ -9,7 +9,7 @@ use phalanx_messages::{MessageView, Property};
 use phalanx_values::escape::{escape, escape_body, escape_line};
 use serde_json::{Map, Value, json};
 
-use crate::output::{Failure, OutputFormat};
+use crate::terminal::output::{Failure, OutputFormat};
 
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
@@ -109,7 +109,7 @@ pub fn describe_viewed(
 /// Prints a page before it is complete, since decompressed bodies may be far larger than what was read.
 pub fn flush_if_large(page: &mut Vec<u8>) {
     if page.len() >= PAGE_BYTES_MAX {
-        crate::output::print_bytes(page, false);
+        crate::terminal::output::print_bytes(page, false);
         page.clear();
     }
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use phalanx_os::system;
 use tokio::sync::mpsc;
 
-use crate::output::{Failure, explain_write_error, for_stdout, messages};
+use crate::terminal::output::{Failure, explain_write_error, for_stdout, messages};
 
 /// Number of checks whether the reader has read before pauses begin. Most readers are fast.
 const CHECKS_WITHOUT_PAUSE: u32 = 64;
@@ -50,6 +50,7 @@ impl MessageOutput {
     /// # Errors
     /// If standard output is closed.
     pub fn open() -> Result<Self, Failure> {
+        #[expect(clippy::disallowed_methods, reason = "what is written passes `for_stdout`")]
         let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
         let kind = file.metadata()?.file_type();
         let (texts, to_write) = channel();

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::future::FutureExt as _;
 use futures::stream::StreamExt as _;
 use phalanx_client::{Client, Consumer, ConsumerInfo, Delivery, Error, Settlement};
 
-use crate::messages::message_output::{self, MessageOutput};
-use crate::messages::print;
-use crate::output::{self, Failure, Outcome, OutputFormat, messages};
-use crate::worker::{CommandExit, StopSignals, run_command};
+use crate::terminal::messages::message_output::{self, MessageOutput};
+use crate::terminal::messages::print;
+use crate::terminal::output::{self, Failure, Outcome, OutputFormat, messages};
+use crate::terminal::worker::{CommandExit, StopSignals, run_command};
 
 /// With neither `--follow` nor `--count`: after this long without a message, the queue is asked whether it is
 /// empty.
@@ -43,11 +43,7 @@ pub struct ConsumeOptions {
 }
 
 /// Consumes until the options or a signal say to stop, and closes the consumer.
-pub fn consume(client: Client, consumer: Consumer, options: ConsumeOptions) -> BoxFuture<'static, Outcome> {
-    Box::pin(run(client, consumer, options))
-}
-
-async fn run(client: Client, mut consumer: Consumer, options: ConsumeOptions) -> Outcome {
+pub async fn consume(client: Client, mut consumer: Consumer, options: ConsumeOptions) -> Outcome {
     let mut consume_run = ConsumeRun {
         stop: StopSignals::watch()?,
         output: if options.exec.is_some() { None } else { Some(MessageOutput::open()?) },

@@ -2,6 +2,7 @@
 //!
 //! Text for people is always escaped. Data for programs (JSON, raw bodies, files) is exact unless it goes to
 //! a terminal. `crates/cli/clippy.toml` keeps commands from opening the streams themselves.
+#![expect(clippy::disallowed_methods, reason = "this module is the way to the streams")]
 
 use std::borrow::Cow;
 use std::io::{self, IsTerminal as _, Write as _};

@@ -9,8 +9,8 @@ use std::io::{self, BufRead, BufReader, Read};
 use phalanx_client::Message;
 use tokio::sync::mpsc;
 
-use crate::messages::json_message::{self, InvalidMessage, MESSAGE_JSON_BYTES_MAX};
-use crate::output::thousands;
+use crate::terminal::messages::json_message::{self, InvalidMessage, MESSAGE_JSON_BYTES_MAX};
+use crate::terminal::output::thousands;
 
 /// Largest body that is read, bytes. The limit of the queue is usually lower.
 pub const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;

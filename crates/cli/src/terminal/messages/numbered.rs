@@ -6,7 +6,7 @@ use phalanx_client::{Consumer, Error, Message, Producer};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use crate::output::progress;
+use crate::terminal::output::progress;
 
 /// Size of a body, bytes: the number of the message, and padding.
 pub const BODY_BYTES: usize = 256;

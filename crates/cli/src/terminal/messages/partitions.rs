@@ -2,16 +2,15 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use phalanx_client::{Consumer, FetchedMessage, Message, TopicLog, unix_ms};
 use phalanx_host::PROTOCOLS;
 use phalanx_values::escape::{escape, escape_body};
 use serde_json::{Map, json};
 
-use crate::messages::print;
-use crate::output::{self, Failure, Outcome, OutputFormat};
-use crate::worker::StopSignals;
+use crate::terminal::messages::print;
+use crate::terminal::output::{self, Failure, Outcome, OutputFormat};
+use crate::terminal::worker::StopSignals;
 
 /// Pause after a round in which no partition had anything new.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(250);
@@ -43,47 +42,39 @@ pub struct LogCursor {
 }
 
 /// Prints up to `count` records. The logs take turns page by page.
-pub fn read(
-    mut cursors: Vec<LogCursor>,
-    mut count: u64,
-    format: RecordFormat,
-) -> BoxFuture<'static, Outcome> {
-    Box::pin(async move {
-        loop {
-            cursors.retain(|cursor| cursor.offset < cursor.end_offset);
-            if count == 0 || cursors.is_empty() {
-                return Ok(());
-            }
-            let mut has_moved = false;
-            for cursor in &mut cursors {
-                has_moved |= count > 0 && cursor.print_page(&mut count, &format).await?;
-            }
-            if !has_moved {
-                tokio::time::sleep(FOLLOW_PAUSE).await;
-            }
+pub async fn read(mut cursors: Vec<LogCursor>, mut count: u64, format: RecordFormat) -> Outcome {
+    loop {
+        cursors.retain(|cursor| cursor.offset < cursor.end_offset);
+        if count == 0 || cursors.is_empty() {
+            return Ok(());
         }
-    })
+        let mut has_moved = false;
+        for cursor in &mut cursors {
+            has_moved |= count > 0 && cursor.print_page(&mut count, &format).await?;
+        }
+        if !has_moved {
+            tokio::time::sleep(FOLLOW_PAUSE).await;
+        }
+    }
 }
 
 /// Prints up to `count` deliveries of consumers that acknowledge automatically, or until a signal comes.
-pub fn watch<'a>(
-    consumers: &'a mut [Consumer],
+pub async fn watch(
+    consumers: &mut [Consumer],
     count: u64,
     format: RecordFormat,
-    stop: &'a mut StopSignals,
-) -> BoxFuture<'a, Outcome> {
-    Box::pin(async move {
-        let mut deliveries = stream::select_all(consumers);
-        for _ in 0..count {
-            let delivery = tokio::select! {
-                delivery = deliveries.next() => delivery,
-                () = stop.wait() => break,
-            };
-            let delivery = delivery.ok_or_else(|| Failure::new("the consumers were closed"))??;
-            output::write_stdout(&print::delivery(&delivery, format.output, format.headers)?)?;
-        }
-        Ok(())
-    })
+    stop: &mut StopSignals,
+) -> Outcome {
+    let mut deliveries = stream::select_all(consumers);
+    for _ in 0..count {
+        let delivery = tokio::select! {
+            delivery = deliveries.next() => delivery,
+            () = stop.wait() => break,
+        };
+        let delivery = delivery.ok_or_else(|| Failure::new("the consumers were closed"))??;
+        output::write_stdout(&print::delivery(&delivery, format.output, format.headers)?)?;
+    }
+    Ok(())
 }
 
 impl LogCursor {

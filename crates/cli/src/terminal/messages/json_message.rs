@@ -204,7 +204,7 @@ mod tests {
     use serde_json::{Map, Value, json};
 
     use super::*;
-    use crate::messages::print;
+    use crate::terminal::messages::print;
 
     fn parse(text: &str) -> Result<Message, InvalidMessage> {
         read(text.as_bytes())
