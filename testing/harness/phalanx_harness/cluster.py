@@ -104,9 +104,7 @@ class Cluster:
 
     def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
         if error_type is not None and issubclass(error_type, Exception):
-            for node in self._processes:
-                lines = self.log(node).read_text(errors="replace").splitlines()[-SHOWN_LINES:]
-                print(f"node {node}:", *lines, sep="\n", file=sys.stderr)
+            self.show_logs()
         for process in self._processes.values():
             if process.stdin is not None:
                 process.stdin.close()
@@ -180,6 +178,12 @@ class Cluster:
 
     def log(self, node: int) -> Path:
         return self.home(node) / "log"
+
+    def show_logs(self) -> None:
+        """Prints the end of each node's log on standard error."""
+        for node in self._processes:
+            lines = self.log(node).read_text(errors="replace").splitlines()[-SHOWN_LINES:]
+            print(f"node {node}:", *lines, sep="\n", file=sys.stderr)
 
     def environment(self, login: Login | None = None) -> dict[str, str]:
         """The environment in which a command of `phalanx` goes to this cluster."""

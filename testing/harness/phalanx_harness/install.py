@@ -4,6 +4,7 @@
   install npm PACKAGE...             a folder with node_modules. The one package may be a package.json
   install wheel REQUIREMENT GLOB...  a folder with the matching files of that wheel, without their paths
   install cargo CRATE@VERSION        a folder with bin/; the program is not optimised, to build it quickly
+  install maven GROUP:NAME:VERSION...  a folder with the jars of these artifacts and of all that they need
   install conda PACKAGE=VERSION...   an environment from conda-forge; needs micromamba
   install debian PACKAGE...          into the system, if they are missing; prints nothing
   install unpacked PACKAGE...        a folder with the files of these Debian packages; starts no service
@@ -37,6 +38,12 @@ UNUSED_S_MAX = 2 * WEEK_S
 #: Time that apt waits for another package manager, seconds.
 APT_LOCK_S = 600
 PIP = ["-m", "pip", "--quiet", "--disable-pip-version-check"]
+MAVEN_DEPENDENCY_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1"
+#: A Maven project that has nothing but dependencies.
+POM = (
+    "<project><modelVersion>4.0.0</modelVersion><groupId>phalanx</groupId><artifactId>jars</artifactId>"
+    "<version>0</version><dependencies>{}</dependencies></project>"
+)
 
 
 class Installation:
@@ -62,6 +69,9 @@ def pip(*requests: str) -> Path:
     contents = [_digest(Path(line.partition("[")[0])) for line in local]
 
     def fill(installation: Installation) -> None:
+        if any(line.startswith("python-qpid-proton") for line in requirements):
+            # It has no wheel for Linux, and without these it is silently compiled without TLS.
+            debian("libssl-dev", "pkg-config")
         installation.run(sys.executable, "-m", "venv", ".")
         installation.run("bin/python", *PIP, "install", "--no-compile", *requirements)
 
@@ -109,6 +119,18 @@ def cargo(crate: str) -> Path:
         installation.run("cargo", "install", "--debug", "--locked", "--root", ".", *options, crate)
 
     return kept("cargo", [crate], fill)
+
+
+def maven(*artifacts: str) -> Path:
+    dependency = "<dependency><groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version></dependency>"
+    dependencies = "".join(dependency.format(*artifact.split(":")) for artifact in artifacts)
+
+    def fill(installation: Installation) -> None:
+        (installation.folder / "pom.xml").write_text(POM.format(dependencies))
+        options = ["--batch-mode", "--quiet", "-DoutputDirectory=.", "-DincludeScope=runtime"]
+        installation.run("mvn", *options, f"{MAVEN_DEPENDENCY_PLUGIN}:copy-dependencies")
+
+    return kept("maven", artifacts, fill)
 
 
 def conda(*packages: str) -> Path:
@@ -226,6 +248,7 @@ def main(arguments: Sequence[str]) -> int:
         "npm": npm,
         "wheel": wheel,
         "cargo": cargo,
+        "maven": maven,
         "conda": conda,
         "debian": debian,
         "unpacked": unpacked,

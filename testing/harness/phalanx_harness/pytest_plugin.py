@@ -1,0 +1,37 @@
+"""The pytest plugin of suites with real clients. `testing/harness/test` loads it."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from pathlib import Path
+
+import pytest
+
+from .cluster import Cluster
+from .repository import binary
+
+
+@pytest.fixture(scope="session")
+def phalanx() -> Path:
+    """The binary under test."""
+    return binary()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, object]:
+    """Shows the logs of a failed test's clusters. A fixture that yields one never sees the exception."""
+    try:
+        return (yield)
+    except Exception:
+        for fixture in pyfuncitem.funcargs.values():
+            if isinstance(fixture, Cluster):
+                fixture.show_logs()
+        raise
+
+
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    """Fails a run in which a test was skipped, which would otherwise be reported as a pass."""
+    reporter = session.config.pluginmanager.get_plugin("terminalreporter")
+    if reporter is not None and reporter.stats.get("skipped") and session.exitstatus == pytest.ExitCode.OK:
+        reporter.write_line("\nFAILED: a skipped test has not passed")
+        session.exitstatus = pytest.ExitCode.TESTS_FAILED

@@ -1,0 +1,59 @@
+"""Starts three nodes for a test in another language, and takes its requests until standard input is closed.
+
+The first line of standard output has the addresses of the nodes' gateways, separated by commas. Each request is
+then one line of words, separated by tabs, and its response is one line: `ok` or `error`, a tab, and the result.
+
+  kill NODE            kills a node with SIGKILL; nodes are numbered from 1
+  restart NODE         starts a killed node, and waits until all are ready
+  ask FIELD WORD...    runs `phalanx WORD...`, which must succeed. The result is that field of its JSON output, or
+                       all of the output if FIELD is empty
+  failed               shows the ends of the nodes' logs on standard error
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+
+from .cluster import SHARDS, Cluster
+from .repository import binary
+
+
+def respond(nodes: Cluster, request: list[str]) -> str:
+    match request:
+        case ["kill", node]:
+            nodes.kill(int(node))
+        case ["restart", node]:
+            nodes.restart(int(node))
+        case ["ask", field, *words]:
+            output = nodes.ask(*words)
+            value = output[field] if field else output
+            return value if isinstance(value, str) and value.isprintable() else json.dumps(value)
+        case ["failed"]:
+            nodes.show_logs()
+        case _:
+            raise ValueError(f"unknown request {request}")
+    return ""
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser("cluster", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("gateway", help="the section of [gateway] that each node serves, such as kafka")
+    parser.add_argument("keys", nargs="*", metavar="KEY=VALUE", help="further keys of that section, in TOML")
+    parser.add_argument("--shards", type=int, default=SHARDS)
+    arguments = parser.parse_args()
+    keys = "\n".join(arguments.keys)
+    with Cluster(binary(), shards=arguments.shards, gateway=arguments.gateway, gateway_config=keys) as nodes:
+        print(",".join(nodes.gateway_addresses.values()), flush=True)
+        for line in sys.stdin:
+            try:
+                response = "ok\t" + respond(nodes, line.removesuffix("\n").split("\t"))
+            except Exception as error:
+                # The test decides what follows, and can still ask for the logs.
+                response = f"error\t{error!r}"
+            print(response, flush=True)
+
+
+if __name__ == "__main__":
+    main()
