@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Generator, Iterable
 from pathlib import Path
 
 import pytest
 
 from .cluster import Cluster
 from .repository import binary
+
+#: `pytest.raises` and `pytest.fail` raise the second, which is no `Exception`.
+FAILURES = (Exception, pytest.fail.Exception)
 
 
 @pytest.fixture(scope="session")
@@ -22,10 +25,20 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
     """Shows the logs of a failed test's clusters. A fixture that yields one never sees the exception."""
     try:
         return (yield)
-    except Exception:
-        for fixture in pyfuncitem.funcargs.values():
-            if isinstance(fixture, Cluster):
-                fixture.show_logs()
+    except FAILURES:
+        _show_logs(pyfuncitem.funcargs.values())
+        raise
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_fixture_setup(
+    fixturedef: pytest.FixtureDef[object], request: pytest.FixtureRequest
+) -> Generator[None, object, object]:
+    """Shows the logs of a failed fixture's clusters. A scenario that several tests judge runs in one."""
+    try:
+        return (yield)
+    except FAILURES:
+        _show_logs(map(request.getfixturevalue, fixturedef.argnames))
         raise
 
 
@@ -35,3 +48,9 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     if reporter is not None and reporter.stats.get("skipped") and session.exitstatus == pytest.ExitCode.OK:
         reporter.write_line("\nFAILED: a skipped test has not passed")
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
+
+
+def _show_logs(fixtures: Iterable[object]) -> None:
+    for fixture in fixtures:
+        if isinstance(fixture, Cluster):
+            fixture.show_logs()
