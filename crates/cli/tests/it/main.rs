@@ -12,6 +12,7 @@ mod canaries;
 mod commands;
 mod conformance;
 mod damage;
+mod demo;
 mod dev;
 mod export;
 mod forgiving;
