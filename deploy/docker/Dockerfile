@@ -17,7 +17,7 @@ COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
     case $PGO in \
       true) binary=target/pgo/phalanx && rustup component add llvm-tools && deploy/pgo/build ;; \
-      false) binary=target/dist/phalanx && cargo build --locked --profile dist -p phalanx-cli ;; \
+      false) binary=target/release/phalanx && cargo build --locked --release -p phalanx-cli ;; \
       *) echo "PGO must be true or false" >&2 && exit 2 ;; \
     esac \
     && deploy/docker/stage "$binary" /

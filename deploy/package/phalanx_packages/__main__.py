@@ -25,7 +25,7 @@ FAST_GZIP_LEVEL = 1
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="deploy/package/build", description=__doc__)
     parser.add_argument("kinds", nargs="*", metavar="PACKAGE", help=f"{', '.join(KINDS)}; default: all")
-    parser.add_argument("--binary", type=Path, metavar="FILE", help="default: compile the profile `dist`")
+    parser.add_argument("--binary", type=Path, metavar="FILE", help="default: compile a release build")
     parser.add_argument(
         "--output",
         type=Path,
@@ -68,7 +68,7 @@ def choose_builders(arguments: argparse.Namespace) -> dict[str, Builder]:
 
 
 def compile_binary() -> Path:
-    options = ["--locked", "--profile=dist", "--message-format=json-render-diagnostics"]
+    options = ["--locked", "--release", "--message-format=json-render-diagnostics"]
     messages = map(json.loads, run("cargo", "build", "--package=phalanx-cli", *options).splitlines())
     return next(Path(message["executable"]) for message in messages if message.get("executable"))
 
