@@ -4,9 +4,9 @@ import os
 import subprocess
 import sys
 
-from phalanx_harness import ROOT, install, rabbitmq
+from phalanx_harness import ROOT, install
 
-if status := install.main(["conda", rabbitmq.PACKAGE]):
+if status := install.main(["original", "rabbitmq"]):
     sys.exit(status)
 tests = ROOT / "migrate/tests"
 os.environ["PYTHONPATH"] += f":{ROOT}/migrate/src:{ROOT}/clients/python/src"

@@ -86,7 +86,7 @@ def ports(tmp_path_factory):
     settings = ["management.tcp.ip = 127.0.0.1", f"management.tcp.port = {api_port}"]
     flags = "+S 1 +sbwt none +sbwtdcpu none +sbwtdio none -rabbit quorum_tick_interval 500"
     home = tmp_path_factory.mktemp("rabbitmq")
-    prefix = install.conda(rabbitmq.PACKAGE)
+    prefix = install.original("rabbitmq")
     with rabbitmq.rabbitmq_node(prefix, home, ports, ["rabbitmq_management"], settings, flags):
 
         def accepts():

@@ -4,10 +4,12 @@
   install npm PACKAGE...             a folder with node_modules. The one package may be a package.json
   install wheel REQUIREMENT GLOB...  a folder with the matching files of that wheel, without their paths
   install cargo CRATE@VERSION        a folder with bin/; the program is not optimised, to build it quickly
-  install maven GROUP:NAME:VERSION...  a folder with the jars of these artifacts and of all that they need
+  install maven GROUP:ID:VERSION...  a folder with the jars of these artifacts and of all that they need
   install conda PACKAGE=VERSION...   an environment from conda-forge; needs micromamba
   install debian PACKAGE...          into the system, if they are missing; prints nothing
   install unpacked PACKAGE...        a folder with the files of these Debian packages; starts no service
+  install original NAME              a system that Phalanx is compared with: rabbitmq, as a conda environment, or
+                                     kafka, artemis or pubsub-emulator, as a folder of jars
 
 A folder is kept in the cache under the hash of what was asked for, and is used only once it is complete. Several
 installers may run at the same time. A request without exact versions is installed again each week.
@@ -44,6 +46,9 @@ POM = (
     "<project><modelVersion>4.0.0</modelVersion><groupId>phalanx</groupId><artifactId>jars</artifactId>"
     "<version>0</version><dependencies>{}</dependencies></project>"
 )
+RABBITMQ = "rabbitmq-server=4.2.5"
+KAFKA = ["org.apache.kafka:kafka_2.13:4.4.0", "org.apache.kafka:kafka-tools:4.4.0"]
+ARTEMIS = ["org.apache.artemis:artemis-jakarta-server:2.57.0", "org.apache.artemis:artemis-amqp-protocol:2.57.0"]
 
 
 class Installation:
@@ -175,6 +180,29 @@ def unpacked(*packages: str) -> Path:
     return kept("unpacked", [packages, _week()], fill)
 
 
+def original(name: str) -> Path:
+    match name:
+        case "rabbitmq":
+            return conda(RABBITMQ)
+        case "kafka":
+            return maven(*KAFKA)
+        case "artemis":
+            return maven(*ARTEMIS)
+        case "pubsub-emulator":
+            return _pubsub_emulator()
+    raise FileNotFoundError("the originals are rabbitmq, kafka, artemis and pubsub-emulator")
+
+
+def _pubsub_emulator() -> Path:
+    """Google publishes it only as a component of the Cloud CLI, so it is copied from there, in that version."""
+    gcloud = shutil.which("gcloud")
+    pattern = "platform/pubsub-emulator/lib/cloud-pubsub-emulator-*.jar"
+    jar = next(Path(gcloud).resolve().parents[1].glob(pattern), None) if gcloud else None
+    if jar is None:
+        raise FileNotFoundError("install the Google Cloud CLI with its component pubsub-emulator")
+    return kept("emulator", jar.name, lambda installation: installation.run("cp", jar, "."))
+
+
 def kept(kind: str, request: object, fill: Callable[[Installation], None]) -> Path:
     """The folder for this request. `fill` is called unless the cache has a complete one."""
     cache().mkdir(parents=True, exist_ok=True)
@@ -252,6 +280,7 @@ def main(arguments: Sequence[str]) -> int:
         "conda": conda,
         "debian": debian,
         "unpacked": unpacked,
+        "original": original,
     }
     if len(arguments) < 2 or arguments[0] not in commands:
         print(__doc__, file=sys.stderr)

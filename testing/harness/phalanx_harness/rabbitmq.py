@@ -8,9 +8,7 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-#: For `install.conda`.
-PACKAGE = "rabbitmq-server=4.2.5"
-#: Where that package has `rabbitmq-server` and `rabbitmqctl`.
+#: Where `install.original("rabbitmq")` has `rabbitmq-server` and `rabbitmqctl`.
 SCRIPTS = "lib/rabbitmq/sbin"
 ERLANG_NETWORK = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}"
 
