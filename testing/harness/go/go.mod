@@ -1,0 +1,3 @@
+module phalanx.test/harness
+
+go 1.24
