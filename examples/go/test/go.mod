@@ -1,0 +1,8 @@
+// A module of its own, so that a copy of the example does not depend on the harness.
+module phalanx.test/example
+
+go 1.24
+
+require phalanx.test/harness v0.0.0
+
+replace phalanx.test/harness => ../../../testing/harness/go
