@@ -7,6 +7,8 @@ then one line of words, separated by tabs, and its response is one line: `ok` or
   restart NODE         starts a killed node, and waits until all are ready
   ask FIELD WORD...    runs `phalanx WORD...`, which must succeed. The result is that field of its JSON output, or
                        all of the output if FIELD is empty
+  balance NODE...      starts a load balancer that prefers the nodes in this order. The result is its address
+  balanced             the result is the node that has got the load balancer's latest connection
   failed               shows the ends of the nodes' logs on standard error
 """
 
@@ -16,11 +18,12 @@ import argparse
 import json
 import sys
 
+from .balancer import Balancer
 from .cluster import SHARDS, Cluster
 from .repository import binary
 
 
-def respond(nodes: Cluster, request: list[str]) -> str:
+def respond(nodes: Cluster, balancers: list[Balancer], request: list[str]) -> str:
     match request:
         case ["kill", node]:
             nodes.kill(int(node))
@@ -30,6 +33,12 @@ def respond(nodes: Cluster, request: list[str]) -> str:
             output = nodes.ask(*words)
             value = output[field] if field else output
             return value if isinstance(value, str) and value.isprintable() else json.dumps(value)
+        case ["balance", *order]:
+            balancers.append(Balancer([nodes.gateway_ports[int(node)] for node in order]))
+            return balancers[-1].address
+        case ["balanced"]:
+            port = balancers[-1].ports[balancers[-1].position]
+            return next(str(node) for node in nodes.nodes if nodes.gateway_ports[node] == port)
         case ["failed"]:
             nodes.show_logs()
         case _:
@@ -44,11 +53,12 @@ def main() -> None:
     parser.add_argument("--shards", type=int, default=SHARDS)
     arguments = parser.parse_args()
     keys = "\n".join(arguments.keys)
+    balancers: list[Balancer] = []
     with Cluster(binary(), shards=arguments.shards, gateway=arguments.gateway, gateway_config=keys) as nodes:
         print(",".join(nodes.gateway_addresses.values()), flush=True)
         for line in sys.stdin:
             try:
-                response = "ok\t" + respond(nodes, line.removesuffix("\n").split("\t"))
+                response = "ok\t" + respond(nodes, balancers, line.removesuffix("\n").split("\t"))
             except Exception as error:
                 # The test decides what follows, and can still ask for the logs.
                 response = f"error\t{error!r}"
