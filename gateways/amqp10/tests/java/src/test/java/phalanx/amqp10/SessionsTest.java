@@ -1,11 +1,30 @@
-import jakarta.jms.*;
+package phalanx.amqp10;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+
+import jakarta.jms.JMSContext;
+import jakarta.jms.JMSException;
+import jakarta.jms.JMSRuntimeException;
+import jakarta.jms.Message;
+import jakarta.jms.Session;
 import java.util.List;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Test;
 
 /** Acknowledgements, redelivery and transactions. */
-class Sessions extends Check {
+class SessionsTest extends JmsScenario {
+    @BeforeAll
+    static void createQueuesInDifferentShards() {
+        CLUSTER.run("queue", "create", "apart-0");
+        CLUSTER.run("queue", "create", "apart-1");
+        var shard = CLUSTER.ask("shard", "queue", "info", "apart-0");
+        assertNotEquals(shard, CLUSTER.ask("shard", "queue", "info", "apart-1"));
+    }
+
     JMSContext transacted() {
         return connect(Session.SESSION_TRANSACTED, "");
     }
@@ -14,7 +33,8 @@ class Sessions extends Check {
         return message.getIntProperty("JMSXDeliveryCount");
     }
 
-    public void onlyWhatTheProgramHasSeenCountsAsRedelivered() throws Exception {
+    @Test
+    void onlyWhatTheProgramHasSeenCountsAsRedelivered() throws Exception {
         send(queue, "acknowledged", "seen", "prefetched");
         try (var client = connect(Session.CLIENT_ACKNOWLEDGE, "")) {
             var consumer = client.createConsumer(queue);
@@ -26,7 +46,8 @@ class Sessions extends Check {
         assertEquals(1, deliveryCount(expect(consumer, "prefetched")));
     }
 
-    public void aConsumerForEachMessageCostsNoDeliveries() throws Exception {
+    @Test
+    void aConsumerForEachMessageCostsNoDeliveries() throws Exception {
         var bodies = IntStream.range(0, 25).mapToObj(Integer::toString).toArray(String[]::new);
         send(queue, bodies);
         for (var body : bodies) {
@@ -37,7 +58,8 @@ class Sessions extends Check {
         }
     }
 
-    public void recoverBeginsAtTheFirstUnacknowledged() throws Exception {
+    @Test
+    void recoverBeginsAtTheFirstUnacknowledged() throws Exception {
         send(queue, "a", "b");
         try (var client = connect(Session.CLIENT_ACKNOWLEDGE, "")) {
             var consumer = client.createConsumer(queue);
@@ -48,7 +70,8 @@ class Sessions extends Check {
         expectOnly(context.createConsumer(queue));
     }
 
-    public void aListenerThatThrowsGetsTheMessageAgain() throws Exception {
+    @Test
+    void aListenerThatThrowsGetsTheMessageAgain() throws Exception {
         var calls = new LinkedBlockingQueue<Message>();
         var failures = new LinkedBlockingQueue<>(List.of(new RuntimeException()));
         connect().createConsumer(queue).setMessageListener(message -> {
@@ -63,7 +86,8 @@ class Sessions extends Check {
         }
     }
 
-    public void sendsTakeEffectAtTheCommit() throws Exception {
+    @Test
+    void sendsTakeEffectAtTheCommit() throws Exception {
         var client = transacted();
         var destinations = List.of(
             context.createQueue("apart-0"), context.createQueue("apart-1"), topic,
@@ -82,7 +106,8 @@ class Sessions extends Check {
         }
     }
 
-    public void aRollbackRedeliversInOrder() throws Exception {
+    @Test
+    void aRollbackRedeliversInOrder() throws Exception {
         for (var destination : List.of(queue, topic)) {
             var client = transacted();
             var consumer = client.createConsumer(destination);
@@ -98,7 +123,8 @@ class Sessions extends Check {
         }
     }
 
-    public void closingASessionRollsBack() throws Exception {
+    @Test
+    void closingASessionRollsBack() throws Exception {
         send(queue, "a");
         try (var client = transacted()) {
             expect(client.createConsumer(queue), "a");
@@ -109,7 +135,8 @@ class Sessions extends Check {
         expectOnly(consumer);
     }
 
-    public void aTransactionOutlastsItsConsumer() throws Exception {
+    @Test
+    void aTransactionOutlastsItsConsumer() throws Exception {
         for (var destination : List.of(queue, topic)) {
             try (var client = transacted()) {
                 try (var consumer = client.createConsumer(destination)) {
@@ -122,7 +149,8 @@ class Sessions extends Check {
         expectOnly(context.createConsumer(queue), "b");
     }
 
-    public void aTransactionReceivesFromQueuesAndTopics() throws Exception {
+    @Test
+    void aTransactionReceivesFromQueuesAndTopics() throws Exception {
         var client = transacted();
         for (var source : List.of(queue, topic, context.createQueue(name + 2))) {
             var consumer = client.createConsumer(source);
@@ -135,7 +163,8 @@ class Sessions extends Check {
     }
 
     /** A documented limit: the specification lets a session receive from any destinations. */
-    public void aTransactionThatReceivesFromSeveralShardsIsRolledBack() throws Exception {
+    @Test
+    void aTransactionThatReceivesFromSeveralShardsIsRolledBack() throws Exception {
         var queues = List.of(context.createQueue("apart-0"), context.createQueue("apart-1"));
         try (var client = transacted()) {
             var subscriber = client.createConsumer(topic);
@@ -147,7 +176,7 @@ class Sessions extends Check {
             }
             client.createProducer().send(queue, "b");
             // Qpid JMS 2.10 reports `amqp:transaction:rollback` as a transaction in doubt.
-            assertThrows(JMSRuntimeException.class, client::commit);
+            assertRefused(JMSRuntimeException.class, client::commit);
             expectOnly(subscriber, "a");
         }
         for (var source : queues) {
@@ -156,7 +185,8 @@ class Sessions extends Check {
         expectOnly(context.createConsumer(queue));
     }
 
-    public void aTransactionReceivesAWholeGroup() throws Exception {
+    @Test
+    void aTransactionReceivesAWholeGroup() throws Exception {
         var client = transacted();
         var consumer = client.createConsumer(queue);
         for (var body : List.of("a", "b", "c")) {

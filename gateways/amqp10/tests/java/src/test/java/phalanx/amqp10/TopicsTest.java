@@ -1,8 +1,16 @@
-import jakarta.jms.*;
+package phalanx.amqp10;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import jakarta.jms.InvalidClientIDRuntimeException;
+import jakarta.jms.InvalidDestinationRuntimeException;
+import jakarta.jms.JMSRuntimeException;
+import org.junit.jupiter.api.Test;
 
 /** The four kinds of subscription, and client ids. */
-class Topics extends Check {
-    public void eachSubscriberGetsWhatIsPublishedWhileItExists() throws Exception {
+class TopicsTest extends JmsScenario {
+    @Test
+    void eachSubscriberGetsWhatIsPublishedWhileItExists() throws Exception {
         send(topic, "before");
         var first = connect().createConsumer(topic);
         send(topic, "a");
@@ -12,7 +20,8 @@ class Topics extends Check {
         expectOnly(second, "b");
     }
 
-    public void wildcardsMatchLevels() throws Exception {
+    @Test
+    void wildcardsMatchLevels() throws Exception {
         var one = connect().createConsumer(context.createTopic("sport/+/goals"));
         var any = connect().createConsumer(context.createTopic("sport/#"));
         String[] topics = {"sport", "sport/a.b c/goals", "sport/a/b/goals", "sport/*/goals"};
@@ -25,14 +34,16 @@ class Topics extends Check {
         expectOnly(any, topics);
     }
 
-    public void noLocalLeavesOutTheOwnConnection() throws Exception {
+    @Test
+    void noLocalLeavesOutTheOwnConnection() throws Exception {
         var subscriber = context.createConsumer(topic, null, true);
         send(topic, "own");
         connect().createProducer().send(topic, "other");
         expectOnly(subscriber, "other");
     }
 
-    public void durableNoLocalLeavesOutTheOwnClientId() throws Exception {
+    @Test
+    void durableNoLocalLeavesOutTheOwnClientId() throws Exception {
         try (var first = connectWithClientId()) {
             first.createDurableConsumer(topic, "s", null, true);
         }
@@ -42,7 +53,8 @@ class Topics extends Check {
         expectOnly(second.createDurableConsumer(topic, "s", null, true), "other");
     }
 
-    public void aDurableSubscriptionKeepsMessagesUntilUnsubscribed() throws Exception {
+    @Test
+    void aDurableSubscriptionKeepsMessagesUntilUnsubscribed() throws Exception {
         try (var first = connectWithClientId()) {
             first.createDurableConsumer(topic, "my name", "body <> 'b'", false);
             send(topic, "a");
@@ -54,11 +66,12 @@ class Topics extends Check {
         }
         send(topic, "d");
         second.unsubscribe("my name");
-        assertThrows(InvalidDestinationRuntimeException.class, () -> second.unsubscribe("my name"));
+        assertRefused(InvalidDestinationRuntimeException.class, () -> second.unsubscribe("my name"));
         expectOnly(second.createDurableConsumer(topic, "my name", "body <> 'b'", false));
     }
 
-    public void anotherSelectorOrTopicReplacesADurableSubscription() throws Exception {
+    @Test
+    void anotherSelectorOrTopicReplacesADurableSubscription() throws Exception {
         var client = connectWithClientId();
         client.createDurableConsumer(topic, "s").close();
         send(topic, "a");
@@ -74,7 +87,8 @@ class Topics extends Check {
         expectOnly(subscriber, "f");
     }
 
-    public void aSharedSubscriptionDividesMessagesAndEndsWithItsLastConsumer() throws Exception {
+    @Test
+    void aSharedSubscriptionDividesMessagesAndEndsWithItsLastConsumer() throws Exception {
         var first = connect(NO_PREFETCH).createSharedConsumer(topic, name);
         var second = connect(NO_PREFETCH).createSharedConsumer(topic, name);
         send(topic, "a", "b", "c", "d");
@@ -88,7 +102,8 @@ class Topics extends Check {
         expectOnly(third, "e");
     }
 
-    public void aSharedDurableSubscriptionOutlastsItsConsumers() throws Exception {
+    @Test
+    void aSharedDurableSubscriptionOutlastsItsConsumers() throws Exception {
         context.createSharedDurableConsumer(topic, name).close();
         send(topic, "a", "b", "c");
         var client = connect(NO_PREFETCH);
@@ -101,24 +116,27 @@ class Topics extends Check {
         expectOnly(context.createSharedDurableConsumer(topic, name));
     }
 
-    public void aSubscriptionInUseIsNeitherChangedNorDeleted() throws Exception {
+    @Test
+    void aSubscriptionInUseIsNeitherChangedNorDeleted() throws Exception {
         var durable = connect().createSharedDurableConsumer(topic, name);
         var plain = connect().createSharedConsumer(topic, name);
-        assertThrows(JMSRuntimeException.class, () -> context.unsubscribe(name));
-        assertThrows(JMSRuntimeException.class, () -> context.createSharedDurableConsumer(topic, name, "a"));
-        assertThrows(JMSRuntimeException.class, () -> context.createSharedConsumer(topic, name, "a"));
+        assertRefused(JMSRuntimeException.class, () -> context.unsubscribe(name));
+        assertRefused(JMSRuntimeException.class, () -> context.createSharedDurableConsumer(topic, name, "a"));
+        assertRefused(JMSRuntimeException.class, () -> context.createSharedConsumer(topic, name, "a"));
         send(topic, "a");
         expectOnly(durable, "a");
         expectOnly(plain, "a");
     }
 
-    public void sharedAndUnsharedDurablesCannotHaveOneName() {
+    @Test
+    void sharedAndUnsharedDurablesCannotHaveOneName() {
         var client = connectWithClientId();
         client.createDurableConsumer(topic, "s").close();
-        assertThrows(JMSRuntimeException.class, () -> client.createSharedDurableConsumer(topic, "s"));
+        assertRefused(JMSRuntimeException.class, () -> client.createSharedDurableConsumer(topic, "s"));
     }
 
-    public void aClientIdHasItsOwnSubscriptionNames() throws Exception {
+    @Test
+    void aClientIdHasItsOwnSubscriptionNames() throws Exception {
         var own = connectWithClientId().createSharedDurableConsumer(topic, name);
         var global = connect().createSharedDurableConsumer(topic, name);
         send(topic, "a");
@@ -126,9 +144,10 @@ class Topics extends Check {
         expectOnly(global, "a");
     }
 
-    public void aClientIdIsRefusedWhileItIsInUse() {
+    @Test
+    void aClientIdIsRefusedWhileItIsInUse() {
         var first = connectWithClientId();
-        assertThrows(InvalidClientIDRuntimeException.class, this::connectWithClientId);
+        assertRefused(InvalidClientIDRuntimeException.class, this::connectWithClientId);
         first.close();
         connectWithClientId();
     }

@@ -1,12 +1,25 @@
-import jakarta.jms.*;
+package phalanx.amqp10;
+
+import static org.junit.jupiter.api.Assertions.assertArrayEquals;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import jakarta.jms.DeliveryMode;
+import jakarta.jms.JMSException;
+import jakarta.jms.MapMessage;
+import jakarta.jms.Message;
+import jakarta.jms.MessageEOFException;
+import jakarta.jms.StreamMessage;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
 import java.util.Random;
+import org.junit.jupiter.api.Test;
 
 /** Messages come back as they were sent. */
-class Messages extends Check {
+class MessagesTest extends JmsScenario {
     static final List<Object> VALUES = Arrays.asList(
         true, (byte) -1, (short) 2, 3, Long.MIN_VALUE, 0.1f, 1e300, Double.NaN, -0.0,
         "7", "", "\u00e4,=\n", null);
@@ -20,7 +33,8 @@ class Messages extends Check {
         }
     }
 
-    public void textBytesAndObjectsKeepTheirBodies() throws Exception {
+    @Test
+    void textBytesAndObjectsKeepTheirBodies() throws Exception {
         for (var text : List.of("", "\u20ac\0\ud83d\ude00")) {
             assertEquals(text, roundTrip(context.createTextMessage(text)).getBody(String.class));
         }
@@ -28,23 +42,25 @@ class Messages extends Check {
         new Random(1).nextBytes(bytes);
         var message = context.createBytesMessage();
         message.writeBytes(bytes);
-        assertEquals(bytes, roundTrip(message).getBody(byte[].class));
+        assertArrayEquals(bytes, roundTrip(message).getBody(byte[].class));
         var object = context.createObjectMessage(new ArrayList<>(VALUES));
         assertEquals(VALUES, roundTrip(object).getBody(List.class));
     }
 
-    public void messagesWithoutBodyKeepTheirType() throws Exception {
+    @Test
+    void messagesWithoutBodyKeepTheirType() throws Exception {
         var messages = List.of(
             context.createMessage(), context.createTextMessage(), context.createBytesMessage(),
             context.createMapMessage(), context.createObjectMessage());
         for (var message : messages) {
-            assertEquals(null, roundTrip(message).getBody(Object.class));
+            assertNull(roundTrip(message).getBody(Object.class));
         }
         var stream = (StreamMessage) roundTrip(context.createStreamMessage());
         assertThrows(MessageEOFException.class, stream::readObject);
     }
 
-    public void mapsAndStreamsKeepTheirTypes() throws Exception {
+    @Test
+    void mapsAndStreamsKeepTheirTypes() throws Exception {
         var values = new ArrayList<>(VALUES);
         values.addAll(List.of('c', new byte[] {0, -1}));
         var map = context.createMapMessage();
@@ -56,12 +72,13 @@ class Messages extends Check {
         map = (MapMessage) roundTrip(map);
         stream = (StreamMessage) roundTrip(stream);
         for (var value : values) {
-            assertEquals(value, map.getObject("key" + values.indexOf(value)));
-            assertEquals(value, stream.readObject());
+            assertSameValue(value, map.getObject("key" + values.indexOf(value)));
+            assertSameValue(value, stream.readObject());
         }
     }
 
-    public void propertiesKeepTheirTypesAndNoneIsAdded() throws Exception {
+    @Test
+    void propertiesKeepTheirTypesAndNoneIsAdded() throws Exception {
         var sent = context.createMessage();
         for (var value : VALUES) {
             sent.setObjectProperty("key" + VALUES.indexOf(value), value);
@@ -72,7 +89,8 @@ class Messages extends Check {
         assertEquals(properties(sent), properties(roundTrip(sent)));
     }
 
-    public void headersAreThoseOfTheSender() throws Exception {
+    @Test
+    void headersAreThoseOfTheSender() throws Exception {
         var consumer = connect().createConsumer(queue);
         var producers = List.of(
             producer(),
@@ -89,11 +107,17 @@ class Messages extends Check {
         }
     }
 
-    public void aReceivedMessageCanBeSentOn() throws Exception {
+    @Test
+    void aReceivedMessageCanBeSentOn() throws Exception {
         var subscriber = context.createConsumer(topic);
         var message = roundTrip(context.createTextMessage("a"));
         producer().send(topic, message);
         assertEquals(headers(message), headers(expect(subscriber, "a")));
+    }
+
+    /** Compares arrays by their elements. */
+    static void assertSameValue(Object expected, Object actual) {
+        assertArrayEquals(new Object[] {expected}, new Object[] {actual});
     }
 
     static List<Object> properties(Message message) throws JMSException {

@@ -1,9 +1,18 @@
-import jakarta.jms.*;
+package phalanx.amqp10;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
+import jakarta.jms.DeliveryMode;
+import jakarta.jms.Destination;
+import jakarta.jms.JMSException;
+import jakarta.jms.JMSRuntimeException;
 import java.util.ArrayList;
 import java.util.List;
+import org.junit.jupiter.api.Test;
 
 /** Section 3.8 of the specification. */
-class Selectors extends Check {
+class SelectorsTest extends JmsScenario {
     /** The bodies that match, and the selector. */
     static final String CASES = """
         a: colour = 'red'
@@ -52,26 +61,31 @@ class Selectors extends Check {
         List<String> bodies(String selector) throws JMSException;
     }
 
-    public void browsersSelectAsSpecified() throws Exception {
+    @Test
+    void browsersSelectAsSpecified() throws Exception {
         sendSamples(queue);
         checkCases(this::browse);
     }
 
-    public void consumersOfQueuesSelectAsSpecified() throws Exception {
+    @Test
+    void consumersOfQueuesSelectAsSpecified() throws Exception {
         checkCases(selector -> select(context.createTemporaryQueue(), selector));
     }
 
-    public void subscribersSelectAsSpecified() throws Exception {
+    @Test
+    void subscribersSelectAsSpecified() throws Exception {
         checkCases(selector -> select(topic, selector));
     }
 
-    public void whatIsNotSelectedStaysInOrderAndUntouched() throws Exception {
+    @Test
+    void whatIsNotSelectedStaysInOrderAndUntouched() throws Exception {
         send(queue, "a", "b", "c");
         expectOnly(connect().createConsumer(queue, "body = 'b'"), "b");
-        assertEquals(false, expect(connect().createConsumer(queue), "a", "c").getJMSRedelivered());
+        assertFalse(expect(connect().createConsumer(queue), "a", "c").getJMSRedelivered());
     }
 
-    public void messagesAreFoundByIdsOfEveryType() throws Exception {
+    @Test
+    void messagesAreFoundByIdsOfEveryType() throws Exception {
         send(queue, "other");
         for (var type : List.of("DEFAULT", "UUID", "UUID_STRING", "PREFIXED_UUID_STRING")) {
             var request = context.createTextMessage("request");
@@ -84,10 +98,11 @@ class Selectors extends Check {
         }
     }
 
-    public void theServerRefusesABadSelector() {
+    @Test
+    void theServerRefusesABadSelector() {
         var unchecked = connect("&jms.validateSelector=false");
         for (var destination : List.of(queue, topic)) {
-            assertThrows(JMSRuntimeException.class, () -> unchecked.createConsumer(destination, "size >"));
+            assertRefused(JMSRuntimeException.class, () -> unchecked.createConsumer(destination, "size >"));
         }
     }
 

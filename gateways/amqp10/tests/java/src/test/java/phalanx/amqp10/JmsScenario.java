@@ -1,22 +1,38 @@
-import jakarta.jms.*;
-import java.lang.reflect.Method;
-import java.lang.reflect.Modifier;
+package phalanx.amqp10;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import jakarta.jms.Destination;
+import jakarta.jms.JMSConsumer;
+import jakarta.jms.JMSContext;
+import jakarta.jms.JMSException;
+import jakarta.jms.JMSProducer;
+import jakarta.jms.Message;
+import jakarta.jms.Queue;
+import jakarta.jms.Session;
+import jakarta.jms.TextMessage;
+import jakarta.jms.Topic;
 import java.util.ArrayList;
-import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
-import java.util.regex.Pattern;
 import org.apache.qpid.jms.JmsConnectionFactory;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.TestInfo;
+import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.api.function.Executable;
+import phalanx.harness.Cluster;
 
-/**
- * Runs each public method of the subclasses, with a queue and a topic of its own: Check PATTERN HOST:PORT...
- *
- * <p>Each connection goes to the next node.
- */
-abstract class Check {
+/** Gives each test a queue and a topic of its own. Each connection goes to the next node. */
+abstract class JmsScenario {
     static final int TIMEOUT_MS = 20_000;
     static final String NO_PREFETCH = "&jms.prefetchPolicy.all=0";
-    static List<String> addresses;
+
+    @RegisterExtension
+    static final Cluster CLUSTER = new Cluster("amqp10", 4);
 
     final List<JMSContext> contexts = new ArrayList<>();
     String name;
@@ -24,48 +40,21 @@ abstract class Check {
     Queue queue;
     Topic topic;
 
-    interface Action {
-        void run() throws Exception;
-    }
-
-    public static void main(String[] arguments) {
-        addresses = List.of(arguments).subList(1, arguments.length);
-        var isWanted = Pattern.compile(arguments[0]).asPredicate();
-        var results = new ArrayList<Boolean>();
-        var checks = List.of(new Messages(), new Queues(), new Selectors(), new Topics(), new Sessions());
-        for (var check : checks) {
-            for (var method : check.getClass().getDeclaredMethods()) {
-                if (Modifier.isPublic(method.getModifiers()) && isWanted.test(method.toString())) {
-                    results.add(check.passes(method));
-                }
-            }
-        }
-        System.out.println(Collections.frequency(results, true) + " of " + results.size() + " pass");
-        System.exit(results.isEmpty() || results.contains(false) ? 1 : 0);
-    }
-
-    boolean passes(Method method) {
-        long start = System.currentTimeMillis();
-        name = method.getName();
+    @BeforeEach
+    void connectAndNameDestinations(TestInfo test) {
+        name = test.getTestMethod().orElseThrow().getName();
         context = connect();
         queue = context.createQueue(name);
         topic = context.createTopic("topics/" + name);
-        try {
-            method.invoke(this);
-            System.out.println("ok " + name + ", " + (System.currentTimeMillis() - start) + " ms");
-            return true;
-        } catch (ReflectiveOperationException error) {
-            System.out.println("FAILED " + name);
-            error.getCause().printStackTrace(System.out);
-            return false;
-        } finally {
-            contexts.forEach(JMSContext::close);
-            contexts.clear();
-        }
+    }
+
+    @AfterEach
+    void closeConnections() {
+        contexts.forEach(JMSContext::close);
     }
 
     JmsConnectionFactory factory(String options) {
-        var address = addresses.get(contexts.size() % addresses.size());
+        var address = CLUSTER.addresses().get(contexts.size() % Cluster.NODES.size());
         var timeouts = "?jms.requestTimeout=%d&jms.sendTimeout=%<d".formatted(TIMEOUT_MS);
         return new JmsConnectionFactory("amqp://" + address + timeouts + "&jms.forceSyncSend=true" + options);
     }
@@ -128,24 +117,12 @@ abstract class Check {
     /** `receiveNoWait` drains the link, so the server says that there is no more. */
     static void expectOnly(JMSConsumer consumer, String... bodies) throws JMSException {
         expect(consumer, bodies);
-        assertEquals(null, consumer.receiveBodyNoWait(String.class));
+        assertNull(consumer.receiveBodyNoWait(String.class));
     }
 
-    static void assertEquals(Object expected, Object actual) {
-        if (!Objects.deepEquals(expected, actual)) {
-            throw new AssertionError("expected " + expected + ", got " + actual);
-        }
-    }
-
-    static void assertThrows(Class<? extends Exception> expected, Action action) {
-        try {
-            action.run();
-        } catch (Exception error) {
-            if (expected.isInstance(error) && !error.toString().toLowerCase().contains("timed out")) {
-                return;
-            }
-            throw new AssertionError("expected " + expected + ", got " + error);
-        }
-        throw new AssertionError("expected " + expected);
+    /** The client reports its own timeout with the same exceptions as the server's refusal. */
+    static void assertRefused(Class<? extends Exception> expected, Executable action) {
+        var error = assertThrows(expected, action);
+        assertFalse(error.toString().toLowerCase().contains("timed out"), error::toString);
     }
 }

@@ -1,43 +1,56 @@
-import jakarta.jms.*;
+package phalanx.amqp10;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import jakarta.jms.InvalidDestinationRuntimeException;
+import jakarta.jms.JMSRuntimeException;
+import jakarta.jms.Session;
 import java.util.List;
 import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
 
 /** Order, time, browsing and temporary destinations. */
-class Queues extends Check {
-    public void higherPrioritiesComeFirst() throws Exception {
+class QueuesTest extends JmsScenario {
+    @Test
+    void higherPrioritiesComeFirst() throws Exception {
         for (var body : List.of("4a", "0a", "9a", "4b", "5a")) {
             producer().setPriority(body.charAt(0) - '0').send(queue, body);
         }
         expectOnly(connect().createConsumer(queue), "9a", "5a", "4a", "4b", "0a");
     }
 
-    public void theServerDropsExpiredMessages() throws Exception {
+    @Test
+    void theServerDropsExpiredMessages() throws Exception {
         producer().setTimeToLive(1).send(queue, "expired");
         producer().setTimeToLive(3_600_000).send(queue, "alive");
         Thread.sleep(100);
         expectOnly(connect("&jms.localMessageExpiry=false").createConsumer(queue), "alive");
     }
 
-    public void nothingComesBeforeItsDeliveryTime() throws Exception {
+    @Test
+    void nothingComesBeforeItsDeliveryTime() throws Exception {
         for (var destination : List.of(queue, topic)) {
             var consumer = connect().createConsumer(destination);
             producer().setDeliveryDelay(3_600_000).send(destination, "late");
             var sent = context.createTextMessage("soon");
             producer().setDeliveryDelay(500).send(destination, sent);
             assertEquals(sent.getJMSDeliveryTime(), expect(consumer, "soon").getJMSDeliveryTime());
-            assertEquals(true, System.currentTimeMillis() >= sent.getJMSDeliveryTime());
+            assertTrue(System.currentTimeMillis() >= sent.getJMSDeliveryTime());
             expectOnly(consumer);
         }
         assertEquals(List.of(), browse(null));
     }
 
-    public void expiryCountsFromTheSendAlsoWithADelay() throws Exception {
+    @Test
+    void expiryCountsFromTheSendAlsoWithADelay() throws Exception {
         producer().setDeliveryDelay(600).setTimeToLive(400).send(queue, "expired");
         producer().setDeliveryDelay(700).send(queue, "alive");
         expectOnly(connect("&jms.localMessageExpiry=false").createConsumer(queue), "alive");
     }
 
-    public void aGroupIsWithOneConsumerAtATime() throws Exception {
+    @Test
+    void aGroupIsWithOneConsumerAtATime() throws Exception {
         for (var body : List.of("a1", "a2", "b1", "a3")) {
             producer().setProperty("JMSXGroupID", body.substring(0, 1)).send(queue, body);
         }
@@ -51,7 +64,8 @@ class Queues extends Check {
         expectOnly(second, "a1", "a2", "a3");
     }
 
-    public void aBrowserSeesAllAndTakesNothing() throws Exception {
+    @Test
+    void aBrowserSeesAllAndTakesNothing() throws Exception {
         var bodies = IntStream.range(0, 300).mapToObj(Integer::toString).toList();
         var sender = connect(Session.SESSION_TRANSACTED, "");
         bodies.forEach(body -> sender.createProducer().send(queue, body));
@@ -62,7 +76,8 @@ class Queues extends Check {
         assertEquals(List.of(), browse(null));
     }
 
-    public void receiveNoWaitFindsWhatIsStored() throws Exception {
+    @Test
+    void receiveNoWaitFindsWhatIsStored() throws Exception {
         for (var options : List.of("", NO_PREFETCH)) {
             send(queue, "a");
             try (var consumer = connect(options).createConsumer(queue)) {
@@ -71,7 +86,8 @@ class Queues extends Check {
         }
     }
 
-    public void aRequestGetsItsReplyThroughATemporaryDestination() throws Exception {
+    @Test
+    void aRequestGetsItsReplyThroughATemporaryDestination() throws Exception {
         var server = connect();
         var requests = server.createConsumer(queue);
         for (var temporary : List.of(context.createTemporaryQueue(), context.createTemporaryTopic())) {
@@ -83,21 +99,23 @@ class Queues extends Check {
         }
     }
 
-    public void aTemporaryQueueEndsWithItsDeletionOrConnection() throws Exception {
+    @Test
+    void aTemporaryQueueEndsWithItsDeletionOrConnection() throws Exception {
         var owner = connect();
         // By name, because the client itself would refuse the objects.
         var deleted = owner.createTemporaryQueue();
         var kept = context.createQueue(owner.createTemporaryQueue().getQueueName());
         deleted.delete();
         var byName = context.createQueue(deleted.getQueueName());
-        assertThrows(InvalidDestinationRuntimeException.class, () -> send(byName, "a"));
-        assertThrows(JMSRuntimeException.class, () -> context.createConsumer(kept));
+        assertRefused(InvalidDestinationRuntimeException.class, () -> send(byName, "a"));
+        assertRefused(JMSRuntimeException.class, () -> context.createConsumer(kept));
         send(kept, "a");
         owner.close();
-        assertThrows(InvalidDestinationRuntimeException.class, () -> send(kept, "b"));
+        assertRefused(InvalidDestinationRuntimeException.class, () -> send(kept, "b"));
     }
 
-    public void producersWithAndWithoutDestinationReachQueuesAndTopics() throws Exception {
+    @Test
+    void producersWithAndWithoutDestinationReachQueuesAndTopics() throws Exception {
         try (var connection = factory("").createConnection()) {
             var session = connection.createSession();
             var anonymous = session.createProducer(null);
