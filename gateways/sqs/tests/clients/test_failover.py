@@ -1,6 +1,5 @@
 """Runs unmodified clients against three nodes, loses some of their answers, and kills the leader midway."""
 
-import argparse
 import contextlib
 import json
 import os
@@ -10,15 +9,33 @@ import sys
 import threading
 from pathlib import Path
 
+import pytest
 from balancer import Balancer
 from phalanx_harness import NODES, ROOT, Cluster, wait_until
 from sdk import connect, endpoint_of, queue_arn
 
 HERE = Path(__file__).resolve().parent
+EXAMPLE = ROOT / "examples/sqs/orders.py"
 #: Time after which a program or a task counts as stuck, seconds.
 STUCK_S = 180
 #: A visibility timeout that no run reaches: a message that a lost answer hides would be missing.
 NEVER_S = 3600
+
+
+@pytest.fixture(scope="module")
+def nodes(phalanx):
+    with Cluster(phalanx, gateway="sqs") as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def balancer(nodes):
+    return Balancer(nodes.gateway_ports.values())
+
+
+@pytest.fixture
+def sqs(balancer):
+    return connect(balancer.endpoint)
 
 
 @contextlib.contextmanager
@@ -69,10 +86,28 @@ def check_program(nodes, balancer, command, queue, count, visibility_s=NEVER_S):
     assert nodes.ask("queue", "info", queue)["sent_total"] == count, "a send was stored twice"
     assert not fifo or sorted(orders, key=lambda order: order[0]) == sorted(orders), orders
     assert b"SendMessage" in balancer.lost
-    print(f"{queue}: {count} orders, leader killed after {before['sent_total']}, {len(balancer.lost)} answers lost")
 
 
-def check_read_back(nodes, sqs):
+@pytest.mark.parametrize("suffix", ["", ".fifo"], ids=["standard", "fifo"])
+def test_boto3_processes_each_order_once(nodes, balancer, boto3_python, protocol, suffix):
+    check_program(nodes, balancer, [boto3_python, EXAMPLE], f"boto3-{protocol}{suffix}", 40)
+
+
+@pytest.mark.parametrize("suffix", ["", ".fifo"], ids=["standard", "fifo"])
+def test_the_javascript_sdk_processes_each_order_once(nodes, balancer, javascript_example, suffix):
+    check_program(nodes, balancer, ["node", javascript_example], f"javascript{suffix}", 40)
+
+
+def test_the_aws_cli_processes_each_order_once(nodes, balancer):
+    check_program(nodes, balancer, ["bash", HERE / "orders.sh"], "cli.fifo", 7)
+
+
+def test_celery_runs_each_task_at_least_once(nodes, balancer):
+    # Celery does not repeat a receive, so the messages of a lost answer come after their timeout.
+    check_program(nodes, balancer, [sys.executable, HERE / "celery_orders.py"], "celery", 40, visibility_s=3)
+
+
+def test_attributes_read_back_as_set_while_each_node_is_killed(nodes, sqs):
     """Terraform's rule: what was set reads back equal, at once, six times in a row, whichever node answers."""
     sqs.create_queue(QueueName="failed.fifo", Attributes={"FifoQueue": "true"})
     attributes = {
@@ -104,11 +139,10 @@ def check_read_back(nodes, sqs):
             sqs.set_queue_attributes(QueueUrl=url, Attributes=change)
             attributes.update(change)
             read_back()
-    print("attributes read back as they were set, while each node was killed in turn")
 
 
-def check_move_task(nodes, sqs, count=100):
-    """A move task goes on after its node was killed, and moves each message once."""
+def test_a_move_task_outlasts_its_node_and_moves_each_message_once(nodes, sqs):
+    count = 100
     dead = sqs.create_queue(QueueName="dead")["QueueUrl"]
     policy = json.dumps({"deadLetterTargetArn": queue_arn("dead"), "maxReceiveCount": 1})
     sqs.create_queue(QueueName="alive", Attributes={"RedrivePolicy": policy})
@@ -128,33 +162,3 @@ def check_move_task(nodes, sqs, count=100):
         task = wait_until("the task has ended", ended_task, STUCK_S)
     assert task["Status"] == "COMPLETED", task
     assert [nodes.ask("queue", "info", queue)["ready"] for queue in ["dead", "alive"]] == [0, count]
-    print("another node finished the move task of a killed one")
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("phalanx", help="the binary")
-    parser.add_argument("old_python", help="a Python with a boto3 that speaks the Query protocol")
-    parser.add_argument("javascript", help="examples/sqs/orders.mjs, where its packages are installed")
-    options = parser.parse_args()
-    example = ROOT / "examples/sqs/orders.py"
-    with Cluster(options.phalanx, gateway="sqs") as nodes:
-        balancer = Balancer(nodes.gateway_ports.values())
-        for node, python in zip(NODES, [sys.executable, options.old_python]):
-            subprocess.run([python, HERE / "smoke.py", endpoint_of(nodes, node)], check=True)
-        programs = {
-            "boto3": [sys.executable, example],
-            "boto3-query": [options.old_python, example],
-            "javascript": ["node", options.javascript],
-        }
-        for name, command in programs.items():
-            for queue in [name, f"{name}.fifo"]:
-                check_program(nodes, balancer, command, queue, 40)
-        check_program(nodes, balancer, ["bash", HERE / "orders.sh"], "cli.fifo", 7)
-        # Celery does not repeat a receive, so the messages of a lost answer come after their timeout.
-        check_program(nodes, balancer, [sys.executable, HERE / "celery_orders.py"], "celery", 40, visibility_s=3)
-        check_read_back(nodes, connect(balancer.endpoint))
-        check_move_task(nodes, connect(balancer.endpoint))
-
-
-main()

@@ -1,12 +1,12 @@
-"""Tries every action with every kind of caller, through the gateway and through gRPC: access.py PHALANX
+"""Tries every action with every kind of caller, through the gateway and through gRPC.
 
-Both must allow the same. The list of actions is that of boto3, so none can be left out. Prints the matrix.
+Both must allow the same. The list of actions is that of boto3, so none can be left out.
 """
 
 import json
-import sys
 import time
 
+import pytest
 from botocore import UNSIGNED, xform_name
 from botocore.exceptions import ClientError
 from phalanx_harness import PASSWORD, Login, SecuredCluster, wait_until
@@ -26,6 +26,28 @@ STRANGERS = {
     "forged": "SignatureDoesNotMatch",
     "revoked": "InvalidClientTokenId",
 }
+
+
+@pytest.fixture(scope="module")
+def nodes(phalanx):
+    with SecuredCluster(phalanx, gateway="sqs") as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def endpoint(nodes):
+    """One node serves all, so that each caller finds the caches as the owner has filled them."""
+    return endpoint_of(nodes, 1)
+
+
+@pytest.fixture(scope="module")
+def owner_key(nodes):
+    return nodes.create_user("owner")
+
+
+@pytest.fixture(scope="module")
+def owner(endpoint, owner_key):
+    return connect(endpoint, key=owner_key)
 
 
 def create_user(nodes, user, rules):
@@ -86,8 +108,10 @@ def outcome(sqs, action, parameters):
         return error.response["Error"]["Code"]
 
 
-def check_user(nodes, sqs, user, calls):
-    """Returns the actions that the user may take."""
+@pytest.mark.parametrize("user", USERS)
+def test_a_user_may_do_the_same_as_through_grpc(nodes, endpoint, owner, user):
+    sqs = connect(endpoint, key=create_user(nodes, user, USERS[user]))
+    calls = prepare(owner, user)
     assert set(calls) == set(sqs.meta.service_model.operation_names)
     by_grpc = {}
     for action, (parameters, command) in calls.items():
@@ -99,14 +123,33 @@ def check_user(nodes, sqs, user, calls):
         assert got == by_grpc[command], f"{user}: {action}: {got}, but `{command}`: {by_grpc[command]}"
     listed = [url.rsplit("/", 1)[1] for url in sqs.list_queues().get("QueueUrls", [])]
     assert listed == [queue["name"] for queue in nodes.ask("queue", "list", login=Login(user, PASSWORD))], listed
-    return [action for action, (_, command) in calls.items() if by_grpc[command] == "OK"]
+    # Both ways could also be wrong alike.
+    allowed = [action for action, (_, command) in calls.items() if by_grpc[command] == "OK"]
+    if user == "everything":
+        assert allowed == list(calls)
+    if user == "elsewhere":
+        assert allowed == ["ListQueues"]
 
 
-def check_worker(owner, topics, worker):
-    """`receive` alone is enough to get raw messages of a topic, and to delete them after their timeout."""
-    url = owner.create_queue(QueueName="receive-slow", Attributes={"VisibilityTimeout": "0"})["QueueUrl"]
+def test_a_missing_wrong_or_revoked_key_allows_nothing(nodes, endpoint, owner, owner_key):
+    revoked = nodes.create_user("revoked")
+    nodes.ask("access", "revoke-keys", "user:revoked")
+    clients = {
+        "unsigned": connect(endpoint, signature_version=UNSIGNED),
+        "forged": connect(endpoint, key=(owner_key.name, "wrong")),
+        "revoked": connect(endpoint, key=revoked),
+    }
+    for action, (parameters, _) in prepare(owner, "stranger").items():
+        errors = {stranger: outcome(sqs, action, parameters) for stranger, sqs in clients.items()}
+        assert errors == STRANGERS, action
+
+
+def test_receive_alone_allows_raw_messages_and_a_late_delete(nodes, endpoint, owner, owner_key):
+    worker = connect(endpoint, key=create_user(nodes, "worker", USERS["receive"]))
+    topics = connect(endpoint, "sns", owner_key)
+    url = owner.create_queue(QueueName="worker-slow", Attributes={"VisibilityTimeout": "0"})["QueueUrl"]
     topic, raw = topics.create_topic(Name="news")["TopicArn"], {"RawMessageDelivery": "true"}
-    topics.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=queue_arn("receive-slow"), Attributes=raw)
+    topics.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=queue_arn("worker-slow"), Attributes=raw)
     topics.publish(TopicArn=topic, Message="raw")
     (message,) = worker.receive_message(QueueUrl=url, WaitTimeSeconds=20)["Messages"]
     assert message["Body"] == "raw", message
@@ -115,40 +158,18 @@ def check_worker(owner, topics, worker):
     assert "Messages" not in worker.receive_message(QueueUrl=url)
 
 
-def check_move_task(owner, no_send):
-    """A task moves in the name of its caller, who must be allowed to send to the destination."""
-    source = {"SourceArn": queue_arn("no-send-idle")}
+def test_a_move_task_needs_its_callers_right_to_send(nodes, endpoint, owner):
+    mover = connect(endpoint, key=create_user(nodes, "mover", USERS["no-send"]))
+    source = {"SourceArn": queue_arn("mover-dead")}
+    policy = json.dumps({"deadLetterTargetArn": source["SourceArn"], "maxReceiveCount": 1})
+    owner.create_queue(QueueName="mover-dead")
+    owner.create_queue(QueueName="mover-alive", Attributes={"RedrivePolicy": policy})
 
     def ended_task():
         (task,) = owner.list_message_move_tasks(**source)["Results"]
         return task["Status"] != "RUNNING" and task
 
-    wait_until("the first task has ended", ended_task)
-    owner.send_message(QueueUrl="no-send-idle", MessageBody="stays")
-    no_send.start_message_move_task(**source, DestinationArn=queue_arn("no-send-to-idle"))
+    owner.send_message(QueueUrl="mover-dead", MessageBody="stays")
+    mover.start_message_move_task(**source, DestinationArn=queue_arn("mover-alive"))
     assert wait_until("the task has ended", ended_task)["FailureReason"] == "AccessDenied"
-    assert owner.receive_message(QueueUrl="no-send-idle")["Messages"][0]["Body"] == "stays"
-
-
-def check(nodes):
-    # One node serves all, so that each caller finds the caches as the owner has filled them.
-    endpoint = endpoint_of(nodes, 1)
-    unlimited = {user: [("allow", EVERYTHING, "*")] for user in ["owner", "revoked"]}
-    keys = {user: create_user(nodes, user, rules) for user, rules in (USERS | unlimited).items()}
-    nodes.ask("access", "revoke-keys", "user:revoked")
-    keys["forged"] = (keys["owner"][0], "wrong")
-    clients = {user: connect(endpoint, key=key) for user, key in keys.items()}
-    clients["unsigned"] = connect(endpoint, signature_version=UNSIGNED)
-    allowed = {user: check_user(nodes, clients[user], user, prepare(clients["owner"], user)) for user in USERS}
-    calls = prepare(clients["owner"], "stranger")
-    assert (allowed["everything"], allowed["elsewhere"]) == (list(calls), ["ListQueues"]), allowed
-    for action, (parameters, _) in calls.items():
-        assert {user: outcome(clients[user], action, parameters) for user in STRANGERS} == STRANGERS, action
-        print(f"{action:30}", *(user if action in allowed[user] else "-".ljust(len(user)) for user in USERS))
-    check_worker(clients["owner"], connect(endpoint, "sns", keys["owner"]), clients["receive"])
-    check_move_task(clients["owner"], clients["no-send"])
-    print(f"access: {len(calls)} actions of {len(USERS)} users as through gRPC, none of {len(STRANGERS)} strangers")
-
-
-with SecuredCluster(sys.argv[1], gateway="sqs") as cluster:
-    check(cluster)
+    assert owner.receive_message(QueueUrl="mover-dead")["Messages"][0]["Body"] == "stays"

@@ -1,4 +1,4 @@
-"""Bad input, slow clients and as many long polls as a node takes, while another client works: overload.py PHALANX
+"""Bad input, slow clients and as many long polls as a node takes, while another client works.
 
 Needs Linux, and 11,000 open files for each process.
 """
@@ -7,9 +7,9 @@ import collections
 import contextlib
 import json
 import resource
-import sys
 import time
 
+import pytest
 from phalanx_harness import NODES, Cluster, peak_memory_mib, wait_until
 from plain import PlainClient
 
@@ -17,6 +17,27 @@ MIB = 1024 * 1024
 LONG_POLLS_MAX = 10_000
 #: What a node may need in any of these cases.
 MEMORY_MAX_MIB = 1536
+
+
+pytestmark = pytest.mark.release
+
+
+@pytest.fixture
+def nodes(phalanx):
+    """Each test has its own, because it judges their peak memory. They inherit the limit of open files."""
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limits[1], limits[1]))
+    with Cluster(phalanx, gateway="sqs") as cluster:
+        for queue in ["busy", "others"]:
+            PlainClient(cluster.gateway_ports[1]).create_queue(QueueName=queue)
+        yield cluster
+    resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+
+
+@pytest.fixture
+def node(nodes):
+    """A node that does not lead has more to do: it forwards each call."""
+    return nodes.leader("busy") % len(NODES) + 1
 
 
 def encoded(**parameters):
@@ -38,7 +59,7 @@ def check_others_served(nodes, node, during):
     assert peak_mib < MEMORY_MAX_MIB
 
 
-def check_bad_input(nodes, node):
+def test_bad_input_gets_a_short_error_and_harms_no_other_client(nodes, node):
     sqs = PlainClient(nodes.gateway_ports[node])
     names = ["", "..", "../x y", "a\0b", "a\r\nb: c", "~outbox.1", "*", "%2e", "\u202e", "x" * 81, "x" * MIB]
     requests = [("CreateQueue", encoded(QueueName=name)) for name in names]
@@ -60,7 +81,7 @@ def check_bad_input(nodes, node):
     check_others_served(nodes, node, f"{len(requests) + 1} bad requests")
 
 
-def check_slow_senders(nodes, node):
+def test_unfinished_requests_harm_no_other_client(nodes, node):
     port = nodes.gateway_ports[node]
     slow = [PlainClient(port).send("SendMessage", b"{", length=8 * MIB) for _ in range(2000)]
     PlainClient(port).send_message(QueueUrl="busy", MessageBody="x" * MIB)
@@ -70,7 +91,7 @@ def check_slow_senders(nodes, node):
     check_others_served(nodes, node, "2,000 unfinished requests of 8 MiB, 300 nearly complete")
 
 
-def check_slow_readers(nodes, node):
+def test_unread_responses_harm_no_other_client(nodes, node):
     sqs, slow = PlainClient(nodes.gateway_ports[node]), []
     for _ in range(4):
         sqs.send_message(QueueUrl="busy", MessageBody="\n" * MIB)
@@ -81,7 +102,7 @@ def check_slow_readers(nodes, node):
     check_others_served(nodes, node, "300 clients that do not read answers of some MiB")
 
 
-def check_long_polls(nodes, node):
+def test_the_most_long_polls_get_a_message_each_and_harm_no_other_client(nodes, node):
     port, receive = nodes.gateway_ports[node], encoded(QueueUrl="busy", WaitTimeSeconds=20)
     polls = [PlainClient(port) for _ in range(LONG_POLLS_MAX)]
     for client in polls:
@@ -100,17 +121,3 @@ def check_long_polls(nodes, node):
         answer["Messages"][0]["Body"] if "Messages" in answer else str(answer) for answer in answers
     )
     assert len(bodies) == LONG_POLLS_MAX, bodies.most_common(3)
-
-
-def main():
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    for check in [check_bad_input, check_slow_senders, check_slow_readers, check_long_polls]:
-        with Cluster(sys.argv[1], gateway="sqs") as nodes:
-            for queue in ["busy", "others"]:
-                PlainClient(nodes.gateway_ports[1]).create_queue(QueueName=queue)
-            # A node that does not lead has more to do: it forwards each call.
-            check(nodes, nodes.leader("busy") % len(NODES) + 1)
-
-
-main()

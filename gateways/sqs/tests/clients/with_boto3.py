@@ -1,9 +1,11 @@
-"""Uses standard queues, FIFO queues and a topic once with boto3: smoke.py ENDPOINT"""
+"""Uses one part of the API with boto3, for test_calls.py: with_boto3.py ENDPOINT messages|fifo|topic
+
+It is a program, so that it also runs with an old boto3 in another environment.
+"""
 
 import json
 import sys
 
-import botocore
 from sdk import connect
 
 
@@ -42,7 +44,8 @@ def check_fifo(sqs):
     sqs.delete_queue(QueueUrl=url)
 
 
-def check_topic(sqs, sns):
+def check_topic(sqs):
+    sns = connect(sqs.meta.endpoint_url, "sns")
     url = sqs.create_queue(QueueName="smoke-news")["QueueUrl"]
     queue = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
     topic = sns.create_topic(Name="smoke-news")["TopicArn"]
@@ -80,8 +83,5 @@ def check_subscription(sqs, sns, topic, url):
     assert sns.list_subscriptions()["Subscriptions"] == []
 
 
-sqs = connect(sys.argv[1])
-check_messages(sqs)
-check_fifo(sqs)
-check_topic(sqs, connect(sys.argv[1], "sns"))
-print(f"botocore {botocore.__version__}: ok")
+CHECKS = {"messages": check_messages, "fifo": check_fifo, "topic": check_topic}
+CHECKS[sys.argv[2]](connect(sys.argv[1]))

@@ -1,0 +1,34 @@
+"""The calls of SQS and SNS with boto3, over both wire protocols. with_boto3.py has the assertions."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+from phalanx_harness import TIMEOUT_S, Cluster
+from sdk import endpoint_of
+
+
+@pytest.fixture(scope="module")
+def nodes(phalanx):
+    with Cluster(phalanx, gateway="sqs") as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def check(nodes, boto3_python, protocol):
+    """Runs one part of with_boto3.py. Each protocol uses another node."""
+    endpoint = endpoint_of(nodes, {"json": 1, "query": 2}[protocol])
+    command = [boto3_python, Path(__file__).with_name("with_boto3.py"), endpoint]
+    return lambda part: subprocess.run([*command, part], check=True, timeout=TIMEOUT_S)
+
+
+def test_attributes_batch_results_and_errors_reach_the_client(check):
+    check("messages")
+
+
+def test_a_fifo_queue_keeps_the_order_and_drops_duplicates(check):
+    check("fifo")
+
+
+def test_a_topic_delivers_to_a_queue_and_its_settings_read_back(check):
+    check("topic")
