@@ -1,3 +1,9 @@
+terraform {
+  required_providers {
+    google = { source = "registry.terraform.io/hashicorp/google" }
+  }
+}
+
 variable "endpoint" { type = string }
 variable "hook" { type = string }
 variable "changed" { type = bool }

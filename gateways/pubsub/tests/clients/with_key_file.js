@@ -1,4 +1,4 @@
-// Publishes and receives with TLS and GOOGLE_APPLICATION_CREDENTIALS, for access.py.
+// Publishes and receives with TLS and GOOGLE_APPLICATION_CREDENTIALS, for test_access.py.
 const { PubSub } = require("@google-cloud/pubsub");
 
 const pubsub = new PubSub({ apiEndpoint: process.argv[2], emulatorMode: false });

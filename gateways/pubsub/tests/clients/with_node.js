@@ -1,4 +1,4 @@
-// The batching publisher and the streaming subscriber of @google-cloud/pubsub, for failover.py.
+// The batching publisher and the streaming subscriber of @google-cloud/pubsub, for test_failover.py.
 const { existsSync } = require("node:fs");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { Duration, PubSub } = require("@google-cloud/pubsub");

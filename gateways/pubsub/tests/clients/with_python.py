@@ -1,4 +1,4 @@
-"""The batching publisher and the streaming subscriber of google-cloud-pubsub, for failover.py."""
+"""The batching publisher and the streaming subscriber of google-cloud-pubsub, for test_failover.py."""
 
 import itertools
 import os

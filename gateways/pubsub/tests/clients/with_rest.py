@@ -1,4 +1,4 @@
-"""Single calls of google-cloud-pubsub over REST, for failover.py."""
+"""Single calls of google-cloud-pubsub over REST, for test_failover.py."""
 
 import itertools
 import os

@@ -1,15 +1,14 @@
-"""Kills the leader, then the gateway's node, under unmodified clients: failover.py PHALANX [GO]
+"""Kills the leader, then the gateway's node, under unmodified clients.
 
 Each program takes its name, publishes numbers under a few ordering keys until the file `stop` exists, and
 consumes them. It prints `published ID KEY NUMBER`, `received ID KEY NUMBER`, `acked ID` and `stopped`.
-GO is the compiled `with_go.go`.
 """
 
 import contextlib
-import os
 import sys
 from pathlib import Path
 
+import pytest
 from phalanx_harness import Balancer, Cluster, Program, wait_until
 from sdk import connect, subscription_path, topic_path
 
@@ -29,13 +28,12 @@ PROGRAMS = {
 #: With exactly-once, Node's client passes a message on when its receipt is confirmed, and repeats each failed
 #: receipt after a random delay. So it cannot keep an order through a broken connection.
 UNORDERED = {"node-once"}
-#: Debian's client for Go is older than exactly-once delivery.
-AT_LEAST_ONCE = {"node-ordered", "golang"}
+AT_LEAST_ONCE = {"node-ordered"}
 
 
-def create(clients, names):
+def create(clients):
     clients.publisher.create_topic(name=topic_path(TOPIC))
-    for name in names:
+    for name in PROGRAMS:
         subscription = {
             "name": subscription_path(name),
             "topic": topic_path(TOPIC),
@@ -54,21 +52,50 @@ def wait_for_progress(programs):
         program.wait_for(kind, count + STAGE_MESSAGES)
 
 
-def check_nothing_is_lost(nodes, program):
+def drain(nodes, program):
     def is_empty():
         info = nodes.ask("queue", "info", f"/{program.name}")
         return info["ready"] + info["leased"] == 0
 
     program.wait_for("stopped", 1)
     wait_until(f"{program.name} has acknowledged everything", is_empty)
-    published = program.events("published")
-    received = program.events("received")
-    lost = set(published) - set(received)
-    assert not lost, f"{program.name} lost {sorted(lost)}"
-    print(f"{program.name}: {len(published)} published, {len(received)} received")
 
 
-def check_order(program):
+@pytest.fixture(scope="module")
+def programs(phalanx, node_packages):
+    """The programs by name, after both kills and with empty subscriptions."""
+    with Cluster(phalanx, gateway="pubsub") as nodes, contextlib.ExitStack() as stack:
+        create(connect(nodes.gateway_addresses[1]))
+        queue = "/python"
+        leader = nodes.leader(queue)
+        by_preference = sorted(nodes.nodes, key=lambda node: node == leader)
+        balancer = Balancer([nodes.gateway_ports[node] for node in by_preference])
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("PUBSUB_EMULATOR_HOST", balancer.address)
+            started = [
+                stack.enter_context(Program(name, [*command, name], nodes.directory))
+                for name, command in PROGRAMS.items()
+            ]
+        wait_for_progress(started)
+        with nodes.killed(nodes.leader(queue)):
+            wait_for_progress(started)
+        nodes.kill(by_preference[balancer.position])
+        wait_for_progress(started)
+        (nodes.directory / "stop").touch()
+        for program in started:
+            drain(nodes, program)
+        yield {program.name: program for program in started}
+
+
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_nothing_confirmed_is_lost(programs, name):
+    lost = set(programs[name].events("published")) - set(programs[name].events("received"))
+    assert not lost
+
+
+@pytest.mark.parametrize("name", [name for name in PROGRAMS if name not in UNORDERED])
+def test_keys_keep_their_order(programs, name):
+    program = programs[name]
     received = program.events("received")
     for key in {key for _, key, _ in received}:
         # A repeated publish is another message with the same number, as in Pub/Sub.
@@ -76,40 +103,12 @@ def check_order(program):
         assert numbers == sorted(numbers), f"{program.name}, key {key}: {numbers}"
 
 
-def check_acks_are_final(program):
+@pytest.mark.parametrize("name", [name for name in PROGRAMS if name not in AT_LEAST_ONCE])
+def test_with_exactly_once_nothing_acknowledged_returns(programs, name):
+    program = programs[name]
     acked = set()
     for kind, *numbers in program.lines():
         if kind in ("received", "acked"):
             assert numbers[0] not in acked, f"{program.name} {kind} {numbers[0]} after its ack"
         if kind == "acked":
             acked.add(numbers[0])
-
-
-def main():
-    phalanx, *go = sys.argv[1:]
-    commands = PROGRAMS | ({"golang": go} if go else {})
-    with Cluster(phalanx, gateway="pubsub") as nodes, contextlib.ExitStack() as stack:
-        create(connect(nodes.gateway_addresses[1]), commands)
-        queue = "/python"
-        leader = nodes.leader(queue)
-        by_preference = sorted(nodes.nodes, key=lambda node: node == leader)
-        balancer = Balancer([nodes.gateway_ports[node] for node in by_preference])
-        os.environ["PUBSUB_EMULATOR_HOST"] = balancer.address
-        programs = []
-        for name, command in commands.items():
-            programs.append(stack.enter_context(Program(name, [*command, name], nodes.directory)))
-        wait_for_progress(programs)
-        with nodes.killed(nodes.leader(queue)):
-            wait_for_progress(programs)
-        nodes.kill(by_preference[balancer.position])
-        wait_for_progress(programs)
-        (nodes.directory / "stop").touch()
-        for program in programs:
-            check_nothing_is_lost(nodes, program)
-            if program.name not in UNORDERED:
-                check_order(program)
-            if program.name not in AT_LEAST_ONCE:
-                check_acks_are_final(program)
-
-
-main()

@@ -1,25 +1,24 @@
-"""Logs unmodified clients in over TLS, and tries the access rule of each call: access.py PHALANX"""
+"""Logs unmodified clients in over TLS, and tries the access rule of each call."""
 
 import contextlib
 import functools
 import inspect
-import os
-import queue
 import select
 import socket
 import sys
 from pathlib import Path
 
 import grpc
+import pytest
 from google import pubsub_v1 as api
 from google.api_core import exceptions
 from google.auth.transport.requests import AuthorizedSession
-from google.cloud import pubsub_v1
 from google.oauth2 import service_account
-from phalanx_harness import TIMEOUT_S, Program, wait_until
+from phalanx_harness import Program, wait_until
 from sdk import PROJECT, Clients, subscription_path, topic_path
 from secured import ProviderCluster
 
+HERE = Path(__file__).resolve().parent
 EVERYTHING = "send,receive,browse,manage,observe"
 TOPIC = topic_path("orders")
 SUBSCRIPTION = subscription_path("billing")
@@ -29,6 +28,27 @@ AVRO = {"type_": "AVRO", "definition": '{"type": "record", "name": "Order", "fie
 LABELS = {"update_mask": {"paths": ["labels"]}}
 #: Stands for any rule in the namespace.
 ANY_RULE = "observe unrelated"
+#: The name in the client certificate of `ProviderCluster`.
+CERTIFIED = "cert:phalanx:client:billing"
+
+
+@pytest.fixture
+def nodes(phalanx):
+    """Each test has its own, because quotas and lists are about the whole namespace."""
+    with ProviderCluster(phalanx) as cluster:
+        yield cluster
+
+
+@pytest.fixture(autouse=True)
+def nothing_goes_to_google(nodes, monkeypatch):
+    """Whatever a client would send to Google goes to this proxy, which passes nothing on."""
+    with socket.create_server(("127.0.0.1", 0)) as proxy:
+        for variable in ["https_proxy", "http_proxy", "HTTPS_PROXY", "HTTP_PROXY"]:
+            monkeypatch.setenv(variable, f"http://127.0.0.1:{proxy.getsockname()[1]}")
+        for variable in ["no_proxy", "NO_PROXY"]:
+            monkeypatch.setenv(variable, "localhost,127.0.0.1")
+        yield
+        assert not select.select([proxy], [], [], 0)[0], proxy.accept()[0].recv(100)
 
 
 def topic_calls():
@@ -152,7 +172,7 @@ def audited(nodes, subject):
     wait_until(f"the audit log names {subject}", lambda: nodes.audit_lines(f"token:{subject}") != before)
 
 
-def check_rules(nodes):
+def test_each_call_needs_a_login_and_its_rules_and_changes_and_denials_are_audited(nodes):
     methods = {
         name: method
         for client in connect(nodes)
@@ -168,59 +188,52 @@ def check_rules(nodes):
                 response = check_call(nodes, methods[name], request, rules)
                 untried.discard(name)
     assert not untried, untried
-    print(f"ok: each of {len(methods)} calls needs a login and its rules; changes and denials are audited")
 
 
-def check_certificate_and_quota(nodes):
-    name = "cert:phalanx:client:billing"
-    nodes.ask("access", "allow", name, EVERYTHING, "*")
+def connect_by_certificate(nodes):
+    nodes.ask("access", "allow", CERTIFIED, EVERYTHING, "*")
     key, chain = ((nodes.directory / f"billing.{kind}").read_bytes() for kind in ["key", "pem"])
-    clients = connect(nodes, private_key=key, certificate_chain=chain)
-    for topic in ["limited", "python", "node"]:
-        clients.create(topic, ack_deadline_seconds=600)
+    return connect(nodes, private_key=key, certificate_chain=chain)
+
+
+def test_a_certificate_proves_a_name_whose_quota_holds_like_that_of_the_namespace(nodes):
+    clients = connect_by_certificate(nodes)
+    clients.create("limited", ack_deadline_seconds=600)
     clients.publish("limited", b"1", b"2", b"3")
-    nodes.ask("access", "limit", name, "--unacked", "2")
+    nodes.ask("access", "limit", CERTIFIED, "--unacked", "2")
     request = {"subscription": subscription_path("limited"), "max_messages": 9}
     assert len(clients.subscriber.pull(request).received_messages) == 2
     nodes.ask("access", "limit", "namespace:default", "--queues", "1")
     with refused(exceptions.ResourceExhausted, "a topic beyond the quota"):
         clients.create("further")
-    print("ok: a certificate proves a name; its quota and that of the namespace hold")
 
 
-def check_key_file(nodes):
+def test_a_key_file_logs_in_until_it_is_revoked_which_ends_its_streams(node_packages, nodes, monkeypatch):
+    clients = connect_by_certificate(nodes)
+    for name in ["python", "node"]:
+        clients.create(name, ack_deadline_seconds=600)
     key = nodes.create_user("shop")
-    file = os.environ["GOOGLE_APPLICATION_CREDENTIALS"] = nodes.key_file("shop")
-    options = {"client_options": {"api_endpoint": nodes.endpoint}}
-    over_rest = api.PublisherClient(transport="rest", **options)
+    file = nodes.key_file("shop")
+    monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", file)
+    for variable in ["GRPC_DEFAULT_SSL_ROOTS_FILE_PATH", "REQUESTS_CA_BUNDLE"]:
+        monkeypatch.setenv(variable, str(nodes.authority))
+
+    over_rest = api.PublisherClient(transport="rest", client_options={"api_endpoint": nodes.endpoint})
     topic = over_rest.get_topic(topic=topic_path("python")).name
     # As Terraform and the discovery clients do, this session gets its token from the file's `token_uri`.
     session = AuthorizedSession(service_account.Credentials.from_service_account_file(file, scopes=["any"]))
     assert session.get(f"https://{nodes.endpoint}/v1/{topic}").json()["name"] == topic
 
-    received = queue.Queue()
-    stream = pubsub_v1.SubscriberClient(**options).subscribe(subscription_path("python"), received.put)
-    pubsub_v1.PublisherClient(**options).publish(topic, b"7").result(TIMEOUT_S)
-    assert received.get(timeout=TIMEOUT_S).data == b"7"
-    command = ["node", Path(__file__).resolve().with_name("with_key_file.js"), nodes.endpoint]
-    with Program("node", command, nodes.directory) as node:
-        node.wait_for("received", 1)
+    with (
+        Program("python", [sys.executable, HERE / "with_key_file.py", nodes.endpoint], HERE) as python,
+        Program("node", ["node", HERE / "with_key_file.js", nodes.endpoint], HERE) as node,
+    ):
+        for program in [python, node]:
+            program.wait_for("received", 1)
+            assert program.numbers("received")[0] == 7
         nodes.ask("access", "revoke-keys", "user:shop")
         node.wait_for("failed", 1)
-    assert isinstance(stream.exception(TIMEOUT_S), exceptions.Unauthenticated)
+        python.wait_for_success()
     with refused(exceptions.Unauthorized, "a revoked key"):
         over_rest.get_topic(topic=topic)
     assert nodes.has_failed_login(f"key:{key.name}")
-    print("ok: Python and Node log in with a key file, and their streams end when it is revoked")
-
-
-# Whatever a client would send to Google goes to this proxy, which passes nothing on.
-with ProviderCluster(sys.argv[1]) as cluster, socket.create_server(("127.0.0.1", 0)) as proxy:
-    for variable in ["https_proxy", "http_proxy"]:
-        os.environ[variable] = os.environ[variable.upper()] = f"http://127.0.0.1:{proxy.getsockname()[1]}"
-    os.environ["no_proxy"] = os.environ["NO_PROXY"] = "localhost,127.0.0.1"
-    os.environ["GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"] = os.environ["REQUESTS_CA_BUNDLE"] = str(cluster.authority)
-    check_rules(cluster)
-    check_certificate_and_quota(cluster)
-    check_key_file(cluster)
-    assert not select.select([proxy], [], [], 0)[0], proxy.accept()[0].recv(100)

@@ -1,13 +1,12 @@
-"""Pushes from three nodes under access rules, and kills one with a request open: push.py PHALANX"""
+"""Pushes from three nodes under access rules, and kills one with a request open."""
 
 import base64
 import json
-import os
-import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import grpc
+import pytest
 from google import pubsub_v1 as api
 from google.api_core import exceptions
 from google.auth.transport.requests import Request
@@ -72,28 +71,64 @@ def connect_as(nodes, subject, actions):
     return Clients(*(kind(transport=kind.get_transport_class("grpc")(channel=channel)) for kind in kinds))
 
 
-def check_refusals(nodes, config):
+@pytest.fixture
+def nodes(phalanx):
+    """Each test has its own, because the metrics count all subscriptions of a node."""
+    with ProviderCluster(phalanx, gateway_config=CONFIG) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def endpoint():
+    with Endpoint() as server:
+        yield server
+        server.resume.set()
+        server.shutdown()
+
+
+@pytest.fixture
+def config(endpoint):
+    return {"push_endpoint": endpoint.url, "oidc_token": {"service_account_email": ACCOUNT}}
+
+
+@pytest.fixture
+def deployer(nodes, config):
+    """The clients of the caller who has created the push subscription `mail`."""
+    clients = connect_as(nodes, "deploy", "send,receive,manage")
+    clients.create("mail", push_config=config, enable_message_ordering=True, ack_deadline_seconds=600)
+    # Only to shorten the test.
+    nodes.ask("subscription", "update", "", "mail", "--reconnect-grace", "1s")
+    return clients
+
+
+def publish_until_a_request_is_open(deployer, endpoint):
+    for key in KEYS:
+        deployer.publish("mail", *(b"%d" % number for number in NUMBERS), ordering_key=key)
+    wait_until("a request is open", lambda: any(endpoint.have_reached(10)))
+
+
+def test_pushing_needs_the_right_to_receive_and_tokens_need_the_operators_entry(nodes, deployer, config):
+    request = {"name": subscription_path("other"), "topic": topic_path("mail"), "push_config": config}
     for actions, reason in [("manage", "`receive`"), ("manage,receive", "push_accounts")]:
-        request = {"name": subscription_path("other"), "topic": topic_path("mail"), "push_config": config}
-        try:
+        with pytest.raises(exceptions.PermissionDenied) as denial:
             connect_as(nodes, "other", actions).subscriber.create_subscription(request)
-            raise AssertionError(f"{actions} is enough")
-        except exceptions.PermissionDenied as error:
-            assert reason in error.message, error
-    print("ok: pushing needs the right to receive, and tokens need the operator's entry")
+        assert reason in denial.value.message
 
 
-def check_tokens(nodes, endpoint):
+def test_google_auth_verifies_tokens_by_key_set_and_by_certificate(nodes, deployer, endpoint, monkeypatch):
+    for variable in ["REQUESTS_CA_BUNDLE", "SSL_CERT_FILE"]:
+        monkeypatch.setenv(variable, str(nodes.authority))
+    publish_until_a_request_is_open(deployer, endpoint)
     base = f"https://{nodes.endpoint}"
     discovery = json.loads(Request()(f"{base}/.well-known/openid-configuration").data)
     for url in [discovery["jwks_uri"].replace(ISSUER, base), f"{base}/.well-known/certs.json"]:
         for token in list(endpoint.tokens):
             claims = id_token.verify_token(token, Request(), audience=endpoint.url, certs_url=url)
             assert {"iss": ISSUER, "email": ACCOUNT, "email_verified": True}.items() <= claims.items()
-    print("ok: google-auth verifies the tokens by the key set and by the certificate")
 
 
-def check_failover(nodes, endpoint):
+def test_a_killed_node_loses_nothing_and_keys_keep_their_order(nodes, deployer, endpoint):
+    publish_until_a_request_is_open(deployer, endpoint)
     busiest = max(nodes.nodes, key=lambda node: nodes.metric(node, "phalanx_pubsub_push_bytes"))
     with nodes.killed(busiest):
         endpoint.resume.set()
@@ -101,32 +136,10 @@ def check_failover(nodes, endpoint):
     for key, numbers in endpoint.requested.items():
         assert numbers == sorted(numbers) and set(numbers) == set(NUMBERS), f"{key}: {numbers}"
         assert numbers.count(15) > 1, f"{key} had no retry"
-    print("ok: a node's death loses nothing, and keys keep their order")
+    wait_until("the restarted node pushes again", lambda: nodes.metric_sum(CONSUMERS) == len(nodes.nodes))
 
 
-def check_revocation(nodes):
+def test_pushing_ends_with_the_right_to_receive(nodes, deployer):
     wait_until("all nodes push", lambda: nodes.metric_sum(CONSUMERS) == len(nodes.nodes))
     nodes.ask("access", "deny", "token:deploy", "receive", "/mail")
     wait_until("no node pushes", lambda: nodes.metric_sum(CONSUMERS) == 0)
-    print("ok: pushing ends with the right to receive")
-
-
-def main():
-    with ProviderCluster(sys.argv[1], gateway_config=CONFIG) as nodes, Endpoint() as endpoint:
-        os.environ["REQUESTS_CA_BUNDLE"] = os.environ["SSL_CERT_FILE"] = str(nodes.authority)
-        clients = connect_as(nodes, "deploy", "send,receive,manage")
-        config = {"push_endpoint": endpoint.url, "oidc_token": {"service_account_email": ACCOUNT}}
-        clients.create("mail", push_config=config, enable_message_ordering=True, ack_deadline_seconds=600)
-        # Only to shorten the test.
-        nodes.ask("subscription", "update", "", "mail", "--reconnect-grace", "1s")
-        check_refusals(nodes, config)
-        for key in KEYS:
-            clients.publish("mail", *(b"%d" % number for number in NUMBERS), ordering_key=key)
-        wait_until("a request is open", lambda: any(endpoint.have_reached(10)))
-        check_tokens(nodes, endpoint)
-        check_failover(nodes, endpoint)
-        check_revocation(nodes)
-        endpoint.shutdown()
-
-
-main()

@@ -1,14 +1,12 @@
-"""Makes every call over gRPC and REST, and checks what breaks clients silently: features.py PHALANX
+"""Makes every call over gRPC and REST, and checks what breaks clients silently.
 
 One node changes a resource, and another one uses it at once.
 """
 
 import contextlib
-import os
-import sys
 from queue import SimpleQueue
-from unittest import TestCase
 
+import pytest
 from google.api_core import exceptions
 from google.cloud import pubsub_v1
 from google.pubsub_v1 import StreamingPullRequest
@@ -22,18 +20,48 @@ NEVER_S = 600
 STREAM_S = 60
 LABELS = {"team": "billing"}
 
-raises = TestCase().assertRaises
+
+@pytest.fixture(scope="module")
+def nodes(phalanx):
+    with Cluster(phalanx, gateway="pubsub", wal="") as cluster:
+        yield cluster
+
+
+@pytest.fixture(params=["grpc", "rest"])
+def transport(request):
+    return request.param
+
+
+@pytest.fixture
+def one(nodes, transport):
+    return connect(nodes.gateway_addresses[1], transport)
+
+
+@pytest.fixture
+def other(nodes, transport):
+    return connect(nodes.gateway_addresses[2], transport)
+
+
+@pytest.fixture
+def name(request, transport):
+    """A name for resources that no other test uses."""
+    return f"{request.function.__name__}.{transport}"
+
+
+@pytest.fixture
+def clients(nodes):
+    return connect(nodes.gateway_addresses[1])
 
 
 def bodies(received):
     return [each.message.data for each in received]
 
 
-def check_life_cycle(one, other, name):
+def test_topics_and_subscriptions_work_from_creation_to_deletion(one, other, name):
     created = one.create(name, ack_deadline_seconds=NEVER_S)
     topic = created.topic
     named = {"subscription": created.name}
-    with raises(exceptions.Conflict):
+    with pytest.raises(exceptions.Conflict):
         other.publisher.create_topic(name=topic)
     assert other.subscriber.get_subscription(named) == created
     assert list(other.publisher.list_topic_subscriptions(topic=topic)) == [created.name]
@@ -56,16 +84,16 @@ def check_life_cycle(one, other, name):
     one.subscriber.modify_ack_deadline(named | {"ack_ids": [first.ack_id], "ack_deadline_seconds": 0})
 
     one.publisher.delete_topic(topic=topic)
-    with raises(exceptions.NotFound):
+    with pytest.raises(exceptions.NotFound):
         other.publisher.get_topic(topic=topic)
     assert other.subscriber.get_subscription(named).topic == "_deleted-topic_"
     assert other.pull(name, 1)[0].message == first.message
     one.subscriber.delete_subscription(named)
-    with raises(exceptions.NotFound):
+    with pytest.raises(exceptions.NotFound):
         other.subscriber.get_subscription(named)
 
 
-def check_snapshots_and_detaching(one, other, name):
+def test_a_snapshot_restores_messages_and_detaching_ends_pulls(one, other, name):
     subscription = one.create(name, ack_deadline_seconds=NEVER_S).name
     snapshot = f"{PROJECT}/snapshots/{name}"
     one.publish(name, b"1", b"2", b"3")
@@ -86,23 +114,23 @@ def check_snapshots_and_detaching(one, other, name):
 
     one.publisher.detach_subscription({"subscription": subscription})
     assert other.subscriber.get_subscription(subscription=subscription).detached
-    with raises(exceptions.BadRequest):
+    with pytest.raises(exceptions.BadRequest):
         one.pull(name, 1)
 
 
-def check_policies(one, other, name):
+def test_a_policy_reads_back_and_a_stale_one_is_rejected(one, other, name):
     named = {"resource": one.create(name).topic}
     policy = one.publisher.get_iam_policy(named)
     policy.bindings.add(role="roles/pubsub.viewer", members=["domain:example.org"])
     one.publisher.set_iam_policy(named | {"policy": policy})
     assert other.publisher.get_iam_policy(named).bindings == policy.bindings
-    with raises(exceptions.Conflict):
+    with pytest.raises(exceptions.Conflict):
         other.publisher.set_iam_policy(named | {"policy": policy})
     asked = ["pubsub.topics.publish"]
     assert other.publisher.test_iam_permissions(named | {"permissions": asked}).permissions == asked
 
 
-def check_schemas(one, other, name):
+def test_a_schema_validates_messages_and_keeps_its_revisions(one, other, name):
     path = f"{PROJECT}/schemas/{name}"
     schema = {"type_": "PROTOCOL_BUFFER", "definition": 'syntax = "proto3"; message Order { int32 id = 1; }'}
     one.schemas.validate_schema(parent=PROJECT, schema=schema)
@@ -110,7 +138,7 @@ def check_schemas(one, other, name):
     assert other.schemas.get_schema(name=path) == first
     message = {"parent": PROJECT, "name": path, "encoding": "JSON"}
     other.schemas.validate_message(message | {"message": b'{"id": 7}'})
-    with raises(exceptions.BadRequest):
+    with pytest.raises(exceptions.BadRequest):
         other.schemas.validate_message(message | {"message": b'{"id": "seven"}'})
     second = one.schemas.commit_schema(name=path, schema=schema)
     third = other.schemas.rollback_schema(name=path, revision_id=first.revision_id)
@@ -137,7 +165,7 @@ def open_stream(clients, name):
         requests.put(None)
 
 
-def check_responses_fit_the_default_limit(clients, address):
+def test_responses_fit_the_default_limit(nodes, clients, monkeypatch):
     """A client with `PUBSUB_EMULATOR_HOST` drops a response above 4 MiB, and its subscriber says nothing."""
     clients.create("large", ack_deadline_seconds=NEVER_S)
     clients.subscriber.create_subscription(name=subscription_path("streamed"), topic=topic_path("large"))
@@ -146,7 +174,7 @@ def check_responses_fit_the_default_limit(clients, address):
     message_ids += clients.publish("large", *[b""] * 100, attributes=attributes)
     assert [each.message.message_id for each in clients.pull("large", len(message_ids))] == message_ids
 
-    os.environ["PUBSUB_EMULATOR_HOST"] = address
+    monkeypatch.setenv("PUBSUB_EMULATOR_HOST", nodes.gateway_addresses[2])
     received = SimpleQueue()
     stream = pubsub_v1.SubscriberClient().subscribe(subscription_path("streamed"), received.put)
     missing = set(message_ids)
@@ -156,7 +184,7 @@ def check_responses_fit_the_default_limit(clients, address):
     stream.result()
 
 
-def check_pings_and_properties(clients):
+def test_pings_are_answered_and_each_frame_has_the_properties(clients):
     """Java and Go end a stream that answers no ping. A frame without the properties switches them off."""
     clients.create("pinged", enable_message_ordering=True, enable_exactly_once_delivery=True)
     with open_stream(clients, "pinged") as (send, responses):
@@ -179,7 +207,7 @@ def check_pings_and_properties(clients):
             assert not next_frame().received_messages
 
 
-def check_receipts_write_nothing(nodes, clients):
+def test_receipts_write_no_log_entry(nodes, clients):
     """Clients extend each message as it arrives, which would double the log."""
     subscription = clients.create("receipts").name
 
@@ -197,23 +225,3 @@ def check_receipts_write_nothing(nodes, clients):
     # Nodes also write by themselves, and a late extension is no receipt.
     with open_stream(clients, "receipts") as (_, responses):
         wait_until("a receipt writes nothing", lambda: writes_nothing(responses))
-
-
-def main():
-    with Cluster(sys.argv[1], gateway="pubsub", wal="") as nodes:
-        addresses = nodes.gateway_addresses
-        checks = [check_life_cycle, check_snapshots_and_detaching, check_policies, check_schemas]
-        for transport in ["grpc", "rest"]:
-            one = connect(addresses[1], transport)
-            other = connect(addresses[2], transport)
-            for check in checks:
-                check(one, other, f"{check.__name__}.{transport}")
-            print(f"every call works over {transport}")
-        clients = connect(addresses[1])
-        check_responses_fit_the_default_limit(clients, addresses[2])
-        check_pings_and_properties(clients)
-        check_receipts_write_nothing(nodes, clients)
-        print("responses fit 4 MiB, pings are answered, frames have the properties, receipts write nothing")
-
-
-main()

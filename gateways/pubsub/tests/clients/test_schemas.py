@@ -1,4 +1,4 @@
-"""Lets fastavro and protobuf for Python judge the checks of messages: schemas.py PHALANX [ROUNDS]
+"""Lets fastavro and protobuf for Python judge the checks of messages.
 
 The gateway must accept all that they write, and of damaged messages nothing that they cannot read.
 """
@@ -9,10 +9,9 @@ import io
 import itertools
 import json
 import random
-import sys
-import warnings
 
 import fastavro
+import pytest
 from fastavro.utils import generate_one
 from google.api_core import exceptions
 from google.protobuf import descriptor_pb2, json_format, message_factory
@@ -20,7 +19,8 @@ from grpc_tools import protoc
 from phalanx_harness import Cluster
 from sdk import PROJECT, connect, subscription_path, topic_path
 
-ROUNDS = int(sys.argv[2]) if sys.argv[2:] else 40
+#: Random messages for each schema.
+ROUNDS = 40
 LINE = {"type": "record", "name": "Line", "fields": [{"name": "count", "type": "int"}]}
 AVRO_TYPES = [
     *["null", "boolean", "int", "long", "float", "double", "bytes", "string"],
@@ -74,9 +74,28 @@ class Judge:
         assert is_readable or not is_accepted, f"{self.name} accepts {message}"
         self.verdicts[["both refuse", "only we refuse", "both accept"][is_readable + is_accepted]] += 1
 
-    def report(self):
+    def check_both_verdicts_occurred(self):
         assert self.verdicts["both accept"] and self.verdicts["both refuse"]
-        print(f"ok: {self.name}: {dict(self.verdicts)}")
+
+
+@pytest.fixture(scope="module")
+def nodes(phalanx):
+    with Cluster(phalanx, shards=1, gateway="pubsub") as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def clients(nodes):
+    return connect(nodes.gateway_addresses[1])
+
+
+@pytest.fixture(autouse=True)
+def seeded():
+    """Each run has the same messages. fastavro draws them from the global generator."""
+    state = random.getstate()
+    random.seed(1)
+    yield
+    random.setstate(state)
 
 
 def damaged(message):
@@ -84,7 +103,7 @@ def damaged(message):
     return message[:start] + random.randbytes(random.randrange(2)) + message[start + random.randrange(2) :]
 
 
-def check_avro(clients):
+def test_avro_messages_are_judged_as_by_fastavro(clients):
     fields = [{"name": f"f{number}", "type": kind} for number, kind in enumerate(AVRO_TYPES)]
     schema = {"type": "record", "name": "Order", "namespace": "shop", "fields": fields}
     judge = Judge(clients, "avro", "AVRO", json.dumps(schema))
@@ -104,7 +123,7 @@ def check_avro(clients):
         judge.must_accept("JSON", text.getvalue().encode())
         judge.compare("BINARY", damaged(binary.getvalue()), read_binary)
         judge.compare("JSON", damaged(text.getvalue().encode()), read_json)
-    judge.report()
+    judge.check_both_verdicts_occurred()
 
 
 def compiled(directory, definition):
@@ -114,12 +133,16 @@ def compiled(directory, definition):
     return message_factory.GetMessages(files)["shop.Order"]
 
 
-def check_protobuf(clients, directory, syntax, members):
+# protobuf announces that it will refuse some of these values too.
+@pytest.mark.filterwarnings("ignore::FutureWarning")
+@pytest.mark.parametrize("syntax", ["proto3", "proto2"])
+def test_protobuf_messages_are_judged_as_by_googles_library(clients, tmp_path, syntax):
+    members = PROTO_MEMBERS + (PROTO2_MEMBERS if syntax == "proto2" else "")
     labelled = enumerate(itertools.product(["optional", "repeated"], SCALARS.split()), 1)
     members += "".join(f"{label} {kind} {label}_{kind} = {number};" for number, (label, kind) in labelled)
     definition = f'syntax = "{syntax}"; package shop; option java_package = "x"; message Order {{{members}}}'
     judge = Judge(clients, syntax, "PROTOCOL_BUFFER", definition)
-    order = compiled(directory, definition)
+    order = compiled(tmp_path, definition)
 
     def read_json(message):
         return json_format.Parse(message, order()).IsInitialized()
@@ -138,10 +161,13 @@ def check_protobuf(clients, directory, syntax, members):
         judge.must_accept("BINARY", binary)
         judge.must_accept("JSON", json_format.MessageToJson(message).encode())
         judge.compare("BINARY", damaged(binary), lambda data: order.FromString(data).IsInitialized())
-    judge.report()
+    judge.check_both_verdicts_occurred()
 
 
-def check_commit(one, other):
+def test_a_revision_committed_at_one_node_holds_at_the_next(nodes):
+    one = connect(nodes.gateway_addresses[1])
+    other = connect(nodes.gateway_addresses[2], "rest")
+
     def revision(*names):
         fields = [{"name": name, "type": "int", "default": 0} for name in names]
         return {"type_": "AVRO", "definition": json.dumps(LINE | {"fields": fields})}
@@ -155,15 +181,3 @@ def check_commit(one, other):
     other.publish("lines", b"\x02\x04")
     revisions = [each.message.attributes["googclient_schemarevisionid"] for each in one.pull("lines", 2)]
     assert revisions == [first.revision_id, second.revision_id]
-    print("ok: a commit at one node holds at the next")
-
-
-random.seed(1)
-# protobuf announces that it will refuse some of these values too.
-warnings.simplefilter("ignore", FutureWarning)
-with Cluster(sys.argv[1], shards=1, gateway="pubsub") as nodes:
-    first_node = connect(nodes.gateway_addresses[1])
-    check_commit(first_node, connect(nodes.gateway_addresses[2], "rest"))
-    check_avro(first_node)
-    check_protobuf(first_node, nodes.directory, "proto3", PROTO_MEMBERS)
-    check_protobuf(first_node, nodes.directory, "proto2", PROTO_MEMBERS + PROTO2_MEMBERS)

@@ -1,11 +1,11 @@
-"""Large messages, subscribers that never read, and leases that outlast a node: streams.py PHALANX"""
+"""Large messages, subscribers that never read, and leases that outlast a node."""
 
 import itertools
 import queue
-import sys
 import time
 
 import grpc
+import pytest
 from google import pubsub_v1 as api
 from google.api_core.retry import Retry
 from phalanx_harness import Cluster, wait_until
@@ -19,6 +19,12 @@ LARGE = bytes(9_999_000)
 SILENT_STREAMS = 15
 OPEN_PAUSE_S = 0.1
 TIMEOUT_S = 90
+
+
+@pytest.fixture(scope="module")
+def nodes(phalanx):
+    with Cluster(phalanx, gateway="pubsub", shards=1, wal="") as cluster:
+        yield cluster
 
 
 def open_stream(address, name):
@@ -46,7 +52,7 @@ def other_node(nodes, node):
     return next(other for other in nodes.nodes if other != node)
 
 
-def others_are_served_beside_clients_that_never_read(nodes):
+def test_others_are_served_beside_clients_that_never_read(nodes):
     clients = connect(nodes.gateway_addresses[1])
     clients.create("large")
     names = [f"silent-{number}" for number in range(SILENT_STREAMS)]
@@ -74,21 +80,15 @@ def others_are_served_beside_clients_that_never_read(nodes):
     wait_until("the unread message is back", lambda: nodes.ask("queue", "info", "/silent-0")["ready"] == 1)
 
 
-def a_lease_outlasts_its_node(nodes):
+def test_a_lease_outlasts_its_node(nodes):
     clients = connect(nodes.gateway_addresses[1])
     clients.create("lasting", enable_exactly_once_delivery=True)
     clients.publish("lasting", b"m")
     leader = nodes.leader("/lasting")
     survivor = nodes.gateway_addresses[other_node(nodes, leader)]
     _stream, received = receive(nodes.gateway_addresses[leader], "lasting")
-    nodes.kill(leader)
-    for _ in range(2):
-        connect(survivor).acknowledge("lasting", received)
-    info = nodes.ask("queue", "info", "/lasting")
+    with nodes.killed(leader):
+        for _ in range(2):
+            connect(survivor).acknowledge("lasting", received)
+        info = nodes.ask("queue", "info", "/lasting")
     assert info["ready"] + info["leased"] == 0, info
-
-
-with Cluster(sys.argv[1], gateway="pubsub", shards=1, wal="") as cluster:
-    for check in [others_are_served_beside_clients_that_never_read, a_lease_outlasts_its_node]:
-        check(cluster)
-        print(check.__name__.replace("_", " "))

@@ -7,6 +7,7 @@ import tempfile
 from unittest import mock
 
 import grpc
+import pytest
 from google import pubsub_v1
 from google.protobuf import descriptor_pb2, descriptor_pool
 from phalanx_harness import ROOT
@@ -18,6 +19,7 @@ OPAQUE = re.compile("Ingestion|MessageTransform|BigQuery|Bigtable|CloudStorage|A
 MISSING_FIELDS = {"google.pubsub.v1.Schema.compiled_proto_schema"}
 
 
+@pytest.fixture(scope="module")
 def our_calls():
     """By its path: whether a call streams, its request and its response."""
     folder = ROOT / "gateways/pubsub/proto"
@@ -34,6 +36,7 @@ def our_calls():
     }
 
 
+@pytest.fixture(scope="module")
 def their_responses():
     """The package has no descriptors of services, but its clients tell their channel of each call."""
     channel = mock.create_autospec(grpc.Channel, instance=True)
@@ -73,20 +76,16 @@ def differences(ours, theirs):
             yield from differences(*(field.message_type for field in fields))
 
 
-def main():
-    calls = our_calls()
-    responses = their_responses()
-    assert calls.keys() == responses.keys(), calls.keys() ^ responses.keys()
+def test_the_calls_are_those_of_googles_client(our_calls, their_responses):
+    ours = {path: (streams, response.name) for path, (streams, _, response) in our_calls.items()}
+    theirs = {path: (streams, type(reply).__name__) for path, (streams, reply) in their_responses.items()}
+    assert ours == theirs
+
+
+def test_the_messages_have_the_fields_of_googles_client(our_calls):
     found = set()
-    for path, (streams, request, response) in calls.items():
-        they_stream, their_response = responses[path]
-        assert streams == they_stream, path
-        assert response.name == type(their_response).__name__, path
+    for _, request, response in our_calls.values():
         for message in (request, response):
             theirs = descriptor_pool.Default().FindMessageTypeByName(message.full_name)
             found.update(differences(message, theirs))
     assert not found, "\n".join(sorted(found))
-    print(f"the messages of {len(calls)} calls are those of Google's client")
-
-
-main()
