@@ -1,11 +1,11 @@
-"""Requests, curl and Proton against three nodes with access rules: rest.py PHALANX"""
+"""Requests, curl and Proton against three nodes with access rules."""
 
 import subprocess
-import sys
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 
+import pytest
 import requests
 from phalanx_harness import PASSWORD, TIMEOUT_S, Login, SecuredCluster
 from proton import Message, float32, int32, ulong
@@ -34,10 +34,35 @@ class MqCluster(SecuredCluster):
             return session.request(method, self.url(resource, node), auth=key, timeout=timeout, **options)
 
 
-def each_operation_needs_its_right(nodes, app):
+@pytest.fixture(scope="module")
+def nodes(phalanx):
+    """Each test leaves the queues empty."""
+    amqp = "[gateway.amqp10]\nlisten = '127.0.0.1:{second_port}'\n"
+    with MqCluster(phalanx, gateway="ibmmq", gateway_config=amqp) as nodes:
+        assert len(nodes.ask("import", "ibm-mq", stdin=MQSC)["created"]) == 4
+        yield nodes
+
+
+@pytest.fixture(scope="module")
+def app(nodes):
+    return nodes.create_user("app")
+
+
+@pytest.fixture(scope="module")
+def keys(nodes):
+    """By user. Each may do what its name says, and `alias` may do everything, but only to `WORK`."""
     actions = ["send", "receive", "browse", "manage"]
     keys = {action: nodes.create_user(action, [("allow", action, "*")]) for action in actions}
     keys["alias"] = nodes.create_user("alias", [("allow", ",".join(actions), "WORK")])
+    return keys
+
+
+def test_imported_queues_share_a_shard(nodes):
+    """One transaction must be able to receive from all of them."""
+    assert len({nodes.ask("queue", "info", name)["shard"] for name in ("JOBS", "REPLIES")}) == 1
+
+
+def test_each_operation_needs_its_right(nodes, app, keys):
     for needed, method, resource in [
         ("send", "POST", JOBS),
         ("send", "POST", "queue/WORK/message"),
@@ -55,22 +80,32 @@ def each_operation_needs_its_right(nodes, app):
             else:
                 assert response.json()["error"][0]["reasonCode"] == 2035, (user, resource)
     assert nodes.call(app, "DELETE", REPLIES, params={"wait": 20_000}).text == "text"
+
+
+def test_a_missing_queue_is_forbidden_without_a_right_on_its_name(nodes, keys):
     assert nodes.call(keys["alias"], "GET", "queue/MISSING/message").status_code == 403
+
+
+@pytest.mark.usefixtures("keys")
+def test_an_import_needs_the_right_to_manage(nodes):
     for user, status in [("send", 1), ("manage", 0)]:
         ran = nodes.run("import", "ibm-mq", stdin="def ql(new)", login=Login(user, PASSWORD))
         assert ran.returncode == status, ran
 
 
-def an_alias_is_shown_by_the_rights_on_its_target(nodes):
+@pytest.mark.usefixtures("keys")
+def test_an_alias_is_shown_by_the_rights_on_its_target(nodes):
     for user, expected in [("send", ["WORK"]), ("alias", [])]:
         login = Login(user, PASSWORD)
         assert nodes.run("object", "delete", "ibmmq.alias", "WORK", "--yes", login=login).returncode == 1
         assert [one["name"] for one in nodes.ask("object", "list", "ibmmq.alias", login=login)] == expected
 
 
-def a_cookie_ends_with_its_logout_or_its_password(nodes):
+def test_a_cookie_ends_with_its_logout_or_its_password(nodes):
+    nodes.create_user("ann", [("allow", "receive", "*")])
+
     def log_in(password):
-        return nodes.call(None, "POST", "login", json={"username": "receive", "password": password})
+        return nodes.call(None, "POST", "login", json={"username": "ann", "password": password})
 
     def status(cookies, **params):
         return nodes.call(None, "DELETE", JOBS, node=2, cookies=cookies, params=params).status_code
@@ -81,19 +116,20 @@ def a_cookie_ends_with_its_logout_or_its_password(nodes):
     assert (status(first), status(second)) == (401, 204)
     with ThreadPoolExecutor() as pool:
         waiting = pool.submit(status, second, wait=20_000)
-        nodes.set_password("receive", PASSWORD[::-1])
+        nodes.set_password("ann", PASSWORD[::-1])
         assert (waiting.result(), status(second)) == (401, 401)
 
 
-def a_client_that_gave_up_takes_nothing(nodes, app):
+def test_a_client_that_gave_up_takes_nothing(nodes, app, curl):
     with suppress(requests.Timeout):
         nodes.call(app, "DELETE", JOBS, params={"wait": 20_000}, timeout=0.2)
-    curl = ["curl", "-fsS", "--noproxy", "*", "-u", ":".join(app), "-H", "ibm-mq-rest-csrf-token;"]
-    subprocess.run([*curl, "-H", "Content-Type: text/plain", "-d", "größe", nodes.url(JOBS, 2)], check=True)
+    command = [curl, "-fsS", "--noproxy", "*", "-u", ":".join(app), "-H", "ibm-mq-rest-csrf-token;"]
+    command += ["-H", "Content-Type: text/plain", "-d", "größe", nodes.url(JOBS, 2)]
+    subprocess.run(command, check=True)
     assert nodes.call(app, "DELETE", JOBS, params={"wait": 20_000}).text == "größe"
 
 
-def requests_and_replies_cross_to_amqp_and_back(nodes, app):
+def test_requests_and_replies_cross_to_amqp_and_back(nodes, app):
     address = f"127.0.0.1:{nodes.second_ports[2]}"
     login = {"user": app.name, "password": app.secret, "allowed_mechs": "PLAIN"}
     properties = {"count": int32(3), "note": 'a "b",\nc', "share": float32(0.5), "urgent": True}
@@ -120,7 +156,7 @@ def requests_and_replies_cross_to_amqp_and_back(nodes, app):
             assert nodes.call(app, "DELETE", JOBS, params=selector).text == "thanks"
 
 
-def a_killed_leader_loses_and_repeats_nothing(nodes, app):
+def test_a_killed_leader_loses_and_repeats_nothing(nodes, app):
     leader = nodes.leader("JOBS")
     node = leader % 3 + 1
     bodies = [str(number) for number in range(20)]
@@ -132,23 +168,4 @@ def a_killed_leader_loses_and_repeats_nothing(nodes, app):
                 nodes.kill(leader)
         assert [get.result().text for get in gets] == bodies
     assert nodes.call(app, "DELETE", JOBS, node).status_code == 204
-
-
-def main():
-    amqp = "[gateway.amqp10]\nlisten = '127.0.0.1:{second_port}'\n"
-    with MqCluster(sys.argv[1], gateway="ibmmq", gateway_config=amqp) as nodes:
-        app = nodes.create_user("app")
-        assert len(nodes.ask("import", "ibm-mq", stdin=MQSC)["created"]) == 4
-        shards = {nodes.ask("queue", "info", name)["shard"] for name in ("JOBS", "REPLIES")}
-        assert len(shards) == 1, "one transaction must be able to receive from all imported queues"
-        each_operation_needs_its_right(nodes, app)
-        an_alias_is_shown_by_the_rights_on_its_target(nodes)
-        a_cookie_ends_with_its_logout_or_its_password(nodes)
-        a_client_that_gave_up_takes_nothing(nodes, app)
-        requests_and_replies_cross_to_amqp_and_back(nodes, app)
-        a_killed_leader_loses_and_repeats_nothing(nodes, app)
-    print("IBM MQ REST: ok")
-
-
-if __name__ == "__main__":
-    main()
+    nodes.restart(leader)
