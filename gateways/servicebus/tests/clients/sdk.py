@@ -72,6 +72,6 @@ class Namespace(TlsCluster):
         )
 
 
-# At import, so that no script and none of its children can use the developer's own account.
+# At import, so that no test and none of its children can use the developer's own account.
 for inherited in [name for name in os.environ if name.startswith(("AZURE_", "SERVICEBUS_"))]:
     del os.environ[inherited]

@@ -1,4 +1,4 @@
-// A program of failover.py, with @azure/service-bus: with_node.js CONNECTION_STRING SUBSCRIPTION
+// A program of test_failover.py, with @azure/service-bus: with_node.js CONNECTION_STRING SUBSCRIPTION
 const { existsSync } = require("node:fs");
 const { ServiceBusClient, delay } = require("@azure/service-bus");
 

@@ -1,4 +1,4 @@
-"""A program of failover.py, with azure-servicebus: with_python.py CONNECTION_STRING SUBSCRIPTION"""
+"""A program of test_failover.py, with azure-servicebus: with_python.py CONNECTION_STRING SUBSCRIPTION"""
 
 import contextlib
 import itertools

@@ -1,9 +1,8 @@
-"""The access rules for each operation, over TLS and WebSocket: access.py PHALANX"""
+"""The access rules for each operation, over TLS and WebSocket."""
 
-import sys
-from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 
+import pytest
 from azure.core.exceptions import ClientAuthenticationError
 from azure.servicebus import ServiceBusMessage, TransportType
 from azure.servicebus.exceptions import ServiceBusAuthorizationError, ServiceBusError
@@ -55,7 +54,15 @@ def is_allowed(operation):
     return True
 
 
-def check_rules(namespace, user):
+@pytest.fixture(scope="module")
+def namespace(phalanx):
+    with Namespace(phalanx, audit_file=True) as namespace:
+        namespace.administration().create_queue("foreign")
+        yield namespace
+
+
+@pytest.mark.parametrize("user", ACTIONS)
+def test_each_operation_needs_its_permission(namespace, user):
     queue, sessions, topic = f"{user}.queue", f"{user}.sessions", f"{user}.topic"
     with namespace.administration() as root, namespace.client() as client:
         properties = root.create_queue(queue)
@@ -89,22 +96,29 @@ def check_rules(namespace, user):
         assert {found.name.split(".")[0] for found in admin.list_queues()} == {user}
 
 
-def check_websocket(namespace):
+def test_a_large_message_crosses_a_websocket(namespace):
     body = "x" * 200_000
     with namespace.client(transport_type=TransportType.AmqpOverWebsocket) as client:
         client.get_queue_sender("foreign").send_messages(ServiceBusMessage(body))
         assert str(*receive(client.get_queue_receiver("foreign"), 1)) == body
 
 
-def check_keys(namespace):
-    key = namespace.create_user("ann")
-    text = namespace.ask("access", "key", "user:ann", "--servicebus", namespace.address())["connection_string"]
-    trust = {"connection_verify": str(namespace.authority)}
-    admin = ServiceBusAdministrationClient.from_connection_string(text, **trust)
-    admin.create_queue("keys")
+def test_a_wrong_key_is_refused_and_audited(namespace):
+    key = namespace.create_user("bob")
+    admin = namespace.administration()
+    admin.create_queue("guessed")
     with namespace.client(Login(key.name, "guess"), retry_total=0) as client:
-        assert not is_allowed(lambda: send_and_schedule(client.get_queue_sender("keys")))
+        assert not is_allowed(lambda: send_and_schedule(client.get_queue_sender("guessed")))
     assert namespace.has_failed_login(f"key:{key.name}")
+    assert admin.get_queue_runtime_properties("guessed").total_message_count == 0
+
+
+def test_keys_and_connection_strings_work_until_they_are_revoked(namespace):
+    key = namespace.create_user("ann")
+    printed = namespace.ask("access", "key", "user:ann", "--servicebus", namespace.address())
+    trust = {"connection_verify": str(namespace.authority)}
+    admin = ServiceBusAdministrationClient.from_connection_string(printed["connection_string"], **trust)
+    admin.create_queue("keys")
     # A sender takes any detach for a broken connection, and learns the reason when it tries again.
     client = namespace.client(key, retry_total=1, retry_backoff_factor=0)
     with client, client.get_queue_sender("keys") as sender:
@@ -112,15 +126,3 @@ def check_keys(namespace):
         assert not is_allowed(lambda: sender.send_messages(ServiceBusMessage("late")))
     assert not is_allowed(lambda: admin.get_queue("keys"))
     assert namespace.administration().get_queue_runtime_properties("keys").total_message_count == 0
-
-
-def main():
-    # The SDK mostly waits, so the checks run side by side.
-    with Namespace(sys.argv[1], audit_file=True) as namespace, ThreadPoolExecutor(len(ACTIONS) + 2) as pool:
-        namespace.administration().create_queue("foreign")
-        checks = [pool.submit(check_rules, namespace, user) for user in ACTIONS]
-        for check in [*checks, pool.submit(check_websocket, namespace), pool.submit(check_keys, namespace)]:
-            check.result()
-
-
-main()

@@ -1,11 +1,11 @@
-"""Bad input gets a clear error, takes bounded memory, and leaves others served: bad_input.py PHALANX"""
+"""Bad input gets a clear error, takes bounded memory, and leaves others served."""
 
 import http.client
 import socket
-import sys
 import time
 from contextlib import closing
 
+import pytest
 import raw_amqp as amqp
 from phalanx_harness import TIMEOUT_S, Cluster, peak_memory_mib, wait_until
 from raw_amqp import ACCEPTED, RawClient, attach, data, described, flow, frame, greeting, transfer
@@ -177,23 +177,39 @@ CHECKS = [
 ]
 
 
-def main():
-    with Gateway(sys.argv[1]) as gateway:
-        for queue in ["others", *(check.__name__ for check in CHECKS)]:
-            status, text = gateway.request("PUT", queue, queue_entry())
-            assert status == 201, text
+def create_queue(gateway, queue):
+    status, text = gateway.request("PUT", queue, queue_entry())
+    assert status == 201, text
+
+
+@pytest.fixture
+def gateway(phalanx):
+    """A node for each test, because the peak of its memory never falls."""
+    with Gateway(phalanx) as gateway:
+        create_queue(gateway, "others")
         gateway.assert_serves_others()
-        before_mib = peak_memory_mib(gateway.pid(1))
-        for check in CHECKS:
-            start = time.monotonic()
-            check(gateway, check.__name__)
-            gateway.assert_serves_others()
-            growth_mib = peak_memory_mib(gateway.pid(1)) - before_mib
-            print(f"{check.__name__}: {time.monotonic() - start:.1f} s, peak +{growth_mib} MiB")
-            assert growth_mib <= GROWTH_MIB_MAX
-        gauges = ["connections", "links", "send_bytes", "delivery_bytes"]
-        wait_until("the gateway holds nothing", lambda: not any(map(gateway.gauge, gauges)))
+        yield gateway
 
 
-if __name__ == "__main__":
-    main()
+def run(gateway, check):
+    """After the check, the node must still serve, and the gateway must let go of everything."""
+    create_queue(gateway, check.__name__)
+    check(gateway, check.__name__)
+    gateway.assert_serves_others()
+    gauges = ["connections", "links", "send_bytes", "delivery_bytes"]
+    wait_until("the gateway holds nothing", lambda: not any(map(gateway.gauge, gauges)))
+
+
+@pytest.mark.parametrize("check", CHECKS)
+def test_bad_input_does_no_harm(gateway, check):
+    run(gateway, check)
+
+
+@pytest.mark.release
+def test_all_bad_input_together_takes_bounded_memory(gateway):
+    before_mib = peak_memory_mib(gateway.pid(1))
+    for check in CHECKS:
+        run(gateway, check)
+        growth_mib = peak_memory_mib(gateway.pid(1)) - before_mib
+        print(f"{check.__name__}: peak +{growth_mib} MiB")
+        assert growth_mib <= GROWTH_MIB_MAX, check.__name__

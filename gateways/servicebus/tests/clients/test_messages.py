@@ -1,10 +1,9 @@
-"""What azure-servicebus sends comes back as it was, through every way to settle: messages.py PHALANX"""
+"""What azure-servicebus sends comes back as it was, through every way to settle."""
 
-import contextlib
 import datetime
-import sys
 import uuid
 
+import pytest
 from azure.servicebus import ServiceBusMessage, ServiceBusReceiveMode, ServiceBusSubQueue
 from azure.servicebus.exceptions import ServiceBusAuthorizationError
 from sdk import Namespace, receive
@@ -38,7 +37,27 @@ def assert_unchanged(message, delivery_count):
     assert message.raw_amqp_message.header.durable is None
 
 
-def settle_in_every_way(client, sender):
+@pytest.fixture(scope="module")
+def namespace(phalanx):
+    """Each test leaves the queue empty."""
+    with Namespace(phalanx) as namespace:
+        namespace.administration().create_queue("orders", max_message_size_in_kilobytes=4096)
+        yield namespace
+
+
+@pytest.fixture
+def client(namespace):
+    with namespace.client() as client:
+        yield client
+
+
+@pytest.fixture
+def sender(client):
+    with client.get_queue_sender("orders") as sender:
+        yield sender
+
+
+def test_a_message_is_unchanged_by_every_way_to_settle(client, sender):
     sender.send_messages(ServiceBusMessage("body", application_properties=dict(PROPERTIES), **FIELDS))
     with client.get_queue_receiver("orders") as receiver:
         for count, settle in enumerate([receiver.abandon_message, receiver.defer_message]):
@@ -56,7 +75,7 @@ def settle_in_every_way(client, sender):
         assert receiver.peek_messages(sequence_number=1) == []
 
 
-def send_many_and_large(client, sender):
+def test_a_large_batch_and_a_large_message_arrive_in_order(client, sender):
     bodies = [str(number) for number in range(1500)]
     sender.send_messages([ServiceBusMessage(body) for body in bodies])
     # The receiver says that it takes 1 MiB, and takes more.
@@ -67,21 +86,8 @@ def send_many_and_large(client, sender):
         assert [str(message) for message in receive(receiver, len(bodies))] == bodies
 
 
-def keep_names_from_strangers(namespace):
+def test_a_stranger_cannot_tell_which_queues_exist(namespace):
     with namespace.client(namespace.create_user("stranger", rules=[]), retry_total=0) as client:
         for name in ["orders", "missing"]:
-            with contextlib.suppress(ServiceBusAuthorizationError), client.get_queue_sender(name):
-                raise AssertionError(f"a stranger may send to {name}")
-
-
-def main():
-    with Namespace(sys.argv[1]) as namespace, namespace.client() as client:
-        namespace.administration().create_queue("orders", max_message_size_in_kilobytes=4096)
-        with client.get_queue_sender("orders") as sender:
-            settle_in_every_way(client, sender)
-            send_many_and_large(client, sender)
-        keep_names_from_strangers(namespace)
-
-
-if __name__ == "__main__":
-    main()
+            with pytest.raises(ServiceBusAuthorizationError), client.get_queue_sender(name):
+                pass

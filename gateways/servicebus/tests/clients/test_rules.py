@@ -1,16 +1,14 @@
-"""Rules through Microsoft's client, with SQLite as the judge of their SQL: rules.py PHALANX [SEED [RULES]]"""
+"""Rules through Microsoft's client, with SQLite as the judge of their SQL."""
 
 import random
 import sqlite3
-import sys
 from datetime import datetime, timedelta, timezone
 
+import pytest
 from azure.servicebus import ServiceBusMessage
 from azure.servicebus.management import CorrelationRuleFilter, SqlRuleAction, SqlRuleFilter
 from sdk import Namespace, receive
 
-SEED = int(sys.argv[2]) if len(sys.argv) > 2 else 1
-RULES = int(sys.argv[3]) if len(sys.argv) > 3 else 60
 MESSAGES = 16
 TEXTS = ["", "a", "A", "ab", "aéb", "a%", "b_a", "10", "9", "it's"]
 #: The fractions are exact both in binary and in decimal.
@@ -39,18 +37,18 @@ WORDS = {
     "not": ["", "NOT "],
     "column": list(COLUMNS),
 }
-chance = random.Random(SEED)
 
 
 class Generator:
-    def __init__(self, depth):
+    def __init__(self, chance, depth):
+        self.chance = chance
         self.depth = depth
 
     def __getitem__(self, word):
         forms = WORDS.get(word) or GRAMMAR[word][: None if self.depth > 0 else 1]
         inner = self.depth - 1 if word != "test" else 3
-        form = chance.choice(GRAMMAR[word] if word == "test" else forms)
-        return form.format_map(Generator(inner))
+        form = self.chance.choice(GRAMMAR[word] if word == "test" else forms)
+        return form.format_map(Generator(self.chance, inner))
 
 
 def subscribe(administration, topic, rules, **options):
@@ -61,7 +59,26 @@ def subscribe(administration, topic, rules, **options):
         administration.create_rule(topic, "ruled", name, filter=condition, action=action and SqlRuleAction(action))
 
 
-def sqlite_agrees(administration, client):
+@pytest.fixture(scope="module")
+def namespace(phalanx):
+    with Namespace(phalanx) as namespace:
+        yield namespace
+
+
+@pytest.fixture
+def administration(namespace):
+    return namespace.administration()
+
+
+@pytest.fixture
+def client(namespace):
+    with namespace.client() as client:
+        yield client
+
+
+def test_generated_rules_match_and_compute_as_in_sqlite(pytestconfig, administration, client):
+    options = pytestconfig.option
+    chance = random.Random(options.seed)
     database = sqlite3.connect(":memory:")
     database.executescript(f"PRAGMA case_sensitive_like = 1; CREATE TABLE sent ({', '.join(COLUMNS)})")
     messages = []
@@ -72,9 +89,9 @@ def sqlite_agrees(administration, client):
         messages.append(ServiceBusMessage(str(rowid), application_properties=properties))
     rules = {}
     expected = set()
-    for name in map(str, range(RULES)):
-        condition = Generator(3)["condition"]
-        value = Generator(3)["number"]
+    for name in map(str, range(options.rules)):
+        condition = Generator(chance, 3)["condition"]
+        value = Generator(chance, 3)["number"]
         rules[name] = (SqlRuleFilter(condition), f"SET result = {value}")
         for rowid, result in database.execute(f"SELECT rowid, {value} FROM sent WHERE {condition}"):
             expected.add((name, rowid, result, type(result)))
@@ -87,11 +104,10 @@ def sqlite_agrees(administration, client):
         result = properties[b"result"]
         found.add((properties[b"RuleName"].decode(), int(str(message)), result, type(result)))
     wrong = [(one, rules[one[0]][0].sql_expression, rules[one[0]][1]) for one in found ^ expected]
-    assert not wrong and count == len(expected) > 0, f"seed {SEED}: {wrong[:3]}"
-    print(f"SQLite agrees on {RULES} rules and {MESSAGES} messages, with {count} matches")
+    assert not wrong and count == len(expected) > 0, f"--seed {options.seed}: {wrong[:3]}"
 
 
-def an_action_chooses_the_session(administration, client):
+def test_plain_rules_share_a_message_and_an_action_moves_its_copy_to_a_session(administration, client):
     due = datetime(2030, 1, 2, tzinfo=timezone.utc)
     parameters = {"@due": due, "@grace": timedelta(hours=1)}
     action = "SET sys.SessionId = customer; SET sys.Label = sys.Label + '!'; SET sys.TimeToLive = '0:10:00'"
@@ -112,9 +128,3 @@ def an_action_chooses_the_session(administration, client):
     assert plain.subject == "order" and b"RuleName" not in plain.application_properties
     assert (moved.subject, moved.session_id, moved.time_to_live) == ("order!", "ann", timedelta(minutes=10))
     assert moved.message_id == plain.message_id
-    print("plain rules share a message, and an action moves its copy to another session")
-
-
-with Namespace(sys.argv[1]) as namespace, namespace.client() as connection:
-    sqlite_agrees(namespace.administration(), connection)
-    an_action_chooses_the_session(namespace.administration(), connection)

@@ -1,10 +1,8 @@
-"""Sessions and `$management` with azure-servicebus, and transactions with Qpid Proton: sessions.py PHALANX"""
+"""Sessions and `$management` with azure-servicebus, and transactions with Qpid Proton."""
 
-import sys
-import unittest
-from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 
+import pytest
 from azure.servicebus import NEXT_AVAILABLE_SESSION, ServiceBusMessage
 from azure.servicebus.exceptions import MessageNotFoundError, SessionCannotBeLockedError
 from phalanx_harness import TIMEOUT_S, Cluster
@@ -13,21 +11,31 @@ from proton.handlers import TransactionHandler
 from proton.utils import BlockingConnection
 from sdk import connect, plain_administration, receive
 
-raises = unittest.TestCase().assertRaises
+
+@pytest.fixture(scope="module")
+def node(phalanx):
+    with Cluster(phalanx, nodes=(1,), shards=2, gateway="servicebus") as node:
+        yield node
+
+
+@pytest.fixture
+def address(node):
+    return node.gateway_addresses[1]
 
 
 def texts(messages):
     return [str(message) for message in messages]
 
 
-def a_session_changes_hands_with_its_state_and_deferred_messages(address):
+def test_a_session_changes_hands_with_its_state_and_deferred_messages(address):
     plain_administration(address).create_queue("carts", requires_session=True)
     with connect(address, retry_total=0) as client:
         messages = [ServiceBusMessage(text, session_id="ann") for text in "abc"]
         with client.get_queue_sender("carts") as sender:
             sender.send_messages(messages)
         with client.get_queue_receiver("carts", session_id=NEXT_AVAILABLE_SESSION) as first:
-            with raises(SessionCannotBeLockedError), client.get_queue_receiver("carts", session_id="ann"):
+            rival = client.get_queue_receiver("carts", session_id="ann")
+            with pytest.raises(SessionCannotBeLockedError), rival:
                 pass
             deferred, _ = receive(first, 2)
             first.defer_message(deferred)
@@ -42,13 +50,13 @@ def a_session_changes_hands_with_its_state_and_deferred_messages(address):
         assert list(client.list_queue_sessions("carts")) == ["ann"]
 
 
-def a_scheduled_message_is_cancelled_once(address):
+def test_a_scheduled_message_is_cancelled_once(address):
     plain_administration(address).create_queue("reminders")
     tomorrow = datetime.now(timezone.utc) + timedelta(days=1)
     with connect(address, retry_total=0) as client, client.get_queue_sender("reminders") as sender:
         first, _ = sender.schedule_messages([ServiceBusMessage(text) for text in "ab"], tomorrow)
         sender.cancel_scheduled_messages(first)
-        with raises(MessageNotFoundError):
+        with pytest.raises(MessageNotFoundError):
             sender.cancel_scheduled_messages(first)
         with client.get_queue_receiver("reminders") as receiver:
             assert texts(receiver.peek_messages(9)) == ["b"]
@@ -67,7 +75,7 @@ class Outcome(TransactionHandler):
         self.word = "failed"
 
 
-def a_transaction_is_whole_or_absent(address):
+def test_a_transaction_is_whole_or_absent(address):
     for queue in ["input", "output"]:
         plain_administration(address).create_queue(queue, requires_session=queue == "output")
     connection = BlockingConnection(address, timeout=TIMEOUT_S, allowed_mechs="ANONYMOUS")
@@ -97,13 +105,3 @@ def a_transaction_is_whole_or_absent(address):
             assert not left.peek_messages()
         with client.get_queue_receiver("output", session_id="s") as results:
             assert [message.body for message in receive(results, 50)] == [b"committed"] * 50
-
-
-TESTS = [
-    a_session_changes_hands_with_its_state_and_deferred_messages,
-    a_scheduled_message_is_cancelled_once,
-    a_transaction_is_whole_or_absent,
-]
-with Cluster(sys.argv[1], nodes=(1,), shards=2, gateway="servicebus") as nodes, ThreadPoolExecutor() as pool:
-    list(pool.map(lambda test: test(nodes.gateway_addresses[1]), TESTS))
-print(f"{len(TESTS)} passed")

@@ -1,18 +1,17 @@
-"""Administers entities with azure-servicebus, and takes them through an export: administration.py PHALANX"""
+"""Administers entities with azure-servicebus, and takes them through an export."""
 
 import json
-import sys
 from datetime import timedelta
-from unittest import TestCase
 
+import pytest
 from azure.core.exceptions import ClientAuthenticationError, ResourceExistsError
 from azure.servicebus import ServiceBusMessage
 from azure.servicebus.management import AuthorizationRule, SqlRuleFilter
 from phalanx_harness import Login, wait_until
 from sdk import Namespace, receive
 
-raises = TestCase().assertRaises
 KEY = Login("till", "a key of this topic")
+RULES = [("allow", "receive,manage", "shop/orders"), ("allow", "observe", "events")]
 
 
 def create(admin):
@@ -22,8 +21,6 @@ def create(admin):
     admin.create_topic("Events", authorization_rules=[rule], auto_delete_on_idle=timedelta(days=1))
     admin.create_subscription("Events", "Billing", forward_to="sessions")
     admin.create_rule("Events", "Billing", "large", filter=SqlRuleFilter("amount > 100"))
-    with raises(ResourceExistsError):
-        admin.create_queue("shop/ORDERS")
 
 
 def describe(admin):
@@ -32,8 +29,17 @@ def describe(admin):
     return described, [rule.name for rule in admin.list_rules("events", "billing")]
 
 
-def check_export(namespace, admin):
-    before = describe(admin)
+@pytest.fixture
+def namespace(phalanx):
+    """A node for each test, because they prune and change the same entities."""
+    with Namespace(phalanx, shards=2) as namespace:
+        create(namespace.administration())
+        yield namespace
+
+
+def update_export_and_apply(namespace):
+    """Writes entities back as they were read, removes all, and creates them again from their export."""
+    admin = namespace.administration()
     admin.update_topic(admin.get_topic("Events"))
     admin.update_queue(admin.get_queue("sessions"))
     exported = namespace.ask("export")
@@ -43,15 +49,30 @@ def check_export(namespace, admin):
     namespace.ask("apply", "--prune", "--yes", "-f", "-", stdin=pruning)
     wait_until("all are pruned", lambda: "deadletter" not in json.dumps(namespace.ask("queue", "list")))
     namespace.ask("apply", "--prune", "--yes", "-f", "-", stdin=json.dumps(exported))
+
+
+def test_names_ignore_case(namespace):
+    with pytest.raises(ResourceExistsError):
+        namespace.administration().create_queue("shop/ORDERS")
+
+
+def test_a_new_rule_is_audited_with_its_user(namespace):
+    wait_until("it is audited", lambda: 'root" action="servicebus.PutRule' in namespace.log(1).read_text())
+
+
+def test_entities_are_the_same_after_an_update_an_export_and_an_apply(namespace):
+    admin = namespace.administration()
+    before = describe(admin)
+    update_export_and_apply(namespace)
     assert describe(admin) == before
-    print("ok: entities are the same after an update, and after export and apply")
 
 
-def check_rights(namespace):
+def test_a_message_follows_its_chain_and_a_rule_covers_its_dead_letters(namespace):
+    """After an update and an export, which must keep the topic's key and the forwarding."""
+    update_export_and_apply(namespace)
     with namespace.client(KEY) as client, client.get_topic_sender("events") as sender:
         sender.send_messages(ServiceBusMessage("no session"))
-    rules = [("allow", "receive,manage", "shop/orders"), ("allow", "observe", "events")]
-    key = namespace.create_user("ann", rules)
+    key = namespace.create_user("ann", RULES)
     with namespace.client(key) as client:
         with client.get_queue_receiver("Shop/Orders") as receiver:
             receiver.dead_letter_message(receive(receiver, 1)[0])
@@ -59,6 +80,10 @@ def check_rights(namespace):
             assert str(receive(receiver, 1)[0]) == "no session"
     admin = namespace.administration(key)
     assert admin.get_queue_runtime_properties("shop/orders").dead_letter_message_count == 1
+
+
+def test_a_rule_covers_its_entity_and_no_more(namespace):
+    admin = namespace.administration(namespace.create_user("ann", RULES))
     assert not admin.get_topic("events").authorization_rules
     [queue] = admin.list_queues()
     admin.update_queue(queue, max_delivery_count=2)
@@ -69,14 +94,5 @@ def check_rights(namespace):
         lambda: admin.delete_topic("events"),
         lambda: admin.get_queue("missing"),
     ]:
-        with raises(ClientAuthenticationError):
+        with pytest.raises(ClientAuthenticationError):
             refused()
-    print("ok: a message follows its chain, and a rule covers an entity with its dead letters and no more")
-
-
-with Namespace(sys.argv[1], shards=2) as cluster:
-    administration = cluster.administration()
-    create(administration)
-    wait_until("it is audited", lambda: 'root" action="servicebus.PutRule' in cluster.log(1).read_text())
-    check_export(cluster, administration)
-    check_rights(cluster)

@@ -1,4 +1,4 @@
-"""Kills the leader, then the gateway's node, under unmodified clients: failover.py PHALANX plain|tls
+"""Kills the leader, then the gateway's node, under unmodified clients, with and without TLS.
 
 Each program takes a connection string and its subscription. It sends rising numbers in a few sessions until
 the file `stop` exists, and has two receivers. With sessions, these keep the latest number as the state. It
@@ -7,10 +7,10 @@ prints `sent SESSION NUMBER`, `received SEQUENCE SESSION NUMBER HOLDER`, `comple
 """
 
 import contextlib
-import os
 import sys
 from pathlib import Path
 
+import pytest
 from azure.servicebus.management import CorrelationRuleFilter
 from phalanx_harness import NODES, Balancer, Cluster, Program, wait_until
 from sdk import ANY_KEY, Namespace, connection_string, plain_administration
@@ -22,16 +22,15 @@ TOPIC = "orders"
 STAGE_MESSAGES = 30
 #: What a killed gateway held is free after this time. Service Bus allows no less.
 LOCK_DURATION = "PT5S"
-PYTHON = [sys.executable, HERE / "with_python.py"]
-NODE = ["node", HERE / "with_node.js"]
-PROGRAMS = {"python": PYTHON, "python-sessions": PYTHON, "node": NODE, "node-sessions": NODE}
+SESSION_PROGRAMS = ["python-sessions", "node-sessions"]
+PROGRAMS = ["python", "node", *SESSION_PROGRAMS]
 
 
 def create(administration):
     administration.create_topic(TOPIC, requires_duplicate_detection=True)
     for name in PROGRAMS:
         administration.create_subscription(
-            TOPIC, name, lock_duration=LOCK_DURATION, requires_session=name.endswith("sessions")
+            TOPIC, name, lock_duration=LOCK_DURATION, requires_session=name in SESSION_PROGRAMS
         )
         administration.create_rule(TOPIC, name, "own", filter=CorrelationRuleFilter(label=name))
         administration.delete_rule(TOPIC, name, "$Default")
@@ -44,20 +43,63 @@ def wait_for_progress(programs):
         program.wait_for(kind, count + STAGE_MESSAGES)
 
 
-def check_each_is_stored_once(nodes, program):
+def wait_until_done(nodes, program):
     def is_empty():
         info = nodes.ask("queue", "info", f"{TOPIC}/{program.name}")
         return info["ready"] + info["leased"] == 0
 
     program.wait_for("stopped", 1)
     wait_until(f"{program.name} has completed everything", is_empty)
+
+
+@pytest.fixture(scope="module", params=["plain", "tls"])
+def nodes(request, phalanx):
+    tls = request.param == "tls"
+    nodes = Namespace(phalanx, nodes=NODES) if tls else Cluster(phalanx, shards=1, gateway="servicebus")
+    with nodes:
+        yield nodes
+
+
+@pytest.fixture(scope="module")
+def programs(nodejs, nodes):
+    """The programs by name, after both kills. They have stopped sending, and have completed everything."""
+    tls = isinstance(nodes, Namespace)
+    with contextlib.ExitStack() as stack:
+        create(nodes.administration() if tls else plain_administration(nodes.gateway_addresses[1]))
+        queue = f"{TOPIC}/python"
+        leader = nodes.leader(queue)
+        by_preference = sorted(nodes.nodes, key=lambda node: node == leader)
+        balancer = Balancer([nodes.gateway_ports[node] for node in by_preference])
+        text = connection_string(balancer.address, nodes.key if tls else ANY_KEY, tls)
+        trust = ["env", f"NODE_EXTRA_CA_CERTS={nodes.authority}"] if tls else []
+        python = [sys.executable, HERE / "with_python.py"]
+        node = [*trust, *nodejs, HERE / "with_node.js"]
+        programs = []
+        for name in PROGRAMS:
+            command = python if name.startswith("python") else node
+            programs.append(stack.enter_context(Program(name, [*command, text, name], nodes.directory)))
+        wait_for_progress(programs)
+        with nodes.killed(nodes.leader(queue)):
+            wait_for_progress(programs)
+        nodes.kill(by_preference[balancer.position])
+        wait_for_progress(programs)
+        (nodes.directory / "stop").touch()
+        for program in programs:
+            wait_until_done(nodes, program)
+        yield dict(zip(PROGRAMS, programs))
+
+
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_each_confirmed_message_is_stored_once(programs, name):
+    program = programs[name]
     received = program.events("received")
     stored = {sequence: (session, number) for sequence, session, number, _ in received}
-    assert sorted(stored.values()) == sorted(program.events("sent")), f"{program.name} got {stored}"
-    print(f"{program.name}: {len(stored)} sent, {len(received)} received")
+    assert sorted(stored.values()) == sorted(program.events("sent"))
 
 
-def check_completions_are_final(program):
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_a_completed_message_never_returns(programs, name):
+    program = programs[name]
     completed = set()
     for kind, *numbers in program.lines():
         if kind in ("received", "completed"):
@@ -66,7 +108,9 @@ def check_completions_are_final(program):
             completed.add(numbers[0])
 
 
-def check_sessions(program):
+@pytest.mark.parametrize("name", SESSION_PROGRAMS)
+def test_a_session_has_one_holder_its_order_and_its_state(programs, name):
+    program = programs[name]
     holders = {}
     states = {}
     latest = {}
@@ -85,35 +129,3 @@ def check_sessions(program):
             latest[session] = number
         else:
             states[session] = number
-
-
-def main():
-    phalanx, transport = sys.argv[1:]
-    tls = transport == "tls"
-    nodes = Namespace(phalanx, nodes=NODES) if tls else Cluster(phalanx, shards=1, gateway="servicebus")
-    with nodes, contextlib.ExitStack() as stack:
-        create(nodes.administration() if tls else plain_administration(nodes.gateway_addresses[1]))
-        queue = f"{TOPIC}/python"
-        leader = nodes.leader(queue)
-        by_preference = sorted(nodes.nodes, key=lambda node: node == leader)
-        balancer = Balancer([nodes.gateway_ports[node] for node in by_preference])
-        text = connection_string(balancer.address, nodes.key if tls else ANY_KEY, tls)
-        if tls:
-            os.environ["NODE_EXTRA_CA_CERTS"] = str(nodes.authority)
-        programs = []
-        for name, command in PROGRAMS.items():
-            programs.append(stack.enter_context(Program(name, [*command, text, name], nodes.directory)))
-        wait_for_progress(programs)
-        with nodes.killed(nodes.leader(queue)):
-            wait_for_progress(programs)
-        nodes.kill(by_preference[balancer.position])
-        wait_for_progress(programs)
-        (nodes.directory / "stop").touch()
-        for program in programs:
-            check_each_is_stored_once(nodes, program)
-            check_completions_are_final(program)
-            if program.name.endswith("sessions"):
-                check_sessions(program)
-
-
-main()
