@@ -1,4 +1,4 @@
-"""The program of failover.py for Qpid Proton: with_proton.py HOST:PORT NAME"""
+"""The program of test_failover.py for Qpid Proton: with_proton.py HOST:PORT NAME"""
 
 import itertools
 import sys

@@ -1,4 +1,4 @@
-// The program of failover.py for rhea, which has no transactions: with_rhea.js HOST:PORT NAME
+// The program of test_failover.py for rhea, which has no transactions: with_rhea.js HOST:PORT NAME
 const { on, once } = require("node:events");
 const { existsSync } = require("node:fs");
 const { setTimeout: sleep } = require("node:timers/promises");

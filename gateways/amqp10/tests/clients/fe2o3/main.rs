@@ -1,4 +1,4 @@
-//! The program of `failover.py` for fe2o3-amqp: `with-fe2o3 HOST:PORT NAME`
+//! The program of `test_failover.py` for fe2o3-amqp: `with-fe2o3 HOST:PORT NAME`
 
 use std::error::Error;
 use std::path::Path;

@@ -1,4 +1,4 @@
-"""Kills the leader, then the gateway's node, under real clients: failover.py PHALANX FE2O3 [JMS_CLASS_PATH]
+"""Kills the leader, then the gateway's node, under real clients.
 
 Each program takes an address and a NAME, which is its client id. It has the durable subscription `numbers`
 to `NAME/#`. In each round it publishes the round's number, and forwards one number from the subscription to
@@ -11,7 +11,9 @@ import contextlib
 import sys
 from collections import Counter
 from pathlib import Path
+from typing import NamedTuple
 
+import pytest
 from phalanx_harness import Balancer, Cluster, Program
 from proton import Message
 from with_proton import CREDIT, Topic, connect, subscribe
@@ -22,14 +24,23 @@ STAGE_MESSAGES = 30
 #: Published right after the subscribers have lost their node. No round has these numbers.
 WHILE_AWAY = range(-10, 0)
 LAST = "last"
+CLIENTS = ["proton", "rhea", "fe2o3"]
+#: rhea has no transactions.
+TRANSACTIONAL = ["proton", "fe2o3"]
 
 
-def commands(fe2o3, class_path=None):
-    yield "proton", [sys.executable, HERE / "with_proton.py"]
-    yield "rhea", ["node", HERE / "with_rhea.js"]
-    yield "fe2o3", [Path(fe2o3).resolve()]
-    if class_path:
-        yield "jms", ["java", "-cp", class_path, HERE / "jms/Failover.java"]
+class Outcome(NamedTuple):
+    """A program that has ended, and what it has left in the cluster."""
+
+    program: Program
+    #: The numbers in its subscription.
+    waiting: list[int]
+    #: The rounds and numbers in its two queues.
+    left: list[tuple[int, int]]
+    right: list[tuple[int, int]]
+
+    def copies(self):
+        return Counter(self.waiting + [number for _, number in self.left])
 
 
 def wait_for_progress(programs):
@@ -56,25 +67,15 @@ def read_queue(connection, queue):
     return list(read_to_last(connection.create_receiver(queue, CREDIT)))
 
 
-def check(address, program):
+def read_outcome(address, program):
+    program.wait_for_success()
     name = program.name
     publish(address, name, [LAST])
     with connect(address, name) as connection:
         waiting = [number for (number,) in read_to_last(subscribe(connection, name))]
         left = read_queue(connection, f"{name}-left")
         right = read_queue(connection, f"{name}-right")
-    for queue in (left, right):
-        assert queue == sorted(set(queue)), f"{name}: repeated or out of order: {queue}"
-        lost = set(program.events("forwarded")) - set(queue)
-        assert not lost, f"{name}: confirmed and lost: {lost}"
-    copies = Counter(waiting + [number for _, number in left])
-    missed = {*program.numbers("published"), *WHILE_AWAY} - set(copies)
-    assert not missed, f"{name}: the subscription has missed {missed}"
-    if aborted := set(program.events("aborted")):
-        assert left == right, f"{name}: half of a transaction: {set(left) ^ set(right)}"
-        assert aborted.isdisjoint(left), f"{name}: rolled back and stored: {aborted & set(left)}"
-        assert max(copies.values()) == 1, f"{name}: forwarded and not consumed: {copies.most_common(5)}"
-    print(f"{name}: {len(copies)} published, {len(left)} forwarded, {len(aborted)} rolled back")
+    return Outcome(program, waiting, left, right)
 
 
 def print_failures(program):
@@ -83,16 +84,29 @@ def print_failures(program):
         print(f"{program.name}: {count} x {reason}")
 
 
-def main():
+@pytest.fixture(scope="module")
+def nodes(phalanx):
+    with Cluster(phalanx, shards=1, gateway="amqp10") as nodes:
+        yield nodes
+
+
+@pytest.fixture(scope="module")
+def outcomes(nodejs, fe2o3, nodes):
+    """Runs all programs through both kills. Yields their outcomes by name."""
+    commands = {
+        "proton": [sys.executable, HERE / "with_proton.py"],
+        "rhea": [*nodejs, HERE / "with_rhea.js"],
+        "fe2o3": [fe2o3],
+    }
     # With one shard, everything has the leader of this queue.
     queue = "proton-left"
-    with Cluster(sys.argv[1], shards=1, gateway="amqp10") as nodes, contextlib.ExitStack() as stack:
+    with contextlib.ExitStack() as stack:
         nodes.ask("queue", "create", queue)
         leader = nodes.leader(queue)
         by_preference = sorted(nodes.nodes, key=lambda node: node == leader)
         balancer = Balancer([nodes.gateway_ports[node] for node in by_preference])
         programs = []
-        for name, command in commands(*sys.argv[2:]):
+        for name, command in commands.items():
             program = stack.enter_context(Program(name, [*command, balancer.address, name], nodes.directory))
             stack.callback(print_failures, program)
             programs.append(program)
@@ -104,9 +118,33 @@ def main():
             publish(balancer.address, program.name, WHILE_AWAY)
         wait_for_progress(programs)
         (nodes.directory / "stop").touch()
-        for program in programs:
-            program.wait_for_success()
-            check(balancer.address, program)
+        yield {program.name: read_outcome(balancer.address, program) for program in programs}
 
 
-main()
+@pytest.mark.parametrize("name", CLIENTS)
+def test_forwarded_messages_are_stored_once_and_in_order(outcomes, name):
+    program, _, left, right = outcomes[name]
+    for queue in (left, right):
+        assert queue == sorted(set(queue))
+        assert set(program.events("forwarded")) <= set(queue)
+
+
+@pytest.mark.parametrize("name", CLIENTS)
+def test_a_durable_subscription_misses_nothing(outcomes, name):
+    outcome = outcomes[name]
+    assert {*outcome.program.numbers("published"), *WHILE_AWAY} <= set(outcome.copies())
+
+
+@pytest.mark.parametrize("name", TRANSACTIONAL)
+def test_a_transaction_is_whole_or_absent(outcomes, name):
+    outcome = outcomes[name]
+    assert outcome.left == outcome.right
+    copies = outcome.copies()
+    assert max(copies.values()) == 1, f"forwarded and not consumed: {copies.most_common(5)}"
+
+
+@pytest.mark.parametrize("name", TRANSACTIONAL)
+def test_a_rolled_back_transaction_stores_nothing(outcomes, name):
+    program, _, left, _ = outcomes[name]
+    aborted = set(program.events("aborted"))
+    assert aborted and aborted.isdisjoint(left)

@@ -1,13 +1,13 @@
-"""Times replies by correlation id beside a backlog: replies_in_backlog.py PHALANX [REQUESTS BACKLOG]
+"""Times replies by correlation id beside a backlog.
 
 Each reply is taken by a new link with a selector, on three nodes. The time beside the backlog includes
-building the index. The defaults take too long for CI.
+building the index. `--requests` and `--backlog` set the sizes.
 """
 
 import json
-import sys
 import time
 
+import pytest
 from phalanx_harness import TIMEOUT_S, Cluster
 from proton import Message
 from proton.handlers import MessagingHandler
@@ -97,14 +97,9 @@ def measure(phalanx, count, backlog):
     return seconds
 
 
-def main():
-    phalanx, *counts = sys.argv[1:]
-    count, backlog = map(int, counts or [10_000, 1_000_000])
-    alone_s = measure(phalanx, count, 0)
-    ratio = measure(phalanx, count, backlog) / alone_s
-    print(f"{ratio:.2f} times as long, at most {RATIO_MAX}")
-    sys.exit(ratio > RATIO_MAX)
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.slow
+@pytest.mark.release
+def test_a_backlog_hardly_slows_replies_by_correlation_id(phalanx, pytestconfig):
+    options = pytestconfig.option
+    alone_s = measure(phalanx, options.requests, 0)
+    assert measure(phalanx, options.requests, options.backlog) / alone_s <= RATIO_MAX

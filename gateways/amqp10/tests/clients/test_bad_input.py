@@ -1,8 +1,8 @@
-"""Bad selectors, addresses and frames get a clear error for little work: bad_input.py PHALANX"""
+"""Bad selectors, addresses and frames get a clear error for little work."""
 
 import socket
-import sys
 
+import pytest
 import raw_amqp as amqp
 from phalanx_harness import Cluster, cpu_seconds, wait_until
 from proton import Message
@@ -52,7 +52,7 @@ def a_bad_selector_is_refused_with_its_reason(_, connection, queue):
             assert error.name == "amqp:invalid-field" and reason in error.description, (name, error)
 
 
-def the_longest_selectors_take_little_work(_, connection, queue):
+def the_longest_selectors_work(_, connection, queue):
     sender = connection.create_sender(queue)
     sender.send(Message("other", properties={"text": "a" * 2000, "n": 0}))
     for selector in [f"text LIKE '{'%a' * 20}%b'", "n = 2 OR " * 1500 + "n = 1", "n + " * 4000 + "0 = 4000"]:
@@ -105,7 +105,7 @@ def assert_serves(connection, empty_queue):
 
 CHECKS = [
     a_bad_selector_is_refused_with_its_reason,
-    the_longest_selectors_take_little_work,
+    the_longest_selectors_work,
     a_bad_address_is_refused,
     frames_cut_at_every_byte_store_nothing,
     a_bad_frame_closes_its_connection,
@@ -113,19 +113,31 @@ CHECKS = [
 ]
 
 
-def main():
-    with Cluster(sys.argv[1], nodes=(1,), shards=1, gateway="amqp10") as node:
-        for check in CHECKS:
-            before_s = cpu_seconds(node.pids())
-            with connect(node.gateway_addresses[1], "client") as connection:
-                check(node.gateway_ports[1], connection, check.__name__)
-                assert_serves(connection, f"after-{check.__name__}")
-            used_s = cpu_seconds(node.pids()) - before_s
-            print(f"{check.__name__}: {used_s:.2f} CPU s")
-            assert used_s <= CPU_S_MAX
-        names = ["connections", "links", "send_bytes", "delivery_bytes"]
-        gauges = [f"phalanx_amqp10_{name}" for name in names]
-        wait_until("the gateway holds nothing", lambda: not any(map(node.metric_sum, gauges)))
+@pytest.fixture(scope="module")
+def node(phalanx):
+    with Cluster(phalanx, nodes=(1,), shards=1, gateway="amqp10") as node:
+        yield node
 
 
-main()
+def run(node, check, queue):
+    """After the check, the node must still serve, and the gateway must let go of everything."""
+    with connect(node.gateway_addresses[1], "client") as connection:
+        check(node.gateway_ports[1], connection, queue)
+        assert_serves(connection, f"after-{queue}")
+    gauges = [f"phalanx_amqp10_{name}" for name in ["connections", "links", "send_bytes", "delivery_bytes"]]
+    wait_until("the gateway holds nothing", lambda: not any(map(node.metric_sum, gauges)))
+
+
+@pytest.mark.parametrize("check", CHECKS)
+def test_bad_input_does_no_harm(node, check):
+    run(node, check, check.__name__)
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("check", CHECKS)
+def test_bad_input_takes_little_processor_time(node, check):
+    before_s = cpu_seconds(node.pids())
+    run(node, check, f"timed-{check.__name__}")
+    used_s = cpu_seconds(node.pids()) - before_s
+    print(f"{used_s:.2f} CPU s")
+    assert used_s <= CPU_S_MAX

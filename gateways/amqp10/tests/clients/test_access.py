@@ -1,8 +1,8 @@
-"""The access rule for each operation, client ids over three nodes, and the shared port: access.py PHALANX"""
+"""The access rule for each operation, client ids over three nodes, and the shared port."""
 
-import sys
 from contextlib import closing
 
+import pytest
 from azure.servicebus import ServiceBusClient, ServiceBusMessage
 from phalanx_harness import TIMEOUT_S, Login, SecuredCluster
 from proton import Delivery, Message, ProtonException
@@ -57,8 +57,31 @@ def commit_send(connection):
     transactions.wait_for_success()
 
 
-def check_rules(cluster, user):
-    key = cluster.create_user(user, [("allow", user, names) for names in ["jobs", "topic:news/*", "amqp.temp"]])
+@pytest.fixture(scope="module")
+def cluster(phalanx):
+    options = {"gateway": "amqp10", "gateway_config": "takeover = true", "shards": 1, "audit_file": True}
+    with SharedPortCluster(phalanx, **options) as cluster:
+        for queue in ["jobs", "foreign"]:
+            cluster.ask("queue", "create", queue)
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def ann(cluster):
+    return cluster.create_user("ann")
+
+
+@pytest.fixture(scope="module")
+def bob(cluster):
+    return cluster.create_user("bob")
+
+
+@pytest.mark.parametrize("user", ACTIONS)
+def test_each_operation_needs_its_permission(cluster, user):
+    # For the users who may receive or browse, and cannot send.
+    cluster.ask("send", "jobs", "waiting")
+    rules = [("allow", user, names) for names in ["jobs", "topic:news/*", "amqp.temp"]]
+    key = cluster.create_user(user, rules)
     with closing(cluster.connect(key)) as connection:
         sender, receiver = connection.create_sender, connection.create_receiver
         for allowed, operation in [
@@ -81,7 +104,7 @@ def check_rules(cluster, user):
             assert not error if user == allowed else UNAUTHORIZED in error, (user, operation.__code__, error)
 
 
-def check_client_ids(cluster, ann, bob):
+def test_a_client_id_is_taken_over_only_by_its_user_and_keeps_its_subscription(cluster, ann, bob):
     subscription = {"address": "orders", "name": "kept", "options": [Topic(), DurableSubscription()]}
     first = cluster.connect(ann, 1, "billing")
     subscriber = first.create_receiver(**subscription)
@@ -96,39 +119,34 @@ def check_client_ids(cluster, ann, bob):
     assert "amqp:link:stolen" in reason_for_end(first)
 
 
-def check_shared_port(cluster, key):
+def test_proton_and_service_bus_are_told_apart_on_a_shared_port(cluster, ann):
     endpoint = f"Endpoint=sb://{cluster.gateway_addresses[1]};UseDevelopmentEmulator=true"
-    text = f"{endpoint};SharedAccessKeyName={key.name};SharedAccessKey={key.secret}"
-    with closing(cluster.connect(key)) as proton, ServiceBusClient.from_connection_string(text) as bus:
+    text = f"{endpoint};SharedAccessKeyName={ann.name};SharedAccessKey={ann.secret}"
+    with closing(cluster.connect(ann)) as proton, ServiceBusClient.from_connection_string(text) as bus:
         bus.get_queue_sender("foreign").send_messages(ServiceBusMessage("", subject="by bus"))
         assert proton.create_receiver("foreign").receive().subject == "by bus"
     assert cluster.metric(1, "phalanx_servicebus_sent_total") == 1
     assert cluster.metric(1, "phalanx_servicebus_delivered_total") == 0
+
+
+def test_an_anonymous_client_reaches_only_the_token_service(cluster):
     with closing(cluster.connect(None)) as anonymous:
         anonymous.create_sender("$cbs")
     assert UNAUTHORIZED in error_of(lambda: cluster.connect(None).create_sender("jobs"))
 
 
-def check_logins(cluster, ann, bob):
+@pytest.mark.usefixtures("ann")
+def test_a_wrong_password_is_refused_and_audited(cluster):
     assert UNAUTHORIZED in error_of(lambda: cluster.connect(Login("ann", "guess")))
     assert cluster.has_failed_login("user:ann")
-    assert UNAUTHORIZED in error_of(lambda: cluster.connect(bob, virtual_host="vhost:other").wait(lambda: False))
-    connection = cluster.connect(ann, 2)
-    cluster.ask("access", "revoke-keys", "user:ann")
+
+
+def test_a_foreign_virtual_host_is_refused(cluster, bob):
+    error = error_of(lambda: cluster.connect(bob, virtual_host="vhost:other").wait(lambda: False))
+    assert UNAUTHORIZED in error
+
+
+def test_a_revoked_key_ends_its_connection(cluster):
+    connection = cluster.connect(cluster.create_user("eve"), 2)
+    cluster.ask("access", "revoke-keys", "user:eve")
     assert UNAUTHORIZED in reason_for_end(connection)
-
-
-def main():
-    options = {"gateway": "amqp10", "gateway_config": "takeover = true", "shards": 1, "audit_file": True}
-    with SharedPortCluster(sys.argv[1], **options) as cluster:
-        for queue in ["jobs", "foreign"]:
-            cluster.ask("queue", "create", queue)
-        for user in ACTIONS:
-            check_rules(cluster, user)
-        ann, bob = map(cluster.create_user, ["ann", "bob"])
-        check_client_ids(cluster, ann, bob)
-        check_shared_port(cluster, ann)
-        check_logins(cluster, ann, bob)
-
-
-main()
