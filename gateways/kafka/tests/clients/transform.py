@@ -1,11 +1,18 @@
-"""Copies `input` to `output` with transactions of confluent-kafka until it is killed, for failover.py."""
+"""Copies `input` to `output` in transactions of confluent-kafka until it is killed, for test_failover.py."""
 
 import itertools
 import sys
 import time
 
 from brokers import QUIET
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer
+
+#: The protocol lets a client retry after these, but librdkafka's `committed` does not mark them as retriable.
+COORDINATOR_MOVES = [
+    KafkaError.NOT_COORDINATOR,
+    KafkaError.COORDINATOR_NOT_AVAILABLE,
+    KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
+]
 
 config = {"bootstrap.servers": sys.argv[1], **QUIET}
 producer = Producer({**config, "transactional.id": "worker", "compression.type": "lz4"})
@@ -18,13 +25,13 @@ def repeat(call, *arguments):
         try:
             return call(*arguments)
         except KafkaException as error:
-            if not error.args[0].retriable():
+            if not error.args[0].retriable() and error.args[0].code() not in COORDINATOR_MOVES:
                 raise
 
 
 def abort():
     repeat(producer.abort_transaction)
-    for position in consumer.committed(consumer.assignment()):
+    for position in repeat(consumer.committed, consumer.assignment()):
         position.offset = position.offset if position.offset >= 0 else OFFSET_BEGINNING
         consumer.seek(position)
 
