@@ -7,7 +7,6 @@ from phalanx_harness import NODES, TIMEOUT_S, Cluster, free_ports
 
 #: Keeps librdkafka from logging each lost connection.
 QUIET = {"log_level": 2}
-JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dslf4j.internal.verbosity=ERROR"]
 
 
 class Brokers(Cluster):

@@ -1,4 +1,4 @@
-"""confluent-kafka, for failover.py. Its classic groups are in transform.py."""
+"""confluent-kafka, for test_failover.py. Its classic groups are in transform.py."""
 
 import os
 import sys

@@ -1,4 +1,4 @@
-"""kafka-python, for failover.py."""
+"""kafka-python, for test_failover.py."""
 
 import os
 import sys

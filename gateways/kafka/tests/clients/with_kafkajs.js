@@ -1,4 +1,4 @@
-// kafkajs, for failover.py.
+// kafkajs, for test_failover.py.
 const fs = require("fs");
 const { setTimeout: sleep } = require("timers/promises");
 const { Kafka, Partitioners, logLevel } = require("kafkajs");

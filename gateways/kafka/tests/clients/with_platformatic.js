@@ -1,4 +1,4 @@
-// @platformatic/kafka, for features.py. It has only new versions of calls, and tells topics apart by their ids.
+// @platformatic/kafka, for test_features.py. It has only new versions of calls, and knows topics by id.
 const assert = require("assert");
 
 async function main(servers) {

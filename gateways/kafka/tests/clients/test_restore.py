@@ -1,10 +1,6 @@
-#!/usr/bin/env python3
-"""Records and committed offsets outlast `apply --prune` and a restore into three running nodes: `restore.py BINARY`."""
+"""Records and committed offsets outlast `apply --prune`, and a restore into three running nodes."""
 
-import sys
-import tempfile
-from pathlib import Path
-
+import pytest
 from brokers import Brokers
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
@@ -52,28 +48,30 @@ def has_journal(nodes: Brokers) -> bool:
     return bool(nodes.ask("topic", "list", "--internal"))
 
 
-def run(binary: str, directory: Path) -> None:
-    backup, declared = str(directory / "backup.phx"), directory / "declared.toml"
-    with Brokers(binary, shards=3) as old:
-        old.create("clicks", partitions=PARTITIONS)
-        produce(old, range(RECORDS))
-        consumer = Consumer({**old.config, "group.id": "g"})
-        consumer.commit(offsets=positions(COMMITTED), asynchronous=False)
-        consumer.close()
+@pytest.fixture(scope="module")
+def pruned(phalanx):
+    """A cluster with records and committed offsets, after a file that names neither was applied."""
+    with Brokers(phalanx, shards=3) as nodes:
+        nodes.create("clicks", partitions=PARTITIONS)
+        produce(nodes, range(RECORDS))
+        with Consumer({**nodes.config, "group.id": "g"}) as consumer:
+            consumer.commit(offsets=positions(COMMITTED), asynchronous=False)
+        declared = nodes.directory / "declared.toml"
         declared.write_text("[[queue]]\nname = 'mine'\n")
-        old.ask("apply", "--file", str(declared), "--prune", "--yes")
-        check_group_resumes(old, RECORDS)
-        print("pruning has left the partitions and the offsets")
-        old.ask("backup", "create", backup)
-    with Brokers(binary, shards=2) as new:
+        nodes.ask("apply", "--file", declared, "--prune", "--yes")
+        yield nodes
+
+
+def test_pruning_leaves_partitions_and_offsets(pruned):
+    check_group_resumes(pruned, RECORDS)
+
+
+def test_a_restore_brings_back_partitions_and_offsets(phalanx, pruned):
+    backup = pruned.directory / "backup.phx"
+    pruned.ask("backup", "create", backup)
+    with Brokers(phalanx, shards=2) as new:
         wait_until("the new cluster has a journal of its own", lambda: has_journal(new))
         new.ask("backup", "restore", backup)
         produce(new, range(RECORDS, RECORDS + 1))
         check_group_resumes(new, RECORDS + 1)
-        wait_until("all gateways are brokers", lambda: len(AdminClient(new.config).list_topics().brokers) == 3)
-        print("the restore has brought back the partitions and the offsets")
-
-
-if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as temporary:
-        run(sys.argv[1], Path(temporary))
+        wait_until("all nodes are brokers", lambda: len(AdminClient(new.config).list_topics().brokers) == 3)

@@ -1,17 +1,16 @@
-#!/usr/bin/env python3
-"""One node after another gets the external listener, and groups of both networks work: `rolling.py BINARY [OLD]`.
+"""One node after another gets the external listener, and groups of both networks work."""
 
-With the binary of an earlier release, the nodes begin with that, and what needs feature level 9 must wait for it.
-"""
+import contextlib
+import os
 
-import sys
-from pathlib import Path
-
+import pytest
 from brokers import Brokers
-from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
+from calls import error_of, only, produce
+from confluent_kafka import Consumer, KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
-from features import only, produce, refusal
 from phalanx_harness import NODES, TIMEOUT_S, wait_until
+
+pytestmark = pytest.mark.slow
 
 #: Its time is older than the topic `timed` allows.
 OLD_RECORD = {"value": "old", "timestamp": 1000}
@@ -37,7 +36,6 @@ def roll(nodes, binary, external_ports):
             nodes.external_ports[node] = external_ports[node]
         use_group(nodes, external_ports[node])
         use_group(nodes, nodes.gateway_ports[coordinator])
-    print("ok: groups work through each listener at each step")
 
 
 def raise_level(nodes):
@@ -51,27 +49,33 @@ def raise_level(nodes):
         return produce(nodes.config, "timed", [OLD_RECORD])
 
     assert produce_old() == [0]
-    assert refusal(compact) == KafkaError.INVALID_CONFIG
+    assert error_of(compact) == KafkaError.INVALID_CONFIG
     nodes.ask("cluster", "upgrade")
     wait_until("compaction can be added", lambda: error_of(compact) is None)
     wait_until("old records are refused", lambda: error_of(produce_old) == KafkaError.INVALID_TIMESTAMP)
     assert nodes.values("t") == ["v"] * 2 * len(NODES)
-    print("ok: limits for timestamps and a new policy hold from feature level 9")
 
 
-def error_of(call):
-    try:
-        call()
-    except KafkaException as error:
-        return error.args[0].code()
-    return None
+@contextlib.contextmanager
+def rolled(first_binary, binary):
+    """A cluster that began with `first_binary` and one listener, and now has `binary` and both."""
+    nodes = Brokers(first_binary)
+    external_ports, nodes.external_ports = nodes.external_ports, {}
+    with nodes:
+        roll(nodes, binary, external_ports)
+        yield nodes
 
 
-if __name__ == "__main__":
-    cluster = Brokers(sys.argv[-1])
-    ports = cluster.external_ports
-    cluster.external_ports = {}
-    with cluster:
-        roll(cluster, Path(sys.argv[1]).resolve(), ports)
-        if len(sys.argv) > 2:
-            raise_level(cluster)
+@pytest.mark.usefixtures("kcat")
+def test_groups_work_through_each_listener_at_each_step(phalanx):
+    with rolled(phalanx, phalanx) as nodes:
+        assert nodes.values("t") == ["v"] * 2 * len(NODES)
+
+
+@pytest.mark.upgrade
+@pytest.mark.usefixtures("kcat")
+def test_after_an_upgrade_limits_for_timestamps_and_a_new_policy_wait_for_feature_level_9(phalanx):
+    old = os.environ.get("OLD_PHALANX")
+    assert old, "OLD_PHALANX must name a binary at feature level 8, such as that of commit 80a86269"
+    with rolled(old, phalanx) as nodes:
+        raise_level(nodes)

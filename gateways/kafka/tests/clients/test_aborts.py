@@ -1,16 +1,14 @@
-#!/usr/bin/env python3
-"""librdkafka aborts with a batch on its way to a paused node, and then commits another: `aborts.py BINARY`.
+"""librdkafka aborts with a batch on its way to a paused node, and then commits another.
 
-It gives the new batch the numbers of the aborted one. This needs the client's timeouts, so it is not run in CI.
+It gives the new batch the numbers of the aborted one. The test has to wait for the client's timeouts.
 """
 
 import os
 import signal
-import sys
 
+import pytest
 from brokers import Brokers
 from confluent_kafka import KafkaException, Producer
-from failover import read_all
 from phalanx_harness import TIMEOUT_S, wait_until
 
 PRODUCED = "phalanx_kafka_produced_records_total"
@@ -18,7 +16,15 @@ PRODUCED = "phalanx_kafka_produced_records_total"
 TIMES = {"socket.timeout.ms": 1000, "retry.backoff.ms": 8000, "retry.backoff.max.ms": 8000}
 
 
-def run(nodes):
+@pytest.fixture
+def nodes(phalanx):
+    with Brokers(phalanx) as cluster:
+        yield cluster
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("kcat")
+def test_the_topic_has_only_the_committed_batch(nodes):
     nodes.create("t")
     errors = []
     producer = Producer({**nodes.config, **TIMES, "transactional.id": "x", "error_cb": errors.append})
@@ -41,14 +47,6 @@ def run(nodes):
             producer.commit_transaction(TIMEOUT_S)
             break
         except KafkaException as error:
-            print("refused:", error)
-            assert error.args[0].txn_requires_abort()
+            assert error.args[0].txn_requires_abort(), error
             producer.abort_transaction(TIMEOUT_S)
-    numbers = [number for number, _, _ in read_all(nodes, "t")]
-    assert numbers == [3], f"3 was committed, and the topic has {numbers}"
-    print("ok: the topic has what was committed")
-
-
-if __name__ == "__main__":
-    with Brokers(sys.argv[1]) as cluster:
-        run(cluster)
+    assert nodes.values("t") == ["3"]

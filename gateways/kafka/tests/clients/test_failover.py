@@ -1,17 +1,18 @@
-#!/usr/bin/env python3
-"""Real clients of Kafka use three real nodes while the leader of all partitions is killed: `failover.py BINARY`.
+"""Real clients of Kafka use three real nodes while the leader, and then the coordinator, is killed.
 
-Each client program gets the brokers, a topic and the path of a stop file. It produces 0, 1, 2, ... until that file
-exists, consumes them in a group, and prints `confirmed N` and `received N PARTITION OFFSET`. At the same time a
-transactional worker copies a topic, and is killed, too. Java's class path must have `kafka-clients`.
+Each client program gets the brokers, a topic and the path of a stop file. It produces 0, 1, 2, ... until that
+file exists, consumes them in a group, and prints `confirmed N` and `received N PARTITION OFFSET`. At the same
+time a transactional worker copies a topic, and is killed, too. The Java client has its own suite, in ../java.
 """
 
 import subprocess
 import sys
 from contextlib import ExitStack
 from pathlib import Path
+from typing import NamedTuple
 
-from brokers import JAVA, Brokers
+import pytest
+from brokers import Brokers
 from confluent_kafka import Consumer, Producer, TopicPartition
 from phalanx_harness import TIMEOUT_S, Program, wait_until
 
@@ -21,7 +22,6 @@ CLIENTS = {
     "confluent-kafka": [*PYTHON, "with_confluent_kafka.py"],
     "kafka-python": [*PYTHON, "with_kafka_python.py"],
     "kafkajs": ["node", "with_kafkajs.js"],
-    "java": [*JAVA, "WithJava.java"],
 }
 PARTITIONS = 3
 #: Records that each client must receive before a kill, and again after it.
@@ -38,7 +38,6 @@ def check_log(name, confirmed, received):
         records = [(number, offset) for number, where, offset in log if where == partition]
         assert records == sorted(records), f"{name} has partition {partition} out of order"
         assert [offset for _, offset in records] == list(range(len(records))), f"{name} has gaps in its offsets"
-    print(f"{name}: {len(confirmed)} confirmed, each once and in order; {len(received) - len(log)} read again")
 
 
 def read_all(nodes, topic):
@@ -73,7 +72,32 @@ def committed(nodes, group, topic):
     return sum(max(partition.offset, 0) for partition in offsets)
 
 
-def run(nodes, stack):
+class Outcome(NamedTuple):
+    #: The programs, by name. They have been told to stop.
+    clients: dict[str, Program]
+    #: The numbers that kcat and the worker were fed.
+    fed: range
+
+
+@pytest.fixture(scope="module")
+def nodes(phalanx):
+    with Brokers(phalanx) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def outcome(nodes, kcat, node_packages):
+    """All clients go through the same kills, and each test then judges one of them."""
+    with ExitStack() as stack:
+        try:
+            result = kill_nodes_under_load(nodes, stack)
+        except Exception:
+            nodes.show_logs()
+            raise
+        yield result
+
+
+def kill_nodes_under_load(nodes, stack):
     nodes.create(*CLIENTS, "kcat", "input", "output", partitions=PARTITIONS)
     stop = nodes.directory / "stop"
     clients = [
@@ -105,16 +129,22 @@ def run(nodes, stack):
         nodes.restart(node)
     stop.touch()
     feeder.finish()
-    for client in clients:
-        client.wait_for_success()
-        confirmed = client.numbers("confirmed")
-        check_log(client.name, confirmed, client.events("received"))
-        assert committed(nodes, client.name, client.name) == len(confirmed), f"{client.name} has not committed all"
-    check_log("kcat", range(feeder.count), read_all(nodes, "kcat"))
-    wait_until("the worker has copied all", lambda: committed(nodes, "worker", "input") == feeder.count)
-    check_log("transactions", range(feeder.count), read_all(nodes, "output"))
+    return Outcome({client.name: client for client in clients}, range(feeder.count))
 
 
-if __name__ == "__main__":
-    with Brokers(sys.argv[1]) as cluster, ExitStack() as programs:
-        run(cluster, programs)
+@pytest.mark.parametrize("name", CLIENTS)
+def test_each_confirmed_record_is_stored_once_in_order_and_committed(nodes, outcome, name):
+    client = outcome.clients[name]
+    client.wait_for_success()
+    confirmed = client.numbers("confirmed")
+    check_log(name, confirmed, client.events("received"))
+    assert committed(nodes, name, name) == len(confirmed)
+
+
+def test_each_line_of_kcat_is_stored_once_and_in_order(nodes, outcome):
+    check_log("kcat", outcome.fed, read_all(nodes, "kcat"))
+
+
+def test_transactions_copy_each_record_once_and_in_order(nodes, outcome):
+    wait_until("the worker has copied all", lambda: committed(nodes, "worker", "input") == len(outcome.fed))
+    check_log("transactions", outcome.fed, read_all(nodes, "output"))

@@ -1,14 +1,12 @@
-#!/usr/bin/env python3
-"""Bits flip in every kind of file of a leader and a follower while four consumers work: `damage.py BINARY`.
+"""Bits flip in every kind of file of a leader and a follower while four consumers work.
 
 One consumer is Kafka's; the others are `phalanx consume` of a plain queue, with auto-ack, and of a strict
-queue. Prints the time until three good copies exist again.
+queue. With `-s`, the test prints the time until three good copies exist again.
 """
 
 import contextlib
 import itertools
 import subprocess
-import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -87,10 +85,15 @@ def damage(nodes, node):
             flip_bit(file, offset)
 
 
-def fill(nodes, phalanx):
+def command_line(nodes):
+    return [nodes.binary, "--servers", ",".join(nodes.addresses)]
+
+
+def fill(nodes):
     for queue, (options, _) in QUEUES.items():
         nodes.ask("queue", "create", queue, "--max-deliveries", "1", *options)
-        subprocess.run([*phalanx, "send", queue, "--lines"], input=b"\n".join(bodies(queue)), check=True)
+        command = [*command_line(nodes), "send", queue, "--lines"]
+        subprocess.run(command, input=b"\n".join(bodies(queue)), check=True)
     nodes.create(TOPIC)
     producer = Producer({**nodes.config, "enable.idempotence": True, "batch.size": 8192})
     for body in bodies(TOPIC):
@@ -98,9 +101,9 @@ def fill(nodes, phalanx):
     assert producer.flush(TIMEOUT_S) == 0
 
 
-def consumed(phalanx, queue, stack):
+def consumed(nodes, queue, stack):
     """The bodies of a queue. The command waits while its pipe is full."""
-    command = [*phalanx, "consume", queue, "--output", "raw", *QUEUES[queue][1]]
+    command = [*command_line(nodes), "consume", queue, "--output", "raw", *QUEUES[queue][1]]
     process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
     stack.callback(process.kill)
     for line in process.stdout:
@@ -136,16 +139,15 @@ def check_copies_are_good(nodes):
         assert "damaged" not in log and "quarantined" not in log, f"node {node}: {log}"
 
 
-def run(binary):
-    with Brokers(binary, wal=WAL) as nodes, contextlib.ExitStack() as stack:
-        phalanx = [binary, "--servers", ",".join(nodes.addresses)]
-        fill(nodes, phalanx)
+def test_consumers_get_all_messages_and_the_copies_are_repaired(phalanx):
+    with Brokers(phalanx, wal=WAL) as nodes, contextlib.ExitStack() as stack:
+        fill(nodes)
         # A node that has followed so far has no bodies in memory.
         leader = nodes.leader("plain") % 3 + 1
         follower = leader % 3 + 1
         wait_until("all is stored", lambda: stored_places(nodes, leader, label(TOPIC, MESSAGES - 50)))
         nodes.ask("cluster", "transfer-leader", "1", str(leader))
-        streams = {queue: consumed(phalanx, queue, stack) for queue in QUEUES}
+        streams = {queue: consumed(nodes, queue, stack) for queue in QUEUES}
         streams[TOPIC] = fetched(nodes, stack)
         got = {name: list(itertools.islice(stream, TAKEN_BEFORE)) for name, stream in streams.items()}
 
@@ -169,7 +171,3 @@ def run(binary):
         check_copies_are_good(nodes)
         print(f"four consumers had all messages {consumed_s:.1f} s after the damage, and none is parked")
         print(f"three good copies after {repaired_s:.1f} s; found by each node: {found}")
-
-
-if __name__ == "__main__":
-    run(sys.argv[1])

@@ -1,13 +1,12 @@
-#!/usr/bin/env python3
-"""A group goes on without a rebalance while the coordinator's node is frozen, and after it: `pause.py BINARY`."""
+"""A group goes on without a rebalance while the coordinator's node is frozen, and after it."""
 
 import os
 import signal
-import sys
 
+import pytest
 from brokers import Brokers
+from calls import produce
 from confluent_kafka import Consumer, TopicPartition
-from features import produce
 from phalanx_harness import NODES, TIMEOUT_S, wait_until
 
 #: Longer than the test waits, so that none of the client's own timeouts can help it.
@@ -15,7 +14,14 @@ PATIENT = {"session.timeout.ms": 300_000, "socket.timeout.ms": 300_000}
 PARTITIONS = 6
 
 
-def run(nodes):
+@pytest.fixture
+def nodes(phalanx):
+    with Brokers(phalanx, shards=3) as cluster:
+        yield cluster
+
+
+@pytest.mark.slow
+def test_a_group_outlasts_a_frozen_coordinator_without_a_rebalance(nodes):
     def consume_one(value):
         produce(nodes.config, "t", [{"value": value, "partition": 0}])
         assert consumer.poll(TIMEOUT_S).value() == value
@@ -50,9 +56,3 @@ def run(nodes):
     consumer.close()
     assert len(assignments) == 1, "the group has rebalanced"
     assert takeover_count() == before, "the node has fenced its successor"
-    print("ok: a group outlasts a frozen coordinator")
-
-
-if __name__ == "__main__":
-    with Brokers(sys.argv[1], shards=3) as cluster:
-        run(cluster)

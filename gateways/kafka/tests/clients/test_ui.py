@@ -1,8 +1,6 @@
-#!/usr/bin/env python3
-"""The terminal UI kaskade shows topics, groups and lag of three real nodes: `ui.py BINARY`."""
+"""The terminal UI kaskade shows topics, groups and lag of three real nodes."""
 
 import asyncio
-import sys
 
 from brokers import Brokers
 from confluent_kafka import Consumer, Producer
@@ -24,8 +22,8 @@ async def shown_topics(config):
         return [dict(zip(titles, table.get_row(key), strict=True)) for key in table.rows]
 
 
-def main(binary):
-    with Brokers(binary) as nodes:
+def test_kaskade_shows_a_topic_with_its_groups_and_lag(phalanx):
+    with Brokers(phalanx) as nodes:
         nodes.create("orders", partitions=PARTITIONS)
         producer = Producer(nodes.config)
         for number in range(RECORDS):
@@ -52,8 +50,3 @@ def main(binary):
         assert {title: row[title].lstrip("\N{ALMOST EQUAL TO}") for title in expected} == {
             title: str(value) for title, value in expected.items()
         }, row
-        print("kaskade shows", row)
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])

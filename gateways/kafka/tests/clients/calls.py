@@ -1,0 +1,50 @@
+"""Calls of confluent-kafka that wait for their result."""
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from phalanx_harness import TIMEOUT_S
+
+
+def only(futures):
+    """The result of an `AdminClient` call about one thing."""
+    (future,) = futures.values()
+    return future.result()
+
+
+def error_of(call):
+    """The code of the error that `call` raises, or None."""
+    try:
+        call()
+    except KafkaException as error:
+        return error.args[0].code()
+    return None
+
+
+def produce(config, topic, records):
+    """`records` has the arguments of each `produce`. Returns their offsets."""
+    producer, outcomes = Producer(config), []
+
+    def note(error, sent):
+        outcomes.append(error or sent.offset())
+
+    for record in records:
+        producer.produce(topic, **record, on_delivery=note)
+    assert producer.flush(TIMEOUT_S) == 0
+    for outcome in outcomes:
+        if isinstance(outcome, KafkaError):
+            raise KafkaException(outcome)
+    return outcomes
+
+
+def consume(config, topic, count):
+    """The first records of partition 0."""
+    consumer = Consumer({"group.id": "reader", "enable.auto.commit": False, **config})
+    consumer.assign([TopicPartition(topic, 0, -2)])
+    records = consumer.consume(count, TIMEOUT_S)
+    consumer.close()
+    return records
+
+
+def sasl(mechanism, user, password):
+    """The settings for a login."""
+    names = ["security.protocol", "sasl.mechanism", "sasl.username", "sasl.password"]
+    return dict(zip(names, ["SASL_PLAINTEXT", mechanism, user, password]))

@@ -1,0 +1,220 @@
+"""Real clients of Kafka log in with each mechanism, and access rules hold for them."""
+
+import base64
+import json
+import subprocess
+import time
+
+import kafka
+import pytest
+from brokers import Brokers
+from calls import consume, error_of, only, produce, sasl
+from confluent_kafka import Consumer, KafkaError, Producer, TopicCollection, TopicPartition
+from confluent_kafka.admin import AclBinding, AclBindingFilter, AdminClient, NewTopic, OffsetSpec
+from phalanx_harness import PASSWORD, TIMEOUT_S, SecuredCluster, wait_until
+
+RULES = {
+    "writer": [("allow", "send", "orders~*")],
+    "reader": [
+        ("allow", "browse", "orders~*"),
+        ("allow", "receive", "~kafka.group.reader"),
+        ("allow", "observe", "~kafka.group.another"),
+    ],
+}
+TOPIC_DENIED = KafkaError.TOPIC_AUTHORIZATION_FAILED
+GROUP_DENIED = KafkaError.GROUP_AUTHORIZATION_FAILED
+
+
+class SecuredBrokers(Brokers, SecuredCluster):
+    """Brokers with access rules, which take the tokens of `sign`."""
+
+    def __init__(self, binary, **options):
+        super().__init__(binary, **options)
+        self._openssl("genpkey -algorithm ed25519 -out signer.pem")
+        self._openssl("pkey -in signer.pem -pubout -out keys.pem")
+        self._sections += f"token_keys = '{self.directory / 'keys.pem'}'\n"
+
+    def sign(self, subject, expiry):
+        def encode(data):
+            return base64.urlsafe_b64encode(data).decode().rstrip("=")
+
+        parts = [{"alg": "EdDSA"}, {"sub": subject, "aud": "phalanx", "exp": expiry}]
+        text = ".".join(encode(json.dumps(part).encode()) for part in parts)
+        (self.directory / "claims").write_text(text)
+        return f"{text}.{encode(self._openssl('pkeyutl -sign -rawin -inkey signer.pem -in claims'))}"
+
+    def _openssl(self, words):
+        return subprocess.check_output(["openssl", *words.split()], cwd=self.directory)
+
+
+@pytest.fixture(scope="module")
+def nodes(phalanx, openssl):
+    with SecuredBrokers(phalanx, keys="allow_anonymous = true") as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def keys(nodes):
+    """Creates the users, and has their access keys."""
+    return {user: nodes.create_user(user, rules) for user, rules in RULES.items()}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def admin(nodes):
+    """The administrator's client. It has created `orders` and `secret`."""
+    client = AdminClient(nodes.config | sasl("PLAIN", "administrator", PASSWORD))
+    for created in client.create_topics([NewTopic("orders", 1), NewTopic("secret", 1)]).values():
+        created.result()
+    return client
+
+
+@pytest.fixture
+def writer(nodes, keys):
+    return nodes.config | sasl("SCRAM-SHA-512", *keys["writer"])
+
+
+@pytest.fixture
+def reader(nodes, keys):
+    return nodes.config | sasl("PLAIN", "reader", PASSWORD)
+
+
+def end_of_orders(admin):
+    return only(admin.list_offsets({TopicPartition("orders", 0): OffsetSpec.latest()})).offset
+
+
+def error_of_produce(config, topic):
+    return error_of(lambda: produce(config, topic, [{"value": "no"}]))
+
+
+def list_with_kcat(nodes, login):
+    options = [word for name, value in login.items() for word in ["-X", f"{name}={value}"]]
+    command = ["kcat", "-b", nodes.servers, "-L", "-m", "2", *options]
+    return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S)
+
+
+@pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
+def test_a_key_logs_in(nodes, admin, keys, mechanism):
+    end = end_of_orders(admin)
+    assert produce(nodes.config | sasl(mechanism, *keys["writer"]), "orders", [{"value": mechanism}]) == [end]
+
+
+def test_kafka_python_logs_in_with_scram(nodes, admin, keys):
+    end = end_of_orders(admin)
+    with kafka.KafkaProducer(
+        bootstrap_servers=nodes.servers.split(","),
+        security_protocol="SASL_PLAINTEXT",
+        sasl_mechanism="SCRAM-SHA-256",
+        sasl_plain_username=keys["writer"].name,
+        sasl_plain_password=keys["writer"].secret,
+    ) as producer:
+        assert producer.send("orders", b"kafka-python").get(TIMEOUT_S).offset == end
+
+
+@pytest.mark.usefixtures("kcat")
+def test_a_user_sees_only_its_topics(nodes, keys):
+    listing = list_with_kcat(nodes, sasl("SCRAM-SHA-512", *keys["writer"])).stdout
+    assert '"orders"' in listing and "secret" not in listing, listing
+
+
+@pytest.mark.usefixtures("kcat")
+def test_a_wrong_secret_is_refused(nodes, keys):
+    login = sasl("SCRAM-SHA-512", keys["writer"].name, "guess")
+    assert "Authentication failed" in list_with_kcat(nodes, login).stderr
+
+
+def test_only_a_reader_consumes(nodes, writer, reader):
+    count = produce(writer, "orders", [{"value": "yes"}])[0] + 1
+    assert [record.error() for record in consume(reader, "orders", count)] == [None] * count
+    assert consume(writer, "orders", 1)[0].error().code() in (TOPIC_DENIED, GROUP_DENIED)
+
+
+def test_only_a_writer_of_the_topic_produces(nodes, writer, reader):
+    assert error_of_produce(reader, "orders") == TOPIC_DENIED
+    assert error_of_produce(writer, "secret") == TOPIC_DENIED
+
+
+def test_a_writer_does_not_manage_topics(nodes, writer):
+    own = AdminClient(writer)
+    assert error_of(lambda: only(own.create_topics([NewTopic("mine", 1)]))) == TOPIC_DENIED
+    assert error_of(lambda: only(own.delete_topics(["orders"]))) == TOPIC_DENIED
+    assert error_of(lambda: only(own.delete_records([TopicPartition("orders", 0, 1)]))) == TOPIC_DENIED
+
+
+def test_a_reader_commits_only_for_its_group(nodes, reader):
+    def commit(group):
+        with Consumer(reader | {"group.id": group}) as consumer:
+            consumer.commit(offsets=[TopicPartition("orders", 0, 1)], asynchronous=False)
+
+    commit("reader")
+    assert error_of(lambda: commit("another")) == GROUP_DENIED
+
+
+def test_a_transactional_id_needs_a_rule(nodes, writer):
+    producer = Producer(writer | {"transactional.id": "mine", "log_level": 0})
+    assert error_of(producer.init_transactions) == KafkaError.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+
+
+def test_oauthbearer_goes_on_with_one_token_after_another(nodes):
+    nodes.ask("access", "allow", "token:shop", "send", "orders~*")
+    expiries, outcomes = [], []
+
+    def next_token(_):
+        expiries.append(int(time.time()) + 3)
+        return nodes.sign("shop", expiries[-1]), expiries[-1]
+
+    login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", "oauth_cb": next_token}
+    producer = Producer(nodes.config | login)
+
+    def send():
+        is_late = time.time() > expiries[0]
+        producer.produce("orders", b"signed", on_delivery=lambda error, _: outcomes.append(error))
+        assert producer.flush(TIMEOUT_S) == 0
+        return is_late
+
+    wait_until("a record is sent after the first token has expired", send)
+    assert set(outcomes) == {None}, outcomes
+
+
+def test_acls_allow_and_deny_and_read_back_as_they_were_written(nodes, admin, reader):
+    own = AdminClient(reader)
+    allow = AclBinding("topic", "sec", "prefixed", "User:reader", "*", "all", "allow")
+    deny = AclBinding("topic", "secret", "literal", "User:reader", "*", "write", "deny")
+    assert error_of(lambda: only(own.create_acls([allow]))) == KafkaError.CLUSTER_AUTHORIZATION_FAILED
+    for acl in [allow, deny, deny]:
+        only(admin.create_acls([acl]))
+    of_secret = AclBindingFilter("topic", "secret", "match", None, None, "any", "any")
+    assert sorted(admin.describe_acls(of_secret).result()) == [allow, deny]
+    assert error_of_produce(reader, "secret") == TOPIC_DENIED
+    denials = AclBindingFilter("any", None, "any", None, None, "any", "deny")
+    assert only(admin.delete_acls([denials])) == [deny]
+    assert produce(reader, "secret", [{"value": "yes"}]) == [0]
+    assert only(admin.delete_acls([of_secret])) == [allow]
+    assert list(own.list_topics(timeout=TIMEOUT_S).topics) == ["orders"]
+
+
+def test_a_topic_is_described_with_the_operations_that_are_allowed(nodes, reader):
+    own = AdminClient(reader)
+    orders = only(own.describe_topics(TopicCollection(["orders"]), include_authorized_operations=True))
+    assert {one.name for one in orders.authorized_operations} == {"READ", "DESCRIBE", "DESCRIBE_CONFIGS"}
+
+
+def test_an_acl_for_one_host_is_refused(nodes, admin):
+    one_host = AclBinding("topic", "secret", "literal", "User:reader", "127.0.0.1", "read", "allow")
+    assert error_of(lambda: only(admin.create_acls([one_host]))) == KafkaError.INVALID_REQUEST
+
+
+def test_acls_can_name_the_anonymous_user_and_all_users(nodes, admin, reader):
+    def create_acl(principal, operation, permission):
+        acl = AclBinding("topic", "open", "literal", principal, "*", operation, permission)
+        only(admin.create_acls([acl]))
+
+    only(admin.create_topics([NewTopic("open", 1)]))
+    assert error_of_produce(nodes.config, "open") == TOPIC_DENIED
+    create_acl("User:ANONYMOUS", "write", "allow")
+    assert produce(nodes.config, "open", [{"value": "anonymous"}]) == [0]
+    assert error_of_produce(reader, "open") == TOPIC_DENIED
+    create_acl("User:*", "write", "allow")
+    assert produce(reader, "open", [{"value": "everybody"}]) == [1]
+    create_acl("User:*", "all", "deny")
+    assert error_of_produce(nodes.config, "open") == TOPIC_DENIED
+    assert error_of_produce(reader, "open") == TOPIC_DENIED
