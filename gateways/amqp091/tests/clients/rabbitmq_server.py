@@ -2,8 +2,6 @@
 
 import base64
 import json
-import subprocess
-import sys
 import tempfile
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
@@ -12,7 +10,7 @@ from pathlib import Path
 
 import pika
 from phalanx_harness import free_ports, install, wait_until
-from phalanx_harness.rabbitmq import PACKAGE, rabbitmq_node
+from phalanx_harness.rabbitmq import rabbitmq_node
 
 PLUGINS = ["rabbitmq_management", "rabbitmq_prometheus"]
 #: One scheduler that sleeps when it has no work, instead of spinning.
@@ -58,11 +56,7 @@ class Broker:
 @contextmanager
 def rabbitmq():
     """Installs and starts the node, and yields it as a `Broker`."""
-    try:
-        prefix = install.conda(PACKAGE)
-    except (OSError, subprocess.CalledProcessError) as error:
-        print(f"cannot install {PACKAGE}: {error}", file=sys.stderr)
-        sys.exit(2)
+    prefix = install.original("rabbitmq")
     port, api_port, metrics_port, peer_port, mapper_port = free_ports(5)
     settings = [
         "management.tcp.ip = 127.0.0.1",

@@ -70,4 +70,3 @@ def compare_metrics(original, ours):
         for channel in channels:
             channel.queue_delete("polled")
             channel.queue_delete("counted")
-    print("ok: the metrics have the names and values of RabbitMQ's")

@@ -215,13 +215,10 @@ def differences(label, theirs, ours):
         yield f"{label}: RabbitMQ {theirs}, Phalanx {ours}"
 
 
-def compare_amqp10(original, *ours):
+def compare_scenario(scenario, original, *ours):
+    """Returns a line for each difference."""
     found = []
-    count = 0
-    for scenario in SCENARIOS:
-        runs = observe(scenario, original, original), observe(scenario, ours[0], ours[-1])
-        for (label, theirs), (_, seen) in zip(*runs, strict=True):
-            found += differences(f"{scenario.__name__}, {label}", theirs, seen)
-            count += 1
-    assert not found, "\n".join(found)
-    print(f"ok: {count} observations with AMQP 1.0 are the same")
+    runs = observe(scenario, original, original), observe(scenario, ours[0], ours[-1])
+    for (label, theirs), (_, seen) in zip(*runs, strict=True):
+        found += differences(label, theirs, seen)
+    return found

@@ -8,7 +8,8 @@ import threading
 from celery import Celery
 
 TIMEOUT_S = 100
-BATCH = 50
+#: The first result of a batch comes after nearly all of its tasks, which must fit the time limit.
+BATCH = 20
 
 app = Celery("with_celery", backend="rpc://")
 app.conf.update(task_acks_late=True, worker_send_task_events=True, broker_transport_options={"confirm_publish": True})

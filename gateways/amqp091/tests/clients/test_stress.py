@@ -1,23 +1,29 @@
 """Many connections, short-lived queues, a cut cable and clients that misbehave, each on three new nodes.
 
-Usage: stress.py PHALANX [SCENARIO ...]. Needs `ulimit -n` above 12,000.
+The tests also print figures, which `-s` shows.
 """
 
 import asyncio
 import contextlib
 import functools
-import sys
+import resource
 import time
 
 import psutil
+import pytest
 from phalanx_harness import NODES, Cluster, cpu_seconds, memory_mib
 from pika import frame
 from pika.spec import Basic, BasicProperties, Channel, Confirm, Connection, Queue
+
+# The loads, and the time limit of a scenario, are sized for the release build.
+pytestmark = [pytest.mark.slow, pytest.mark.release]
 
 HOST = "127.0.0.1"
 MIB = 1024 * 1024
 #: Time limit of a scenario, seconds.
 SCENARIO_S = 300
+#: Open files that this process and a node each need for 10,000 connections.
+OPEN_FILES_MIN = 12_000
 
 
 class Client:
@@ -147,8 +153,39 @@ class CabledCluster(Cluster):
             await asyncio.gather(carry(reader, far_writer), carry(far_reader, writer))
 
 
-async def connections(nodes, count=10_000, queues=100):
+@pytest.fixture(scope="module", autouse=True)
+def open_files():
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    assert hard > OPEN_FILES_MIN, "raise `ulimit -Hn`"
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    yield
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+def on_new(cluster_type):
+    """Makes a test of a coroutine. Its nodes start in the same event loop, because relays run there."""
+
+    async def run(binary, scenario):
+        nodes = cluster_type(binary, gateway="amqp")
+        if cluster_type is CabledCluster:
+            await nodes.start_relays()
+        with contextlib.ExitStack() as stack:
+            await asyncio.to_thread(stack.enter_context, nodes)
+            await asyncio.wait_for(scenario(nodes), SCENARIO_S)
+
+    def decorate(scenario):
+        def test(phalanx):
+            asyncio.run(run(phalanx, scenario))
+
+        return test
+
+    return decorate
+
+
+@on_new(Cluster)
+async def test_ten_thousand_connections_each_get_a_message(nodes):
     """All on one node, each with a consumer that gets a message."""
+    count, queues = 10_000, 100
     publisher = await Client.connect(nodes, 2)
     for queue in range(queues):
         await publisher.declare(f"q{queue}")
@@ -176,8 +213,10 @@ async def connections(nodes, count=10_000, queues=100):
     print(f"all nodes together: {each_kib} KiB each, {idle:.2f} cores when idle")
 
 
-async def one_queue(nodes, count=8_000, connections=40, steps=4):
+@on_new(Cluster)
+async def test_eight_thousand_consumers_attach_to_one_queue(nodes):
     """Thousands of consumers declare one queue and attach to it, each on a channel of its own."""
+    count, connections, steps = 8_000, 40, 4
     clients = [await Client.connect(nodes, 1) for _ in range(connections)]
     await clients[0].declare("q")
     channels = range(2, 2 + count // connections)
@@ -197,8 +236,10 @@ async def one_queue(nodes, count=8_000, connections=40, steps=4):
     assert (await clients[0].declare("q")).consumer_count == count
 
 
-async def many_never_read(nodes, consumers=300, count=20_000, size=100_000):
+@on_new(Cluster)
+async def test_many_consumers_that_never_read_take_bounded_memory(nodes):
     """Consumers without a prefetch count read nothing until their queue has two gigabytes."""
+    consumers, count, size = 300, 20_000, 100_000
     publisher = await Client.connect(nodes, 1)
     await publisher.declare("q")
     clients = [await Client.connect(nodes, 2) for _ in range(consumers)]
@@ -213,8 +254,10 @@ async def many_never_read(nodes, consumers=300, count=20_000, size=100_000):
     assert peak < 256 * MIB + consumers * 2 * size
 
 
-async def reply_queues(nodes, count=5_000, minutes=2):
+@on_new(Cluster)
+async def test_short_lived_reply_queues_work_and_are_removed(nodes):
     """Each call has a connection and an exclusive queue of its own."""
+    count, minutes = 5_000, 2
     server = await Client.connect(nodes, 1)
     await server.declare("requests")
     await server.consume("requests")
@@ -243,8 +286,10 @@ async def reply_queues(nodes, count=5_000, minutes=2):
     assert "amq.gen" not in str(await ask(nodes, "queue", "list"))
 
 
-async def never_reads(nodes, count=20_000, size=50_000):
+@on_new(Cluster)
+async def test_a_consumer_that_never_reads_is_given_little(nodes):
     """A consumer without a prefetch count reads nothing until its queue has a gigabyte."""
+    count, size = 20_000, 50_000
     publisher, consumer = await Client.connect(nodes, 1), await Client.connect(nodes, 2)
     await publisher.declare("q")
     await consumer.consume("q")
@@ -255,8 +300,10 @@ async def never_reads(nodes, count=20_000, size=50_000):
     assert await consumer.receive_numbers(count) == 0
 
 
-async def too_fast(nodes, publishers=50, count=200, size=100_000):
+@on_new(Cluster)
+async def test_publishers_that_are_too_fast_take_bounded_memory(nodes):
     """Publishers write a gigabyte as fast as their sockets take it."""
+    publishers, count, size = 50, 200, 100_000
     clients = [await Client.connect(nodes, 1) for _ in range(publishers)]
     await clients[0].declare("q")
     start, peak, resident = time.monotonic(), 0, 0
@@ -271,8 +318,10 @@ async def too_fast(nodes, publishers=50, count=200, size=100_000):
     assert (await clients[0].declare("q")).message_count == publishers * count
 
 
-async def cut_cable(nodes, count=8_000):
+@on_new(CabledCluster)
+async def test_a_cut_cable_loses_nothing_and_takes_bounded_memory(nodes):
     """The gateway's node cannot reach the leader, for less and for more than the queue's `resume`."""
+    count = 8_000
     for cut_s in (5, 20):
         queue = f"q{cut_s}"
         await (await Client.connect(nodes, 1)).declare(queue)
@@ -292,20 +341,3 @@ async def cut_cable(nodes, count=8_000):
         print(f"cut for {cut_s} s: {gap:.1f} s without confirms, {blocked} blocked, {held / MIB:.1f} MiB held")
         print(f"all {count} confirmed and delivered in order, {repeats} redelivered")
         assert held < 9 * MIB
-
-
-async def run(binary, scenario):
-    print(f"== {scenario.__name__}: {scenario.__doc__}", flush=True)
-    nodes = (CabledCluster if scenario is cut_cable else Cluster)(binary, gateway="amqp")
-    if scenario is cut_cable:
-        await nodes.start_relays()
-    with contextlib.ExitStack() as stack:
-        await asyncio.to_thread(stack.enter_context, nodes)
-        await asyncio.wait_for(scenario(nodes), SCENARIO_S)
-
-
-if __name__ == "__main__":
-    every = connections, one_queue, reply_queues, never_reads, many_never_read, too_fast, cut_cable
-    scenarios = {one.__name__: one for one in every}
-    for name in sys.argv[2:] or scenarios:
-        asyncio.run(run(sys.argv[1], scenarios[name]))

@@ -1,0 +1,24 @@
+"""What the tests need in addition to requirements.txt, and the options of test_differential.py."""
+
+import pytest
+from phalanx_harness import install
+
+
+def pytest_addoption(parser):
+    group = parser.getgroup("random programs of test_differential.py")
+    group.addoption("--seed", type=int, default=0, help="seed of the first program")
+    group.addoption("--programs", type=int, default=15, help="number of programs")
+    group.addoption("--shrink", type=int, default=1, help="how many differences each job shrinks")
+    group.addoption("--jobs", type=int, default=4, help="programs at a time")
+    group.addoption("--one-node", action="store_true", help="one node instead of three, for long runs")
+
+
+def pytest_configure(config):
+    # pika warns at each connection. This is the class that applications use, so it stays under test.
+    config.addinivalue_line("filterwarnings", "ignore:BlockingConnection is deprecated:DeprecationWarning")
+
+
+@pytest.fixture(scope="session")
+def nodejs():
+    """The command that runs a program with amqplib."""
+    return ["env", f"NODE_PATH={install.npm('amqplib@2.4.4') / 'node_modules'}", "node"]
