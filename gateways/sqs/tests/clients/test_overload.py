@@ -103,6 +103,10 @@ def test_unread_responses_harm_no_other_client(nodes, node):
 
 
 def test_the_most_long_polls_get_a_message_each_and_harm_no_other_client(nodes, node):
+    """A leader serves waiting receives one after another, and a poll ends after 20 seconds.
+
+    So some polls get nothing if a commit takes more than about 1.5 ms, as it does on a busy machine.
+    """
     port, receive = nodes.gateway_ports[node], encoded(QueueUrl="busy", WaitTimeSeconds=20)
     polls = [PlainClient(port) for _ in range(LONG_POLLS_MAX)]
     for client in polls:
