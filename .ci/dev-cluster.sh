@@ -1,5 +1,5 @@
 # For the shell scripts that use `phalanx dev`. Sourcing it makes the directory $work. At the end, the processes in
-# $started are stopped and the directory is removed.
+# $started are stopped and the directory is removed. After a failure, the ends of its logs are shown.
 work=$(mktemp -d)
 started=()
 # Whatever is waited for happens within this time, or never.
@@ -11,7 +11,14 @@ stop_all() {
   wait
   started=()
 }
-trap 'stop_all; rm -rf "$work"' EXIT
+
+clean_up() {
+  local status=$?
+  stop_all
+  [ "$status" = 0 ] || tail --verbose --lines 20 "$work"/*.log >&2 || true
+  rm -rf "$work"
+}
+trap clean_up EXIT
 
 # await WHAT COMMAND...: until it succeeds.
 await() {

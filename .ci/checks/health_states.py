@@ -1,8 +1,8 @@
 """Puts three real nodes into ten states, and prints what each place that reports health says of each.
 
 Exits 1 if a place says something else than docs/operating/health.md, and 2 when it cannot run. It needs root,
-Prometheus and libfaketime, and takes about six minutes, so .ci/run leaves it out. It works in network and mount
-namespaces of its own, and freezes and fills only a file system that it has made in a file.
+Prometheus and libfaketime, and takes about six minutes. It works in network and mount namespaces of its
+own, and freezes and fills only a file system that it has made in a file.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A large shard gets a new replica under steady writes: `large-copy PHALANX [MEGABYTES [MIB_PER_SECOND]]`.
+"""A large shard gets a new replica under steady writes: `large_copy.py PHALANX [MEGABYTES [MIB_PER_SECOND]]`.
 
 Prints how long the copy takes, and the latency of sends with and without it. The defaults are 5,000 MB and
 8 MiB/s. It needs disk for three times the shard, and is no part of .ci/run. The cluster has one shard, so that

@@ -11,9 +11,9 @@ def pytest_configure(config):
     config.addinivalue_line("filterwarnings", "ignore:BlockingConnection is deprecated")
 
 
-def pytest_runtest_setup(item):
-    if item.get_closest_marker("slow") and not item.config.getoption("messages"):
-        pytest.skip("needs --messages")
+def pytest_collection_modifyitems(config, items):
+    if not config.getoption("messages"):
+        items[:] = [item for item in items if not item.get_closest_marker("slow")]
 
 
 @pytest.fixture

@@ -1,4 +1,5 @@
-//! The gateway and the import against a node in memory. `clients/rest.py` has access rules and three nodes.
+//! The gateway and the import against a node in memory. `clients/test_rest.py` has access rules and three
+//! nodes.
 #![allow(clippy::unwrap_used)]
 
 mod import;

@@ -1,5 +1,5 @@
-//! Refusals, hostile input and compatibility. In `tests/clients/schemas.py`, other implementations judge
-//! ordinary messages.
+//! Refusals, hostile input and compatibility. In `tests/clients/test_schemas.py`, other implementations
+//! judge ordinary messages.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Tokens of key files. `tests/clients/access.py` has real clients, TLS and the rule of each call.
+//! Tokens of key files. `tests/clients/test_access.py` has real clients, TLS and the rule of each call.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -1,5 +1,5 @@
 //! Push to endpoints on the loopback interface. Time is not paused, since it would pass while a socket works.
-//! `tests/clients/push.py` has tokens, access rules and the death of a node.
+//! `tests/clients/test_push.py` has tokens, access rules and the death of a node.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

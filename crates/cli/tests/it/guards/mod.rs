@@ -1,5 +1,5 @@
 //! What keeps clients from harming a node: the budget of file descriptors, limits of requests, and the end of
-//! logins. `revocation.py` in the client suites of the gateways has the logins of AMQP, Kafka and SQS.
+//! logins. `test_revocation.py` in the client suites of the gateways has the logins of AMQP, Kafka and SQS.
 
 mod descriptors;
 mod logins;

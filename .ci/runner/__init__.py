@@ -1,0 +1,1 @@
+"""The runner of the checks in `.ci/suites.toml`."""

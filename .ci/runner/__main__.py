@@ -1,0 +1,133 @@
+"""Runs the checks of .ci/suites.toml, up to three at a time, and goes on after a failure.
+
+  .ci/run           the gate, then the suites that fit before the deadline, nearest to the change first
+  .ci/run gate      only the gate
+  .ci/run ROW...    these rows, and the rows that they need
+  .ci/run all       every row, without a deadline
+
+The exit status is 1 if a row failed, and 3 if a row that was asked for did not run. Without arguments, only the
+gate counts as asked for.
+"""
+
+from __future__ import annotations
+
+import argparse
+import math
+import os
+import signal
+import sys
+from pathlib import Path
+
+from . import cache, history, report
+from .job import Result, Verdict
+from .schedule import Schedule
+from .table import Row, Table, TableError, load
+
+#: The minute at which suites are given up, if the dependencies were built before the run, and if not.
+WARM_DEADLINE = 38
+COLD_DEADLINE = 70
+#: The minute at which even the gate is given up. Ending three rows takes another minute at most.
+GATE_DEADLINE = 73
+EXIT_FAILED = 1
+EXIT_USAGE = 2
+EXIT_NOT_RUN = 3
+#: The rows that fill the target folder.
+BUILDS = ("test-build", "clippy")
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(".ci/run", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("names", nargs="*", metavar="ROW", help="a row, `gate` or `all`")
+    parser.add_argument("--list", action="store_true", help="print the rows, and when each last passed")
+    parser.add_argument(
+        "--deadline",
+        type=float,
+        metavar="MINUTES",
+        help=f"for the rows after the gate; without ROW, the default is {WARM_DEADLINE}, or {COLD_DEADLINE} if "
+        "nothing is built yet",
+    )
+    return parser.parse_intermixed_args()
+
+
+def asked_for(table: Table, names: list[str]) -> list[Row]:
+    groups = {"gate": [row.name for row in table.at_level("gate")], "all": list(table.rows)}
+    return table.select(row for name in names or ["gate"] for row in groups.get(name, [name]))
+
+
+def export_variables(target: Path) -> None:
+    """Sets what the head of `suites.toml` promises to the commands."""
+    os.environ.update(TARGET=str(target), PHALANX_BINARY=str(target / "ci/test-build/phalanx"))
+    os.environ.update(RELEASE=str(target / "ci/release-build/phalanx"), CARGO_TERM_COLOR="never")
+    # A package index that does not respond is asked again so often.
+    os.environ.update(CARGO_NET_RETRY="10", PIP_RETRIES="10", GRPC_VERBOSITY="ERROR")
+
+
+def run(table: Table, arguments: argparse.Namespace) -> int:
+    asked = asked_for(table, arguments.names)
+    is_ci = os.environ.get("CI") == "true"
+    target = Path(os.environ.get("CARGO_TARGET_DIR", "target")).absolute()
+    if is_ci and "CARGO_TARGET_DIR" not in os.environ and not target.exists():
+        cache.link_target(target)
+    deadline = math.inf
+    if arguments.deadline is not None:
+        deadline = arguments.deadline
+    elif not arguments.names:
+        deadline = WARM_DEADLINE if (target / "debug/phalanx").exists() else COLD_DEADLINE
+    logs = target / "ci/logs"
+    logs.mkdir(parents=True, exist_ok=True)
+    export_variables(target)
+    # CI throws its clone away, so its passes are recorded in the cache.
+    records = [history.RECORD, *([cache.folder() / "passed.tsv"] if is_ci else [])]
+    commit = None if "RELEASE_BINARY" in os.environ else history.clean_commit()
+
+    def on_result(row: Row, result: Result) -> None:
+        report.print_result(row, result, logs)
+        if result.verdict == Verdict.PASSED and row.level != "gate" and commit == history.clean_commit():
+            if commit is not None:
+                history.record(records[-1], row.name, commit)
+
+    schedule = Schedule(table, logs, on_result)
+    later = asked if arguments.names else history.nearest_first(table.at_level("suite"), records)
+    try:
+        schedule.run([row for row in asked if row.level == "gate"], math.inf if arguments.names else GATE_DEADLINE)
+        if all(schedule.results[name].verdict == Verdict.PASSED for name in BUILDS if name in schedule.results):
+            (target / cache.BUILT_MARKER).touch()
+        # The lanes must be empty for a row that runs alone, which costs least at the end.
+        later = sorted(later, key=lambda row: row.alone)
+        schedule.run(table.select(row.name for row in later), deadline)
+    except KeyboardInterrupt:
+        pass
+
+    results = dict(schedule.results)
+    if not arguments.names:
+        results |= {row.name: Result(Verdict.NOT_RUN, "only by name") for row in table.at_level("all")}
+    results = {row.name: Result(Verdict.NOT_RUN, "interrupted") for row in [*asked, *later]} | results
+    report.print_summary(table, results, logs, schedule.minute())
+    if any(result.verdict == Verdict.FAILED for result in results.values()):
+        return EXIT_FAILED
+    is_interrupted = any(result.reason == "interrupted" for result in results.values())
+    if is_interrupted or any(results[row.name].verdict != Verdict.PASSED for row in asked):
+        return EXIT_NOT_RUN
+    return 0
+
+
+def main() -> int:
+    arguments = parse()
+    os.chdir(Path(__file__).resolve().parents[2])
+    # The rows have process groups of their own, so no signal reaches them unless the runner ends them.
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler)
+    try:
+        table = load(Path(".ci/suites.toml"))
+        if arguments.list:
+            report.print_rows(table, history.read(history.RECORD))
+            return 0
+        return run(table, arguments)
+    except TableError as error:
+        print(error, file=sys.stderr)
+        return EXIT_USAGE
+
+
+if __name__ == "__main__":
+    sys.exit(main())

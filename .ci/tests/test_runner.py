@@ -1,0 +1,242 @@
+"""`.ci/run` on small tables, each in a repository of its own."""
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+from phalanx_harness import ROOT, TIMEOUT_S, wait_until
+
+#: A row that never ends, and has a child whose process id it writes down.
+ENDLESS = "sleep 1000 & echo $! >target/child.new; mv target/child.new target/child; wait"
+
+
+class Checkout:
+    def __init__(self, folder):
+        self.folder = folder
+        (folder / ".ci").mkdir(parents=True)
+        shutil.copy(ROOT / ".ci/run", folder / ".ci")
+        shutil.copytree(ROOT / ".ci/runner", folder / ".ci/runner")
+        self.write(".gitignore", "/target\n")
+        self.write(".ci/suites.toml", '[machine]\nshell = "true"\nquantum-computer = "false"\n')
+        self.git("init", "--quiet")
+        self.environment = os.environ | {"XDG_CACHE_HOME": str(folder.with_name("cache"))}
+        for name in ("CI", "CARGO_TARGET_DIR", "RELEASE_BINARY"):
+            self.environment.pop(name, None)
+
+    def write(self, name, text):
+        (self.folder / name).parent.mkdir(exist_ok=True)
+        (self.folder / name).write_text(text)
+
+    def row(self, name, level, command="true", minutes=0, more=""):
+        with open(self.folder / ".ci/suites.toml", "a") as table:
+            table.write(f"[{name}]\nlevel = '{level}'\nminutes = {minutes}\ncommand = '{command}'\n{more}\n")
+
+    def git(self, *words):
+        identity = ["-c", "user.name=test", "-c", "user.email=test@example.org"]
+        return subprocess.check_output(["git", *identity, *words], cwd=self.folder, text=True).strip()
+
+    def commit(self):
+        self.git("add", "--all")
+        self.git("commit", "--quiet", "--allow-empty", "--message=change")
+        return self.git("rev-parse", "HEAD")
+
+    def start(self, *words):
+        command = ["bash", self.folder / ".ci/run", *words]
+        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        return subprocess.Popen(command, env=self.environment, text=True, **pipes)
+
+    def finish(self, process):
+        """Returns the exit status, and the result of each row in the final table."""
+        self.output = process.communicate(timeout=TIMEOUT_S)[0]
+        results = re.findall(r"^(\S+) +(?:gate|suite|all) [ \d.]+(\S.*)$", self.output, re.M)
+        return process.returncode, dict(results)
+
+    def run(self, *words):
+        return self.finish(self.start(*words))
+
+    def order(self):
+        return re.findall(r"^=== (\S+) begins", self.output, re.M)
+
+    def passed(self):
+        record = self.folder / ".ci/passed.tsv"
+        return dict(map(str.split, record.read_text().splitlines()[1:])) if record.exists() else {}
+
+    def child_has_ended(self):
+        status = Path("/proc", (self.folder / "target/child").read_text().strip(), "stat")
+        return not status.exists() or ") Z " in status.read_text()
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    return Checkout(tmp_path / "checkout")
+
+
+@pytest.fixture
+def ci(checkout):
+    checkout.environment["CI"] = "true"
+    for name in ("Cargo.lock", "Cargo.toml", "rust-toolchain.toml", ".cargo/config.toml"):
+        checkout.write(name, "")
+    return checkout
+
+
+@pytest.mark.parametrize(
+    "words, expected",
+    [
+        ([], {"lint": "ok", "kafka": "ok", "packages": "NOT RUN: only by name"}),
+        (["gate"], {"lint": "ok"}),
+        (["kafka"], {"kafka": "ok"}),
+        (["all"], {"lint": "ok", "kafka": "ok", "packages": "ok"}),
+    ],
+)
+def test_each_level_runs_its_rows(checkout, words, expected):
+    checkout.row("lint", "gate")
+    checkout.row("kafka", "suite")
+    checkout.row("packages", "all")
+    assert checkout.run(*words) == (0, expected)
+
+
+@pytest.mark.parametrize("command", ["exit 2", "exit 3", "false; true", "false | true", "echo $UNSET"])
+def test_a_failed_suite_fails_the_run_and_the_others_go_on(checkout, command):
+    checkout.row("broken", "suite", command)
+    checkout.row("other", "suite")
+    status, results = checkout.run()
+    assert (status, results["other"]) == (1, "ok")
+    assert results["broken"].startswith("FAILED")
+
+
+def test_a_row_does_not_run_after_the_row_that_it_needs_has_failed(checkout):
+    checkout.row("build", "gate", "false")
+    checkout.row("kafka", "suite", more="needs = ['build']")
+    assert checkout.run("kafka") == (1, {"build": "FAILED: exit status 1", "kafka": "NOT RUN: needs build"})
+
+
+def test_a_row_begins_after_the_row_that_it_needs_has_ended(checkout):
+    checkout.row("build", "all", "sleep 0.5; touch target/built")
+    checkout.row("packages", "all", "test -e target/built", more="needs = ['build', 'shell']")
+    assert checkout.run("packages") == (0, {"build": "ok", "packages": "ok"})
+
+
+@pytest.mark.parametrize(
+    "level, words, status", [("suite", [], 0), ("suite", ["odd"], 3), ("all", ["all"], 3), ("gate", [], 3)]
+)
+def test_what_the_machine_cannot_run_is_never_a_pass(checkout, level, words, status):
+    checkout.row("odd", level, more="needs = ['quantum-computer']")
+    checkout.commit()
+    assert checkout.run(*words) == (status, {"odd": "NOT RUN: this machine lacks quantum-computer"})
+    assert checkout.passed() == {}
+
+
+def test_a_suite_that_cannot_end_before_the_deadline_does_not_begin(checkout):
+    checkout.row("long", "suite", minutes=71)
+    checkout.row("short", "suite")
+    assert checkout.run() == (0, {"long": "NOT RUN: no time before the deadline", "short": "ok"})
+
+
+def test_the_deadline_is_earlier_when_the_dependencies_are_built(checkout):
+    checkout.row("medium", "suite", minutes=45)
+    assert checkout.run()[1] == {"medium": "ok"}
+    checkout.write("target/debug/phalanx", "")
+    assert checkout.run()[1] == {"medium": "NOT RUN: no time before the deadline"}
+
+
+def test_the_deadline_ends_a_suite_with_its_children(checkout):
+    checkout.row("endless", "suite", ENDLESS)
+    assert checkout.run("--deadline", "0.1") == (0, {"endless": "NOT RUN: stopped at the deadline"})
+    assert checkout.child_has_ended()
+
+
+def test_the_gate_runs_after_the_deadline_of_the_suites(checkout):
+    checkout.row("lint", "gate", "sleep 0.2", minutes=10)
+    assert checkout.run("--deadline", "0") == (0, {"lint": "ok"})
+
+
+def test_a_signal_ends_all_rows_and_is_no_pass(checkout):
+    checkout.row("endless", "suite", ENDLESS)
+    process = checkout.start()
+    wait_until("the row runs", (checkout.folder / "target/child").exists)
+    process.send_signal(signal.SIGTERM)
+    assert checkout.finish(process) == (3, {"endless": "NOT RUN: interrupted"})
+    assert checkout.child_has_ended()
+
+
+def test_rows_side_by_side_have_different_ports(checkout):
+    meet = "mkdir target/ports-$FREE_PORT_RANGE; until [ $(ls -d target/ports-* | wc -l) = 3 ]; do sleep 0.1; done"
+    for name in "abc":
+        checkout.row(name, "suite", meet)
+    assert checkout.run()[0] == 0
+
+
+def test_nothing_runs_beside_a_row_that_runs_alone(checkout):
+    exclusive = "mkdir target/busy; sleep 0.3; rmdir target/busy"
+    checkout.row("timed", "suite", exclusive, more="alone = true")
+    checkout.row("other", "suite", exclusive)
+    checkout.row("also-timed", "suite", exclusive, more="alone = true")
+    assert checkout.run()[0] == 0
+
+
+def test_a_pass_is_recorded_only_for_files_that_are_committed(checkout):
+    checkout.row("kafka", "suite")
+    checkout.row("broken", "suite", "false")
+    commit = checkout.commit()
+    checkout.run()
+    assert checkout.passed() == {"kafka": commit}
+    checkout.commit()
+    checkout.write("uncommitted", "")
+    checkout.run()
+    assert checkout.passed() == {"kafka": commit}
+
+
+def test_suites_run_nearest_to_the_change_first_and_then_longest_ago_first(checkout):
+    for name in ["recent", "stale", "earlier", "latest", "edited"]:
+        checkout.row(name, "suite", more=f"paths = ['{name}']")
+        checkout.write(name, "old")
+    checkout.commit()
+    checkout.run()
+    for name in ["earlier", "latest"]:
+        checkout.write(name, "new")
+        checkout.commit()
+    checkout.run("recent")
+    checkout.write("edited", "new")
+    checkout.run()
+    assert checkout.order() == ["edited", "latest", "earlier", "stale", "recent"]
+
+
+def test_ci_remembers_its_passes_outside_the_clone(ci):
+    ci.row("first", "suite")
+    ci.row("second", "suite")
+    ci.commit()
+    ci.run("first")
+    ci.run()
+    assert ci.order() == ["second", "first"]
+    assert ci.git("status", "--porcelain") == ""
+
+
+@pytest.mark.parametrize(
+    "build, lock, is_kept", [("true", "", True), ("false", "", False), ("true", 'checksum = "new"', False)]
+)
+def test_ci_keeps_a_target_folder_that_was_built_from_the_same_dependencies(ci, build, lock, is_kept):
+    ci.row("test-build", "gate", f"touch target/artifact; {build}")
+    ci.row("format", "gate")
+    ci.run()
+    (ci.folder / "target").unlink()
+    ci.write("Cargo.lock", lock)
+    ci.run("format")
+    assert (ci.folder / "target/artifact").exists() == is_kept
+
+
+@pytest.mark.parametrize(
+    "more, word, message",
+    [
+        ("", "kafak", "there is no row kafak"),
+        ("needs = ['jav']", "kafka", "it needs jav"),
+        ("path = ['x']", "kafka", "'path'"),
+    ],
+)
+def test_a_mistake_is_named_and_nothing_runs(checkout, more, word, message):
+    checkout.row("kafka", "suite", more=more)
+    assert checkout.run(word) == (2, {})
+    assert message in checkout.output

@@ -1,0 +1,36 @@
+"""The repository's own table leaves nothing out."""
+
+import subprocess
+import tomllib
+
+import pytest
+from phalanx_harness import ROOT
+
+ROWS = tomllib.loads((ROOT / ".ci/suites.toml").read_text())
+del ROWS["machine"]
+
+
+def tracked(*pathspecs):
+    return subprocess.check_output(["git", "ls-files", "--", *pathspecs], cwd=ROOT, text=True).splitlines()
+
+
+def test_each_path_of_a_row_matches_a_file():
+    paths = {path for row in ROWS.values() for path in row.get("paths", []) if not path.startswith(":!")}
+    assert [path for path in paths if not tracked(path)] == []
+
+
+def test_each_suite_has_paths():
+    assert [name for name, row in ROWS.items() if row["level"] == "suite" and not row.get("paths")] == []
+
+
+@pytest.mark.parametrize("manifest", ["requirements.txt", "pom.xml", "go.mod"])
+def test_each_folder_of_real_clients_has_a_row(manifest):
+    folders = [file.removesuffix(f"/{manifest}") for file in tracked(f":(glob)gateways/*/tests/*/{manifest}")]
+    commands = "\n".join(row["command"] for row in ROWS.values())
+    assert folders
+    assert [folder for folder in folders if folder not in commands] == []
+
+
+def test_each_gateway_has_a_client_in_the_gate():
+    folders = {file.rpartition("/")[0] for file in tracked(":(glob)gateways/*/tests/clients/requirements.txt")}
+    assert folders == {file.rpartition("/")[0] for file in tracked("gateways/*/test_smoke.py")}

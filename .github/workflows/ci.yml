@@ -1,0 +1,69 @@
+# The gate for each pull request, and every check each night: docs/internals/testing.md.
+name: ci
+
+on:
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  gate:
+    if: github.event_name == 'pull_request'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 75
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: rustup toolchain install
+      - run: .ci/run gate
+
+  all:
+    if: github.event_name != 'pull_request'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          # Old releases are built from the history, and cargo cannot install from a shallow clone.
+          fetch-depth: 0
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: testing/harness/go/go.mod
+          cache: false
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: google-github-actions/setup-gcloud@v3
+        with:
+          install_components: pubsub-emulator
+      - name: Install tools
+        run: |
+          rustup toolchain install
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends debian-archive-keyring
+      # Some rows install Debian packages, or make namespaces and mounts, so the run is root's.
+      - name: Run all rows
+        run: |
+          git config --global --add safe.directory '*'
+          status=0
+          sudo --preserve-env env "PATH=$PATH" .ci/run all || status=$?
+          # A hosted runner has no cgroup v1, so it cannot run the row for Kubernetes.
+          if [ "$status" = 3 ]; then
+            echo "::warning::Some rows were NOT RUN. The table at the end of this step names them."
+          else
+            exit "$status"
+          fi
