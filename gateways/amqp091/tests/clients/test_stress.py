@@ -204,7 +204,12 @@ async def test_ten_thousand_connections_each_get_a_message(nodes):
     for number in range(count):
         await publisher.publish(f"q{number % queues}", b"%d" % number)
     await publisher.close()
-    assert len({await client.receive() for client in clients}) == count
+    # No ack before all have theirs. After a change of leader, consumers attach again one by one, and one that
+    # has room again would take the message of another.
+    deliveries = [[await client.read() for _ in range(3)] for client in clients]
+    assert len({body.fragment for _, _, body in deliveries}) == count
+    for client, (deliver, _, _) in zip(clients, deliveries):
+        client.send(Basic.Ack(deliver.delivery_tag))
     start = time.monotonic()
     await asyncio.gather(*(client.close() for client in clients))
     assert await gauge(nodes, 1, "consumers") == 0
