@@ -1,4 +1,4 @@
-//! What operators see and change. `clients/operating.py` has access rules and several nodes.
+//! What operators see and change. `clients/test_operating.py` has access rules and several nodes.
 
 mod connections;
 mod definitions;
