@@ -17,17 +17,18 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts a file system of this size on `dir`. Returns `None`, and prints why, if this user may not
-    /// mount: the test must then be skipped.
+    /// Mounts a file system of this size on `dir`. Not every user may, so mark the test `#[ignore]`: the row
+    /// `full-disk` of `.ci/run` runs the ignored tests.
+    ///
+    /// # Panics
+    /// When it cannot be mounted.
     #[must_use]
-    pub fn mount(dir: &Path, bytes: u64) -> Option<Self> {
+    pub fn mount(dir: &Path, bytes: u64) -> Self {
         let size = format!("size={bytes}");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(dir).output();
-        if mounted.is_ok_and(|output| output.status.success()) {
-            return Some(Self { dir: dir.to_owned() });
-        }
-        eprintln!("skipped: this test mounts a small file system, which this user may not");
-        None
+        let mounted = mounted.expect("Linux has the program `mount`");
+        assert!(mounted.status.success(), "{}", String::from_utf8_lossy(&mounted.stderr));
+        Self { dir: dir.to_owned() }
     }
 
     /// Fills all free space, as another program might.

@@ -81,7 +81,7 @@ async fn receive_all(client: &Client, mut confirmed: BTreeSet<u64>) {
 async fn consumers_go_on_while_the_disk_is_full(engine: &str) {
     let _beside_others = crate::MACHINE_LOCK.read().await;
     let dir = tempfile::tempdir().expect("a directory for the test");
-    let Some(disk) = SmallDisk::mount(dir.path(), DISK_BYTES) else { return };
+    let disk = SmallDisk::mount(dir.path(), DISK_BYTES);
     let mut cluster = start(dir.path(), engine).await;
     let client = connect_with_short_deadline(&cluster).await;
     client.admin().create_queue(QUEUE, QueueSettings::default()).await.expect("a new queue");
@@ -122,11 +122,13 @@ async fn consumers_go_on_while_the_disk_is_full(engine: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the right to mount: `.ci/run full-disk`"]
 async fn consumers_go_on_while_the_disk_is_full_and_producers_when_there_is_space_with_sled() {
     consumers_go_on_while_the_disk_is_full("sled").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the right to mount: `.ci/run full-disk`"]
 async fn consumers_go_on_while_the_disk_is_full_and_producers_when_there_is_space_with_redb() {
     consumers_go_on_while_the_disk_is_full("redb").await;
 }

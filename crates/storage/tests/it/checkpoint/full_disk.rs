@@ -20,7 +20,7 @@ fn on_a_small_disk(test: impl Fn(&SmallDisk, &dyn Fn() -> Arc<dyn Engine>)) {
     for open in [open_sled as Open, open_redb] {
         for prepare in [std::convert::identity, with_value_log] {
             let dir = tempfile::tempdir().unwrap();
-            let Some(disk) = SmallDisk::mount(dir.path(), DISK_BYTES) else { return };
+            let disk = SmallDisk::mount(dir.path(), DISK_BYTES);
             test(&disk, &|| prepare(open(&dir.path().join("store")).unwrap()));
         }
     }
@@ -31,6 +31,7 @@ fn message(number: u32) -> (Bytes, Option<Bytes>) {
 }
 
 #[test]
+#[ignore = "needs the right to mount: `.ci/run full-disk`"]
 fn acknowledgements_reach_the_checkpoint_when_others_have_filled_the_disk_at_once() {
     on_a_small_disk(|disk, open| {
         let engine = open();
@@ -60,6 +61,7 @@ fn acknowledgements_reach_the_checkpoint_when_others_have_filled_the_disk_at_onc
 }
 
 #[test]
+#[ignore = "needs the right to mount: `.ci/run full-disk`"]
 fn what_finds_no_space_is_put_off_and_written_by_the_same_process_when_there_is_some() {
     on_a_small_disk(|disk, open| {
         let engine = open();
@@ -86,10 +88,11 @@ fn what_finds_no_space_is_put_off_and_written_by_the_same_process_when_there_is_
 }
 
 #[test]
+#[ignore = "needs the right to mount: `.ci/run full-disk`"]
 fn deletions_free_the_value_log_after_it_has_found_no_space() {
     for open in [open_sled as Open, open_redb] {
         let dir = tempfile::tempdir().unwrap();
-        let Some(disk) = SmallDisk::mount(dir.path(), DISK_BYTES) else { return };
+        let disk = SmallDisk::mount(dir.path(), DISK_BYTES);
         let engine = with_value_log(open(&dir.path().join("store")).unwrap());
         while !engine.reserve_space(RESERVE_BYTES).unwrap() {}
         let replica = ReplicaCheckpoint::open(Arc::clone(&engine), 1, 0).unwrap();

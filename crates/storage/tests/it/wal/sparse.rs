@@ -67,9 +67,10 @@ fn it_stays_small_while_it_is_purged_and_still_takes_the_largest_entry() {
 }
 
 #[test]
+#[ignore = "needs the right to mount: `.ci/run full-disk`"]
 fn an_entry_that_finds_no_space_in_a_hole_is_acknowledged_only_once_there_is_some() {
     let place = tempfile::tempdir().unwrap();
-    let Some(disk) = SmallDisk::mount(place.path(), 64 * MIB) else { return };
+    let disk = SmallDisk::mount(place.path(), 64 * MIB);
     let options =
         WalOptions { segment_bytes: 4 * MIB, budget_bytes: 20 * MIB, is_sparse: true, ..WalOptions::small() };
     let open = || Wal::open(Arc::new(RealDisk), &place.path().join("wal"), options.clone()).unwrap();
