@@ -28,17 +28,17 @@ WARM_DEADLINE = 38
 COLD_DEADLINE = 70
 #: The minute at which even the gate is given up. Ending three rows takes another minute at most.
 GATE_DEADLINE = 73
+SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 EXIT_FAILED = 1
 EXIT_USAGE = 2
 EXIT_NOT_RUN = 3
-#: The rows that fill the target folder.
-BUILDS = ("test-build", "clippy")
 
 
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(".ci/run", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("names", nargs="*", metavar="ROW", help="a row, `gate` or `all`")
     parser.add_argument("--list", action="store_true", help="print the rows, and when each last passed")
+    parser.add_argument("--without", action="append", default=[], metavar="ROW", help="leave it out of `all`")
     parser.add_argument(
         "--deadline",
         type=float,
@@ -49,8 +49,11 @@ def parse() -> argparse.Namespace:
     return parser.parse_intermixed_args()
 
 
-def asked_for(table: Table, names: list[str]) -> list[Row]:
-    groups = {"gate": [row.name for row in table.at_level("gate")], "all": list(table.rows)}
+def asked_for(table: Table, names: list[str], without: list[str]) -> list[Row]:
+    groups = {
+        "gate": [row.name for row in table.at_level("gate")],
+        "all": [name for name in table.rows if name not in without],
+    }
     return table.select(row for name in names or ["gate"] for row in groups.get(name, [name]))
 
 
@@ -63,7 +66,7 @@ def export_variables(target: Path) -> None:
 
 
 def run(table: Table, arguments: argparse.Namespace) -> int:
-    asked = asked_for(table, arguments.names)
+    asked = asked_for(table, arguments.names, arguments.without)
     is_ci = os.environ.get("CI") == "true"
     target = Path(os.environ.get("CARGO_TARGET_DIR", "target")).absolute()
     if is_ci and "CARGO_TARGET_DIR" not in os.environ and not target.exists():
@@ -82,23 +85,25 @@ def run(table: Table, arguments: argparse.Namespace) -> int:
 
     def on_result(row: Row, result: Result) -> None:
         report.print_result(row, result, logs)
-        if result.verdict == Verdict.PASSED and row.level != "gate" and commit == history.clean_commit():
-            if commit is not None:
+        if result.verdict == Verdict.PASSED and row.level != "gate":
+            # Files that were edited meanwhile may have been part of the pass.
+            if commit is not None and commit == history.clean_commit():
                 history.record(records[-1], row.name, commit)
 
     schedule = Schedule(table, logs, on_result)
     later = asked if arguments.names else history.nearest_first(table.at_level("suite"), records)
     try:
         schedule.run([row for row in asked if row.level == "gate"], math.inf if arguments.names else GATE_DEADLINE)
-        if all(schedule.results[name].verdict == Verdict.PASSED for name in BUILDS if name in schedule.results):
-            (target / cache.BUILT_MARKER).touch()
+        if deadline != math.inf:
+            # A test that has failed must fail its row before the deadline can stop it.
+            os.environ["PYTEST_ADDOPTS"] = "--exitfirst"
         # The lanes must be empty for a row that runs alone, which costs least at the end.
         later = sorted(later, key=lambda row: row.alone)
         schedule.run(table.select(row.name for row in later), deadline)
     except KeyboardInterrupt:
         pass
 
-    results = dict(schedule.results)
+    results = {name: Result(Verdict.NOT_RUN, "left out") for name in arguments.without} | schedule.results
     if not arguments.names:
         results |= {row.name: Result(Verdict.NOT_RUN, "only by name") for row in table.at_level("all")}
     results = {row.name: Result(Verdict.NOT_RUN, "interrupted") for row in [*asked, *later]} | results
@@ -111,13 +116,20 @@ def run(table: Table, arguments: argparse.Namespace) -> int:
     return 0
 
 
+def interrupt(*_: object) -> None:
+    # A second signal must not interrupt the ending of the rows.
+    for number in SIGNALS:
+        signal.signal(number, signal.SIG_IGN)
+    raise KeyboardInterrupt
+
+
 def main() -> int:
     arguments = parse()
     os.chdir(Path(__file__).resolve().parents[2])
     # The rows have process groups of their own, so no signal reaches them unless the runner ends them.
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+    for number in SIGNALS:
         if signal.getsignal(number) != signal.SIG_IGN:
-            signal.signal(number, signal.default_int_handler)
+            signal.signal(number, interrupt)
     try:
         table = load(Path(".ci/suites.toml"))
         if arguments.list:

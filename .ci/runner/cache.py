@@ -8,8 +8,8 @@ import re
 import shutil
 from pathlib import Path
 
-#: The builds of the gate have passed in this target folder.
-BUILT_MARKER = ".gate-built"
+#: The errors of rustc for a compiled dependency that it cannot load.
+DAMAGED = re.compile(r"^error\[E(046[0-4]|0786)\]", re.M)
 
 
 def folder() -> Path:
@@ -29,10 +29,13 @@ def link_target(target: Path) -> None:
     key = hashlib.sha256(repr([checksums, profiles, settings]).encode()).hexdigest()[:16]
     kept = folder() / f"target-{key}"
     for other in folder().glob("target*"):
-        # Without the marker, the last build failed or was killed, and a damaged file may be the cause.
-        if other != kept or not (other / BUILT_MARKER).exists():
+        if other != kept or _is_damaged(other):
             shutil.rmtree(other, ignore_errors=True)
     kept.mkdir(parents=True, exist_ok=True)
-    (kept / BUILT_MARKER).unlink(missing_ok=True)
     target.unlink(missing_ok=True)
     target.symlink_to(kept)
+
+
+def _is_damaged(target: Path) -> bool:
+    """Cargo takes a dependency for current without reading it, so a damaged one would fail every later run."""
+    return any(DAMAGED.search(log.read_text(errors="replace")) for log in target.glob("ci/logs/*.log"))

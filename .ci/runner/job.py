@@ -5,8 +5,10 @@ from __future__ import annotations
 import contextlib
 import enum
 import os
+import shutil
 import signal
 import subprocess
+import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -41,6 +43,13 @@ class Job:
         self.log = log
         self._began = time.monotonic()
         self._cpu_seconds = 0.0
+        self._temporary = None
+        if row.level == "suite":
+            # The deadline often stops a suite, which would leave the data of its nodes behind.
+            self._temporary = tempfile.mkdtemp(prefix="row-")
+            # Some programs, such as apt, change to another user.
+            os.chmod(self._temporary, 0o1777)
+            variables = variables | {"TMPDIR": self._temporary}
         with log.open("w") as output:
             self._process = subprocess.Popen(
                 ["bash", "-euo", "pipefail", "-c", row.command],
@@ -75,4 +84,6 @@ class Job:
                 os.killpg(self._process.pid, 0)
                 time.sleep(POLL_S)
             os.killpg(self._process.pid, signal.SIGKILL)
+        if self._temporary:
+            shutil.rmtree(self._temporary, ignore_errors=True)
         return Result(verdict, reason, seconds, self._cpu_seconds)

@@ -21,6 +21,8 @@ LANE_PORTS = 5000
 #: A row counts as hung after so many times its usual minutes, but not before the minimum.
 HUNG_FACTOR = 6
 HUNG_MINUTES_MIN = 15
+#: At the deadline, this share of that time is enough. Otherwise a suite that hangs would always be NOT RUN.
+HUNG_SHARE_AT_DEADLINE = 0.5
 
 
 @functools.cache
@@ -52,14 +54,18 @@ class Schedule:
                 self._start(waiting, deadline)
                 time.sleep(POLL_S)
         finally:
-            # Only an interruption leaves any.
-            for job in self._lanes.values():
-                self._finish(job.row, job.end(Verdict.NOT_RUN, "interrupted"))
+            # Only an interruption leaves any. All are ended before anything is printed, which may fail.
+            ended = [(job.row, job.end(Verdict.NOT_RUN, "interrupted")) for job in self._lanes.values()]
             self._lanes.clear()
+            for row, result in ended:
+                self._finish(row, result)
 
     def _collect(self, deadline: float) -> None:
         for lane, job in list(self._lanes.items()):
             hung_minutes = max(HUNG_FACTOR * job.row.minutes, HUNG_MINUTES_MIN)
+            is_late = self.minute() > deadline
+            if is_late:
+                hung_minutes *= HUNG_SHARE_AT_DEADLINE
             status = job.status()
             if status == 0:
                 result = job.end(Verdict.PASSED)
@@ -67,7 +73,7 @@ class Schedule:
                 result = job.end(Verdict.FAILED, f"exit status {status}")
             elif job.seconds() > 60 * hung_minutes:
                 result = job.end(Verdict.FAILED, f"still running after {hung_minutes:g} minutes")
-            elif self.minute() > deadline:
+            elif is_late:
                 result = job.end(Verdict.NOT_RUN, "stopped at the deadline")
             else:
                 continue

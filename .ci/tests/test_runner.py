@@ -149,6 +149,39 @@ def test_the_deadline_ends_a_suite_with_its_children(checkout):
     assert checkout.child_has_ended()
 
 
+def test_a_suite_that_has_hung_for_long_fails_at_the_deadline(checkout):
+    schedule = checkout.folder / ".ci/runner/schedule.py"
+    schedule.write_text(schedule.read_text().replace("AT_DEADLINE = 0.5", "AT_DEADLINE = 0"))
+    checkout.row("endless", "suite", ENDLESS)
+    status, results = checkout.run("--deadline", "0.1")
+    assert status == 1 and results["endless"].startswith("FAILED: still running")
+
+
+def test_a_suite_leaves_no_temporary_files(checkout):
+    checkout.row("untidy", "suite", "mktemp >target/name")
+    assert checkout.run()[0] == 0
+    assert not Path((checkout.folder / "target/name").read_text().strip()).exists()
+
+
+def test_a_row_that_is_left_out_of_all_is_listed(checkout):
+    checkout.row("kubernetes", "all", "false")
+    assert checkout.run("all", "--without", "kubernetes") == (0, {"kubernetes": "NOT RUN: left out"})
+
+
+def test_a_second_signal_leaves_no_row_running(checkout):
+    # It outlasts the first SIGTERM until the test has sent the second.
+    cleanup = "touch target/stopping; until [ -e target/signalled ]; do sleep 0.1; done"
+    checkout.row("slow-to-stop", "suite", f'trap "{cleanup}" TERM; touch target/trapped; sleep 1000 & wait')
+    checkout.row("endless", "suite", ENDLESS)
+    process = checkout.start()
+    for stage in [["trapped", "child"], ["stopping"]]:
+        wait_until(f"{stage} exist", lambda: all((checkout.folder / "target" / name).exists() for name in stage))
+        process.send_signal(signal.SIGTERM)
+    checkout.write("target/signalled", "")
+    assert checkout.finish(process)[0] == 3
+    assert checkout.child_has_ended()
+
+
 def test_the_gate_runs_after_the_deadline_of_the_suites(checkout):
     checkout.row("lint", "gate", "sleep 0.2", minutes=10)
     assert checkout.run("--deadline", "0") == (0, {"lint": "ok"})
@@ -216,9 +249,15 @@ def test_ci_remembers_its_passes_outside_the_clone(ci):
 
 
 @pytest.mark.parametrize(
-    "build, lock, is_kept", [("true", "", True), ("false", "", False), ("true", 'checksum = "new"', False)]
+    "build, lock, is_kept",
+    [
+        ("true", "", True),
+        ('echo "error[E0308]: mismatched types"; false', "", True),
+        ('echo "error[E0786]: found invalid metadata files"; false', "", False),
+        ("true", 'checksum = "new"', False),
+    ],
 )
-def test_ci_keeps_a_target_folder_that_was_built_from_the_same_dependencies(ci, build, lock, is_kept):
+def test_ci_keeps_its_target_folder_unless_it_is_damaged_or_has_other_dependencies(ci, build, lock, is_kept):
     ci.row("test-build", "gate", f"touch target/artifact; {build}")
     ci.row("format", "gate")
     ci.run()

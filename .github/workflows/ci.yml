@@ -44,7 +44,7 @@ jobs:
           python-version: "3.11"
       - uses: actions/setup-go@v6
         with:
-          go-version-file: testing/harness/go/go.mod
+          go-version-file: gateways/kafka/tests/go/go.mod
           cache: false
       - uses: mamba-org/setup-micromamba@v2
       - uses: google-github-actions/setup-gcloud@v3
@@ -55,15 +55,9 @@ jobs:
           rustup toolchain install
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends debian-archive-keyring
-      # Some rows install Debian packages, or make namespaces and mounts, so the run is root's.
+      # Some rows install Debian packages, or make namespaces and mounts, so the run is root's. A hosted runner
+      # has no cgroup v1, which Kubernetes needs here. Any other row that does not run fails the job.
       - name: Run all rows
         run: |
           git config --global --add safe.directory '*'
-          status=0
-          sudo --preserve-env env "PATH=$PATH" .ci/run all || status=$?
-          # A hosted runner has no cgroup v1, so it cannot run the row for Kubernetes.
-          if [ "$status" = 3 ]; then
-            echo "::warning::Some rows were NOT RUN. The table at the end of this step names them."
-          else
-            exit "$status"
-          fi
+          sudo --preserve-env env "PATH=$PATH" .ci/run all --without kubernetes

@@ -74,7 +74,7 @@ def pip(*requests: str) -> Path:
     contents = [_digest(Path(line.partition("[")[0])) for line in local]
 
     def fill(installation: Installation) -> None:
-        if any(line.startswith("python-qpid-proton") for line in requirements):
+        if any(line.startswith("python-qpid-proton") for line in requirements) and not _has_openssl():
             # It has no wheel for Linux, and without these it is silently compiled without TLS.
             debian("libssl-dev", "pkg-config")
         installation.run(sys.executable, "-m", "venv", ".")
@@ -264,6 +264,10 @@ def _week() -> int:
 def _is_installed(package: str) -> bool:
     query = ["dpkg-query", "--show", "--showformat=${db:Status-Status}", package]
     return subprocess.run(query, capture_output=True, text=True).stdout == "installed"
+
+
+def _has_openssl() -> bool:
+    return bool(shutil.which("pkg-config")) and subprocess.run(["pkg-config", "--exists", "openssl"]).returncode == 0
 
 
 def _output(*command: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Generator, Iterable
 from pathlib import Path
 
@@ -12,6 +13,11 @@ from .repository import binary
 
 #: `pytest.raises` and `pytest.fail` raise the second, which is no `Exception`.
 FAILURES = (Exception, pytest.fail.Exception)
+
+
+def pytest_configure() -> None:
+    """Lets fixtures clean up when the runner stops a suite at its deadline."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
 
 
 @pytest.fixture(scope="session")
