@@ -1,7 +1,14 @@
 """Calls of confluent-kafka that wait for their result."""
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from phalanx_harness import TIMEOUT_S
+from phalanx_harness import TIMEOUT_S, wait_until
+
+#: The protocol tells a client to retry after these, but librdkafka gives up on them after a few attempts.
+COORDINATOR_MOVES = [
+    KafkaError.NOT_COORDINATOR,
+    KafkaError.COORDINATOR_NOT_AVAILABLE,
+    KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
+]
 
 
 def only(futures):
@@ -17,6 +24,21 @@ def error_of(call):
     except KafkaException as error:
         return error.args[0].code()
     return None
+
+
+def at_coordinator(call):
+    """The result of a group's call. After a node was killed, the brokers take a moment to agree on the next
+    coordinator; any other error is raised."""
+
+    def attempt():
+        try:
+            return [call()]
+        except KafkaException as error:
+            if error.args[0].code() not in COORDINATOR_MOVES:
+                raise
+        return None
+
+    return wait_until("the brokers name the coordinator", attempt)[0]
 
 
 def produce(config, topic, records):

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 import pytest
 from brokers import Brokers
+from calls import at_coordinator
 from confluent_kafka import Consumer, Producer, TopicPartition
 from phalanx_harness import TIMEOUT_S, Program, wait_until
 
@@ -67,7 +68,8 @@ class Feeder:
 
 def committed(nodes, group, topic):
     consumer = Consumer({**nodes.config, "group.id": group})
-    offsets = consumer.committed([TopicPartition(topic, index) for index in range(PARTITIONS)], TIMEOUT_S)
+    partitions = [TopicPartition(topic, index) for index in range(PARTITIONS)]
+    offsets = at_coordinator(lambda: consumer.committed(partitions, TIMEOUT_S))
     consumer.close()
     return sum(max(partition.offset, 0) for partition in offsets)
 

@@ -5,7 +5,7 @@ import os
 
 import pytest
 from brokers import Brokers
-from calls import error_of, only, produce
+from calls import at_coordinator, error_of, only, produce
 from confluent_kafka import Consumer, KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 from phalanx_harness import NODES, TIMEOUT_S, wait_until
@@ -20,9 +20,9 @@ def use_group(nodes, port):
     config = nodes.config | {"bootstrap.servers": f"127.0.0.1:{port}"}
     [offset] = produce(config, "t", [{"value": "v"}])
     consumer = Consumer(config | {"group.id": "g"})
-    [committed] = consumer.committed([TopicPartition("t", 0)], TIMEOUT_S)
+    [committed] = at_coordinator(lambda: consumer.committed([TopicPartition("t", 0)], TIMEOUT_S))
     assert max(committed.offset, 0) == offset
-    consumer.commit(offsets=[TopicPartition("t", 0, offset + 1)], asynchronous=False)
+    at_coordinator(lambda: consumer.commit(offsets=[TopicPartition("t", 0, offset + 1)], asynchronous=False))
     consumer.close()
 
 

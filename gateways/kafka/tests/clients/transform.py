@@ -5,14 +5,8 @@ import sys
 import time
 
 from brokers import QUIET
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer
-
-#: The protocol lets a client retry after these, but librdkafka's `committed` does not mark them as retriable.
-COORDINATOR_MOVES = [
-    KafkaError.NOT_COORDINATOR,
-    KafkaError.COORDINATOR_NOT_AVAILABLE,
-    KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
-]
+from calls import COORDINATOR_MOVES
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer
 
 config = {"bootstrap.servers": sys.argv[1], **QUIET}
 producer = Producer({**config, "transactional.id": "worker", "compression.type": "lz4"})
