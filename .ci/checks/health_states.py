@@ -333,7 +333,9 @@ def fake_time() -> str | None:
 
 def warning(kind: str, console: str, readyz: str, metrics: str, alerts: str) -> Row:
     said = f"warning {kind}"
-    return Row("yes", f"1: {said}", f"0: {said}", said, f"warning: {console}.*", readyz, f"3 led{metrics}", alerts)
+    # The console ranks a node that is down above all other warnings.
+    tone = "bad" if "node_silent" in kind else "warning"
+    return Row("yes", f"1: {said}", f"0: {said}", said, f"{tone}: {console}.*", readyz, f"3 led{metrics}", alerts)
 
 
 STOPPED = "critical not_served node_silent cut_off"
