@@ -335,7 +335,8 @@ def warning(kind: str, console: str, readyz: str, metrics: str, alerts: str) -> 
     said = f"warning {kind}"
     # The console ranks a node that is down above all other warnings.
     tone = "bad" if "node_silent" in kind else "warning"
-    return Row("yes", f"1: {said}", f"0: {said}", said, f"{tone}: {console}.*", readyz, f"3 led{metrics}", alerts)
+    banner = f"{tone}: {console}.*"
+    return Row("yes", f"1: {said}", f"0: {said}", said, banner, readyz, f"3 led{metrics}", alerts)
 
 
 STOPPED = "critical not_served node_silent cut_off"

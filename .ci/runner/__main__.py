@@ -5,8 +5,8 @@
   .ci/run ROW...    these rows, and the rows that they need
   .ci/run all       every row, without a deadline
 
-The exit status is 1 if a row failed, and 3 if a row that was asked for did not run. Without arguments, only the
-gate counts as asked for.
+The exit status is 1 if a row failed, and 3 if a row that was asked for did not run. Without arguments, only
+the gate counts as asked for.
 """
 
 from __future__ import annotations
@@ -35,7 +35,8 @@ EXIT_NOT_RUN = 3
 
 
 def parse() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(".ci/run", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    formatter = argparse.RawDescriptionHelpFormatter
+    parser = argparse.ArgumentParser(".ci/run", description=__doc__, formatter_class=formatter)
     parser.add_argument("names", nargs="*", metavar="ROW", help="a row, `gate` or `all`")
     parser.add_argument("--list", action="store_true", help="print the rows, and when each last passed")
     parser.add_argument("--without", action="append", default=[], metavar="ROW", help="leave it out of `all`")
@@ -43,8 +44,8 @@ def parse() -> argparse.Namespace:
         "--deadline",
         type=float,
         metavar="MINUTES",
-        help=f"for the rows after the gate; without ROW, the default is {WARM_DEADLINE}, or {COLD_DEADLINE} if "
-        "nothing is built yet",
+        help=f"for the rows after the gate; without ROW, the default is {WARM_DEADLINE}, or {COLD_DEADLINE} "
+        "if nothing is built yet",
     )
     return parser.parse_intermixed_args()
 
@@ -93,7 +94,8 @@ def run(table: Table, arguments: argparse.Namespace) -> int:
     schedule = Schedule(table, logs, on_result)
     later = asked if arguments.names else history.nearest_first(table.at_level("suite"), records)
     try:
-        schedule.run([row for row in asked if row.level == "gate"], math.inf if arguments.names else GATE_DEADLINE)
+        gate = [row for row in asked if row.level == "gate"]
+        schedule.run(gate, math.inf if arguments.names else GATE_DEADLINE)
         if deadline != math.inf:
             # A test that has failed must fail its row before the deadline can stop it.
             os.environ["PYTEST_ADDOPTS"] = "--exitfirst"

@@ -37,5 +37,5 @@ def link_target(target: Path) -> None:
 
 
 def _is_damaged(target: Path) -> bool:
-    """Cargo takes a dependency for current without reading it, so a damaged one would fail every later run."""
+    """Cargo reuses a dependency without reading it, so a damaged one would fail every later run."""
     return any(DAMAGED.search(log.read_text(errors="replace")) for log in target.glob("ci/logs/*.log"))

@@ -36,7 +36,8 @@ def print_summary(table: Table, results: dict[str, Result], logs: Path, minutes:
             print(f"{name:{width}}  {row.level:5}  {times:14}  {result.verdict.value}{reason}")
     passed = sum(result.verdict == Verdict.PASSED for result in results.values())
     print(f"\nrows: {passed} passed, {len(failed)} failed")
-    print(f"{len(table.rows) - passed - len(failed)} of {len(table.rows)} rows NOT RUN, {minutes:.1f} minutes")
+    not_run = len(table.rows) - passed - len(failed)
+    print(f"{not_run} of {len(table.rows)} rows NOT RUN, {minutes:.1f} minutes")
 
 
 def print_rows(table: Table, passed: dict[str, str]) -> None:

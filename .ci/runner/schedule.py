@@ -27,7 +27,8 @@ HUNG_SHARE_AT_DEADLINE = 0.5
 
 @functools.cache
 def succeeds(command: str) -> bool:
-    return subprocess.run(["bash", "-c", command], stdin=subprocess.DEVNULL, capture_output=True).returncode == 0
+    probe = subprocess.run(["bash", "-c", command], stdin=subprocess.DEVNULL, capture_output=True)
+    return probe.returncode == 0
 
 
 class Schedule:

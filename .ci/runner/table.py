@@ -65,7 +65,7 @@ def load(path: Path) -> Table:
         for need in row.needs:
             # Only earlier rows count, so there is no cycle.
             if need not in rows and need not in probes:
-                raise TableError(f"row {name}: it needs {need}, which is neither an earlier row nor in [machine]")
+                raise TableError(f"row {name}: it needs {need}, which is no earlier row and not in [machine]")
             if need in rows and LEVELS.index(rows[need].level) > LEVELS.index(row.level):
                 raise TableError(f"row {name}: it needs {need}, which has a higher level")
         rows[name] = row

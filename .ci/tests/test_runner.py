@@ -175,7 +175,8 @@ def test_a_second_signal_leaves_no_row_running(checkout):
     checkout.row("endless", "suite", ENDLESS)
     process = checkout.start()
     for stage in [["trapped", "child"], ["stopping"]]:
-        wait_until(f"{stage} exist", lambda: all((checkout.folder / "target" / name).exists() for name in stage))
+        for name in stage:
+            wait_until(f"{name} exists", (checkout.folder / "target" / name).exists)
         process.send_signal(signal.SIGTERM)
     checkout.write("target/signalled", "")
     assert checkout.finish(process)[0] == 3
@@ -197,7 +198,7 @@ def test_a_signal_ends_all_rows_and_is_no_pass(checkout):
 
 
 def test_rows_side_by_side_have_different_ports(checkout):
-    meet = "mkdir target/ports-$FREE_PORT_RANGE; until [ $(ls -d target/ports-* | wc -l) = 3 ]; do sleep 0.1; done"
+    meet = "mkdir target/at-$FREE_PORT_RANGE; until [ $(ls -d target/at-* | wc -l) = 3 ]; do sleep 0.1; done"
     for name in "abc":
         checkout.row(name, "suite", meet)
     assert checkout.run()[0] == 0

@@ -32,5 +32,6 @@ def test_each_folder_of_real_clients_has_a_row(manifest):
 
 
 def test_each_gateway_has_a_client_in_the_gate():
-    folders = {file.rpartition("/")[0] for file in tracked(":(glob)gateways/*/tests/clients/requirements.txt")}
+    manifests = tracked(":(glob)gateways/*/tests/clients/requirements.txt")
+    folders = {file.rpartition("/")[0] for file in manifests}
     assert folders == {file.rpartition("/")[0] for file in tracked("gateways/*/test_smoke.py")}

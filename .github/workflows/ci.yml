@@ -55,8 +55,8 @@ jobs:
           rustup toolchain install
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends debian-archive-keyring
-      # Some rows install Debian packages, or make namespaces and mounts, so the run is root's. A hosted runner
-      # has no cgroup v1, which Kubernetes needs here. Any other row that does not run fails the job.
+      # Some rows install Debian packages, or make namespaces and mounts, so the run is root's. A hosted
+      # runner has no cgroup v1, which Kubernetes needs here. Any other row that does not run fails the job.
       - name: Run all rows
         run: |
           git config --global --add safe.directory '*'

@@ -8,8 +8,8 @@
   install conda PACKAGE=VERSION...   an environment from conda-forge; needs micromamba
   install debian PACKAGE...          into the system, if they are missing; prints nothing
   install unpacked PACKAGE...        a folder with the files of these Debian packages; starts no service
-  install original NAME              a system that Phalanx is compared with: rabbitmq, as a conda environment, or
-                                     kafka, artemis or pubsub-emulator, as a folder of jars
+  install original NAME              a system that Phalanx is compared with: rabbitmq, as a conda environment,
+                                     or kafka, artemis or pubsub-emulator, as a folder of jars
 
 A folder is kept in the cache under the hash of what was asked for, and is used only once it is complete. Several
 installers may run at the same time. A request without exact versions is installed again each week.
@@ -48,7 +48,7 @@ POM = (
 )
 RABBITMQ = "rabbitmq-server=4.2.5"
 KAFKA = ["org.apache.kafka:kafka_2.13:4.4.0", "org.apache.kafka:kafka-tools:4.4.0"]
-ARTEMIS = ["org.apache.artemis:artemis-jakarta-server:2.57.0", "org.apache.artemis:artemis-amqp-protocol:2.57.0"]
+ARTEMIS = [f"org.apache.artemis:artemis-{part}:2.57.0" for part in ("jakarta-server", "amqp-protocol")]
 
 
 class Installation:
@@ -127,7 +127,8 @@ def cargo(crate: str) -> Path:
 
 
 def maven(*artifacts: str) -> Path:
-    dependency = "<dependency><groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version></dependency>"
+    coordinates = "<groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version>"
+    dependency = f"<dependency>{coordinates}</dependency>"
     dependencies = "".join(dependency.format(*artifact.split(":")) for artifact in artifacts)
 
     def fill(installation: Installation) -> None:
@@ -194,7 +195,7 @@ def original(name: str) -> Path:
 
 
 def _pubsub_emulator() -> Path:
-    """Google publishes it only as a component of the Cloud CLI, so it is copied from there, in that version."""
+    """Google publishes it only as a component of the Cloud CLI, so it is copied from there."""
     gcloud = shutil.which("gcloud")
     pattern = "platform/pubsub-emulator/lib/cloud-pubsub-emulator-*.jar"
     jar = next(Path(gcloud).resolve().parents[1].glob(pattern), None) if gcloud else None
@@ -267,7 +268,9 @@ def _is_installed(package: str) -> bool:
 
 
 def _has_openssl() -> bool:
-    return bool(shutil.which("pkg-config")) and subprocess.run(["pkg-config", "--exists", "openssl"]).returncode == 0
+    if not shutil.which("pkg-config"):
+        return False
+    return subprocess.run(["pkg-config", "--exists", "openssl"]).returncode == 0
 
 
 def _output(*command: str) -> str:

@@ -1,12 +1,12 @@
 """Starts three nodes for a test in another language, and takes its requests until standard input is closed.
 
-The first line of standard output has the addresses of the nodes' gateways, separated by commas. Each request is
-then one line of words, separated by tabs, and its response is one line: `ok` or `error`, a tab, and the result.
+The first line of standard output has the addresses of the nodes' gateways, separated by commas. Each request
+is then one line of words, separated by tabs. Its response is one line: `ok` or `error`, a tab, and the result.
 
   kill NODE            kills a node with SIGKILL; nodes are numbered from 1
   restart NODE         starts a killed node, and waits until all are ready
-  ask FIELD WORD...    runs `phalanx WORD...`, which must succeed. The result is that field of its JSON output, or
-                       all of the output if FIELD is empty
+  ask FIELD WORD...    runs `phalanx WORD...`, which must succeed. The result is that field of its JSON
+                       output, or all of it if FIELD is empty
   balance NODE...      starts a load balancer that prefers the nodes in this order. The result is its address
   balanced             the result is the node that has got the load balancer's latest connection
   failed               shows the ends of the nodes' logs on standard error
@@ -47,7 +47,8 @@ def respond(nodes: Cluster, balancers: list[Balancer], request: list[str]) -> st
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser("cluster", description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    formatter = argparse.RawDescriptionHelpFormatter
+    parser = argparse.ArgumentParser("cluster", description=__doc__, formatter_class=formatter)
     parser.add_argument("gateway", help="the section of [gateway] that each node serves, such as kafka")
     parser.add_argument("keys", nargs="*", metavar="KEY=VALUE", help="further keys of that section, in TOML")
     parser.add_argument("--shards", type=int, default=SHARDS)

@@ -69,7 +69,8 @@ def test_kafka_creates_a_topic_with_its_own_tools(tmp_path):
     config = tmp_path / "server.properties"
     config.write_text(KAFKA.format(port=port, controller_port=controller_port, directory=tmp_path))
     options = ["--cluster-id", "phalanx-original-kafkA", "--config", config]
-    subprocess.run(java("kafka", "kafka.tools.StorageTool", "format", *options), check=True, timeout=TIMEOUT_S)
+    command = java("kafka", "kafka.tools.StorageTool", "format", *options)
+    subprocess.run(command, check=True, timeout=TIMEOUT_S)
     with Program("kafka", java("kafka", "kafka.Kafka", config), tmp_path):
         connect(port).close()
         options = ["--bootstrap-server", f"127.0.0.1:{port}", "--create", "--topic", "orders"]
