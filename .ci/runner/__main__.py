@@ -51,11 +51,19 @@ def parse() -> argparse.Namespace:
 
 
 def asked_for(table: Table, names: list[str], without: list[str]) -> list[Row]:
+    if without and names != ["all"]:
+        raise TableError("--without leaves rows out of `all`, and works only with it")
     groups = {
         "gate": [row.name for row in table.at_level("gate")],
         "all": [name for name in table.rows if name not in without],
     }
-    return table.select(row for name in names or ["gate"] for row in groups.get(name, [name]))
+    rows = table.select(row for name in names or ["gate"] for row in groups.get(name, [name]))
+    for name in without:
+        if name not in table.rows:
+            raise TableError(f"--without: there is no row {name}")
+        if table.rows[name] in rows:
+            raise TableError(f"--without: another row needs {name}, so leave that one out, too")
+    return rows
 
 
 def export_variables(target: Path) -> None:

@@ -168,6 +168,21 @@ def test_a_row_that_is_left_out_of_all_is_listed(checkout):
     assert checkout.run("all", "--without", "kubernetes") == (0, {"kubernetes": "NOT RUN: left out"})
 
 
+@pytest.mark.parametrize(
+    "words, message",
+    [
+        (["--without", "packages"], "works only with it"),
+        (["all", "--without", "pakages"], "there is no row pakages"),
+        (["all", "--without", "build"], "another row needs build"),
+    ],
+)
+def test_leaving_out_a_row_is_refused_where_it_would_have_no_effect(checkout, words, message):
+    checkout.row("build", "all")
+    checkout.row("packages", "all", more="needs = ['build']")
+    assert checkout.run(*words) == (2, {})
+    assert message in checkout.output
+
+
 def test_a_second_signal_leaves_no_row_running(checkout):
     # It outlasts the first SIGTERM until the test has sent the second.
     cleanup = "touch target/stopping; until [ -e target/signalled ]; do sleep 0.1; done"

@@ -3,4 +3,4 @@
 //! Cargo turns on the features that the selected packages ask for. So `cargo test -p X` would get another
 //! `tokio` or `libc` than `cargo test --workspace`, and build the engine again on top of it. The same goes
 //! for `cargo run`, which gets this crate through the feature `test-build`. No release build has it.
-//! `.ci/run shared-build` names the crates whose line is missing (docs/adr/0026).
+//! `.ci/run shared-build` names the lines that `cargo run` lacks; nothing checks `-p X` (docs/adr/0026).
