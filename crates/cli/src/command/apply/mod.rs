@@ -34,9 +34,8 @@ pub async fn apply(args: ApplyArgs, common: &CommonArgs) -> Outcome {
     let client = connect(common).await?;
     let in_file = |failure: Failure| file_error(&args.file, &failure.message);
     let mut plans = plan(&client, &file, common.namespace.as_ref(), args.prune).await.map_err(in_file)?;
-    if args.dry_run {
-        refusals::foresee(&mut plans).await?;
-    } else {
+    refusals::foresee(&mut plans).await?;
+    if !args.dry_run {
         check_refusals(&plans).map_err(in_file)?;
         if let deletions @ 1.. = plans.iter().map(NamespacePlan::deletion_count).sum::<usize>()
             && !args.yes
@@ -55,7 +54,8 @@ pub async fn apply(args: ApplyArgs, common: &CommonArgs) -> Outcome {
 
 /// Creates and updates what a file declares. Deletes nothing, and prints no result.
 pub async fn apply_file(client: &Client, file: &ResourceFile, namespace: Option<&String>) -> Outcome {
-    let plans = plan(client, file, namespace, false).await?;
+    let mut plans = plan(client, file, namespace, false).await?;
+    refusals::foresee(&mut plans).await?;
     check_refusals(&plans)?;
     run(client, &plans).await
 }
