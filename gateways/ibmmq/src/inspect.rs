@@ -26,7 +26,10 @@ impl MessageInspector for Inspector {
 
     fn properties(&self, stored: &InspectedMessage<'_>) -> MessageProperties {
         let mut shown = MessageProperties::default();
-        let position = Position { queue_uid: stored.uid, sequence: stored.sequence };
+        let position = match stored.ids {
+            Some(ids) => Position::new(ids, stored.uid, stored.sequence),
+            None => Position { queue_uid: stored.uid, sequence: stored.sequence },
+        };
         StoredMessage::new(stored.message, position, stored.enqueued_ms).describe_in(&mut shown);
         shown
     }

@@ -6,6 +6,7 @@
 
 use bytes::Buf as _;
 use phalanx_amqp10::Value;
+use phalanx_gateway::message_ids::MessageIds;
 use phalanx_gateway_amqp10_kit::message::id_text;
 
 use super::{Version, from_hex, to_hex};
@@ -31,6 +32,16 @@ pub(crate) struct Position {
 }
 
 impl Position {
+    /// A restore gives a queue another uid. The position keeps the one that the message was sent to.
+    pub(crate) fn new(ids: &MessageIds, queue_uid: u64, sequence: u64) -> Self {
+        Self { queue_uid: ids.first_uid(queue_uid, sequence), sequence }
+    }
+
+    /// Whether it names a message of the queue that has this uid now, by that or by its first uid.
+    pub(crate) fn is_in(self, ids: &MessageIds, queue_uid: u64) -> bool {
+        [queue_uid, ids.first_uid(queue_uid, self.sequence)].contains(&self.queue_uid)
+    }
+
     pub(crate) fn of(id: &Value) -> Option<Self> {
         let bytes = mq_bytes(id)?;
         let mut numbers = bytes.strip_prefix(POSITION_MARK)?;

@@ -41,8 +41,9 @@ async fn browse(
     let queue = destination::queue(call, AccessAction::Browse).await?.name;
     let admin = call.client.admin();
     let info = admin.queue_info(&queue).await?;
+    let ids = call.state.message_ids.ids(info.queue.uid).await?;
     for band in priority_bands(&info) {
-        let filter = [call.query.conditions(info.queue.uid), band].concat().join(" and ");
+        let filter = [call.query.conditions(&ids, info.queue.uid), band].concat().join(" and ");
         let mut next = Some(0);
         while let Some(from_sequence) = next.filter(|_| remaining > 0) {
             let peek = Peek {
@@ -56,7 +57,7 @@ async fn browse(
             next = page.next_sequence;
             remaining = remaining.saturating_sub(page.messages.len());
             for peeked in page.messages {
-                let position = Position { queue_uid: info.queue.uid, sequence: peeked.sequence };
+                let position = Position::new(&ids, info.queue.uid, peeked.sequence);
                 visit(StoredMessage::new(&peeked.message, position, unix_ms(peeked.enqueued)));
             }
         }

@@ -3,12 +3,14 @@
 //! The message is leased first, and acknowledged only if it can be returned and its client still waits. The
 //! response follows the acknowledgement, so what a client has got is gone from the queue.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
 use phalanx_client::limits::RECEIVE_WAIT_MAX;
 use phalanx_client::{AccessAction, Id, Message, ReceiveOptions, ReceivedMessage, SettleItem, SettleOutcome};
 use phalanx_gateway::http::ResponseBody;
+use phalanx_gateway::message_ids::MessageIds;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -30,6 +32,7 @@ struct Get {
     call: Call,
     queue: String,
     selector: String,
+    ids: Arc<MessageIds>,
     consumer: Id,
     deadline: Instant,
 }
@@ -40,8 +43,10 @@ pub(super) async fn get(call: Call) -> Outcome {
     if tasks.len() >= GETS_MAX {
         return Err(Reason::Unavailable.because(format!("This node serves {GETS_MAX} gets already.")));
     }
+    let ids = call.state.message_ids.ids(queue.uid).await?;
     let get = Get {
-        selector: call.query.conditions(queue.uid).join(" and "),
+        selector: call.query.conditions(&ids, queue.uid).join(" and "),
+        ids,
         queue: queue.name,
         consumer: call.client.random_id(),
         deadline: Instant::now() + call.query.wait,
@@ -101,8 +106,7 @@ impl Get {
     }
 
     async fn deliver(&self, received: ReceivedMessage, responder: Responder) {
-        let position =
-            Position { queue_uid: received.queue_uid.unwrap_or_default(), sequence: received.sequence };
+        let position = Position::new(&self.ids, received.queue_uid.unwrap_or_default(), received.sequence);
         let stored = StoredMessage::new(&received.message, position, received.enqueued_ms);
         let response = match stored.response(self.call.route.version, &self.call.route.queue_manager) {
             _ if responder.is_closed() => return self.release(received.token).await,

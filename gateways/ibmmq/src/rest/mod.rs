@@ -17,6 +17,7 @@ use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTION
 use http::{HeaderValue, Request, Response, StatusCode};
 use phalanx_client::Client;
 use phalanx_gateway::http::ResponseBody;
+use phalanx_gateway::message_ids::MessageIdCache;
 use phalanx_gateway::metrics::IntCounterVec;
 use phalanx_gateway::{Caller, Callers, FeatureLevel, GatewayContext};
 use tokio_util::sync::CancellationToken;
@@ -41,6 +42,7 @@ pub(crate) struct State {
     level: FeatureLevel,
     cookies: Cookies,
     destinations: Destinations,
+    message_ids: MessageIdCache,
     requests: IntCounterVec,
     shutdown: CancellationToken,
     /// A get outlives its request, to return what the client did not take.
@@ -64,6 +66,7 @@ impl State {
             level: FeatureLevel::new(context.callers.own()),
             cookies: Cookies::new(context.callers.own(), settings.login_lifetime_ms, is_tls),
             destinations: Destinations::new(context.callers.own()),
+            message_ids: MessageIdCache::new(&context.callers.own(), context.cluster_id.to_u128() as u64),
             requests: context.metrics.counters(
                 "phalanx_ibmmq_requests_total",
                 "Requests that were answered.",

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use phalanx_amqp10::Value;
 use phalanx_client::headers::amqp10::MESSAGE_ID;
+use phalanx_gateway::message_ids::MessageIds;
 use phalanx_gateway_amqp10_kit::sql::quoted;
 
 use super::route::{Operation, Route};
@@ -47,9 +48,9 @@ impl Query {
     }
 
     /// The terms of a filter for the ids, in the forms for which the cluster has an index.
-    pub(super) fn conditions(&self, queue_uid: u64) -> Vec<String> {
+    pub(super) fn conditions(&self, ids: &MessageIds, queue_uid: u64) -> Vec<String> {
         let by_message_id = self.message_id.as_ref().map(|id| match Position::of(id) {
-            Some(position) if position.queue_uid == queue_uid => format!("@sequence = {}", position.sequence),
+            Some(position) if position.is_in(ids, queue_uid) => format!("@sequence = {}", position.sequence),
             _ => is_id(&format!("$$\"{MESSAGE_ID}\""), id),
         });
         let by_correlation_id = self.correlation_id.as_ref().map(|id| is_id("@correlation_id", id));

@@ -117,6 +117,12 @@ impl MessageIds {
         ((first.uid ^ first.cluster).wrapping_mul(SPREAD) >> 2).wrapping_add(sequence)
     }
 
+    /// The uid that the queue had when the message was sent to it, which may be before a restore.
+    #[must_use]
+    pub fn first_uid(&self, uid: u64, sequence: u64) -> u64 {
+        self.first_queue(ClusterQueue { cluster: self.cluster, uid }, sequence).uid
+    }
+
     /// A dead letter has the id of its origin.
     #[must_use]
     pub fn of_received(&self, uid: u64, sequence: u64, message: &Message) -> String {
