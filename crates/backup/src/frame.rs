@@ -49,7 +49,7 @@ pub struct Begin {
 /// queues.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Group {
-    /// Its id; 0: the catalog, which comes last.
+    /// Its id; 0: the catalog, which comes first if all groups are from one moment, and otherwise last.
     #[prost(uint64, tag = "1")]
     pub group: u64,
     /// Term of the entry.

@@ -39,6 +39,20 @@ pub enum Canary {
     InboxForgets,
     /// A value is not synced before its pointer is written.
     ValueNotSynced,
+    /// A backup reads one shard after the other, also where messages go round between them.
+    BackupWithoutCut,
+    /// A standby takes an equal index for an equal history.
+    StandbyTrustsIndex,
+    /// A move does not ask whether the disks have room for its copy.
+    MoveWithoutRoom,
+    /// The entries of a node itself have fixed sizes, and none is compared with what the log takes.
+    EntryBeyondLog,
+    /// Two nodes that do not reach each other keep their leaderships.
+    BrokenLinkIgnored,
+    /// A planned end of a stream drops the auto-acknowledged messages that it has not written yet.
+    StreamEndsAtOnce,
+    /// A cluster goes on serving after its standby region was promoted.
+    ReplacedClusterServes,
     /// A node that runs does not repair the damaged rows that it finds.
     DamageIgnored,
     /// A node does not act on what is wrong with it, so it goes on leading while its disk hangs.
@@ -53,7 +67,7 @@ pub enum Canary {
 
 impl Canary {
     /// Every canary.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 24] = [
         Self::AckBeforeFsync,
         Self::DedupNotInSnapshot,
         Self::LeaseByWallClock,
@@ -66,6 +80,13 @@ impl Canary {
         Self::FanOutSkips,
         Self::InboxForgets,
         Self::ValueNotSynced,
+        Self::BackupWithoutCut,
+        Self::StandbyTrustsIndex,
+        Self::MoveWithoutRoom,
+        Self::EntryBeyondLog,
+        Self::BrokenLinkIgnored,
+        Self::StreamEndsAtOnce,
+        Self::ReplacedClusterServes,
         Self::DamageIgnored,
         Self::HungDiskLeads,
         Self::DescriptorsUnbounded,
@@ -89,6 +110,13 @@ impl Canary {
             Self::FanOutSkips => "fan-out-skips",
             Self::InboxForgets => "inbox-forgets",
             Self::ValueNotSynced => "value-not-synced",
+            Self::BackupWithoutCut => "backup-without-cut",
+            Self::StandbyTrustsIndex => "standby-trusts-index",
+            Self::MoveWithoutRoom => "move-without-room",
+            Self::EntryBeyondLog => "entry-beyond-log",
+            Self::BrokenLinkIgnored => "broken-link-ignored",
+            Self::StreamEndsAtOnce => "stream-ends-at-once",
+            Self::ReplacedClusterServes => "replaced-cluster-serves",
             Self::DamageIgnored => "damage-ignored",
             Self::HungDiskLeads => "hung-disk-leads",
             Self::DescriptorsUnbounded => "descriptors-unbounded",

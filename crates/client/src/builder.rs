@@ -280,6 +280,7 @@ impl ClientBuilder {
             self.addresses
         };
         let channels = ChannelFactory {
+            replaced_clusters: Arc::default(),
             settings: self.channel,
             own_connector: self.connector.is_some(),
             connector: self.connector.unwrap_or_else(|| Arc::new(TcpConnector)),

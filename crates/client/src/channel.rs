@@ -13,6 +13,7 @@ use crate::connections::Connections;
 use crate::connector::Connector;
 use crate::error::Error;
 use crate::limits;
+use crate::replaced_clusters::ReplacedClusters;
 
 /// The settings of the connections to nodes, which all handles of a client share. The client opens one
 /// connection for each address, and more when a node has more than
@@ -101,6 +102,7 @@ pub(crate) struct ChannelFactory {
     pub(crate) endpoint: Option<EndpointHook>,
     /// Whether the given addresses are https. All other addresses must then be, too.
     pub(crate) only_https: bool,
+    pub(crate) replaced_clusters: Arc<ReplacedClusters>,
 }
 
 impl ChannelFactory {
@@ -139,7 +141,8 @@ impl ChannelFactory {
         let endpoint = self.endpoint.iter().fold(endpoint, |endpoint, hook| hook(endpoint));
         let connector = Arc::clone(&self.connector);
         let open = move || connector.channel(endpoint.clone());
-        Ok(Channel::over(Connections::new(open, self.settings.calls_per_connection)))
+        let replaced_clusters = Arc::clone(&self.replaced_clusters);
+        Ok(Channel::over(Connections::new(open, self.settings.calls_per_connection, replaced_clusters)))
     }
 
     /// Whether nobody else can read what is sent to this address: it is encrypted, or stays on this machine.

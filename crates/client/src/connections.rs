@@ -17,6 +17,7 @@ use tonic::body::Body;
 use tower::Service;
 
 use crate::limits;
+use crate::replaced_clusters::ReplacedClusters;
 
 type Request = http::Request<Body>;
 type Response = http::Response<Body>;
@@ -31,6 +32,7 @@ struct Pool {
     calls_max: usize,
     /// Never empty.
     connections: Mutex<Vec<Connection>>,
+    replaced_clusters: Arc<ReplacedClusters>,
 }
 
 struct Connection {
@@ -55,12 +57,17 @@ impl Connection {
 
 impl Connections {
     /// `open_channel` creates a connection, which may connect lazily.
-    pub(crate) fn new(open_channel: impl Fn() -> Channel + Send + Sync + 'static, calls_max: usize) -> Self {
+    pub(crate) fn new(
+        open_channel: impl Fn() -> Channel + Send + Sync + 'static,
+        calls_max: usize,
+        replaced_clusters: Arc<ReplacedClusters>,
+    ) -> Self {
         let connections = Mutex::new(vec![Connection::new(open_channel())]);
         Self(Arc::new(Pool {
             open_channel: Box::new(open_channel),
             calls_max: calls_max.max(1),
             connections,
+            replaced_clusters,
         }))
     }
 
@@ -116,12 +123,15 @@ impl Service<Request> for Connections {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request) -> Self::Future {
+    fn call(&mut self, mut request: Request) -> Self::Future {
         let acquired = self.acquire();
+        let replaced_clusters = Arc::clone(&self.0.replaced_clusters);
+        replaced_clusters.name_in(request.headers_mut());
         Box::pin(async move {
             let (mut channel, call) = acquired?;
             poll_fn(|cx| channel.poll_ready(cx)).await?;
             let answer = channel.call(request).await?;
+            replaced_clusters.learn_from(answer.headers());
             // The call counts until its response was read or dropped.
             Ok(answer.map(|body| {
                 Body::new(body.map_frame(move |frame| {

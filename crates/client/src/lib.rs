@@ -80,6 +80,7 @@ mod receive;
 mod receiver;
 mod records;
 mod reject_details;
+mod replaced_clusters;
 mod request;
 mod router;
 mod scheduled;
@@ -103,12 +104,12 @@ pub use admin::SelectionJob as Sift;
 pub use admin::SelectionProgress as Sifted;
 pub use admin::{
     Access, AccessAction, AccessKey, AccessNames, AccessRule, Admin, Annotations, AppliedPolicy, Backoff,
-    Binding, BindingInfo, ClockStatus, ClusterStatus, Conditions, ConsumerInfo, DeadLetterReason,
-    DeletedMessages, GroupStatus, Growth, Holder, LogMessage, LogPage, Mark, NodeAddress, NodeChange,
-    NodeStatus, OrderingGroup, Overflow, ParkedReason, PastDelivery, Peek, PeekPage, PeekState, Peeked,
-    Place, Placement, Policy, PriorityInfo, PurgeOptions, Queue, QueueInfo, QueueSettings, Quota, Restored,
-    Schedule, ScheduleInfo, Selection, SelectionAction, SelectionJob, SelectionProgress, Subscription,
-    SubscriptionSettings, Topic, TopicInfo, TopicSettings, Topology, Upgrade,
+    BackupOptions, Binding, BindingInfo, ClockStatus, ClusterStatus, Conditions, ConsumerInfo,
+    DeadLetterReason, DeletedMessages, GroupStatus, Growth, Holder, LogMessage, LogPage, Mark, NodeAddress,
+    NodeChange, NodeStatus, OrderingGroup, Overflow, ParkedReason, PastDelivery, Peek, PeekPage, PeekState,
+    Peeked, Place, Placement, Policy, PriorityInfo, PurgeOptions, Queue, QueueInfo, QueueSettings, Quota,
+    Restored, Schedule, ScheduleInfo, Selection, SelectionAction, SelectionJob, SelectionProgress,
+    Subscription, SubscriptionSettings, Topic, TopicInfo, TopicSettings, Topology, Upgrade,
 };
 pub use admin::{
     AccessCheck, AccessDecision, AccessQuestion, AuditEntry, AuditPage, AuditQuery, NodeResources,

@@ -9,6 +9,8 @@ use crate::v1;
 pub const HEALTHY: &str = "healthy";
 /// A wall clock that is further than this from the median of all is wrong, ms.
 pub const CLOCK_AHEAD_MS_MAX: u64 = 2_000;
+/// A standby that is further behind than this is in trouble, ms.
+pub const STANDBY_LAG_MS_MAX: u64 = 60_000;
 /// A disk is nearly full when less than its size divided by this is free, and less than
 /// [`DISK_FREE_BYTES_AMPLE`].
 const DISK_FREE_DIVISOR: u64 = 10;
@@ -59,6 +61,12 @@ pub enum ConditionKind {
     NoSpace,
     /// A kind that only a later version knows.
     Other,
+    /// This node and another one do not reach each other, though a third one reaches both.
+    LinkBroken,
+    /// A link is broken, and some replica of the node has no leader.
+    LeaderUnreached,
+    /// A standby node is far behind, or it is not known how far. The leader of the catalog reports that.
+    StandbyLags,
 }
 
 impl ConditionKind {
@@ -67,11 +75,14 @@ impl ConditionKind {
         Self::Starting,
         Self::CutOff,
         Self::Unreached,
+        Self::LinkBroken,
+        Self::LeaderUnreached,
         Self::DiskHangs,
         Self::DiskRecovers,
         Self::DiskNearlyFull,
         Self::DiskFull,
         Self::ClockWrong,
+        Self::StandbyLags,
         Self::NotOpen,
         Self::NoLeader,
         Self::NoQuorum,
@@ -108,6 +119,9 @@ impl ConditionKind {
             Self::Diverged => "diverged",
             Self::MessagesLost => "messages_lost",
             Self::NoSpace => "no_space",
+            Self::LinkBroken => "link_broken",
+            Self::LeaderUnreached => "leader_unreached",
+            Self::StandbyLags => "standby_lags",
             Self::Other => "other",
         }
     }
@@ -125,6 +139,7 @@ impl ConditionKind {
             self,
             Self::Starting
                 | Self::CutOff
+                | Self::LeaderUnreached
                 | Self::DiskHangs
                 | Self::ReplicaSilent
                 | Self::CatchingUp
@@ -143,7 +158,8 @@ impl ConditionKind {
     pub fn bars_leading(self) -> bool {
         matches!(
             self,
-            Self::DiskHangs
+            Self::LinkBroken
+                | Self::DiskHangs
                 | Self::DiskRecovers
                 | Self::DiskFull
                 | Self::ClockWrong
@@ -176,6 +192,9 @@ impl ConditionKind {
             Self::Diverged => "differs from its leader",
             Self::MessagesLost => "has damaged messages of which no good copy exists",
             Self::NoSpace => "refuses messages: no majority has disk space",
+            Self::LinkBroken => "its link to another node is broken",
+            Self::LeaderUnreached => "it does not reach the leader of every group",
+            Self::StandbyLags => "a standby is more than a minute behind, or has no known lag",
             Self::Other => "in trouble",
         }
     }

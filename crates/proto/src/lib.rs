@@ -58,8 +58,13 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 /// the peer address; the value has the cluster's id, a space and the node's id. Its prefix keeps users out.
 pub const STANDBY_RECORD_KIND: &str = "~gateway.standby";
 
+/// In a response: the id of the cluster that the answering one has replaced by a promotion. In a request: a
+/// cluster that must refuse the call.
+pub const REPLACED_CLUSTER_HEADER: http::HeaderName =
+    http::HeaderName::from_static("phalanx-replaced-cluster");
+
 /// The annotation of a subscription whose consumer sends its messages on. Each line has the namespace of a
-/// target, a tab, and its name. Backups then lose none of these messages.
+/// target, a tab, and its name. A backup that is no cut then loses none of these messages.
 pub const FEEDS_ANNOTATION: &str = "phalanx.feeds";
 
 /// Largest body of a [`v1::GatewayAnswer`], bytes.

@@ -8,7 +8,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use phalanx_canary::Canary;
 use phalanx_proto::channel::Channel;
+use phalanx_proto::raft::v1;
 use phalanx_state_machine::ids::{Id128, NodeId, RaftGroupId, ReplicaId};
 use phalanx_state_machine::machine::{Machine, MachineKind};
 use phalanx_state_machine::reply::Effect;
@@ -16,6 +18,7 @@ use phalanx_storage::checkpoint::Engine;
 use phalanx_storage::wal::Wal;
 
 use crate::checkpoint::payload_budget::PayloadBudget;
+use crate::codec::ENTRY_BYTES_MAX;
 use crate::types::PeerNode;
 
 /// Receives the effects of committed entries.
@@ -109,6 +112,28 @@ pub struct NodeContext {
     pub on_fatal: Arc<dyn Fn(FatalError) + Send + Sync>,
 }
 
+impl NodeContext {
+    /// The largest entry that this node can store, bytes.
+    #[must_use]
+    pub fn entry_bytes_max(&self) -> usize {
+        if Canary::EntryBeyondLog.is_planted() {
+            ENTRY_BYTES_MAX
+        } else {
+            ENTRY_BYTES_MAX.min(self.wal.entry_bytes_max())
+        }
+    }
+
+    /// Refuses entries of another node that has larger segments. The log would take that for a fatal error.
+    pub(crate) fn check_entries(&self, entries: &[v1::Entry]) -> Result<(), String> {
+        match entries.iter().map(|entry| entry.body.len()).max() {
+            Some(bytes) if bytes > self.entry_bytes_max() => {
+                Err(format!("an entry of {bytes} bytes is more than the log takes: raise wal.segment_bytes"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 /// Which replica of which group to open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSpec {
@@ -172,6 +197,8 @@ pub struct RaftOptions {
     pub is_standby: bool,
     /// Whether idle shards stop their timers and heartbeats.
     pub idle_shards_sleep: bool,
+    /// Time between two measurements of the shards' loads, by which the server moves queues.
+    pub load_interval: Duration,
 }
 
 impl Default for RaftOptions {
@@ -198,6 +225,7 @@ impl Default for RaftOptions {
             watchdog_interval: Duration::from_secs(5),
             is_standby: false,
             idle_shards_sleep: true,
+            load_interval: Duration::from_secs(10),
         }
     }
 }

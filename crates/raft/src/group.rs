@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::checkpoint::reader::CheckpointReader;
-use crate::codec::{Body, ENTRY_BYTES_MAX};
+use crate::codec::Body;
 use crate::context::{GroupSpec, NodeContext, RaftOptions};
 use crate::error::{ChangeError, ProposeError};
 use crate::groups::Groups;
@@ -249,8 +249,9 @@ impl Group {
             let group = self.id();
             let body = Body::encode(&batch);
             drop(batch);
-            if body.len() > ENTRY_BYTES_MAX {
-                return Err(ProposeError::TooLarge { bytes: body.len(), bytes_max: ENTRY_BYTES_MAX });
+            let bytes_max = self.context.entry_bytes_max();
+            if body.len() > bytes_max {
+                return Err(ProposeError::TooLarge { bytes: body.len(), bytes_max });
             }
             {
                 let leadership = self.leadership.borrow();

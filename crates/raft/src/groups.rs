@@ -99,6 +99,12 @@ impl Groups {
         DiskUsage { log_bytes: wal.stats().used_bytes, log_is_full: wal.is_full() }
     }
 
+    /// See [`NodeContext::entry_bytes_max`].
+    #[must_use]
+    pub fn entry_bytes_max(&self) -> usize {
+        self.context.entry_bytes_max()
+    }
+
     /// An open group.
     #[must_use]
     pub fn get(&self, group: RaftGroupId) -> Option<Arc<Group>> {

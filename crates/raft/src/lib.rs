@@ -9,7 +9,9 @@ mod blocking;
 pub mod checkpoint;
 mod codec;
 mod context;
+mod cut;
 pub mod damage;
+mod digest_history;
 mod error;
 mod failover;
 #[doc(hidden)]
@@ -42,6 +44,7 @@ pub use codec::ENTRY_BYTES_MAX;
 pub use context::{
     ConnectionPurpose, Dialer, EffectSink, Executor, FatalError, GroupSpec, NodeContext, RaftOptions,
 };
+pub use cut::{PausedCut, PreparedCut, TakenCut};
 pub use error::{ChangeError, OpenError, ProposeError};
 pub use group::{BackupError, Group, GroupStatus};
 pub use groups::{DiskUsage, Groups};

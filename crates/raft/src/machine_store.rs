@@ -10,7 +10,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use futures::{Stream, TryStreamExt as _};
+use futures::{FutureExt as _, Stream, TryStreamExt as _};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use parking_lot::RwLock;
@@ -18,17 +18,21 @@ use phalanx_state_machine::machine::{Entry as MachineEntry, Machine};
 use phalanx_state_machine::reply::Reply;
 use phalanx_storage::checkpoint::ManifestFields;
 use phalanx_storage::fail_point::{FailPoint, WriteKind, WriteStep};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 
 use crate::checkpoint::checkpoint_backlog::GroupBacklog;
-use crate::checkpoint::writer::{CheckpointBatch, CheckpointStore};
+use crate::checkpoint::writer::{CheckpointBatch, CheckpointStore, WriteTurn};
 use crate::codec::{decode_membership, encode_membership};
 use crate::context::EffectSink;
+use crate::digest_history::DigestHistory;
 use crate::membership::leadership::Leadership;
 use crate::runtime;
 use crate::snapshot::snapshot_receiver::SnapshotReceiver;
 use crate::snapshot::{ReceivedSnapshot, SnapshotHandle, SnapshotParts, SnapshotSource, meta_of};
 use crate::types::{LogId, Replies, Snapshot, SnapshotMeta, StoredMembership, Types, log_id};
+
+/// The operation that the error of a checkpoint's task names.
+const TAKE_CHANGES: &str = "take the changes for a checkpoint";
 
 /// See the module. Clones share the machine.
 #[derive(Clone)]
@@ -39,6 +43,8 @@ pub struct MachineStore {
 struct Inner {
     group: u64,
     state: RwLock<State>,
+    /// Held while an entry is applied, and while a [cut](crate::cut) pauses that.
+    apply_lock: Arc<Mutex<()>>,
     sink: Arc<dyn EffectSink>,
     checkpoint: Arc<CheckpointStore>,
     /// Set by the checkpoint loop: the next snapshot that openraft builds is the checkpoint that was just
@@ -53,19 +59,25 @@ pub(crate) struct State {
     pub machine: Machine,
     pub applied: Option<LogId>,
     pub membership: StoredMembership,
+    pub digests: DigestHistory,
 }
 
 impl State {
+    /// Call it when the machine has the entry.
+    fn note_applied(&mut self, id: LogId) {
+        self.applied = Some(id);
+        self.digests.push(id.index, self.machine.digest());
+    }
+
     /// The state that a checkpoint holds.
     pub(crate) fn from_checkpoint(
         machine: Machine,
         fields: &ManifestFields,
     ) -> Result<Self, crate::codec::CodecError> {
-        Ok(Self {
-            machine,
-            applied: Some(log_id(fields.term, fields.index)),
-            membership: decode_membership(fields.membership.clone())?,
-        })
+        let membership = decode_membership(fields.membership.clone())?;
+        let mut state = Self { machine, applied: None, membership, digests: DigestHistory::default() };
+        state.note_applied(log_id(fields.term, fields.index));
+        Ok(state)
     }
 }
 
@@ -83,6 +95,7 @@ impl MachineStore {
             inner: Arc::new(Inner {
                 group,
                 state,
+                apply_lock: Arc::default(),
                 sink,
                 checkpoint,
                 is_checkpoint_new: announced,
@@ -134,29 +147,43 @@ impl MachineStore {
         force: bool,
     ) -> Result<Option<ManifestFields>, phalanx_storage::Error> {
         let store = self.clone();
-        let writing = runtime::spawn(async move { store.write_changes(force).await });
-        match writing.await {
-            Ok(done) => done,
-            Err(ended) => {
-                let why = ended.to_string();
-                let error = phalanx_storage::Error::Engine { operation: "cut a checkpoint", why };
-                if ended.is_panic() {
-                    self.inner.checkpoint.report_fatal("checkpoint", &error);
-                }
-                Err(error)
-            }
-        }
+        let writing = runtime::spawn(async move {
+            let turn = store.checkpoint().write_turn().await;
+            store.write_changes(&turn, force, || ()).await
+        });
+        writing.await.unwrap_or_else(|ended| {
+            Err(phalanx_storage::Error::Engine { operation: TAKE_CHANGES, why: ended.to_string() })
+        })
     }
 
-    async fn write_changes(&self, force: bool) -> Result<Option<ManifestFields>, phalanx_storage::Error> {
+    /// As [`Self::write_checkpoint`], for a caller that does not drop this future. `taken` is called when
+    /// the machine may change again.
+    pub(crate) async fn write_changes(
+        &self,
+        turn: &WriteTurn,
+        force: bool,
+        taken: impl FnOnce() + Send,
+    ) -> Result<Option<ManifestFields>, phalanx_storage::Error> {
         let take = |durable: Option<&ManifestFields>| {
             let mut state = self.inner.state.write();
+            taken();
             if !force && durable.map(|durable| durable.index) == state.applied.map(|id| id.index) {
                 return None;
             }
             self.take_batch(&mut state)
         };
-        self.inner.checkpoint.write_checkpoint(take, || self.confirm_batch()).await
+        let writing = self.inner.checkpoint.write_checkpoint(turn, take, || self.confirm_batch());
+        AssertUnwindSafe(writing).catch_unwind().await.unwrap_or_else(|_| {
+            let why = "it panicked".to_owned();
+            let error = phalanx_storage::Error::Engine { operation: TAKE_CHANGES, why };
+            self.inner.checkpoint.report_fatal("checkpoint", &error);
+            Err(error)
+        })
+    }
+
+    /// No entry is applied until the result is dropped.
+    pub(crate) async fn pause(&self) -> OwnedMutexGuard<()> {
+        Arc::clone(&self.inner.apply_lock).lock_owned().await
     }
 
     /// Writes all rows of the catalog from memory. The caller must not drop this future.
@@ -203,18 +230,21 @@ impl MachineStore {
             EntryPayload::Membership(members) => {
                 let mut state = self.inner.state.write();
                 state.membership = StoredMembership::new(Some(entry.log_id), members);
-                state.applied = Some(entry.log_id);
+                state.note_applied(entry.log_id);
                 return Ok(Replies::default());
             }
         };
         let mut state = self.inner.state.write();
-        state.applied = Some(entry.log_id);
-        let Some(decoded) = decoded else { return Ok(Replies::default()) };
+        let Some(decoded) = decoded else {
+            state.note_applied(entry.log_id);
+            return Ok(Replies::default());
+        };
         let applied = if self.inner.sink.takes_effects(self.inner.group) {
             state.machine.apply(decoded)
         } else {
             state.machine.apply_without_effects(decoded)
         };
+        state.note_applied(entry.log_id);
         self.inner.backlog.set_changed(state.machine.dirty_estimate().1);
         self.inner.sink.applied(self.inner.group, &state.machine, applied.effects);
         for reply in &applied.replies {
@@ -302,7 +332,10 @@ impl RaftStateMachine<Types> for MachineStore {
             reached(WriteStep::Before).map_err(io::Error::other)?;
             // A panic would end openraft's worker and leave the group hanging. An error stops the process,
             // with a message.
-            let applied = catch_unwind(AssertUnwindSafe(|| self.apply_one(entry)));
+            let applied = {
+                let _unpaused = self.inner.apply_lock.lock().await;
+                catch_unwind(AssertUnwindSafe(|| self.apply_one(entry)))
+            };
             let replies = applied.unwrap_or_else(|_| Err(io::Error::other("the machine panicked")))?;
             reached(WriteStep::Durable).map_err(io::Error::other)?;
             if let Some(responder) = responder {

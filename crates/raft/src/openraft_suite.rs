@@ -112,7 +112,12 @@ impl StoreBuilder<Types, LogStore, MachineStore, Committer> for Builder {
         };
         let checkpoint = CheckpointStore::new(GROUP, MachineKind::Shard(GROUP), rows, None, shared);
         let machine = Machine::shard(GROUP);
-        let state = State { machine, applied: None, membership: StoredMembership::default() };
+        let state = State {
+            machine,
+            applied: None,
+            membership: StoredMembership::default(),
+            digests: Default::default(),
+        };
         let machines = MachineStore::new(GROUP, state, Arc::new(Ignore), checkpoint);
         let log = LogStore::new(Arc::clone(&wal), Arc::new(Inline), GROUP, REPLICA, 1024, on_fatal);
         Ok((Committer::start(wal, tempdir), log, machines))

@@ -153,6 +153,7 @@ async fn load_from_disk(
     let checkpoint = CheckpointStore::new(spec.group, spec.kind, rows, fields.clone(), shared(context));
     let Some(fields) = fields else {
         let state = State {
+            digests: Default::default(),
             machine: Machine::new(spec.kind),
             applied: None,
             membership: StoredMembership::default(),

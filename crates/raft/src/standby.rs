@@ -1,13 +1,15 @@
 //! Replicas of a standby region: learners of which their group does not know.
 //!
 //! They fetch entries that another replica has applied, and hand them to Raft as a leader would. So no leader
-//! waits or keeps anything for them. Invariant: the log of a standby has only committed entries.
+//! waits or keeps anything for them. Invariant: the log of a standby has only committed entries. Whether they
+//! continue its state is for the caller to check, by digests.
 
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use phalanx_canary::Canary;
 use phalanx_proto::raft::v1;
 use phalanx_state_machine::ids::ReplicaId;
 use phalanx_state_machine::machine::Machine;
@@ -43,22 +45,34 @@ impl Group {
     pub fn position(&self) -> v1::ReplicaPosition {
         let applied = self.store().read(|state| state.applied.as_ref().map(position));
         let applied_term = applied.map_or(0, |(term, _)| term);
-        let metrics = self.raft().metrics();
-        let metrics = metrics.borrow_watched();
+        let metrics = self.raft().metrics().borrow_watched().clone();
         // Before its first entry, a leader may lack what its predecessor confirmed.
         let has_all = metrics.state == ServerState::Leader && applied_term == metrics.current_term;
         let voters = match &metrics.membership_config.membership().get_joint_config()[..] {
             [voters] if has_all => voters.iter().copied().collect(),
             _ => Vec::new(),
         };
+        let next_index = applied.map_or(0, |(_, index)| index + 1);
+        let logged = self.context.wal.state(self.id()).last.map(|(_, index)| index);
         v1::ReplicaPosition {
             group: self.id(),
             replica: self.replica(),
             term: if self.options().is_standby { applied_term } else { metrics.current_term },
-            next_index: applied.map_or(0, |(_, index)| index + 1),
+            next_index,
             voters,
             lag_ms: None,
+            digest: self.digest_before(next_index),
+            log_end: logged.max(metrics.last_log_index).map_or(0, |index| index + 1).max(next_index),
+            has_other_past: false,
         }
+    }
+
+    /// The digest that this replica had before it applied the entry `next_index`; `None`: it is not known.
+    #[must_use]
+    pub fn digest_before(&self, next_index: u64) -> Option<u64> {
+        self.store()
+            .read(|state| state.digests.before(next_index))
+            .filter(|_| !Canary::StandbyTrustsIndex.is_planted())
     }
 
     /// Reads the machine, and the index of the first entry that it has not applied.
@@ -97,7 +111,7 @@ impl Group {
     /// index of the first entry that is not durable here. Calls must not overlap.
     ///
     /// # Errors
-    /// The entries leave a gap, the log is full, or the replica has stopped.
+    /// The entries leave a gap or are too large, the log is full, or the replica has stopped.
     pub fn follow(&self, mut entries: Vec<v1::Entry>) -> BoxFuture<'_, Result<u64, Status>> {
         Box::pin(async move {
             let logged = self.context.wal.state(self.id()).last.map(|(term, index)| log_id(term, index));
@@ -106,6 +120,7 @@ impl Group {
             if !entries.is_empty() && self.context.wal.is_full() {
                 return Err(failed("the log is full"));
             }
+            self.context.check_entries(&entries).map_err(failed)?;
             let last = entries.last().map(|entry| v1::LogId { term: entry.term, index: entry.index });
             let Some(last) = last.or(previous) else { return Ok(0) };
             let bytes = entries.iter().map(|entry| entry.body.len()).sum();

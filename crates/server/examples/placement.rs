@@ -34,6 +34,7 @@ fn scene(nodes: u64, shards: u64) -> PlacementInput {
     PlacementInput {
         targets: (1..=nodes).map(|node| (node, site(node))).collect(),
         groups: (1..=shards).map(|group| (group, row(group))).collect(),
+        group_bytes: std::collections::BTreeMap::new(),
         replica_count: COPIES as usize,
         is_balancing: false,
     }

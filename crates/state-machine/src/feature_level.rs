@@ -4,7 +4,7 @@
 //! order of the levels. A setting of queues names its level in its [rule](crate::command::SETTING_RULES).
 
 /// The newest feature level that this version knows.
-pub const LEVEL: u32 = 9;
+pub const LEVEL: u32 = 10;
 
 /// Queues can migrate to other shards. Signed tokens have access entries, and there are quotas.
 pub const MIGRATION_LEVEL: u32 = 2;
@@ -85,3 +85,6 @@ pub const PAGE_INDEX_LEVEL: u32 = 9;
 pub const LIVE_MOVES_LEVEL: u32 = 9;
 /// Standby nodes can follow the cluster, and late settles count only within an epoch of tokens.
 pub const STANDBY_LEVEL: u32 = 9;
+
+/// A restore brings back policies and access entries, and these keep their access keys.
+pub const RESTORED_RULES_LEVEL: u32 = 10;

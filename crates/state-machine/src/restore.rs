@@ -11,10 +11,12 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::catalog::{QueueEntry, QueueState};
-use crate::command::{QueueKind, QueueSettings, RestoredRow, Source, TopicPosition, TopicPositionKind};
+use crate::command::{
+    Access, PutPolicy, QueueKind, QueueSettings, RestoredRow, Source, TopicPosition, TopicPositionKind,
+};
 use crate::feature_level::{
     GATEWAY_OPTIONS_LEVEL, HOLDS_LEVEL, KEY_RETENTION_LEVEL, LAST_HOLDER_LEVEL, LEVEL, OFFSETS_LEVEL,
-    STANDALONE_LEVEL,
+    RESTORED_RULES_LEVEL, STANDALONE_LEVEL,
 };
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
 use crate::limits::{TOKENS_PER_QUEUE, first_token};
@@ -342,8 +344,10 @@ impl Translator {
         entry.uid = self.new_uid(entry.uid)?;
         entry.source = self.translate_source(entry.source)?;
         self.translate_settings(&mut entry.settings)?;
-        // Backups have no policies: what these had set becomes the queue's own settings.
-        (entry.own_settings, entry.policies) = (None, Vec::new());
+        // Where the policies are not restored, what they had set becomes the queue's own settings.
+        entry.own_settings.take_if(|_| self.level < RESTORED_RULES_LEVEL);
+        entry.own_settings.iter_mut().try_for_each(|own| self.translate_settings(own))?;
+        entry.policies.clear();
         entry.group = restored_shard(entry.group, groups);
         (entry.migration, entry.previous_shard, entry.move_failure, entry.last_migration_id) =
             (None, None, String::new(), 0);
@@ -354,6 +358,35 @@ impl Translator {
             entry.state = QueueState::Creating as i32;
         }
         Ok(Some(entry))
+    }
+
+    /// The policy in a row of the catalog; `None` for a row of another kind, or if the cluster takes none.
+    ///
+    /// # Errors
+    /// If this version cannot read the row.
+    pub fn policy(&self, key: &[u8], value: &Bytes) -> Result<Option<PutPolicy>, LoadError> {
+        if !crate::catalog::is_policy_key(key) || self.level < RESTORED_RULES_LEVEL {
+            return Ok(None);
+        }
+        let mut policy: PutPolicy = decode(value, "row of a policy")?;
+        self.translate_settings(&mut policy.settings)?;
+        Ok(Some(policy))
+    }
+
+    /// The access entry in a row of the catalog, with the keys that it had; `None` for a row of another kind.
+    ///
+    /// # Errors
+    /// If this version cannot read the row, or the cluster cannot take it.
+    pub fn access(&self, key: &[u8], value: &Bytes) -> Result<Option<Access>, LoadError> {
+        let Some(uid) = crate::catalog::access_uid_of(key) else { return Ok(None) };
+        if self.level < RESTORED_RULES_LEVEL {
+            return Err(LoadError(format!(
+                "access entries need feature level {RESTORED_RULES_LEVEL}: first run `phalanx cluster \
+                 upgrade`, or leave them out with --without-access"
+            )));
+        }
+        let access: Access = decode(value, "row of an access entry")?;
+        Ok(Some(Access { key_generation: access.generation_of_keys(uid), ..access }))
     }
 }
 

@@ -31,9 +31,9 @@ const SECONDS: u64 = 45;
 /// Canaries that must also be caught through a gateway, with their workloads and faults.
 const THROUGH_GATEWAYS: [(Canary, (&str, &str)); 1] = [(Canary::LeaseByWallClock, ("sqs", "skew,strobe"))];
 
-/// The workload and the faults that show a canary.
-fn workload_and_faults(canary: Canary) -> (&'static str, &'static str) {
-    match canary {
+/// The workload and the faults that show a canary; `None`: only the simulation has them.
+fn workload_and_faults(canary: Canary) -> Option<(&'static str, &'static str)> {
+    Some(match canary {
         Canary::AckBeforeFsync => ("queue", "power-cut-all,power-cut-majority"),
         Canary::DedupNotInSnapshot => ("dedup", "kill-all,restart,kill"),
         Canary::LeaseByWallClock => ("pauses", "skew,strobe"),
@@ -51,7 +51,14 @@ fn workload_and_faults(canary: Canary) -> (&'static str, &'static str) {
         Canary::DescriptorsUnbounded => ("backlog", "descriptors"),
         Canary::CopyWithoutLog => ("archive", "slow-copy"),
         Canary::ConditionsWithheld => ("health", "hung-disk"),
-    }
+        Canary::BackupWithoutCut
+        | Canary::StandbyTrustsIndex
+        | Canary::MoveWithoutRoom
+        | Canary::EntryBeyondLog
+        | Canary::BrokenLinkIgnored
+        | Canary::StreamEndsAtOnce
+        | Canary::ReplacedClusterServes => return None,
+    })
 }
 
 /// As the wrapper, replaces this process by the compiler that the arguments name. Returns `None` if this
@@ -101,8 +108,8 @@ pub fn canaries(only: &[String], place: &ClusterOptions) -> Result<Verdict, Stri
     let dir = place.out.clone().unwrap_or_else(|| results_dir("canaries"));
     let mut worst = Verdict::Valid;
     interrupt::listen()?;
-    let native = Canary::ALL.map(|canary| (canary, workload_and_faults(canary)));
-    for (canary, (workload, nemesis)) in native.into_iter().chain(THROUGH_GATEWAYS) {
+    let native = Canary::ALL.into_iter().filter_map(|canary| Some((canary, workload_and_faults(canary)?)));
+    for (canary, (workload, nemesis)) in native.chain(THROUGH_GATEWAYS) {
         let name = canary.name();
         if !only.is_empty() && !only.iter().any(|word| word == name) {
             continue;

@@ -91,7 +91,7 @@ pub enum ClusterCommand {
         #[arg(long)]
         dry_run: bool,
         /// Promote even if the first region serves, a standby is down, a shard was never copied, or messages
-        /// would have fewer replicas.
+        /// would have fewer replicas. A first region that still serves is stopped.
         #[arg(long)]
         force: bool,
     },

@@ -1,6 +1,7 @@
 //! Backs up a cluster under load, and restores the backup into another one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
@@ -235,6 +236,7 @@ async fn a_backup_that_is_damaged_or_comes_too_late_leaves_the_cluster_as_it_was
     client.admin().create_queue(ORDERS, QueueSettings::default()).await.expect("a new queue");
     client.send(ORDERS, ["one", "two"]).await.expect("it is there");
     ok(&phalanx(&addresses, &["backup", "create", &whole]));
+    assert_eq!(file.metadata().expect("a file").permissions().mode() & 0o777, 0o600);
     let refused = |words: &[&str], says: &str| {
         let output = phalanx(&addresses, words);
         let error = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -249,7 +251,7 @@ async fn a_backup_that_is_damaged_or_comes_too_late_leaves_the_cluster_as_it_was
     refused(&["backup", "verify", &damaged], "cut");
     refused(&["backup", "restore", &damaged, "-o", "json"], "cut");
     let mut flipped = bytes.clone();
-    flipped[bytes.len() / 2] ^= 8;
+    flipped[bytes.windows(3).position(|part| part == b"two").expect("a body")] ^= 8;
     std::fs::write(&damaged, &flipped).expect("a file");
     refused(&["backup", "restore", &damaged, "-o", "json"], "damaged");
     assert!(client.admin().list_queues().await.expect("an answer").is_empty());

@@ -57,7 +57,8 @@ fn is_settled(status: &ClusterStatus, nodes: &[u64]) -> bool {
             && (placement.group == 0 || placement.nodes.len() == 3)
     };
     let known: Vec<u64> = status.nodes.iter().map(|node| node.node).collect();
-    known == nodes && status.placements.len() > nodes.len() && status.placements.iter().all(settled)
+    // The configuration names three shards, so nodes that join add none.
+    known == nodes && status.placements.len() == 4 && status.placements.iter().all(settled)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,7 +84,7 @@ async fn cluster_grows_from_one_to_five_replaces_a_wiped_node_and_shrinks_to_thr
     let servers = nodes.addresses();
     let client = Client::connect(&servers).await.expect("the cluster is there");
     run_cluster_command(&servers, &["rebalance"]).await.expect("it begins");
-    let is_even = |status: &ClusterStatus| status.nodes.iter().all(|node| (2..=4).contains(&node.replicas));
+    let is_even = |status: &ClusterStatus| status.nodes.iter().all(|node| (1..=2).contains(&node.replicas));
     wait_until(&client, "even", |status| is_even(status) && is_settled(status, &[1, 2, 3, 4, 5])).await;
 
     // A node loses its disk.

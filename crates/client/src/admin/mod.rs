@@ -39,7 +39,7 @@ pub use access_check::{AccessCheck, AccessDecision, AccessQuestion};
 pub use annotations::Annotations;
 pub use audit::{AuditEntry, AuditPage, AuditQuery};
 pub use backoff::{Backoff, Growth};
-pub use backup::Restored;
+pub use backup::{BackupOptions, Restored};
 pub use bindings::{Binding, BindingInfo, Conditions};
 pub use dead_letter_reason::DeadLetterReason;
 pub use extended::{Extended, ExtendedAdmin, Extensible};

@@ -28,7 +28,12 @@ pub(crate) struct CheckpointReader {
 impl CheckpointStore {
     /// Reads all of the durable checkpoint as it is now.
     pub(crate) async fn stream(self: &Arc<Self>) -> Result<CheckpointReader, Error> {
-        let rows = self.run_job(|rows| rows.stream(SAVED_BYTES)).await?;
+        self.stream_saving(SAVED_BYTES).await
+    }
+
+    /// The same, with less memory for old values.
+    pub(crate) async fn stream_saving(self: &Arc<Self>, bytes_max: usize) -> Result<CheckpointReader, Error> {
+        let rows = self.run_job(move |rows| rows.stream(bytes_max.min(SAVED_BYTES))).await?;
         let manifest = rows.manifest().clone();
         Ok(CheckpointReader { store: Arc::clone(self), rows: Arc::new(Mutex::new(rows)), manifest })
     }

@@ -145,17 +145,20 @@ fn is_due(group: &Group, last: Instant, last_entry: &mut SeenEntry) -> bool {
 
 /// Writes a checkpoint, tells Raft about it, and purges the log up to the previous one.
 pub(crate) async fn checkpoint(group: &Group, force: bool) -> Result<(), phalanx_storage::Error> {
-    let store = group.store();
-    if store.write_checkpoint(force).await?.is_some() {
-        store.announce_checkpoint();
-        // An error means that Raft has stopped; the checkpoint is valid all the same.
-        if let Err(error) = group.raft().trigger().snapshot().await {
-            tracing::debug!(group_id = group.id(), %error, "a stopped group was not told of its checkpoint");
-            return Ok(());
-        }
+    if group.store().write_checkpoint(force).await?.is_none() || announce(group).await {
+        purge(group).await;
     }
-    purge(group).await;
     Ok(())
+}
+
+/// Tells Raft about a new checkpoint. `false`: Raft has stopped; the checkpoint is valid all the same.
+pub(crate) async fn announce(group: &Group) -> bool {
+    group.store().announce_checkpoint();
+    let told = group.raft().trigger().snapshot().await;
+    if let Err(error) = &told {
+        tracing::debug!(group_id = group.id(), %error, "a stopped group was not told of its checkpoint");
+    }
+    told.is_ok()
 }
 
 async fn purge(group: &Group) {

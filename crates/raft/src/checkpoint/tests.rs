@@ -55,7 +55,8 @@ fn store(executor: &ManualExecutor, wal: &Arc<Wal>) -> MachineStore {
     };
     let checkpoint = CheckpointStore::new(GROUP, MachineKind::Shard(GROUP), rows, None, shared);
     let (machine, applied) = (Machine::shard(GROUP), Some(log_id(1, APPLIED)));
-    let state = State { machine, applied, membership: StoredMembership::default() };
+    let state =
+        State { machine, applied, membership: StoredMembership::default(), digests: Default::default() };
     MachineStore::new(GROUP, state, Arc::new(IgnoredEffects), checkpoint)
 }
 

@@ -41,7 +41,7 @@ pub(crate) struct CheckpointStore {
     chunk_bytes: usize,
     payload_budget: Arc<PayloadBudget>,
     /// Held while a checkpoint is written or a received snapshot is installed.
-    write_lock: tokio::sync::Mutex<()>,
+    write_lock: Arc<tokio::sync::Mutex<()>>,
     durable: Mutex<DurableCheckpoints>,
     copies: Copies,
     /// The size of the pages that the start has left out, until the scrubber has read them all.
@@ -61,6 +61,11 @@ struct DurableCheckpoints {
     current: Option<ManifestFields>,
     /// The log may be purged up to here.
     previous: Option<ManifestFields>,
+}
+
+/// The right to write the next checkpoint.
+pub(crate) struct WriteTurn {
+    _lock: tokio::sync::OwnedMutexGuard<()>,
 }
 
 /// What a checkpoint writes.
@@ -100,7 +105,7 @@ impl CheckpointStore {
             executor: shared.executor,
             chunk_bytes: shared.chunk_bytes,
             payload_budget: shared.payload_budget,
-            write_lock: tokio::sync::Mutex::new(()),
+            write_lock: Arc::default(),
             durable: Mutex::new(DurableCheckpoints { current, previous: None }),
             breakage: Mutex::new(None),
             is_open: Arc::new(tokio::sync::RwLock::new(true)),
@@ -172,15 +177,19 @@ impl CheckpointStore {
         })
     }
 
+    pub(crate) async fn write_turn(&self) -> WriteTurn {
+        WriteTurn { _lock: Arc::clone(&self.write_lock).lock_owned().await }
+    }
+
     /// Writes the changes that `take` returns as a checkpoint, and calls `done` before the next ones are
     /// taken. If they are lost to damage, no more checkpoints are written; after any other failure, the
     /// process stops. The caller must not drop this future.
     pub(crate) async fn write_checkpoint(
         &self,
+        _turn: &WriteTurn,
         take: impl FnOnce(Option<&ManifestFields>) -> Option<CheckpointBatch> + Send,
         done: impl FnOnce() + Send,
     ) -> Result<Option<ManifestFields>, phalanx_storage::Error> {
-        let _gate = self.write_lock.lock().await;
         self.breakage().map_or(Ok(()), Err)?;
         let durable = self.durable();
         let Some(CheckpointBatch { fields, changes }) = take(durable.as_ref()) else { return Ok(None) };

@@ -151,8 +151,10 @@ impl CopyReceiver {
         committed: u64,
     ) -> Result<bool, ReceiveError> {
         let ballot = Some(wire::encode_vote(&follower.vote));
+        let context = Arc::clone(&follower.group.context);
         let next = self.run(move |copy| {
             let Some(append) = copy.next_entries(applied, committed)? else { return Ok(None) };
+            context.check_entries(&append.entries).map_err(ReceiveError::Raft)?;
             let bytes: usize = append.entries.iter().map(|entry| entry.body.len()).sum();
             Ok(Some((wire::decode_append(v1::Append { ballot, ..append })?, bytes)))
         });

@@ -325,7 +325,11 @@ impl RaftNetworkV2<Types> for Client {
                 Ok(answer) => Ok(SnapshotResponse::new(answer)),
                 // Never a `StorageError`, which would end the leader's group: the snapshot can be sent again.
                 Err(why) => {
-                    tracing::warn!(group_id = self.route.group, to = self.route.to, %why, "a snapshot could not be sent");
+                    // The attempts at a dead node go on for as long as it is dead.
+                    if self.peer().may_warn() {
+                        let (group_id, to) = (self.route.group, self.route.to);
+                        tracing::warn!(group_id, to, %why, "a snapshot could not be sent");
+                    }
                     Err(StreamingError::Unreachable(Unreachable::from_string(why)))
                 }
             },

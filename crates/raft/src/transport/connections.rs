@@ -5,16 +5,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use phalanx_proto::channel::Channel;
 use phalanx_proto::raft::v1::raft_client::RaftClient;
+use tokio::time::Instant;
 
 use super::MESSAGE_BYTES_MAX;
 use super::heartbeat::{HeartbeatCoalescer, WaitingReads};
 use super::multiplex::Multiplexer;
 use crate::context::{ConnectionPurpose, Dialer};
 use crate::snapshot::snapshot_throttle::SnapshotThrottle;
+
+/// Shortest time between two warnings about one peer, whatever the group.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A client whose message limits allow an entry of the largest size.
 pub(crate) fn client(channel: Channel) -> RaftClient {
@@ -38,6 +43,19 @@ pub(crate) struct PeerConnection {
     pub bulk: RaftClient,
     pub heartbeats: HeartbeatCoalescer,
     pub appends: Multiplexer,
+    warned_at: Mutex<Option<Instant>>,
+}
+
+impl PeerConnection {
+    /// Whether a failure that repeats itself is to be logged now.
+    pub(crate) fn may_warn(&self) -> bool {
+        let mut warned_at = self.warned_at.lock();
+        let is_due = warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+        if is_due {
+            *warned_at = Some(Instant::now());
+        }
+        is_due
+    }
 }
 
 impl Connections {
@@ -59,6 +77,7 @@ impl Connections {
         let control = client(self.dialer.channel(address, ConnectionPurpose::Control));
         let bulk = client(self.dialer.channel(address, ConnectionPurpose::Bulk));
         let peer = Arc::new(PeerConnection {
+            warned_at: Mutex::default(),
             appends: Multiplexer::new(bulk.clone()),
             bulk,
             heartbeats: HeartbeatCoalescer::new(control.clone()),

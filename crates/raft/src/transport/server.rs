@@ -21,6 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::multiplex::receiver::{self, Answers};
 use super::wire::{self, RpcRoute, WireError};
+use crate::context::NodeContext;
 use crate::group::Group;
 use crate::groups::Groups;
 use crate::runtime;
@@ -101,7 +102,7 @@ impl PeerService {
         appends: impl Stream<Item = v1::Append> + Send + 'static,
     ) -> Result<Answers, Status> {
         let group = self.replica(RpcRoute::decode(peer)?)?;
-        let results = group.raft().stream_append(decoded(appends, Arc::clone(&group.context.wal)));
+        let results = group.raft().stream_append(decoded(appends, Arc::clone(&group.context)));
         let answers = results.map(|result| Ok(wire::encode_append_result(&result.map_err(stopped)?)));
         Ok(answers.boxed())
     }
@@ -129,7 +130,9 @@ impl PeerService {
 
     async fn append_one(&self, item: v1::HeartbeatItem) -> Result<StreamAppendResult<Types>, Status> {
         let group = self.replica(RpcRoute::decode(item.peer.as_ref())?)?;
-        let append = wire::decode_append(item.append.ok_or(WireError::Missing("append"))?)?;
+        let append = item.append.ok_or(WireError::Missing("append"))?;
+        group.context.check_entries(&append.entries).map_err(Status::unavailable)?;
+        let append = wire::decode_append(append)?;
         group.note_heartbeat(append.leader_commit.map(|id| id.index));
         let previous = append.prev_log_id;
         let last = append.entries.last().map_or(previous, |entry| Some(entry.log_id));
@@ -163,19 +166,21 @@ async fn wait_for_log_space(wal: &Wal) -> bool {
     false
 }
 
-/// Decodes appends, until they end, one is malformed, or the log has no space.
+/// Decodes appends, until they end, one is malformed or too large, or the log has no space.
 fn decoded(
     appends: impl Stream<Item = v1::Append> + Send + 'static,
-    wal: Arc<Wal>,
+    context: Arc<NodeContext>,
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send {
-    futures::stream::unfold((Box::pin(appends), wal), |(mut appends, wal)| async move {
-        match wire::decode_append(appends.next().await?) {
-            Ok(append) if append.entries.is_empty() || wait_for_log_space(&wal).await => {
-                Some((append, (appends, wal)))
+    futures::stream::unfold((Box::pin(appends), context), |(mut appends, context)| async move {
+        let append = appends.next().await?;
+        let fits = context.check_entries(&append.entries);
+        match fits.and_then(|()| wire::decode_append(append).map_err(|error| error.to_string())) {
+            Ok(append) if append.entries.is_empty() || wait_for_log_space(&context.wal).await => {
+                Some((append, (appends, context)))
             }
             Ok(_) => None,
-            Err(error) => {
-                tracing::warn!(%error, "closed a stream because an append on it is malformed");
+            Err(why) => {
+                tracing::warn!(why, "closed a stream because an append on it cannot be taken");
                 None
             }
         }

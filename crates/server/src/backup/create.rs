@@ -1,24 +1,29 @@
 //! Makes a backup: reads the groups in their order, and writes frames as fast as the caller takes them.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use phalanx_backup::{Begin, Frame, Group, Row, Writer};
+use phalanx_canary::Canary;
 use phalanx_proto::raft::v1::snapshot_part::Part;
 use phalanx_proto::v1;
-use phalanx_state_machine::catalog::{Catalog, QueueEntry};
+use phalanx_state_machine::catalog::{Catalog, QueueEntry, access_uid_of};
 use phalanx_state_machine::ids::{Id128, QueueUid, RaftGroupId};
 use phalanx_state_machine::restore::decode_queue_entry;
 use tokio::sync::mpsc;
 use tonic::Status;
 
+use super::cut::Cut;
 use super::order::{FeedEdge, PassFilter, ReadOrder};
-use super::read::{SnapshotPartStream, read_group};
+use super::read::{PART_DEADLINE, SnapshotPartStream, read_group};
 use super::salvage::SalvagedQueues;
 use crate::convert::id_bytes;
 use crate::replica::CATALOG;
 use crate::routing::node_state::NodeState;
-use crate::status;
+use crate::status::{self, Reason};
 
 /// Largest chunk, bytes. Clients may limit the size of messages to less than a frame.
 const CHUNK_BYTES_MAX: usize = 1024 * 1024;
@@ -43,29 +48,32 @@ const CREATED_MEANWHILE_MAX: u64 = 100_000;
 
 /// What goes into a backup.
 pub(crate) struct Scope {
-    order: ReadOrder,
+    /// `None`: all groups are from one moment.
+    order: Option<ReadOrder>,
     /// All groups, the catalog's included.
     pub(crate) groups: Vec<RaftGroupId>,
     uid_max: QueueUid,
     /// Set for a backup from disks: its groups are from different times.
     salvage: Option<SalvagedQueues>,
+    without_access: bool,
 }
 
 impl Scope {
     /// Everything that a catalog has, with room for queues that are created while the backup is made.
     pub(crate) fn of(catalog: Option<&Catalog>) -> Self {
         Self {
-            order: catalog.map(|catalog| ReadOrder::of(catalog.queues())).unwrap_or_default(),
+            order: None,
             groups: catalog.iter().flat_map(|catalog| catalog.groups()).map(|row| row.group).collect(),
             uid_max: catalog.map_or(0, Catalog::last_uid) + CREATED_MEANWHILE_MAX,
             salvage: None,
+            without_access: false,
         }
     }
 
     /// What is left of a cluster: its catalog, and what was found in its shards.
     pub(crate) fn of_salvaged(catalog: &Catalog, salvage: SalvagedQueues) -> Self {
         let entries: Vec<QueueEntry> = catalog.queues().map(|entry| salvage.entry(entry)).collect();
-        Self { order: ReadOrder::of(entries.iter()), salvage: Some(salvage), ..Self::of(Some(catalog)) }
+        Self { order: Some(ReadOrder::of(entries.iter())), salvage: Some(salvage), ..Self::of(Some(catalog)) }
     }
 }
 
@@ -76,6 +84,7 @@ struct Backup<'a> {
     order: ReadOrder,
     uid_max: QueueUid,
     salvage: Option<SalvagedQueues>,
+    without_access: bool,
     /// The queues and topics in the catalog of the backup.
     entries: Vec<QueueEntry>,
 }
@@ -84,11 +93,15 @@ struct Backup<'a> {
 ///
 /// # Errors
 /// Why the backup is incomplete. It then has no end mark.
-pub(crate) async fn create(state: &NodeState, out: &ChunkSender) -> Result<(), Status> {
-    let _no_moves = state.balancer.hold_for_backup();
-    let scope = state.catalog().group.read(|machine| {
+pub(crate) async fn create(
+    state: &Arc<NodeState>,
+    request: v1::CreateBackupRequest,
+    out: &ChunkSender,
+) -> Result<(), Status> {
+    let origin = (state.cluster(), state.clock.wall_ms());
+    let mut scope = state.catalog().group.read(|machine| {
         let catalog = machine.catalog_state();
-        let mut scope = Scope::of(catalog);
+        let mut scope = Scope { without_access: request.without_access, ..Scope::of(catalog) };
         // A new shard has no queues, and may have no leader yet.
         scope
             .groups
@@ -98,7 +111,31 @@ pub(crate) async fn create(state: &NodeState, out: &ChunkSender) -> Result<(), S
     if scope.groups.is_empty() {
         return Err(status::unavailable("the cluster is being founded"));
     }
-    write(state, scope, (state.cluster(), state.clock.wall_ms()), out).await
+    if !Canary::BackupWithoutCut.is_planted()
+        && let Some(cut) = Cut::take(state, &scope.groups).await?
+    {
+        return write(&cut, scope, origin, out).await;
+    }
+    let _no_moves = state.balancer.hold_for_backup();
+    scope.order =
+        state.catalog().group.read(|machine| machine.catalog_state().map(safe_order).transpose())?;
+    write(state.as_ref(), scope, origin, out).await
+}
+
+/// The order for a backup while some node knows no cuts.
+fn safe_order(catalog: &Catalog) -> Result<ReadOrder, Status> {
+    let in_cycle = FeedEdge::find_cycle(catalog.queues()).and_then(|uid| catalog.queue(uid));
+    match in_cycle.filter(|_| !Canary::BackupWithoutCut.is_planted()) {
+        None => Ok(ReadOrder::of(catalog.queues())),
+        Some(entry) => Err(status::new(
+            Reason::Unsupported,
+            format!(
+                "messages of {:?} go round between shards, and a backup would lose some while a node runs \
+                 an older version: upgrade all nodes first",
+                entry.name
+            ),
+        )),
+    }
 }
 
 /// Writes the groups of `scope`, one after the other, as a backup of `cluster` from `begun_ms`.
@@ -111,22 +148,38 @@ pub(crate) async fn write(
     (cluster, begun_ms): (Id128, u64),
     out: &ChunkSender,
 ) -> Result<(), Status> {
-    let Scope { order, mut groups, uid_max: uids, salvage } = scope;
-    groups.sort_by_key(|group| order.shard_rank(*group));
-    let (writer, entries) = (Writer::default(), Vec::new());
-    let mut backup = Backup { source, writer, out, order, uid_max: uids, salvage, entries };
+    let Scope { order, groups: mut shards, uid_max, salvage, without_access } = scope;
+    shards.retain(|group| *group != CATALOG);
+    let mut backup = Backup {
+        source,
+        writer: Writer::default(),
+        out,
+        order: ReadOrder::default(),
+        uid_max,
+        salvage,
+        without_access,
+        entries: Vec::new(),
+    };
     let version = env!("CARGO_PKG_VERSION").to_owned();
-    let begin = Begin { cluster: id_bytes(cluster), version, begun_ms, uid_max: uids };
-    let begin = backup.writer.frame(Frame::Begin(begin));
+    let begin =
+        backup.writer.frame(Frame::Begin(Begin { cluster: id_bytes(cluster), version, begun_ms, uid_max }));
     backup.send(begin).await?;
-    for pass in 0..backup.order.pass_count() {
-        for group in groups.iter().filter(|group| **group != CATALOG) {
-            backup.write_group(*group, pass).await?;
-        }
+    if let Some(order) = order {
+        backup.order = order;
+        backup.write_shards(&mut shards).await?;
+        // Last, so that it has every queue that the shards had.
+        backup.write_group(CATALOG, 0).await?;
+        backup.check_unchanged()?;
+    } else {
+        // First, because it says which of two shards has a queue that moves.
+        backup.write_group(CATALOG, 0).await?;
+        backup.order = ReadOrder::of_cut(backup.entries.iter());
+        backup.write_shards(&mut shards).await?;
     }
-    backup.write_group(CATALOG, 0).await?;
-    backup.check_unchanged()?;
-    if backup.salvage.is_none() && backup.entries.iter().any(|entry| !groups.contains(&entry.group)) {
+    if backup.entries.iter().any(|entry| entry.uid > uid_max) {
+        return Err(changed_meanwhile("more queues were created than a backup has room for"));
+    }
+    if backup.salvage.is_none() && backup.entries.iter().any(|entry| !shards.contains(&entry.group)) {
         return Err(changed_meanwhile("a new shard got a queue"));
     }
     let end = std::mem::take(&mut backup.writer).end();
@@ -137,8 +190,24 @@ impl Backup<'_> {
     async fn send(&self, mut bytes: Bytes) -> Result<(), Status> {
         while !bytes.is_empty() {
             let data = bytes.split_to(bytes.len().min(CHUNK_BYTES_MAX));
-            let sent = self.out.send(Ok(v1::BackupChunk { data })).await;
-            sent.map_err(|_| status::unavailable("the receiver of the backup is gone"))?;
+            let sending = self.out.send(Ok(v1::BackupChunk { data, ..v1::BackupChunk::default() }));
+            // Nothing waits for a backup from disks.
+            let patience = if self.salvage.is_some() { Duration::MAX } else { PART_DEADLINE };
+            match tokio::time::timeout(patience, sending).await {
+                Ok(Ok(())) => {}
+                Ok(Err(_)) => return Err(status::unavailable("the receiver of the backup is gone")),
+                Err(_) => return Err(status::unavailable("the receiver of the backup has stalled")),
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_shards(&mut self, shards: &mut [RaftGroupId]) -> Result<(), Status> {
+        shards.sort_by_key(|shard| self.order.shard_rank(*shard));
+        for pass in 0..self.order.pass_count() {
+            for shard in &*shards {
+                self.write_group(*shard, pass).await?;
+            }
         }
         Ok(())
     }
@@ -170,7 +239,9 @@ impl Backup<'_> {
                             let entry = decode_queue_entry(&key, &value);
                             self.entries.extend(entry.map_err(|error| status::internal(error.to_string()))?);
                         }
-                        if filter.select(&key, &value)? {
+                        if self.without_access && access_uid_of(&key).is_some() {
+                            filter.is_complete = false;
+                        } else if filter.select(&key, &value)? {
                             taken.push(Row { key, value });
                         }
                     }
@@ -200,9 +271,6 @@ impl Backup<'_> {
         }
         if self.entries.iter().any(|entry| self.order.has_moved(entry)) {
             return Err(changed_meanwhile("a queue was moved to another shard"));
-        }
-        if self.entries.iter().any(|entry| entry.uid > self.uid_max) {
-            return Err(changed_meanwhile("more queues were created than a backup has room for"));
         }
         Ok(())
     }

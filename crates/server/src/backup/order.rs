@@ -1,4 +1,5 @@
-//! The order in which queues are read, so that no message between two shards is lost.
+//! The order in which queues are read if the groups are not from one moment, so that no message between two
+//! shards is lost.
 //!
 //! A topic drops a message when the target of its binding has it. If the target were read first, the message
 //! would be in neither of them. So a topic is read before its targets, or at the same log entry. That means
@@ -14,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use phalanx_proto::FEEDS_ANNOTATION;
-use phalanx_state_machine::catalog::{QueueEntry, is_access_key};
+use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use phalanx_state_machine::limits::OUTBOX_PREFIX;
 use phalanx_state_machine::rows::{self, QueueRow, RestoreRow, Table};
@@ -51,6 +52,21 @@ pub(super) struct FeedEdge {
 impl FeedEdge {
     /// The edges of all bindings, dead-letter targets and relays. Deleted targets are left out.
     pub(super) fn all<'a>(entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> Vec<Self> {
+        Self::with_those_of_cycles(entries).0
+    }
+
+    /// A queue from which messages go to another shard and come back. No order is safe for these.
+    pub(super) fn find_cycle<'a>(entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> Option<QueueUid> {
+        let (edges, closing) = Self::with_those_of_cycles(entries.clone());
+        let mut order = ReadOrder::of_cut(entries);
+        order.assign_passes(&edges);
+        closing.iter().find(|edge| !order.is_respected(edge)).map(|edge| edge.from.0)
+    }
+
+    /// Edges that form no cycle, and those that would close one.
+    fn with_those_of_cycles<'a>(
+        entries: impl Iterator<Item = &'a QueueEntry> + Clone,
+    ) -> (Vec<Self>, Vec<Self>) {
         let groups: BTreeMap<QueueUid, RaftGroupId> =
             entries.clone().map(|entry| (entry.uid, entry.group)).collect();
         let with_shard = |uid| Some((uid, *groups.get(&uid)?));
@@ -69,14 +85,17 @@ impl FeedEdge {
         let read_with = |entry: &QueueEntry| entry.source.as_ref().map_or(entry.uid, |source| source.topic);
         let forwarded = entries.clone().map(|entry| (read_with(entry), entry.settings.forward_to_uid));
         let dead_letters = entries.clone().map(|entry| (read_with(entry), entry.settings.dead_letter_uid));
+        let mut closing = Vec::new();
         for (from, to) in forwarded.chain(dead_letters).chain(relayed(entries.clone())) {
             let (Some(from), Some(to)) = (with_shard(from), with_shard(to)) else { continue };
-            if !is_reachable(&targets_of, to.0, from.0) {
+            if is_reachable(&targets_of, to.0, from.0) {
+                closing.push(Self { from, to });
+            } else {
                 targets_of.entry(from.0).or_default().push(to.0);
                 edges.push(Self { from, to });
             }
         }
-        edges
+        (edges, closing)
     }
 }
 
@@ -119,13 +138,17 @@ fn is_reachable(targets_of: &BTreeMap<QueueUid, Vec<QueueUid>>, from: QueueUid, 
 impl ReadOrder {
     /// The order for the current queues of a catalog.
     pub(super) fn of<'a>(entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> Self {
-        let shards =
-            entries.clone().map(|entry| (entry.uid, (entry.group, entry.last_migration_id))).collect();
-        let journal_shards =
-            entries.clone().filter(|entry| is_journal(entry)).map(|entry| entry.group).collect();
-        let mut order = Self { shards, journal_shards, ..Self::default() };
+        let mut order = Self::of_cut(entries.clone());
         order.assign_passes(&FeedEdge::all(entries));
         order
+    }
+
+    /// One pass: it only says which shard has the rows of each queue.
+    pub(super) fn of_cut<'a>(entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> Self {
+        let shards =
+            entries.clone().map(|entry| (entry.uid, (entry.group, entry.last_migration_id))).collect();
+        let journal_shards = entries.filter(|entry| is_journal(entry)).map(|entry| entry.group).collect();
+        Self { shards, journal_shards, ..Self::default() }
     }
 
     fn assign_passes(&mut self, edges: &[FeedEdge]) {
@@ -204,8 +227,7 @@ impl<'a> PassFilter<'a> {
                 Some(row).filter(|row| row.phase == 1 || row.copy_state() == rows::CopyState::Following);
             return Ok(self.hidden.is_none());
         }
-        // Access rules belong to one cluster, and password hashes must not be readable in a backup.
-        let Some(uid) = rows::row_uid_of(key) else { return Ok(!is_access_key(key)) };
+        let Some(uid) = rows::row_uid_of(key) else { return Ok(true) };
         if self.hidden.is_some_and(|row| uid > row.uids_above && uid <= row.uids_through) {
             return Ok(false);
         }

@@ -1,4 +1,4 @@
-//! Reads one group for a backup, on whichever node its leader is.
+//! Reads one group by itself, on whichever node its leader is: for a backup while some node knows no cuts.
 
 use std::time::Duration;
 
@@ -20,22 +20,26 @@ use crate::routing::router::{self, Leader};
 use crate::status;
 
 /// Time that a leader has to confirm its leadership, and to get access to its checkpoint.
-const BEGIN_DEADLINE: Duration = Duration::from_secs(20);
+pub(super) const BEGIN_DEADLINE: Duration = Duration::from_secs(20);
 /// Time that the caller has to take the next part. After that the backup is dropped, because the state that
 /// it reads takes disk space.
-const PART_DEADLINE: Duration = Duration::from_secs(60);
+pub(super) const PART_DEADLINE: Duration = Duration::from_secs(60);
 /// How long a group may be without a leader before the backup fails.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The parts of a group's checkpoint: header, rows, trailer.
 pub(crate) type SnapshotPartStream = BoxStream<'static, Result<v1::SnapshotPart, Status>>;
 
-/// Reads a group that this node leads.
-pub(crate) async fn read_local(replica: &Replica) -> Result<SnapshotPartStream, Status> {
-    let parts = replica.group.backup(BEGIN_DEADLINE).await.map_err(|error| match &error {
+pub(super) fn status_of(error: &BackupError) -> Status {
+    match error {
         BackupError::Leadership(error) => status::from_propose(error),
         BackupError::Busy { .. } => status::unavailable(error.to_string()),
-    })?;
+    }
+}
+
+/// Reads a group that this node leads.
+pub(crate) async fn read_local(replica: &Replica) -> Result<SnapshotPartStream, Status> {
+    let parts = replica.group.backup(BEGIN_DEADLINE).await.map_err(|error| status_of(&error))?;
     let (sender, receiver) = mpsc::channel(1);
     platform::spawn(async move {
         let mut parts = std::pin::pin!(parts);

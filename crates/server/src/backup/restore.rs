@@ -12,37 +12,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::TryStreamExt as _;
 use phalanx_backup::{Begin, Frame, Reader, Row};
 use phalanx_proto::v1;
-use phalanx_state_machine::catalog::records::RecordRow;
-use phalanx_state_machine::catalog::{Catalog, QueueEntry};
-use phalanx_state_machine::command::{
-    BeginRestore, CommandKind, NameRestored, QueueKind, Restore, RestoreNext, RestoredRow,
-};
-use phalanx_state_machine::feature_level::{EXTENDED_FILTERS_LEVEL, RECORDS_LEVEL};
+use phalanx_state_machine::catalog::Catalog;
+use phalanx_state_machine::command::{BeginRestore, CommandKind, Restore, RestoreNext, RestoredRow};
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
-use phalanx_state_machine::limits::{
-    GATEWAY_PREFIX, RECORD_BYTES_PER_NAMESPACE_MAX, RECORDS_PER_NAMESPACE_MAX,
-};
 use phalanx_state_machine::machine::LoadError;
 use phalanx_state_machine::restore::{Translator, restored_shard};
 use phalanx_state_machine::rows::{self, Table};
 use tonic::Status;
 
-use super::lineage::{LINEAGE_LEVEL, RestoredLineage};
-use super::order::is_journal;
+use super::lineage::RestoredLineage;
+use super::restored_catalog::RestoredCatalog;
 use crate::net::frames::FrameStream;
 use crate::replica::CATALOG;
-use crate::routing::catalog_reader;
 use crate::routing::node_state::NodeState;
-use crate::routing::remote_command::run_with_retry;
+use crate::routing::remote_command::{field_bytes, run_with_retry};
 use crate::status::{self, Reason};
 
 /// Approximate size of a step, bytes of rows. A larger row is a step of its own.
 const STEP_BYTES: usize = 512 * 1024;
-/// The catalog adds all queues and records in one command, so that it has all or none, unless their rows are
-/// larger than this.
-const CATALOG_COMMAND_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// More changes of records than a cluster makes after its last backup.
-const RECORD_CHANGES_SINCE_BACKUP_MAX: u64 = 1 << 32;
 
 /// Restores a backup.
 ///
@@ -67,19 +54,21 @@ pub(crate) async fn restore(
         Err(error) => Err(error),
     };
     let outcome = match outcome {
-        Ok(()) => match progress.add_to_catalog().await {
+        Ok(()) => match progress.catalog.add(progress.after, &progress.lineage).await {
             // The catalog may have added the queues. Then the restore goes on.
             Err(error) if status::has_reason(&error, Reason::OutcomeUnknown) => return Err(error),
             outcome => outcome,
         },
         Err(error) => Err(error),
     };
-    if let Err(error) = outcome {
-        tracing::warn!(message = error.message(), "a restore is given up");
-        progress.give_up().await;
-        return Err(error);
+    match outcome {
+        Ok(response) => Ok(v1::RestoreBackupResponse { bytes: reader.bytes(), ..response }),
+        Err(error) => {
+            tracing::warn!(message = error.message(), "a restore is given up");
+            progress.give_up().await;
+            Err(error)
+        }
     }
-    Ok(progress.response(reader.bytes()))
 }
 
 /// Sends all rows of the backup to the shards.
@@ -90,13 +79,15 @@ async fn receive_rows<'a>(
     progress: &mut Option<RestoreProgress<'a>>,
 ) -> Result<(), Status> {
     let damaged = |error: phalanx_backup::Error| status::invalid("backup", error);
+    let mut without_access = false;
     while let Some(chunk) = chunks.try_next().await? {
+        without_access |= chunk.without_access;
         reader.put(&chunk.data);
         while let Some(frame) = reader.next_frame().map_err(damaged)? {
             if let Some(progress) = progress.as_mut() {
                 progress.handle_frame(frame).await?;
             } else if let Frame::Begin(begin) = frame {
-                *progress = Some(RestoreProgress::begin(state, &begin).await?);
+                *progress = Some(RestoreProgress::begin(state, &begin, without_access).await?);
             }
         }
     }
@@ -122,19 +113,18 @@ struct RestoreProgress<'a> {
     /// The group whose rows are being read.
     group: RaftGroupId,
     targets: BTreeMap<RaftGroupId, ShardRows>,
-    entries: Vec<QueueEntry>,
-    records: Vec<RecordRow>,
+    catalog: RestoredCatalog<'a>,
+    /// Queues that do not go to the shard of the others from their former shard.
+    displaced: BTreeMap<QueueUid, RaftGroupId>,
     lineage: RestoredLineage,
-    /// The newest version of a record in the backup; 0: it has none.
-    record_version: u64,
 }
 
-fn unreadable(LoadError(why): LoadError) -> Status {
+pub(super) fn unreadable(LoadError(why): LoadError) -> Status {
     status::invalid("backup", why)
 }
 
 impl<'a> RestoreProgress<'a> {
-    async fn begin(state: &'a NodeState, begin: &Begin) -> Result<Self, Status> {
+    async fn begin(state: &'a NodeState, begin: &Begin, without_access: bool) -> Result<Self, Status> {
         let uids = begin.uid_max;
         let after =
             run_with_retry(state, CATALOG, CommandKind::BeginRestore(BeginRestore { uid_count: uids }))
@@ -153,10 +143,9 @@ impl<'a> RestoreProgress<'a> {
             translator: Translator::new(after).for_level(feature_level(state)),
             group: CATALOG,
             targets: BTreeMap::new(),
-            entries: Vec::new(),
-            records: Vec::new(),
+            catalog: RestoredCatalog::new(state, without_access),
+            displaced: BTreeMap::new(),
             lineage: RestoredLineage::new(&state.cluster().to_bytes(), &begin.cluster, after),
-            record_version: 0,
         })
     }
 
@@ -168,33 +157,20 @@ impl<'a> RestoreProgress<'a> {
                 self.translator.begin(group.machine_time_ms, wall.wall_ms(now_ms));
             }
             Frame::Rows(rows) if self.group == CATALOG => {
-                for Row { key, value } in rows.rows {
-                    let entry = self.translator.queue_entry(&key, &value, self.shards);
-                    let entry = entry.map_err(unreadable)?;
-                    if entry.as_ref().is_some_and(|entry| !entry.annotations.is_empty()) {
-                        catalog_reader::check_annotations_level(self.state)?;
-                    }
-                    if let Some(entry) = &entry {
-                        catalog_reader::check_settings_level(self.state, &entry.settings)?;
-                        if entry.source.as_ref().is_some_and(|source| source.has_extended_filter()) {
-                            catalog_reader::check_supported(self.state, EXTENDED_FILTERS_LEVEL, "a filter")?;
-                        }
-                        if !entry.owner.is_empty() {
-                            catalog_reader::check_option_level(self.state, "the owner of a queue")?;
-                        }
-                    }
-                    self.entries.extend(entry);
-                    let record = RecordRow::from_checkpoint(&key, &value).map_err(unreadable)?;
-                    self.record_version =
-                        record.as_ref().map_or(0, |(version, _)| *version).max(self.record_version);
-                    self.records.extend(record.map(|(_, row)| row).filter(|row| !row.is_deleted));
+                for row in &rows.rows {
+                    self.catalog.take_row(&self.translator, row, self.shards)?;
                 }
             }
+            // Only if the catalog comes first can it still decide where rows go.
+            Frame::GroupEnd(_) if self.group == CATALOG && self.targets.is_empty() => {
+                self.displaced = self.catalog.spread_parts(self.shards);
+            }
             Frame::Rows(rows) => {
-                let group = restored_shard(self.group, self.shards);
+                let usual = restored_shard(self.group, self.shards);
                 for Row { key, value } in rows.rows {
                     if let Some(row) = self.translator.row(&key, &value).map_err(unreadable)? {
-                        self.add_row(group, row).await?;
+                        let displaced = rows::row_uid_of(&row.key).and_then(|uid| self.displaced.get(&uid));
+                        self.add_row(displaced.copied().unwrap_or(usual), row).await?;
                     }
                 }
             }
@@ -204,9 +180,9 @@ impl<'a> RestoreProgress<'a> {
     }
 
     async fn add_row(&mut self, group: RaftGroupId, row: RestoredRow) -> Result<(), Status> {
-        let size = row.key.len() + row.value.len();
+        let size = field_bytes(&row);
         let target = self.targets.entry(group).or_default();
-        if target.bytes + size > STEP_BYTES && !target.rows.is_empty() {
+        if target.bytes + size > STEP_BYTES.min(self.state.command_bytes_max()) && !target.rows.is_empty() {
             self.send_rows(group, RestoreNext::Step, Vec::new()).await?;
         }
         let target = self.targets.entry(group).or_default();
@@ -244,101 +220,16 @@ impl<'a> RestoreProgress<'a> {
     /// Ends the rows of each shard. Queues that the catalog does not have were deleted while the backup was
     /// made, and are dropped.
     async fn complete(&mut self) -> Result<(), Status> {
-        self.check_records_level()?;
-        let named: BTreeSet<QueueUid> = self.entries.iter().map(|entry| entry.uid).collect();
-        if named.len() < self.entries.len() {
-            return Err(status::invalid("backup", "has two queues with the same uid"));
-        }
-        // The catalog may get the queues in several commands, and must not refuse a later one.
-        let catalog = &self.state.catalog().group;
-        let fits = catalog.read(|machine| Some(machine.catalog_state()?.check_queue_count(named.len())));
-        fits.transpose().map_err(|rejection| status::from_rejection(&rejection))?;
+        let named = self.catalog.check()?;
         let groups: Vec<RaftGroupId> = self.targets.keys().copied().collect();
         for group in groups {
             let queues = self.targets.get(&group).map(|target| &target.queues);
             let dropped = queues.into_iter().flatten().filter(|uid| !named.contains(uid)).copied().collect();
+            // The last rows may fill an entry by themselves.
+            self.send_rows(group, RestoreNext::Step, Vec::new()).await?;
             self.send_rows(group, RestoreNext::Complete, dropped).await?;
         }
         Ok(())
-    }
-
-    /// A catalog that does not know records would leave them out.
-    fn check_records_level(&self) -> Result<(), Status> {
-        let level = feature_level(self.state);
-        if self.records.is_empty() || level >= RECORDS_LEVEL {
-            return Ok(());
-        }
-        let why = format!(
-            "has records, which need feature level {RECORDS_LEVEL}: first run `phalanx cluster upgrade`"
-        );
-        Err(status::invalid("backup", why))
-    }
-
-    /// Those of the backup, and its lineage. That must not keep a nearly full catalog from being restored.
-    fn all_records(&self) -> Vec<RecordRow> {
-        let mut all = self.records.clone();
-        if feature_level(self.state) >= LINEAGE_LEVEL {
-            all.extend(self.lineage.records(&self.entries));
-        }
-        let bytes: u64 = all.iter().map(|row| prost::Message::encoded_len(row) as u64).sum();
-        if all.len() as u64 > RECORDS_PER_NAMESPACE_MAX || bytes > RECORD_BYTES_PER_NAMESPACE_MAX {
-            tracing::warn!("the backup has too many records for gateways to keep the ids of its messages");
-            all.truncate(self.records.len());
-        }
-        all
-    }
-
-    /// Adds the queues and records to the catalog. From here on the restore completes, even if this node
-    /// fails.
-    async fn add_to_catalog(&mut self) -> Result<(), Status> {
-        // A running gateway begins to work off its queues as soon as they have names. What they refer to must
-        // have its name by then.
-        self.entries.sort_by_key(|entry| {
-            let is_with_gateway = entry.name.starts_with(GATEWAY_PREFIX);
-            (is_with_gateway, is_with_gateway && entry.source.is_some(), is_journal(entry))
-        });
-        let all_records = self.all_records();
-        let (mut remaining, mut remaining_records) = (&self.entries[..], &all_records[..]);
-        // The log takes no entry that is larger than a request may be.
-        let bytes_max = CATALOG_COMMAND_BYTES_MAX.min(self.state.config.limits.request_bytes as usize);
-        let record_versions_through = self.record_version.saturating_add(RECORD_CHANGES_SINCE_BACKUP_MAX);
-        loop {
-            let mut bytes = 0;
-            let (records, later_records) = split_at_limit(remaining_records, &mut bytes, bytes_max);
-            let (entries, later) = split_at_limit(remaining, &mut bytes, bytes_max);
-            let last = later.is_empty() && later_records.is_empty();
-            let named = NameRestored {
-                uids_above: self.after,
-                entries: entries.to_vec(),
-                is_last: last,
-                records: records.to_vec(),
-                record_versions_through,
-            };
-            match run_with_retry(self.state, CATALOG, CommandKind::NameRestored(named)).await {
-                Err(error) if status::is_transient(&error) => {
-                    return Err(status::outcome_unknown(format!(
-                        "the catalog did not answer: {}",
-                        error.message()
-                    )));
-                }
-                // The shards must keep the messages of the queues that the catalog has.
-                Err(error) if remaining.len() < self.entries.len() => {
-                    let (named, why) = (self.entries.len() - remaining.len(), error.message());
-                    return Err(status::outcome_unknown(format!("only {named} queues were restored: {why}")));
-                }
-                outcome => outcome?,
-            };
-            if last {
-                break;
-            }
-            (remaining, remaining_records) = (later, later_records);
-        }
-        let after = self.after;
-        let confirmed = self.state.catalog().wait_until(|machine| {
-            let catalog = machine.catalog_state()?;
-            (catalog.is_restored(after) && catalog.pending().next().is_none()).then_some(())
-        });
-        confirmed.await.ok_or_else(|| status::outcome_unknown("the node is stopping"))
     }
 
     /// Tells the shards to delete the rows. Shards that cannot be reached do that when the next restore
@@ -358,37 +249,8 @@ impl<'a> RestoreProgress<'a> {
             }
         }
     }
-
-    fn response(&self, bytes: u64) -> v1::RestoreBackupResponse {
-        let is_listed = |entry: &&QueueEntry| entry.part().is_none();
-        let count = |kind: QueueKind| {
-            self.entries.iter().filter(is_listed).filter(|entry| entry.kind() == kind).count() as u64
-        };
-        v1::RestoreBackupResponse {
-            queues: count(QueueKind::Queue),
-            topics: count(QueueKind::Topic),
-            subscriptions: count(QueueKind::Subscription),
-            bindings: count(QueueKind::Binding),
-            bytes,
-            records: self.records.len() as u64,
-        }
-    }
 }
 
-fn feature_level(state: &NodeState) -> u32 {
+pub(super) fn feature_level(state: &NodeState) -> u32 {
     state.catalog().group.read(|machine| machine.catalog_state().map_or(0, Catalog::level))
-}
-
-/// Splits off the rows that still fit a command, of which `bytes` are used. A command has at least one row.
-fn split_at_limit<'a, T: prost::Message>(
-    rows: &'a [T],
-    bytes: &mut usize,
-    bytes_max: usize,
-) -> (&'a [T], &'a [T]) {
-    let fits = rows.iter().take_while(|row| {
-        let is_first = *bytes == 0;
-        *bytes += row.encoded_len();
-        is_first || *bytes <= bytes_max
-    });
-    rows.split_at(fits.count())
 }

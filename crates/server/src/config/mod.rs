@@ -221,7 +221,8 @@ pub struct ClusterSection {
     pub repair_after_seconds: u64,
     /// `cluster.auto_balance`: replicas and leaders are spread without `cluster rebalance`.
     pub auto_balance: bool,
-    /// `cluster.auto_shards`: as nodes join, shards are added until there is one for each node.
+    /// `cluster.auto_shards`: as nodes join, shards are added until there is one for each node. A
+    /// configuration that names `cluster.shards` has to ask for that.
     pub auto_shards: bool,
     /// `cluster.idle_shards_sleep`: idle shards stop their timers and heartbeats.
     pub idle_shards_sleep: bool,
@@ -506,7 +507,11 @@ fn read(
     keys: &[Key<'_>],
 ) -> Result<NodeConfig, ConfigError> {
     keys::overlay(&mut table, environment, keys)?;
-    let config: NodeConfig = table.try_into().map_err(|error: toml::de::Error| ConfigError::file(&error))?;
+    let is_written = |key| table.get("cluster").is_some_and(|section| section.get(key).is_some());
+    let keeps_shard_count = is_written("shards") && !is_written("auto_shards");
+    let mut config: NodeConfig =
+        table.try_into().map_err(|error: toml::de::Error| ConfigError::file(&error))?;
+    config.cluster.auto_shards &= !keeps_shard_count;
     config.validate()?;
     Ok(config)
 }

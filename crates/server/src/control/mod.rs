@@ -1,6 +1,7 @@
 //! What the catalog's leader does with queues, nodes and replicas, and how every node follows the catalog.
 
 pub mod catalog_reconciler;
+mod copy_room;
 pub mod live_move;
 pub mod placement;
 pub mod queue_balancer;

@@ -29,12 +29,13 @@ use phalanx_state_machine::rows;
 use prost::Message as _;
 use tonic::Status;
 
+use super::copy_room::check_room;
 use crate::net::forward;
 use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
-use crate::routing::remote_command::{reply_result, run_on_leader, run_with_retry};
+use crate::routing::remote_command::{reply_result, run_on_leader, run_with_retry, runs_of};
 use crate::routing::router::{self, Leader};
-use crate::status;
+use crate::status::{self, Reason};
 
 /// Longest time that a queue may be closed, ms. After that the migration is given up.
 const CLOSED_MS_MAX: u64 = 5 * 60 * 1_000;
@@ -174,34 +175,37 @@ async fn copy_rows(state: &NodeState, entry: &QueueEntry, moving: Migration) -> 
     let (uid, step, more) = (entry.uid, HandOverStep::Close.into(), more.unwrap_or_default());
     let close = CommandKind::HandOver(HandOver { uid, migration_id: number, step, colocated: more });
     run_on_leader(state, entry.group, Command::from(close), PAGE_DEADLINE).await?;
-    let (mut from, mut bytes) = (None, 0);
-    for step in 1.. {
+    let (mut from, mut bytes, mut step) = (None, 0, 0);
+    loop {
         let request = ReadQueueRequest { group: entry.group, uid: entry.uid, number, from };
         let page = read_page(state, request).await?;
         let rows = page.rows.into_iter().map(|row| {
             bytes += row.len();
             RestoredRow::decode(row).map_err(|_| status::internal("a row of a queue does not decode"))
         });
-        let rows = rows.collect::<Result<_, _>>()?;
-        let next = if page.next.is_some() { RestoreNext::Step } else { RestoreNext::Complete };
-        let (after, next) = (number, next.into());
-        let by_wall_clock = page.by_wall_clock;
-        let command = Restore {
-            uids_above: after,
-            uids_through: through,
-            step,
-            rows,
-            next,
-            by_wall_clock,
-            ..Restore::default()
-        };
-        run_with_retry(state, shard, CommandKind::Restore(command)).await?;
+        let rows: Vec<_> = rows.collect::<Result<_, _>>()?;
+        // The size of the whole queue is not known here.
+        check_room(state, shard, 0, bytes as u64).map_err(|why| status::new(Reason::Invalid, why))?;
+        let mut runs = runs_of(&rows, state.command_bytes_max()).into_iter().peekable();
+        while let Some(run) = runs.next() {
+            let is_last = runs.peek().is_none() && page.next.is_none();
+            step += 1;
+            let command = Restore {
+                uids_above: number,
+                uids_through: through,
+                step,
+                rows: run.to_vec(),
+                next: if is_last { RestoreNext::Complete } else { RestoreNext::Step }.into(),
+                by_wall_clock: page.by_wall_clock,
+                ..Restore::default()
+            };
+            run_with_retry(state, shard, CommandKind::Restore(command)).await?;
+        }
         from = page.next;
         if from.is_none() {
-            break;
+            return Ok(bytes);
         }
     }
-    Ok(bytes)
 }
 
 async fn run_step(

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use phalanx_canary::Canary;
 use phalanx_proto::health::{ConditionKind, NodeCondition};
 use phalanx_state_machine::ids::{NodeId, RaftGroupId, ReplicaId};
 
@@ -126,6 +127,18 @@ impl NodeHealth {
         self.peers.get(node).is_some_and(|peer| peer.is_reachable() && !peer.disk_is_low())
     }
 
+    /// The largest copy that the disk of a node has room for, bytes; `None`: not known.
+    #[must_use]
+    pub fn room_bytes(&self, node: NodeId) -> Option<u64> {
+        if Canary::MoveWithoutRoom.is_planted() {
+            None
+        } else if node == self.node {
+            self.disk_monitor.room_bytes()
+        } else {
+            self.peers.get(node).filter(|peer| peer.is_reachable())?.capacity().room_bytes
+        }
+    }
+
     /// Whether some disk is full, and no majority of a group's voters has space.
     #[must_use]
     pub fn lacks_space(&self, replica: &Replica) -> bool {
@@ -144,9 +157,15 @@ impl NodeHealth {
             replicas.iter().any(|replica| replica.id() == *group) && has_leader(&of_replicas, *group)
         });
         let clock = replicas.first().map(|catalog| catalog.clock.time_of_day().status());
+        let lacks_a_leader = of_replicas.iter().any(|one| one.kind == ConditionKind::NoLeader);
+        let network = self.network_condition(hears_a_leader);
+        let broken_link = self.link_condition();
+        let is_left_out = broken_link.is_some() && lacks_a_leader;
         let of_node = [
             self.history.lock().disk.condition(),
-            self.network_condition(hears_a_leader),
+            network,
+            broken_link,
+            is_left_out.then(|| NodeCondition::of_node(ConditionKind::LeaderUnreached)),
             self.space_condition(),
             clock.and_then(|clock| NodeCondition::of_clock(clock.ahead_ms)),
         ];
@@ -162,6 +181,14 @@ impl NodeHealth {
         }
         let (node, _) = others.iter().find(|(_, peer)| peer.contact().is_one_way())?;
         Some(NodeCondition::of_node(ConditionKind::Unreached).with_details(&format!("node {node}")))
+    }
+
+    fn link_condition(&self) -> Option<NodeCondition> {
+        let others = self.peers.others();
+        let (node, _) = others.iter().find(|(_, peer)| peer.link().is_broken(self.node))?;
+        let condition =
+            NodeCondition::of_node(ConditionKind::LinkBroken).with_details(&format!("node {node}"));
+        Some(condition).filter(|_| !Canary::BrokenLinkIgnored.is_planted())
     }
 
     fn space_condition(&self) -> Option<NodeCondition> {

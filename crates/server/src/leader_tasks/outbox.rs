@@ -36,7 +36,7 @@ use crate::leader_tasks::forwarded_id::forwarded_id;
 use crate::replica::Replica;
 use crate::replica::payloads::{ReadPurpose, read_payloads};
 use crate::routing::node_state::NodeState;
-use crate::routing::remote_command::{reply_result, run_on_leader};
+use crate::routing::remote_command::{CommandRoom, reply_result, run_on_leader};
 use crate::status::{self, Reason};
 
 /// Most routes of one shard that are served at the same time.
@@ -224,7 +224,9 @@ async fn transfer_page(
     route: TransferRoute,
     count_max: usize,
 ) -> Result<usize, TransferError> {
-    let page = replica.group.read(|machine| machine.outbox_page(route, count_max, PAGE_BYTES));
+    let bytes_max = state.command_bytes_max();
+    let page_bytes = PAGE_BYTES.min(bytes_max as u64);
+    let page = replica.group.read(|machine| machine.outbox_page(route, count_max, page_bytes));
     let Some(page) = page.filter(|page| !page.messages.is_empty()) else { return Ok(0) };
     let is_from_queue = page.messages.iter().any(|message| message.transfer_info.is_some());
     let (group, settings) = match target_shard(state, page.target) {
@@ -234,10 +236,13 @@ async fn transfer_page(
         found => found?,
     };
     let _permit = target_limits.try_acquire(group)?;
-    let ReadPage { transfer, undeliverable } = read_page(replica, page, is_from_queue, &settings).await?;
+    let ReadPage { mut transfer, undeliverable } = read_page(replica, page, is_from_queue, &settings).await?;
     if !undeliverable.is_empty() {
         return park_undeliverable(replica, route, undeliverable).await;
     }
+    // The headers of dead letters have made the page larger.
+    let fitting = CommandRoom::new(bytes_max).take(&mut &transfer.messages[..]).len();
+    transfer.messages.truncate(fitting);
     let sequences: Vec<u64> = transfer.messages.iter().map(|message| message.sequence).collect();
     let command = Command::from(CommandKind::Transfer(transfer));
     let through = run_on_leader(state, group, command, PAGE_DEADLINE).await;

@@ -8,6 +8,7 @@ pub mod contact;
 pub mod descriptors;
 pub mod forward;
 pub mod frames;
+pub mod link;
 pub mod listener;
 pub mod peers;
 pub mod presence;

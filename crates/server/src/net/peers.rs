@@ -1,7 +1,7 @@
 //! The other nodes, with one connection to each for questions and forwarded calls. A connection is made when
 //! it is first needed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -25,6 +25,7 @@ use crate::convert::id_bytes;
 use crate::identity::{ClusterPlan, PlanNode};
 use crate::net::contact::Contact;
 use crate::net::forward::{self, RemoteLeader};
+use crate::net::link::Link;
 use crate::net::presence::Presence;
 use crate::status;
 
@@ -56,6 +57,17 @@ pub struct Unfitness {
     pub groups: Vec<RaftGroupId>,
 }
 
+/// What a node can take, as of its last answer. `None`: it has not told.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Capacity {
+    /// The largest entry of its log, bytes.
+    pub entry_bytes_max: Option<usize>,
+    /// The largest copy that its disk has room for, bytes.
+    pub room_bytes: Option<u64>,
+    /// Whether its configuration lets the cluster add shards unasked.
+    pub allows_new_shards: Option<bool>,
+}
+
 #[derive(Default)]
 struct Membership {
     nodes: BTreeMap<NodeId, Arc<Peer>>,
@@ -79,7 +91,9 @@ pub struct Peer {
     /// Version of its program; empty until it has answered.
     version: Mutex<String>,
     disk_is_low: AtomicBool,
+    capacity: Mutex<Capacity>,
     contact: Mutex<Contact>,
+    link: Mutex<Link>,
     unfitness: Mutex<Unfitness>,
 }
 
@@ -113,6 +127,17 @@ impl Peer {
         self.disk_is_low.load(Ordering::Relaxed)
     }
 
+    /// What it can take.
+    #[must_use]
+    pub fn capacity(&self) -> Capacity {
+        *self.capacity.lock()
+    }
+
+    /// Whether only third nodes reach both it and this node.
+    pub fn link(&self) -> MutexGuard<'_, Link> {
+        self.link.lock()
+    }
+
     /// Whether it and this node reach each other.
     #[must_use]
     pub fn contact(&self) -> Contact {
@@ -128,10 +153,19 @@ impl Peer {
     fn record_answer(&self, answer: Option<&HelloResponse>) {
         self.reachable.store(answer.is_some(), Ordering::Relaxed);
         self.presence.lock().record(answer);
+        self.link().record_answer(answer);
         let Some(answer) = answer else { return self.contact.lock().record_silence() };
         *self.last_answer_at.lock() = Instant::now();
         self.version.lock().clone_from(&answer.version);
         self.disk_is_low.store(answer.disk_is_low, Ordering::Relaxed);
+        // Until then it knows only its identity.
+        if !answer.is_opening {
+            *self.capacity.lock() = Capacity {
+                entry_bytes_max: Some(answer.entry_bytes_max as usize).filter(|bytes| *bytes > 0),
+                room_bytes: answer.room_bytes,
+                allows_new_shards: Some(!answer.keeps_shard_count),
+            };
+        }
         self.contact.lock().record_answer(answer.is_opening);
         *self.unfitness.lock() =
             Unfitness { is_for_all: answer.is_unfit, groups: answer.unfit_groups.clone() };
@@ -177,7 +211,9 @@ impl Peers {
                     last_answer_at: Mutex::new(Instant::now()),
                     version: Mutex::default(),
                     disk_is_low: AtomicBool::new(false),
+                    capacity: Mutex::default(),
                     contact: Mutex::default(),
+                    link: Mutex::default(),
                     unfitness: Mutex::default(),
                 })
             });
@@ -222,6 +258,14 @@ impl Peers {
     pub fn set_own_unfitness(&self, unfitness: Unfitness) {
         if let Some(own) = self.get(self.own_node) {
             *own.unfitness.lock() = unfitness;
+        }
+    }
+
+    /// Puts into this node's answer whom it reaches, and whom it misses.
+    pub fn tell_links(&self, answer: &mut HelloResponse) {
+        for (node, peer) in self.others() {
+            answer.reached_nodes.extend(peer.is_reachable().then_some(node));
+            answer.missed_nodes.extend(peer.link().is_missed().then_some(node));
         }
     }
 
@@ -381,6 +425,11 @@ impl Peers {
                 join_all(others.iter().map(|(node, peer)| self.probe_one(*node, peer, &hello))).await;
             if let Some(refusal) = refusals.into_iter().flatten().next() {
                 return refusal;
+            }
+            let mut reached_by_others: BTreeSet<NodeId> = BTreeSet::new();
+            others.iter().for_each(|(_, peer)| reached_by_others.extend(peer.link().reached_nodes()));
+            for (node, peer) in &others {
+                peer.link().record_round(!peer.is_reachable() && reached_by_others.contains(node));
             }
             self.has_probed.store(true, Ordering::Relaxed);
             tokio::time::sleep(PROBE_INTERVAL_MIN).await;

@@ -18,6 +18,8 @@ pub struct Presence {
     pub is_stopping: bool,
     /// The groups that it leads. Empty for this node, and for one of an older version.
     pub led_groups: Vec<RaftGroupId>,
+    /// The size of each of these, bytes.
+    pub led_bytes: Vec<u64>,
     holds_leaders_until: Option<Instant>,
 }
 
@@ -57,6 +59,7 @@ impl Presence {
         let Some(answer) = answer else { return self.led_groups.clear() };
         self.is_stopping = answer.is_stopping;
         self.led_groups.clone_from(&answer.led_groups);
+        self.led_bytes.clone_from(&answer.led_bytes);
         if answer.leader_hold_ms > 0 {
             let hold = Duration::from_millis(answer.leader_hold_ms).min(LEADER_HOLD);
             self.holds_leaders_until = Some(Instant::now() + hold);

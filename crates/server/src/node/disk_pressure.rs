@@ -35,7 +35,9 @@ async fn watch(state: &NodeState) {
         if !is_low || may_hand_over {
             low_since = None;
         }
+        let entry_bytes_max = state.entry_bytes_max();
         for replica in state.replicas() {
+            replica.batcher.limit_entries(entry_bytes_max);
             let lacks_space = state.health.lacks_space(&replica);
             replica.batcher.refuse_messages(is_low || lacks_space);
             if may_hand_over && replica.is_leader() && !lacks_space {

@@ -12,6 +12,7 @@ pub mod bootstrap;
 pub mod clock_skew;
 pub mod departure;
 mod disk_pressure;
+mod fencing;
 mod gateways;
 mod health_monitor;
 pub mod peer_service;
@@ -127,6 +128,7 @@ impl Node {
             let storage = |source| StartError::Storage { dir: dir.clone(), source };
             platform.disk.create_dir_all(&config.node.data_dir).map_err(storage)?;
             let lock = platform.disk.lock(&config.node.data_dir.join("lock")).map_err(storage)?;
+            fencing::check_disk(&platform.disk.list(&config.node.data_dir).map_err(storage)?)?;
             let binder = Binder::new(&platform);
             let configured = Addresses {
                 client: config.client.listen.clone(),

@@ -2,18 +2,20 @@
 
 use std::sync::{Arc, OnceLock};
 
+use futures::StreamExt as _;
 use phalanx_proto::raft::v1::node_server::Node;
 use phalanx_proto::raft::v1::{
-    ArrangeRequest, ArrangeResponse, CarryOutRequest, CarryOutResponse, HelloRequest, HelloResponse,
-    JoinRequest, JoinResponse, LeaderRequest, LeaderResponse, LoadRequest, LoadResponse, LookupRequest,
-    LookupResponse, PrepareRequest, PrepareResponse, ReadGroupRequest, ReadQueueRequest, ReadQueueResponse,
-    ReplaceReplicaRequest, ReplaceReplicaResponse, TimeRequest, TimeResponse,
+    ArrangeRequest, ArrangeResponse, CarryOutRequest, CarryOutResponse, CutRequest, CutResponse,
+    HelloRequest, HelloResponse, JoinRequest, JoinResponse, LeaderRequest, LeaderResponse, LoadRequest,
+    LoadResponse, LookupRequest, LookupResponse, PrepareRequest, PrepareResponse, ReadGroupRequest,
+    ReadQueueRequest, ReadQueueResponse, ReplaceReplicaRequest, ReplaceReplicaResponse, TimeRequest,
+    TimeResponse,
 };
 use phalanx_raft::PeerNode;
 use phalanx_state_machine::command::Command;
 use phalanx_state_machine::ids::replica_slot;
 use prost::Message as _;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::auth::access::rules_digest;
 use crate::backup;
@@ -22,6 +24,7 @@ use crate::control::replace_replica::age_of;
 use crate::control::{queue_balancer, queue_migration};
 use crate::identity::ClusterPlan;
 use crate::identity::store::IdentityStore;
+use crate::net::frames::FrameStream;
 use crate::replica::CATALOG;
 use crate::routing::node_state::NodeState;
 use crate::routing::router::LOOKUP_DEADLINE;
@@ -54,7 +57,15 @@ impl NodeService {
 
 #[tonic::async_trait]
 impl Node for NodeService {
+    type CutStream = FrameStream<CutResponse>;
     type ReadGroupStream = backup::SnapshotPartStream;
+
+    async fn cut(
+        &self,
+        request: Request<Streaming<CutRequest>>,
+    ) -> Result<Response<Self::CutStream>, Status> {
+        Ok(Response::new(backup::hold_cut(Arc::clone(self.state()?), request.into_inner().boxed())))
+    }
 
     async fn read_group(
         &self,
@@ -94,7 +105,11 @@ impl Node for NodeService {
             let unfitness = state.peers.get(state.node()).map(|own| own.unfitness()).unwrap_or_default();
             answer.is_unfit = unfitness.is_for_all;
             answer.unfit_groups = unfitness.groups;
-            answer.led_groups = leaders::led_groups(state);
+            (answer.led_groups, answer.led_bytes) = leaders::led_sizes(state).into_iter().unzip();
+            answer.entry_bytes_max = state.groups.entry_bytes_max() as u64;
+            answer.room_bytes = state.disk_monitor.room_bytes();
+            answer.keeps_shard_count = !state.config.cluster.auto_shards;
+            state.peers.tell_links(&mut answer);
             state.peers.own_presence().tell(&mut answer);
             let refusal = state.catalog().group.read(|machine| {
                 machine.catalog_state().and_then(|catalog| join::refusal_reason(catalog, request.get_ref()))

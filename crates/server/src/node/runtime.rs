@@ -15,6 +15,7 @@ use tonic::service::Routes;
 
 use super::bootstrap::Bootstrapper;
 use super::departure::Departure;
+use super::fencing::Fencing;
 use super::peer_service::NodeService;
 use super::{OnFatal, StartError, access_rules, clock_skew, disk_pressure, health_monitor, repair};
 use crate::admin_http::metrics::Metrics;
@@ -44,6 +45,7 @@ use crate::replica::traces::Traces;
 use crate::routing::node_state::{NodeState, NodeStateFields};
 use crate::routing::resources::{self, ResourceMonitor};
 use crate::routing::standbys::Standbys;
+use crate::routing::succession::Succession;
 use crate::stats::NodeStats;
 
 /// What exists before the node is a member. Dropping it stops everything at once.
@@ -138,6 +140,16 @@ impl NodeRuntime {
         placement::catalog_watch::update_peers(&state, &manager);
         let _ = late_state.set(Arc::clone(&state));
         let _ = late_routes.api.set(api::routes(&state, Listener::Peer));
+        let fencing = match Fencing::begin(&state, platform).await {
+            Ok(fencing) => fencing,
+            Err(replaced) => {
+                // The catalog runs already, and holds the log.
+                manager.groups.shutdown().await;
+                return Err(replaced.into());
+            }
+        };
+        self.spawn(fencing.run(Arc::clone(&on_fatal)));
+        self.spawn(queue_balancer::run(Arc::clone(&state), platform.raft.load_interval));
         let disk = Arc::clone(&platform.disk);
         self.spawn(repair::run(Arc::clone(&state), Arc::clone(&manager), disk, Arc::clone(&on_fatal)));
         let local_calls = self.start_services(client, &state, &manager, on_fatal).await;
@@ -185,7 +197,8 @@ impl NodeRuntime {
     ) -> Arc<LocalCalls> {
         let limits = state.config.limits.clone();
         let (calls, access) = (Arc::clone(&state.call_metrics), Arc::clone(&state.access));
-        let routes = ClientRoutes::new(self.client_routes(state).await, &limits, calls, access);
+        let routes = ClientRoutes::new(self.client_routes(state).await, &limits, calls, access)
+            .of_cluster(state.cluster(), Arc::clone(&state.succession.predecessor));
         let (ending, done) = (self.clients.clone(), self.clients_done.clone());
         let local_calls = LocalCalls::new(routes.clone(), ending.clone());
         let draining = Arc::clone(&local_calls);
@@ -206,7 +219,6 @@ impl NodeRuntime {
         });
         self.spawn(catalog_reconciler::run(Arc::clone(state)));
         self.spawn(live_move::run(Arc::clone(state)));
-        self.spawn(queue_balancer::run(Arc::clone(state)));
         self.spawn(clock_skew::run(Arc::clone(state)));
         self.spawn(disk_pressure::run(Arc::clone(state)));
         self.spawn(health_monitor::run(Arc::clone(state), Arc::clone(&self.health), self.reporter.clone()));
@@ -382,6 +394,7 @@ async fn open_catalog(
             StandbyFile::new(&platform.disk, &config.node.data_dir),
             Arc::clone(&platform.clock),
         ),
+        succession: Succession::new(&platform.disk, &config.node.data_dir),
         scrub: ScrubReport::new(Arc::clone(&platform.clock)),
         resources,
         peers: Arc::clone(&manager.peers),

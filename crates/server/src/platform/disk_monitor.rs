@@ -34,6 +34,8 @@ pub struct DiskMonitor {
     dir: PathBuf,
     /// `limits.disk_free_bytes`.
     configured_bytes: u64,
+    /// `wal.budget_bytes`.
+    log_bytes_max: u64,
     reserve_bytes_max: u64,
     free_bytes: AtomicU64,
     total_bytes: AtomicU64,
@@ -65,6 +67,12 @@ fn is_low(was_low: bool, free_bytes: u64, min_bytes: u64, is_reserve_complete: b
     free_bytes < min_bytes
 }
 
+/// A copy goes through the log, so it takes its size twice, until the log has reached its budget.
+fn room_bytes(free_bytes: u64, min_bytes: u64, log_bytes_max: u64) -> u64 {
+    let spare_bytes = free_bytes.saturating_sub(min_bytes.saturating_add(min_bytes / RESUME_DIVISOR));
+    spare_bytes - log_bytes_max.min(spare_bytes / 2)
+}
+
 impl DiskMonitor {
     /// Watches the disk that holds the data directory.
     #[must_use]
@@ -80,6 +88,7 @@ impl DiskMonitor {
             executor,
             dir: config.node.data_dir.clone(),
             configured_bytes: config.limits.disk_free_bytes,
+            log_bytes_max: config.wal.budget_bytes,
             reserve_bytes_max: if config.node.preallocate { RESERVE_BYTES } else { 0 },
             free_bytes: AtomicU64::new(u64::MAX),
             total_bytes: AtomicU64::new(0),
@@ -99,6 +108,15 @@ impl DiskMonitor {
     #[must_use]
     pub fn free_bytes(&self) -> Option<u64> {
         Some(self.free_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes < u64::MAX)
+    }
+
+    /// The largest copy of a queue or a replica after which messages are still accepted, bytes; `None`: not
+    /// known.
+    #[must_use]
+    pub fn room_bytes(&self) -> Option<u64> {
+        let min_bytes = free_bytes_min(self.configured_bytes, self.total_bytes());
+        let room_bytes = room_bytes(self.free_bytes()?, min_bytes, self.log_bytes_max);
+        Some(if self.is_low() { 0 } else { room_bytes })
     }
 
     /// Size of its file system, bytes; 0: not known.
@@ -173,6 +191,12 @@ mod tests {
         assert_eq!(free_bytes_min(0, 1024 * 1024 * MIB), FREE_BYTES_MIN);
         assert_eq!(free_bytes_min(0, 1600 * MIB), 100 * MIB);
         assert_eq!(free_bytes_min(500 * MIB, 1600 * MIB), 500 * MIB);
+    }
+
+    #[test]
+    fn a_copy_leaves_room_for_the_log_and_for_messages() {
+        let room_mib = |free_mib| room_bytes(free_mib * MIB, 256 * MIB, 512 * MIB) / MIB;
+        assert_eq!([200, 480, 10_000].map(room_mib), [0, 96, 9_200]);
     }
 
     #[test]

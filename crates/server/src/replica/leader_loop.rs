@@ -91,6 +91,10 @@ async fn lead_term(
         () = check_digests(replica) => true,
     };
     replica.batcher.close();
+    // No later leader sends an auto-acknowledged message that the last entries have given to a stream here.
+    if is_running && dispatcher.directory.has_auto_ack_streams(replica.id()) {
+        replica.wait_for_logged_entries().await;
+    }
     dispatcher.stop_leading(replica.id());
     replica.clock.end_term();
     tracing::info!(group_id = replica.id(), term = current.term, "leads no more");

@@ -16,6 +16,7 @@ use std::future::Future;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use phalanx_raft::{Group, Opaque};
 use phalanx_state_machine::ids::{RaftGroupId, TimestampMs};
@@ -29,6 +30,9 @@ use crate::status;
 use batcher::Batcher;
 use clock_sync::ClockSync;
 use traces::Traces;
+
+/// Longest wait for the entries that a former leader has written last.
+const LOGGED_ENTRIES_WAIT: Duration = Duration::from_millis(500);
 
 pub use crate::identity::CATALOG;
 
@@ -95,6 +99,14 @@ impl Replica {
             }
             applied.changed().await.ok()?;
         }
+    }
+
+    /// Waits a moment until the entries that are in the log now have been applied. After a hand-over, the
+    /// new leader says which of them are committed.
+    pub async fn wait_for_logged_entries(&self) {
+        let last_index = self.group.status().last_index;
+        let applied = self.wait_until(|machine| (machine.applied_index() >= last_index).then_some(()));
+        let _ = tokio::time::timeout(LOGGED_ENTRIES_WAIT, applied).await;
     }
 
     /// Runs `work` whenever this node leads the group, and drops it when that term ends. Returns when `work`

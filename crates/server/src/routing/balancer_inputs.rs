@@ -24,7 +24,8 @@ pub(crate) struct BalancerInputs {
 }
 
 impl BalancerInputs {
-    /// A move fails a backup, so the balancer makes none until the result is dropped.
+    /// A move fails a restore, and a backup without a cut. So the balancer makes none until the result is
+    /// dropped.
     pub(crate) fn hold_for_backup(&self) -> Arc<()> {
         Arc::clone(&self.backups)
     }

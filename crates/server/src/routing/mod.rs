@@ -9,3 +9,4 @@ pub mod remote_command;
 pub mod resources;
 pub mod router;
 pub mod standbys;
+pub(crate) mod succession;

@@ -31,6 +31,9 @@ use crate::routing::resources::ResourceMonitor;
 use crate::stats::NodeStats;
 use crate::status;
 
+/// More than such a command and its entry need beside their rows or messages, bytes.
+const COMMAND_FRAME_BYTES: usize = 8 * 1024;
+
 /// A running node whose groups are open.
 pub struct NodeState(Opaque<NodeStateFields>);
 
@@ -74,6 +77,7 @@ pub struct NodeStateFields {
     pub(crate) gateways: super::attached_gateways::AttachedGateways,
     /// Writes the metrics of the gateways in this process.
     pub(crate) gateway_metrics: OnceLock<Box<dyn Fn() -> String + Send + Sync>>,
+    pub(crate) succession: super::succession::Succession,
     pub(crate) balancer: super::balancer_inputs::BalancerInputs,
     pub(crate) catalog: Arc<Replica>,
     pub(crate) replicas: RwLock<BTreeMap<RaftGroupId, Arc<Replica>>>,
@@ -124,10 +128,23 @@ impl NodeState {
         self.replicas.read().values().cloned().collect()
     }
 
-    /// All that is wrong with this node now.
+    /// All that is wrong with this node now, and on the catalog's leader with the standbys.
     #[must_use]
     pub fn conditions(&self) -> Vec<NodeCondition> {
-        self.health.conditions(&self.replicas())
+        let mut conditions = self.health.conditions(&self.replicas());
+        conditions.extend(super::standbys::condition(self));
+        conditions
+    }
+
+    /// The largest entry that the logs of all nodes take, bytes.
+    pub(crate) fn entry_bytes_max(&self) -> usize {
+        let told = self.peers.others().into_iter().filter_map(|(_, peer)| peer.capacity().entry_bytes_max);
+        told.fold(self.groups.entry_bytes_max(), usize::min)
+    }
+
+    /// How many bytes of rows or messages a command of the cluster's own may have.
+    pub(crate) fn command_bytes_max(&self) -> usize {
+        self.entry_bytes_max().saturating_sub(COMMAND_FRAME_BYTES)
     }
 
     /// Whether the caller may make this call. The first step of every RPC. Also refuses calls while the node

@@ -26,6 +26,52 @@ const COMMAND_DEADLINE: Duration = Duration::from_secs(15);
 /// Time after which [`run_with_retry`] gives up.
 const RETRY_DEADLINE: Duration = Duration::from_secs(120);
 
+/// The bytes that an item takes in a repeated field of a command, at most.
+pub(crate) fn field_bytes(item: &impl prost::Message) -> usize {
+    item.encoded_len() + 8
+}
+
+/// Fills a command up to a size. The first item always goes in: if that is too large, the log refuses it.
+pub(crate) struct CommandRoom {
+    left_bytes: usize,
+    is_empty: bool,
+    is_full: bool,
+}
+
+impl CommandRoom {
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        Self { left_bytes: bytes_max, is_empty: true, is_full: false }
+    }
+
+    /// Splits off the first items, as far as they fit.
+    pub(crate) fn take<'a, T: prost::Message>(&mut self, items: &mut &'a [T]) -> &'a [T] {
+        let fitting = items.iter().take_while(|item| {
+            let bytes = field_bytes(*item);
+            self.is_full |= bytes > self.left_bytes && !self.is_empty;
+            self.left_bytes = self.left_bytes.saturating_sub(bytes);
+            self.is_empty = false;
+            !self.is_full
+        });
+        let (taken, rest) = items.split_at(fitting.count());
+        *items = rest;
+        taken
+    }
+
+    /// Whether an item was left out.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full
+    }
+}
+
+/// The items in runs that each fill one command. Without items there is one run, which is empty.
+pub(crate) fn runs_of<T: prost::Message>(mut items: &[T], bytes_max: usize) -> Vec<&[T]> {
+    let mut runs = vec![CommandRoom::new(bytes_max).take(&mut items)];
+    while !items.is_empty() {
+        runs.push(CommandRoom::new(bytes_max).take(&mut items));
+    }
+    runs
+}
+
 /// Lets the leader of `group` apply a command, on whichever node it is. All of these commands may be
 /// repeated. Returns the last sequence that the target of a transfer has, the number of a restore or of an
 /// attempt at a move, and 0 for all others.

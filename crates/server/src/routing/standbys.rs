@@ -3,12 +3,13 @@
 //! Each standby has a record in the catalog, so that one which falls silent is missed after a restart, too.
 //! Invariant: the lag that is shown here is never less than the real one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use phalanx_proto::raft::v1::{FollowRequest, FollowedEntries, WantedEntries};
+use phalanx_proto::health::{ConditionKind, NodeCondition, STANDBY_LAG_MS_MAX};
+use phalanx_proto::raft::v1::{FollowRequest, FollowedEntries, ReplicaPosition, WantedEntries};
 use phalanx_proto::{STANDBY_RECORD_KIND, v1};
 use phalanx_raft::{Group, Groups};
 use phalanx_state_machine::catalog::records::RecordSelection;
@@ -31,6 +32,8 @@ const WAIT_POLL: Duration = Duration::from_millis(50);
 const RECORD_DEADLINE: Duration = Duration::from_secs(1);
 /// Pause before a record that was not stored is proposed again.
 const RECORD_RETRY: Duration = Duration::from_secs(5);
+/// A standby that runs has told its lag this long after the start of a node.
+const FIRST_CALL_MAX: Duration = Duration::from_secs(10);
 const NAMESPACE: &str = "default";
 
 /// See the module.
@@ -38,6 +41,7 @@ pub struct Standbys {
     /// Holds the promotion, if this node was a standby itself.
     pub(crate) file: StandbyFile,
     clock: Arc<dyn Clock>,
+    started_at: Duration,
     /// By peer address.
     reports: Mutex<BTreeMap<String, LagReport>>,
 }
@@ -57,7 +61,7 @@ impl LagReport {
 
 impl Standbys {
     pub(crate) fn new(file: StandbyFile, clock: Arc<dyn Clock>) -> Self {
-        Self { file, clock, reports: Mutex::default() }
+        Self { file, started_at: clock.monotonic(), clock, reports: Mutex::default() }
     }
 
     /// Returns whether the record of the standby is to be checked.
@@ -121,6 +125,25 @@ pub(crate) fn list(state: &NodeState) -> Vec<v1::StandbyNode> {
     })
 }
 
+/// The addresses of the standbys that have not called this node for so long, or since its start.
+pub(crate) fn silent_for(state: &NodeState, span: Duration) -> Vec<String> {
+    let addresses: Vec<String> = list(state).into_iter().map(|node| node.peer_address).collect();
+    let (now, reports) = (state.clock.monotonic(), state.standbys.reports.lock());
+    let is_silent = |address: &String| reports.get(address).is_none_or(|last| last.received_at + span <= now);
+    addresses.into_iter().filter(is_silent).collect()
+}
+
+/// What is wrong with the standbys. Only the catalog's leader says it, so that it is said once.
+pub(crate) fn condition(state: &NodeState) -> Option<NodeCondition> {
+    if !state.catalog().is_leader() || state.clock.monotonic() < state.standbys.started_at + FIRST_CALL_MAX {
+        return None;
+    }
+    let lagging = list(state).into_iter().filter(|node| node.lag_ms.is_none_or(|ms| ms > STANDBY_LAG_MS_MAX));
+    let addresses: Vec<String> = lagging.map(|node| node.peer_address).collect();
+    (!addresses.is_empty())
+        .then(|| NodeCondition::of_node(ConditionKind::StandbyLags).with_details(&addresses.join(", ")))
+}
+
 /// The largest lag of the standbys; `None` if there are none.
 ///
 /// # Errors
@@ -151,13 +174,27 @@ pub(crate) async fn wait_until_current(state: &NodeState) -> Result<(), tonic::S
     }
 }
 
+/// Notes in each position whether the caller's replica has another past than this node's.
+pub(crate) fn compare_pasts(groups: &Groups, held: &[WantedEntries], positions: &mut [ReplicaPosition]) {
+    let differs = |one: &&WantedEntries| {
+        let own_digest = groups.get(one.group).and_then(|replica| replica.digest_before(one.from_index));
+        own_digest.zip(one.digest).is_some_and(|(own, other)| own != other)
+    };
+    let others: BTreeSet<u64> = held.iter().filter(differs).map(|one| one.group).collect();
+    positions.iter_mut().for_each(|position| position.has_other_past = others.contains(&position.group));
+}
+
 /// The wanted entries, as far as they fit into one response.
 pub(crate) async fn read_entries(groups: &Groups, wanted: &[WantedEntries]) -> Vec<FollowedEntries> {
     let mut room_bytes = RESPONSE_BYTES_MAX;
     let mut found = Vec::new();
-    for &WantedEntries { group, from_index } in wanted {
+    for &WantedEntries { group, from_index, digest } in wanted {
         let Some(replica) = groups.get(group).filter(|_| room_bytes > 0) else { continue };
-        if let Some(entries) = replica.applied_entries(from_index, room_bytes).await {
+        let own_digest = replica.digest_before(from_index);
+        if digest.is_some() && own_digest != digest {
+            let needs_copy = own_digest.is_none() && from_index < replica.position().next_index;
+            found.extend(needs_copy.then(|| FollowedEntries { group, entries: Vec::new() }));
+        } else if let Some(entries) = replica.applied_entries(from_index, room_bytes).await {
             room_bytes = room_bytes.saturating_sub(entries.iter().map(|entry| entry.body.len()).sum());
             found.push(FollowedEntries { group, entries });
         }

@@ -17,7 +17,7 @@ const BYTES_PER_LOAD: u64 = 1024 * 1024;
 /// Movable queues that are named for each shard, the heaviest first.
 const CANDIDATES_MAX: usize = 64;
 /// Rates are averaged over at least this time, ms.
-const SPAN_MIN_MS: u64 = 1_000;
+const SPAN_MIN_MS: u64 = 200;
 
 /// The counters of the last measurement.
 #[derive(Default)]
@@ -35,7 +35,7 @@ impl LoadMeter {
             let now = read_usage(shard).await;
             if let Some((at, before)) = earlier.remove(&shard.id()) {
                 let span_ms = (at.elapsed().as_millis() as u64).max(SPAN_MIN_MS);
-                loads.push(summarize(catalog, shard.id(), &thousandths(&before, &now, span_ms)));
+                loads.push(summarize(catalog, shard.id(), &thousandths(&before, &now, span_ms), &now));
             }
             self.by_shard.insert(shard.id(), (Instant::now(), now));
         }
@@ -68,22 +68,35 @@ fn thousandths(before: &[QueueUsage], now: &[QueueUsage], span_ms: u64) -> Vec<(
 }
 
 /// Adds up the queues that move together.
-fn summarize(catalog: &Replica, shard: RaftGroupId, thousandths: &[(QueueUid, u64)]) -> ShardLoad {
-    let mut sets = BTreeMap::<QueueUid, QueueLoad>::new();
-    for (uid, load) in thousandths {
+fn summarize(
+    catalog: &Replica,
+    shard: RaftGroupId,
+    thousandths: &[(QueueUid, u64)],
+    usage: &[QueueUsage],
+) -> ShardLoad {
+    let bytes_of = |uid| usage.binary_search_by_key(&uid, |one| one.uid).map_or(0, |at| usage[at].bytes);
+    let mut sets = BTreeMap::<QueueUid, (QueueUid, u64, u64)>::new();
+    for &(uid, load) in thousandths {
         catalog.group.read(|machine| {
-            let root = machine.catalog_state().and_then(|catalog| catalog.root_of(*uid));
+            let root = machine.catalog_state().and_then(|catalog| catalog.root_of(uid));
             if let Some(root) = root.filter(|root| root.is_balanced && !root.is_internal()) {
-                sets.entry(root.colocation_uid()).or_insert(QueueLoad { uid: root.uid, load: 0 }).load +=
-                    load;
+                let (_, set_load, set_bytes) = sets.entry(root.colocation_uid()).or_insert((root.uid, 0, 0));
+                *set_load += load;
+                *set_bytes += bytes_of(uid);
             }
         });
     }
-    let mut movable: Vec<_> =
-        sets.into_values().map(|set| QueueLoad { load: set.load / 1_000, ..set }).collect();
+    let to_load =
+        |(uid, load, bytes)| QueueLoad { uid, load: load / 1_000, stored_mib: bytes / BYTES_PER_LOAD };
+    let mut movable: Vec<_> = sets.into_values().map(to_load).collect();
     movable.sort_by_key(|set| std::cmp::Reverse(set.load));
     movable.truncate(CANDIDATES_MAX);
-    ShardLoad { shard, load: thousandths.iter().map(|(_, load)| load).sum::<u64>() / 1_000, movable }
+    ShardLoad {
+        shard,
+        load: thousandths.iter().map(|(_, load)| load).sum::<u64>() / 1_000,
+        movable,
+        stored_mib: usage.iter().map(|queue| queue.bytes).sum::<u64>() / BYTES_PER_LOAD,
+    }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::access::{PASSWORD, user, with_access_rules};
 use crate::support::{TestCluster, eventually};
 
 /// A cluster with access rules, whose nodes have the same secret for access keys.
-async fn cluster_with_keys(nodes: u64, dir: &std::path::Path) -> (TestCluster, Client) {
+pub async fn cluster_with_keys(nodes: u64, dir: &std::path::Path) -> (TestCluster, Client) {
     let mut cluster = with_access_rules(TestCluster::new(nodes), nodes, dir, "token:ops");
     let file = dir.join("key-secret");
     std::fs::write(&file, "an example of 32 bytes, or more.\n").unwrap();

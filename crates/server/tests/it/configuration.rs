@@ -172,3 +172,12 @@ fn every_key_is_described_and_the_example_of_the_page_is_valid() {
     let config = config::load(example, []).unwrap();
     assert_eq!(config.members().len(), 3);
 }
+
+#[test]
+fn a_number_of_shards_that_is_written_stays_unless_more_are_asked_for() {
+    let adds_shards = |variables: &[(&str, &str)]| with(variables).unwrap().cluster.auto_shards;
+    let (shards, auto_shards) = (("PHALANX_CLUSTER_SHARDS", "2"), ("PHALANX_CLUSTER_AUTO_SHARDS", "true"));
+    assert!(adds_shards(&[]));
+    assert!(!adds_shards(&[shards]));
+    assert!(adds_shards(&[shards, auto_shards]));
+}

@@ -9,6 +9,7 @@ mod answers;
 mod api_golden;
 mod audit;
 mod authorization;
+mod backups;
 mod batcher;
 mod bindings;
 mod bootstrap;

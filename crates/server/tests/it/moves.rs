@@ -152,3 +152,17 @@ async fn queues_that_a_transaction_uses_together_are_pinned_and_the_balancer_can
     }
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_that_is_larger_than_a_segment_of_the_log_moves_and_stops_no_node() {
+    let mut cluster = TestCluster::started(3).await;
+    let client = client(&cluster).await;
+    client.admin().create_queue("orders", QueueSettings::default()).await.unwrap();
+    for _ in 0..50 {
+        client.send("orders", vec![vec![7_u8; 4_096]; 24]).await.unwrap();
+    }
+    client.admin().move_queue("orders", shard_of(&client, "orders").await % SHARDS + 1).await.unwrap();
+    assert_eq!(client.admin().queue_info("orders").await.unwrap().ready, 1_200);
+    assert_eq!(cluster.fatal_errors(), [""; 0]);
+    cluster.stop_all().await;
+}

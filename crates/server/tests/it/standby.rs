@@ -70,7 +70,17 @@ async fn a_standby_is_promoted_by_the_copied_rules_once_the_first_region_is_gone
     assert_eq!(ops.receiver("orders").receive(9, Duration::ZERO).await.unwrap().len(), 1);
     assert_eq!(ops.admin().standbys().await.unwrap().nodes, []);
 
-    first.start_all().await;
+    let refusal = first.start(1).await.err().unwrap();
+    assert!(refusal.to_string().contains("was replaced"), "{refusal}");
+    standby.stop_all().await;
+    let refusal = first.start(1).await.err().unwrap();
+    assert!(refusal.to_string().contains("was replaced"), "its disk says so: {refusal}");
+
+    // As the manual says for running both.
+    std::fs::remove_file(first.data_dir(1).join("replaced")).unwrap();
+    // Without a process that ends, the tasks of the first refused start let go of the log a moment later.
+    let node = eventually("it starts", async || first.start(1).await.ok()).await;
+    first.keep(1, node);
     assert_eq!(lag_metric(&first).await, Some(f64::INFINITY), "a silent standby is missed after a restart");
     let refusal = root.admin().move_queue("orders", 2).await.unwrap_err();
     assert!(refusal.to_string().contains("while the standby"), "{refusal}");
@@ -80,7 +90,35 @@ async fn a_standby_is_promoted_by_the_copied_rules_once_the_first_region_is_gone
     first.stop_all().await;
     let refusal = follow(&standby, &mut first).await.unwrap().err().unwrap();
     assert!(refusal.to_string().contains("empty data directory"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_that_serves_is_told_of_a_promotion_and_refuses_the_clients_of_its_successor() {
+    let mut first = TestCluster::started(1).await;
+    let mut standby = TestCluster::new(1);
+    let both = Client::builder().addresses([standby.client_address(1), first.client_address(1)]);
+    let both = both.request_deadline(Duration::from_secs(2)).build().unwrap();
+    let [old, new] =
+        [&first, &standby].map(|side| Client::builder().addresses([side.client_address(1)]).build().unwrap());
+    old.admin().create_queue("orders", QueueSettings::default()).await.unwrap();
+    let created = std::time::Instant::now();
+    let promoted = follow(&first, &mut standby);
+    let has_it = |lag: &f64| *lag < created.elapsed().as_secs_f64();
+    eventually("it follows", async || lag_metric(&first).await.filter(has_it)).await;
+    eventually("it is promoted", async || {
+        new.admin().promote(PromoteMode::Forced).await.ok().filter(|report| report.waits_for.is_none())
+    })
+    .await;
+    standby.keep(1, promoted.await.unwrap().unwrap());
+    let why = eventually("the first region is told", async || first.fatal_errors().pop()).await;
+    assert!(why.contains("has replaced this one"), "{why}");
+
+    // A test's node goes on after that, like one that has not been reached.
+    both.send("orders", ["to the new cluster"]).await.unwrap();
     standby.stop_all().await;
+    assert!(both.send("orders", ["to neither"]).await.is_err());
+    assert_eq!(old.admin().queue_info("orders").await.unwrap().ready, 0);
+    first.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

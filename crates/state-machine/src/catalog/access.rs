@@ -4,6 +4,8 @@
 //! Invariants: the roles of an entry exist; no version is ever given twice, so that a late copy of a change
 //! never affects a later entry of the same name.
 
+use std::collections::BTreeSet;
+
 use super::namespace::{Namespace, counts_in_quota, quota_bytes};
 use super::{Catalog, QueueEntry, names};
 use crate::command::{Access, AccessRule, DeleteAccess, Quota, RevokeAccessKeys};
@@ -93,6 +95,19 @@ fn check_rule(rule: &AccessRule) -> Result<(), String> {
     Ok(())
 }
 
+impl Access {
+    /// `uid` is that of its row.
+    pub(crate) fn generation_of_keys(&self, uid: QueueUid) -> u64 {
+        if self.key_generation == 0 { uid } else { self.key_generation }
+    }
+
+    /// Whether other entries can have it among their roles.
+    #[must_use]
+    pub fn is_role(&self) -> bool {
+        self.name.starts_with(ROLE_PREFIX)
+    }
+}
+
 impl Catalog {
     /// All entries, in no particular order.
     pub fn access(&self) -> impl Iterator<Item = &Access> + Clone {
@@ -100,9 +115,9 @@ impl Catalog {
     }
 
     /// The name of each entry with the generation of its access keys. No generation is ever given twice, so
-    /// none outlives its entry: until the first revocation it is the entry's uid.
+    /// none outlives its entry: until the first revocation it is the uid that the entry had first.
     pub fn key_generations(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.access.iter().map(|(uid, access)| (access.name.as_str(), access.key_generation.max(*uid)))
+        self.access.iter().map(|(uid, access)| (access.name.as_str(), access.generation_of_keys(*uid)))
     }
 
     /// Digest of all entries: changes whenever one of them does.
@@ -211,6 +226,49 @@ impl Catalog {
         let version = self.assign_uid(&command.name);
         self.set_access(known.unwrap_or(version), Some(Access { version, ..command }));
         Ok(Reply::Done)
+    }
+
+    /// Those entries of a backup whose names are free.
+    ///
+    /// # Errors
+    /// If they cannot be added.
+    pub(super) fn new_access<'a>(&self, restored: &'a [Access]) -> Result<Vec<&'a Access>, String> {
+        let mut names: BTreeSet<&str> = self.access().map(|known| known.name.as_str()).collect();
+        let new: Vec<&Access> = restored.iter().filter(|access| names.insert(&access.name)).collect();
+        if names.len() > ACCESS_MAX {
+            return Err(format!("the cluster would have more than {ACCESS_MAX} access entries"));
+        }
+        let is_role = |name: &String| name.starts_with(ROLE_PREFIX) && names.contains(name.as_str());
+        for access in &new {
+            let refused = |why: &str| format!("{:?} of the backup: {why}", access.name);
+            check_access(access).map_err(|why| refused(&why))?;
+            if !access.roles.iter().all(is_role) {
+                return Err(refused("one of its roles is missing"));
+            }
+            // Later generations must be higher, or a revocation could bring a key back.
+            if access.key_generation > self.last_uid {
+                return Err(refused("the generation of its keys was never given"));
+            }
+        }
+        Ok(new)
+    }
+
+    /// Adds an entry that [`Self::new_access`] has returned.
+    pub(super) fn add_restored_access(&mut self, access: &Access) {
+        let version = self.assign_uid(&access.name);
+        self.set_access(version, Some(Access { version, ..access.clone() }));
+    }
+
+    /// Gives an entry that was here before a restore the keys of its namesake in the backup. Both clusters have
+    /// counted generations from the start, so its own may be one that the other cluster has revoked.
+    pub(super) fn adopt_restored_keys(&mut self, restored: &Access) {
+        let key_generation = restored.key_generation;
+        if let Some((uid, known)) = self.find_access(&restored.name)
+            && (1..=self.last_uid).contains(&key_generation)
+            && known.generation_of_keys(uid) != key_generation
+        {
+            self.set_access(uid, Some(Access { key_generation, ..known.clone() }));
+        }
     }
 
     /// Revokes the access keys that an entry has now.

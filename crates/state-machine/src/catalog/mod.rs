@@ -220,10 +220,14 @@ pub fn is_queue_key(key: &[u8]) -> bool {
     matches!(RowId::parse(key), Some(RowId::Queue(_)))
 }
 
-/// Whether a key of a checkpoint is that of an [`Access`] entry.
+/// The uid in the key of an [`Access`] entry; `None` for any other key of a checkpoint.
 #[must_use]
-pub fn is_access_key(key: &[u8]) -> bool {
-    matches!(RowId::parse(key), Some(RowId::Access(_)))
+pub fn access_uid_of(key: &[u8]) -> Option<QueueUid> {
+    if let Some(RowId::Access(uid)) = RowId::parse(key) { Some(uid) } else { None }
+}
+
+pub(crate) fn is_policy_key(key: &[u8]) -> bool {
+    matches!(RowId::parse(key), Some(RowId::Policy(_)))
 }
 
 /// The state of group 0.

@@ -7,7 +7,7 @@
 //! the policies.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::{Buf as _, Bytes};
@@ -329,13 +329,31 @@ impl Catalog {
         Some(self.policies_for(entry.kind(), &entry.namespace).resolve_replaced(entry, wanted).settings)
     }
 
-    /// A queue of a backup, with the settings that the policies here give it.
-    pub(super) fn with_policies(&self, entry: QueueEntry) -> QueueEntry {
+    /// Those policies of a backup whose names are free.
+    ///
+    /// # Errors
+    /// If they cannot be added.
+    pub(super) fn new_policies<'a>(&self, restored: &'a [PutPolicy]) -> Result<Vec<&'a PutPolicy>, String> {
+        let mut names: BTreeSet<_> = self.policies.values().map(|one| (&one.namespace, &one.name)).collect();
+        let new: Vec<_> = restored.iter().filter(|one| names.insert((&one.namespace, &one.name))).collect();
+        if names.len() > POLICIES_MAX {
+            return Err(format!("the cluster would have more than {POLICIES_MAX} policies"));
+        }
+        for policy in &new {
+            check_policy(policy).map_err(|why| format!("policy {:?} of the backup: {why}", policy.name))?;
+        }
+        Ok(new)
+    }
+
+    /// A queue with the settings that the policies here, and those that are about to be added, give it.
+    pub(super) fn with_policies(&self, entry: QueueEntry, added: &[&PutPolicy]) -> QueueEntry {
         if !takes_policies(&entry) {
             return entry;
         }
+        let all = self.policies.values().chain(added.iter().copied());
+        let all = all.filter(|policy| policy.namespace == entry.namespace).cloned();
         let ResolvedSettings { settings, own_settings: own, policies } =
-            self.policies_for(entry.kind(), &entry.namespace).resolve_existing(&entry);
+            RankedPolicies::new(all, self.level()).resolve_existing(&entry);
         let version = entry.version + u64::from(settings != entry.settings);
         QueueEntry { settings, own_settings: own, policies, version, ..entry }
     }
@@ -344,7 +362,7 @@ impl Catalog {
     pub(super) fn exempt_gateway_queues(&mut self) {
         let queues = self.queues.values().filter(|entry| entry.name.starts_with(limits::GATEWAY_PREFIX));
         let exempted: Vec<QueueEntry> =
-            queues.map(|entry| self.with_policies(QueueEntry::clone(entry))).collect();
+            queues.map(|entry| self.with_policies(QueueEntry::clone(entry), &[])).collect();
         exempted.into_iter().for_each(|entry| self.put_queue(entry));
     }
 

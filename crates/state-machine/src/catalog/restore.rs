@@ -6,9 +6,9 @@
 use super::annotations::with_own_memory;
 use super::rows::RestoreRange;
 use super::{Catalog, QueueEntry, QueueState};
-use crate::command::{Annotations, BeginRestore, NameRestored};
+use crate::command::{Annotations, BeginRestore, NameRestored, PutPolicy};
 use crate::feature_level::{
-    ANNOTATIONS_LEVEL, GATEWAY_OPTIONS_LEVEL, MIGRATION_LEVEL, REPLACING_RESTORE_LEVEL,
+    ANNOTATIONS_LEVEL, GATEWAY_OPTIONS_LEVEL, MIGRATION_LEVEL, REPLACING_RESTORE_LEVEL, RESTORED_RULES_LEVEL,
 };
 use crate::ids::QueueUid;
 use crate::limits::{GATEWAY_PREFIX, OUTBOX_PREFIX};
@@ -79,7 +79,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Names restored queues. Repeating it is answered as done.
+    /// Names restored queues, and adds what else the backup has. Repeating it is answered as done.
     pub(super) fn name_restored(&mut self, command: &NameRestored) -> Result<Reply, Rejection> {
         let Some(range) = self.restore.filter(|range| range.uids_above == command.uids_above) else {
             return Err(Rejection::Invalid("another restore, or the move of a queue, has begun".into()));
@@ -90,6 +90,13 @@ impl Catalog {
         let new = command.entries.iter().filter(|entry| !self.queues.contains_key(&entry.uid));
         let new: Vec<QueueEntry> = new.map(|entry| self.without_newer_fields(entry)).collect();
         self.check_queue_count(new.len())?;
+        let (policies, access) = if self.level() >= RESTORED_RULES_LEVEL {
+            let policies = self.new_policies(&command.policies).map_err(Rejection::Invalid)?;
+            (policies, self.new_access(&command.access).map_err(Rejection::Invalid)?)
+        } else {
+            Default::default()
+        };
+        let changed = self.changed_by_restored(&policies)?;
         let mut replaced = Vec::new();
         for entry in &new {
             let refused = |why: String| Rejection::Invalid(format!("{:?} of the backup: {why}", entry.name));
@@ -97,7 +104,7 @@ impl Catalog {
                 return Err(refused("its uid is not one of this restore".into()));
             }
             self.check_entry(entry.uid, entry).map_err(refused)?;
-            self.check_entry(entry.uid, &self.with_policies(entry.clone()))
+            self.check_entry(entry.uid, &self.with_policies(entry.clone(), &policies))
                 .map_err(|why| refused(format!("with the policies that are here {why}")))?;
             match self.lookup(&entry.namespace, &entry.name) {
                 Some(known) if self.is_replaceable(known) => replaced.push(known.clone()),
@@ -106,6 +113,15 @@ impl Catalog {
             }
         }
         let new_records = self.new_records(command)?;
+        access.into_iter().for_each(|access| self.add_restored_access(access));
+        if self.level() >= RESTORED_RULES_LEVEL {
+            command.access.iter().for_each(|access| self.adopt_restored_keys(access));
+        }
+        for policy in policies {
+            let uid = self.assign_uid(&policy.name);
+            self.set_policy(uid, Some(policy.clone()));
+        }
+        changed.into_iter().for_each(|entry| self.put_queue(entry));
         for entry in replaced {
             self.remove_queue(entry.uid);
             let name = replaced_name(entry.uid);
@@ -115,7 +131,7 @@ impl Catalog {
         for entry in new {
             // Of two with one name, which no backup has, the first keeps it.
             if self.lookup(&entry.namespace, &entry.name).is_none() {
-                self.put_queue(self.with_policies(entry));
+                self.put_queue(self.with_policies(entry, &[]));
             }
         }
         self.add_restored_records(new_records, command.record_versions_through);
@@ -123,6 +139,21 @@ impl Catalog {
             self.set_restore(RestoreRange { done: true, ..range });
         }
         Ok(Reply::Done)
+    }
+
+    /// The queues that were created during a restore, and that its policies change.
+    fn changed_by_restored(&self, policies: &[&PutPolicy]) -> Result<Vec<QueueEntry>, Rejection> {
+        let mut changed = Vec::new();
+        for before in self.queues().take_while(|_| !policies.is_empty()) {
+            let after = self.with_policies(before.clone(), policies);
+            if after != *before {
+                self.check_entry(after.uid, &after).map_err(|why| {
+                    Rejection::Invalid(format!("{:?} with the policies of the backup: {why}", after.name))
+                })?;
+                changed.push(after);
+            }
+        }
+        Ok(changed)
     }
 
     /// Whether a queue gives up its name for one of a backup. Subscriptions and owned queues refer to that

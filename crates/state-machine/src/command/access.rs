@@ -25,8 +25,8 @@ pub struct Access {
     /// Limits on what the principal or namespace may use; absent: none.
     #[prost(message, optional, tag = "6")]
     pub quota: Option<Quota>,
-    /// Of a principal: generation of its access keys since they were last revoked; 0: they never were. A
-    /// [`RevokeAccessKeys`] sets it. Other commands leave it as it is, whatever they have here.
+    /// Of a principal: generation of its access keys; 0: the uid of the entry. A [`RevokeAccessKeys`] or a
+    /// restore sets it. Other commands leave it as it is, whatever they have here.
     #[prost(uint64, tag = "7")]
     pub key_generation: u64,
 }

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 
+use super::{Access, PutPolicy};
 use crate::catalog::QueueEntry;
 use crate::catalog::records::RecordRow;
 use crate::ids::QueueUid;
@@ -89,4 +90,11 @@ pub struct NameRestored {
     /// The cluster of the backup may have given versions of records up to this one; 0: it had no records.
     #[prost(uint64, tag = "11")]
     pub record_versions_through: u64,
+    /// Policies of the backup, not after its first queue. Those that exist already stay as they are.
+    #[prost(message, repeated, tag = "12")]
+    pub policies: Vec<PutPolicy>,
+    /// Access entries of the backup, roles first. Each names the generation of its keys. Those that exist
+    /// already take only that.
+    #[prost(message, repeated, tag = "13")]
+    pub access: Vec<Access>,
 }

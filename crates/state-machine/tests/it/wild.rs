@@ -305,6 +305,18 @@ fn of_a_restore(rng: &mut Rng) -> CommandKind {
             is_last: rng.chance(50),
             records: crate::records::restored(rng),
             record_versions_through: number(rng),
+            policies: (0..rng.below(3))
+                .filter_map(|_| match policy(rng) {
+                    CommandKind::PutPolicy(policy) => Some(policy),
+                    _ => None,
+                })
+                .collect(),
+            access: (0..rng.below(3))
+                .filter_map(|_| match access(rng) {
+                    CommandKind::PutAccess(access) => Some(access),
+                    _ => None,
+                })
+                .collect(),
         }),
     }
 }

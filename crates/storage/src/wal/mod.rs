@@ -261,6 +261,11 @@ impl Wal {
         self.shared.lock().pressure.clone()
     }
 
+    /// The largest body of an entry that [`Wal::append`] takes, bytes.
+    pub fn entry_bytes_max(&self) -> usize {
+        self.options.record_bytes_max() as usize
+    }
+
     /// True while further entries may find no space. Sends must be refused before they are proposed.
     pub fn is_full(&self) -> bool {
         let shared = self.shared.lock();

@@ -76,7 +76,8 @@ fn is_explained(condition: &NodeCondition, report: &NodeReport, stopped: &[u64])
     let has = |kind| report.conditions.iter().any(|one| one.kind == kind);
     match condition.kind {
         ConditionKind::NoLeader | ConditionKind::NoQuorum => {
-            stopped.contains(&group) || has(ConditionKind::CutOff) || has(ConditionKind::DiskHangs)
+            let causes = [ConditionKind::CutOff, ConditionKind::LeaderUnreached, ConditionKind::DiskHangs];
+            stopped.contains(&group) || causes.into_iter().any(has)
         }
         ConditionKind::CatchingUp | ConditionKind::ReplicaSilent => has(ConditionKind::DiskHangs),
         _ => false,

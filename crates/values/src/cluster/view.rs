@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use phalanx_client::{
     Admin, ClusterStatus, ConditionKind, CriticalDomain, Error, GroupStatus, NodeCondition, NodeReport,
-    QueueBalance,
+    NodeStatus, QueueBalance,
 };
 use tokio::time::Instant;
 
@@ -140,7 +140,19 @@ impl ClusterView {
             report.ok().and_then(Result::ok).filter(|report| report.status.node == node.node)
         });
         let others = join_all(asked).await;
-        Ok(Self::of(first, others.into_iter().flatten()))
+        let view = Self::of(first, others.into_iter().flatten());
+        // The link from the first node may be all that is broken.
+        let is_missed = |node: &&NodeStatus| {
+            !node.reachable && !view.reports.contains_key(&node.node) && view.is_reached(node.node)
+        };
+        let asked = view.status.nodes.iter().filter(is_missed).map(|node| async move {
+            let report = tokio::time::timeout(VIEW_DEADLINE, admin.report_at(&node.client_address)).await;
+            report.ok()?.ok().filter(|report| report.status.node == node.node)
+        });
+        let missed = join_all(asked).await;
+        let Self { status, mut reports } = view;
+        reports.extend(missed.into_iter().flatten().map(|report| (report.status.node, report)));
+        Ok(Self { status, reports })
     }
 
     /// Adds what an older node does not know of itself, but the others' reports show.

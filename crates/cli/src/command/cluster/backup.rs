@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use phalanx_backup::{Frame, Reader};
 use phalanx_bucket::Object;
-use phalanx_client::Admin;
+use phalanx_client::{Admin, BackupOptions};
 use phalanx_server::backup::{BackupContents, verify};
 use serde::Serialize;
 use tokio::fs;
@@ -23,7 +23,7 @@ use crate::terminal::output::{self, Failure, Outcome, pairs, show, thousands};
 
 /// Size of the chunks in which a file is read, bytes.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Attempts to create a backup, because it can fail while queues move or leaders change.
+/// Attempts to create a backup, because it fails when a node stops.
 const ATTEMPTS: u32 = 3;
 /// Extension of an incomplete file.
 const PARTIAL: &str = "partial";
@@ -31,15 +31,26 @@ const PARTIAL: &str = "partial";
 /// Runs `phalanx backup ...`.
 pub async fn run(command: BackupCommand, common: &CommonArgs) -> Outcome {
     match command {
-        BackupCommand::Create { file, keep } => match BackupFolder::at(&file)? {
-            Some(folder) => create_in(&folder, keep, common).await,
-            None if keep.is_some() => Err(Failure::usage("--keep needs a folder: end its name with /")),
-            None => create(&connect(common).await?.admin(), &file, common).await,
-        },
+        BackupCommand::Create { file, keep, without_access } => {
+            let options = options_of(without_access);
+            match BackupFolder::at(&file)? {
+                Some(folder) => create_in(&folder, keep, options, common).await,
+                None if keep.is_some() => Err(Failure::usage("--keep needs a folder: end its name with /")),
+                None => create(&connect(common).await?.admin(), &file, options, common).await,
+            }
+        }
         BackupCommand::List { folder } => BackupFolder::open(&folder)?.print(common).await,
         BackupCommand::Verify { file } => check(&choose(file).await?, common).await,
-        BackupCommand::Restore { file } => restore(&choose(file).await?, common).await,
+        BackupCommand::Restore { file, without_access } => {
+            restore(&choose(file).await?, options_of(without_access), common).await
+        }
     }
+}
+
+fn options_of(without_access: bool) -> BackupOptions {
+    let mut options = BackupOptions::default();
+    options.without_access = without_access;
+    options
 }
 
 /// The backup to read: a folder stands for its newest one.
@@ -72,24 +83,29 @@ pub struct Created {
     pub rows: u64,
 }
 
-async fn create_in(folder: &BackupFolder, keep: Option<u32>, common: &CommonArgs) -> Outcome {
+async fn create_in(
+    folder: &BackupFolder,
+    keep: Option<u32>,
+    options: BackupOptions,
+    common: &CommonArgs,
+) -> Outcome {
     let admin = connect(common).await?.admin();
     let cluster = admin.status().await?.cluster_id;
     let cluster = cluster.ok_or_else(|| Failure::new("the cluster is not founded yet"))?.to_string();
     let file = folder.next_file(&cluster);
-    create(&admin, &file, common).await?;
+    create(&admin, &file, options, common).await?;
     match keep {
         Some(keep) => folder.prune(&cluster, &file, keep).await,
         None => Ok(()),
     }
 }
 
-async fn create(admin: &Admin, file: &Path, common: &CommonArgs) -> Outcome {
+async fn create(admin: &Admin, file: &Path, options: BackupOptions, common: &CommonArgs) -> Outcome {
     if is_stdio(file) {
         let Some(mut out) = output::binary_stdout() else {
             return Err(Failure::usage("a backup is binary: send standard output to a file or a program"));
         };
-        let chunks = admin.create_backup().await?.map_err(Failure::from);
+        let chunks = admin.create_backup_with(options).await?.map_err(Failure::from);
         let made = write_backup(chunks, &mut out).await?;
         output::note(&format!("{} bytes written", thousands(made.bytes)));
         return Ok(());
@@ -97,7 +113,7 @@ async fn create(admin: &Admin, file: &Path, common: &CommonArgs) -> Outcome {
     let object = parse_object(file)?;
     let mut attempt = 1;
     let created = loop {
-        let made = match (admin.create_backup().await, &object) {
+        let made = match (admin.create_backup_with(options).await, &object) {
             (Ok(chunks), Some(object)) => to_object(chunks.map_err(Failure::from), object, file).await,
             (Ok(chunks), None) => to_file(chunks.map_err(Failure::from), file).await,
             (Err(error), _) => Err(error.into()),
@@ -119,6 +135,14 @@ async fn sync_dir(file: &Path) -> io::Result<()> {
     fs::File::open(dir).await?.sync_all().await
 }
 
+/// Creates a file that only its owner can read. One that is left over may be open to others, or a link.
+async fn create_private(file: &Path) -> io::Result<fs::File> {
+    match fs::remove_file(file).await {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(file).await,
+    }
+}
+
 /// Writes a backup to a file, which gets its name only when it is complete.
 pub async fn to_file(
     chunks: impl Stream<Item = Result<Bytes, Failure>>,
@@ -126,7 +150,7 @@ pub async fn to_file(
 ) -> Result<Created, Failure> {
     let partial = PathBuf::from(format!("{}.{PARTIAL}", file.display()));
     let written = async {
-        let mut to = fs::File::create(&partial).await.map_err(|error| file_error(&partial, &error))?;
+        let mut to = create_private(&partial).await.map_err(|error| file_error(&partial, &error))?;
         let made = write_backup(chunks, &mut to).await?;
         to.sync_all().await.map_err(|error| file_error(&partial, &error))?;
         Ok(made)
@@ -240,10 +264,13 @@ struct RestoredJson {
     subscriptions: u64,
     bindings: u64,
     records: u64,
+    policies: u64,
+    access_entries: u64,
+    names_taken: u64,
     bytes: u64,
 }
 
-async fn restore(file: &Path, common: &CommonArgs) -> Outcome {
+async fn restore(file: &Path, options: BackupOptions, common: &CommonArgs) -> Outcome {
     let from: Pin<Box<dyn AsyncRead + Send>> = if is_stdio(file) {
         Box::pin(tokio::io::stdin())
     } else if let Some(object) = parse_object(file)? {
@@ -256,7 +283,7 @@ async fn restore(file: &Path, common: &CommonArgs) -> Outcome {
     let counter = bar.clone();
     let chunks =
         chunks(from).inspect(move |chunk| counter.inc(chunk.as_ref().map_or(0, |chunk| chunk.len() as u64)));
-    let restored = client.admin().restore_backup(chunks).await;
+    let restored = client.admin().restore_backup_with(chunks, options).await;
     bar.finish_and_clear();
     let restored = restored?;
     let json = RestoredJson {
@@ -265,16 +292,28 @@ async fn restore(file: &Path, common: &CommonArgs) -> Outcome {
         subscriptions: restored.subscriptions,
         bindings: restored.bindings,
         records: restored.records,
+        policies: restored.policies,
+        access_entries: restored.access_entries,
+        names_taken: restored.names_taken,
         bytes: restored.bytes,
     };
     if common.output != OutputFormat::Json {
         output::note("messages that were in flight in the old cluster will be delivered again");
     }
+    if json.names_taken > 0 {
+        output::note(&format!(
+            "{} policies or access entries of the backup existed here already: they keep their rules and \
+             passwords, and have the access keys of the backup",
+            json.names_taken
+        ));
+    }
     show(common.output, &json, || {
-        let RestoredJson { queues, topics, subscriptions, bindings, records, .. } = json;
+        let RestoredJson {
+            queues, topics, subscriptions, bindings, records, policies, access_entries, ..
+        } = json;
         format!(
             "restored: {queues} queues, {topics} topics, {subscriptions} subscriptions, {bindings} bindings, \
-             {records} records"
+             {records} records, {policies} policies, {access_entries} access entries"
         )
     })
 }

@@ -87,11 +87,19 @@ async fn run_check(args: CheckArgs, common: &CommonArgs) -> Result<Finding, Fail
         Some(CheckCommand::Queues(names)) => {
             Ok(super::check_queues::check_queues(&client.await?, &names).await?)
         }
-        Some(CheckCommand::Cluster { lag_warning }) => {
-            Ok(check_cluster(&ClusterView::take(&client.await?.admin()).await?, lag_warning))
-        }
-        None => Ok(check_cluster(&ClusterView::take(&client.await?.admin()).await?, u64::MAX)),
+        Some(CheckCommand::Cluster { lag_warning }) => check_region(lag_warning, common).await,
+        None => check_region(u64::MAX, common).await,
     }
+}
+
+/// Checks the cluster or the standby region to which the server belongs.
+async fn check_region(lag_warning: u64, common: &CommonArgs) -> Result<Finding, Failure> {
+    let admin = tokio::select! {
+        biased;
+        client = connect(common) => client?.admin(),
+        finding = super::standby::check_own_region(common) => return finding,
+    };
+    Ok(check_cluster(&ClusterView::take(&admin).await?, lag_warning))
 }
 
 fn check_cluster(cluster: &ClusterView, lag_warning: u64) -> Finding {

@@ -3,19 +3,64 @@
 use std::time::Duration;
 
 use phalanx_client::{Admin, PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
+use phalanx_proto::health::STANDBY_LAG_MS_MAX;
+use phalanx_values::escape::escape_line;
 use serde_json::{Value, json};
 
+use super::check::Finding;
+use super::verdict::Severity;
 use super::{POLL_PAUSE, group_name, node_list, report_progress};
 use crate::args::CommonArgs;
 use crate::command::client_builder;
 use crate::context::ClusterConnection;
 use crate::terminal::messages::partitions::time_text;
 use crate::terminal::messages::print::unix_ms;
-use crate::terminal::output::{Failure, Outcome, show, table};
+use crate::terminal::output::{Failure, Outcome, duration, millis, show, table};
 
 /// A client that does not wait for a node that serves.
 fn admin(common: &CommonArgs) -> Result<Admin, Failure> {
     Ok(client_builder(&ClusterConnection::of(common)?)?.build()?.admin())
+}
+
+/// What the server says of itself as a standby. Never returns if it is none.
+async fn own_status(admin: &Admin) -> Standbys {
+    match admin.standbys().await {
+        Ok(standbys) if standbys.is_standby => standbys,
+        _ => std::future::pending().await,
+    }
+}
+
+/// Checks a standby region. Never returns unless all servers are standbys: otherwise the first region is
+/// meant, and a standby must not answer for it while it is down.
+pub(super) async fn check_own_region(common: &CommonArgs) -> Result<Finding, Failure> {
+    let mut connection = ClusterConnection::of(common)?;
+    let mut standbys = Standbys::default();
+    for server in std::mem::take(&mut connection.servers) {
+        connection.servers = vec![server];
+        standbys = own_status(&client_builder(&connection)?.build()?.admin()).await;
+    }
+    Ok(check_region(&standbys))
+}
+
+fn check_region(standbys: &Standbys) -> Finding {
+    let lags: Vec<_> = standbys.nodes.iter().filter_map(|node| node.lag).collect();
+    let lag_ms = lags.iter().max().map_or(0, |lag| millis(*lag));
+    let (nodes, whole) = (standbys.nodes.len(), lags.len());
+    let summary = format!("standby region: {whole} of {nodes} nodes, {} behind", duration(lag_ms));
+    let metrics = vec![("nodes", nodes as u64), ("nodes_reached", whole as u64), ("lag_ms", lag_ms)];
+    let mut finding = Finding::new(summary, metrics);
+    for node in &standbys.nodes {
+        let what = match node.lag {
+            None => "does not answer, or has no whole copy".to_owned(),
+            Some(lag) if millis(lag) > STANDBY_LAG_MS_MAX => format!("is {} behind", duration(millis(lag))),
+            Some(_) => continue,
+        };
+        finding.add(Severity::Warning, format!("standby {} {what}", node.node));
+    }
+    for problem in &standbys.problems {
+        finding.add(Severity::Warning, escape_line(problem).replace('|', "/"));
+    }
+    finding
 }
 
 /// Shows the status of a standby. Never returns if the server is none.
@@ -23,9 +68,7 @@ pub(super) async fn show_own_status(wait: bool, common: &CommonArgs) -> Outcome 
     let admin = admin(common)?;
     let mut last_note = String::new();
     let standbys = loop {
-        let Some(standbys) = admin.standbys().await.ok().filter(|found| found.is_standby) else {
-            return std::future::pending().await;
-        };
+        let standbys = own_status(&admin).await;
         let why = awaited(standbys.nodes.iter().map(|node| (node.node, node.lag)));
         let Some(why) = why.filter(|_| wait) else { break standbys };
         report_progress(&mut last_note, why);

@@ -29,10 +29,10 @@ impl Backups for AdminApi {
         let rule = &authorize::CREATE_BACKUP;
         let call = self.admit(request, rule, |_| RequestTarget::Cluster)?;
         let (out, chunks) = mpsc::channel(CHUNKS_AHEAD);
-        let state = Arc::clone(call.state);
+        let (state, asked) = (Arc::clone(call.state), call.request);
         tokio::spawn(async move {
             tracing::info!("a backup of the cluster begins");
-            let made = state.stop.run_until_cancelled(backup::create(&state, &out)).await;
+            let made = state.stop.run_until_cancelled(backup::create(&state, asked, &out)).await;
             match made.unwrap_or_else(|| Err(status::unavailable("the node is stopping"))) {
                 Ok(()) => tracing::info!("the backup of the cluster is made"),
                 Err(error) => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use phalanx_proto::raft::v1::region_server::Region;
 use phalanx_proto::raft::v1::{
     FollowRequest, FollowResponse, InventoryRequest, InventoryResponse, PromotionDecision,
-    ReadPromotionRequest, SurveyRequest, SurveyResponse,
+    ReadPromotionRequest, ReplaceRequest, ReplaceResponse, SurveyRequest, SurveyResponse,
 };
 use phalanx_proto::v1;
 use phalanx_proto::v1::standby_server::Standby;
@@ -20,7 +20,7 @@ use crate::api::admin_call::{AdminApi, RequestTarget};
 use crate::auth::authorize;
 use crate::convert::id_bytes;
 use crate::routing::node_state::NodeState;
-use crate::routing::standbys;
+use crate::routing::{standbys, succession};
 use crate::status::{self, Reason};
 
 /// Answers standby nodes.
@@ -82,7 +82,8 @@ impl Region for RegionApi {
         }
         standbys::note_call(state, &request).await;
         // Before the entries, so that these reach the positions.
-        let positions = state.groups.all().iter().map(|group| group.position()).collect();
+        let mut positions: Vec<_> = state.groups.all().iter().map(|group| group.position()).collect();
+        standbys::compare_pasts(&state.groups, &request.held, &mut positions);
         let entries = standbys::read_entries(&state.groups, &request.wanted).await;
         standbys::check_level(&state.groups, &request)?;
         let last_slot =
@@ -104,5 +105,13 @@ impl Region for RegionApi {
         _: Request<ReadPromotionRequest>,
     ) -> Result<Response<PromotionDecision>, Status> {
         own_promotion(&self.0).await.map(Response::new)
+    }
+
+    async fn replace(&self, request: Request<ReplaceRequest>) -> Result<Response<ReplaceResponse>, Status> {
+        let ReplaceRequest { replaced, successor } = request.into_inner();
+        if replaced == self.0.cluster().to_string() {
+            succession::note_replacement(&self.0, successor).await?;
+        }
+        Ok(Response::new(ReplaceResponse {}))
     }
 }

@@ -14,6 +14,7 @@ use tonic::Status;
 
 use super::destination::Destination;
 use super::{MoveFailure, WantedMove, record};
+use crate::control::copy_room::check_room;
 use crate::control::queue_balancer::is_backup_running;
 use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
@@ -25,6 +26,10 @@ const CLOSED_TIME: Duration = Duration::from_millis(600);
 const GAIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time between two notes of the progress in the catalog.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// Time between two looks at the room on the disks.
+const ROOM_INTERVAL: Duration = Duration::from_millis(100);
+/// Time between two looks at the streams of the closed queues.
+const STREAMS_POLL: Duration = Duration::from_millis(1);
 
 pub(super) struct Attempt<'a> {
     state: &'a NodeState,
@@ -41,25 +46,32 @@ impl<'a> Attempt<'a> {
     /// On success the queue is closed, and the destination has proved that it has the same state.
     pub(super) async fn run(&self) -> Result<(), MoveFailure> {
         let migration = self.wanted.migration;
-        self.mark_queues().await?;
+        let uids = self.mark_queues().await?;
+        let bytes_of = |uid| {
+            self.source.group.read(|machine| machine.queue_usage(uid, 1).pop().filter(|one| one.uid == uid))
+        };
+        let total_bytes = uids.iter().filter_map(|uid| bytes_of(*uid)).map(|usage| usage.bytes).sum();
         let destination = Destination::begin(self.state, self.source, migration, &self.copied_bytes).await?;
         let group = Arc::clone(&self.source.group);
         let (journal, rows) = MoveJournal::begin(group, migration.id, migration.row_uids_through).await?;
         let outcome = tokio::select! {
             biased;
             why = journal.keep_spooling() => Err(why.into()),
+            why = self.watch_room(total_bytes) => Err(MoveFailure::Final(why)),
             error = self.keep_reporting() => Err(error.into()),
             outcome = self.copy(rows, &journal, destination).boxed() => outcome,
         };
-        if outcome.is_err() {
+        if outcome.is_ok() {
+            self.wait_for_streams(&uids).await;
+        } else {
             // Clients need not wait for the catalog. If this fails, its next step reopens the queue.
             _ = self.hand_over(HandOverStep::Reopen, Vec::new()).await;
         }
         outcome
     }
 
-    /// Tells the source which queues move.
-    async fn mark_queues(&self) -> Result<(), Status> {
+    /// Tells the source which queues move, and returns them.
+    async fn mark_queues(&self) -> Result<Vec<QueueUid>, Status> {
         let WantedMove { uid, migration, .. } = self.wanted;
         let catalog = self.state.catalog();
         let all = catalog.group.read(|machine| {
@@ -77,7 +89,28 @@ impl<'a> Attempt<'a> {
             entries.all(|entry| entry.state() != QueueState::Creating).then_some(())
         });
         created.await.ok_or_else(|| self.source.not_leader())?;
-        self.hand_over(HandOverStep::Copy, all).await
+        self.hand_over(HandOverStep::Copy, all.clone()).await.map(|()| all)
+    }
+
+    /// Returns when the rest of the copy does not fit. Clients need the space first, so the move is given up
+    /// before a message is refused.
+    async fn watch_room(&self, total_bytes: u64) -> String {
+        loop {
+            let copied_bytes = self.copied_bytes.load(Ordering::Relaxed);
+            if let Err(why) = check_room(self.state, self.wanted.migration.shard, total_bytes, copied_bytes) {
+                return why;
+            }
+            tokio::time::sleep(ROOM_INTERVAL).await;
+        }
+    }
+
+    /// The streams of the closed queues may still be reading the bodies of auto-acknowledged messages, which
+    /// the source deletes after the switch.
+    async fn wait_for_streams(&self, uids: &[QueueUid]) {
+        let until = Instant::now() + CLOSED_TIME;
+        while self.state.dispatcher.directory.has_streams(uids) && Instant::now() < until {
+            tokio::time::sleep(STREAMS_POLL).await;
+        }
     }
 
     async fn copy(

@@ -20,7 +20,7 @@ use tonic::Status;
 use super::MoveFailure;
 use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
-use crate::routing::remote_command::{reply_result, run_local, run_with_retry};
+use crate::routing::remote_command::{reply_result, run_local, run_with_retry, runs_of};
 use crate::routing::router::{self, Leader};
 use crate::status;
 
@@ -102,7 +102,12 @@ impl<'a> Destination<'a> {
         entries: Vec<Bytes>,
         proof: Option<MoveProof>,
     ) -> Result<(), MoveFailure> {
-        self.catch_up(CatchUp { entries, proof, ..CatchUp::default() }).await
+        let mut runs = runs_of(&entries, self.state.command_bytes_max()).into_iter().peekable();
+        while let Some(run) = runs.next() {
+            let proof = proof.filter(|_| runs.peek().is_none());
+            self.catch_up(CatchUp { entries: run.to_vec(), proof, ..CatchUp::default() }).await?;
+        }
+        Ok(())
     }
 
     /// Fails if the clocks of the shards have moved apart since the beginning.
@@ -132,17 +137,22 @@ impl<'a> Destination<'a> {
     }
 
     async fn restore(&mut self, rows: Vec<RestoredRow>) -> Result<(), MoveFailure> {
-        self.last_step += 1;
-        let step = Restore {
-            uids_above: self.migration.id,
-            uids_through: self.migration.row_uids_through,
-            step: self.last_step,
-            ..Restore::default()
-        };
-        let shifted = rows.iter().map(|row| row.fully_shifted(self.shift_ms)).collect::<Result<_, _>>();
+        let shifted = rows.iter().map(|row| row.fully_shifted(self.shift_ms)).collect::<Result<Vec<_>, _>>();
         let shifted = shifted.map_err(|error| MoveFailure::Final(error.to_string()))?;
-        self.show_witness(CommandKind::Restore(Restore { rows, ..step.clone() })).await?;
-        self.send(CommandKind::Restore(Restore { rows: shifted, ..step })).await
+        let mut unshifted = rows.into_iter();
+        for run in runs_of(&shifted, self.state.command_bytes_max()) {
+            self.last_step += 1;
+            let step = Restore {
+                uids_above: self.migration.id,
+                uids_through: self.migration.row_uids_through,
+                step: self.last_step,
+                ..Restore::default()
+            };
+            let rows = unshifted.by_ref().take(run.len()).collect();
+            self.show_witness(CommandKind::Restore(Restore { rows, ..step.clone() })).await?;
+            self.send(CommandKind::Restore(Restore { rows: run.to_vec(), ..step })).await?;
+        }
+        Ok(())
     }
 
     async fn catch_up(&mut self, step: CatchUp) -> Result<(), MoveFailure> {

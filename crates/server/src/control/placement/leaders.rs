@@ -131,7 +131,7 @@ fn automatic_transfers(state: &NodeState) -> Option<Leaders> {
     for (node, peer) in state.peers.others() {
         leaders.extend(peer.presence.lock().led_groups.iter().map(|group| (*group, node)));
     }
-    leaders.extend(led_groups(state).into_iter().map(|group| (group, state.node())));
+    leaders.extend(led_sizes(state).into_keys().map(|group| (group, state.node())));
     // A new leader would begin the copy of a moving queue again.
     let source =
         state.catalog().group.read(|machine| Some(machine.catalog_state()?.migrating().next()?.group));
@@ -140,10 +140,11 @@ fn automatic_transfers(state: &NodeState) -> Option<Leaders> {
     Some(plan_transfers(&input, &leaders, &may_lead))
 }
 
-/// The groups that this node leads.
+/// The groups that this node leads, each with the size of a copy, bytes.
 #[must_use]
-pub fn led_groups(state: &NodeState) -> Vec<RaftGroupId> {
-    state.replicas().iter().filter(|replica| replica.is_leader()).map(|replica| replica.id()).collect()
+pub fn led_sizes(state: &NodeState) -> BTreeMap<RaftGroupId, u64> {
+    let led = state.replicas().into_iter().filter(|replica| replica.is_leader());
+    led.map(|replica| (replica.id(), replica.group.stored_bytes())).collect()
 }
 
 fn is_steady(state: &NodeState, node: NodeId) -> bool {

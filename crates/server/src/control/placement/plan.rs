@@ -37,6 +37,8 @@ pub struct PlacementTarget {
     pub is_unready: bool,
     /// Its disk has no space for more messages.
     pub is_disk_low: bool,
+    /// The largest copy that its disk has room for, bytes; `None`: not known.
+    pub room_bytes: Option<u64>,
     /// Its leaving replicas in slots above this one can stay after all; `None`: none can.
     pub keeps_slots_above: Option<u64>,
 }
@@ -48,6 +50,8 @@ pub struct PlacementInput {
     pub targets: BTreeMap<NodeId, PlacementTarget>,
     /// All groups.
     pub groups: BTreeMap<RaftGroupId, GroupRow>,
+    /// The size of a copy of each, as far as it is known, bytes.
+    pub group_bytes: BTreeMap<RaftGroupId, u64>,
     /// Number of voters that a shard should have.
     pub replica_count: usize,
     /// Whether replicas are to be spread evenly.
@@ -130,6 +134,19 @@ impl PlacementInput {
         self.is_healthy(node) && !self.targets[&node].is_disk_low
     }
 
+    /// Whether a replica of the group fits on the node, beside those that are being copied there.
+    fn has_room(&self, node: NodeId, row: &GroupRow) -> bool {
+        let Some(room_bytes) = self.targets.get(&node).and_then(|target| target.room_bytes) else {
+            return true;
+        };
+        let is_coming = |other: &&GroupRow| {
+            let newest = || other.replicas.iter().max_by_key(|replica| replica_slot(replica.replica));
+            !other.is_settled() && newest().is_some_and(|replica| replica.node == node)
+        };
+        let copies = self.groups.values().filter(is_coming).chain([row]);
+        copies.filter_map(|copy| self.group_bytes.get(&copy.group)).sum::<u64>() <= room_bytes
+    }
+
     /// Whether the group's current change can never complete, because a node that takes part in it is gone.
     fn cannot_complete(&self, row: &GroupRow) -> bool {
         let is_silent = |node| self.targets.get(&node).is_none_or(|target| !target.is_reachable);
@@ -149,7 +166,10 @@ impl PlacementInput {
         let nodes = self.targets.keys().copied();
         let free = nodes
             .filter(|node| !has_replica(row, *node) && !others.contains(node) && is_eligible(self, *node));
-        free.min_by_key(|node| (self.crowding(*node, others, voter_count), load(loads, *node)))
+        // A replica that is needed goes to a node without room only if there is no other.
+        free.min_by_key(|node| {
+            (!self.has_room(*node, row), self.crowding(*node, others, voter_count), load(loads, *node))
+        })
     }
 
     fn loads(&self) -> Loads {
@@ -220,7 +240,12 @@ impl PlacementInput {
             let count = others.len() + 1;
             let now = Some(self.crowding(from, &others, count)).filter(|now| !now.is_alone())?;
             let to = self.best_node(row, &others, count, loads, Self::takes_share)?;
-            (self.crowding(to, &others, count) < now).then_some((now, load(loads, from), from, to))
+            (self.has_room(to, row) && self.crowding(to, &others, count) < now).then_some((
+                now,
+                load(loads, from),
+                from,
+                to,
+            ))
         });
         moves.max().map(|(_, _, from, to)| exchange(row, from, new_voter(to)))
     }
@@ -235,7 +260,7 @@ impl PlacementInput {
                 }
                 let others = other_voters(row, from);
                 let crowding = |node| self.crowding(node, &others, others.len() + 1);
-                if crowding(to) <= crowding(from) {
+                if crowding(to) <= crowding(from) && self.has_room(to, row) {
                     (best, load_to_beat) = (Some((row, from)), load(loads, from));
                 }
             }

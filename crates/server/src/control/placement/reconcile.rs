@@ -168,15 +168,22 @@ pub fn placement_input(state: &NodeState) -> Option<PlacementInput> {
             is_lost: !repair_after.is_zero() && silence > repair_after,
             is_unready: !peer.is_some_and(|peer| peer.presence.lock().is_steady_for(Duration::ZERO)),
             is_disk_low: !state.health.has_space(row.node),
+            room_bytes: state.health.room_bytes(row.node),
             keeps_slots_above: has_level.then_some(row.slots_above),
         }
     };
+    let mut group_bytes = leaders::led_sizes(state);
+    for (_, peer) in state.peers.others() {
+        let presence = peer.presence.lock();
+        group_bytes.extend(presence.led_groups.iter().zip(&presence.led_bytes));
+    }
     state.catalog().group.read(|machine| {
         let catalog = machine.catalog_state().filter(|catalog| catalog.cluster().is_some())?;
         let has_level = catalog.level() >= AUTO_BALANCE_LEVEL;
         Some(PlacementInput {
             targets: catalog.nodes().map(|row| (row.node, to_target(row, has_level))).collect(),
             groups: catalog.groups().map(|row| (row.group, row.clone())).collect(),
+            group_bytes,
             replica_count: catalog.replicas_per_shard(),
             is_balancing: catalog.is_balancing() || has_level && state.config.cluster.auto_balance,
         })

@@ -68,7 +68,7 @@ async fn run_as_leader(state: &NodeState) {
             machine.catalog_state().map(|catalog| (wanted_total(catalog), founding_shards(catalog)))
         });
         let (wanted, founding) = work.unwrap_or_default();
-        if let Some(total) = wanted.filter(|_| state.config.cluster.auto_shards)
+        if let Some(total) = wanted.filter(|_| may_add_unasked(state))
             && let Err(error) = grow_to(state, total).await
         {
             tracing::debug!(total, message = error.message(), "no shards were added yet");
@@ -77,6 +77,17 @@ async fn run_as_leader(state: &NodeState) {
             join_all(shards.iter().map(|shard| open_if_replicated(state, *shard))).await;
         }
     }
+}
+
+/// Shards cannot be removed, so every node has a say: the number may be written in only one configuration.
+fn may_add_unasked(state: &NodeState) -> bool {
+    let is_member = |node| {
+        let life = state.catalog().group.read(|machine| Some(machine.catalog_state()?.node(node)?.state()));
+        matches!(life, Some(Life::Up | Life::Draining))
+    };
+    let mut others = state.peers.others().into_iter().filter(|(node, _)| is_member(*node));
+    state.config.cluster.auto_shards
+        && others.all(|(_, peer)| peer.capacity().allows_new_shards == Some(true))
 }
 
 /// One shard for each node, if there are fewer. Until a disk joins, the number of the first start holds.

@@ -12,25 +12,24 @@ use phalanx_proto::raft::v1::{LoadRequest, LoadResponse, ShardLoad};
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{BalanceAction, BalanceQueues, CommandKind, GroupRow};
 use phalanx_state_machine::feature_level::LIVE_MOVES_LEVEL;
-use phalanx_state_machine::ids::NodeId;
+use phalanx_state_machine::ids::{NodeId, RaftGroupId};
 
 use crate::net::forward;
 use crate::replica::CATALOG;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{run_local, run_with_retry};
 use crate::routing::router;
-use plan::Planner;
+use plan::{Planner, ShardSite};
 
-/// Time between two measurements.
-const ROUND: Duration = Duration::from_secs(10);
-/// Its addition for each queue of the cluster, so that measuring takes a bounded share of the time.
+/// Added to the time between two measurements for each queue of the cluster, so that measuring takes a
+/// bounded share of the time.
 const ROUND_PER_QUEUE: Duration = Duration::from_micros(100);
 /// Time that a node has to answer.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Runs until the node stops.
-pub async fn run(state: Arc<NodeState>) {
-    let balancing = state.catalog().while_leading(|| run_as_leader(&state).boxed());
+/// Runs until the node stops. `round` is the time between two measurements.
+pub async fn run(state: Arc<NodeState>, round: Duration) {
+    let balancing = state.catalog().while_leading(|| run_as_leader(&state, round).boxed());
     state.stop.run_until_cancelled(join(balancing, keep_pinning(&state).boxed())).await;
 }
 
@@ -60,17 +59,18 @@ async fn keep_pinning(state: &NodeState) {
     }
 }
 
-async fn run_as_leader(state: &NodeState) {
+async fn run_as_leader(state: &NodeState, round: Duration) {
     let mut planner = Planner::default();
     loop {
         let queue_count = read_catalog(state, Catalog::queue_count);
-        phalanx_raft::sleep_about(ROUND + ROUND_PER_QUEUE * queue_count as u32).await;
+        phalanx_raft::sleep_about(round + ROUND_PER_QUEUE * queue_count as u32).await;
         if read_catalog(state, Catalog::level) < LIVE_MOVES_LEVEL {
             continue;
         }
         let answers = ask_all(state, LoadRequest { measures: true }).await;
         let may_move = !state.peers.is_any_disk_low() && answers.iter().all(|one| !one.is_backup_running);
-        for command in read_catalog(state, |catalog| decide(&mut planner, catalog, answers, may_move)) {
+        for command in read_catalog(state, |catalog| decide(state, &mut planner, catalog, answers, may_move))
+        {
             if let Err(error) = run_local(state.catalog(), CommandKind::BalanceQueues(command).into()).await {
                 tracing::debug!(message = error.message(), "the catalog refused a step of the balancer");
             }
@@ -79,6 +79,7 @@ async fn run_as_leader(state: &NodeState) {
 }
 
 fn decide(
+    state: &NodeState,
     planner: &mut Planner,
     catalog: &Catalog,
     answers: Vec<LoadResponse>,
@@ -101,13 +102,23 @@ fn decide(
     if may_move
         && catalog.balances_queues()
         && catalog.groups().all(GroupRow::is_settled)
-        && let Some((uid, shard)) = planner.next_move(&avoided)
+        && let Some((uid, shard)) = planner.next_move(&sites(state, catalog), &avoided)
     {
         let queue = catalog.queue(uid).map(|entry| entry.name.as_str());
         tracing::info!(queue, uid, to = shard, "the balancer moves a queue");
         commands.push(BalanceQueues { uid, shard, ..BalanceAction::Move.into() });
     }
     commands
+}
+
+fn sites(state: &NodeState, catalog: &Catalog) -> BTreeMap<RaftGroupId, ShardSite> {
+    let site_of = |row: &GroupRow| {
+        let mut nodes: Vec<NodeId> = row.replicas.iter().map(|replica| replica.node).collect();
+        nodes.sort_unstable();
+        let room_bytes = nodes.iter().filter_map(|node| state.health.room_bytes(*node)).min();
+        (row.group, ShardSite { nodes, room_bytes })
+    };
+    catalog.groups().map(site_of).collect()
 }
 
 fn read_catalog<R: Default>(state: &NodeState, read: impl FnOnce(&Catalog) -> R) -> R {

@@ -2,13 +2,14 @@
 //!
 //! It compares the *lowest* recent load of a source with the *highest* of a destination, so bursts move
 //! nothing. A move shrinks the gap between the two to a third or less if it overshoots, so with steady loads
-//! the moves end.
+//! the moves end. Between shards on the same nodes only rates count: the stored bytes would stay on the same
+//! disks.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use phalanx_proto::raft::v1::{QueueLoad, ShardLoad};
 use phalanx_state_machine::catalog::QUEUE_LOAD_MIN;
-use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
+use phalanx_state_machine::ids::{NodeId, QueueUid, RaftGroupId};
 
 /// Measurements for which an imbalance must last.
 const LASTING_ROUNDS: usize = 6;
@@ -27,19 +28,32 @@ pub(super) struct Planner {
     resting: BTreeMap<QueueUid, u64>,
 }
 
+/// Where a shard is.
+#[derive(Clone, Default)]
+pub(super) struct ShardSite {
+    /// In order.
+    pub nodes: Vec<NodeId>,
+    /// The largest copy that all of them have room for, bytes; `None`: not known.
+    pub room_bytes: Option<u64>,
+}
+
 #[derive(Default)]
 struct ShardHistory {
-    /// The newest last.
-    loads: VecDeque<u64>,
+    /// Each with its stored MiB, the newest last.
+    loads: VecDeque<(u64, u64)>,
     movable: Vec<QueueLoad>,
 }
 
 impl ShardHistory {
     /// The lowest and the highest load, once there are enough.
-    fn range(&self) -> Option<(u64, u64)> {
-        let range = (*self.loads.iter().min()?, *self.loads.iter().max()?);
-        (self.loads.len() == LASTING_ROUNDS).then_some(range)
+    fn range(&self, counts_bytes: bool) -> Option<(u64, u64)> {
+        let loads = || self.loads.iter().map(|&(load, stored_mib)| counted(load, stored_mib, counts_bytes));
+        (self.loads.len() == LASTING_ROUNDS).then_some((loads().min()?, loads().max()?))
     }
+}
+
+fn counted(load: u64, stored_mib: u64, counts_bytes: bool) -> u64 {
+    if counts_bytes { load } else { load.saturating_sub(stored_mib) }
 }
 
 impl Planner {
@@ -57,7 +71,7 @@ impl Planner {
             if history.loads.len() == LASTING_ROUNDS {
                 history.loads.pop_front();
             }
-            history.loads.push_back(now.load);
+            history.loads.push_back((now.load, now.stored_mib));
             history.movable = now.movable;
         }
     }
@@ -71,7 +85,7 @@ impl Planner {
         let mut has_changed = false;
         for (shard, history) in &self.shards {
             let before = recorded.get(shard).copied().unwrap_or(0);
-            let lasting = history.range().map_or(before, |(lowest, _)| lowest);
+            let lasting = history.range(true).map_or(before, |(lowest, _)| lowest);
             let now = if lasting < QUEUE_LOAD_MIN { 0 } else { lasting };
             has_changed |= now.abs_diff(before) > before / 4;
             loads.extend((now > 0).then_some((*shard, now)));
@@ -82,35 +96,51 @@ impl Planner {
     /// The move that lowers a load most. `avoided` names the shards that a queue must not go to.
     pub(super) fn next_move(
         &mut self,
+        sites: &BTreeMap<RaftGroupId, ShardSite>,
         avoided: &dyn Fn(QueueUid) -> Vec<RaftGroupId>,
     ) -> Option<(QueueUid, RaftGroupId)> {
-        let mut destinations: Vec<_> =
-            self.shards.iter().filter_map(|(shard, history)| Some((history.range()?.1, *shard))).collect();
-        destinations.sort_unstable();
-        let mut best = None;
-        for (from, history) in &self.shards {
-            let Some((load, _)) = history.range().filter(|(load, _)| *load >= GAP_MIN) else { continue };
-            let mut best_here = None;
-            let mut movable_load = 0_u64;
-            for queue in history.movable.iter().filter(|queue| !self.resting.contains_key(&queue.uid)) {
-                let avoided = avoided(queue.uid);
-                let Some((other, to)) = destinations.iter().find(|(_, to)| !avoided.contains(to)) else {
-                    continue;
-                };
-                if let Some(gain) = gain(load, *other, queue.load) {
-                    movable_load += queue.load;
-                    best_here = best_here.max(Some((gain, queue.uid, *from, *to)));
-                }
-            }
-            if movable_load > load / SHARE_DIVISOR {
-                best = best.max(best_here);
-            }
-        }
-        let (_, uid, from, to) = best?;
+        let searches = self.shards.keys().flat_map(|from| [(*from, true), (*from, false)]);
+        let moves =
+            searches.filter_map(|(from, counts_bytes)| self.best_move(from, counts_bytes, sites, avoided));
+        let (_, uid, from, to) = moves.max()?;
         self.resting.insert(uid, self.round + REST_ROUNDS);
         // Both are measured anew before they take part in another move.
         self.shards.retain(|shard, _| ![from, to].contains(shard));
         Some((uid, to))
+    }
+
+    /// The best move away from a shard, with its gain: to other nodes if `counts_bytes`, else to the same.
+    fn best_move(
+        &self,
+        from: RaftGroupId,
+        counts_bytes: bool,
+        sites: &BTreeMap<RaftGroupId, ShardSite>,
+        avoided: &dyn Fn(QueueUid) -> Vec<RaftGroupId>,
+    ) -> Option<(u64, QueueUid, RaftGroupId, RaftGroupId)> {
+        let (history, nodes) = (self.shards.get(&from)?, &sites.get(&from)?.nodes);
+        let (load, _) = history.range(counts_bytes).filter(|(load, _)| *load >= GAP_MIN)?;
+        let candidates = sites.iter().filter(|(_, site)| (site.nodes != *nodes) == counts_bytes);
+        let mut destinations: Vec<_> = candidates
+            .filter_map(|(to, site)| {
+                Some((self.shards.get(to)?.range(counts_bytes)?.1, *to, site.room_bytes))
+            })
+            .collect();
+        destinations.sort_unstable();
+        let mut best = None;
+        let mut movable_load = 0_u64;
+        for queue in history.movable.iter().filter(|queue| !self.resting.contains_key(&queue.uid)) {
+            let avoided = avoided(queue.uid);
+            let takes_it = |(_, to, room_bytes): &&(u64, RaftGroupId, Option<u64>)| {
+                !avoided.contains(to) && room_bytes.is_none_or(|bytes| bytes >> 20 > queue.stored_mib)
+            };
+            let Some((other, to, _)) = destinations.iter().find(takes_it) else { continue };
+            let queue_load = counted(queue.load, queue.stored_mib, counts_bytes);
+            if let Some(gain) = gain(load, *other, queue_load) {
+                movable_load += queue_load;
+                best = best.max(Some((gain, queue.uid, from, *to)));
+            }
+        }
+        best.filter(|_| movable_load > load / SHARE_DIVISOR)
     }
 }
 
@@ -130,17 +160,19 @@ mod tests {
     fn measure(layout: &Layout) -> Vec<ShardLoad> {
         let of = |shard| {
             let own = (0..).zip(layout).filter(|(_, queue)| queue.0 == shard);
-            let movable: Vec<_> = own.map(|(uid, queue)| QueueLoad { uid, load: queue.1 }).collect();
-            ShardLoad { shard, load: movable.iter().map(|queue| queue.load).sum(), movable }
+            let movable: Vec<_> =
+                own.map(|(uid, queue)| QueueLoad { uid, load: queue.1, stored_mib: 0 }).collect();
+            ShardLoad { shard, load: movable.iter().map(|queue| queue.load).sum(), movable, stored_mib: 0 }
         };
         (1..=4).map(of).collect()
     }
 
     /// Returns the number of moves.
     fn balance(planner: &mut Planner, layout: &mut Layout, rounds: usize, avoided: &[RaftGroupId]) -> usize {
+        let sites = (1..=4).map(|shard| (shard, ShardSite::default())).collect();
         let moves = (0..rounds).filter_map(|_| {
             planner.observe(measure(layout));
-            planner.next_move(&|_| avoided.to_vec()).map(|(uid, to)| layout[uid as usize].0 = to)
+            planner.next_move(&sites, &|_| avoided.to_vec()).map(|(uid, to)| layout[uid as usize].0 = to)
         });
         moves.count()
     }
@@ -173,6 +205,21 @@ mod tests {
         assert_eq!(balance(planner, &mut [(1, 90_000), (1, 3)], 50, &[]), 0);
         assert_eq!(planner.loads_to_record(&BTreeMap::new()), Some([(1, 90_003)].into()));
         assert_eq!(planner.loads_to_record(&[(1, 80_000)].into()), None);
+    }
+
+    #[test]
+    fn a_backlog_moves_only_to_other_disks_and_only_if_it_fits_there() {
+        let moves = |nodes: &[NodeId], room_mib: u64| {
+            let mut planner = Planner::default();
+            let movable = [1, 2].map(|uid| QueueLoad { uid, load: 300, stored_mib: 300 }).to_vec();
+            let full = ShardLoad { shard: 1, load: 600, movable, stored_mib: 600 };
+            let empty = ShardLoad { shard: 2, ..ShardLoad::default() };
+            (0..LASTING_ROUNDS).for_each(|_| planner.observe(vec![full.clone(), empty.clone()]));
+            let site =
+                |nodes: &[NodeId]| ShardSite { nodes: nodes.to_vec(), room_bytes: Some(room_mib << 20) };
+            planner.next_move(&[(1, site(&[1])), (2, site(nodes))].into(), &|_| Vec::new()).is_some()
+        };
+        assert_eq!([moves(&[2], 400), moves(&[2], 200), moves(&[1], 400)], [true, false, false]);
     }
 
     #[test]

@@ -12,9 +12,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use phalanx_proto::DESCRIPTORS;
 use phalanx_proto::raft::v1::node_server::{Node as NodeService, NodeServer};
+use phalanx_proto::{DESCRIPTORS, REPLACED_CLUSTER_HEADER};
 use phalanx_raft::Groups;
+use phalanx_state_machine::ids::Id128;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use tokio::time::Instant;
@@ -183,6 +184,8 @@ pub struct ClientRoutes {
     calls: Arc<ClientCalls>,
     access: Arc<AccessControl>,
     budget: RequestBudget,
+    /// The id of this cluster, and of the one that it has replaced.
+    clusters: Option<(Arc<str>, Arc<OnceLock<http::HeaderValue>>)>,
 }
 
 impl ClientRoutes {
@@ -190,7 +193,14 @@ impl ClientRoutes {
     #[must_use]
     pub fn new(routes: Routes, limits: &Limits, calls: Arc<ClientCalls>, access: Arc<AccessControl>) -> Self {
         let budget = RequestBudget::new(limits.request_memory_bytes as usize, limits.request_bytes as usize);
-        Self { routes: routes.prepare(), calls, access, budget }
+        Self { routes: routes.prepare(), calls, access, budget, clusters: None }
+    }
+
+    /// Tells clients which cluster this one has replaced, and refuses those that know it to be replaced
+    /// itself.
+    #[must_use]
+    pub(crate) fn of_cluster(self, own: Id128, predecessor: Arc<OnceLock<http::HeaderValue>>) -> Self {
+        Self { clusters: Some((own.to_string().into(), predecessor)), ..self }
     }
 
     /// Prepares the audit log for a call. Calls for messages are recorded only if access rules refuse them.
@@ -215,6 +225,12 @@ impl ClientRoutes {
         if let Some(ClientConnection { refusal: Some(why), address, .. }) = &client {
             self.access.audit.record_failed_login("cert:", LoginOrigin { protocol: GRPC, address: *address });
             return Box::pin(std::future::ready(Ok(status::unauthenticated(&**why).into_http())));
+        }
+        if let Some((own, _)) = &self.clusters
+            && request.headers().get_all(REPLACED_CLUSTER_HEADER).iter().any(|id| id == own.as_ref())
+        {
+            let why = "this client has used the cluster that has replaced this one: remove this address";
+            return Box::pin(std::future::ready(Ok(status::unavailable(why).into_http())));
         }
         if !self.access.is_enabled() {
             // Without a connection there is nothing to limit: the simulation delivers whole calls.
@@ -265,8 +281,10 @@ impl Service<http::Request<Body>> for ClientRoutes {
         let (path, since) = (request.uri().clone(), Instant::now());
         let audit_entry = self.begin_audit(&mut request);
         let (answer, calls) = (self.answer(request), Arc::clone(&self.calls));
+        let predecessor = self.clusters.as_ref().and_then(|(_, predecessor)| predecessor.get().cloned());
         Box::pin(async move {
-            let answer = answer.await?;
+            let mut answer = answer.await?;
+            answer.headers_mut().extend(predecessor.map(|id| (REPLACED_CLUSTER_HEADER, id)));
             calls.record_duration(path.path(), since.elapsed());
             calls.record_headers(answer.headers());
             if let Some(entry) = audit_entry {

@@ -1,6 +1,6 @@
 //! Works out the new cluster, and the report of what it may lack.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use phalanx_proto::raft::v1::{
@@ -19,8 +19,10 @@ use super::layout;
 use super::state::{StandbyState, Survey};
 use crate::backup::lineage::RestoredLineage;
 use crate::control::catalog_reconciler;
+use crate::control::placement::catalog_watch::nodes_of;
 use crate::convert::id_bytes;
-use crate::identity::ClusterPlan;
+use crate::identity::{ClusterPlan, read_id};
+use crate::routing::succession::Predecessor;
 
 /// Time that a sibling has to send an inventory or a decision.
 pub(super) const READ_DEADLINE: Duration = Duration::from_secs(30);
@@ -89,7 +91,7 @@ fn lasting_replica_count<'a>(shards: impl Iterator<Item = &'a GroupRow>, wanted:
 fn objections(state: &StandbyState, survey: &Survey) -> Vec<String> {
     let mut objections = Vec::new();
     if survey.values().any(|node| node.sees_first_region) {
-        objections.push("the first region serves, so both would deliver the same messages".to_owned());
+        objections.push("the first region serves, and would be stopped for good".to_owned());
     }
     objections
         .extend(absent_nodes(state, survey).iter().map(|node| format!("standby {node} does not answer")));
@@ -194,13 +196,24 @@ pub(super) async fn make(state: &StandbyState, survey: &Survey) -> Result<Promot
     }
     let mut lineage = RestoredLineage::new(&report.cluster_id, &report.former_cluster_id, 0);
     lineage.sequence_ends.extend(losses.into_values().flat_map(|shard| shard.sequence_ends));
-    changes.records = state.read_catalog(|catalog| lineage.records(catalog.queues())).ok_or(NO_CATALOG)?;
+    // First, because records are added only as far as there is room.
+    changes.records = vec![predecessor(state).ok_or(NO_CATALOG)?.to_record(changes.cluster.cluster)];
+    changes
+        .records
+        .extend(state.read_catalog(|catalog| lineage.records(catalog.queues())).ok_or(NO_CATALOG)?);
     Ok(PromotionDecision {
         plan: Some(plan),
         next_indexes,
         changes: changes.encode_to_vec().into(),
         report: report.encode_to_vec().into(),
     })
+}
+
+fn predecessor(state: &StandbyState) -> Option<Predecessor> {
+    let mut addresses: BTreeSet<String> = state.config.standby_sources().map(str::to_owned).collect();
+    addresses.extend(state.read_catalog(nodes_of)?.into_iter().map(|row| row.peer_address));
+    let cluster = read_id(&state.layout().cluster_id)?.to_string();
+    Some(Predecessor { cluster, addresses: addresses.into_iter().collect() })
 }
 
 /// An absent node keeps its votes, on a disk that does not exist. So quorums are as large as with it, and an

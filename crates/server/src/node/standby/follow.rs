@@ -1,6 +1,7 @@
 //! Polls each node of the first region, and each sibling, for its positions and for entries.
 //!
-//! Every source has a prefix of the same committed log, so it does not matter for safety which one supplies.
+//! A source sends only entries that continue the replica's state, so it does not matter for safety which one
+//! supplies.
 //! Invariant: a replica takes nothing from the first region after an order to promote, and nothing at all
 //! after the decision.
 
@@ -13,7 +14,9 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::join_all;
 use phalanx_proto::raft::v1::region_client::RegionClient;
-use phalanx_proto::raft::v1::{FollowRequest, FollowResponse, FollowedEntries, WantedEntries};
+use phalanx_proto::raft::v1::{
+    FollowRequest, FollowResponse, FollowedEntries, ReplicaPosition, WantedEntries,
+};
 use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::NodeId;
 use tokio::sync::Semaphore;
@@ -22,6 +25,7 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::lag::Sighting;
+use super::replicas::StandbyReplica;
 use super::state::{StandbyState, dial};
 use super::{StandbyError, layout};
 use crate::control::placement::catalog_watch::nodes_of;
@@ -70,7 +74,7 @@ pub(super) async fn find_cluster(state: &Arc<StandbyState>) -> Result<bool, Stan
             return Ok(false);
         }
         if survey.values().all(|node| node.promoted_cluster_id.is_empty()) {
-            let responses = join_all(sources.iter().map(|source| source.ask(Vec::new(), None))).await;
+            let responses = join_all(sources.iter().map(|source| source.ask(&[], Vec::new(), None))).await;
             if let Some(response) = responses.iter().flatten().next() {
                 state.change_record(|record| record.layout = Some(layout::new(&state.config, response)))?;
                 break;
@@ -139,7 +143,12 @@ impl Source {
         })
     }
 
-    async fn ask(&self, wanted: Vec<WantedEntries>, lag_ms: Option<u64>) -> Option<FollowResponse> {
+    async fn ask(
+        &self,
+        own: &[ReplicaPosition],
+        wanted: Vec<WantedEntries>,
+        lag_ms: Option<u64>,
+    ) -> Option<FollowResponse> {
         let request = FollowRequest {
             cluster_id: self.state.layout().cluster_id,
             level: LEVEL,
@@ -147,6 +156,7 @@ impl Source {
             peer_address: self.state.config.peer_address(),
             lag_ms,
             wanted,
+            held: own.iter().map(entries_after).collect(),
         };
         let why = match tokio::time::timeout(POLL_DEADLINE, self.client.clone().follow(request)).await {
             Ok(Ok(response)) => {
@@ -174,13 +184,14 @@ impl Source {
             let asked_ms = self.state.now_ms();
             // The report ages on its way.
             let lag_ms = self.state.own_lag().lag_ms.map(|lag_ms| lag_ms + round_trip_ms);
-            let mut wanted = self.wanted();
+            let own = self.state.positions();
+            let mut wanted = self.wanted(&own);
             // In turns, so that a busy group does not fill every response.
             round = (round + 1) % wanted.len().max(1);
             wanted.rotate_left(round);
-            if let Some(response) = self.ask(wanted, lag_ms).await {
+            if let Some(response) = self.ask(&own, wanted, lag_ms).await {
                 round_trip_ms = self.state.now_ms().abs_diff(asked_ms);
-                if self.take(response, asked_ms).await {
+                if self.take(&own, response, asked_ms).await {
                     continue;
                 }
             }
@@ -189,28 +200,52 @@ impl Source {
         self.state.failures.lock().remove(&self.address);
     }
 
-    fn wanted(&self) -> Vec<WantedEntries> {
-        let replicas = self.state.all_replicas().into_iter().filter(|replica| {
-            replica.is_open()
-                && replica.intake.try_lock().is_ok()
-                && replica.supplier(&self.state).as_ref() == Some(&self.address)
-        });
-        replicas
-            .map(|one| WantedEntries { group: one.group, from_index: one.lag.lock().next_index() })
-            .collect()
+    fn replica(&self, group: u64) -> Option<Arc<StandbyReplica>> {
+        self.state.replicas.lock().get(&group).cloned()
     }
 
-    /// Returns whether entries were stored, and the source has more.
-    async fn take(self: &Arc<Self>, mut response: FollowResponse, asked_ms: i64) -> bool {
+    fn wanted(&self, own: &[ReplicaPosition]) -> Vec<WantedEntries> {
+        let is_supplied = |position: &&ReplicaPosition| {
+            self.replica(position.group).is_some_and(|replica| {
+                replica.intake.try_lock().is_ok()
+                    && replica.supplier(&self.state).as_ref() == Some(&self.address)
+            })
+        };
+        own.iter().filter(is_supplied).map(entries_after).collect()
+    }
+
+    /// `own` has the positions from before the question. Returns whether entries were stored, and the source
+    /// has more.
+    async fn take(
+        self: &Arc<Self>,
+        own: &[ReplicaPosition],
+        mut response: FollowResponse,
+        asked_ms: i64,
+    ) -> bool {
         let received_ms = self.state.now_ms();
+        let own_of = |group: u64| own.binary_search_by_key(&group, |one| one.group).ok().map(|at| &own[at]);
         for position in &response.positions {
-            if let Some(replica) = self.state.replicas.lock().get(&position.group) {
-                let sighting =
-                    Sighting { position: position.clone(), sibling: self.sibling, asked_ms, received_ms };
-                replica.lag.lock().observe(&self.address, sighting);
+            // What was said of a replica that has been dropped meanwhile does not concern its successor.
+            let Some(replica) = self.replica(position.group).filter(|one| one.added_ms < asked_ms) else {
+                continue;
+            };
+            let group = self.state.group(position.group);
+            let own_position = own_of(position.group).map_or((0, 0), |own| (own.term, own.next_index));
+            let sighting = Sighting {
+                position: position.clone(),
+                sibling: self.sibling,
+                asked_ms,
+                received_ms,
+                own_position,
+            };
+            let mut lag = replica.lag.lock();
+            lag.observe(&self.address, sighting, &|index| group.as_ref()?.digest_before(index));
+            if self.state.ordered.is_cancelled() {
+                lag.yield_to_siblings(self.state.config.node.id);
             }
         }
-        let stored = std::mem::take(&mut response.entries).into_iter().map(|one| self.store(one, &response));
+        let followed = std::mem::take(&mut response.entries).into_iter();
+        let stored = followed.filter_map(|one| Some(self.store(own_of(one.group)?, one, &response)));
         join_all(stored).await.contains(&Some(true))
     }
 
@@ -228,19 +263,30 @@ impl Source {
         outcome.ok()
     }
 
-    /// Returns whether the source has more; `None` if nothing was stored.
-    async fn store(self: &Arc<Self>, followed: FollowedEntries, response: &FollowResponse) -> Option<bool> {
+    /// `asked` is where the replica was when it asked. Returns whether the source has more; `None` if nothing
+    /// was stored.
+    async fn store(
+        self: &Arc<Self>,
+        asked: &ReplicaPosition,
+        followed: FollowedEntries,
+        response: &FollowResponse,
+    ) -> Option<bool> {
         let FollowedEntries { group: group_id, entries } = followed;
         let position = response.positions.iter().find(|position| position.group == group_id)?.clone();
-        let replica = self.state.replicas.lock().get(&group_id).cloned()?;
+        let replica = self.replica(group_id)?;
         let intake = Arc::clone(&replica.intake).try_lock_owned().ok()?;
         if self.barred.is_cancelled() || self.state.record().decision.is_some() {
             return None;
         }
         let group = self.state.group(group_id)?;
+        // Another source may have been quicker, and its entries may be those of another history.
+        let now = group.position();
+        if (now.next_index, now.digest) != (asked.next_index, asked.digest) {
+            return None;
+        }
         if !entries.is_empty() {
             let next_index = self.note_outcome(group_id, group.follow(entries).await)?;
-            replica.lag.lock().advance(next_index);
+            replica.advance(&group, next_index);
             return Some(next_index < position.next_index);
         }
         let permit = Arc::clone(&self.copies).try_acquire_owned().ok()?;
@@ -252,11 +298,18 @@ impl Source {
                 source.barred.run_until_cancelled(tokio::time::sleep(COPY_RETRY)).await;
             }
             if let Ok(next_index) = group.follow(Vec::new()).await {
-                replica.lag.lock().advance(next_index);
+                if next_index != now.next_index {
+                    replica.lag.lock().forget_lag();
+                }
+                replica.advance(&group, next_index);
             }
         });
         None
     }
+}
+
+fn entries_after(position: &ReplicaPosition) -> WantedEntries {
+    WantedEntries { group: position.group, from_index: position.next_index, digest: position.digest }
 }
 
 #[cfg(test)]

@@ -2,8 +2,11 @@
 //!
 //! A leader's position holds all that was confirmed until it was asked, unless it was deposed by then. It was
 //! not if a majority of its voters were still in its term. This is Raft's read index, taken from outside: it
-//! needs no lease, no entry and no common clock. Invariant: the lag is never less than the real one.
+//! needs no lease, no entry and no common clock. A position counts only if this replica had the same digest
+//! there, because a region that goes back to a copy of its disks gives the same indexes again. Invariant: the
+//! lag is never less than the real one.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
 use phalanx_proto::raft::v1::ReplicaPosition;
@@ -16,6 +19,9 @@ const SIBLING_LAG_MS_MAX: u64 = 5_000;
 /// Most positions that are remembered until the replica reaches them.
 const MARKS_MAX: usize = 64;
 
+/// The digest that this replica had before an index, if that is known.
+pub(super) type OwnDigests<'a> = &'a dyn Fn(u64) -> Option<u64>;
+
 /// What a source said last. Times are those of this node's monotonic clock.
 #[derive(Clone, Default)]
 pub(super) struct Sighting {
@@ -24,6 +30,29 @@ pub(super) struct Sighting {
     pub sibling: Option<NodeId>,
     pub asked_ms: i64,
     pub received_ms: i64,
+    /// The term and the next index of this replica, before it asked.
+    pub own_position: (u64, u64),
+}
+
+impl Sighting {
+    /// Whether this replica has entries that the source's log lacks. A leader has all that were committed.
+    fn is_behind(&self) -> bool {
+        let (term, next_index) = self.own_position;
+        self.position.digest.is_some() && (self.position.term < term || self.position.log_end < next_index)
+    }
+
+    fn mark(&self, time_ms: i64) -> Mark {
+        Mark { next_index: self.position.next_index, digest: self.position.digest, time_ms }
+    }
+}
+
+/// The state before `next_index` has all that was confirmed until `time_ms`.
+#[derive(Clone, Copy)]
+struct Mark {
+    next_index: u64,
+    /// Of that state; `None`: its source runs an older version.
+    digest: Option<u64>,
+    time_ms: i64,
 }
 
 /// See the module.
@@ -31,13 +60,14 @@ pub(super) struct Sighting {
 pub(super) struct LagTracker {
     /// By the source's address.
     sightings: BTreeMap<String, Sighting>,
-    /// Indexes, each with the time until which the entries before it are complete. Times rise.
-    marks: VecDeque<(u64, i64)>,
+    /// Those that the replica has not reached. Times rise.
+    marks: VecDeque<Mark>,
     /// The first entry that is not durable here.
     next_index: u64,
     complete_ms: Option<i64>,
     /// When a quorum last confirmed a leader.
     led_ms: Option<i64>,
+    is_abandoned: bool,
 }
 
 impl LagTracker {
@@ -45,36 +75,60 @@ impl LagTracker {
         self.next_index
     }
 
+    /// Whether the replica has a history that its region has given up.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.is_abandoned
+    }
+
     pub(super) fn lag_ms(&self, now_ms: i64) -> Option<u64> {
-        Some(now_ms.abs_diff(self.complete_ms?))
+        Some(now_ms.abs_diff(self.complete_ms.filter(|_| !self.is_abandoned)?))
     }
 
     pub(super) fn is_led(&self, now_ms: i64) -> bool {
         self.led_ms.is_some_and(|led_ms| now_ms - led_ms < SILENCE_MS_MAX)
     }
 
-    pub(super) fn observe(&mut self, address: &str, sighting: Sighting) {
-        let mark = sighting
-            .position
-            .lag_ms
-            .map(|lag_ms| (sighting.position.next_index, sighting.asked_ms.saturating_sub_unsigned(lag_ms)));
+    pub(super) fn observe(&mut self, address: &str, mut sighting: Sighting, own_digests: OwnDigests<'_>) {
+        let position = &mut sighting.position;
+        let digests = own_digests(position.next_index).zip(position.digest);
+        position.has_other_past |= digests.is_some_and(|(own, other)| own != other);
+        let told =
+            position.lag_ms.map(|lag_ms| sighting.mark(sighting.asked_ms.saturating_sub_unsigned(lag_ms)));
         self.sightings.retain(|_, old| sighting.asked_ms - old.received_ms < SILENCE_MS_MAX);
         self.sightings.insert(address.to_owned(), sighting);
-        let confirmed = self.sightings.values().filter_map(|one| self.confirm(one)).max_by_key(|mark| mark.1);
-        self.led_ms = self.led_ms.max(confirmed.map(|mark| mark.1));
-        for (index, time_ms) in mark.into_iter().chain(confirmed) {
-            if index <= self.next_index {
-                self.complete_ms = self.complete_ms.max(Some(time_ms));
-            } else if self.marks.back().is_none_or(|last| last.1 < time_ms) {
+        let leaders = self.sightings.values().filter_map(|one| Some((one, self.confirm(one)?)));
+        let mut confirmed = None;
+        if let Some((leader, time_ms)) = leaders.max_by_key(|(_, time_ms)| *time_ms) {
+            self.led_ms = self.led_ms.max(Some(time_ms));
+            // A leader that was deposed before it was asked may well lack entries.
+            self.is_abandoned |=
+                leader.position.has_other_past || leader.is_behind() && time_ms == leader.asked_ms;
+            confirmed = (!leader.is_behind()).then(|| leader.mark(time_ms));
+        }
+        for mark in told.into_iter().chain(confirmed) {
+            if mark.next_index <= self.next_index {
+                self.reach(mark, own_digests);
+            } else if self.marks.back().is_none_or(|last| last.time_ms < mark.time_ms) {
                 self.marks.truncate(MARKS_MAX - 1);
-                self.marks.push_back((index, time_ms));
+                self.marks.push_back(mark);
             }
         }
     }
 
-    /// The mark of a leader, as far as its voters confirm it.
-    fn confirm(&self, leader: &Sighting) -> Option<(u64, i64)> {
-        let ReplicaPosition { voters, term, next_index, .. } = &leader.position;
+    /// During a promotion no leader says which of two histories is the region's. Then it is the one that was
+    /// current later, or else that of the lower node.
+    pub(super) fn yield_to_siblings(&mut self, own_node: NodeId) {
+        let rank = |complete_ms: Option<i64>, node: NodeId| (complete_ms, Reverse(node));
+        let is_better = |one: &Sighting| {
+            let complete_ms = one.position.lag_ms.map(|lag_ms| one.asked_ms.saturating_sub_unsigned(lag_ms));
+            one.sibling.is_some_and(|node| rank(complete_ms, node) > rank(self.complete_ms, own_node))
+        };
+        self.is_abandoned |= self.sightings.values().any(|one| one.position.has_other_past && is_better(one));
+    }
+
+    /// Until when a majority of its voters confirm a leader.
+    fn confirm(&self, leader: &Sighting) -> Option<i64> {
+        let ReplicaPosition { voters, term, .. } = &leader.position;
         let in_term_ms = |voter: &u64| {
             let own = self.sightings.values().filter(|one| one.position.replica == *voter);
             own.filter(|one| one.position.term == *term).map(|one| one.asked_ms).max()
@@ -82,21 +136,36 @@ impl LagTracker {
         let mut times_ms: Vec<i64> = voters.iter().filter_map(in_term_ms).collect();
         times_ms.sort_unstable();
         let majority_ms = times_ms.into_iter().nth_back(voters.len() / 2)?;
-        Some((*next_index, majority_ms.min(leader.asked_ms)))
+        Some(majority_ms.min(leader.asked_ms))
     }
 
     /// The replica has all entries before `next_index`, durably.
-    pub(super) fn advance(&mut self, next_index: u64) {
+    pub(super) fn advance(&mut self, next_index: u64, own_digests: OwnDigests<'_>) {
         self.next_index = next_index;
-        let reached = self.marks.iter().filter(|mark| mark.0 <= next_index);
-        self.complete_ms = self.complete_ms.max(reached.map(|mark| mark.1).max());
-        self.marks.retain(|mark| mark.0 > next_index);
+        for mark in std::mem::take(&mut self.marks) {
+            if mark.next_index <= next_index {
+                self.reach(mark, own_digests);
+            } else {
+                self.marks.push_back(mark);
+            }
+        }
+    }
+
+    fn reach(&mut self, mark: Mark, own_digests: OwnDigests<'_>) {
+        if mark.digest.is_none_or(|digest| own_digests(mark.next_index) == Some(digest)) {
+            self.complete_ms = self.complete_ms.max(Some(mark.time_ms));
+        }
+    }
+
+    /// A copy has replaced the state, maybe by one of another history.
+    pub(super) fn forget_lag(&mut self) {
+        self.complete_ms = None;
     }
 
     /// The replica is damaged, and counts as empty.
     pub(super) fn reset(&mut self) {
         self.next_index = 0;
-        self.complete_ms = None;
+        self.forget_lag();
     }
 
     /// The address from which entries are taken: the first of `preferred` siblings that is current, or the
@@ -105,6 +174,7 @@ impl LagTracker {
         let is_usable = |one: &Sighting| {
             now_ms - one.received_ms < SILENCE_MS_MAX
                 && one.position.next_index > 0
+                && !one.position.has_other_past
                 && (one.sibling.is_some() || !is_promoting)
         };
         let rank = |one: &Sighting| {
@@ -125,8 +195,14 @@ mod tests {
     fn hear(tracker: &mut LagTracker, replica: u64, term: u64, at_ms: i64) {
         let voters = if replica == 1 { vec![1, 2, 3] } else { Vec::new() };
         let position = ReplicaPosition { replica, term, next_index: 10, voters, ..Default::default() };
-        let sighting = Sighting { position, sibling: None, asked_ms: at_ms, received_ms: at_ms + 80 };
-        tracker.observe(&replica.to_string(), sighting);
+        let sighting = Sighting {
+            position,
+            sibling: None,
+            asked_ms: at_ms,
+            received_ms: at_ms + 80,
+            own_position: (0, 0),
+        };
+        tracker.observe(&replica.to_string(), sighting, &|_| None);
     }
 
     #[test]
@@ -134,9 +210,9 @@ mod tests {
         let mut tracker = LagTracker::default();
         hear(&mut tracker, 1, 5, 100);
         hear(&mut tracker, 2, 5, 150);
-        tracker.advance(9);
+        tracker.advance(9, &|_| None);
         assert_eq!(tracker.lag_ms(300), None);
-        tracker.advance(10);
+        tracker.advance(10, &|_| None);
         assert_eq!(tracker.lag_ms(300), Some(200));
         hear(&mut tracker, 3, 5, 60_000);
         hear(&mut tracker, 1, 5, 60_100);
@@ -147,7 +223,7 @@ mod tests {
     #[test]
     fn a_deposed_leader_does_not_make_a_standby_look_current() {
         let mut tracker = LagTracker::default();
-        tracker.advance(10);
+        tracker.advance(10, &|_| None);
         hear(&mut tracker, 2, 5, 100);
         hear(&mut tracker, 1, 5, 2_000);
         hear(&mut tracker, 3, 6, 3_500);
@@ -156,13 +232,61 @@ mod tests {
         assert!(!tracker.is_led(4_100));
     }
 
+    /// A replica with 60 entries of term 5, whose digests are their indexes, hears the only node of a region.
+    fn after_hearing(position: ReplicaPosition) -> LagTracker {
+        let own_digests = &|next_index| (next_index <= 60).then_some(next_index);
+        let mut tracker = LagTracker::default();
+        tracker.advance(60, own_digests);
+        let position = ReplicaPosition { replica: 1, voters: vec![1], ..position };
+        tracker.observe(
+            "1",
+            Sighting { position, own_position: (5, 60), ..Sighting::default() },
+            own_digests,
+        );
+        tracker
+    }
+
+    #[test]
+    fn a_region_that_has_gone_back_is_noticed_whether_it_is_behind_or_ahead_by_now() {
+        let at = |term, next_index, digest, log_end| ReplicaPosition {
+            term,
+            next_index,
+            digest: Some(digest),
+            log_end,
+            ..ReplicaPosition::default()
+        };
+        let has_not_applied_yet = after_hearing(at(5, 58, 58, 60));
+        assert_eq!((has_not_applied_yet.is_abandoned(), has_not_applied_yet.lag_ms(7)), (false, Some(7)));
+        let has_passed = ReplicaPosition { has_other_past: true, ..at(5, 100, 1, 100) };
+        for position in [at(5, 10, 10, 10), at(5, 60, 1, 60), at(4, 100, 1, 100), has_passed] {
+            let tracker = after_hearing(position.clone());
+            assert_eq!((tracker.is_abandoned(), tracker.lag_ms(7)), (true, None), "{position:?}");
+        }
+    }
+
+    #[test]
+    fn a_position_that_is_reached_with_another_digest_does_not_count() {
+        for (own_digest, lag_ms) in [(1, Some(7)), (2, None)] {
+            let ahead = ReplicaPosition {
+                term: 5,
+                next_index: 70,
+                digest: Some(1),
+                log_end: 70,
+                ..Default::default()
+            };
+            let mut tracker = after_hearing(ahead);
+            tracker.advance(70, &|_| Some(own_digest));
+            assert_eq!(tracker.lag_ms(7), lag_ms);
+        }
+    }
+
     #[test]
     fn a_sibling_supplies_only_while_it_is_current_or_during_a_promotion() {
         for (lag_ms, is_promoting, expected) in [(300, false, "s"), (9_000, false, "1"), (9_000, true, "s")] {
             let mut tracker = LagTracker::default();
             (1..=3).for_each(|replica| hear(&mut tracker, replica, 5, 0));
             let position = ReplicaPosition { next_index: 8, lag_ms: Some(lag_ms), ..Default::default() };
-            tracker.observe("s", Sighting { position, sibling: Some(7), ..Sighting::default() });
+            tracker.observe("s", Sighting { position, sibling: Some(7), ..Sighting::default() }, &|_| None);
             assert_eq!(tracker.supplier(&[7], is_promoting, 100), Some(expected));
         }
     }

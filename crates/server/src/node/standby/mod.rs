@@ -36,6 +36,7 @@ use crate::net::listener::{self, ClientRoutes, LateRoutes, ShutdownSignals};
 use crate::net::transport::BoundListener;
 use crate::{admin_http, platform};
 use state::StandbyState;
+pub(super) use state::dial;
 
 /// Why a standby node cannot go on.
 #[derive(Debug, thiserror::Error)]

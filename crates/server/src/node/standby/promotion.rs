@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
-use phalanx_proto::raft::v1::{PromotionDecision, ReadPromotionRequest, SurveyResponse};
+use phalanx_proto::raft::v1::{PromotionDecision, ReadPromotionRequest, ReplicaPosition, SurveyResponse};
 use phalanx_raft::{Groups, PeerNode};
 use phalanx_state_machine::promotion::Promotion;
 use prost::Message as _;
@@ -122,6 +122,7 @@ async fn decide(
         _ => {}
     }
     let furthest = decision::furthest(&survey);
+    let mut digests = BTreeMap::new();
     for (id, node) in &survey {
         if !node.is_open || node.order.is_none() {
             return Err(format!("standby {id} opens its replicas, or has a damaged one"));
@@ -130,6 +131,12 @@ async fn decide(
             node.positions.iter().find(|one| one.next_index < furthest[&one.group].next_index)
         {
             return Err(format!("standby {id} takes the rest of group {} from the others", behind.group));
+        }
+        let mut differs = |one: &&ReplicaPosition| {
+            one.digest.is_some_and(|digest| *digests.entry(one.group).or_insert(digest) != digest)
+        };
+        if let Some(other) = node.positions.iter().find(&mut differs) {
+            return Err(format!("standby {id} has another history of group {} than the others", other.group));
         }
     }
     match survey.keys().next() {

@@ -1,4 +1,5 @@
-//! Opens the replicas of a standby node, and begins damaged ones anew: they have promised nothing to anybody.
+//! Opens the replicas of a standby node, and begins anew those that are damaged, or have a history that
+//! the first region has given up: they have promised nothing to anybody.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -7,7 +8,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use phalanx_raft::{GroupSpec, Groups, NodeContext, OpenError, PayloadBudget, RaftOptions};
+use phalanx_proto::health::STANDBY_LAG_MS_MAX;
+use phalanx_raft::{Group, GroupSpec, Groups, NodeContext, OpenError, PayloadBudget, RaftOptions};
 use phalanx_state_machine::ids::{CATALOG, NodeId, RaftGroupId, ReplicaId};
 use phalanx_state_machine::machine::MachineKind;
 
@@ -30,6 +32,8 @@ pub(super) struct StandbyReplica {
     /// The siblings from which it prefers to take entries.
     preferred: Vec<NodeId>,
     pub lag: Mutex<LagTracker>,
+    /// When this replica was put here, by the node's monotonic clock.
+    pub added_ms: i64,
     /// Held while it is opened, or takes entries or a copy.
     pub intake: Arc<tokio::sync::Mutex<()>>,
     is_open: AtomicBool,
@@ -39,6 +43,11 @@ pub(super) struct StandbyReplica {
 impl StandbyReplica {
     pub(super) fn is_open(&self) -> bool {
         self.is_open.load(Ordering::Acquire)
+    }
+
+    /// It has all entries before `next_index`, durably.
+    pub(super) fn advance(&self, group: &Group, next_index: u64) {
+        self.lag.lock().advance(next_index, &|index| group.digest_before(index));
     }
 
     pub(super) fn supplier(&self, state: &StandbyState) -> Option<String> {
@@ -77,9 +86,12 @@ pub(super) fn new_groups(state: &StandbyState, on_fatal: OnFatal) -> Arc<Groups>
 /// Keeps the replicas and the access rules in line with the catalog.
 pub(super) async fn keep_open(state: &StandbyState, groups: &Arc<Groups>, health: &Health) -> Infallible {
     let mut loaded_rules = None;
+    let mut has_had_copy = false;
     loop {
-        add_new(state);
-        join_all(state.all_replicas().iter().map(|replica| check(state, groups, replica))).await;
+        if drop_abandoned(state, groups).await.is_some() {
+            add_new(state);
+            join_all(state.all_replicas().iter().map(|replica| check(state, groups, replica))).await;
+        }
         if let Some(catalog) = groups.get(CATALOG)
             && loaded_rules != Some(catalog.read(table_digest))
         {
@@ -89,8 +101,10 @@ pub(super) async fn keep_open(state: &StandbyState, groups: &Arc<Groups>, health
             // There may never be a leader to ask for newer ones.
             state.platform.access.mark_current();
         }
-        if !health.is_ready() && state.own_lag().lag_ms.is_some() {
-            health.set_unready_reason(None);
+        let lag_ms = state.own_lag().lag_ms;
+        has_had_copy |= lag_ms.is_some();
+        if has_had_copy {
+            health.set_unready_reason(own_trouble(state, lag_ms).map(str::to_owned));
         }
         if state.wal.quarantined().node.is_some() && state.own_lag().lag_ms.is_some() {
             // If that fails, the next round tries again.
@@ -98,6 +112,45 @@ pub(super) async fn keep_open(state: &StandbyState, groups: &Arc<Groups>, health
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// Why this standby is not ready. The loss of the first region is no reason: then operators must reach it.
+fn own_trouble(state: &StandbyState, lag_ms: Option<u64>) -> Option<&'static str> {
+    let sees_first_region = state.all_replicas().iter().all(|one| one.lag.lock().is_led(state.now_ms()));
+    if state.wal.is_full() {
+        Some("the disk of this standby is full")
+    } else if sees_first_region && lag_ms.is_none_or(|lag_ms| lag_ms > STANDBY_LAG_MS_MAX) {
+        Some("this standby is far behind a region that it reaches")
+    } else {
+        None
+    }
+}
+
+/// Deletes the replicas whose history the first region has given up. With the catalog go all shards, and
+/// before it: the region may not have them any more. `None`: some are left for the next round.
+async fn drop_abandoned(state: &StandbyState, groups: &Groups) -> Option<()> {
+    let all = state.all_replicas();
+    let is_abandoned = |replica: &StandbyReplica| replica.lag.lock().is_abandoned();
+    let takes_all = all.iter().any(|replica| replica.group == CATALOG && is_abandoned(replica));
+    for replica in all.iter().rev().filter(|replica| takes_all || is_abandoned(replica)) {
+        let group_id = replica.group;
+        let _intake = replica.intake.try_lock().ok()?;
+        if state.record().decision.is_some() {
+            break;
+        }
+        tracing::error!(
+            group_id,
+            "the first region has gone back to an earlier state: this copy is made anew"
+        );
+        replica.is_open.store(false, Ordering::Release);
+        groups.close(group_id).await;
+        let discarded = groups.discard(group_id, replica.replica).await;
+        discarded
+            .inspect_err(|error| tracing::warn!(group_id, %error, "a standby replica stays for now"))
+            .ok()?;
+        state.replicas.lock().remove(&group_id);
+    }
+    Some(())
 }
 
 fn add_new(state: &StandbyState) {
@@ -111,6 +164,7 @@ fn add_new(state: &StandbyState) {
                 replica: rows[own].0,
                 preferred: rows[..own].iter().map(|row| row.1).collect(),
                 lag: Mutex::default(),
+                added_ms: state.now_ms(),
                 intake: Arc::default(),
                 is_open: AtomicBool::new(false),
                 is_damaged: AtomicBool::new(false),
@@ -158,7 +212,7 @@ async fn open(state: &StandbyState, groups: &Arc<Groups>, replica: &StandbyRepli
     let opened = groups.open(spec(group, replica.replica)).await?;
     let next_index = opened.follow(Vec::new()).await;
     let next_index = next_index.map_err(|error| OpenError::Raft { group, why: error.to_string() })?;
-    replica.lag.lock().advance(next_index);
+    replica.advance(&opened, next_index);
     replica.is_open.store(true, Ordering::Release);
     Ok(())
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use phalanx_proto::raft::v1::region_server::{Region, RegionServer};
 use phalanx_proto::raft::v1::{
     FollowRequest, FollowResponse, InventoryRequest, InventoryResponse, PromotionDecision, PromotionOrder,
-    ReadPromotionRequest, SurveyRequest, SurveyResponse,
+    ReadPromotionRequest, ReplaceRequest, ReplaceResponse, SurveyRequest, SurveyResponse,
 };
 use phalanx_proto::v1;
 use phalanx_proto::v1::standby_server::{Standby, StandbyServer};
@@ -136,7 +136,8 @@ impl Region for StandbyApi {
         if !request.cluster_id.is_empty() && request.cluster_id != layout.cluster_id {
             return Err(refusal("it follows another cluster"));
         }
-        let positions = state.positions();
+        let mut positions = state.positions();
+        standbys::compare_pasts(groups, &request.held, &mut positions);
         let entries = standbys::read_entries(groups, &request.wanted).await;
         standbys::check_level(groups, &request)?;
         Ok(Response::new(FollowResponse {
@@ -165,6 +166,10 @@ impl Region for StandbyApi {
     ) -> Result<Response<InventoryResponse>, Status> {
         let inventory = decision::own_inventory(&self.0, request.get_ref().group);
         inventory.map(Response::new).ok_or_else(|| status::unavailable("the shard is not open here"))
+    }
+
+    async fn replace(&self, _: Request<ReplaceRequest>) -> Result<Response<ReplaceResponse>, Status> {
+        Ok(Response::new(ReplaceResponse {}))
     }
 
     async fn read_promotion(

@@ -58,7 +58,7 @@ pub(super) struct StandbyState {
     record: Mutex<Arc<StandbyRecord>>,
 }
 
-pub(super) fn dial(platform: &Platform, address: &str) -> RegionClient {
+pub(in crate::node) fn dial(platform: &Platform, address: &str) -> RegionClient {
     RegionClient::new(platform.dialer.channel(address, ConnectionPurpose::Bulk))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
@@ -158,10 +158,16 @@ impl StandbyState {
     /// The durable positions of the open replicas, with the lags that were measured since the start.
     pub(super) fn positions(&self) -> Vec<ReplicaPosition> {
         let position_of = |replica: &Arc<StandbyReplica>| {
-            let position = self.group(replica.group).filter(|_| replica.is_open())?.position();
+            let group = self.group(replica.group).filter(|_| replica.is_open())?;
             let lag = replica.lag.lock();
-            let lag_ms = lag.lag_ms(self.now_ms());
-            Some(ReplicaPosition { next_index: lag.next_index(), lag_ms, ..position })
+            let (next_index, lag_ms) = (lag.next_index(), lag.lag_ms(self.now_ms()));
+            let position = ReplicaPosition {
+                next_index,
+                lag_ms,
+                digest: group.digest_before(next_index),
+                ..group.position()
+            };
+            Some(position).filter(|_| !lag.is_abandoned())
         };
         self.all_replicas().iter().filter_map(position_of).collect()
     }

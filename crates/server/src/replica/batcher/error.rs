@@ -42,7 +42,10 @@ pub enum WriteError {
         group: RaftGroupId,
     },
     /// Nothing was written: the command is larger than one entry may be.
-    #[error("a command of {bytes} bytes is more than one entry takes ({bytes_max}); nothing was written")]
+    #[error(
+        "a command of {bytes} bytes is more than one entry takes ({bytes_max}, by the smallest \
+         wal.segment_bytes of the nodes); nothing was written"
+    )]
     TooLarge {
         /// The group.
         group: RaftGroupId,

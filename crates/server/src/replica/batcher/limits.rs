@@ -9,6 +9,8 @@ use std::time::Duration;
 /// Largest size of an entry, bytes. A single larger command gets an entry of its own, since commands are not
 /// split.
 pub const ENTRY_BYTES_TARGET: usize = 256 * 1024;
+/// More than an entry with one command needs beside that, bytes.
+pub const ENTRY_FRAME_BYTES: usize = 256;
 /// When this much waits, another entry is proposed although several are being written. Bytes.
 pub const ENTRY_BYTES_WORTHWHILE: usize = 64 * 1024;
 /// Largest part of an entry for settles and other small commands, while sends wait too. Bytes.

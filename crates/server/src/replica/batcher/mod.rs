@@ -28,7 +28,7 @@ mod traffic;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -36,6 +36,7 @@ use parking_lot::Mutex;
 use phalanx_state_machine::command::Command;
 use phalanx_state_machine::ids::{Id128, RaftGroupId};
 use phalanx_state_machine::reply::Reply;
+use prost::Message as _;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -78,6 +79,8 @@ struct Shared {
     open_receives: Arc<OpenReceives>,
     /// The disks have no space for more messages.
     refuses_messages: AtomicBool,
+    /// The largest entry that the logs of all replicas take, bytes.
+    entry_bytes_max: AtomicUsize,
 }
 
 struct Inbox {
@@ -110,6 +113,7 @@ impl Batcher {
             traffic: Traffic::default(),
             open_receives: Arc::default(),
             refuses_messages: AtomicBool::new(false),
+            entry_bytes_max: AtomicUsize::new(usize::MAX),
         });
         platform::spawn(run::run(Arc::clone(&shared), clock, stop));
         Arc::new(Self { shared })
@@ -131,6 +135,11 @@ impl Batcher {
     /// Sets whether commands that add messages are refused for lack of disk space. All others go on.
     pub fn refuse_messages(&self, refuses: bool) {
         self.shared.refuses_messages.store(refuses, Ordering::Relaxed);
+    }
+
+    /// Refuses commands that an entry of this size does not hold: some replica could not store them.
+    pub fn limit_entries(&self, bytes_max: usize) {
+        self.shared.entry_bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
     /// Bytes of the commands that wait.
@@ -171,7 +180,7 @@ impl Batcher {
     /// the calls if all of them are sends, or none is.
     ///
     /// # Errors
-    /// `NotLeader`, `Overloaded`, `NoSpace`, `Stopped`: nothing was written.
+    /// `NotLeader`, `Overloaded`, `NoSpace`, `TooLarge`, `Stopped`: nothing was written.
     pub fn enqueue(&self, command: Command, deadline: Instant) -> Result<PendingReply, WriteError> {
         self.shared.check_open()?;
         let reservation = self.try_reserve(&command).ok_or_else(|| self.shared.overloaded())?;
@@ -208,7 +217,7 @@ impl Batcher {
     /// Like [`Batcher::enqueue`], with space that was reserved for this command.
     ///
     /// # Errors
-    /// `NotLeader`, `NoSpace`, `Stopped`: nothing was written.
+    /// `NotLeader`, `NoSpace`, `TooLarge`, `Stopped`: nothing was written.
     pub fn enqueue_reserved(
         &self,
         reservation: Reservation,
@@ -251,6 +260,12 @@ impl Shared {
             return Err(WriteError::NoSpace { group: self.group() });
         }
         let Reservation { class, bytes, permit } = reservation;
+        let bytes_max =
+            self.entry_bytes_max.load(Ordering::Relaxed).saturating_sub(limits::ENTRY_FRAME_BYTES);
+        // A settle counts for more than its size.
+        if bytes > bytes_max && command.encoded_len() > bytes_max {
+            return Err(WriteError::TooLarge { group: self.group(), bytes, bytes_max });
+        }
         let (answer, receiver) = oneshot::channel();
         let submit_state = Arc::new(SubmitState::default());
         let linger_until = (urgency == Urgency::Linger).then(|| Instant::now() + limits::LINGER);

@@ -39,6 +39,8 @@ pub struct StreamRecord {
     pub since_ms: TimestampMs,
     /// Acknowledgements on the stream.
     pub acked: AtomicU64,
+    /// It gets each message at most once.
+    pub is_auto_ack: bool,
 }
 
 /// What is known of the streams of one queue.
@@ -91,6 +93,19 @@ impl ConsumerDirectory {
         let key = (uid, state.last_event);
         state.open.insert(key, Arc::clone(&record));
         ListedStream { directory: Arc::clone(self), clock, key, record }
+    }
+
+    /// Whether one of these queues has a stream on this node.
+    #[must_use]
+    pub fn has_streams(&self, uids: &[QueueUid]) -> bool {
+        let state = self.state.lock();
+        uids.iter().any(|uid| state.open.range((*uid, 0)..=(*uid, u64::MAX)).next().is_some())
+    }
+
+    /// Whether a stream of that shard gets each message at most once.
+    #[must_use]
+    pub fn has_auto_ack_streams(&self, shard: RaftGroupId) -> bool {
+        self.state.lock().open.values().any(|record| record.is_auto_ack && record.term.0 == shard)
     }
 
     /// The streams that a queue has had in this term of its shard. Those of earlier terms are left out, since
@@ -153,6 +168,7 @@ mod tests {
             address: String::new(),
             term: (1, 1),
             since_ms: 0,
+            is_auto_ack: false,
             acked: AtomicU64::new(0),
         };
         let mut state = directory.state.lock();

@@ -156,6 +156,11 @@ impl StreamEvents {
         if self.events.recv_many(events, count_max).await > 0 { Ok(()) } else { Err(self.end.reason()) }
     }
 
+    /// Takes all events that wait now.
+    pub fn take_waiting(&mut self, events: &mut Vec<StreamEvent>) {
+        events.extend(std::iter::from_fn(|| self.events.try_recv().ok()));
+    }
+
     /// Resolves when the stream was ended by the dispatcher.
     pub fn ended(&self) -> impl Future<Output = StreamEnd> + Send + use<> {
         let end = Arc::clone(&self.end);

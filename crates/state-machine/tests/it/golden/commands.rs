@@ -75,6 +75,7 @@ fn name(kind: &CommandKind) -> &'static str {
         CommandKind::Restore(_) => "restore",
         CommandKind::BeginRestore(_) => "begin-restore",
         CommandKind::NameRestored(named) if !named.records.is_empty() => "name-restored-records",
+        CommandKind::NameRestored(named) if !named.access.is_empty() => "name-restored-rules",
         CommandKind::NameRestored(_) => "name-restored",
         CommandKind::Send(send) if send.mandatory => "send-mandatory",
         CommandKind::Send(send) if send.outbox_target != 0 => "send-onward",
@@ -178,7 +179,7 @@ fn name(kind: &CommandKind) -> &'static str {
 }
 
 /// Number of samples: one for each kind of command, and further ones for fields that were added later.
-const KINDS: usize = 105;
+const KINDS: usize = 106;
 
 fn samples() -> Vec<CommandKind> {
     let mut all = shard_samples();
@@ -201,6 +202,12 @@ fn samples() -> Vec<CommandKind> {
         CommandKind::DeleteAccess(DeleteAccess { name: "user:ann".into() }),
         CommandKind::PutNewAccess(new_access()),
         CommandKind::RevokeAccessKeys(RevokeAccessKeys { name: "user:ann".into() }),
+        CommandKind::NameRestored(NameRestored {
+            uids_above: 101,
+            policies: vec![super::catalog_commands::policy()],
+            access: vec![access()],
+            ..NameRestored::default()
+        }),
     ]);
     all.extend(restore_samples());
     all.extend(move_samples());

@@ -48,7 +48,8 @@ fn golden_copies() {
 fn golden_checkpoint_with_a_message_that_was_moved_to_a_subscription() {
     let source = Some(Source { topic: 1, ..Source::default() });
     let moved = TransferMessage { sequence: 5, payload: bytes("\x0a\x04body"), ..TransferMessage::default() };
-    let mut driver = Driver::new(MachineKind::Shard(1));
+    // The file has the level at which it was written.
+    let mut driver = Driver { level: 9, ..Driver::new(MachineKind::Shard(1)) };
     driver.apply(vec![
         CommandKind::PutQueue(put(1, QueueKind::Topic)),
         CommandKind::PutQueue(PutQueue { source, ..put(2, QueueKind::Subscription) }),

@@ -1,8 +1,11 @@
 //! A consumer's stream while it is attached: writes deliveries and outcomes, and submits its settles.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use phalanx_canary::Canary;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{Command, CommandKind, Credit, SetCredit, SetWindow};
 use phalanx_state_machine::ids::{Id128, Token};
@@ -31,6 +34,8 @@ use crate::status;
 const READ_BACK_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Acknowledgements never wait for others if the lease is shorter than this.
 const LINGER_LEASE_MS_MIN: u64 = 1_000;
+/// Time that a stream has at its end to write the auto-acknowledged messages that it still has.
+const HAND_OUT_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The kind of a command, to handle its reply.
 enum StreamCommand {
@@ -52,7 +57,8 @@ pub(super) struct AttachedStream<'a> {
     reserved: InFlightReservation,
     state: &'a NodeState,
     events: StreamEvents,
-    listed: ListedStream,
+    /// `None`: it needs nothing of its queue any more.
+    listed: Option<ListedStream>,
     pending_events: Vec<StreamEvent>,
     /// Events whose bodies are being read back, in order.
     reading_back: Option<BoxFuture<'a, Result<ReadyEvents, Status>>>,
@@ -96,7 +102,7 @@ impl<'a> AttachedStream<'a> {
             reserved: InFlightReservation::default(),
             state: &session.state,
             events,
-            listed: session.list_stream(),
+            listed: Some(session.list_stream()),
             pending_events: Vec::new(),
             reading_back: None,
             pipeline: Pipeline::new(Arc::clone(&local.replica.batcher)),
@@ -126,6 +132,10 @@ impl<'a> AttachedStream<'a> {
         self.handle_frame(first);
         loop {
             if let Some(end) = self.end.take() {
+                if self.attach_request.auto_ack && end.is_resumed() && !Canary::StreamEndsAtOnce.is_planted()
+                {
+                    let _ = tokio::time::timeout(HAND_OUT_DEADLINE, self.hand_out_rest(sender).boxed()).await;
+                }
                 self.send_remaining(sender);
                 return end;
             }
@@ -267,7 +277,8 @@ impl<'a> AttachedStream<'a> {
     fn handle_reply(&mut self, command: StreamCommand, answer: Result<Reply, WriteError>) {
         match (command, answer) {
             (StreamCommand::Settle, Ok(Reply::Settled { outcomes })) => {
-                self.listed.count_acked(self.in_flight.settled(&outcomes));
+                let acked_count = self.in_flight.settled(&outcomes);
+                self.listed.iter().for_each(|listed| listed.count_acked(acked_count));
                 self.frame_buffer
                     .settled(outcomes_to_proto(&outcomes, self.local.replica.clock.wall_clock()));
             }
@@ -313,7 +324,7 @@ impl<'a> AttachedStream<'a> {
             self.reading_back = Some(Box::pin(run));
             return;
         }
-        match futures::FutureExt::now_or_never(run) {
+        match run.now_or_never() {
             Some(ready) => self.buffer_events(ready),
             None => {
                 self.end =
@@ -339,6 +350,37 @@ impl<'a> AttachedStream<'a> {
                 }
             }
             Err(error) => self.end = Some(SessionEnd::Failed(error)),
+        }
+    }
+
+    /// Writes every message that the consumer was given. The next stream would not get them again, since
+    /// nobody could tell that they have not arrived.
+    async fn hand_out_rest(&mut self, sender: &Sender) {
+        let (local, attach_request) = (self.local, self.attach_request);
+        let detached = async {
+            let reply = local.replica.batcher.submit(detach_command(local.uid, attach_request, false)).await;
+            if !matches!(reply, Ok(Reply::Done)) {
+                local.replica.wait_for_logged_entries().await;
+            }
+        };
+        // After either, the consumer is given nothing more.
+        tokio::select! {
+            biased;
+            _ = self.events.ended() => {}
+            () = detached => {}
+        }
+        if let Some(reading) = self.reading_back.take() {
+            self.buffer_events(reading.await);
+        }
+        self.events.take_waiting(&mut self.pending_events);
+        let rest = std::mem::take(&mut self.pending_events);
+        self.buffer_events(read_bodies(local, attach_request.consumer, rest).await);
+        // A move of the queue waits for this, and must not wait for the client.
+        self.listed = None;
+        while !self.frame_buffer.is_empty()
+            && let Ok(permit) = sender.reserve().await
+        {
+            permit.send(Ok(self.frame_buffer.next_frame(local.replica.clock.now())));
         }
     }
 

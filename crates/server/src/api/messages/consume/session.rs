@@ -50,6 +50,19 @@ pub(super) enum SessionEnd {
     EndedByDispatcher(StreamEnd),
 }
 
+impl SessionEnd {
+    /// Whether the client is there, and will attach again.
+    pub(super) fn is_resumed(&self) -> bool {
+        match self {
+            Self::EndedByDispatcher(reason) => {
+                matches!(reason, StreamEnd::LeaderChanged | StreamEnd::Detached)
+            }
+            Self::Failed(error) => status::is_transient(error),
+            Self::Clean | Self::Disconnected => false,
+        }
+    }
+}
+
 /// A failed attach.
 struct AttachError {
     status: Status,
@@ -169,6 +182,7 @@ impl ConsumeSession {
             term: (replica.id(), replica.group.leadership().borrow().term),
             since_ms: replica.clock.now_ms(),
             acked: AtomicU64::new(0),
+            is_auto_ack: attach_request.auto_ack,
         };
         self.state.dispatcher.directory.list(self.local.uid, record, Arc::clone(&replica.clock))
     }

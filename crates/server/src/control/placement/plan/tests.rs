@@ -21,6 +21,7 @@ pub(super) fn cluster(zones: &[&str], shards: &[&[NodeId]], copies: usize) -> Pl
     PlacementInput {
         targets: targets.collect(),
         groups: groups.collect(),
+        group_bytes: BTreeMap::new(),
         replica_count: copies,
         is_balancing: false,
     }

@@ -1,0 +1,34 @@
+//! Keeps the copy of a moving queue from taking the disk space that clients need.
+
+use phalanx_state_machine::ids::RaftGroupId;
+
+use crate::routing::node_state::NodeState;
+
+/// Room that must stay beside a large copy, bytes: what is written until the nodes have said that they have
+/// none.
+const MARGIN_BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// A small copy needs its size divided by this.
+const MARGIN_DIVISOR: u64 = 4;
+
+/// Checks that all nodes of a shard have room for the rest of a copy of about `total_bytes`.
+///
+/// # Errors
+/// Which one has not.
+pub(super) fn check_room(
+    state: &NodeState,
+    shard: RaftGroupId,
+    total_bytes: u64,
+    copied_bytes: u64,
+) -> Result<(), String> {
+    let margin_bytes = MARGIN_BYTES_MAX.min(copied_bytes / MARGIN_DIVISOR);
+    let needed_bytes = total_bytes.saturating_sub(copied_bytes).max(margin_bytes);
+    let nodes = state.peers.nodes_of_group(shard).into_iter();
+    match nodes.filter_map(|node| Some((state.health.room_bytes(node)?, node))).min() {
+        Some((room_bytes, node)) if room_bytes < needed_bytes => Err(format!(
+            "the disk of node {node} has room for {} MiB beside what clients need, and the copy takes {} MiB",
+            room_bytes >> 20,
+            needed_bytes.div_ceil(1 << 20)
+        )),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,127 @@
+//! What a node knows of the cluster that its own has replaced by a promotion, or by which it was replaced.
+//!
+//! The new cluster has a record in its catalog. A node of the old one has the file `replaced`, with a
+//! sentence for people: it does not start while that is there.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use phalanx_canary::Canary;
+use phalanx_state_machine::catalog::Catalog;
+use phalanx_state_machine::catalog::records::{RecordRow, RecordSelection};
+use phalanx_state_machine::ids::Id128;
+use phalanx_storage::disk::Disk;
+use tokio::sync::watch;
+use tonic::Status;
+
+use super::node_state::NodeState;
+use crate::status;
+
+/// The file that keeps a node of a replaced cluster from starting.
+pub(crate) const REPLACED_FILE: &str = "replaced";
+/// The kind of the record that names the replaced cluster. Its prefix keeps users out.
+const RECORD_KIND: &str = "~gateway.replaced";
+const NAMESPACE: &str = "default";
+
+/// The cluster that another one has replaced.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Predecessor {
+    /// Its id, as text.
+    pub cluster: String,
+    /// The peer addresses of its nodes.
+    pub addresses: Vec<String>,
+}
+
+impl Predecessor {
+    /// The key is the id of the successor, because records also come with backups and later promotions. The
+    /// value has the id of the predecessor and then its addresses, a line each.
+    pub(crate) fn to_record(&self, successor: Id128) -> RecordRow {
+        let lines: Vec<&str> =
+            [&self.cluster].into_iter().chain(&self.addresses).map(String::as_str).collect();
+        RecordRow {
+            namespace: NAMESPACE.to_owned(),
+            kind: RECORD_KIND.to_owned(),
+            key: successor.to_string(),
+            value: lines.join("\n").into(),
+            ..RecordRow::default()
+        }
+    }
+
+    pub(crate) fn of(catalog: &Catalog) -> Option<Self> {
+        let selection = RecordSelection {
+            namespace: NAMESPACE.to_owned(),
+            kind: RECORD_KIND.to_owned(),
+            prefix: catalog.cluster()?.to_string(),
+        };
+        Self::parse(&catalog.list_records(&selection, None).next()?.1.value)
+    }
+
+    fn parse(value: &[u8]) -> Option<Self> {
+        let mut lines = std::str::from_utf8(value).ok()?.lines().map(str::to_owned);
+        Some(Self { cluster: lines.next()?, addresses: lines.collect() })
+    }
+}
+
+/// See the module.
+pub(crate) struct Succession {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+    /// The id of the predecessor, as clients are told it.
+    pub(crate) predecessor: Arc<OnceLock<http::HeaderValue>>,
+    /// The id of the cluster that has replaced this one, once the file is durable.
+    pub(crate) successor: watch::Sender<Option<String>>,
+}
+
+impl Succession {
+    pub(crate) fn new(disk: &Arc<dyn Disk>, dir: &Path) -> Self {
+        Self {
+            disk: Arc::clone(disk),
+            dir: dir.to_owned(),
+            predecessor: Arc::default(),
+            successor: watch::Sender::new(None),
+        }
+    }
+}
+
+/// Why a node of a replaced cluster stops.
+pub(crate) fn replacement_notice(successor: &str) -> String {
+    format!("its standby region was promoted, and cluster {successor} has replaced this one")
+}
+
+/// Records that this cluster was replaced, which stops the node.
+///
+/// # Errors
+/// The file was not written. The node stops all the same.
+pub(crate) async fn note_replacement(state: &NodeState, successor: String) -> Result<(), Status> {
+    if Canary::ReplacedClusterServes.is_planted() {
+        return Ok(());
+    }
+    let Succession { disk, dir, .. } = &state.succession;
+    let (disk, dir, notice) = (Arc::clone(disk), dir.clone(), replacement_notice(&successor) + "\n");
+    let stored = state.groups.on_disk(move |_, _| {
+        let file = disk.create(&dir.join(REPLACED_FILE))?;
+        // On a full disk the name has to do.
+        let _ = file.write_at(0, notice.as_bytes()).and_then(|()| file.sync_data());
+        disk.sync_dir(&dir)
+    });
+    let stored = stored.await;
+    state.succession.successor.send_replace(Some(successor));
+    stored.map_err(|error| status::unavailable(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_record_keeps_its_text() {
+        let addresses = vec!["east-1:7520".to_owned(), "east-2:7520".to_owned()];
+        let predecessor = Predecessor { cluster: "0a1b".to_owned(), addresses };
+        let row = predecessor.to_record(Id128::default());
+        assert_eq!(
+            (&*row.kind, &row.value[..]),
+            ("~gateway.replaced", &b"0a1b\neast-1:7520\neast-2:7520"[..])
+        );
+        assert_eq!(Predecessor::parse(&row.value), Some(predecessor));
+    }
+}
