@@ -52,6 +52,22 @@ class Connections(unittest.TestCase):
                     self.assertEqual((await client.send("q", b"x")).sequence, 7)
 
     @fake.on_the_loop
+    async def test_a_cluster_that_was_named_as_replaced_is_named_in_later_requests(self) -> None:
+        header, named = "phalanx-replaced-cluster", []
+
+        async def send(_request: Any, context: Any) -> pb.SendResponse:
+            named.append([value for key, value in context.invocation_metadata() if key == header])
+            await context.send_initial_metadata([(header, "0a1b")])
+            return pb.SendResponse(first_sequence=7, count=1)
+
+        node = fake.Node()
+        node.unary(rpc.SEND, send)
+        async with node, aio.Client([node.address], stall_timeout=TIMEOUT_S) as client:
+            for _ in range(3):
+                await client.send("q", b"x")
+        self.assertEqual(named, [[], ["0a1b"], ["0a1b"]])
+
+    @fake.on_the_loop
     async def test_more_consumers_than_a_connection_takes_all_receive_and_sends_are_answered(self) -> None:
         count = STREAMS + 1
         # This process serves all of them, which may be slow, so the client must not take the node for

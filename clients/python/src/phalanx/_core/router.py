@@ -18,6 +18,7 @@ import grpc.aio
 from phalanx import errors, limits
 from phalanx._core import rpc, status
 from phalanx._core.connections import NotConnected, TooManyCalls
+from phalanx._core.replaced_clusters import ReplacedClusters
 from phalanx._core.rpc import Login, Settings, Target
 from phalanx.v1 import admin_pb2 as admin
 
@@ -81,6 +82,7 @@ class Router:
         #: Index of the node to ask next for a leader.
         self._preferred = 0
         self._leaders: Dict[QueueKey, _Leader] = {}
+        self._replaced = ReplacedClusters()
         self.closed = False
         for address in addresses:
             self.target_at(address)
@@ -95,7 +97,7 @@ class Router:
                 return node.target
         if len(self._nodes) >= limits.ADDRESSES_MAX:
             return None
-        self._nodes.append(_Node(Target(bare, self._settings)))
+        self._nodes.append(_Node(Target(bare, self._settings, self._replaced)))
         return self._nodes[-1].target
 
     def any_node(self, login: Optional[Login] = None) -> Target:

@@ -13,6 +13,7 @@ from google.protobuf.message import Message as ProtoMessage
 
 from phalanx import limits
 from phalanx._core.connections import Connections, NotConnected
+from phalanx._core.replaced_clusters import ReplacedClusters
 from phalanx.v1 import access_pb2 as access
 from phalanx.v1 import admin_pb2 as admin
 from phalanx.v1 import logs_pb2 as logs
@@ -216,16 +217,18 @@ def _options(settings: Settings) -> List[Tuple[str, int]]:
 class Target:
     """A node that calls can be sent to."""
 
-    def __init__(self, address: str, settings: Settings) -> None:
+    def __init__(self, address: str, settings: Settings, replaced: ReplacedClusters) -> None:
         self.address = address
         self._settings = settings
+        self._replaced = replaced
         #: Whether a password or a token may be sent there. Nodes advertise the addresses of others, and
         #: credentials must not be sent to these unencrypted.
         self.takes_credentials = settings.credentials is not None or _LOOPBACK.match(address) is not None
         self.connections = Connections(self._open_channel, settings.calls_per_connection)
 
-    def _metadata(self, login: Optional[Login]) -> Optional[Metadata]:
-        return login() if login is not None and self.takes_credentials else None
+    def _metadata(self, login: Optional[Login]) -> Metadata:
+        credentials = login() if login is not None and self.takes_credentials else ()
+        return credentials + self._replaced.headers
 
     def _open_channel(self) -> grpc.aio.Channel:
         options, credentials = _options(self._settings), self._settings.credentials
@@ -254,7 +257,9 @@ class Target:
                 request_serializer=method.request.SerializeToString,
                 response_deserializer=method.response.FromString,
             )
-            response: Response = await call(request, timeout=timeout, metadata=self._metadata(login))
+            pending = call(request, timeout=timeout, metadata=self._metadata(login))
+            response: Response = await pending
+            self._replaced.learn_from(await pending.initial_metadata())
             return response
         finally:
             self.connections.release(connection)
