@@ -11,6 +11,7 @@ mod exclusive;
 mod fan_out;
 mod holds;
 mod incarnations;
+mod ledger;
 mod single_client;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ pub use exclusive::{CallResult, ExclusiveEvent};
 pub use fan_out::{Attributes, FIRST_BINDING, FanOutEvent, PublishResult, conditions, is_match};
 pub use holds::{HoldEvent, HolderEvent};
 pub use incarnations::{IncarnationEvent, RawSendResult};
+pub use ledger::{COPIED_QUEUES, CopyKind, CopyRecord, Flow, LedgerEvent};
 pub use single_client::{
     AT_MOST_ONCE_QUEUE, DROP_OLDEST_LENGTH_MAX, DROP_OLDEST_QUEUE, FAIR_QUEUE, GROUP_STATES_QUEUE,
     ReceivedMessage, SCHEDULED_QUEUE, ScheduleTotals, SingleClientEvent, group_of, tenant_of,
@@ -226,6 +228,16 @@ pub enum EventKind {
     Hold(HoldEvent),
     /// A message of the partitioned queue was confirmed, or delivered. `number` counts within its group.
     InPart { group: u8, number: u64, sequence: u64, is_delivered: bool },
+    /// An event of a message that has only to arrive.
+    Ledger { flow: Flow, message: u64, event: LedgerEvent },
+    /// A copy of the cluster was drained.
+    Copy(CopyRecord),
+    /// From now on the cluster has had the time to work around its fault, which keeps the nodes `struck`
+    /// down.
+    /// `is_calm`: the run has no fault at all.
+    Steady { struck: Vec<u64>, is_calm: bool },
+    /// A send through one node was not confirmed.
+    FailedProbe { node: u64, began_us: u64, why: String },
     /// A sample of a replica.
     Replica(Replica),
     /// A fault begins.

@@ -5,14 +5,17 @@
 
 mod command;
 mod determinism;
+mod endings;
 mod history;
 mod invariant;
+mod mix;
 mod nemesis;
 mod net;
 mod platform_test;
 mod random;
 mod report;
 mod run;
+mod script;
 mod standby;
 mod trace;
 mod workload;

@@ -60,6 +60,8 @@ fn setup() -> Setup {
         nodes: 3,
         has_spare: false,
         standbys: 0,
+        empty_cluster_shards: 0,
+        disk_free_bytes: 0,
         replicas: 3,
         shards: 2,
         segment_bytes: 16 * 1024 * 1024,

@@ -23,6 +23,8 @@ pub struct Report {
     pub trace_events: u64,
     /// Simulated milliseconds.
     pub simulated_ms: u64,
+    /// The names of the features of its mix that have come up.
+    pub features: BTreeSet<String>,
     /// Faults begun, by kind.
     pub faults: BTreeMap<String, u64>,
     /// What happened to messages, by kind. Empty if the network does not count it.

@@ -1,25 +1,29 @@
 //! One run: a cluster, its clients and its faults follow from one seed. Then the rules check the history.
 //!
 //! First the clients work while the nemesis strikes (safety). Then everything is healed, and within a bound
-//! of simulated time every message must be consumed and all replicas must be level (liveness).
+//! of simulated time every message must be consumed and all replicas must be level (liveness). In the end,
+//! the copies of the cluster are drained.
 
-use std::ops::Range;
+mod setup;
+
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use phalanx_raft::RaftOptions;
-use phalanx_storage::checkpoint::ValueLogLimits;
 use phalanx_storage::fail_point::{FailPoint, WriteKind};
 
-use crate::history::{Bounds, Event, EventKind, FanOutEvent, Outcome, Recorder};
+pub use setup::three_nodes;
+
+use crate::history::{Bounds, Event, EventKind, FanOutEvent, Flow, Outcome, Recorder};
 use crate::invariant::{self, Violation};
-use crate::nemesis::{FaultTarget as _, Nemesis, fail_point_plan, log_rot_plan, membership_plan, plan};
+use crate::mix::{Feature, Mix, Weather};
+use crate::nemesis::{self, Fault, FaultTarget as _, Nemesis, PlannedFault};
 use crate::net::Transport;
 use crate::random::Random;
 use crate::report::Report;
 use crate::workload::{Phase, RESUME, SharedState, Workload};
-use crate::world::{MachineDefect, ProcessEnd as Ending, Setup, World};
-use crate::{determinism, trace};
+use crate::world::{MachineDefect, ProcessEnd as Ending, World};
+use crate::{determinism, endings, script, trace};
+use setup::{SMALL_DISK_BYTES, Timing};
 
 /// The cluster and its queues must be ready within this time.
 const PREPARE_MAX: Duration = Duration::from_secs(30);
@@ -38,6 +42,9 @@ const FAIL_POINT_HITS_MAX: u64 = 3;
 const PASSES_MAX: u64 = 4;
 /// How long faults strike in a run with a fail point, ms.
 const FAIL_POINT_RUN_MS: u64 = 17_500;
+
+/// How long a lasting fault goes on after the cluster has had its time, ms.
+const STEADY_MS: u64 = 3_000;
 
 /// Shards after a run that adds some. The new ones are mostly idle, so the faults strike them asleep.
 const GROWN_SHARDS: u64 = 4;
@@ -61,99 +68,30 @@ pub struct RunConfig {
     pub planted: Option<MachineDefect>,
 }
 
-/// The durations of a run. With the message transport, runs are shorter and there are more of them.
-struct Timing {
-    /// How long the faults go on, ms.
-    fault_phase_ms: Range<u64>,
-    /// Leases of the queues, ms. A run can only end when some of them have expired.
-    lease_ms: Range<u64>,
-    /// Heartbeat interval, ms. Election timeouts are in proportion. `None`: as in production.
-    heartbeat_ms: Option<Range<u64>>,
-}
-
-impl Timing {
-    fn of(transport: Transport) -> Self {
-        match transport {
-            Transport::Tonic => {
-                Self { fault_phase_ms: 9_000..16_000, lease_ms: 3_500..6_000, heartbeat_ms: None }
-            }
-            Transport::Message => {
-                Self { fault_phase_ms: 4_000..6_500, lease_ms: 2_500..4_000, heartbeat_ms: Some(150..251) }
-            }
-        }
-    }
-}
-
-/// The cluster of a seed. Small logs and frequent checkpoints make nodes recycle segments and send snapshots
-/// within seconds.
-fn setup(seed: u64, nodes: Option<u64>, pace: &Timing) -> Setup {
-    let mut random = Random::new(seed, 1);
-    let drawn = if random.chance(30) { 5 } else { 3 };
-    let nodes = nodes.unwrap_or(drawn);
-    let replicas = if nodes >= 5 && random.chance(50) { 5 } else { 3 };
-    let mut raft = RaftOptions {
-        checkpoint_interval: Duration::from_millis(random.within(150..900)),
-        log_keep_entries: random.within(8..120),
-        page_index_interval: Duration::from_millis(100),
-        snapshot_chunk_bytes: 8 * 1024,
-        refill_timeout: Duration::from_secs(5),
-        ..RaftOptions::default()
-    };
-    if let Some(range) = &pace.heartbeat_ms {
-        let heartbeat = Duration::from_millis(Random::new(seed, 9).within(range.clone()));
-        (raft.election_min, raft.election_max) = (heartbeat * 3, heartbeat * 5);
-        raft.heartbeat = heartbeat;
-    }
-    Setup {
-        nodes,
-        has_spare: false,
-        standbys: 0,
-        replicas,
-        shards: 2,
-        segment_bytes: 1024 * 1024,
-        budget_bytes: 5 * 1024 * 1024,
-        request_bytes: 128 * 1024,
-        raft,
-        value_log: value_log_limits(seed),
-    }
-}
-
-/// The cluster of a seed, with three nodes.
-pub fn three_nodes(seed: u64, transport: Transport) -> Setup {
-    setup(seed, Some(3), &Timing::of(transport))
-}
-
-/// Most pages of messages are large enough for this value log, and a few checkpoints fill one of its files.
-fn value_log_limits(seed: u64) -> ValueLogLimits {
-    let mut random = Random::new(seed, 31);
-    ValueLogLimits {
-        value_bytes_min: random.within(64..512) as usize,
-        file_bytes_max: random.within(4 * 1024..24 * 1024),
-    }
-}
-
 /// Runs one seed. A process can do this only once, since entropy and clocks are replaced for all of it.
 pub fn run(config: RunConfig) -> Report {
     let seed = config.seed;
     determinism::begin(seed);
     let _guard = trace::subscribe(tracing::Level::INFO);
     let timing = Timing::of(config.transport);
-    let mut setup = setup(seed, config.nodes, &timing);
+    let is_mixed = config.fail_point.is_none() && config.planted.is_none();
+    let mix = if is_mixed { Mix::of(seed) } else { Mix::without_operator(seed) };
+    let mut setup = setup::of_mix(seed, &mix, config.nodes, &timing);
     if config.fail_point.is_some() {
         // A node that was away for a moment needs a snapshot.
         setup.raft.log_keep_entries = 8;
     }
     // A cluster whose members change has one more machine. Whether they do does not depend on the length of
     // the run.
-    setup.has_spare = config.fail_point.is_none()
-        && config.planted.is_none()
-        && membership_plan(seed, timing.fault_phase_ms.start).is_some();
+    setup.has_spare = is_mixed && nemesis::membership_plan(seed, timing.fault_phase_ms.start).is_some();
     let recorder = Recorder::default();
     recorder.bound(Bounds { resume_ms: RESUME.as_millis() as u64, transit_ms: TRANSIT_MAX_MS });
     let mut run = Run {
         config,
         timing,
+        mix,
         has_spare: setup.has_spare,
+        parted_us: None,
         fail_point_random: Random::new(seed, 7),
         next_fail_point_ms: 0,
         world: World::new(seed, &setup, config.transport, recorder.clone()),
@@ -164,7 +102,14 @@ pub fn run(config: RunConfig) -> Report {
     if let Err(violation) = run.run_phases() {
         run.report.violations.push(violation);
     }
-    let Run { world, recorder, mut report, .. } = run;
+    let Run { world, recorder, mut report, mix, .. } = run;
+    // The operator's actions count only when they have happened.
+    let is_given = |one: &&Feature| {
+        **one < Feature::Moves || matches!(one, Feature::LargeSegments | Feature::SmallDisks)
+    };
+    let given = Feature::ALL.iter().filter(is_given).copied().filter(|one| mix.has(*one));
+    let names = given.chain(world.seen_actions()).map(Feature::name).chain([mix.weather.name()]);
+    report.features.extend(names.map(str::to_owned));
     report.fail_point_hits = world.fail_point_hits();
     report.network = world.event_counts().into_iter().map(|(what, count)| (what.to_owned(), count)).collect();
     report.value_log = world.value_log_counts();
@@ -180,8 +125,11 @@ pub fn run(config: RunConfig) -> Report {
 struct Run {
     config: RunConfig,
     timing: Timing,
+    mix: Mix,
     /// There is a spare machine, and the members change.
     has_spare: bool,
+    /// When the standbys were cut off.
+    parted_us: Option<u64>,
     fail_point_random: Random,
     next_fail_point_ms: u64,
     world: World,
@@ -193,8 +141,9 @@ struct Run {
 impl Run {
     fn run_phases(&mut self) -> Result<(), Violation> {
         let (seed, lease) = (self.config.seed, self.timing.lease_ms.clone());
-        let addresses = self.world.addresses();
-        let workload = Workload::new(seed, lease, addresses, self.recorder.clone(), self.shared.clone());
+        let addresses = (self.world.addresses(), self.report.nodes);
+        let workload =
+            Workload::new((seed, &self.mix), lease, addresses, self.recorder.clone(), self.shared.clone());
         let clients = workload.hosts(|name| self.world.host_network(name));
         for (name, client) in clients {
             self.world.client(&name, client);
@@ -203,7 +152,11 @@ impl Run {
         self.wait_until("the cluster and its queues are there", PREPARE_MAX, move |_| {
             shared.prepared.load(Relaxed)
         })?;
-        let grows = seed % 4 == 2 && self.config.fail_point.is_none() && self.config.planted.is_none();
+        if let count @ 1.. = self.world.standby_ids().len() {
+            let waiting = async move |client| script::wait_for_standbys(client, count).await;
+            self.world.call("the standbys are current", &[1], waiting).map_err(stuck)?;
+        }
+        let grows = self.mix.has(Feature::Shards);
         if grows {
             let wait_ms = Random::new(seed, 69).within(0..GROW_WITHIN_MS);
             self.world.add_shards(GROWN_SHARDS, Duration::from_millis(wait_ms));
@@ -217,8 +170,39 @@ impl Run {
         }
         if grows {
             self.isolate_sleeping_leader()?;
+            self.note(Feature::Shards);
+        }
+        self.end_on_copies().map_err(stuck)
+    }
+
+    fn note(&mut self, feature: Feature) {
+        self.report.features.insert(feature.name().to_owned());
+    }
+
+    fn end_on_copies(&mut self) -> script::Outcome {
+        self.world.stop_sampling();
+        self.world.heal_network();
+        if self.mix.has(Feature::ColdCopy) {
+            let random = Random::new(self.config.seed, 33);
+            endings::go_back(&mut self.world, &self.recorder, &self.shared, random)?;
+            self.part_regions();
+            self.note(Feature::ColdCopy);
+        }
+        if let Some(parted_us) = self.parted_us {
+            endings::promote(&mut self.world, &self.recorder, parted_us)?;
+            self.note(Feature::Standby);
+        }
+        let backup = self.shared.backup.lock().take();
+        if let Some(backup) = backup {
+            endings::restore(&mut self.world, &self.recorder, backup)?;
+            self.note(Feature::Backup);
         }
         Ok(())
+    }
+
+    fn part_regions(&mut self) {
+        self.world.part_regions();
+        self.parted_us = Some(determinism::now_ns() / 1_000);
     }
 
     /// No client is left who could wake the shard.
@@ -288,27 +272,71 @@ impl Run {
         }
     }
 
+    /// How long the safety phase lasts, its faults, and from when on sends must go on in spite of them, ms.
+    fn plan(&self) -> (u64, Vec<PlannedFault>, Option<u64>) {
+        if self.config.fail_point.is_some() {
+            return (FAIL_POINT_RUN_MS, nemesis::fail_point_plan(FAIL_POINT_RUN_MS), None);
+        }
+        let seed = self.config.seed;
+        let mut during_ms = Random::new(seed, 6).within(self.timing.fault_phase_ms.clone());
+        let members = nemesis::membership_plan(seed, during_ms).filter(|_| self.has_spare);
+        let planned_changes =
+            members.iter().flatten().copied().filter(|one| matches!(one.fault, Fault::Join | Fault::Drain));
+        let (mut planned, steady_ms) = match self.mix.weather {
+            Weather::Stormy => {
+                let special = members.or_else(|| nemesis::log_rot_plan(seed));
+                (special.unwrap_or_else(|| nemesis::plan(seed, during_ms)), None)
+            }
+            Weather::Calm => {
+                (nemesis::hand_overs(seed, during_ms).into_iter().chain(planned_changes).collect(), Some(0))
+            }
+            Weather::Lasting => {
+                let (fault, steady_ms) = nemesis::lasting_fault(seed);
+                during_ms = steady_ms + STEADY_MS;
+                let lasting = PlannedFault { at_ms: 0, fault, lasts_ms: during_ms };
+                let changes = planned_changes.filter(|one| one.fault == Fault::Join);
+                ([lasting].into_iter().chain(changes).collect(), Some(steady_ms))
+            }
+        };
+        if self.mix.has(Feature::Moves) {
+            let flows = [
+                (Feature::LargeBodies, Flow::LargeBodies),
+                (Feature::AutoAckStream, Flow::AutoAck),
+                (Feature::RetryLoop, Flow::RetryLoop),
+            ];
+            let present = flows.into_iter().filter(|(feature, _)| self.mix.has(*feature));
+            let wanted: Vec<&str> = present.map(|(_, flow)| flow.queues()[0]).collect();
+            planned.extend(nemesis::moves(seed, during_ms, &wanted));
+        }
+        (during_ms, planned, steady_ms)
+    }
+
     /// The safety phase.
     fn work(&mut self) -> Result<(), Violation> {
         self.shared.begin_phase(Phase::Work);
         if let Some(betrayal) = self.config.planted {
             self.world.add_defect(betrayal);
         }
+        self.world.size_disks(self.mix.has(Feature::SmallDisks).then_some(SMALL_DISK_BYTES));
         let seed = self.config.seed;
-        let (during_ms, planned) = if self.config.fail_point.is_some() {
-            (FAIL_POINT_RUN_MS, fail_point_plan(FAIL_POINT_RUN_MS))
-        } else {
-            let during_ms = Random::new(seed, 6).within(self.timing.fault_phase_ms.clone());
-            let planned = if self.has_spare { membership_plan(seed, during_ms) } else { log_rot_plan(seed) };
-            (during_ms, planned.unwrap_or_else(|| plan(seed, during_ms)))
-        };
+        let (during_ms, planned, mut steady_ms) = self.plan();
+        // Those that see a cold copy follow until the end.
+        let parts_regions = self.mix.has(Feature::Standby) && !self.mix.has(Feature::ColdCopy);
+        let mut part_ms = parts_regions.then(|| Random::new(seed, 34).within(during_ms / 3..during_ms));
         let mut nemesis = Nemesis::new(seed, planned);
         let begin = self.world.now();
         let mut seen = self.recorder.len();
         loop {
             let now_ms = (self.world.now() - begin).as_millis() as u64;
+            if part_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
+                self.part_regions();
+            }
             if now_ms >= during_ms {
                 break;
+            }
+            if steady_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
+                let is_calm = self.mix.weather == Weather::Calm;
+                self.recorder.add(EventKind::Steady { struck: nemesis.down_nodes(), is_calm });
             }
             for begun in nemesis.step(now_ms, &mut self.world) {
                 *self.report.faults.entry(begun.kind.to_owned()).or_default() += 1;
@@ -324,6 +352,13 @@ impl Run {
             }
         }
         nemesis.heal(&mut self.world);
+        if self.parted_us.is_some() {
+            self.world.spawn(&self.world.member_ids(), endings::forget_standbys);
+        }
+        // Without a fault there is nothing to heal, so the disks must do until the end.
+        if self.mix.weather != Weather::Calm {
+            self.world.size_disks(None);
+        }
         self.recorder.add(EventKind::Healed);
         Ok(())
     }
@@ -342,6 +377,10 @@ impl Run {
         self.recorder.add(EventKind::Drained);
         Ok(())
     }
+}
+
+fn stuck(why: Box<dyn std::error::Error>) -> Violation {
+    Violation { invariant: "liveness".to_owned(), evidence: why.to_string() }
 }
 
 fn is_confirmed_send(event: &Event) -> bool {

@@ -3,18 +3,16 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use futures::FutureExt as _;
-use futures::future::LocalBoxFuture;
-use phalanx_client::{Client, Conditions, Connector, PromoteMode, Promotion, QueueSettings, TopicSettings};
+use phalanx_client::{Client, Conditions, Promotion, QueueSettings, TopicSettings};
 
 use crate::history::{EventKind, Recorder};
 use crate::nemesis::FaultTarget as _;
 use crate::net::Transport;
 use crate::random::Random;
+use crate::script::{Outcome, promote, wait_for_standbys};
 use crate::world::{Setup, World};
 use crate::{determinism, run, trace};
 
@@ -22,15 +20,9 @@ const FIRST: [u64; 3] = [1, 2, 3];
 const STANDBYS: [u64; 3] = [4, 5, 6];
 /// Where messages are sent, and where they arrive.
 const ROUTES: [(&str, &str); 2] = [("plain", "plain"), ("topic", "bound")];
-/// No step of a run takes longer.
-const STEP_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(40);
 /// Messages that are sent after the promotion have numbers from here on.
 const FIRST_NEW: u64 = 1 << 32;
-
-type Outcome<T = ()> = Result<T, Box<dyn Error>>;
-type Script<T> = Box<dyn FnOnce(Client) -> LocalBoxFuture<'static, Outcome<T>>>;
-type Slot<T> = Rc<RefCell<Option<Outcome<T>>>>;
 
 /// The time of day at which each message to the queue `plain` was confirmed, by its number.
 type Confirmed = BTreeMap<u64, u64>;
@@ -54,8 +46,11 @@ pub fn run(seed: u64, transport: Transport) -> Outcome<String> {
     let confirmed = regions.follow_under_faults()?;
     let report = regions.promote_under_faults()?;
     let (sent, absent) = (confirmed.len(), report.absent_nodes.clone());
-    let lost = regions.call(STANDBYS, Box::new(|client| verify(client, confirmed, report).boxed_local()))?;
-    regions.wait_until("the promoted replicas agree", |world| world.are_identical(&STANDBYS))?;
+    let lost = regions.world.call("the promoted region is drained", &STANDBYS, async |client| {
+        verify(client, confirmed, report).await
+    })?;
+    regions.world.run_until("the promoted replicas agree", |world| world.are_identical(&STANDBYS))?;
+    regions.world.run_until("the replaced region stops", World::have_members_stopped)?;
     for event in recorder.take().events {
         match event.kind {
             EventKind::Stopped { node, why, planted: None } if !absent.contains(&node) => {
@@ -71,41 +66,9 @@ pub fn run(seed: u64, transport: Transport) -> Outcome<String> {
 }
 
 impl Regions {
-    fn spawn<T: 'static>(&mut self, nodes: [u64; 3], script: Script<T>) -> Slot<T> {
-        let seed = self.random.next();
-        let name = format!("client-{seed}");
-        let network = self.world.host_network(&name);
-        let addresses = nodes.map(|node| self.world.addresses().swap_remove(node as usize - 1));
-        let slot = Slot::default();
-        let filled = Rc::clone(&slot);
-        self.world.client(&name, async move {
-            let connector = move |endpoint| Connector::channel(network.as_ref(), endpoint);
-            let client = Client::builder().addresses(addresses).connector(connector).seed(seed).build();
-            filled.replace(Some(script(client.expect("the addresses are well-formed")).await));
-        });
-        slot
-    }
-
-    fn wait_until(&mut self, what: &str, holds: impl Fn(&World) -> bool) -> Outcome {
-        let until = self.world.now() + STEP_MAX;
-        while !holds(&self.world) {
-            if self.world.now() > until {
-                return Err(format!("never happened: {what}\n  {}", self.world.describe()).into());
-            }
-            self.world.step()?;
-        }
-        Ok(())
-    }
-
-    fn call<T: 'static>(&mut self, nodes: [u64; 3], script: Script<T>) -> Outcome<T> {
-        let slot = self.spawn(nodes, script);
-        self.wait_until("a client ends", |_| slot.borrow().is_some())?;
-        slot.take().expect("it was waited for")
-    }
-
     fn pass(&mut self, ms: std::ops::Range<u64>) -> Outcome {
         let until = self.world.now() + Duration::from_millis(self.random.within(ms));
-        self.wait_until("time passes", |world| world.now() >= until)
+        self.world.run_until("time passes", |world| world.now() >= until)
     }
 
     fn cut(&mut self, some: &[u64], others: &[u64]) {
@@ -128,15 +91,15 @@ impl Regions {
                 self.world.kill(rotting);
                 self.world.damage_log_end(rotting, &mut self.random);
             }
-            _ => _ = self.world.move_queue(self.random.next()),
+            _ => _ = self.world.move_queue(None, self.random.next()),
         }
     }
 
     fn follow_under_faults(&mut self) -> Outcome<Confirmed> {
-        self.call(FIRST, Box::new(|client| prepare(client).boxed_local()))?;
+        self.world.call("the queues are there", &FIRST, prepare)?;
         let (confirmed, is_over) = (Rc::<RefCell<Confirmed>>::default(), Rc::new(Cell::new(false)));
         let shared = (Rc::clone(&confirmed), Rc::clone(&is_over));
-        self.spawn(FIRST, Box::new(|client| send(client, shared.0, shared.1).boxed_local()));
+        self.world.spawn(&FIRST, async |client| send(client, shared.0, shared.1).await);
         let rotting = *self.random.pick(&STANDBYS);
         if self.random.chance(30) {
             self.world.add_shards(3, Duration::from_millis(self.random.within(0..8_000)));
@@ -147,7 +110,9 @@ impl Regions {
             FIRST.into_iter().chain(STANDBYS).for_each(|node| self.world.start(node));
             self.world.heal_network();
         }
-        self.call(FIRST, Box::new(|client| wait_for_standbys(client).boxed_local()))?;
+        self.world.call("the standbys are current", &FIRST, async |client| {
+            wait_for_standbys(client, STANDBYS.len()).await
+        })?;
         // So that the groups stop at different moments.
         self.strike(rotting);
         self.strike(rotting);
@@ -162,7 +127,7 @@ impl Regions {
     fn promote_under_faults(&mut self) -> Outcome<Promotion> {
         let absent = self.random.chance(25).then(|| *self.random.pick(&STANDBYS));
         absent.into_iter().for_each(|node| self.world.kill(node));
-        self.spawn(STANDBYS, Box::new(|client| promote(client).boxed_local()));
+        self.world.spawn(&STANDBYS, promote);
         for _ in 0..self.random.within(0..4) {
             let node = *self.random.pick(&STANDBYS);
             self.pass(0..900)?;
@@ -172,13 +137,11 @@ impl Regions {
                 self.world.start(node);
             }
         }
-        let report = self.call(STANDBYS, Box::new(|client| promote(client).boxed_local()))?;
+        let report = self.world.call("the standbys are promoted", &STANDBYS, promote)?;
         for &node in &report.absent_nodes {
             self.world.restart_empty(node);
         }
-        // The first region returns, and must not matter.
-        FIRST.into_iter().for_each(|node| self.world.start(node));
-        self.world.heal_network();
+        self.world.reunite_regions();
         Ok(report)
     }
 }
@@ -200,28 +163,6 @@ async fn send(client: Client, confirmed: Rc<RefCell<Confirmed>>, is_over: Rc<Cel
         tokio::time::sleep(PAUSE).await;
     }
     Ok(())
-}
-
-async fn wait_for_standbys(client: Client) -> Outcome {
-    let began = tokio::time::Instant::now();
-    loop {
-        let waited = began.elapsed();
-        let nodes = client.admin().standbys().await?.nodes;
-        if nodes.iter().filter(|node| node.lag.is_some_and(|lag| lag < waited)).count() == STANDBYS.len() {
-            return Ok(());
-        }
-        tokio::time::sleep(5 * PAUSE).await;
-    }
-}
-
-async fn promote(client: Client) -> Outcome<Promotion> {
-    loop {
-        match client.admin().promote(PromoteMode::Forced).await {
-            Ok(report) if report.waits_for.is_none() => return Ok(report),
-            other => trace::record(&format!("promote: {:?}", other.map(|report| report.waits_for))),
-        }
-        tokio::time::sleep(5 * PAUSE).await;
-    }
 }
 
 /// Returns how many confirmed messages are missing.

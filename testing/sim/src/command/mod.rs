@@ -7,6 +7,7 @@
 mod canaries;
 mod canary_build;
 mod fail_points;
+mod pairs;
 mod platform_test;
 mod processes;
 mod run;
@@ -24,7 +25,7 @@ const USAGE: &str = "usage:
   phalanx-sim run --seed N [--transport tonic|message] [--nodes 3|5] [--trace FILE] [--json]
                   [--fail-point NAME [--how kill|power]]             one run
   phalanx-sim sweep --seeds N [--transport tonic|message] [--from S] [--jobs J] [--json]
-                    [--check-determinism N] [--planted lying-disk|jumping-clock]
+                    [--check-determinism N] [--pairs] [--planted lying-disk|jumping-clock]
                                                                      many runs, each in a process of its own
   phalanx-sim failpoints [--transport tonic|message] [--from S] [--jobs J] [--json]
                                                                      a process ends at every boundary of a persist

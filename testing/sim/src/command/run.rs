@@ -109,6 +109,7 @@ pub(super) fn format_report(report: &Report, order: &RunConfig) -> String {
             report.trace,
             report.trace_events
         ),
+        format!("  mix: {}", report.features.iter().cloned().collect::<Vec<_>>().join(", ")),
         format!("  faults: {}", faults.join(", ")),
         format!(
             "  {} sends confirmed ({} while a fault was in force), {} deliveries, {} settles answered, {} outcomes unknown; at rest {} ms after healing",

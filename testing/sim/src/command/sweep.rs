@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use serde::Serialize;
 
+use super::pairs::Pairs;
 use super::processes::run_all;
 use super::run::{format_report, replay};
 use super::{EXIT_UNKNOWN, Options, print};
@@ -34,6 +35,7 @@ struct Summary {
     broken: Vec<u64>,
     simulated_hours: f64,
     wall_s: f64,
+    pairs: Pairs,
     faults: BTreeMap<String, u64>,
     network: BTreeMap<String, u64>,
     value_log: BTreeMap<String, u64>,
@@ -61,6 +63,7 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
     let transport = options.transport()?;
     let planted = options.planted()?;
     let json = options.flag("--json");
+    let shows_pairs = options.flag("--pairs");
     options.end()?;
     let known = regression_seeds(transport)?;
     let mut list = known.clone();
@@ -83,6 +86,8 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
     summary.wall_s = begin.elapsed().as_secs_f64();
     if json {
         print(&serde_json::to_string(&summary).map_err(|error| error.to_string())?);
+    } else if shows_pairs {
+        print(&format!("{}\n\n{}", summary.pairs.table(), table(&summary)));
     } else {
         print(&table(&summary));
     }
@@ -134,6 +139,7 @@ fn summarize(reports: &[Report]) -> Summary {
                 summary.violations.push(report.clone());
             }
         }
+        summary.pairs.add(report);
         for (kind, count) in &report.faults {
             *summary.faults.entry(kind.clone()).or_default() += count;
         }
@@ -191,6 +197,7 @@ fn table(summary: &Summary) -> String {
     row("settles answered", summary.settles_answered.to_string());
     row("operations of unknown outcome", summary.unknown_operations.to_string());
     row("slowest rest after healing", format!("{} ms", summary.slowest_rest_ms));
+    row("pairs of features never met", summary.pairs.never_met());
     row("sound", summary.sound.to_string());
     row("unknown (nothing shown)", format!("{} {:?}", summary.unknown.len(), summary.unknown));
     row("violations", format!("{} {:?}", summary.broken.len(), summary.broken));

@@ -169,6 +169,10 @@ impl Index {
             | EventKind::SingleClient { .. }
             | EventKind::Exclusive(_)
             | EventKind::Hold(_)
+            | EventKind::Ledger { .. }
+            | EventKind::Copy(_)
+            | EventKind::Steady { .. }
+            | EventKind::FailedProbe { .. }
             | EventKind::InPart { .. }
             | EventKind::Fault { .. }
             | EventKind::Clock { .. }

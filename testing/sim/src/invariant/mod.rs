@@ -6,6 +6,7 @@
 
 mod applied;
 mod at_most_once;
+mod copies;
 mod dead_letters;
 mod dedup;
 mod delivery_options;
@@ -23,6 +24,7 @@ mod incarnations;
 mod index;
 mod leaders;
 mod lease_exclusivity;
+mod ledger;
 mod machine_time;
 mod moves;
 mod nothing_lost;
@@ -33,6 +35,7 @@ mod parts;
 mod reads;
 mod remembered_answers;
 mod schedules;
+mod sends_go_on;
 pub mod time_of_day;
 mod time_within_term;
 mod unplanned_stops;
@@ -75,6 +78,9 @@ pub const RULES: &[(&str, Rule)] = &[
     ("queues-end-with-their-consumer", exclusive::check),
     ("one-holder", holds::check),
     ("groups-keep-their-part", parts::check),
+    ("all-arrive", ledger::check),
+    ("copies-are-whole", copies::check),
+    ("sends-go-on", sends_go_on::check),
     ("equal-digests", digests::check),
     ("one-leader-per-term", leaders::check),
     ("applied-never-back", applied::check),

@@ -13,6 +13,8 @@ pub enum PartitionShape {
     OneWay,
     /// Two halves that share one node.
     Bridge,
+    /// Two nodes that reach all others, but not each other.
+    Link,
     /// Clients and one node do not reach each other.
     Clients,
 }
@@ -64,6 +66,8 @@ pub enum Fault {
     Drain,
     /// A queue or topic moves to another shard. The number decides which one, and where to.
     Move(u64),
+    /// The same for the queue of this name.
+    MoveOf(&'static str, u64),
 }
 
 impl Fault {
@@ -74,6 +78,7 @@ impl Fault {
             Self::Partition(PartitionShape::Leader) => "partition: leader alone",
             Self::Partition(PartitionShape::OneWay) => "partition: one way",
             Self::Partition(PartitionShape::Bridge) => "partition: bridge",
+            Self::Partition(PartitionShape::Link) => "partition: one link",
             Self::Partition(PartitionShape::Clients) => "partition: clients",
             Self::Reset => "connections reset",
             Self::Delay(_) => "messages delayed",
@@ -93,7 +98,7 @@ impl Fault {
             Self::Replace => "disk replaced",
             Self::Join => "node joins",
             Self::Drain => "node drained",
-            Self::Move(_) => "queue moved",
+            Self::Move(_) | Self::MoveOf(..) => "queue moved",
         }
     }
 }
@@ -139,6 +144,6 @@ pub trait FaultTarget {
     fn replace_disk(&mut self, node: u64);
     /// Asks the cluster to move everything off `node`, until it agrees.
     fn drain(&mut self, node: u64);
-    /// Asks the cluster, once, to move some queue or topic to some shard. Returns which ones.
-    fn move_queue(&mut self, choice: u64) -> String;
+    /// Asks the cluster, once, to move the named or some queue or topic to another shard. Returns which ones.
+    fn move_queue(&mut self, name: Option<&str>, choice: u64) -> String;
 }

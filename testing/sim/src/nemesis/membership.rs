@@ -4,7 +4,6 @@
 //! The last node of such a world did not found the cluster, and is down until it joins. No other disk is
 //! damaged, so each group has all its replicas but the one on the emptied disk.
 
-use super::plan::with_moves;
 use super::{Fault, FaultTarget, Nemesis, PartitionShape, PlannedFault, VictimCount};
 use crate::random::Random;
 
@@ -37,8 +36,7 @@ pub fn membership_plan(seed: u64, during_ms: u64) -> Option<Vec<PlannedFault>> {
         let at_ms = at_ms + random.within(100..gap_ms / 2);
         planned.push(PlannedFault { at_ms, fault, lasts_ms: random.within(300..gap_ms) });
     }
-    planned.sort_by_key(|planned| planned.at_ms);
-    Some(with_moves(seed, during_ms, planned))
+    Some(planned)
 }
 
 impl Nemesis {

@@ -10,7 +10,7 @@ mod plan;
 pub use fault::{Fault, FaultTarget, PartitionShape, VictimCount};
 pub use log_rot::log_rot_plan;
 pub use membership::membership_plan;
-pub use plan::{PlannedFault, fail_point_plan, plan};
+pub use plan::{PlannedFault, fail_point_plan, hand_overs, lasting_fault, moves, plan};
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,8 @@ pub struct StartedFault {
 
 impl Nemesis {
     /// Carries out `plan`. The seed decides which nodes are struck.
-    pub fn new(seed: u64, plan: Vec<PlannedFault>) -> Self {
+    pub fn new(seed: u64, mut plan: Vec<PlannedFault>) -> Self {
+        plan.sort_by_key(|planned| planned.at_ms);
         let random = Random::new(seed, 4);
         Self {
             random,
@@ -77,6 +78,11 @@ impl Nemesis {
     /// Whether a fault is in force.
     pub fn is_active(&self) -> bool {
         !self.active.is_empty()
+    }
+
+    /// The nodes that a fault keeps down.
+    pub fn down_nodes(&self) -> Vec<u64> {
+        self.down.values().flatten().copied().collect()
     }
 
     /// Ends all faults, and starts all nodes.
@@ -168,7 +174,8 @@ impl Nemesis {
                 format!("to node {node}")
             }
             Fault::Replace | Fault::Join | Fault::Drain => self.change_members(fault, world),
-            Fault::Move(choice) => world.move_queue(choice),
+            Fault::Move(choice) => world.move_queue(None, choice),
+            Fault::MoveOf(name, choice) => world.move_queue(Some(name), choice),
             Fault::MinorityCutOff => self.cut_off_minority(world),
             Fault::LogRot => self.rot(at, world),
         }
@@ -190,6 +197,7 @@ impl Nemesis {
                 ([&[first], &others[..minority - 1]].concat(), others[minority - 1..].to_vec())
             }
             PartitionShape::Bridge => (others[..minority].to_vec(), others[minority..].to_vec()),
+            PartitionShape::Link => (vec![first], others[..1].to_vec()),
             PartitionShape::Leader | PartitionShape::OneWay => (vec![first], others),
             PartitionShape::Clients => {
                 world.cut_clients(first);
@@ -232,8 +240,8 @@ impl Nemesis {
             }
             Fault::FullDisk => (1..=world.nodes()).for_each(|node| world.limit_disk(node, None)),
             // These are over at once, or go on by themselves.
-            Fault::Reset | Fault::Transfer | Fault::Replace | Fault::Join | Fault::Drain | Fault::Move(_) => {
-            }
+            Fault::Reset | Fault::Transfer | Fault::Replace | Fault::Join | Fault::Drain => {}
+            Fault::Move(_) | Fault::MoveOf(..) => {}
         }
     }
 }

@@ -18,8 +18,10 @@ const CLOCK_OFF_MAX_MS: u64 = 600_000;
 /// A message is delayed by at most this, ms.
 pub const DELAY_MAX_MS: u64 = 200;
 
-/// Percentage of runs in which queues move to other shards.
-const MOVES_PERCENT: u64 = 40;
+/// Percentage of runs with moves in which a queue that is worth it moves in any case.
+const WANTED_MOVE_PERCENT: u64 = 75;
+/// The time for which the sends after a hand-over count as being made during it, ms.
+const HAND_OVER_MS: u64 = 400;
 
 /// Draws the faults of a run of `during_ms`. A seed has a few kinds of faults, each more than once, so that
 /// they overlap.
@@ -38,20 +40,43 @@ pub fn plan(seed: u64, during_ms: u64) -> Vec<PlannedFault> {
         at_ms +=
             if random.chance(30) { random.within(50..1_000) } else { lasts_ms + random.within(300..2_500) };
     }
-    with_moves(seed, during_ms, planned)
+    planned
 }
 
-/// Adds moves of queues to the plans of some seeds.
-pub(super) fn with_moves(seed: u64, during_ms: u64, mut planned: Vec<PlannedFault>) -> Vec<PlannedFault> {
+/// Moves of queues. Those that are `wanted` are the ones for which a move is hardest.
+pub fn moves(seed: u64, during_ms: u64, wanted: &[&'static str]) -> Vec<PlannedFault> {
     let mut random = Random::new(seed, 16);
-    if random.chance(MOVES_PERCENT) {
-        for _ in 0..random.within(1..5) {
-            let (at_ms, fault) = (random.within(0..during_ms), Fault::Move(random.next()));
-            planned.push(PlannedFault { at_ms, fault, lasts_ms: 1 });
-        }
-        planned.sort_by_key(|planned| planned.at_ms);
+    let mut faults: Vec<Fault> = (0..random.within(1..5)).map(|_| Fault::Move(random.next())).collect();
+    for name in wanted {
+        faults.extend(random.chance(WANTED_MOVE_PERCENT).then(|| Fault::MoveOf(name, random.next())));
     }
-    planned
+    faults
+        .into_iter()
+        .map(|fault| PlannedFault { at_ms: random.within(0..during_ms), fault, lasts_ms: 1 })
+        .collect()
+}
+
+/// A plan without any fault, in which leaderships are handed over.
+pub fn hand_overs(seed: u64, during_ms: u64) -> Vec<PlannedFault> {
+    let mut random = Random::new(seed, 17);
+    let times: Vec<u64> =
+        (0..random.within(1..5)).map(|_| random.within(0..during_ms - HAND_OVER_MS)).collect();
+    times
+        .into_iter()
+        .map(|at_ms| PlannedFault { at_ms, fault: Fault::Transfer, lasts_ms: HAND_OVER_MS })
+        .collect()
+}
+
+/// One fault from the beginning that leaves every group its quorum, and the time that the cluster has to work
+/// around it, ms.
+pub fn lasting_fault(seed: u64) -> (Fault, u64) {
+    let link = (Fault::Partition(PartitionShape::Link), 9_000);
+    *Random::new(seed, 18).pick(&[
+        link,
+        link,
+        (Fault::Kill(VictimCount::One), 3_000),
+        (Fault::PowerCut(VictimCount::One), 4_000),
+    ])
 }
 
 /// A plan in which every boundary of a persist comes up: leaders write entries that are never committed,
@@ -110,6 +135,6 @@ mod tests {
             assert!(!planned.is_empty(), "seed {seed} has no fault");
             kinds.extend(planned.iter().map(|planned| planned.fault.kind()));
         }
-        assert_eq!(kinds.len(), 19, "{kinds:?}");
+        assert_eq!(kinds.len(), 18, "{kinds:?}");
     }
 }

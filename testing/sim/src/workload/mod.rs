@@ -4,6 +4,7 @@
 //! goes into the history.
 
 mod backlog;
+mod backups;
 mod consumer;
 mod dead_letters;
 mod delivery_options;
@@ -11,6 +12,7 @@ mod exclusive;
 mod fan_out;
 mod holds;
 mod incarnations;
+mod ledger;
 mod nodes;
 mod outcome;
 mod parts;
@@ -20,6 +22,7 @@ mod receiver;
 mod shared_state;
 mod single_attempt;
 mod single_client;
+mod traffic;
 mod unary;
 
 use std::ops::Range;
@@ -28,14 +31,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
-use phalanx_client::{Client, Connector, Error, Message, QueueSettings};
+use phalanx_client::{Client, ClientBuilder, Connector, Error, Message, QueueSettings};
 
+pub use backups::Backup;
+pub use ledger::{LARGE_BODIES_BYTES, Ledger};
 pub use shared_state::{Phase, SharedState};
 
 use crate::history::{
-    AT_MOST_ONCE_QUEUE, DROP_OLDEST_QUEUE, FAIR_QUEUE, GROUP_STATES_QUEUE, ONE_ACTIVE_QUEUE, Recorder,
+    AT_MOST_ONCE_QUEUE, DROP_OLDEST_QUEUE, FAIR_QUEUE, Flow, GROUP_STATES_QUEUE, ONE_ACTIVE_QUEUE, Recorder,
     SCHEDULED_QUEUE, SentMessage,
 };
+use crate::mix::{Feature, Mix, Weather};
 use crate::net::HostNetwork;
 use crate::random::Random;
 
@@ -63,21 +69,12 @@ const TOPIC: u64 = 10;
 const DEAD_LETTER_QUEUES: u64 = 11;
 /// Number of the queue whose messages have delivery options.
 const DELIVERY_OPTIONS_QUEUE: u64 = 12;
-/// Percentage of runs that have a queue with a single active consumer.
-const ONE_ACTIVE_PERCENT: u64 = 30;
-/// Percentage of runs that have each of the queues with a single client. All of them would be most of the
-/// work of a run.
-const SINGLE_CLIENT_PERCENT: u64 = 40;
 /// Number of the exclusive queue that ends with its consumer.
 const EXCLUSIVE_QUEUE: u64 = 17;
 /// Number of the queue or topic whose groups are held.
 const HOLDS_QUEUE: u64 = 30;
-/// Percentage of runs that have it.
-const HOLDS_PERCENT: u64 = 50;
 /// Number of the partitioned queue.
 const PARTS_QUEUE: u64 = 73;
-/// Percentage of runs that have it.
-const PARTS_PERCENT: u64 = 25;
 /// Deadline of a call, retries included.
 const CALL_DEADLINE: Duration = Duration::from_secs(4);
 /// A client leaves a node that has owed it an answer for this long.
@@ -118,6 +115,11 @@ enum Role {
     Holder,
     PartSender,
     PartConsumer,
+    Ledger(Flow),
+    /// Of so many nodes.
+    Probe(u64),
+    Busy,
+    Backup,
 }
 
 impl Role {
@@ -174,9 +176,42 @@ impl Actor {
 }
 
 /// The number that a body carries, or `u64::MAX` if no client wrote that body.
-fn number_of(body: &[u8]) -> u64 {
+pub fn number_of(body: &[u8]) -> u64 {
     let number = body.first_chunk().map_or(u64::MAX, |bytes| u64::from_be_bytes(*bytes));
     if body[8.min(body.len())..].iter().all(|byte| *byte == number as u8) { number } else { u64::MAX }
+}
+
+/// The number of a feature's queue, and its clients. They alternate between the hosts.
+fn clients_of(feature: Feature) -> (u64, &'static [Role]) {
+    match feature {
+        Feature::Incarnations => (RECREATED_QUEUE, &[Role::Incarnations]),
+        Feature::FanOut => (TOPIC, &[Role::FanOut]),
+        Feature::DeadLetters => (DEAD_LETTER_QUEUES, &[Role::DeadLetters]),
+        Feature::DeliveryOptions => (DELIVERY_OPTIONS_QUEUE, &[Role::DeliveryOptions]),
+        Feature::OneActive => (ONE_ACTIVE_QUEUE, &[Role::Producer, Role::Consumer, Role::Consumer]),
+        Feature::DropOldest => (DROP_OLDEST_QUEUE, &[Role::SingleClient]),
+        Feature::AtMostOnce => (AT_MOST_ONCE_QUEUE, &[Role::SingleClient]),
+        Feature::GroupStates => (GROUP_STATES_QUEUE, &[Role::SingleClient]),
+        Feature::Schedule => (SCHEDULED_QUEUE, &[Role::SingleClient]),
+        Feature::Fair => (FAIR_QUEUE, &[Role::SingleClient]),
+        Feature::Exclusive => (EXCLUSIVE_QUEUE, &[Role::Exclusive]),
+        Feature::Holds => (HOLDS_QUEUE, &[Role::GroupSender, Role::Holder, Role::Holder]),
+        Feature::Parts => (PARTS_QUEUE, &[Role::PartSender, Role::PartConsumer, Role::PartConsumer]),
+        Feature::RetryLoop => (0, &[Role::Ledger(Flow::RetryLoop)]),
+        Feature::Forwarding => (0, &[Role::Ledger(Flow::Forwarding)]),
+        Feature::Selectors => (0, &[Role::Ledger(Flow::Selectors)]),
+        Feature::Transactions => (0, &[Role::Ledger(Flow::Transactions)]),
+        Feature::AutoAckStream => (0, &[Role::Ledger(Flow::AutoAck)]),
+        Feature::LargeBodies => (0, &[Role::Ledger(Flow::LargeBodies)]),
+        Feature::Backup => (0, &[Role::Backup]),
+        Feature::Balancer => (0, &[Role::Busy]),
+        // It gets the clients of the plain queues.
+        Feature::Strict => (0, &[]),
+        Feature::Moves | Feature::Shards | Feature::Members | Feature::Standby | Feature::ColdCopy => {
+            (0, &[])
+        }
+        Feature::LargeSegments | Feature::SmallDisks => (0, &[]),
+    }
 }
 
 /// The clients of a run.
@@ -190,11 +225,12 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Draws the clients of a seed. `lease` is the range of the queues' leases, ms.
+    /// Draws the clients of a seed. `lease` is the range of the queues' leases, ms. The first `founders` of
+    /// the addresses serve from the beginning.
     pub fn new(
-        seed: u64,
+        (seed, mix): (u64, &Mix),
         lease: Range<u64>,
-        addresses: Vec<String>,
+        (addresses, founders): (Vec<String>, u64),
         recorder: Recorder,
         shared: SharedState,
     ) -> Self {
@@ -206,9 +242,7 @@ impl Workload {
             lease: Duration::from_millis(random.within(lease.clone())),
         };
         let mut queues = vec![shape(1, &mut random), shape(2, &mut random)];
-        if random.chance(25) {
-            queues.push(shape(3, &mut random));
-        }
+        queues.extend(mix.has(Feature::Strict).then(|| shape(3, &mut random)));
         let mut hosts = vec![Vec::new(), Vec::new()];
         for queue in &queues {
             let mut roles = vec![Role::Producer, Role::Consumer, Role::Reader];
@@ -221,43 +255,19 @@ impl Workload {
                 hosts[random.within(0..2) as usize].push((queue.clone(), role));
             }
         }
-        // Each of these has random numbers of its own, so the others draw the same with and without it.
-        let mut random = Random::new(seed, 10);
-        hosts[random.within(0..2) as usize].push((shape(RECREATED_QUEUE, &mut random), Role::Incarnations));
-        let mut random = Random::new(seed, 11);
-        hosts[random.within(0..2) as usize].push((shape(TOPIC, &mut random), Role::FanOut));
-        let mut random = Random::new(seed, 12);
-        hosts[random.within(0..2) as usize].push((shape(DEAD_LETTER_QUEUES, &mut random), Role::DeadLetters));
-        let mut random = Random::new(seed, 13);
-        hosts[random.within(0..2) as usize]
-            .push((shape(DELIVERY_OPTIONS_QUEUE, &mut random), Role::DeliveryOptions));
-        let mut random = Random::new(seed, 14);
-        if random.chance(ONE_ACTIVE_PERCENT) {
-            let queue = shape(ONE_ACTIVE_QUEUE, &mut random);
-            for role in [Role::Producer, Role::Consumer, Role::Consumer] {
-                hosts[random.within(0..2) as usize].push((queue.clone(), role));
+        for feature in Feature::ALL.iter().filter(|feature| mix.has(**feature)) {
+            // Each has random numbers of its own, so the others draw the same with and without it.
+            let mut random = Random::new(seed, 200 + *feature as u64);
+            let (number, roles) = clients_of(*feature);
+            let queue = shape(number, &mut random);
+            let first_host = random.within(0..2) as usize;
+            for (at, role) in roles.iter().enumerate() {
+                hosts[(first_host + at) % 2].push((queue.clone(), *role));
             }
-            queues.push(queue);
+            queues.extend((number == ONE_ACTIVE_QUEUE).then_some(queue));
         }
-        for number in [DROP_OLDEST_QUEUE, AT_MOST_ONCE_QUEUE, GROUP_STATES_QUEUE, SCHEDULED_QUEUE, FAIR_QUEUE]
-        {
-            if random.chance(SINGLE_CLIENT_PERCENT) {
-                hosts[random.within(0..2) as usize].push((shape(number, &mut random), Role::SingleClient));
-            }
-        }
-        let mut random = Random::new(seed, 15);
-        hosts[random.within(0..2) as usize].push((shape(EXCLUSIVE_QUEUE, &mut random), Role::Exclusive));
-        let mut random = Random::new(seed, 30);
-        if random.chance(HOLDS_PERCENT) {
-            let queue = shape(HOLDS_QUEUE, &mut random);
-            hosts[0].extend([(queue.clone(), Role::GroupSender), (queue.clone(), Role::Holder)]);
-            hosts[1].push((queue, Role::Holder));
-        }
-        let mut random = Random::new(seed, 73);
-        if random.chance(PARTS_PERCENT) {
-            let queue = shape(PARTS_QUEUE, &mut random);
-            hosts[0].push((queue.clone(), Role::PartSender));
-            hosts.iter_mut().for_each(|roles| roles.push((queue.clone(), Role::PartConsumer)));
+        if mix.weather != Weather::Stormy {
+            hosts[0].push((shape(0, &mut random), Role::Probe(founders)));
         }
         Self { seed, queues, hosts, recorder, shared, addresses }
     }
@@ -282,7 +292,8 @@ impl Workload {
                 .collect();
             let (recorder, shared, addresses) =
                 (self.recorder.clone(), self.shared.clone(), self.addresses.clone());
-            let queues = self.queues.clone();
+            let (queues, all_roles) = (self.queues.clone(), self.hosts.concat());
+            let mut random = Random::new(self.seed, 19);
             let name = format!("clients-{host}");
             let network = host_network(&name);
             let has_backlog = self.seed.is_multiple_of(3);
@@ -293,7 +304,22 @@ impl Workload {
                     tokio::spawn(backlog::grow(client, shared.clone()));
                 }
                 if prepares {
-                    prepare(client(&addresses, &network, u64::MAX - 1), &queues, &shared).await;
+                    let client = client(&addresses, &network, u64::MAX - 1);
+                    for (queue, role) in all_roles {
+                        match role {
+                            Role::Ledger(flow) => {
+                                let (client, recorder, shared) =
+                                    (client.clone(), recorder.clone(), shared.clone());
+                                Ledger { flow, client, recorder, shared }
+                                    .prepare(queue.lease, &mut random)
+                                    .await;
+                            }
+                            Role::Probe(_) => traffic::prepare(&client, &traffic::PROBED_QUEUES).await,
+                            Role::Busy => traffic::prepare(&client, &traffic::BUSY_QUEUES).await,
+                            _ => {}
+                        }
+                    }
+                    prepare(client, &queues, &shared).await;
                 }
                 while shared.phase() == Phase::Prepare {
                     tokio::time::sleep(Duration::from_millis(20)).await;
@@ -319,15 +345,18 @@ impl Workload {
 }
 
 fn client(addresses: &[String], network: &Arc<dyn HostNetwork>, seed: u64) -> Client {
+    client_builder(addresses, network, seed).build().expect("the addresses are well-formed")
+}
+
+fn client_builder(addresses: &[String], network: &Arc<dyn HostNetwork>, seed: u64) -> ClientBuilder {
     let network = Arc::clone(network);
-    let builder = Client::builder()
+    Client::builder()
         .addresses(addresses.to_vec())
         .connector(move |endpoint| Connector::channel(network.as_ref(), endpoint))
         .request_deadline(CALL_DEADLINE)
         .stall_timeout(STALL)
         .keepalive(KEEPALIVE, KEEPALIVE)
-        .seed(seed);
-    builder.build().expect("the addresses are well-formed")
+        .seed(seed)
 }
 
 async fn act(role: Role, actor: Actor) {
@@ -347,6 +376,10 @@ async fn act(role: Role, actor: Actor) {
         Role::Holder => holds::hold(actor).await,
         Role::PartSender => parts::send(actor).await,
         Role::PartConsumer => parts::consume(actor).await,
+        Role::Ledger(flow) => ledger::run(actor, flow).await,
+        Role::Probe(nodes) => traffic::probe(actor, nodes).await,
+        Role::Busy => traffic::keep_busy(actor).await,
+        Role::Backup => backups::run(actor).await,
     }
 }
 

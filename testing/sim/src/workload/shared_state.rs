@@ -3,6 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
+use parking_lot::Mutex;
+
+use super::Backup;
+
 /// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
@@ -24,6 +28,8 @@ pub struct SharedState {
     pub prepared: Arc<AtomicBool>,
     /// Clients that still send, or wait for an outcome.
     pub sending: Arc<AtomicUsize>,
+    /// The last backup that was made.
+    pub backup: Arc<Mutex<Option<Backup>>>,
     messages: Arc<AtomicU64>,
     identities: Arc<AtomicU64>,
 }

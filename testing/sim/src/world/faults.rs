@@ -9,7 +9,7 @@ use phalanx_storage::wal::find_batches;
 use phalanx_state_machine::command::{NodeState as Life, QueueKind};
 use phalanx_state_machine::limits::OUTBOX_PREFIX;
 
-use super::host::{AdminCommand, VALUES};
+use super::host::{AdminCommand, VALUES, WAL};
 use super::{ProcessEnd, World};
 use crate::history::EventKind;
 use crate::nemesis::FaultTarget;
@@ -18,8 +18,6 @@ use crate::random::Random;
 
 /// A machine that writes nothing loses its power after this time.
 const POWER_CUT_DELAY_MAX: Duration = Duration::from_millis(100);
-/// Where a node keeps its log.
-const WAL: &str = "/data/wal";
 /// Rot strikes one of this many batches before the newest one.
 const ROT_BATCHES: usize = 12;
 /// Length of the header of a batch in the log, bytes.
@@ -87,7 +85,7 @@ impl World {
 
 impl FaultTarget for World {
     fn nodes(&self) -> u64 {
-        self.nodes.len() as u64
+        self.member_count as u64
     }
 
     fn leader(&self) -> Option<u64> {
@@ -98,7 +96,7 @@ impl FaultTarget for World {
                 node.replicas().iter().any(|shard| (shard.id() == 0) == catalog && shard.is_leader())
             })
         };
-        let mut nodes = (0..self.nodes.len()).filter(|at| leads(*at, false));
+        let mut nodes = (0..self.member_count).filter(|at| leads(*at, false));
         nodes.next().map(|at| at as u64 + 1)
     }
 
@@ -130,17 +128,18 @@ impl FaultTarget for World {
     fn heal_network(&mut self) {
         self.cuts.clear();
         self.network.delay(&self.sim, LATENCY_MAX);
-        for node in 1..=self.nodes() {
+        for node in 1..=self.nodes.len() as u64 {
             if self.is_up[node as usize - 1] {
                 self.mend_links(node);
             }
         }
         // Machines that are down stay cut off.
-        for node in 1..=self.nodes() {
+        for node in 1..=self.nodes.len() as u64 {
             if !self.is_up[node as usize - 1] {
                 self.cut_off(node);
             }
         }
+        self.cut_regions();
     }
 
     fn kill(&mut self, node: u64) {
@@ -186,6 +185,8 @@ impl FaultTarget for World {
 
     fn limit_disk(&mut self, node: u64, bytes: Option<u64>) {
         self.nodes[node as usize - 1].disk.set_free_bytes(bytes);
+        self.limited_disks.retain(|limited| *limited != node);
+        self.limited_disks.extend(bytes.map(|_| node));
     }
 
     fn flip_bits(&mut self, node: u64, random: &mut Random) -> String {
@@ -246,7 +247,7 @@ impl FaultTarget for World {
     }
 
     fn transfer(&mut self, node: u64) {
-        for machine in &self.nodes {
+        for machine in self.members() {
             let Some(state) = machine.node() else { continue };
             for shard in state.replicas().iter().filter(|shard| shard.is_leader()) {
                 machine.send_command(AdminCommand::Transfer(shard.id(), node));
@@ -264,8 +265,9 @@ impl FaultTarget for World {
         self.wanted_states.insert(node, Life::Draining);
     }
 
-    fn move_queue(&mut self, choice: u64) -> String {
-        let Some((machine, node)) = self.nodes.iter().find_map(|machine| Some((machine, machine.node()?)))
+    fn move_queue(&mut self, name: Option<&str>, choice: u64) -> String {
+        let Some((machine, node)) =
+            self.members().iter().find_map(|machine| Some((machine, machine.node()?)))
         else {
             return "nobody is there".to_owned();
         };
@@ -275,14 +277,17 @@ impl FaultTarget for World {
             let movable = all.filter(|entry| {
                 matches!(entry.kind(), QueueKind::Queue | QueueKind::Topic)
                     && !entry.name.starts_with(OUTBOX_PREFIX)
+                    && name.is_none_or(|name| entry.name == name)
             });
             let shards = catalog.map_or(0, |catalog| catalog.groups().count().saturating_sub(1));
-            (movable.map(|entry| entry.uid).collect::<Vec<_>>(), shards as u64)
+            (movable.map(|entry| (entry.uid, entry.group)).collect::<Vec<_>>(), shards as u64)
         });
         if queues.is_empty() || shards == 0 {
             return "there is no queue".to_owned();
         }
-        let (uid, shard) = (queues[(choice >> 8) as usize % queues.len()], 1 + choice % shards);
+        let (uid, from) = queues[(choice >> 8) as usize % queues.len()];
+        // The present shard cancels a move, which is not what a named queue is named for.
+        let shard = 1 + if name.is_some() { from + choice % (shards - 1).max(1) } else { choice } % shards;
         machine.send_command(AdminCommand::Move(uid, shard));
         format!("queue {uid} to shard {shard}")
     }

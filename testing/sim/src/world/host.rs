@@ -34,7 +34,9 @@ const SYNC_TIME: Duration = Duration::from_micros(500);
 /// Simulated time that a blocking job takes.
 const JOB_TIME: Duration = Duration::from_millis(1);
 
-/// Where a node keeps its value log.
+/// Where a node keeps its data, its log, and its value log.
+pub(super) const DATA: &str = "/data";
+pub(super) const WAL: &str = "/data/wal";
 pub(super) const VALUES: &str = "/data/checkpoint/values";
 
 /// How the nodes of a cluster are set up.
@@ -44,8 +46,10 @@ pub struct Setup {
     pub nodes: u64,
     /// There is one more node, which may join later.
     pub has_spare: bool,
-    /// Further nodes, which follow the cluster as a standby region. Not together with a spare one.
+    /// Further nodes, which follow the cluster as a standby region.
     pub standbys: u64,
+    /// If not 0, a last machine is a cluster of its own with so many shards. It is down at first.
+    pub empty_cluster_shards: u64,
     /// Replicas of each shard.
     pub replicas: u64,
     /// Groups that hold queues: few, so that a run stays short.
@@ -56,10 +60,19 @@ pub struct Setup {
     pub budget_bytes: u64,
     /// Largest request, bytes.
     pub request_bytes: u64,
+    /// Messages are refused when less of a disk is free, bytes; 0: as by default.
+    pub disk_free_bytes: u64,
     /// Intervals and limits of the groups.
     pub raft: RaftOptions,
     /// Sizes of the value log.
     pub value_log: ValueLogLimits,
+}
+
+impl Setup {
+    /// The founders and the spare node. Their ids come first.
+    pub fn members(&self) -> u64 {
+        self.nodes + u64::from(self.has_spare)
+    }
 }
 
 /// What the process on a machine shares with the world outside.
@@ -119,18 +132,24 @@ impl SimMachine {
         let peers = (1..=setup.nodes).map(peer).collect();
         let mut config = NodeConfig { insecure: true, peers, ..NodeConfig::default() };
         config.node.id = id;
-        config.node.data_dir = PathBuf::from("/data");
+        config.node.data_dir = PathBuf::from(DATA);
         config.client.listen = "0.0.0.0:7420".to_owned();
         config.peer.listen = "0.0.0.0:7520".to_owned();
         config.admin.listen = "0.0.0.0:7620".to_owned();
         config.cluster.shards = setup.shards;
         config.cluster.replicas = setup.replicas;
+        let standbys = setup.members() + 1..=setup.members() + setup.standbys;
         if setup.has_spare {
             // Two founders share a machine, so the spare one is given replicas and a vote by itself.
             config.node.machine = name(id.max(2));
         }
-        if id > setup.nodes && setup.standbys > 0 {
-            config.peers = (setup.nodes + 1..=setup.nodes + setup.standbys).map(peer).collect();
+        if id > *standbys.end() {
+            config.peers = vec![peer(id)];
+            config.cluster.replicas = 1;
+            config.cluster.shards = setup.empty_cluster_shards;
+        } else if standbys.contains(&id) {
+            config.peers = standbys.map(peer).collect();
+            config.cluster.replicas = setup.replicas.min(setup.standbys);
             // They find the others in the catalog.
             config.cluster.standby_of = [peer(1).peer, peer(2).peer].join(",");
         } else if id > setup.nodes {
@@ -143,6 +162,7 @@ impl SimMachine {
         config.wal.segment_bytes = setup.segment_bytes;
         config.wal.budget_bytes = setup.budget_bytes;
         config.limits.request_bytes = setup.request_bytes;
+        config.limits.disk_free_bytes = setup.disk_free_bytes;
         let disk = SimDisk::new(seed.wrapping_mul(31).wrapping_add(id));
         Self {
             id,

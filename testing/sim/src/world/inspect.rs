@@ -9,11 +9,26 @@ use super::{SimMachine, World};
 use crate::determinism;
 use crate::history::{EventKind, Replica};
 use crate::invariant::time_of_day::TOLERANCE_MS;
+use crate::mix::Feature;
+
+/// The actions of an operator, or of the balancer, that a catalog shows.
+fn actions_in(machine: &Machine) -> Vec<Feature> {
+    let Some(catalog) = machine.catalog_state() else { return Vec::new() };
+    let moves = catalog.migrating().filter_map(|entry| entry.migration);
+    let moves = moves.map(|moving| if moving.is_automatic { Feature::Balancer } else { Feature::Moves });
+    let has_joined = catalog.nodes().any(|row| row.slots_above > 0);
+    moves.chain(has_joined.then_some(Feature::Members)).collect()
+}
 
 impl World {
+    /// The actions that the samples have shown.
+    pub fn seen_actions(&self) -> impl Iterator<Item = Feature> {
+        self.seen.iter().copied()
+    }
+
     /// Records each replica whose state has changed.
     pub(super) fn sample_replicas(&mut self) {
-        for (at, machine) in self.nodes.iter().enumerate() {
+        for (at, machine) in self.nodes[..self.member_count].iter().enumerate() {
             let id = at as u64 + 1;
             let Some(node) = machine.node().filter(|_| self.is_up[at]) else { continue };
             let start = machine.process.lock().starts;
@@ -45,6 +60,7 @@ impl World {
                     self.recorder.add(EventKind::Replica(replica));
                     if status.is_leader {
                         shard.group.read(|machine| self.record_failed_moves(machine));
+                        self.seen.extend(shard.group.read(actions_in));
                     }
                 }
             }
@@ -83,7 +99,7 @@ impl World {
     /// leader.
     pub fn depth(&self) -> Option<u64> {
         let mut depths: BTreeMap<u64, Option<u64>> = BTreeMap::new();
-        for node in self.nodes.iter().filter_map(SimMachine::node) {
+        for node in self.members().iter().filter_map(SimMachine::node) {
             for shard in node.replicas() {
                 let depth = depths.entry(shard.id()).or_default();
                 if shard.is_leader() {
@@ -105,7 +121,7 @@ impl World {
 
     /// Whether every node runs, and all replicas of each group have applied the same entries.
     pub fn replicas_are_level(&self) -> bool {
-        let nodes: Vec<_> = self.nodes.iter().filter_map(SimMachine::node).collect();
+        let nodes: Vec<_> = self.members().iter().filter_map(SimMachine::node).collect();
         let mut applied: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
         let mut hosted = 0;
         for shard in nodes.iter().flat_map(|node| node.replicas()) {
@@ -123,14 +139,14 @@ impl World {
                 })
             })
             .unwrap_or(0);
-        nodes.len() == self.nodes.len()
+        nodes.len() == self.member_count
             && hosted == planned
             && applied.values().all(|(least, most)| least == most)
     }
 
     /// Whether every leader has the right time of day.
     pub fn time_of_day_is_right(&self) -> bool {
-        let shards = self.nodes.iter().filter_map(SimMachine::node).flat_map(|node| node.replicas());
+        let shards = self.members().iter().filter_map(SimMachine::node).flat_map(|node| node.replicas());
         shards.filter(|shard| shard.is_leader()).all(|shard| {
             let (now_ms, wall) = shard.clock.now();
             wall.wall_ms(now_ms).abs_diff(determinism::wall_ms()) <= TOLERANCE_MS.unsigned_abs()

@@ -5,6 +5,7 @@
 //! that step.
 
 mod clock;
+mod disk_sizes;
 mod faults;
 mod host;
 mod inspect;
@@ -27,6 +28,7 @@ use phalanx_state_machine::command::NodeState as Life;
 use self::host::AdminCommand;
 use crate::determinism;
 use crate::history::{EventKind, Recorder, Replica};
+use crate::mix::Feature;
 use crate::net::{HostNetwork, LATENCY_MAX, LATENCY_MIN, Network, Transport};
 use crate::trace;
 
@@ -53,7 +55,17 @@ fn remember_panics() {
 pub struct World {
     sim: Sim<'static>,
     network: Box<dyn Network>,
+    /// The members of the cluster, then its standbys, then an empty cluster.
     nodes: Vec<SimMachine>,
+    member_count: usize,
+    standby_count: usize,
+    are_regions_parted: bool,
+    /// See [`Self::size_disks`].
+    disk_bytes: Option<u64>,
+    /// Nodes whose free space a fault decides.
+    limited_disks: BTreeSet<u64>,
+    /// What the samples have shown of the operator's actions.
+    seen: BTreeSet<Feature>,
     is_up: Vec<bool>,
     recorder: Recorder,
     clients: Vec<String>,
@@ -106,23 +118,30 @@ impl World {
             .build();
         let mut network = transport.network(seed);
         let machine = |id| SimMachine::new(id, setup, seed, network.as_mut());
-        let nodes: Vec<SimMachine> =
-            (1..=setup.nodes + setup.standbys + u64::from(setup.has_spare)).map(machine).collect();
+        let machine_count = setup.members() + setup.standbys + u64::from(setup.empty_cluster_shards > 0);
+        let nodes: Vec<SimMachine> = (1..=machine_count).map(machine).collect();
         for machine in &nodes {
             let machine = machine.clone();
             sim.host(machine.name(), move || machine.clone().run());
         }
-        let count = nodes.len();
-        let mut up = vec![true; count];
-        if let Some(spare) = nodes.last().filter(|_| setup.has_spare) {
-            sim.crash(spare.name());
-            spare.killed();
-            up[count - 1] = false;
+        let mut up = vec![true; nodes.len()];
+        let spare = setup.has_spare.then_some(setup.members());
+        for id in spare.into_iter().chain((setup.empty_cluster_shards > 0).then_some(machine_count)) {
+            let machine = &nodes[id as usize - 1];
+            sim.crash(machine.name());
+            machine.killed();
+            up[id as usize - 1] = false;
         }
         Self {
             sim,
             network,
             nodes,
+            member_count: setup.members() as usize,
+            standby_count: setup.standbys as usize,
+            are_regions_parted: false,
+            disk_bytes: None,
+            limited_disks: BTreeSet::new(),
+            seen: BTreeSet::new(),
             is_kept_down: up.iter().map(|up| !up).collect(),
             is_up: up,
             recorder,
@@ -143,6 +162,15 @@ impl World {
         }
     }
 
+    fn members(&self) -> &[SimMachine] {
+        &self.nodes[..self.member_count]
+    }
+
+    /// Takes no more samples: what follows is not the history of one cluster.
+    pub fn stop_sampling(&mut self) {
+        self.next_sample = Duration::MAX;
+    }
+
     /// Gives every machine a defect, from now on.
     pub fn add_defect(&mut self, betrayal: MachineDefect) {
         for machine in &self.nodes {
@@ -160,7 +188,7 @@ impl World {
         }
         self.next_request = self.now() + REQUEST_INTERVAL;
         for (node, life) in self.wanted_states.clone() {
-            let rows = self.nodes.iter().filter_map(SimMachine::node).filter_map(|state| {
+            let rows = self.members().iter().filter_map(SimMachine::node).filter_map(|state| {
                 state.catalog().group.read(|machine| machine.catalog_state()?.node(node).cloned())
             });
             let rows: Vec<_> = rows.collect();
@@ -171,16 +199,25 @@ impl World {
                 }
             } else if let Some(row) = rows.first() {
                 // More than one of these commands may succeed, and late.
-                for machine in self.nodes.iter().filter(|machine| machine.node().is_some()) {
+                for machine in self.members().iter().filter(|machine| machine.node().is_some()) {
                     machine.send_command(AdminCommand::Change(node, life, row.disk_id));
                 }
             }
         }
     }
 
-    /// Addresses of all nodes, for clients.
+    /// Addresses of all members, for clients.
     pub fn addresses(&self) -> Vec<String> {
-        self.nodes.iter().map(SimMachine::address).collect()
+        self.members().iter().map(SimMachine::address).collect()
+    }
+
+    pub fn address_of(&self, node: u64) -> String {
+        self.nodes[node as usize - 1].address()
+    }
+
+    /// Hosts of clients so far.
+    pub fn client_count(&self) -> usize {
+        self.clients.len()
     }
 
     /// The network as the host of a client sees it.
@@ -235,6 +272,7 @@ impl World {
             self.sample_sleepers();
             self.request_shards();
             self.request_states();
+            self.measure_disks();
         }
         Ok(())
     }

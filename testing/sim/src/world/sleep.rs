@@ -47,7 +47,7 @@ impl World {
 
     /// Whether all nodes know that this many shards take queues.
     pub fn has_open_shards(&self, total: u64) -> bool {
-        self.nodes.iter().filter_map(SimMachine::node).all(|node| {
+        self.members().iter().filter_map(SimMachine::node).all(|node| {
             let open = node.catalog().group.read(|machine| Some(machine.catalog_state()?.open_shards()));
             open.is_some_and(|open| open.len() as u64 >= total)
         })
@@ -55,7 +55,7 @@ impl World {
 
     /// A shard that sleeps, and the node that leads it.
     pub fn sleeping_leader(&self) -> Option<(u64, u64)> {
-        self.nodes.iter().filter_map(SimMachine::node).find_map(|node| {
+        self.members().iter().filter_map(SimMachine::node).find_map(|node| {
             let shard = node.replicas().into_iter().find(|one| one.is_leader() && one.group.is_asleep())?;
             Some((shard.id(), node.node()))
         })
@@ -63,14 +63,14 @@ impl World {
 
     /// The nodes that say that they lead a group with a quorum.
     pub fn leaders_of(&self, group: u64) -> Vec<u64> {
-        let nodes = self.nodes.iter().filter_map(SimMachine::node);
+        let nodes = self.members().iter().filter_map(SimMachine::node);
         let leading = nodes.filter(|node| node.replica(group).is_some_and(|one| one.is_leader()));
         leading.map(|node| node.node()).collect()
     }
 
     pub(super) fn sample_sleepers(&mut self) {
         let (mut led, mut sleepers) = (BTreeSet::new(), Vec::new());
-        let running = self.nodes.iter().zip(&self.is_up).filter(|(_, is_up)| **is_up);
+        let running = self.members().iter().zip(&self.is_up).filter(|(_, is_up)| **is_up);
         for node in running.filter_map(|(machine, _)| machine.node()) {
             for replica in node.replicas() {
                 let term = replica.group.leadership().borrow().term;
@@ -92,7 +92,7 @@ impl World {
     pub(super) fn request_shards(&mut self) {
         let Some((total, _)) = self.sleep.wanted.filter(|(_, at)| *at <= self.now()) else { return };
         self.add_shards(total, REQUEST_INTERVAL);
-        for machine in &self.nodes {
+        for machine in self.members() {
             if machine.node().is_some_and(|node| node.peers.nodes_of_group(total).is_empty()) {
                 machine.send_command(AdminCommand::AddShards(total));
             }

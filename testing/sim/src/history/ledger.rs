@@ -1,0 +1,78 @@
+//! Events of the workloads that only ask where each message has got to, and of the copies of a cluster.
+
+/// The way of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Flow {
+    /// It is rejected into a queue in which it expires, and comes back from there.
+    RetryLoop,
+    /// Its queue forwards it to another one.
+    Forwarding,
+    /// One of two consumers with selectors takes it.
+    Selectors,
+    /// A transaction acknowledges it, and sends it to another queue.
+    Transactions,
+    /// A stream gets it at most once.
+    AutoAck,
+    /// It is large, and stays in its queue until the faults are over.
+    LargeBodies,
+    /// It was sent after the cluster had gone back to a cold copy.
+    AfterColdCopy,
+}
+
+impl Flow {
+    pub const ALL: [Self; 7] = [
+        Self::RetryLoop,
+        Self::Forwarding,
+        Self::Selectors,
+        Self::Transactions,
+        Self::AutoAck,
+        Self::LargeBodies,
+        Self::AfterColdCopy,
+    ];
+
+    /// The queues that it passes. It is sent to the first one.
+    pub fn queues(self) -> &'static [&'static str] {
+        match self {
+            Self::RetryLoop => &["loop-work", "loop-wait"],
+            Self::Forwarding => &["forward-from", "forward-to"],
+            Self::Selectors => &["selected"],
+            Self::Transactions => &["relay-from", "relay-to"],
+            Self::AutoAck => &["auto-ack"],
+            Self::LargeBodies => &["large"],
+            Self::AfterColdCopy => &["after-cold-copy"],
+        }
+    }
+}
+
+/// What has happened to a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LedgerEvent {
+    /// Its send begins.
+    Sent,
+    /// The send is confirmed.
+    Confirmed,
+    /// It has arrived at the end of its way, under this sequence. From now on it may be removed.
+    Arrived { sequence: u64 },
+}
+
+/// What a copy of the cluster is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyKind {
+    Backup,
+    Standby,
+}
+
+/// A restored backup or a promoted standby, after all its messages were consumed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopyRecord {
+    pub kind: CopyKind,
+    /// It claims to have all that was confirmed before this time, µs.
+    pub complete_until_us: u64,
+    /// It has heard of nothing after this time, µs.
+    pub taken_until_us: u64,
+    /// The numbers of its messages, in the queues of all flows and in [`COPIED_QUEUES`].
+    pub messages: Vec<u64>,
+}
+
+/// The numbers of the plain queues that are read in a copy.
+pub const COPIED_QUEUES: [u64; 3] = [1, 2, 3];

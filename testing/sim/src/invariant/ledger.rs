@@ -1,0 +1,72 @@
+//! Every confirmed message arrives at the end of its way, and once. An auto-acknowledged one may be lost only
+//! by a fault, and is never delivered again.
+
+use std::collections::BTreeMap;
+
+use super::Index;
+use crate::history::{EventKind, Flow, History, LedgerEvent};
+
+pub(super) fn check(history: &History, index: &Index) -> Result<(), String> {
+    let (mut confirmed, mut arrived) = (Vec::new(), BTreeMap::new());
+    let mut is_calm = false;
+    for event in &history.events {
+        match event.kind {
+            EventKind::Steady { is_calm: true, .. } => is_calm = true,
+            // Those are looked for on the standby.
+            EventKind::Ledger { flow: Flow::AfterColdCopy, .. } => {}
+            EventKind::Ledger { flow, message, event: LedgerEvent::Confirmed } => {
+                confirmed.push((flow, message))
+            }
+            EventKind::Ledger { flow, message, event: LedgerEvent::Arrived { sequence } } => {
+                match arrived.insert(message, sequence) {
+                    Some(_) if flow == Flow::AutoAck => return Err(format!("message {message} came twice")),
+                    // Each round of a loop gives it another sequence.
+                    Some(first) if first != sequence && flow != Flow::RetryLoop => {
+                        return Err(format!("message {message} of {flow:?} is at {first} and at {sequence}"));
+                    }
+                    _ => {}
+                }
+            }
+            _ => {}
+        }
+    }
+    let is_lost = |(flow, message): &&(Flow, u64)| {
+        index.drained && (is_calm || *flow != Flow::AutoAck) && !arrived.contains_key(message)
+    };
+    match confirmed.iter().find(is_lost) {
+        Some((flow, message)) => {
+            Err(format!("message {message} of {flow:?} was confirmed and never arrived"))
+        }
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariant::history_builder::HistoryBuilder;
+
+    fn check(flow: Flow, is_calm: bool, sequences: &[u64], is_sound: bool) {
+        let mut story = HistoryBuilder::new();
+        story.add(EventKind::Steady { struck: Vec::new(), is_calm });
+        story.add(EventKind::Ledger { flow, message: 7, event: LedgerEvent::Confirmed });
+        for &sequence in sequences {
+            story.add(EventKind::Ledger { flow, message: 7, event: LedgerEvent::Arrived { sequence } });
+        }
+        story.drained().check("all-arrive", is_sound);
+    }
+
+    #[test]
+    fn a_message_may_be_delivered_again_but_not_lost_or_doubled() {
+        check(Flow::Forwarding, false, &[1, 1], true);
+        check(Flow::Forwarding, false, &[], false);
+        check(Flow::Forwarding, false, &[1, 2], false);
+    }
+
+    #[test]
+    fn only_a_fault_may_lose_an_auto_acknowledged_message() {
+        check(Flow::AutoAck, false, &[], true);
+        check(Flow::AutoAck, true, &[], false);
+        check(Flow::AutoAck, false, &[1, 1], false);
+    }
+}

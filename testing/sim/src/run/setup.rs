@@ -1,0 +1,117 @@
+//! The cluster of a seed, and the durations of its run.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use phalanx_raft::RaftOptions;
+use phalanx_storage::checkpoint::ValueLogLimits;
+
+use crate::mix::{Feature, Mix};
+use crate::net::Transport;
+use crate::random::Random;
+use crate::workload::LARGE_BODIES_BYTES;
+use crate::world::Setup;
+
+/// Time between two measurements of the balancer, where it is to act within a run.
+const FAST_LOAD_INTERVAL: Duration = Duration::from_millis(200);
+/// A small disk refuses messages when less is free, bytes. Checkpoints must go on below that, and the value
+/// log writes nothing unless 8 MiB and twice its batch are free.
+const DISK_FREE_BYTES: u64 = 14 * 1024 * 1024;
+/// The size of a small disk, beside the log: the large bodies fit once, but not twice.
+pub(super) const SMALL_DISK_BYTES: u64 = DISK_FREE_BYTES + LARGE_BODIES_BYTES * 7 / 4;
+
+/// The durations of a run. With the message transport, runs are shorter and there are more of them.
+pub(super) struct Timing {
+    /// How long the faults go on, ms.
+    pub fault_phase_ms: Range<u64>,
+    /// Leases of the queues, ms. A run can only end when some of them have expired.
+    pub lease_ms: Range<u64>,
+    /// Heartbeat interval, ms. Election timeouts are in proportion. `None`: as in production.
+    heartbeat_ms: Option<Range<u64>>,
+}
+
+impl Timing {
+    pub(super) fn of(transport: Transport) -> Self {
+        match transport {
+            Transport::Tonic => {
+                Self { fault_phase_ms: 9_000..16_000, lease_ms: 3_500..6_000, heartbeat_ms: None }
+            }
+            Transport::Message => {
+                Self { fault_phase_ms: 4_000..6_500, lease_ms: 2_500..4_000, heartbeat_ms: Some(150..251) }
+            }
+        }
+    }
+}
+
+/// The cluster of a seed. Small logs and frequent checkpoints make nodes recycle segments and send snapshots
+/// within seconds.
+fn plain(seed: u64, nodes: Option<u64>, pace: &Timing) -> Setup {
+    let mut random = Random::new(seed, 1);
+    let drawn = if random.chance(30) { 5 } else { 3 };
+    let nodes = nodes.unwrap_or(drawn);
+    let replicas = if nodes >= 5 && random.chance(50) { 5 } else { 3 };
+    let mut raft = RaftOptions {
+        checkpoint_interval: Duration::from_millis(random.within(150..900)),
+        log_keep_entries: random.within(8..120),
+        page_index_interval: Duration::from_millis(100),
+        snapshot_chunk_bytes: 8 * 1024,
+        refill_timeout: Duration::from_secs(5),
+        ..RaftOptions::default()
+    };
+    if let Some(range) = &pace.heartbeat_ms {
+        let heartbeat = Duration::from_millis(Random::new(seed, 9).within(range.clone()));
+        (raft.election_min, raft.election_max) = (heartbeat * 3, heartbeat * 5);
+        raft.heartbeat = heartbeat;
+    }
+    Setup {
+        nodes,
+        has_spare: false,
+        standbys: 0,
+        empty_cluster_shards: 0,
+        disk_free_bytes: 0,
+        replicas,
+        shards: 2,
+        segment_bytes: 1024 * 1024,
+        budget_bytes: 5 * 1024 * 1024,
+        request_bytes: 128 * 1024,
+        raft,
+        value_log: value_log_limits(seed),
+    }
+}
+
+/// The cluster of a seed, with what its mix needs.
+pub(super) fn of_mix(seed: u64, mix: &Mix, nodes: Option<u64>, pace: &Timing) -> Setup {
+    let mut setup = plain(seed, nodes, pace);
+    let mut random = Random::new(seed, 32);
+    if mix.has(Feature::Standby) {
+        setup.standbys = if random.chance(30) { 3 } else { 1 };
+    }
+    if mix.has(Feature::Backup) {
+        setup.empty_cluster_shards = random.within(1..4);
+    }
+    if mix.has(Feature::Balancer) {
+        setup.raft.load_interval = FAST_LOAD_INTERVAL;
+    }
+    if mix.has(Feature::LargeSegments) {
+        setup.segment_bytes *= 2;
+        setup.budget_bytes *= 2;
+    }
+    if mix.has(Feature::SmallDisks) {
+        setup.disk_free_bytes = DISK_FREE_BYTES;
+    }
+    setup
+}
+
+/// The cluster of a seed, with three nodes.
+pub fn three_nodes(seed: u64, transport: Transport) -> Setup {
+    plain(seed, Some(3), &Timing::of(transport))
+}
+
+/// Most pages of messages are large enough for this value log, and a few checkpoints fill one of its files.
+fn value_log_limits(seed: u64) -> ValueLogLimits {
+    let mut random = Random::new(seed, 31);
+    ValueLogLimits {
+        value_bytes_min: random.within(64..512) as usize,
+        file_bytes_max: random.within(4 * 1024..24 * 1024),
+    }
+}
