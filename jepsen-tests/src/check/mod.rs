@@ -5,6 +5,7 @@
 //! counts in the queue's favour.
 
 pub mod at_most_once;
+pub mod backups;
 mod cluster;
 mod dead_letters;
 mod deferral;
@@ -184,6 +185,7 @@ pub fn check(events: &[Event]) -> CheckResults {
         }
     };
     let between_parts = parts::check(&index);
+    let in_backups = backups::check(&index);
     let index = parts::split(index);
     let findings = vec![
         nothing_lost::check(&index),
@@ -216,6 +218,7 @@ pub fn check(events: &[Event]) -> CheckResults {
         cluster::liveness(&index),
         cluster::unplanned_stops(&index),
         moves::check(&index),
+        in_backups,
         self_healing::check(&index),
         health::check(&index),
         cluster::coverage(&index),

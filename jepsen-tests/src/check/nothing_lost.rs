@@ -7,7 +7,7 @@ use super::Finding;
 use crate::history::{Function, Index, Kind};
 
 /// Classes of queues to which messages are sent directly and from which they are taken.
-const DIRECT: [&str; 14] = [
+pub(super) const DIRECT: [&str; 14] = [
     "plain", "fifo", "groups", "strict", "mutex", "dedup", "ranked", "fair", "single", "delayed", "deferred",
     "stated", "probe", "sessions",
 ];

@@ -92,7 +92,8 @@ struct ClusterOptions {
     /// The server binary.
     #[arg(long, default_value = "target/release/phalanx")]
     binary: PathBuf,
-    /// The program whose `check` the workload `health` runs. Default: --binary.
+    /// The program that runs `check` for the workload `health`, and the clusters into which `backups`
+    /// restores. Default: --binary.
     #[arg(long)]
     cli: Option<PathBuf>,
     /// Another version of the server, for the fault `upgrade`. The cluster is founded by --binary: the older

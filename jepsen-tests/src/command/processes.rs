@@ -16,7 +16,7 @@ const SMOKE: &str = "kill,kill,kill-majority,halves,one-way,isolated-leader,ring
 const SMOKE_SECONDS_MAX: u64 = 300;
 /// Workloads of each run of the smoke level. Those of one run work at once.
 const SMOKE_WORKLOADS: [&str; 3] =
-    ["queue,expiry,deferral", "groups,states,schedules", "fifo,overflow,tenants,owned"];
+    ["queue,expiry,deferral", "groups,states,schedules,backups", "fifo,overflow,tenants,owned"];
 /// Fewest strikes of each kind in a run of the smoke level.
 const SMOKE_LEAST: [(&str, u64); 3] = [("kill", 3), ("partition", 3), ("pause", 2)];
 /// The last run of the smoke level. The gateways share a cluster, and so the time of its faults.

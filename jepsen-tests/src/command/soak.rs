@@ -84,7 +84,10 @@ fn possible(words: &str, args: &SoakArgs) -> Result<String, String> {
 
 fn parts(args: &SoakArgs, dir: &Path) -> Result<impl Iterator<Item = ChildRun> + use<>, String> {
     let workloads: Vec<String> = match args.workload.is_empty() {
-        true => workload::ALL.iter().map(|(name, _)| (*name).to_owned()).collect(),
+        true => {
+            let names = workload::ALL.iter().map(|(name, _)| *name).filter(|name| *name != "backups");
+            names.map(|name| format!("{name},backups")).collect()
+        }
         false => args.workload.clone(),
     };
     let sets: Vec<String> = if args.nemesis.is_empty() {

@@ -88,6 +88,12 @@ pub enum Function {
     Replica,
     /// A queue has moved to another shard (`:ok`), has stayed, or still moves.
     Move,
+    /// A backup is made. Its value is its number.
+    Backup,
+    /// How the restore of a backup has ended.
+    Restore,
+    /// A message that a restored backup has.
+    Restored,
     /// A node has left the cluster, and joined it again.
     Rejoined,
     /// A node has dealt with an ailment (`:ok`) after `took_ms`, has not (`:fail`), or was not tested.
@@ -101,7 +107,7 @@ pub enum Function {
 }
 
 impl Function {
-    const ALL: [(Self, &'static str); 29] = [
+    const ALL: [(Self, &'static str); 32] = [
         (Self::Enqueue, "enqueue"),
         (Self::Dequeue, "dequeue"),
         (Self::Ack, "ack"),
@@ -126,6 +132,9 @@ impl Function {
         (Self::Level, "level"),
         (Self::Replica, "replica"),
         (Self::Move, "move"),
+        (Self::Backup, "backup"),
+        (Self::Restore, "restore"),
+        (Self::Restored, "restored"),
         (Self::Rejoined, "rejoined"),
         (Self::Cure, "cure"),
         (Self::Health, "health"),
@@ -244,6 +253,10 @@ facts! {
     node = "node",
     /// A Raft group.
     shard = "shard",
+    /// The number of a backup.
+    backup = "backup",
+    /// The number of a message in it.
+    message = "message",
     /// Last entry applied.
     applied = "applied",
     /// Digest there.

@@ -59,6 +59,12 @@ pub struct Settings {
     pub words: Vec<String>,
 }
 
+impl Settings {
+    fn has_workload(&self, name: &str) -> bool {
+        self.workload.split(',').any(|one| one == name)
+    }
+}
+
 /// Learns from time to time how far a run is.
 pub trait Watch: Send {
     /// Called with the time since the start, the number of events, confirmed sends and faults, and what is
@@ -146,7 +152,7 @@ async fn act(settings: &Settings, recorder: &Recorder, watch: &mut dyn Watch) ->
     let (stop, stopped) = watch::channel(false);
     let usual_interval = match settings.workload.as_str() {
         workload if !gateways::needed_by(workload).is_empty() => gateways::SEND_INTERVAL,
-        "mixed" => Duration::from_millis(40),
+        _ if settings.has_workload("mixed") => Duration::from_millis(40),
         _ => Duration::from_millis(8),
     };
     let shared = SharedContext {

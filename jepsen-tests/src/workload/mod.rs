@@ -4,6 +4,7 @@
 //! clients. They work until they are told to stop. Then [`crate::run`] receives what is left in the queues.
 
 pub mod backlog;
+mod backups;
 pub mod body;
 pub mod client;
 mod client_mix;
@@ -34,7 +35,7 @@ use client::{AbandonedAttempts, RecordedCalls};
 use queues::{DELIVERIES_MAX, lease};
 
 /// Every workload, and its description.
-pub const ALL: [(&str, &str); 32] = [
+pub const ALL: [(&str, &str); 33] = [
     ("queue", "producers, pipelined and by call; consumers that sometimes nack"),
     ("fifo", "one message at a time, by calls, with receives of an empty queue"),
     ("groups", "ordering groups and a strict queue, with consumers that nack"),
@@ -67,6 +68,7 @@ pub const ALL: [(&str, &str); 32] = [
     ("archive", "the same, with 24 MiB at rest"),
     ("parts", "partitioned queues of 8 parts on 8 shards: plain, with ordering groups, with repeated sends"),
     ("health", "`phalanx check` every second, and sends to each shard through each node"),
+    ("backups", "beside other workloads: a backup every 3 s, of which the last six are restored and judged"),
     ("amqp", "pika: confirms, consumers, dead letters, and transactions that consume and publish"),
     ("amqp-get", "pika: one message at a time, by `basic.get`"),
     ("kafka", "confluent-kafka: idempotence, transactions, and a group that consumes and produces"),
@@ -89,7 +91,7 @@ pub struct SharedContext {
     pub stop: watch::Receiver<bool>,
     /// Pause between two messages of a producer.
     pub send_interval: Duration,
-    /// The program that has the command `check`.
+    /// The program that has all commands.
     pub cli: PathBuf,
     /// The directory of the run.
     pub dir: PathBuf,
@@ -319,6 +321,7 @@ impl Clients {
             "archive" => backlog::start(self, backlog::ARCHIVE_MESSAGES).await,
             "parts" => parts::start(self, client).await,
             "health" => health::start(self, client).await,
+            "backups" => self.add("", backups::run),
             "mixed" => {
                 for (workload, _) in ALL.iter().take_while(|(name, _)| *name != "mixed") {
                     Box::pin(self.start(client, workload)).await?;

@@ -1,0 +1,104 @@
+//! Makes backups while the faults strike. In the end it restores the last ones, each into a cluster of
+//! another size, and notes which messages they have.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::error::Error;
+use std::time::Duration;
+
+use futures::TryStreamExt as _;
+use phalanx_client::{Client, Peek};
+use phalanx_local_cluster::{ClusterOptions, LocalCluster};
+
+use super::Actor;
+use super::body::value_in;
+use crate::check::backups::judged_queues;
+use crate::history::{Facts, Function, Index, Kind};
+use crate::run::SHARDS;
+
+/// Pause between two backups.
+const PAUSE: Duration = Duration::from_secs(3);
+/// A backup or a restore that takes longer has failed.
+const DEADLINE: Duration = Duration::from_secs(120);
+/// Most backups that are restored. They wait in memory.
+const KEPT_MAX: usize = 6;
+const CHUNK_BYTES: usize = 512 * 1024;
+const POLL_PAUSE: Duration = Duration::from_millis(20);
+
+type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+
+pub(super) async fn run(mut actor: Actor) {
+    let recorder = actor.shared.recorder.clone();
+    let mut kept = VecDeque::new();
+    actor.rest(PAUSE).await;
+    while !actor.must_stop() {
+        let number = recorder.fresh_value();
+        let open = recorder.begin(Function::Backup, Some(number), Facts::default());
+        match within_deadline(make(&actor.client)).await {
+            Ok(backup) => {
+                recorder.end(open, Kind::Ok, None, Facts::default());
+                if kept.len() == KEPT_MAX {
+                    kept.pop_front();
+                }
+                kept.push_back((number, backup));
+            }
+            Err(error) => recorder.end_error(open, false, error),
+        }
+        actor.rest(PAUSE).await;
+    }
+    let declared = Index::new(&recorder.events()).unwrap_or_default();
+    for (number, backup) in kept {
+        let outcome = within_deadline(restore(&actor, &declared, number, backup)).await;
+        let kind = if outcome.is_ok() { Kind::Ok } else { Kind::Fail };
+        let error = outcome.err().map(|error| error.to_string());
+        recorder.note(Function::Restore, kind, Facts { backup: Some(number), error, ..Facts::default() });
+    }
+}
+
+async fn within_deadline<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
+    tokio::time::timeout(DEADLINE, Box::pin(work)).await?
+}
+
+async fn make(client: &Client) -> Outcome<Vec<u8>> {
+    let chunks: Vec<_> = client.admin().create_backup().await?.try_collect().await?;
+    Ok(chunks.concat())
+}
+
+async fn restore(actor: &Actor, declared: &Index, number: u64, backup: Vec<u8>) -> Outcome {
+    let dir = actor.shared.dir.join(format!("restored-{number}"));
+    let mut options = ClusterOptions::new(&actor.shared.cli, &dir);
+    options.nodes = 1;
+    options.shards = SHARDS + 1;
+    let mut cluster = LocalCluster::start(&options).await?;
+    let client = Client::connect(cluster.addresses()).await?;
+    let chunks: Vec<_> = backup.chunks(CHUNK_BYTES).map(|chunk| Ok(chunk.to_vec().into())).collect();
+    client.admin().restore_backup(futures::stream::iter(chunks)).await?;
+    for queues in judged_queues(declared) {
+        for queue in queues {
+            for message in values_in(&client, queue).await?.into_values() {
+                let queue = Some(queue.to_owned());
+                let facts = Facts { backup: Some(number), message, queue, ..Facts::default() };
+                actor.shared.recorder.note(Function::Restored, Kind::Info, facts);
+            }
+            // What has left it unseen must be in its dead-letter queue before that is read.
+            while client.admin().queue_info(queue).await?.leaving > 0 {
+                tokio::time::sleep(POLL_PAUSE).await;
+            }
+        }
+    }
+    cluster.stop().await?;
+    Ok(std::fs::remove_dir_all(dir)?)
+}
+
+/// The number of each message of a queue, by its sequence.
+async fn values_in(client: &Client, queue: &str) -> Outcome<BTreeMap<u64, Option<u64>>> {
+    let mut values = BTreeMap::new();
+    for parked in [false, true] {
+        let mut next = Some(0);
+        while let Some(from_sequence) = next {
+            let page = client.admin().peek(queue, Peek { from_sequence, parked, ..Peek::default() }).await?;
+            values.extend(page.messages.iter().map(|one| (one.sequence, value_in(&one.message.body))));
+            next = page.next_sequence;
+        }
+    }
+    Ok(values)
+}
