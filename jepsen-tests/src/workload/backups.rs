@@ -23,6 +23,7 @@ const DEADLINE: Duration = Duration::from_secs(120);
 const KEPT_MAX: usize = 6;
 const CHUNK_BYTES: usize = 512 * 1024;
 const POLL_PAUSE: Duration = Duration::from_millis(20);
+const UNROUTED_PREFIX: &str = "~gateway.amqp.dead-letters";
 
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -68,10 +69,12 @@ async fn restore(actor: &Actor, declared: &Index, number: u64, backup: Vec<u8>) 
     let mut options = ClusterOptions::new(&actor.shared.cli, &dir);
     options.nodes = 1;
     options.shards = SHARDS + 1;
+    options.config = "[gateway.amqp]\nlisten = \"127.0.0.1:0\"\n".to_owned();
     let mut cluster = LocalCluster::start(&options).await?;
     let client = Client::connect(cluster.addresses()).await?;
     let chunks: Vec<_> = backup.chunks(CHUNK_BYTES).map(|chunk| Ok(chunk.to_vec().into())).collect();
     client.admin().restore_backup(futures::stream::iter(chunks)).await?;
+    wait_for_routed_dead_letters(&client).await?;
     for queues in judged_queues(declared) {
         for queue in queues {
             for message in values_in(&client, queue).await?.into_values() {
@@ -87,6 +90,17 @@ async fn restore(actor: &Actor, declared: &Index, number: u64, backup: Vec<u8>) 
     }
     cluster.stop().await?;
     Ok(std::fs::remove_dir_all(dir)?)
+}
+
+/// RabbitMQ's dead letters wait in a queue of the gateway, until that has routed them.
+async fn wait_for_routed_dead_letters(client: &Client) -> Outcome {
+    let queues = client.admin().list_queues().await?;
+    for queue in queues.iter().filter(|queue| queue.name.starts_with(UNROUTED_PREFIX)) {
+        while client.admin().queue_info(&queue.name).await.map(|info| info.ready + info.leased)? > 0 {
+            tokio::time::sleep(POLL_PAUSE).await;
+        }
+    }
+    Ok(())
 }
 
 /// The number of each message of a queue, by its sequence.
