@@ -29,8 +29,8 @@ pub use catalog::{
     UpdateQueue,
 };
 pub use consumers::{
-    Attach, Credit, Detach, LateAck, Receive, SetCredit, SetWindow, Settle, SettleAction, SettleItem,
-    TokenRange,
+    Attach, ConsumerProgress, Credit, Detach, LateAck, Receive, SetCredit, SetWindow, Settle, SettleAction,
+    SettleItem, TokenRange,
 };
 pub use headers::{HeaderChange, HeaderChanges};
 pub use holds::{HeldState, Hold, HoldAction, PullWaiting};

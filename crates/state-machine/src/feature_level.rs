@@ -88,3 +88,7 @@ pub const STANDBY_LEVEL: u32 = 9;
 
 /// A restore brings back policies and access entries, and these keep their access keys.
 pub const RESTORED_RULES_LEVEL: u32 = 10;
+/// A consumer that attaches again gets the auto-acknowledged messages that never reached it.
+pub const CONSUMER_PROGRESS_LEVEL: u32 = 10;
+/// A shard records which entries of other shards a standby needs first.
+pub const DEPENDENCIES_LEVEL: u32 = 10;

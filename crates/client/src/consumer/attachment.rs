@@ -41,6 +41,7 @@ impl ConsumerBuilder {
         let metrics = self.shared.queue_metrics(&self.queue);
         let mut in_flight = InFlight::new(self.window, self.max_processing, metrics.clone());
         in_flight.shared_window = shared_window;
+        in_flight.is_auto_ack = self.auto_ack;
         let in_flight = Arc::new(in_flight);
         let first_incarnation = self.first_incarnation();
         let holder = (self.queue.clone(), consumer_id);
@@ -49,6 +50,7 @@ impl ConsumerBuilder {
             shared: self.shared,
             queue: self.queue,
             consumer_id,
+            first_incarnation,
             incarnation: AtomicU64::new(first_incarnation),
             name: self.name,
             client_address: self.client_address,

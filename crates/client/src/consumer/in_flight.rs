@@ -39,11 +39,15 @@ pub(super) struct InFlight {
     metrics: QueueMetrics,
     /// For a part of a partitioned queue.
     pub(super) shared_window: Option<Arc<SharedWindow>>,
+    /// The server gives these messages to nobody else, so the application gets them even without a lease.
+    pub(super) is_auto_ack: bool,
 }
 
 struct State {
     in_flight: BTreeMap<u64, InFlightLease>,
     ready: VecDeque<LeasedMessage>,
+    /// The token of the delivery that arrived last; 0: none has.
+    last_token: u64,
     /// With 0 messages the consumer is paused.
     window: v1::Window,
     window_changed: bool,
@@ -67,6 +71,7 @@ impl InFlight {
         let state = State {
             in_flight: BTreeMap::new(),
             ready: VecDeque::new(),
+            last_token: 0,
             window,
             window_changed: false,
             attached_paused: false,
@@ -81,6 +86,7 @@ impl InFlight {
             max_processing,
             metrics,
             shared_window: None,
+            is_auto_ack: false,
         }
     }
 
@@ -90,7 +96,7 @@ impl InFlight {
         let now = Instant::now();
         let mut state = self.state.lock();
         while let Some((received, lease)) = state.ready.pop_front() {
-            if lease.is_lost(now) {
+            if !self.is_auto_ack && lease.is_lost(now) {
                 lease.abandon();
                 continue;
             }
@@ -154,6 +160,7 @@ impl InFlight {
                 break;
             }
             let (token, redelivery) = (delivery.token, delivery.redelivery);
+            state.last_token = token;
             let Ok(received) = ReceivedMessage::read(delivery).map(Box::new) else {
                 result = Err("a message that cannot be read");
                 break;
@@ -244,6 +251,10 @@ impl InFlight {
             }
         }
         ranges
+    }
+
+    pub(super) fn last_token(&self) -> u64 {
+        self.state.lock().last_token
     }
 
     /// How often to call `sweep`.
@@ -341,6 +352,19 @@ impl InFlight {
 mod tests {
     use super::*;
     use crate::router::QueueKey;
+
+    #[tokio::test]
+    async fn a_delivery_whose_lease_has_ended_reaches_the_application_only_with_auto_ack() {
+        for is_auto_ack in [false, true] {
+            let queue = QueueKey { namespace: "default".into(), name: "q".into() };
+            let mut in_flight = InFlight::new(v1::Window::default(), None, QueueMetrics::new(queue, None));
+            in_flight.is_auto_ack = is_auto_ack;
+            in_flight.add(vec![v1::Delivery { token: 7, ..v1::Delivery::default() }]).unwrap();
+            in_flight.lease_ended(&v1::LeaseEnded { token: 7, ..v1::LeaseEnded::default() });
+            let next = in_flight.poll_next(&mut Context::from_waker(std::task::Waker::noop()));
+            assert_eq!((next.is_ready(), in_flight.last_token()), (is_auto_ack, 7));
+        }
+    }
 
     #[tokio::test]
     async fn what_an_earlier_self_had_in_hand_is_taken_whatever_the_window_is_now() {

@@ -27,6 +27,7 @@ pub(super) struct ConsumerWorker {
     pub(super) shared: Arc<Shared>,
     pub(super) queue: QueueKey,
     pub(super) consumer_id: Id,
+    pub(super) first_incarnation: u64,
     /// Incarnation of the next stream. Must rise with each attach.
     pub(super) incarnation: AtomicU64,
     pub(super) name: String,
@@ -82,6 +83,10 @@ impl ConsumerWorker {
             held: self.in_flight.tokens(),
             priority: self.priority,
             auto_ack: self.auto_ack && !is_closing,
+            progress: self.auto_ack.then(|| v1::ConsumerProgress {
+                first_incarnation: self.first_incarnation,
+                last_token: self.in_flight.last_token(),
+            }),
             exclusive: self.exclusive,
             keep_leases: self.keep_leases,
             with_credit: self.in_flight.shared_window.is_some(),

@@ -111,6 +111,20 @@ pub struct Attach {
     /// It has a selector, and gets only what [`CommandKind::AssignSelected`] names.
     #[prost(bool, tag = "16")]
     pub selective: bool,
+    /// What the consumer's process has received, if it says so.
+    #[prost(message, optional, boxed, tag = "17")]
+    pub progress: Option<Box<ConsumerProgress>>,
+}
+
+/// Proves that an auto-acknowledged message has not reached its consumer, so that it may be sent again.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct ConsumerProgress {
+    /// The incarnation of the first attach of the process.
+    #[prost(uint64, tag = "1")]
+    pub first_incarnation: u64,
+    /// The token of the last delivery that the process has received; 0 = none.
+    #[prost(uint64, tag = "2")]
+    pub last_token: Token,
 }
 
 /// See [`CommandKind::Detach`]. Does nothing if another incarnation is attached.

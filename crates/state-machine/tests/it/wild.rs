@@ -4,15 +4,15 @@ use bytes::Bytes;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
     Access, AccessRule, Annotations, AssignSelected, Attach, Backlog, Backoff, Balance, BeginRestore,
-    Bootstrap, CheckDigest, ChunkMatches, CommandKind, ConfirmGroup, ConfirmQueue, CreateAnnotated,
-    CreateQueue, Credit, DeleteAccess, DeleteMessages, DeletePolicy, DeleteQueue, DeliveryOptions, Detach,
-    DropQueue, DropSchedule, GroupRow, HandOver, HeaderChange, HeaderChanges, HeldState, Hold, Inbox,
-    JoinNode, LateAck, Mark, MoveMessages, MoveQueue, NameRestored, NewMessage, NodeRow, ParkUndeliverable,
-    PauseSchedule, PlaceGroup, PlanSchedule, PullWaiting, Purge, PutPolicy, PutQueue, PutSchedule,
-    QueueSettings, Quota, RaiseLevel, Receive, Redrive, Replay, ReplicaRow, Restore, RestoredRow,
-    RevokeAccessKeys, Seek, SelectedMessages, Send, SetCredit, SetNode, SetWindow, Settle, SettleItem,
-    Source, StepMove, TermStart, Tick, TokenRange, TopicPosition, TopicPositionKind, Transaction, Transfer,
-    TransferMessage, Transferred, UpdateAnnotated, UpdateQueue,
+    Bootstrap, CheckDigest, ChunkMatches, CommandKind, ConfirmGroup, ConfirmQueue, ConsumerProgress,
+    CreateAnnotated, CreateQueue, Credit, DeleteAccess, DeleteMessages, DeletePolicy, DeleteQueue,
+    DeliveryOptions, Detach, DropQueue, DropSchedule, GroupRow, HandOver, HeaderChange, HeaderChanges,
+    HeldState, Hold, Inbox, JoinNode, LateAck, Mark, MoveMessages, MoveQueue, NameRestored, NewMessage,
+    NodeRow, ParkUndeliverable, PauseSchedule, PlaceGroup, PlanSchedule, PullWaiting, Purge, PutPolicy,
+    PutQueue, PutSchedule, QueueSettings, Quota, RaiseLevel, Receive, Redrive, Replay, ReplicaRow, Restore,
+    RestoredRow, RevokeAccessKeys, Seek, SelectedMessages, Send, SetCredit, SetNode, SetWindow, Settle,
+    SettleItem, Source, StepMove, TermStart, Tick, TokenRange, TopicPosition, TopicPositionKind, Transaction,
+    Transfer, TransferMessage, Transferred, UpdateAnnotated, UpdateQueue,
 };
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::limits;
@@ -254,6 +254,9 @@ fn attach(rng: &mut Rng) -> CommandKind {
         held: rng.chance(5),
         credit: rng.chance(30).then(|| credit(rng)),
         selective: rng.chance(20),
+        progress: rng
+            .chance(20)
+            .then(|| Box::new(ConsumerProgress { first_incarnation: number(rng), last_token: number(rng) })),
         received_through: if rng.chance(80) { 0 } else { number(rng) },
     })
 }

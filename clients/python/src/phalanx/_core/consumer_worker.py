@@ -106,8 +106,9 @@ class ConsumerWorker:
         # An earlier process may have attached with this id. The wall clock gives this one a higher
         # incarnation.
         self._incarnation = 1 if options.consumer_id is None else int(time.time() * 1000)
+        self._first_incarnation = self._incarnation
         window = window_of(max(options.window_messages, 1), options.window_bytes)
-        self.in_flight = InFlight(window, options.max_processing)
+        self.in_flight = InFlight(window, options.max_processing, options.auto_ack)
         self._settle_queue = SettleQueue(options.settle_deadline)
         self._work = Notify()
         self._is_attached = False
@@ -213,6 +214,9 @@ class ConsumerWorker:
             selector=self._options.selector,
             with_credit=self._with_credit,
         )
+        if self._options.auto_ack:
+            attach.progress.first_incarnation = self._first_incarnation
+            attach.progress.last_token = self.in_flight.last_token
         self._incarnation += 1
 
         async def handshake(stream: _Stream) -> Optional[Failure]:

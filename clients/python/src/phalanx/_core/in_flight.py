@@ -43,7 +43,7 @@ class _InFlightLease:
 class InFlight:
     """The deliveries of one consumer in flight."""
 
-    def __init__(self, window: pb.Window, max_processing: Optional[float]) -> None:
+    def __init__(self, window: pb.Window, max_processing: Optional[float], is_auto_ack: bool) -> None:
         #: With 0 messages the consumer is paused.
         self.window = window
         self.window_changed = False
@@ -66,6 +66,10 @@ class InFlight:
         #: 0.
         self.unwanted: List[Lease] = []
         self._max_processing = max_processing
+        #: The server gives these messages to nobody else, so the application gets them even without a lease.
+        self._is_auto_ack = is_auto_ack
+        #: The token of the delivery that arrived last; 0: none has.
+        self.last_token = 0
 
     def __len__(self) -> int:
         return len(self._in_flight)
@@ -85,7 +89,7 @@ class InFlight:
                 delivery, lease = self._ready.popleft()
             except IndexError:
                 return None
-            if lease.lost_reason is not None:
+            if lease.lost_reason is not None and not self._is_auto_ack:
                 lease.is_abandoned = True
                 continue
             entry = self._in_flight.get(lease.token)
@@ -127,6 +131,7 @@ class InFlight:
                 continue
             if len(self._in_flight) >= _IN_FLIGHT_MAX:
                 return False
+            self.last_token = delivery.token
             lease = Lease(delivery.token, deadline)
             body_bytes = len(delivery.message.body)
             self._in_flight[delivery.token] = _InFlightLease(lease, body_bytes, self._extend_until(now))

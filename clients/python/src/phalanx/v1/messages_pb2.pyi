@@ -285,7 +285,7 @@ class Credit(_message.Message):
     def __init__(self, until: _Optional[int] = ..., drain: bool = ...) -> None: ...
 
 class ConsumerAttach(_message.Message):
-    __slots__ = ("namespace", "queue", "consumer_id", "incarnation", "name", "window", "lease_ms", "held", "priority", "auto_ack", "exclusive", "keep_leases", "held_group", "with_credit", "received_up_to", "selector", "client_address")
+    __slots__ = ("namespace", "queue", "consumer_id", "incarnation", "name", "window", "lease_ms", "held", "priority", "auto_ack", "exclusive", "keep_leases", "held_group", "with_credit", "received_up_to", "selector", "client_address", "progress")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -303,6 +303,7 @@ class ConsumerAttach(_message.Message):
     RECEIVED_UP_TO_FIELD_NUMBER: _ClassVar[int]
     SELECTOR_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     queue: str
     consumer_id: bytes
@@ -320,7 +321,16 @@ class ConsumerAttach(_message.Message):
     received_up_to: int
     selector: str
     client_address: str
-    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., name: _Optional[str] = ..., window: _Optional[_Union[Window, _Mapping]] = ..., lease_ms: _Optional[int] = ..., held: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., priority: _Optional[int] = ..., auto_ack: bool = ..., exclusive: bool = ..., keep_leases: bool = ..., held_group: bool = ..., with_credit: bool = ..., received_up_to: _Optional[int] = ..., selector: _Optional[str] = ..., client_address: _Optional[str] = ...) -> None: ...
+    progress: ConsumerProgress
+    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., name: _Optional[str] = ..., window: _Optional[_Union[Window, _Mapping]] = ..., lease_ms: _Optional[int] = ..., held: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., priority: _Optional[int] = ..., auto_ack: bool = ..., exclusive: bool = ..., keep_leases: bool = ..., held_group: bool = ..., with_credit: bool = ..., received_up_to: _Optional[int] = ..., selector: _Optional[str] = ..., client_address: _Optional[str] = ..., progress: _Optional[_Union[ConsumerProgress, _Mapping]] = ...) -> None: ...
+
+class ConsumerProgress(_message.Message):
+    __slots__ = ("first_incarnation", "last_token")
+    FIRST_INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    LAST_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    first_incarnation: int
+    last_token: int
+    def __init__(self, first_incarnation: _Optional[int] = ..., last_token: _Optional[int] = ...) -> None: ...
 
 class Window(_message.Message):
     __slots__ = ("messages", "bytes")

@@ -226,6 +226,7 @@ pub async fn deliveries_to_proto(
         Box::pin(damaged_bodies::recover_or_park(local, recipient, &mut deliveries, &mut read)).await?;
     }
     let (now_ms, wall) = (local.replica.clock.now_ms(), local.replica.clock.wall_clock());
+    let leased_count = deliveries.len();
     let converted = deliveries.into_iter().filter_map(|delivery| {
         let mut message = read.bytes_of(delivery.sequence, delivery.payload.clone())?;
         if let Some(changes) = &delivery.header_changes {
@@ -236,7 +237,14 @@ pub async fn deliveries_to_proto(
         }
         Some(delivery_to_proto(delivery, message, now_ms, wall))
     });
-    Ok(converted.collect())
+    let converted: Vec<_> = converted.collect();
+    // The bodies have left with their queue, but the leases live on. The caller gets them from the new shard.
+    if converted.len() < leased_count
+        && local.replica.group.read(|machine| machine.is_closed_or_moved(local.uid))
+    {
+        return Err(local.replica.not_leader());
+    }
+    Ok(converted)
 }
 
 fn delivery_to_proto(

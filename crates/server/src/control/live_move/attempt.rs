@@ -108,7 +108,7 @@ impl<'a> Attempt<'a> {
     /// the source deletes after the switch.
     async fn wait_for_streams(&self, uids: &[QueueUid]) {
         let until = Instant::now() + CLOSED_TIME;
-        while self.state.dispatcher.directory.has_streams(uids) && Instant::now() < until {
+        while self.state.dispatcher.directory.has_auto_ack_streams_of(uids) && Instant::now() < until {
             tokio::time::sleep(STREAMS_POLL).await;
         }
     }

@@ -95,11 +95,12 @@ impl ConsumerDirectory {
         ListedStream { directory: Arc::clone(self), clock, key, record }
     }
 
-    /// Whether one of these queues has a stream on this node.
+    /// Whether one of these queues has an auto-acknowledging stream on this node.
     #[must_use]
-    pub fn has_streams(&self, uids: &[QueueUid]) -> bool {
+    pub fn has_auto_ack_streams_of(&self, uids: &[QueueUid]) -> bool {
         let state = self.state.lock();
-        uids.iter().any(|uid| state.open.range((*uid, 0)..=(*uid, u64::MAX)).next().is_some())
+        uids.iter()
+            .any(|uid| state.open.range((*uid, 0)..=(*uid, u64::MAX)).any(|(_, record)| record.is_auto_ack))
     }
 
     /// Whether a stream of that shard gets each message at most once.

@@ -1,7 +1,7 @@
 //! Consumers' streams: attach, detach, change the window, and the first entry of a leader's term.
 
 use crate::command::{Attach, Detach, SetWindow, TokenRange};
-use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, RECEIVER_OPTIONS_LEVEL};
+use crate::feature_level::{CONSUMER_PROGRESS_LEVEL, GATEWAY_OPTIONS_LEVEL, RECEIVER_OPTIONS_LEVEL};
 use crate::ids::{Id128, TimestampMs, Token};
 use crate::limits::{
     CONSUMERS_PER_QUEUE_MAX, IN_FLIGHT_TOKENS_MAX, RECEIVERS_PER_QUEUE_MAX, SETTLE_RANGES_MAX,
@@ -32,12 +32,13 @@ impl Queue {
             Ok(number) => number,
             Err(rejection) => return Reply::Rejected(rejection),
         };
+        let seen_through = self.last_possibly_seen(number, attach, context.level);
         self.consumers.attach(number, attach, self.settings().single_active);
         self.consumers.set_options(number, options);
         self.consumers.begin_credit(number, attach.credit);
         let held = expand_ranges(&attach.in_flight);
         let lost = self.lost_tokens(context, number, &held);
-        self.deliver_again(context, number, attach, &held);
+        self.deliver_again(context, number, attach, &held, seen_through);
         self.assign(context);
         Reply::Attached { lost }
     }
@@ -90,14 +91,29 @@ impl Queue {
         held.iter().filter(lost).copied().collect()
     }
 
+    /// The highest token that an application may have seen. Only the process that had the consumer's previous
+    /// stream can rule any out: another one with the same id does not know what that stream has brought.
+    fn last_possibly_seen(&self, number: u64, attach: &Attach, level: u32) -> Token {
+        let previous = self.consumers.get(number).map_or(0, |consumer| consumer.incarnation);
+        match attach.progress.as_deref().filter(|_| level >= CONSUMER_PROGRESS_LEVEL) {
+            Some(progress)
+                if (progress.first_incarnation.max(1)..=attach.incarnation).contains(&previous) =>
+            {
+                progress.last_token
+            }
+            _ => Token::MAX,
+        }
+    }
+
     /// Sends every live lease again that the client did not name: same token, same attempt. An
-    /// auto-acknowledged message is delivered only once: its lease ends instead.
+    /// auto-acknowledged message must not arrive twice, so up to `seen_through` its lease ends instead.
     fn deliver_again(
         &mut self,
         context: &mut ApplyContext<'_>,
         number: u64,
         attach: &Attach,
         held: &[Token],
+        seen_through: Token,
     ) {
         let now_ms = context.now_ms;
         let missing: Vec<(Token, bool)> = self
@@ -105,7 +121,7 @@ impl Queue {
             .filter(|(token, lease)| self.is_live(lease, now_ms) && held.binary_search(token).is_err())
             .filter(|(token, _)| *token > attach.received_through)
             .filter(|(_, lease)| attach.credit.is_none() || !lease.keeps_deferred())
-            .map(|(token, lease)| (token, lease.is_auto_ack()))
+            .map(|(token, lease)| (token, lease.is_auto_ack() && token <= seen_through))
             .collect();
         for (token, is_last) in missing {
             if is_last {

@@ -1,6 +1,6 @@
 //! A stream is sent what its credit allows, whatever it settles.
 
-use phalanx_state_machine::command::{Attach, Credit, SetCredit, TermStart};
+use phalanx_state_machine::command::{Attach, ConsumerProgress, Credit, SetCredit, TermStart};
 
 use super::*;
 
@@ -88,5 +88,22 @@ fn the_stream_of_a_holder_ends_with_the_hold_and_never_gets_other_messages() {
         world.pass(LEASE_MS);
         assert_eq!(world.delivered(), []);
         assert_eq!(world.apply(held), Err(Rejection::HoldLost));
+    }
+}
+
+#[test]
+fn an_auto_acknowledged_message_comes_again_only_if_the_same_process_has_not_received_it() {
+    for (first_incarnation, expected) in [(Some(5), &[2, 3][..]), (Some(6), &[]), (None, &[])] {
+        for mut world in both() {
+            world.send(&[""; 3]);
+            let first = Attach { incarnation: 5, auto_ack: true, credit: None, ..attach(ANN, messages(0)) };
+            world.apply(CommandKind::Attach(first.clone())).unwrap();
+            let last_token = world.delivered()[0].token;
+            world.apply(CommandKind::TermStart(TermStart { term: 2, leader: 1 })).unwrap();
+            let progress = first_incarnation
+                .map(|first_incarnation| Box::new(ConsumerProgress { first_incarnation, last_token }));
+            world.apply(CommandKind::Attach(Attach { incarnation: 6, progress, ..first })).unwrap();
+            assert_eq!(sequences(&world.delivered()), expected);
+        }
     }
 }

@@ -73,6 +73,9 @@ pub(super) struct AttachedStream<'a> {
     /// Events were just buffered while commands wait for their replies.
     may_get_outcomes: bool,
     is_input_closed: bool,
+    /// Deliveries could not be read. No later one may follow: the consumer takes its last token for proof
+    /// that it has all before it.
+    has_gap: bool,
     end: Option<SessionEnd>,
 }
 
@@ -114,6 +117,7 @@ impl<'a> AttachedStream<'a> {
             in_flight,
             may_get_outcomes: false,
             is_input_closed: false,
+            has_gap: false,
             end: None,
         }
     }
@@ -335,6 +339,7 @@ impl<'a> AttachedStream<'a> {
 
     fn buffer_events(&mut self, ready: Result<ReadyEvents, Status>) {
         match ready {
+            Ok(_) if self.has_gap => {}
             Ok(run) => {
                 self.may_get_outcomes = !self.pipeline.is_empty();
                 self.in_flight.delivered(&run.deliveries);
@@ -349,12 +354,15 @@ impl<'a> AttachedStream<'a> {
                     self.frame_buffer.drained();
                 }
             }
-            Err(error) => self.end = Some(SessionEnd::Failed(error)),
+            Err(error) => {
+                self.has_gap = true;
+                self.end = Some(SessionEnd::Failed(error));
+            }
         }
     }
 
-    /// Writes every message that the consumer was given. The next stream would not get them again, since
-    /// nobody could tell that they have not arrived.
+    /// Writes every message that the consumer was given, which its window bounds. The next stream gets them
+    /// only if the client reports its progress, and comes back while the leases last.
     async fn hand_out_rest(&mut self, sender: &Sender) {
         let (local, attach_request) = (self.local, self.attach_request);
         let detached = async {

@@ -13,8 +13,9 @@ mod session;
 
 use std::sync::Arc;
 
+use phalanx_canary::Canary;
 use phalanx_proto::v1;
-use phalanx_state_machine::command::{Attach, Command, CommandKind};
+use phalanx_state_machine::command::{Attach, Command, CommandKind, ConsumerProgress};
 use phalanx_state_machine::feature_level::HOLDS_LEVEL;
 use phalanx_state_machine::ids::{Id128, QueueUid};
 use phalanx_state_machine::limits::CONSUMER_NAME_BYTES_MAX;
@@ -117,6 +118,7 @@ struct AttachRequest {
     held_group: bool,
     with_credit: bool,
     received_up_to: u64,
+    progress: Option<ConsumerProgress>,
     selector: Option<Arc<Selector>>,
     /// Name and address of the caller, for listings.
     user: String,
@@ -170,6 +172,12 @@ impl AttachRequest {
             held_group: attach.held_group,
             with_credit: attach.with_credit,
             received_up_to: attach.received_up_to,
+            progress: attach.progress.filter(|_| !Canary::StreamEndsAtOnce.is_planted()).map(|progress| {
+                ConsumerProgress {
+                    first_incarnation: progress.first_incarnation,
+                    last_token: progress.last_token,
+                }
+            }),
             selector: None,
             user: match &caller.principal {
                 Principal::Anonymous => String::new(),
@@ -197,6 +205,7 @@ impl AttachRequest {
             credit: self.with_credit.then(|| credit::for_deliveries(0)),
             received_through: self.received_up_to,
             selective: self.selector.is_some(),
+            progress: self.progress.map(Box::new),
         }))
     }
 }
