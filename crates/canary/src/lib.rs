@@ -53,6 +53,8 @@ pub enum Canary {
     StreamEndsAtOnce,
     /// A cluster goes on serving after its standby region was promoted.
     ReplacedClusterServes,
+    /// A standby may see a message leave one shard before it arrives in the other.
+    StandbyTakesAnyOrder,
     /// A node that runs does not repair the damaged rows that it finds.
     DamageIgnored,
     /// A node does not act on what is wrong with it, so it goes on leading while its disk hangs.
@@ -67,7 +69,7 @@ pub enum Canary {
 
 impl Canary {
     /// Every canary.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::AckBeforeFsync,
         Self::DedupNotInSnapshot,
         Self::LeaseByWallClock,
@@ -87,6 +89,7 @@ impl Canary {
         Self::BrokenLinkIgnored,
         Self::StreamEndsAtOnce,
         Self::ReplacedClusterServes,
+        Self::StandbyTakesAnyOrder,
         Self::DamageIgnored,
         Self::HungDiskLeads,
         Self::DescriptorsUnbounded,
@@ -117,6 +120,7 @@ impl Canary {
             Self::BrokenLinkIgnored => "broken-link-ignored",
             Self::StreamEndsAtOnce => "stream-ends-at-once",
             Self::ReplacedClusterServes => "replaced-cluster-serves",
+            Self::StandbyTakesAnyOrder => "standby-takes-any-order",
             Self::DamageIgnored => "damage-ignored",
             Self::HungDiskLeads => "hung-disk-leads",
             Self::DescriptorsUnbounded => "descriptors-unbounded",

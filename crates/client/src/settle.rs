@@ -372,6 +372,7 @@ impl Shared {
             queue: queue.name.to_string(),
             consumer_id: consumer.to_bytes(),
             items,
+            relayed_to: None,
         };
         let call =
             Call { outcome_unknown: Some(is_repeated), ..self.to_queue(queue, Idempotency::Idempotent) };
@@ -380,6 +381,34 @@ impl Shared {
             async move { messages_client(&target).settle(request).await }
         })
         .await
+    }
+}
+
+impl Client {
+    /// For a relay that has sent messages of `queue` on to `target`, and is about to acknowledge them. A
+    /// standby region then takes those acknowledgements only after the sends, so that its promotion cannot
+    /// lose the messages. A [transaction](Self::transaction) needs no such call.
+    ///
+    /// # Errors
+    /// The cluster is below feature level 10, or one of the two queues is not served now.
+    pub async fn record_relay(&self, queue: &str, target_namespace: &str, target: &str) -> Result<(), Error> {
+        let queue = QueueKey { namespace: self.namespace().into(), name: queue.into() };
+        let request = v1::SettleRequest {
+            namespace: queue.namespace.to_string(),
+            queue: queue.name.to_string(),
+            consumer_id: self.random_id().to_bytes(),
+            items: Vec::new(),
+            relayed_to: Some(v1::RelayTarget {
+                namespace: target_namespace.to_owned(),
+                name: target.to_owned(),
+            }),
+        };
+        let recording =
+            self.shared.call(self.shared.to_queue(&queue, Idempotency::Idempotent), |target, _| {
+                let request = request.clone();
+                async move { messages_client(&target).settle(request).await }
+            });
+        recording.await.map(drop)
     }
 }
 

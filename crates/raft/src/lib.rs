@@ -57,5 +57,6 @@ pub use progress::ReplicaProgress;
 pub use proposal::ProposalHandle;
 pub use snapshot::copies::CopyProgress;
 pub use snapshot::decode_rows as snapshot_rows;
+pub use standby::commands_of;
 pub use transport::server::PeerService;
 pub use types::PeerNode;

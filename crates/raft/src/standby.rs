@@ -7,10 +7,11 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::{EntryPayload, ServerState};
 use phalanx_canary::Canary;
 use phalanx_proto::raft::v1;
+use phalanx_state_machine::command::Command;
 use phalanx_state_machine::ids::ReplicaId;
 use phalanx_state_machine::machine::Machine;
 use phalanx_storage::wal::LogEntry;
@@ -18,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::blocking;
+use crate::codec::decode_entry;
 use crate::group::Group;
 use crate::snapshot::copy_calls;
 use crate::transport::wire::{self, RpcRoute};
@@ -37,6 +39,15 @@ pub(crate) fn term_beyond(term: u64) -> u64 {
 
 fn failed(error: impl ToString) -> Status {
     Status::unavailable(error.to_string())
+}
+
+/// The commands of an entry. One that does not decode has none, and [`Group::follow`] fails at it.
+#[must_use]
+pub fn commands_of(entry: &v1::Entry) -> Vec<Command> {
+    match decode_entry(entry.term, entry.index, entry.body.clone()).map(|entry| entry.payload) {
+        Ok(EntryPayload::Normal(body)) => body.decode().map(|batch| batch.commands).unwrap_or_default(),
+        _ => Vec::new(),
+    }
 }
 
 impl Group {

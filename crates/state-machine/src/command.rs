@@ -52,7 +52,7 @@ pub use restore::{BeginRestore, NameRestored, Restore, RestoreNext, RestoredRow}
 pub use schedules::{DropSchedule, PauseSchedule, PlanSchedule, PutSchedule};
 pub use selectors::{AssignSelected, SelectedMessages};
 pub use settings::{Backoff, Growth, Overflow, QueueSettings, SETTING_RULES, SettingRule, SettingScope};
-pub use shards::{AddShards, Founder, NewShard, OpenShard};
+pub use shards::{AddShards, DependOn, Founder, NewShard, OpenShard};
 pub use topics::{
     Backlog, ChunkMatches, Inbox, Mark, ParkUndeliverable, Replay, Seek, Source, TopicPosition,
     TopicPositionKind, Transfer, TransferMessage, TransferTimes, Transferred,
@@ -102,7 +102,7 @@ pub struct Command {
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, \
                 26, 27, 28, 29, 30, 31, 32, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, \
-                49, 50, 51, 52, 53, 54, 55, 58, 59, 60, 61, 62, 63, 64, 65, 70, 71, 78, 79"
+                49, 50, 51, 52, 53, 54, 55, 58, 59, 60, 61, 62, 63, 64, 65, 70, 71, 78, 79, 80"
     )]
     pub kind: Option<CommandKind>,
 }
@@ -231,6 +231,9 @@ pub enum CommandKind {
     /// Replays changes of queues that come from another shard, which still serves them.
     #[prost(message, tag = "34")]
     CatchUp(CatchUp),
+    /// Later entries remove messages that another shard has taken over, so a standby needs that one's first.
+    #[prost(message, tag = "80")]
+    DependOn(DependOn),
     /// Catalog: the first entry of a cluster.
     #[prost(message, tag = "40")]
     Bootstrap(Bootstrap),

@@ -125,6 +125,8 @@ pub struct Machine {
     restored_unconfirmed: bool,
     /// Changes of queues that this replica copies to another shard. Not part of the state.
     journal: Option<Box<Journal>>,
+    /// See [`Self::dependencies`]. No command reads them, so they are not in the digest.
+    dependencies: BTreeMap<RaftGroupId, u64>,
 }
 
 impl Machine {
@@ -180,6 +182,7 @@ impl Machine {
             restored_bytes: 0,
             restored_unconfirmed: false,
             journal: None,
+            dependencies: BTreeMap::new(),
         };
         machine.record_digest();
         machine

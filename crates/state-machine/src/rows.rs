@@ -14,6 +14,8 @@
 //! Values are protobuf (prost): fields are only ever added. Invariant: the sizes and numbers in a row are
 //! checked when it is loaded, never trusted.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::command::{NewMessage, QueueKind, QueueSettings, Source};
@@ -79,6 +81,9 @@ pub struct MachineRow {
     /// Machine time at which the time of day was last set; 0: no entry has carried one.
     #[prost(uint64, tag = "8")]
     pub wall_stepped_ms: TimestampMs,
+    /// See [`Machine::dependencies`](crate::machine::Machine::dependencies).
+    #[prost(btree_map = "uint64, uint64", tag = "9")]
+    pub dependencies: BTreeMap<u64, u64>,
 }
 
 /// How far a backup or migration is loaded. Without this row there never was one. Stored.

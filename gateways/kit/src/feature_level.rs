@@ -14,6 +14,9 @@ const READ_WAIT_MAX: Duration = Duration::from_secs(3);
 const FOUNDING_LOOKS_MAX: u32 = 50;
 const FOUNDING_PAUSE: Duration = Duration::from_millis(50);
 
+/// The level that [`Client::record_relay`] needs.
+const RELAYS_LEVEL: u32 = 10;
+
 /// The feature level of a cluster. It never falls, so a level that was reached costs no further call.
 #[derive(Debug)]
 pub struct FeatureLevel {
@@ -46,6 +49,23 @@ impl FeatureLevel {
             Box::pin(self.refresh()).await;
         }
         self.knows(level)
+    }
+
+    /// As [`Client::record_relay`], but does nothing in a cluster that cannot record relays yet.
+    ///
+    /// # Errors
+    /// One of the two queues is not served now. The relay must not acknowledge its messages then.
+    pub async fn record_relay(
+        &self,
+        client: &Client,
+        queue: &str,
+        target_namespace: &str,
+        target: &str,
+    ) -> Result<(), Error> {
+        if !self.is_at_least(RELAYS_LEVEL).await {
+            return Ok(());
+        }
+        Box::pin(client.record_relay(queue, target_namespace, target)).await
     }
 
     /// Takes note of a level, because the caller has seen something that needs it.

@@ -57,6 +57,7 @@ fn workload_and_faults(canary: Canary) -> Option<(&'static str, &'static str)> {
         | Canary::EntryBeyondLog
         | Canary::BrokenLinkIgnored
         | Canary::StreamEndsAtOnce
+        | Canary::StandbyTakesAnyOrder
         | Canary::ReplacedClusterServes => return None,
     })
 }

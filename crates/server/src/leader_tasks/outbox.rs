@@ -35,6 +35,7 @@ use crate::leader_tasks::dead_letter_headers::{self, DeliveryTimes, SourcePositi
 use crate::leader_tasks::forwarded_id::forwarded_id;
 use crate::replica::Replica;
 use crate::replica::payloads::{ReadPurpose, read_payloads};
+use crate::routing::dependencies;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{CommandRoom, reply_result, run_on_leader};
 use crate::status::{self, Reason};
@@ -254,6 +255,7 @@ async fn transfer_page(
         })?;
     // On the same shard, the machine has updated the source itself.
     if group != replica.id() {
+        dependencies::record(state, replica.id(), group).boxed().await?;
         let target = if is_from_queue { route.target } else { 0 };
         propose(replica, CommandKind::Transferred(Transferred { uid: route.source, through, target }))
             .await?;

@@ -8,8 +8,8 @@ use phalanx_proto::raft::v1::{
     ArrangeRequest, ArrangeResponse, CarryOutRequest, CarryOutResponse, CutRequest, CutResponse,
     HelloRequest, HelloResponse, JoinRequest, JoinResponse, LeaderRequest, LeaderResponse, LoadRequest,
     LoadResponse, LookupRequest, LookupResponse, PrepareRequest, PrepareResponse, ReadGroupRequest,
-    ReadQueueRequest, ReadQueueResponse, ReplaceReplicaRequest, ReplaceReplicaResponse, TimeRequest,
-    TimeResponse,
+    ReadIndexRequest, ReadIndexResponse, ReadQueueRequest, ReadQueueResponse, ReplaceReplicaRequest,
+    ReplaceReplicaResponse, TimeRequest, TimeResponse,
 };
 use phalanx_raft::PeerNode;
 use phalanx_state_machine::command::Command;
@@ -26,6 +26,7 @@ use crate::identity::ClusterPlan;
 use crate::identity::store::IdentityStore;
 use crate::net::frames::FrameStream;
 use crate::replica::CATALOG;
+use crate::routing::dependencies;
 use crate::routing::node_state::NodeState;
 use crate::routing::router::LOOKUP_DEADLINE;
 use crate::routing::{catalog_reader, remote_command};
@@ -162,6 +163,15 @@ impl Node for NodeService {
         };
         let leader_node = leader.map_or(0, |(_, node)| node);
         Ok(Response::new(LeaderResponse { leader_node, doing, access_digest, is_replicated }))
+    }
+
+    async fn read_index(
+        &self,
+        request: Request<ReadIndexRequest>,
+    ) -> Result<Response<ReadIndexResponse>, Status> {
+        let group = request.get_ref().group;
+        let shard = self.state()?.replica(group).ok_or_else(|| status::not_leader(group, None))?;
+        Ok(Response::new(ReadIndexResponse { next_index: dependencies::read_index(&shard).await? }))
     }
 
     async fn time(&self, request: Request<TimeRequest>) -> Result<Response<TimeResponse>, Status> {

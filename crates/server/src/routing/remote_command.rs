@@ -160,6 +160,7 @@ pub fn is_allowed_from_peer(command: &Command) -> bool {
             | CommandKind::MoveQueue(_)
             | CommandKind::StepMove(_)
             | CommandKind::CatchUp(_)
+            | CommandKind::DependOn(_)
             | CommandKind::BalanceQueues(_)
             | CommandKind::RaiseLevel(_),
         ) => true,

@@ -152,3 +152,27 @@ async fn the_old_copy_of_colocated_queues_outlasts_a_deletion_until_the_standby_
     moving.abort();
     first.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_relay_makes_its_shard_depend_on_that_of_its_target_once_there_is_a_standby() {
+    let mut first = TestCluster::started(1).await;
+    let client = Client::builder().addresses([first.client_address(1)]).build().unwrap();
+    for name in ["from", "to"] {
+        client.admin().create_queue(name, QueueSettings::default()).await.unwrap();
+    }
+    let [source, target] = [1, 2].map(|shard| first.node(1).state().replica(shard).unwrap());
+    let needed = || source.group.read(|machine| machine.dependencies().get(&2).copied());
+    client.record_relay("from", "default", "to").await.unwrap();
+    assert_eq!(needed(), None);
+
+    let mut standby = TestCluster::new(1);
+    let following = follow(&first, &mut standby);
+    eventually("the standby is known", async || lag_metric(&first).await).await;
+    client.send("to", ["relayed"]).await.unwrap();
+    let sent_index = *target.applied_index.borrow();
+    client.record_relay("from", "default", "to").await.unwrap();
+    assert!(needed() > Some(sent_index));
+    client.record_relay("from", "default", "deleted").await.expect("a missing target holds nothing up");
+    following.abort();
+    first.stop_all().await;
+}

@@ -45,3 +45,14 @@ pub struct OpenShard {
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
 }
+
+/// See [`CommandKind::DependOn`](super::CommandKind::DependOn).
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct DependOn {
+    /// The other shard.
+    #[prost(uint64, tag = "1")]
+    pub shard: RaftGroupId,
+    /// All its entries before this one are needed. They are committed.
+    #[prost(uint64, tag = "2")]
+    pub next_index: u64,
+}

@@ -119,6 +119,7 @@ impl Machine {
             level: self.level,
             wall_offset_ms: self.wall.offset_ms(),
             wall_stepped_ms: self.wall.last_step_ms(),
+            dependencies: self.dependencies.clone(),
         }
     }
 }

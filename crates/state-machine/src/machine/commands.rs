@@ -104,6 +104,7 @@ impl Machine {
             CommandKind::HandOver(command) => self.hand_over(command, effects),
             CommandKind::Restore(restore) => self.restore(restore),
             CommandKind::CatchUp(command) => self.catch_up(command),
+            CommandKind::DependOn(command) => self.depend_on(*command),
             _ => Reply::Rejected(Rejection::Unsupported),
         }
     }

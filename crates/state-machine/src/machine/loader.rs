@@ -263,6 +263,7 @@ impl Loader {
         self.machine.wall = WallClock::new(row.wall_offset_ms, row.wall_stepped_ms);
         self.machine.applied_index = row.applied_index;
         self.machine.checkpoint_index = row.applied_index;
+        self.machine.dependencies = row.dependencies;
         Ok(())
     }
 

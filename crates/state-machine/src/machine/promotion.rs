@@ -1,12 +1,28 @@
 //! A shard's part of a [promotion](crate::promotion).
 
+use std::collections::BTreeMap;
+
 use super::{Machine, MachineKind, mark_touched, queue_mut};
+use crate::command::DependOn;
 use crate::effects::Effects;
-use crate::ids::QueueUid;
+use crate::ids::{QueueUid, RaftGroupId};
 use crate::promotion::{HeldQueue, Inventory, Promotion, ShardCorrection};
 use crate::reply::Reply;
 
 impl Machine {
+    /// For other shards: the index before which they must have all entries, or else a message that has left
+    /// this shard is in neither. Only a cluster with standbys records that.
+    #[must_use]
+    pub fn dependencies(&self) -> &BTreeMap<RaftGroupId, u64> {
+        &self.dependencies
+    }
+
+    pub(super) fn depend_on(&mut self, command: DependOn) -> Reply {
+        let next_index = self.dependencies.entry(command.shard).or_default();
+        *next_index = command.next_index.max(*next_index);
+        Reply::Done
+    }
+
     /// What this shard holds. Linear in its queues.
     #[must_use]
     pub fn inventory(&self) -> Inventory {
@@ -16,7 +32,14 @@ impl Machine {
         let uids = queues.iter().map(|queue| queue.row_uid).chain(deleted.last().copied());
         let last_uid = uids.fold(self.last_restored_uid(), u64::max);
         let closed = self.queue_uids().filter(|uid| self.is_closed_or_moved(*uid)).collect();
-        Inventory { queues, deleted, closed, moved: self.migrations.keys().copied().collect(), last_uid }
+        Inventory {
+            queues,
+            deleted,
+            closed,
+            moved: self.migrations.keys().copied().collect(),
+            last_uid,
+            dependencies: self.dependencies.clone(),
+        }
     }
 
     fn held_queues(&self, is_staged: bool) -> Vec<HeldQueue> {
@@ -28,6 +51,8 @@ impl Machine {
     /// and leases.
     pub fn promote(&mut self, promotion: &Promotion) {
         let effects = &mut Effects::dropped();
+        // They name entries of the first region, and the new cluster gives those indexes again.
+        self.dependencies.clear();
         match self.kind {
             MachineKind::Catalog => self.catalog.promote(promotion),
             MachineKind::Shard(group) => {

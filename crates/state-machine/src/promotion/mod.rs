@@ -39,6 +39,9 @@ pub struct Inventory {
     /// Those of its queues that are closed for a move.
     #[prost(uint64, repeated, tag = "5")]
     pub closed: Vec<QueueUid>,
+    /// See [`Machine::dependencies`](crate::machine::Machine::dependencies).
+    #[prost(btree_map = "uint64, uint64", tag = "6")]
+    pub dependencies: BTreeMap<RaftGroupId, u64>,
 }
 
 /// A queue, topic, subscription or binding in an [`Inventory`].

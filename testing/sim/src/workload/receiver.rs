@@ -161,6 +161,7 @@ async fn settle(
         queue: actor.queue.name(),
         consumer_id: receiver.id(),
         items: vec![item],
+        relayed_to: None,
     };
     let (queue, holder) = (actor.queue.number, receiver.holder);
     for _ in 0..ATTEMPTS_MAX {

@@ -441,16 +441,26 @@ class RejectDetails(_message.Message):
     def __init__(self, cause: _Optional[str] = ..., headers: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
 
 class SettleRequest(_message.Message):
-    __slots__ = ("namespace", "queue", "consumer_id", "items")
+    __slots__ = ("namespace", "queue", "consumer_id", "items", "relayed_to")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_ID_FIELD_NUMBER: _ClassVar[int]
     ITEMS_FIELD_NUMBER: _ClassVar[int]
+    RELAYED_TO_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     queue: str
     consumer_id: bytes
     items: _containers.RepeatedCompositeFieldContainer[SettleItem]
-    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., items: _Optional[_Iterable[_Union[SettleItem, _Mapping]]] = ...) -> None: ...
+    relayed_to: RelayTarget
+    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., items: _Optional[_Iterable[_Union[SettleItem, _Mapping]]] = ..., relayed_to: _Optional[_Union[RelayTarget, _Mapping]] = ...) -> None: ...
+
+class RelayTarget(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class SettleResponse(_message.Message):
     __slots__ = ("outcomes",)

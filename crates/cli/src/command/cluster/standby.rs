@@ -185,7 +185,8 @@ fn report_text(promotion: &Promotion) -> String {
         let nodes = node_list(&promotion.absent_nodes);
         lines.push(format!("these nodes take no part, and need an empty data directory afterwards: {nodes}"));
     }
-    lines.extend(promotion.objections.iter().map(|why| format!("needs --force: {why}")));
+    let label = if promotion.cluster_id.is_some() { "warning" } else { "needs --force" };
+    lines.extend(promotion.objections.iter().map(|why| format!("{label}: {why}")));
     lines.push(match promotion.cluster_id {
         Some(id) => format!("this region is cluster {id} now: keep clients away from the first region"),
         None => "nothing was changed".to_owned(),

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use phalanx_proto::raft::v1::region_server::Region;
 use phalanx_proto::raft::v1::{
-    FollowRequest, FollowResponse, InventoryRequest, InventoryResponse, PromotionDecision,
-    ReadPromotionRequest, ReplaceRequest, ReplaceResponse, SurveyRequest, SurveyResponse,
+    AwaitIndexRequest, AwaitIndexResponse, FollowRequest, FollowResponse, InventoryRequest,
+    InventoryResponse, PromotionDecision, ReadPromotionRequest, ReplaceRequest, ReplaceResponse,
+    SurveyRequest, SurveyResponse,
 };
 use phalanx_proto::v1;
 use phalanx_proto::v1::standby_server::Standby;
@@ -94,6 +95,13 @@ impl Region for RegionApi {
     async fn survey(&self, _: Request<SurveyRequest>) -> Result<Response<SurveyResponse>, Status> {
         let promoted_cluster_id = id_bytes(self.0.cluster());
         Ok(Response::new(SurveyResponse { promoted_cluster_id, is_member: true, ..Default::default() }))
+    }
+
+    async fn await_index(
+        &self,
+        _: Request<AwaitIndexRequest>,
+    ) -> Result<Response<AwaitIndexResponse>, Status> {
+        Err(no_standby(&self.0))
     }
 
     async fn inventory(&self, _: Request<InventoryRequest>) -> Result<Response<InventoryResponse>, Status> {

@@ -1,5 +1,6 @@
 //! `Messages.Settle`, and what all settles share: checks, the command, its outcomes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,7 +8,7 @@ use phalanx_proto::v1;
 use phalanx_state_machine::command::{
     Command, CommandKind, LateAck, Settle, SettleAction, SettleItem, TokenRange,
 };
-use phalanx_state_machine::feature_level::{HOLDS_LEVEL, RECEIVER_OPTIONS_LEVEL};
+use phalanx_state_machine::feature_level::{DEPENDENCIES_LEVEL, HOLDS_LEVEL, RECEIVER_OPTIONS_LEVEL};
 use phalanx_state_machine::ids::{Id128, QueueUid};
 use phalanx_state_machine::reply::{Reply, SettleOutcome, SettleResult};
 use phalanx_state_machine::wall_clock::WallClock;
@@ -25,9 +26,10 @@ use crate::auth::authorize;
 use crate::convert;
 use crate::net::forward::CallKind;
 use crate::routing::catalog_reader::{check_option_level, check_supported};
+use crate::routing::dependencies;
 use crate::routing::node_state::NodeState;
-use crate::routing::router::LocalQueue;
-use crate::status;
+use crate::routing::router::{self, LocalQueue};
+use crate::status::{self, Reason};
 
 pub(in crate::api) async fn settle(
     api: &MessagesApi,
@@ -39,6 +41,12 @@ pub(in crate::api) async fn settle(
     let namespace = convert::namespace(&request.namespace)?;
     let queue = convert::queue_name("queue", &request.queue)?;
     let consumer = convert::id("consumer_id", &request.consumer_id)?;
+    if let Some(target) = &request.relayed_to {
+        Box::pin(record_relay(&api.state, namespace, queue, target)).await?;
+        if request.items.is_empty() {
+            return Ok(Response::new(v1::SettleResponse::default()));
+        }
+    }
     let items = items_from_proto(&request.items)?;
     if items.iter().any(|item| item.late.is_some()) {
         check_option_level(&api.state, "items.late")?;
@@ -61,6 +69,37 @@ pub(in crate::api) async fn settle(
     let allowance = api.state.access.allowance(&caller.principal);
     serve_at_leader(call, &request, |local| serve(local, consumer, items.clone(), (deadline, &allowance)))
         .await
+}
+
+/// Has the shard of a queue depend on those of a relay's target.
+async fn record_relay(
+    state: &NodeState,
+    namespace: &str,
+    queue: &str,
+    target: &v1::RelayTarget,
+) -> Result<(), Status> {
+    check_supported(state, DEPENDENCIES_LEVEL, "relayed_to")?;
+    let target_namespace = convert::namespace(&target.namespace)?;
+    let target_name = convert::queue_name("relayed_to.name", &target.name)?;
+    if !dependencies::are_recorded(state) {
+        return Ok(());
+    }
+    // This node's copy of the catalog may not know yet that one of them has moved.
+    let source = router::find_queue_at_leader(state, namespace, queue).await?;
+    let target = match router::find_queue_at_leader(state, target_namespace, target_name).await {
+        Err(error) if status::has_reason(&error, Reason::QueueNotFound) => return Ok(()),
+        found => found?,
+    };
+    let mut shards = BTreeSet::from([target.group]);
+    for (_, uid) in target.parts() {
+        let part = state.catalog().group.read(|machine| machine.catalog_state()?.queue(uid).cloned());
+        let part =
+            part.ok_or_else(|| status::unavailable("this node does not know all parts of the target"))?;
+        shards.insert(part.group);
+        shards.extend(part.migration.map(|migration| migration.shard));
+    }
+    let recorded = shards.into_iter().map(|shard| dependencies::record(state, source.group, shard));
+    futures::future::try_join_all(recorded).await.map(drop)
 }
 
 async fn serve(

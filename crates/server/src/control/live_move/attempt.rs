@@ -17,6 +17,7 @@ use super::{MoveFailure, WantedMove, record};
 use crate::control::copy_room::check_room;
 use crate::control::queue_balancer::is_backup_running;
 use crate::replica::Replica;
+use crate::routing::dependencies;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::run_local;
 
@@ -167,7 +168,9 @@ impl<'a> Attempt<'a> {
             let proof = journal.proof(self.wanted.uid).await?;
             destination.send_changes(page, proof).await?;
             if proof.is_some() {
-                return Ok(());
+                // The copy lacks the messages that have left the queue, and so depends on their targets, too.
+                let shard = self.wanted.migration.shard;
+                return Ok(dependencies::record(self.state, shard, self.source.id()).boxed().await?);
             }
         }
     }

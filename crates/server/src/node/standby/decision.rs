@@ -162,6 +162,7 @@ async fn compare(state: &StandbyState, survey: &Survey, surveyed_ms: u64) -> Res
         }
     };
     let report = v1::PromoteResponse {
+        objections: unmet_dependencies(&inventories, &groups, &next_indexes),
         former_cluster_id: state.layout().cluster_id,
         groups: groups.into_iter().map(describe).collect(),
         absent_nodes: absent_nodes(state, survey),
@@ -170,10 +171,32 @@ async fn compare(state: &StandbyState, survey: &Survey, surveyed_ms: u64) -> Res
     Ok(Comparison { changes, losses, next_indexes, report })
 }
 
+/// Names the shards that a copy has put ahead of one to which they have given messages.
+fn unmet_dependencies(
+    inventories: &BTreeMap<RaftGroupId, Inventory>,
+    groups: &[RaftGroupId],
+    next_indexes: &[u64],
+) -> Vec<String> {
+    let reached: BTreeMap<_, _> = groups.iter().zip(next_indexes).collect();
+    let describe = |(shard, inventory): (&RaftGroupId, &Inventory)| {
+        let mut dependencies = inventory.dependencies.iter();
+        let (other, _) = dependencies.find(|(other, needed)| reached.get(other) < Some(needed))?;
+        Some(format!(
+            "shard {shard} was copied ahead of shard {other}, so messages that went from one to the other \
+             may be missing, however old they are"
+        ))
+    };
+    inventories.iter().filter_map(describe).collect()
+}
+
 /// What a promotion would report now.
 pub(super) async fn rehearse(state: &StandbyState, survey: &Survey) -> Result<v1::PromoteResponse, String> {
-    let report = compare(state, survey, state.platform.clock.wall_ms()).await?.report;
+    let mut report = compare(state, survey, state.platform.clock.wall_ms()).await?.report;
     let mut objections = objections(state, survey);
+    // While entries still arrive, the shards were compared at different moments.
+    if survey.values().all(|node| !node.sees_first_region) {
+        objections.append(&mut report.objections);
+    }
     let emptied = report.groups.iter().filter_map(|group| group.emptied_queues.first());
     objections.extend(emptied.map(|name| format!("{name:?} was moving, and would lose all its messages")));
     Ok(v1::PromoteResponse { objections, ..report })

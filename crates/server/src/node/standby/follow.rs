@@ -19,7 +19,7 @@ use phalanx_proto::raft::v1::{
 };
 use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::NodeId;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -27,9 +27,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::lag::Sighting;
 use super::replicas::StandbyReplica;
 use super::state::{StandbyState, dial};
-use super::{StandbyError, layout};
+use super::{StandbyError, layout, order};
 use crate::control::placement::catalog_watch::nodes_of;
 use crate::platform;
+use crate::routing::standbys::RESPONSE_BYTES_MAX;
 
 /// Time between two calls to a source that had no more than it sent.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -54,6 +55,8 @@ struct Source {
     /// Cancelled when replicas must take no more from it.
     barred: CancellationToken,
     copies: Arc<Semaphore>,
+    /// Asks for the next poll at once, because the source has more than it has sent.
+    has_more: Notify,
 }
 
 /// The siblings, and the addresses of `cluster.standby_of`.
@@ -140,6 +143,7 @@ impl Source {
             node: AtomicU64::new(0),
             barred: if sibling.is_some() { &state.stop } else { &state.ordered }.child_token(),
             copies: Arc::clone(copies),
+            has_more: Notify::new(),
         })
     }
 
@@ -191,11 +195,9 @@ impl Source {
             wanted.rotate_left(round);
             if let Some(response) = self.ask(&own, wanted, lag_ms).await {
                 round_trip_ms = self.state.now_ms().abs_diff(asked_ms);
-                if self.take(&own, response, asked_ms).await {
-                    continue;
-                }
+                self.take(&own, response, asked_ms).await;
             }
-            tokio::time::sleep_until(next_poll).await;
+            let _ = tokio::time::timeout_at(next_poll, self.has_more.notified()).await;
         }
         self.state.failures.lock().remove(&self.address);
     }
@@ -214,14 +216,8 @@ impl Source {
         own.iter().filter(is_supplied).map(entries_after).collect()
     }
 
-    /// `own` has the positions from before the question. Returns whether entries were stored, and the source
-    /// has more.
-    async fn take(
-        self: &Arc<Self>,
-        own: &[ReplicaPosition],
-        mut response: FollowResponse,
-        asked_ms: i64,
-    ) -> bool {
+    /// `own` has the positions from before the question.
+    async fn take(self: &Arc<Self>, own: &[ReplicaPosition], mut response: FollowResponse, asked_ms: i64) {
         let received_ms = self.state.now_ms();
         let own_of = |group: u64| own.binary_search_by_key(&group, |one| one.group).ok().map(|at| &own[at]);
         for position in &response.positions {
@@ -244,9 +240,14 @@ impl Source {
                 lag.yield_to_siblings(self.state.config.node.id);
             }
         }
+        let bytes: usize =
+            response.entries.iter().flat_map(|one| &one.entries).map(|entry| entry.body.len()).sum();
         let followed = std::mem::take(&mut response.entries).into_iter();
         let stored = followed.filter_map(|one| Some(self.store(own_of(one.group)?, one, &response)));
-        join_all(stored).await.contains(&Some(true))
+        // A full response has left out other groups, for which the entries in it may be waiting.
+        if join_all(stored).await.contains(&Some(())) && bytes >= RESPONSE_BYTES_MAX {
+            self.has_more.notify_one();
+        }
     }
 
     /// Keeps a replica's failure for the status, until it succeeds again.
@@ -263,14 +264,13 @@ impl Source {
         outcome.ok()
     }
 
-    /// `asked` is where the replica was when it asked. Returns whether the source has more; `None` if nothing
-    /// was stored.
+    /// `asked` is where the replica was when it asked. Returns `Some` if entries wait for another group.
     async fn store(
         self: &Arc<Self>,
         asked: &ReplicaPosition,
         followed: FollowedEntries,
         response: &FollowResponse,
-    ) -> Option<bool> {
+    ) -> Option<()> {
         let FollowedEntries { group: group_id, entries } = followed;
         let position = response.positions.iter().find(|position| position.group == group_id)?.clone();
         let replica = self.replica(group_id)?;
@@ -285,9 +285,23 @@ impl Source {
             return None;
         }
         if !entries.is_empty() {
-            let next_index = self.note_outcome(group_id, group.follow(entries).await)?;
-            replica.advance(&group, next_index);
-            return Some(next_index < position.next_index);
+            // Entries that wait for another shard must not hold up the polls that bring its entries. Each
+            // replica keeps at most one response meanwhile.
+            let (waits, is_waiting) = oneshot::channel();
+            let source = Arc::clone(self);
+            platform::spawn(async move {
+                let mut waits = Some(waits);
+                let on_wait = || _ = waits.take().map(|waits| waits.send(()));
+                let followed = order::follow(&source.state, &replica, &group, entries, on_wait).await;
+                drop(intake);
+                let reached = source.note_outcome(group_id, followed);
+                if reached
+                    .is_some_and(|next_index| now.next_index < next_index && next_index < position.next_index)
+                {
+                    source.has_more.notify_one();
+                }
+            });
+            return is_waiting.await.ok();
         }
         let permit = Arc::clone(&self.copies).try_acquire_owned().ok()?;
         let source = Arc::clone(self);
@@ -301,7 +315,7 @@ impl Source {
                 if next_index != now.next_index {
                     replica.lag.lock().forget_lag();
                 }
-                replica.advance(&group, next_index);
+                replica.advance(&source.state, &group, next_index);
             }
         });
         None

@@ -34,3 +34,11 @@ pub(super) fn replicas(layout: &StandbyLayout, group: RaftGroupId) -> Vec<(Repli
     let count = if group == CATALOG { layout.nodes.len() } else { layout.replicas_per_shard as usize };
     (layout.first_slot + group * SLOTS_PER_GROUP..).zip(nodes).take(count).collect()
 }
+
+/// The siblings from which a node prefers to take shards that depend on others. If two standbys waited for
+/// each other's entries, each dependency would cost a poll. So all such shards come along one chain of
+/// standbys, or from the first region if no standby has them all.
+pub(super) fn common_suppliers(layout: &StandbyLayout, own: NodeId) -> Vec<NodeId> {
+    let has_all_shards = layout.replicas_per_shard as usize >= layout.nodes.len();
+    layout.nodes.iter().copied().take_while(|node| has_all_shards && *node != own).collect()
+}

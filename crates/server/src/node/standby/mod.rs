@@ -3,6 +3,7 @@
 //! This is a stage of a node's start. The node is a member of no cluster meanwhile, and serves no clients.
 //! - `replicas` opens a replica of the catalog, and of each shard that the `layout` puts here.
 //! - `follow` polls the first region and the other standbys, its siblings. `lag` judges their responses.
+//! - `order` holds entries back until those of other groups are here, on which they depend.
 //! - `promotion` agrees with the siblings on one `decision`, and carries that out.
 //! - `services` answers siblings and operators.
 
@@ -10,6 +11,7 @@ mod decision;
 mod follow;
 mod lag;
 mod layout;
+mod order;
 mod promotion;
 mod replicas;
 mod services;

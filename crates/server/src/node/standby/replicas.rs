@@ -31,6 +31,8 @@ pub(super) struct StandbyReplica {
     replica: ReplicaId,
     /// The siblings from which it prefers to take entries.
     preferred: Vec<NodeId>,
+    /// The same, once its shard depends on others.
+    preferred_with_dependencies: Vec<NodeId>,
     pub lag: Mutex<LagTracker>,
     /// When this replica was put here, by the node's monotonic clock.
     pub added_ms: i64,
@@ -46,13 +48,18 @@ impl StandbyReplica {
     }
 
     /// It has all entries before `next_index`, durably.
-    pub(super) fn advance(&self, group: &Group, next_index: u64) {
+    pub(super) fn advance(&self, state: &StandbyState, group: &Group, next_index: u64) {
         self.lag.lock().advance(next_index, &|index| group.digest_before(index));
+        state.advances.send_replace(());
     }
 
     pub(super) fn supplier(&self, state: &StandbyState) -> Option<String> {
+        let depends = state
+            .group(self.group)
+            .is_some_and(|group| group.read(|machine| !machine.dependencies().is_empty()));
+        let preferred = if depends { &self.preferred_with_dependencies } else { &self.preferred };
         let lag = self.lag.lock();
-        lag.supplier(&self.preferred, state.ordered.is_cancelled(), state.now_ms()).map(str::to_owned)
+        lag.supplier(preferred, state.ordered.is_cancelled(), state.now_ms()).map(str::to_owned)
     }
 }
 
@@ -163,6 +170,7 @@ fn add_new(state: &StandbyState) {
                 group,
                 replica: rows[own].0,
                 preferred: rows[..own].iter().map(|row| row.1).collect(),
+                preferred_with_dependencies: layout::common_suppliers(&layout, state.config.node.id),
                 lag: Mutex::default(),
                 added_ms: state.now_ms(),
                 intake: Arc::default(),
@@ -212,7 +220,7 @@ async fn open(state: &StandbyState, groups: &Arc<Groups>, replica: &StandbyRepli
     let opened = groups.open(spec(group, replica.replica)).await?;
     let next_index = opened.follow(Vec::new()).await;
     let next_index = next_index.map_err(|error| OpenError::Raft { group, why: error.to_string() })?;
-    replica.advance(&opened, next_index);
+    replica.advance(state, &opened, next_index);
     replica.is_open.store(true, Ordering::Release);
     Ok(())
 }

@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use phalanx_proto::raft::v1::region_server::{Region, RegionServer};
 use phalanx_proto::raft::v1::{
-    FollowRequest, FollowResponse, InventoryRequest, InventoryResponse, PromotionDecision, PromotionOrder,
-    ReadPromotionRequest, ReplaceRequest, ReplaceResponse, SurveyRequest, SurveyResponse,
+    AwaitIndexRequest, AwaitIndexResponse, FollowRequest, FollowResponse, InventoryRequest,
+    InventoryResponse, PromotionDecision, PromotionOrder, ReadPromotionRequest, ReplaceRequest,
+    ReplaceResponse, SurveyRequest, SurveyResponse,
 };
 use phalanx_proto::v1;
 use phalanx_proto::v1::standby_server::{Standby, StandbyServer};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
-use super::decision;
 use super::lag::SILENCE_MS_MAX;
 use super::state::{StandbyState, lag_ms_of};
+use super::{decision, order};
 use crate::auth::authorize::{self, Authorizer, Rule, Target};
 use crate::auth::caller::{Caller, Listener};
 use crate::auth::denial;
@@ -158,6 +159,14 @@ impl Region for StandbyApi {
             self.0.take_order(order).map_err(|error| status::unavailable(error.to_string()))?;
         }
         Ok(Response::new(self.0.describe()))
+    }
+
+    async fn await_index(
+        &self,
+        request: Request<AwaitIndexRequest>,
+    ) -> Result<Response<AwaitIndexResponse>, Status> {
+        let next_index = order::await_index(&self.0, request.into_inner()).await;
+        Ok(Response::new(AwaitIndexResponse { next_index }))
     }
 
     async fn inventory(

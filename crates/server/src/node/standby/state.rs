@@ -16,10 +16,11 @@ use phalanx_raft::{ConnectionPurpose, Group, Groups};
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::ids::{CATALOG, NodeId, RaftGroupId};
 use phalanx_storage::wal::Wal;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::layout;
 use super::replicas::StandbyReplica;
+use super::{layout, order};
 use crate::config::NodeConfig;
 use crate::convert::id_bytes;
 use crate::identity::IdentityError;
@@ -47,6 +48,8 @@ pub(super) struct StandbyState {
     /// Set when the followed cluster is known.
     pub groups: OnceLock<Arc<Groups>>,
     pub replicas: Mutex<BTreeMap<RaftGroupId, Arc<StandbyReplica>>>,
+    /// Changes whenever a replica has stored more.
+    pub advances: watch::Sender<()>,
     pub siblings: BTreeMap<NodeId, RegionClient>,
     /// What has failed last, by the address of a source or the name of a group.
     pub failures: Mutex<BTreeMap<String, String>>,
@@ -66,7 +69,7 @@ pub(in crate::node) fn dial(platform: &Platform, address: &str) -> RegionClient 
 /// The largest lag of a node's replicas; `None` if one is not known.
 pub(super) fn lag_ms_of(node: &SurveyResponse) -> Option<u64> {
     let largest = node.positions.iter().try_fold(0, |largest, one| Some(one.lag_ms?.max(largest)));
-    largest.filter(|_| node.is_open)
+    largest.filter(|_| node.is_open && !node.has_shard_ahead)
 }
 
 impl StandbyState {
@@ -94,6 +97,7 @@ impl StandbyState {
             is_detached: AtomicBool::new(false),
             groups: OnceLock::new(),
             replicas: Mutex::default(),
+            advances: watch::Sender::new(()),
             siblings: others.map(|member| (member.id, dial(platform, &member.peer))).collect(),
             failures: Mutex::default(),
             waits_for: Mutex::new("the standbys stop following".to_owned()),
@@ -203,6 +207,7 @@ impl StandbyState {
             sees_first_region: self.all_replicas().iter().any(|one| one.lag.lock().is_led(self.now_ms())),
             promoted_cluster_id: plan.map(|plan| plan.cluster_id.clone()).unwrap_or_default(),
             is_member: false,
+            has_shard_ahead: order::is_any_shard_ahead(self),
         }
     }
 

@@ -46,6 +46,7 @@ impl AdmissionClass {
                 | CommandKind::Settle(_)
                 | CommandKind::CheckDigest(_)
                 | CommandKind::Transferred(_)
+                | CommandKind::DependOn(_)
                 | CommandKind::ParkUndeliverable(_)
                 | CommandKind::OpenInbox(_)
                 | CommandKind::CloseInbox(_)

@@ -2,13 +2,13 @@
 
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
-    Attach, Backoff, Batch, BeginRestore, CheckDigest, ChunkMatches, CommandKind, CreateQueue, DeleteAccess,
-    DeleteMessages, DeleteQueue, DeliveryOptions, Detach, DropQueue, DropSchedule, Growth, Inbox, Mark,
-    MoveMessages, NameRestored, NewMessage, Overflow, ParkUndeliverable, PauseSchedule, PlanSchedule, Purge,
-    PutQueue, PutSchedule, QueueKind, QueueSettings, Receive, Redrive, Replay, Restore, RestoreNext,
-    RestoredRow, RevokeAccessKeys, Seek, Send, SetWindow, Settle, SettleAction, SettleItem, Source,
-    TermStart, Tick, TokenRange, TopicPosition, TopicPositionKind, Transaction, Transfer, TransferMessage,
-    TransferTimes, Transferred, UpdateQueue,
+    Attach, Backoff, Batch, BeginRestore, CheckDigest, ChunkMatches, CommandKind, ConsumerProgress,
+    CreateQueue, DeleteAccess, DeleteMessages, DeleteQueue, DeliveryOptions, DependOn, Detach, DropQueue,
+    DropSchedule, Growth, Inbox, Mark, MoveMessages, NameRestored, NewMessage, Overflow, ParkUndeliverable,
+    PauseSchedule, PlanSchedule, Purge, PutQueue, PutSchedule, QueueKind, QueueSettings, Receive, Redrive,
+    Replay, Restore, RestoreNext, RestoredRow, RevokeAccessKeys, Seek, Send, SetWindow, Settle, SettleAction,
+    SettleItem, Source, TermStart, Tick, TokenRange, TopicPosition, TopicPositionKind, Transaction, Transfer,
+    TransferMessage, TransferTimes, Transferred, UpdateQueue,
 };
 use phalanx_state_machine::ids::Id128;
 
@@ -89,6 +89,7 @@ fn name(kind: &CommandKind) -> &'static str {
         CommandKind::Receive(receive) if receive.auto_ack => "receive-auto-ack",
         CommandKind::Receive(receive) if !receive.sequences.is_empty() => "receive-parked",
         CommandKind::Receive(_) => "receive",
+        CommandKind::Attach(attach) if attach.progress.is_some() => "attach-progress",
         CommandKind::Attach(attach) if attach.auto_ack => "attach-auto-ack",
         CommandKind::Attach(_) => "attach",
         CommandKind::Detach(_) => "detach",
@@ -166,6 +167,7 @@ fn name(kind: &CommandKind) -> &'static str {
         CommandKind::PutNewAccess(_) => "put-new-access",
         CommandKind::RevokeAccessKeys(_) => "revoke-access-keys",
         CommandKind::CatchUp(_) => "catch-up",
+        CommandKind::DependOn(_) => "depend-on",
         CommandKind::BalanceQueues(_) => "balance-queues",
         CommandKind::HandOver(_) => "hand-over",
         CommandKind::MoveQueue(_) => "move-queue",
@@ -179,7 +181,7 @@ fn name(kind: &CommandKind) -> &'static str {
 }
 
 /// Number of samples: one for each kind of command, and further ones for fields that were added later.
-const KINDS: usize = 106;
+const KINDS: usize = 108;
 
 fn samples() -> Vec<CommandKind> {
     let mut all = shard_samples();
@@ -201,6 +203,11 @@ fn samples() -> Vec<CommandKind> {
         CommandKind::PutAccess(access()),
         CommandKind::DeleteAccess(DeleteAccess { name: "user:ann".into() }),
         CommandKind::PutNewAccess(new_access()),
+        CommandKind::DependOn(DependOn { shard: 2, next_index: 300 }),
+        CommandKind::Attach(Attach {
+            progress: Some(Box::new(ConsumerProgress { first_incarnation: 4, last_token: 5 })),
+            ..Attach::default()
+        }),
         CommandKind::RevokeAccessKeys(RevokeAccessKeys { name: "user:ann".into() }),
         CommandKind::NameRestored(NameRestored {
             uids_above: 101,

@@ -131,6 +131,10 @@ fn golden_rows_of_the_machine_and_of_queues() {
     );
     let (wall_offset_ms, wall_stepped_ms) = (-3_600_000, 1_700_000_000_029);
     check("row-machine-wall", &MachineRow { wall_offset_ms, wall_stepped_ms, ..MachineRow::default() });
+    check(
+        "row-machine-dependencies",
+        &MachineRow { dependencies: [(2, 300)].into(), ..MachineRow::default() },
+    );
     check("row-machine-level", &MachineRow { format: 1, group: 2, level: 3, ..MachineRow::default() });
     check(
         "row-queue",

@@ -236,12 +236,15 @@ impl Forwarder<'_> {
     /// Sends to every target that takes its copy. With a `refusal`, the dead letter is kept in any case.
     async fn send_each(&mut self, delivery: Delivery, mut copies: Copies, mut refusal: Option<ReplyError>) {
         let client = &self.host.client;
+        let level = &self.host.level;
+        let transit_queue = self.transit_queue;
         let id = &format!("{}/{}", self.transit_queue, delivery.sequence());
         let had_targets = !copies.is_empty();
         let mut served = self.served.take(delivery.sequence());
         copies.retain(|(queue, _)| !served.contains(queue));
         let send = |(queue, message): (Arc<str>, Message)| async move {
-            client.send(&queue, [message.deduplication_id(id)]).await.map(|_| queue)
+            client.send(&queue, [message.deduplication_id(id)]).await?;
+            level.record_relay(client, transit_queue, client.namespace(), &queue).await.map(|()| queue)
         };
         let outcomes: Vec<_> =
             stream::iter(copies).map(send).buffer_unordered(PARALLEL_CALLS).collect().await;

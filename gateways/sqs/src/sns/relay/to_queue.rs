@@ -203,8 +203,10 @@ impl Target {
         self.client
             .send_by_part(self.name(), messages, self.client.random_id())
             .await
-            .map(drop)
-            .inspect_err(|_| self.forget(route))
+            .inspect_err(|_| self.forget(route))?;
+        let relay = route.relay;
+        let backlog = route.subscription.backlog();
+        relay.state.level.record_relay(&relay.client, &backlog, self.client.namespace(), self.name()).await
     }
 
     /// Refuses a body above the limit of ready bytes. The queue would only say that it is full, and

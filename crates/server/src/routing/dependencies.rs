@@ -1,0 +1,65 @@
+//! Tells standbys in which order they may take the entries of two shards (ADR 0074).
+//!
+//! A message that changes its shard is added to the target and then removed from the source. A standby
+//! follows each shard separately, and with only the removal its promotion would lose the message. So the
+//! source's log first names the position that the target must have reached.
+
+use std::time::Duration;
+
+use phalanx_canary::Canary;
+use phalanx_proto::raft::v1::ReadIndexRequest;
+use phalanx_state_machine::catalog::Catalog;
+use phalanx_state_machine::command::{CommandKind, DependOn};
+use phalanx_state_machine::feature_level::DEPENDENCIES_LEVEL;
+use phalanx_state_machine::ids::RaftGroupId;
+use tonic::Status;
+
+use super::node_state::NodeState;
+use super::remote_command::run_on_leader;
+use super::router::{self, Leader};
+use super::standbys;
+use crate::net::forward;
+use crate::replica::Replica;
+use crate::status;
+
+/// Time that each of the two leaders has.
+const LEADER_DEADLINE: Duration = Duration::from_secs(5);
+/// Time between reading a position and recording it. Where shards depend on each other in turn, a standby
+/// syncs once for each turn, so one with a slower disk keeps up only if the turns are not too short.
+const TURN_PAUSE: Duration = Duration::from_millis(5);
+
+/// Whether this cluster records dependencies.
+pub(crate) fn are_recorded(state: &NodeState) -> bool {
+    let level = state.catalog().group.read(|machine| machine.catalog_state().map_or(0, Catalog::level));
+    level >= DEPENDENCIES_LEVEL
+        && !standbys::list(state).is_empty()
+        && !Canary::StandbyTakesAnyOrder.is_planted()
+}
+
+/// From now on, standbys take entries of `shard` only when they have all that `other` has confirmed so far.
+///
+/// # Errors
+/// One of the two shards has no leader that answers.
+pub(crate) async fn record(state: &NodeState, shard: RaftGroupId, other: RaftGroupId) -> Result<(), Status> {
+    if shard == other || !are_recorded(state) {
+        return Ok(());
+    }
+    let next_index = match router::find_leader_for_node(state, other).await? {
+        Leader::Local(replica) => read_index(&replica).await?,
+        Leader::Remote(remote) => {
+            let request = ReadIndexRequest { group: other };
+            forward::node_call(&remote, LEADER_DEADLINE, remote.client().read_index(request))
+                .await?
+                .next_index
+        }
+    };
+    tokio::time::sleep(TURN_PAUSE).await;
+    let command = CommandKind::DependOn(DependOn { shard: other, next_index });
+    run_on_leader(state, shard, command.into(), LEADER_DEADLINE).await.map(drop)
+}
+
+/// An index behind all that a group has confirmed. This node must lead the group.
+pub(crate) async fn read_index(replica: &Replica) -> Result<u64, Status> {
+    replica.group.read_barrier(LEADER_DEADLINE).await.map_err(|error| status::from_propose(&error))?;
+    Ok(replica.group.read_with_next_index(|_| ()).1)
+}
