@@ -18,6 +18,7 @@ use phalanx_state_machine::machine::Machine;
 use phalanx_state_machine::promotion::Promotion;
 
 use crate::context::GroupSpec;
+use crate::damage::DamagedQueues;
 use crate::error::OpenError;
 use crate::group::BackupStream;
 use crate::groups::Groups;
@@ -111,6 +112,18 @@ impl Groups {
     /// # Errors
     /// When it is damaged, or the storage fails.
     pub fn read_offline(&self, spec: GroupSpec) -> BoxFuture<'_, Result<OfflineReplica, OpenError>> {
+        self.read_salvaged(spec, DamagedQueues::default())
+    }
+
+    /// As [`Self::read_offline`], right after [`Self::give_up_pages`].
+    ///
+    /// # Errors
+    /// When it is damaged, or the storage fails.
+    pub fn read_salvaged(
+        &self,
+        spec: GroupSpec,
+        queues: DamagedQueues,
+    ) -> BoxFuture<'_, Result<OfflineReplica, OpenError>> {
         Box::pin(async move {
             let (group, context) = (spec.group, self.context());
             let store = recover::open(context, self.connections(), &spec, recover::Reading::Whole).await?;
@@ -124,7 +137,8 @@ impl Groups {
                 if entries.is_empty() {
                     break;
                 }
-                for entry in entries {
+                for mut entry in entries {
+                    queues.strip(&mut entry);
                     store.apply_one(entry).map_err(damaged)?;
                 }
             }

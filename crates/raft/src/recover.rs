@@ -137,15 +137,26 @@ async fn load_from_disk(
     let kind = spec.kind;
     let opened = blocking::run(&context.executor, move || {
         let uses_indexes = reading == Reading::Indexes;
-        ReplicaCheckpoint::open_reading(engine, replica, batch, uses_indexes, |items| load_items(kind, items))
+        ReplicaCheckpoint::open_reading(engine, replica, batch, uses_indexes, |items| {
+            let mut lossy_pages = Vec::new();
+            let mut items = items.inspect(|item| match item {
+                CheckpointItem::Row(key, row) if Machine::has_lost_payloads(key, row) => {
+                    lossy_pages.push(key.clone())
+                }
+                _ => {}
+            });
+            (load_items(kind, &mut items), lossy_pages)
+        })
     });
-    let (rows, loaded) = match opened.await {
+    let (rows, (loaded, lossy_pages)) = match opened.await {
         Ok(Ok(opened)) => opened,
         Ok(Err(error @ phalanx_storage::Error::Corrupt { .. })) => return Ok(Err(error.to_string())),
         Ok(Err(error)) => return Err(storage(error)),
         // sled panics on damage.
         Err(panicked) => return Ok(Err(panicked.to_string())),
     };
+    // The repair tells of their losses.
+    lossy_pages.iter().for_each(|key| rows.note_damaged(key));
     let fields = rows.manifest().map(|manifest| manifest.fields);
     if let Some(why) = find_gap(fields.as_ref(), log) {
         return Ok(Err(why));
@@ -285,7 +296,7 @@ async fn fetch_from_any(
                 Err(answer) => peers = format!("node {peer}: {answer}"),
             }
         }
-        if Instant::now() >= until {
+        if Instant::now() >= until || spec.peers.iter().all(|peer| peer.node == context.node) {
             return Err(OpenError::NoRefill { group: spec.group, why, peers });
         }
         tokio::time::sleep(REFILL_PAUSE).await;

@@ -23,6 +23,7 @@ pub mod binding_transfer;
 mod cancel;
 mod checkpoint;
 mod commands;
+mod damaged_page;
 mod interface;
 mod invariants;
 mod journal;
@@ -44,6 +45,7 @@ pub use crate::queue::selectors::{
 };
 pub use crate::queue::{BodyCheck, LogView, OffsetMessage};
 pub use activity::{QueueActivity, QueueUsage};
+pub use damaged_page::replacement_page;
 pub use interface::{
     Changes, Conditions, ConsumerInfo, DelayedPage, Entry, GroupInfo, GroupKey, GroupKeyPage, GroupPage,
     Holder, LoadError, MachineKind, MessagePage, MessageState, OutboxMessage, OutboxPage, PeekQuery,

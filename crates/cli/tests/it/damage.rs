@@ -301,6 +301,57 @@ async fn j7_a_backup_that_meets_damage_has_it_repaired_and_a_lost_value_file_com
     rig.assert_all_copies_are_good().await;
 }
 
+/// A lone node that was killed with messages on three pages, too few for a page index. Returns where the
+/// second page has its first body.
+async fn killed_with_three_pages() -> (Rig, PathBuf, usize) {
+    let mut rig = Rig::start(1).await;
+    rig.client.admin().create_queue("jobs", QueueSettings::default()).await.expect("a new queue");
+    rig.client.send("jobs", (0..21).map(|number| body("jobs", number))).await.expect("they are sent");
+    let (file, at) = rig.find_value(1, label("jobs", 7).as_bytes()).await;
+    // A backup returns only when that checkpoint is durable.
+    let backup = rig.client.admin().create_backup().await.expect("it begins");
+    backup.try_collect::<Vec<_>>().await.expect("it ends");
+    rig.client.send("jobs", [body("jobs", 21)]).await.expect("it is sent");
+    rig.cluster.node(1).kill().await.expect("it was running");
+    (rig, file, at)
+}
+
+/// Nobody has read the messages, and the scrubber makes no passes.
+async fn assert_only_the_second_page_is_lost(rig: &Rig) {
+    let begin = Instant::now();
+    while !rig.shell.run("check").out.contains("the first is 8 of jobs") {
+        assert!(begin.elapsed() < DEADLINE, "{}", rig.shell.run("check").out);
+        tokio::time::sleep(POLL_PAUSE).await;
+    }
+    consume(rig.client.consumer("jobs").open().await.expect("it opens"), "jobs", (0..7).chain(14..22)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn j7_a_body_that_is_damaged_while_a_lone_node_is_down_costs_its_page_and_is_reported_after_a_move() {
+    let _beside_others = crate::MACHINE_LOCK.read().await;
+    let (mut rig, file, at) = killed_with_three_pages().await;
+    flip_bit(&file, at + BODY_BYTES / 2);
+    rig.cluster.node(1).spawn().expect("it starts");
+    rig.cluster.wait_ready(DEADLINE).await.expect("it opens what is left");
+    assert_eq!(files_below(&rig.cluster.node(1).data_dir().join("damaged")).len(), 1);
+    rig.shell.run("cluster add-shards --total 2").ok();
+    rig.shell.run("cluster move-queue jobs 2").ok();
+    assert_only_the_second_page_is_lost(&rig).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn j7_forced_recovery_saves_all_but_a_page_that_is_overwritten() {
+    let _beside_others = crate::MACHINE_LOCK.read().await;
+    let (mut old, file, at) = killed_with_three_pages().await;
+    let values = File::options().write(true).open(file).expect("a stored file");
+    values.write_all_at(&[0; 4096], at as u64).expect("the test may write");
+    let dir = old.cluster.node(1).data_dir().display().to_string();
+    old.shell.run(&format!("cluster recover --force --i-accept-data-loss --file {dir}/rest.phx {dir}")).ok();
+    let new = Rig::start(1).await;
+    new.shell.run(&format!("backup restore {dir}/rest.phx")).ok();
+    assert_only_the_second_page_is_lost(&new).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn j7_with_no_good_copy_the_damaged_message_is_named_and_the_rest_is_served_also_after_a_restart() {
     let _beside_others = crate::MACHINE_LOCK.read().await;

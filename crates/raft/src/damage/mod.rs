@@ -4,12 +4,14 @@
 //! replica, or from what is left of its page, and a damaged page is written again without stopping anything.
 //! Any other damage to a shard's checkpoint needs a refill, for which the replica is closed and opened again.
 
+mod last_copy;
 mod payloads;
 mod peers;
 mod rows;
 mod scrub;
 mod store;
 
+pub use last_copy::{DamagedQueues, KeepRemains, SalvageMode};
 pub use payloads::{BodyLoss, RecoveredPayloads};
 pub use rows::{IncompletePage, RowState};
 pub use scrub::ScrubCursor;

@@ -52,6 +52,20 @@ impl Group {
         self.store().checkpoint().rows().take_damaged()
     }
 
+    /// Has the repair look at a row, as if a read had failed there.
+    pub fn note_damaged_row(&self, key: &[u8]) {
+        self.store().checkpoint().rows().note_damaged(key);
+    }
+
+    /// Whether a noted row is intact, but of a queue that is not open yet. Its lost bodies can only be told
+    /// afterwards.
+    pub fn has_staged_losses<'a>(&'a self, key: &'a Bytes) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            self.read(|machine| machine.is_staged_row(key))
+                && self.store().checkpoint().get(key.clone()).await.is_ok()
+        })
+    }
+
     /// Whether rows wait to be deleted. A damaged one may be among them.
     #[must_use]
     pub fn has_garbage(&self) -> bool {

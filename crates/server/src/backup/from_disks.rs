@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
+use phalanx_raft::damage::SalvageMode;
 use phalanx_raft::{
     EffectSink, FatalError, GroupSpec, Groups, NodeContext, OfflineReplica, OpenError, PayloadBudget,
     RaftOptions,
@@ -31,6 +32,7 @@ use crate::net::tcp::TcpDialer;
 use crate::platform::clock::{Clock as _, SystemClock};
 use crate::platform::threads::{CommitterHandle, LogDriver as _, ThreadExecutor, ThreadLogDriver};
 use crate::replica::CATALOG;
+use crate::replica::remains::RemainsFolder;
 use crate::status;
 
 /// Most payload bytes that each disk's groups keep in memory.
@@ -90,6 +92,8 @@ pub struct RecoveryReport {
     /// Groups with at most half of their voters usable. The missing ones may have had newer acknowledged
     /// entries.
     pub incomplete: Vec<RaftGroupId>,
+    /// Shards of which damaged pages were given up. Their messages are in the backup without bodies.
+    pub salvaged: Vec<RaftGroupId>,
     /// Queues and topics that the newest remaining catalog does not have yet. They are not in the backup.
     pub unknown_queues: Vec<String>,
 }
@@ -173,10 +177,24 @@ impl OpenDisk {
         self.replicas.iter().find(|entry| entry.group == group).map(|entry| entry.replica)
     }
 
-    async fn open_replica(&self, group: RaftGroupId) -> Option<Result<OfflineReplica, OpenError>> {
+    fn spec_of(&self, group: RaftGroupId) -> Option<GroupSpec> {
         let replica = self.replica_of(group)?;
         let kind = if group == CATALOG { MachineKind::Catalog } else { MachineKind::Shard(group) };
-        Some(self.groups.read_offline(GroupSpec { group, replica, kind, peers: Vec::new() }).await)
+        Some(GroupSpec { group, replica, kind, peers: Vec::new() })
+    }
+
+    async fn open_replica(&self, group: RaftGroupId) -> Option<Result<OfflineReplica, OpenError>> {
+        Some(self.groups.read_offline(self.spec_of(group)?).await)
+    }
+
+    /// Returns whether damaged pages were given up.
+    async fn salvage(&self, shard: RaftGroupId) -> bool {
+        let Some(spec) = self.spec_of(shard) else { return false };
+        let keep = RemainsFolder::new(Arc::new(RealDisk), &self.dir).keeper(shard);
+        let Ok(queues) = self.groups.give_up_pages(spec.clone(), SalvageMode::Recovery, keep).await else {
+            return false;
+        };
+        self.groups.read_salvaged(spec, queues).await.is_ok()
     }
 }
 
@@ -220,7 +238,7 @@ impl Recovery {
         for row in rows {
             let usable = match row.group {
                 CATALOG => Ok(catalog_replicas.clone()),
-                shard => recovery.choose_replica(shard).await?,
+                shard => recovery.choose_or_salvage(shard).await?,
             };
             match usable {
                 Ok(usable) if has_majority(&row, &usable) => {}
@@ -235,6 +253,20 @@ impl Recovery {
             recovery.report.lost.insert(group, (why, queues));
         }
         Ok(recovery)
+    }
+
+    /// As [`Self::choose_replica`]. If no replica is sound, damaged pages are given up instead of the shard.
+    async fn choose_or_salvage(
+        &mut self,
+        shard: RaftGroupId,
+    ) -> Result<Result<Vec<ReplicaId>, String>, RecoverError> {
+        let sound = self.choose_replica(shard).await?;
+        if sound.is_ok() || !join_all(self.disks.iter().map(|disk| disk.salvage(shard))).await.contains(&true)
+        {
+            return Ok(sound);
+        }
+        self.report.salvaged.push(shard);
+        self.choose_replica(shard).await
     }
 
     /// Chooses the replica with the newest entry. Returns all usable replicas, or why there is none.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_proto::health::ConditionKind;
+use phalanx_raft::damage::SalvageMode;
 use phalanx_raft::{Group, GroupSpec, Groups, OpenError, PeerNode};
 use phalanx_state_machine::command::Founder;
 use phalanx_state_machine::ids::{RaftGroupId, ReplicaId};
@@ -21,11 +22,14 @@ use crate::platform::start_poll;
 use crate::replica::batcher::{Batcher, Log, Pacer};
 use crate::replica::clock_sync::ClockSync;
 use crate::replica::effects::EffectRouter;
+use crate::replica::remains::RemainsFolder;
 use crate::replica::traces::{TracedLog, Traces};
 use crate::replica::{CATALOG, Replica, ReplicaFields};
 
 /// Pause before a failed attempt to open a replica is repeated.
 const OPEN_RETRY: Duration = Duration::from_secs(1);
+/// The same for a replica without peers. Each attempt reads its whole checkpoint.
+const SALVAGE_RETRY: Duration = Duration::from_secs(30);
 /// Attempts between two log lines about them.
 const ROUNDS_PER_LOG_LINE: u64 = 30;
 /// How much longer each further replica waits before it initializes a new group itself.
@@ -49,6 +53,8 @@ pub struct ReplicaManager {
     pub identity: Identity,
     /// Records the replicas of this disk.
     pub identity_store: Arc<IdentityStore>,
+    /// Takes what is left of damaged pages.
+    pub remains: RemainsFolder,
     /// The other nodes.
     pub peers: Arc<Peers>,
     /// Records the spans of traced messages; `None`: no traces are made.
@@ -111,6 +117,10 @@ impl ReplicaManager {
             match self.groups.open(spec.clone()).await {
                 Ok(opened) => break opened,
                 Err(OpenError::NoRefill { group, why, peers }) => {
+                    if self.peers.nodes_of_group(group) == [self.identity_store.node()] {
+                        self.salvage(&spec).await;
+                        continue;
+                    }
                     tracing::warn!(
                         group_id = group,
                         why,
@@ -138,6 +148,16 @@ impl ReplicaManager {
         self.initialize_if_new(&opened);
         self.complete_record(group);
         Ok(self.start_replica(opened))
+    }
+
+    /// Gives up the damaged pages of a replica that has no peer, or else pauses before the next attempt.
+    async fn salvage(&self, spec: &GroupSpec) {
+        let keep = self.remains.clone().keeper(spec.group);
+        if let Err(error) = self.groups.give_up_pages(spec.clone(), SalvageMode::OnlyMember, keep).await {
+            tracing::error!(group_id = spec.group, %error, "the only replica of a group does not open");
+            self.effect_router.reported.report(spec.group, ConditionKind::Damaged, &error.to_string());
+            tokio::time::sleep(SALVAGE_RETRY).await;
+        }
     }
 
     /// Initializes a group that has never run, if the plan lists this node's replica.

@@ -40,6 +40,7 @@ use crate::platform::threads::CommitterHandle;
 use crate::replica::Replica;
 use crate::replica::dispatch::Dispatcher;
 use crate::replica::effects::EffectRouter;
+use crate::replica::remains::RemainsFolder;
 use crate::replica::scrub_report::ScrubReport;
 use crate::replica::traces::Traces;
 use crate::routing::node_state::{NodeState, NodeStateFields};
@@ -130,6 +131,7 @@ impl NodeRuntime {
             wal,
             effect_router,
             pacer: Arc::default(),
+            remains: RemainsFolder::new(Arc::clone(&platform.disk), &config.node.data_dir),
             identity,
             identity_store,
             peers,

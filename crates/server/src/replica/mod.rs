@@ -7,6 +7,7 @@ pub mod effects;
 pub mod leader_loop;
 pub(crate) mod payload_headers;
 pub mod payloads;
+pub mod remains;
 pub mod reported_conditions;
 pub mod scrub_report;
 pub mod selectors;

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use phalanx_proto::raft::v1::CarryOutRequest;
 use phalanx_state_machine::command::{Command, CommandKind};
 use phalanx_state_machine::ids::{RaftGroupId, Sequence};
 use phalanx_state_machine::limits::OUTBOX_PREFIX;
+use phalanx_state_machine::machine::Machine;
 use phalanx_state_machine::reply::Reply;
 use prost::Message as _;
 use tokio::time::Instant;
@@ -130,13 +132,22 @@ pub async fn run_local(replica: &Replica, mut command: Command) -> Result<Sequen
         Some(CommandKind::CatchUp(step)) => step.proof.is_none(),
         _ => false,
     };
+    let lossy_pages = pages_with_lost_bodies(&command);
     let answered = reply_result(&replica.batcher.submit(command).await?);
+    // Otherwise nobody would hear of these losses until the scrubber's next pass.
+    lossy_pages.iter().for_each(|key| replica.group.note_damaged_row(key));
     if is_restore && replica.group.read(|machine| machine.dirty_estimate().1) > RESTORED_BYTES_AHEAD {
         // The restored rows stay in memory until a checkpoint has them.
         let written = replica.group.checkpoint_now().await;
         written.map_err(|error| status::unavailable(format!("the checkpoint was not written: {error}")))?;
     }
     answered
+}
+
+fn pages_with_lost_bodies(command: &Command) -> Vec<Bytes> {
+    let Some(CommandKind::Restore(restore)) = &command.kind else { return Vec::new() };
+    let lossy = restore.rows.iter().filter(|row| Machine::has_lost_payloads(&row.key, &row.value));
+    lossy.map(|row| row.key.clone()).collect()
 }
 
 /// Whether a peer may give this command.

@@ -366,6 +366,16 @@ impl Machine {
         self.restoring.as_ref().map_or(0, |restoring| restoring.uids_through)
     }
 
+    /// Whether a row is of a queue that a move or a restore brings, and that is not open yet.
+    #[must_use]
+    pub fn is_staged_row(&self, key: &[u8]) -> bool {
+        let staged = self
+            .restoring
+            .as_ref()
+            .filter(|known| matches!(known.phase, Phase::Loading(_) | Phase::Complete(_)));
+        staged.zip(rows::row_uid_of(key)).is_some_and(|(restoring, uid)| restoring.is_in_range(uid))
+    }
+
     /// Whether the uid is reserved for a backup whose rows are still coming.
     pub(super) fn is_being_restored(&self, uid: QueueUid) -> bool {
         let loading = self.restoring.as_ref().filter(|known| matches!(known.phase, Phase::Loading(_)));

@@ -48,7 +48,7 @@ pub(crate) use persist::load::QueueLoader;
 pub(crate) use store::bookkeeping::Counts;
 pub(crate) use store::group_state::GroupStateUpdates;
 pub use store::messages::BodyCheck;
-pub(crate) use store::messages::{IndexSpan, SPARSE_DIVISOR, SearchStep};
+pub(crate) use store::messages::{IndexSpan, SPARSE_DIVISOR, SearchStep, body_bytes};
 pub(crate) use topic::binding::{check_transfer, into_resident_transfer};
 pub(crate) use topic::copies::NO_PAST_COPIES;
 pub use topic::log_view::{LogView, OffsetMessage};

@@ -3,9 +3,13 @@
 //! Every read notes the row at which it fails, so that whoever finds damage need not report it. A noted row
 //! is only a suspect: it may have been deleted or replaced since.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
+use super::engine::Engine;
 use super::frame;
+use super::manifest::Manifest;
 use super::replica::ReplicaCheckpoint;
 use super::rows::{ReplicaRows, SCAN_PAIRS};
 use crate::Error;
@@ -56,6 +60,22 @@ impl ReplicaRows {
 }
 
 impl ReplicaCheckpoint {
+    /// Opens a checkpoint without reading its rows, to replace those that are damaged. Only [`Self::open`]
+    /// tells whether the result can be used. `None`: the newest durable batch is not there.
+    ///
+    /// # Errors
+    /// The manifest is damaged; errors of the engine.
+    pub fn open_damaged(
+        engine: Arc<dyn Engine>,
+        replica: u64,
+        batch_min: u64,
+    ) -> Result<Option<Self>, Error> {
+        let stored = engine.get(&keyspace::manifest(replica))?;
+        let manifest = stored.map(|stored| Manifest::decode(replica, &stored)).transpose()?;
+        let newest = manifest.filter(|manifest| manifest.batch >= batch_min);
+        newest.map(|manifest| Self::unverified(engine, replica, Some(manifest), 0)).transpose()
+    }
+
     /// Notes a row that is wrong in a way that only its reader can tell.
     pub fn note_damaged(&self, key: &[u8]) {
         self.inner.note_damaged(Bytes::copy_from_slice(key));

@@ -22,6 +22,7 @@ struct RecoveredJson {
     lost: Vec<LostJson>,
     doubtful: Vec<u64>,
     unknown: Vec<String>,
+    salvaged: Vec<u64>,
 }
 
 #[derive(Serialize)]
@@ -40,11 +41,16 @@ struct LostJson {
 /// Runs `phalanx cluster recover`. clap has checked that `--force` and `--i-accept-data-loss` were given.
 pub async fn run(args: RecoverArgs, common: &CommonArgs) -> Outcome {
     let recovery = Recovery::open(&args.dirs).await.map_err(|error| Failure::new(error.to_string()))?;
-    let RecoveryReport { cluster, shards, lost, incomplete: doubtful, unknown_queues: unknown } =
+    let RecoveryReport { cluster, shards, lost, incomplete: doubtful, unknown_queues: unknown, salvaged } =
         recovery.report().clone();
     for (shard, (why, queues)) in &lost {
         let queues = if queues.is_empty() { "no queues".to_owned() } else { queues.join(", ") };
         note(&format!("shard {shard} is lost ({why}); it had {queues}"));
+    }
+    for shard in &salvaged {
+        note(&format!(
+            "shard {shard} has lost some bodies: after the restore, `phalanx cluster scrub` names them"
+        ));
     }
     if !doubtful.is_empty() {
         note(
@@ -75,6 +81,7 @@ pub async fn run(args: RecoverArgs, common: &CommonArgs) -> Outcome {
         lost: lost.into_iter().map(|(shard, (why, queues))| LostJson { shard, why, queues }).collect(),
         doubtful,
         unknown,
+        salvaged,
     };
     show(common.output, &json, || {
         let Created { file, bytes, .. } = &json.created;

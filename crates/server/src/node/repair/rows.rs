@@ -14,6 +14,7 @@ use phalanx_storage::disk::Disk;
 use tokio::time::Instant;
 
 use crate::replica::Replica;
+use crate::replica::remains::RemainsFolder;
 use crate::routing::node_state::NodeState;
 
 /// Rows of one replica that are kept track of. The scrubber finds further ones again.
@@ -25,8 +26,6 @@ const GRACE: Duration = Duration::from_secs(3);
 /// Pause before a row that stays damaged is tried again, within the grace and after it.
 const RETRY_EARLY: Duration = Duration::from_millis(500);
 const RETRY_LATE: Duration = Duration::from_secs(10);
-/// The directory in `node.data_dir` for what is left of pages whose bodies were given up.
-const REMAINS_DIR: &str = "damaged";
 /// Sequences that a text names.
 const SEQUENCES_NAMED_MAX: usize = 8;
 
@@ -158,6 +157,9 @@ impl DamagedRows {
         while batch.bytes < BATCH_BYTES_MAX
             && let Some(key) = due.next()
         {
+            if replica.group.has_staged_losses(&key).await {
+                continue;
+            }
             let examined = replica.group.examine_row(key.clone()).await;
             let Some(mut row) = self.by_key.remove(&key) else { continue };
             let is_new = matches!(row.damage, RowDamage::Suspected);
@@ -264,15 +266,14 @@ async fn keep_page(
     let is_told = was_told || is_certain || row.since.elapsed() >= GRACE;
     if is_given_up || (is_told && !was_told) {
         let sequences: Vec<Sequence> = incomplete.missing.keys().copied().collect();
-        let kept = kept.map_or(String::new(), |file| format!("; what is left is in {REMAINS_DIR}/{file}"));
+        let kept = kept.map_or(String::new(), |file| format!("; what is left is in {file}"));
         let text = format!("{}: no replica can read message {}{kept}", name.name, listed(&sequences));
         state.scrub.tell(Some(replica.id()), text);
     }
     RowDamage::Page(DamagedPage { uid: incomplete.page.uid, name, missing: incomplete.missing, is_told })
 }
 
-/// Keeps the bytes of a page that may be given up, since a person may still make sense of them. Returns the
-/// name of the file.
+/// Keeps the bytes of a page that may be given up. Returns the path of the file.
 async fn save_remains(
     state: &NodeState,
     replica: &Replica,
@@ -280,20 +281,11 @@ async fn save_remains(
     incomplete: &IncompletePage,
 ) -> Option<String> {
     let remains = incomplete.remains.clone()?;
-    let name = format!("{}-{}-{}.page", replica.id(), incomplete.page.uid, incomplete.page.first);
-    let dir = state.config.node.data_dir.join(REMAINS_DIR);
-    let path = dir.join(&name);
-    let disk = Arc::clone(disk);
-    let saved = state.groups.on_disk(move |_, _| {
-        disk.create_dir_all(&dir)?;
-        let file = disk.create(&path)?;
-        file.write_at(0, &remains)?;
-        file.sync_data()?;
-        disk.sync_dir(&dir)
-    });
-    let saved =
-        saved.await.inspect_err(|error| tracing::warn!(%error, "a damaged page stays as it is for now"));
-    saved.ok().map(|()| name)
+    let folder = RemainsFolder::new(Arc::clone(disk), &state.config.node.data_dir);
+    let shard = replica.id();
+    let StoredPage { uid, first, .. } = incomplete.page;
+    let saved = state.groups.on_disk(move |_, _| folder.save(shard, uid, first, &remains));
+    saved.await.inspect_err(|error| tracing::warn!(%error, "a damaged page stays as it is for now")).ok()
 }
 
 fn name_of(replica: &Replica, uid: QueueUid) -> QueueName {

@@ -64,7 +64,8 @@ pub(crate) use page_index::IndexSpan;
 pub use page_rewrite::BodyCheck;
 pub(in crate::queue) use parked::Parked;
 pub(in crate::queue) use rank::Rank;
-pub(in crate::queue) use slot::{Slot, SlotState, body_bytes};
+pub(crate) use slot::body_bytes;
+pub(in crate::queue) use slot::{Slot, SlotState};
 pub(crate) use sparse_pages::{SPARSE_DIVISOR, SearchStep};
 
 /// Which messages are delivered in order. Fixed when the queue is created.

@@ -190,7 +190,7 @@ pub(super) fn base_hash(
 /// The length of the body in a payload, which is an encoded `phalanx.v1.Message`. Encoders write fields in
 /// the order of their numbers, so the body is the first, unless it is empty.
 #[inline]
-pub(in crate::queue) fn body_bytes(payload: &[u8]) -> u32 {
+pub(crate) fn body_bytes(payload: &[u8]) -> u32 {
     /// Field 1, with a length.
     const BODY_KEY: u8 = 0x0a;
     let Some(mut rest) = payload.strip_prefix(&[BODY_KEY]) else { return 0 };

@@ -1,0 +1,46 @@
+//! Keeps the bytes of pages whose bodies are given up, since a person may still make sense of them.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use phalanx_raft::damage::KeepRemains;
+use phalanx_state_machine::ids::{QueueUid, RaftGroupId, Sequence};
+use phalanx_storage::Error;
+use phalanx_storage::disk::Disk;
+
+/// The directory in `node.data_dir`.
+const REMAINS_DIR: &str = "damaged";
+
+/// See the module.
+#[derive(Clone)]
+pub struct RemainsFolder {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+}
+
+impl RemainsFolder {
+    pub(crate) fn new(disk: Arc<dyn Disk>, data_dir: &Path) -> Self {
+        Self { disk, dir: data_dir.join(REMAINS_DIR) }
+    }
+
+    /// Blocks until the file is durable, and returns its path within the data directory.
+    pub(crate) fn save(
+        &self,
+        shard: RaftGroupId,
+        uid: QueueUid,
+        first: Sequence,
+        remains: &[u8],
+    ) -> Result<String, Error> {
+        let name = format!("{shard}-{uid}-{first}.page");
+        self.disk.create_dir_all(&self.dir)?;
+        let file = self.disk.create(&self.dir.join(&name))?;
+        file.write_at(0, remains)?;
+        file.sync_data()?;
+        self.disk.sync_dir(&self.dir)?;
+        Ok(format!("{REMAINS_DIR}/{name}"))
+    }
+
+    pub(crate) fn keeper(self, shard: RaftGroupId) -> KeepRemains {
+        Box::new(move |uid, first, remains| self.save(shard, uid, first, remains).map(drop))
+    }
+}
