@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::cut::Cut;
-use super::order::{FeedEdge, PassFilter, ReadOrder};
+use super::order::{FeedEdge, PassFilter, ReadOrder, find_router};
 use super::read::{PART_DEADLINE, SnapshotPartStream, read_group};
 use super::salvage::SalvagedQueues;
 use crate::convert::id_bytes;
@@ -117,22 +117,27 @@ pub(crate) async fn create(
         return write(&cut, scope, origin, out).await;
     }
     let _no_moves = state.balancer.hold_for_backup();
+    check_ordered_reading(state)?;
     scope.order =
-        state.catalog().group.read(|machine| machine.catalog_state().map(safe_order).transpose())?;
+        state.catalog().group.read(|machine| machine.catalog_state().map(|all| ReadOrder::of(all.queues())));
     write(state.as_ref(), scope, origin, out).await
 }
 
-/// The order for a backup while some node knows no cuts.
-fn safe_order(catalog: &Catalog) -> Result<ReadOrder, Status> {
-    let in_cycle = FeedEdge::find_cycle(catalog.queues()).and_then(|uid| catalog.queue(uid));
-    match in_cycle.filter(|_| !Canary::BackupWithoutCut.is_planted()) {
-        None => Ok(ReadOrder::of(catalog.queues())),
-        Some(entry) => Err(status::new(
+/// Refuses to read the shards one after the other where that could miss messages. Leaders check this, too,
+/// because a node of an older version that makes the backup does not.
+pub(crate) fn check_ordered_reading(state: &NodeState) -> Result<(), Status> {
+    let name = state.catalog().group.read(|machine| {
+        let catalog = machine.catalog_state()?;
+        let uid = FeedEdge::find_cycle(catalog.queues()).or_else(|| find_router(catalog.queues()))?;
+        Some(catalog.queue(uid)?.name.clone())
+    });
+    match name.filter(|_| !Canary::BackupWithoutCut.is_planted()) {
+        None => Ok(()),
+        Some(name) => Err(status::new(
             Reason::Unsupported,
             format!(
-                "messages of {:?} go round between shards, and a backup would lose some while a node runs \
-                 an older version: upgrade all nodes first",
-                entry.name
+                "messages of {name:?} go back and forth between shards, and a backup could lose some while \
+                 a node runs an older version: upgrade all nodes first"
             ),
         )),
     }

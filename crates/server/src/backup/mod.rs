@@ -17,7 +17,7 @@ mod salvage;
 mod verify;
 
 pub use create::ChunkSender;
-pub(crate) use create::{GroupReader, Scope, create, write};
+pub(crate) use create::{GroupReader, Scope, check_ordered_reading, create, write};
 pub(crate) use cut_holder::hold_cut;
 pub(crate) use read::{SnapshotPartStream, read_local};
 pub(crate) use restore::restore;

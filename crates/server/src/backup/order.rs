@@ -41,6 +41,17 @@ pub(super) fn is_journal(entry: &QueueEntry) -> bool {
     entry.is_internal() && entry.settings.compact
 }
 
+/// A queue whose messages can go to any shard, so that no order is safe for them: the outbox of
+/// transactions, or one from which a gateway routes dead letters.
+pub(super) fn find_router<'a>(mut entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> Option<QueueUid> {
+    let shards: BTreeSet<RaftGroupId> = entries.clone().map(|entry| entry.group).collect();
+    let targets: BTreeSet<QueueUid> = entries.clone().map(|entry| entry.settings.dead_letter_uid).collect();
+    let routes = |entry: &&QueueEntry| {
+        entry.name.starts_with(OUTBOX_PREFIX) || entry.is_internal() && targets.contains(&entry.uid)
+    };
+    entries.find(routes).filter(|_| shards.len() > 1).map(|entry| entry.uid)
+}
+
 /// An edge of the graph of transfers, from a topic to a binding's target, or from a queue to its dead-letter
 /// target. Each end has its shard.
 #[derive(Clone, Copy, Debug)]

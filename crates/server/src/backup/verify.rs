@@ -17,7 +17,8 @@ pub struct BackupContents {
     pub begin: Begin,
     /// Queues, topics, subscriptions and bindings.
     pub queues: u64,
-    /// Messages that are ready, in flight or parked. Those of a topic count once for each subscription.
+    /// Messages that are ready, in flight, parked or on their way to another queue. Those of a topic count
+    /// once for each subscription.
     pub messages: u64,
     /// Length of the backup, bytes.
     pub bytes: u64,
@@ -136,8 +137,9 @@ fn load_group<R: Read>(
         return Err(VerifyError::Digest { group: group.group, found, expected });
     }
     contents.queues += machine.queue_uids().count() as u64;
-    let waiting =
-        machine.queue_numbers(0).map(|queue| queue.ready_count + queue.leased_count + queue.parked_count);
+    let waiting = machine
+        .queue_numbers(0)
+        .map(|queue| queue.ready_count + queue.leased_count + queue.parked_count + queue.leaving_count);
     contents.messages += waiting.sum::<u64>();
     Ok(())
 }

@@ -74,6 +74,7 @@ impl Node for NodeService {
     ) -> Result<Response<Self::ReadGroupStream>, Status> {
         let group = request.get_ref().group;
         let shard = self.state()?.replica(group).ok_or_else(|| status::not_leader(group, None))?;
+        backup::check_ordered_reading(self.state()?)?;
         backup::read_local(&shard).await.map(Response::new)
     }
 

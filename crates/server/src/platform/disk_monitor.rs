@@ -67,7 +67,7 @@ fn is_low(was_low: bool, free_bytes: u64, min_bytes: u64, is_reserve_complete: b
     free_bytes < min_bytes
 }
 
-/// A copy goes through the log, so it takes its size twice, until the log has reached its budget.
+/// A copy goes through the log, so it takes its size twice, until the log has its full size.
 fn room_bytes(free_bytes: u64, min_bytes: u64, log_bytes_max: u64) -> u64 {
     let spare_bytes = free_bytes.saturating_sub(min_bytes.saturating_add(min_bytes / RESUME_DIVISOR));
     spare_bytes - log_bytes_max.min(spare_bytes / 2)
@@ -88,7 +88,8 @@ impl DiskMonitor {
             executor,
             dir: config.node.data_dir.clone(),
             configured_bytes: config.limits.disk_free_bytes,
-            log_bytes_max: config.wal.budget_bytes,
+            // While checkpoints are behind, the log grows to twice its budget.
+            log_bytes_max: config.wal.budget_bytes.saturating_mul(2),
             reserve_bytes_max: if config.node.preallocate { RESERVE_BYTES } else { 0 },
             free_bytes: AtomicU64::new(u64::MAX),
             total_bytes: AtomicU64::new(0),

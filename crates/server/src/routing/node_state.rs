@@ -33,6 +33,8 @@ use crate::status;
 
 /// More than such a command and its entry need beside their rows or messages, bytes.
 const COMMAND_FRAME_BYTES: usize = 8 * 1024;
+/// The largest entry that the smallest valid log segments, of 1 MiB, take, bytes.
+const ANY_LOG_ENTRY_BYTES: usize = 504 * 1024;
 
 /// A running node whose groups are open.
 pub struct NodeState(Opaque<NodeStateFields>);
@@ -144,7 +146,10 @@ impl NodeState {
 
     /// How many bytes of rows or messages a command of the cluster's own may have.
     pub(crate) fn command_bytes_max(&self) -> usize {
-        self.entry_bytes_max().saturating_sub(COMMAND_FRAME_BYTES)
+        // A node of an older version never tells its limit, and stops at an entry above it.
+        let peers = self.peers.others().into_iter();
+        let limits = peers.map(|(_, peer)| peer.capacity().entry_bytes_max.unwrap_or(ANY_LOG_ENTRY_BYTES));
+        limits.fold(self.groups.entry_bytes_max(), usize::min).saturating_sub(COMMAND_FRAME_BYTES)
     }
 
     /// Whether the caller may make this call. The first step of every RPC. Also refuses calls while the node
