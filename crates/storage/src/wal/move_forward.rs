@@ -10,10 +10,12 @@ use super::committer::Committer;
 use super::index::EntryLocation;
 use super::record::{self, RecordHeader, RecordKind};
 use super::shared::{LogAction, LogOperation};
-use super::slots::RESERVE_ENTRIES;
+use super::slots::{RESERVE_CONTROL, RESERVE_ENTRIES};
 use super::types::{LogEntry, LogPosition};
 use crate::error::Error;
 use std::ops::Range;
+
+type EntriesByGroup = Vec<(u64, Vec<LogEntry>)>;
 
 /// An entry in the head that is being written.
 pub(super) struct MovedEntry {
@@ -23,48 +25,86 @@ pub(super) struct MovedEntry {
 }
 
 impl Wal {
-    /// Writes all entries of a group again, so that they no longer keep older segments alive. Blocks until
-    /// that is durable. Returns `false`, and does nothing, if they take more than half a segment, are in the
-    /// newest segment already, or are being changed, or if there is no space.
+    /// Writes all stored entries of a group again, so that they no longer keep older segments alive. Blocks
+    /// until that is durable. Returns `false`, and does nothing, if they take more than half a segment, are
+    /// in the newest segment already, or are being removed.
+    ///
+    /// A full log has only its reserve for that, and must get a segment back. So there, all groups move
+    /// together that keep the oldest segment.
     ///
     /// # Errors
     /// As [`Wal::read`] and [`Wal::commit_pending`].
     pub fn move_forward(&self, group: u64) -> Result<bool, Error> {
         let mut committer = self.committer.lock();
-        if committer.in_flight.is_some() || !self.can_rotate(&committer) {
-            return Ok(false);
-        }
-        let Some(indexes) = self.movable(&mut committer, group) else { return Ok(false) };
-        let entries = self.read(group, indexes, usize::MAX);
-        // Checked after the read: what is asked for from now on is written after the move.
-        let changes_entries = |operation: &LogOperation| {
-            let is_note = matches!(operation.action, LogAction::Checkpoint(_) | LogAction::Committed(_));
-            operation.group == group && !is_note
+        let is_full = !self.can_rotate(&committer);
+        let groups = match is_full {
+            true => committer.log_state.pinned_by(false).into_iter().map(|(group, _)| group).collect(),
+            false => vec![group],
         };
-        if committer.backlog.iter().chain(&self.shared.lock().pending).any(changes_entries) {
+        let has_slot = !is_full || self.slots.lock().free.len() >= RESERVE_ENTRIES;
+        if committer.in_flight.is_some() || !has_slot || !groups.contains(&group) {
             return Ok(false);
         }
-        let written = self.write_moved(&mut committer, group, &entries?);
+        let Some(movable) = self.movable(&mut committer, &groups) else { return Ok(false) };
+        let read = |(group, indexes)| Ok((group, self.read(group, indexes, usize::MAX)?));
+        let entries: Result<EntriesByGroup, Error> = movable.into_iter().map(read).collect();
+        // Checked after the read: what is asked for from now on is written after the move. Entries and votes
+        // that wait only add to the log, and may be waiting for the space that the move frees.
+        let removes_entries = |operation: &LogOperation| {
+            let only_adds = matches!(
+                operation.action,
+                LogAction::Checkpoint(_)
+                    | LogAction::Committed(_)
+                    | LogAction::Append { .. }
+                    | LogAction::Vote(_)
+            );
+            groups.contains(&operation.group) && !only_adds
+        };
+        if committer.backlog.iter().chain(&self.shared.lock().pending).any(removes_entries) {
+            return Ok(false);
+        }
+        let reserve = if is_full { RESERVE_CONTROL } else { RESERVE_ENTRIES };
+        let written = self.write_moved(&mut committer, &entries?, reserve);
         self.poison_on_error(&mut committer, written).map(|()| true)
     }
 
-    fn movable(&self, committer: &mut Committer, group: u64) -> Option<Range<u64>> {
+    /// The stored entries of each group, if all of them can move.
+    fn movable(&self, committer: &mut Committer, groups: &[u64]) -> Option<Vec<(u64, Range<u64>)>> {
         let newest_slot = committer.log_state.current().slot;
         let shared = self.shared.lock();
-        let log = shared.groups.get(&group)?;
-        let (first, oldest) = log.iter().next()?;
-        let is_old = matches!(oldest.location, EntryLocation::Stored { slot, .. } if slot != newest_slot);
-        let bytes: u64 =
-            log.iter().map(|(_, entry)| record::HEADER_BYTES as u64 + u64::from(entry.body_bytes)).sum();
-        (is_old && bytes <= self.options.record_bytes_max()).then_some(first..log.next_index()?)
+        let mut bytes = 0;
+        let mut movable = Vec::new();
+        for &group in groups {
+            let log = shared.groups.get(&group)?;
+            let (first, oldest) = log.iter().next()?;
+            if !matches!(oldest.location, EntryLocation::Stored { slot, .. } if slot != newest_slot) {
+                return None;
+            }
+            let mut end = first;
+            for (index, entry) in
+                log.iter().take_while(|(_, one)| matches!(one.location, EntryLocation::Stored { .. }))
+            {
+                bytes += record::HEADER_BYTES as u64 + u64::from(entry.body_bytes);
+                end = index + 1;
+            }
+            movable.push((group, first..end));
+        }
+        (bytes <= self.options.record_bytes_max()).then_some(movable)
     }
 
-    fn write_moved(&self, committer: &mut Committer, group: u64, entries: &[LogEntry]) -> Result<(), Error> {
-        let slot = self.take_slot(committer, RESERVE_ENTRIES)?;
-        // The head says that the group has no entries, and then has them all.
-        committer.log_state.apply_truncate(group, None);
+    fn write_moved(
+        &self,
+        committer: &mut Committer,
+        entries: &EntriesByGroup,
+        reserve: usize,
+    ) -> Result<(), Error> {
+        let slot = self.take_slot(committer, reserve)?;
+        // The head says that a group has no entries, and then has them all.
+        for (group, _) in entries {
+            committer.log_state.apply_truncate(*group, None);
+        }
         let incarnation = committer.begin_head();
-        for entry in entries {
+        for (group, entry) in entries.iter().flat_map(|(group, all)| all.iter().map(|one| (*group, one))) {
             let position = (entry.term, entry.index);
             let header = RecordHeader::at(RecordKind::Entry, group, position);
             let offset = committer.push_moved(&header, &entry.body) as u32;

@@ -7,6 +7,7 @@ use phalanx_storage::wal::{LogEntry, Wal};
 
 const STUCK: u64 = 1;
 const BUSY: u64 = 2;
+const ALSO_STUCK: u64 = 3;
 
 fn stuck_entries() -> Vec<LogEntry> {
     entries(STUCK, 4..=9, 1, 3_000)
@@ -77,4 +78,49 @@ fn entries_that_are_new_too_many_or_being_changed_are_not_moved() {
     drop(wal);
     let expected = [entries(STUCK, 4..=7, 1, 3_000), entries(STUCK, 8..=8, 2, 100)].concat();
     assert_eq!(read_all(&open(&disk), STUCK), expected);
+}
+
+/// Two groups keep the oldest segment of a full log, and a vote waits behind entries that find no space.
+fn with_blocked_vote(disk: &SimDisk) -> Wal {
+    let wal = with_stuck_group(disk);
+    wal.append(ALSO_STUCK, entries(ALSO_STUCK, 1..=2, 1, 100), expect_ok()).unwrap();
+    for index in 1.. {
+        wal.append(BUSY, entries(BUSY, index..=index, 1, 12_000), ignore_result()).unwrap();
+        wal.purge(BUSY, (1, index), ignore_result());
+        while matches!(wal.commit_pending(), Ok(true)) {}
+        if wal.commit_pending().is_err() {
+            break;
+        }
+    }
+    wal.append(STUCK, entries(STUCK, 10..=13, 1, 24_000), ignore_result()).unwrap();
+    wal.save_vote(STUCK, "vote".into(), ignore_result());
+    while matches!(wal.commit_pending(), Ok(true)) {}
+    assert!(matches!(wal.commit_pending(), Err(Error::DiskFull { .. })));
+    wal
+}
+
+#[test]
+fn a_vote_behind_a_full_log_is_written_after_a_move_that_survives_a_power_cut_at_every_write() {
+    for cut in 0.. {
+        let disk = SimDisk::new(cut);
+        let wal = with_blocked_vote(&disk);
+        disk.cut_power_at(cut);
+        let outcome = wal.move_forward(STUCK).and_then(|has_moved| {
+            assert!(has_moved);
+            while wal.commit_pending()? {}
+            Ok(())
+        });
+        assert!(outcome.is_ok() || disk.is_without_power(), "{outcome:?}");
+        drop(wal);
+        disk.power_cut();
+        let wal = open(&disk);
+        assert!(wal.quarantined().is_empty(), "cut {cut}: {:?}", wal.quarantined());
+        assert!(read_all(&wal, STUCK).starts_with(&stuck_entries()), "cut {cut}");
+        assert_eq!(read_all(&wal, ALSO_STUCK), entries(ALSO_STUCK, 1..=2, 1, 100), "cut {cut}");
+        if outcome.is_ok() {
+            assert_eq!(wal.state(STUCK).vote.as_deref(), Some(&b"vote"[..]));
+            assert_eq!(wal.state(STUCK).last, Some((1, 13)));
+            break;
+        }
+    }
 }
