@@ -1,8 +1,11 @@
 //! A node leaves its cluster by itself: it drains, is removed, and joins as a new disk if it starts again.
 //!
-//! The name of an empty file in the data directory says how far it has got. A node that starts before it was
+//! The name of a file in the data directory says how far it has got. A node that starts before it was
 //! removed takes the drain back. Invariant: a data directory is only cleared after its node has seen that
 //! all its replicas are on other nodes, and that it was removed.
+//!
+//! The file is written at every feature level, so a version that does not know it may run in between, and
+//! may make the directory a new member. That is why the file holds the id of the disk that has left.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,6 +22,7 @@ use tonic::{Code, Status};
 
 use super::RunningNode;
 use crate::control::placement::join::removal_notice;
+use crate::identity::IdentityRecord;
 use crate::replica::CATALOG;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::run_on_leader;
@@ -89,6 +93,12 @@ impl Departure {
             && self.begun.is_cancelled()
     }
 
+    fn name_disk(&self, state: &NodeState) -> Result<(), phalanx_storage::Error> {
+        let file = self.disk.open(&self.dir.join(Stage::Draining.file_name()))?;
+        file.write_at(0, state.identity.store_id.to_string().as_bytes())?;
+        file.sync_data()
+    }
+
     fn store(&self, next: Option<Stage>) -> Result<(), String> {
         let mut stage = self.stage.lock();
         let path = |stage: Stage| self.dir.join(stage.file_name());
@@ -123,6 +133,7 @@ impl RunningNode {
             }
             departure.begun.cancel();
             departure.store(Some(Stage::Draining))?;
+            departure.name_disk(state).map_err(|error| error.to_string())?;
             set_own_state(state, Life::Draining).await?;
             while !holds(is_drained) {
                 tokio::time::sleep(POLL_PAUSE).await;
@@ -202,7 +213,25 @@ pub fn clear_after_departure(dir: &Path) -> io::Result<()> {
         return Ok(());
     }
     let _lock = RealDisk.lock(&dir.join("lock")).map_err(io::Error::other)?;
-    tracing::info!("this node has left its cluster, and joins again as a new disk");
+    if is_of_other_disk(&mark, dir)? {
+        tracing::warn!("an earlier disk in this directory has left its cluster; this one stays");
+    } else {
+        tracing::info!("this node has left its cluster, and joins again as a new disk");
+        clear(dir)?;
+    }
+    // If the mark came back after a loss of power, it could clear the data of a member.
+    std::fs::remove_file(mark)?;
+    RealDisk.sync_dir(dir).map_err(io::Error::other)
+}
+
+/// The mark of release f1fe735b is empty, and an interrupted clearing has left no identity.
+fn is_of_other_disk(mark: &Path, dir: &Path) -> io::Result<bool> {
+    let departed = std::fs::read_to_string(mark)?;
+    let present = IdentityRecord::load_any(&RealDisk, dir).ok().flatten();
+    Ok(!departed.is_empty() && present.is_some_and(|record| record.store_id.to_string() != departed))
+}
+
+fn clear(dir: &Path) -> io::Result<()> {
     // The folders themselves may be mount points.
     let mut paths = vec![dir.join("identity"), dir.join("identity.copy"), dir.join("standby")];
     let folders: Vec<_> =
@@ -218,7 +247,5 @@ pub fn clear_after_departure(dir: &Path) -> io::Result<()> {
     for folder in folders.iter().map(PathBuf::as_path).chain([dir]) {
         RealDisk.sync_dir(folder).map_err(io::Error::other)?;
     }
-    // If the mark came back after a loss of power, it would clear the data of a member.
-    std::fs::remove_file(mark)?;
-    RealDisk.sync_dir(dir).map_err(io::Error::other)
+    Ok(())
 }

@@ -57,6 +57,9 @@ async fn nodes_get_their_share_leave_together_and_come_back_on_their_disks() {
     let [domain] = &shrunk.critical_domains[..] else { panic!("{shrunk:?}") };
     assert_eq!((&*domain.kind, &*domain.name, domain.groups.len()), ("machine", "a", 4));
 
+    // The mark of another disk, as after a version that does not know marks has made a new member here.
+    let [mark, stale_mark] = [4, 5].map(|id| cluster.data_dir(id).join("departure.removed"));
+    std::fs::copy(mark, stale_mark).unwrap();
     for id in [4, 5] {
         clear_after_departure(&cluster.data_dir(id)).unwrap();
     }
