@@ -7,15 +7,15 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use phalanx_client::{Client, Error};
+use phalanx_client::{Client, Error, Message};
 use tokio::time::Instant;
 
 use crate::determinism;
-use crate::history::{COPIED_QUEUES, CopyKind, CopyRecord, EventKind, Flow, Recorder};
+use crate::history::{COPIED_QUEUES, CopyContents, CopyKind, CopyRecord, EventKind, Flow, Recorder};
 use crate::nemesis::FaultTarget as _;
 use crate::random::Random;
 use crate::script::{self, Outcome};
-use crate::workload::{Backup, Ledger, SharedState, number_of};
+use crate::workload::{Backup, DEDUP_IDS, Ledger, SharedState, number_of};
 use crate::world::World;
 
 /// A copy is empty when no queue has given a message for this long. No delay of a run is longer.
@@ -28,7 +28,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub fn restore(world: &mut World, recorder: &Recorder, backup: Backup) -> Outcome {
     let Backup { bytes, began_us, ended_us } = backup;
     let node = world.start_empty_cluster();
-    let messages = world.call("the backup is restored and drained", &[node], async move |client| {
+    let contents = world.call("the backup is restored and drained", &[node], async move |client| {
         let chunks: Vec<_> =
             bytes.chunks(CHUNK_BYTES).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect();
         client.admin().restore_backup(futures::stream::iter(chunks)).await?;
@@ -39,7 +39,8 @@ pub fn restore(world: &mut World, recorder: &Recorder, backup: Backup) -> Outcom
         kind: CopyKind::Backup,
         complete_until_us,
         taken_until_us,
-        messages,
+        has_shard_ahead: false,
+        contents,
     }));
     Ok(())
 }
@@ -93,20 +94,21 @@ pub fn promote(world: &mut World, recorder: &Recorder, cut_us: u64) -> Outcome {
     let complete_ms = complete_until.unwrap_or(UNIX_EPOCH).duration_since(UNIX_EPOCH)?.as_millis() as u64;
     let age_us = determinism::wall_ms().saturating_sub(complete_ms).saturating_add(1) * 1_000;
     let complete_until_us = (determinism::now_ns() / 1_000).saturating_sub(age_us);
-    let messages = world.call("the promoted region is drained", &standbys, drain)?;
+    let contents = world.call("the promoted region is drained", &standbys, drain)?;
     let taken_until_us = cut_us;
     recorder.add(EventKind::Copy(CopyRecord {
         kind: CopyKind::Standby,
         complete_until_us,
         taken_until_us,
-        messages,
+        has_shard_ahead: !report.objections.is_empty(),
+        contents,
     }));
     world.reunite_regions();
     world.run_until("the replaced region stops", World::have_members_stopped)
 }
 
-/// The numbers of all messages in the queues that are judged.
-async fn drain(client: Client) -> Outcome<Vec<u64>> {
+/// Consumes the queues that are judged, and then repeats all deduplication ids.
+async fn drain(client: Client) -> Outcome<CopyContents> {
     let mut names: Vec<String> =
         client.admin().list_queues().await?.into_iter().map(|queue| queue.name).collect();
     names.retain(|name| {
@@ -120,7 +122,8 @@ async fn drain(client: Client) -> Outcome<Vec<u64>> {
         let (receiver, mut numbers) = (client.receiver(name.as_str()), Vec::new());
         while last_message_at.get().elapsed() < QUIET {
             let deliveries = receiver.receive(100, QUIET / 3).await?;
-            numbers.extend(deliveries.iter().map(|delivery| number_of(delivery.body())));
+            numbers
+                .extend(deliveries.iter().map(|delivery| (number_of(delivery.body()), delivery.sequence())));
             if !deliveries.is_empty() {
                 try_join_all(deliveries.into_iter().map(async |delivery| delivery.ack().await)).await?;
                 last_message_at.set(Instant::now());
@@ -128,5 +131,18 @@ async fn drain(client: Client) -> Outcome<Vec<u64>> {
         }
         Ok::<_, Error>(numbers)
     });
-    Ok(try_join_all(draining).await?.concat())
+    let mut contents =
+        CopyContents { messages: try_join_all(draining).await?.concat(), ..CopyContents::default() };
+    for queue in COPIED_QUEUES {
+        let name = format!("queue-{queue}");
+        if names.contains(&name) {
+            let repeated =
+                (0..DEDUP_IDS).map(|id| Message::new("again").deduplication_id(format!("dedup-{id}")));
+            let results = (0..).zip(client.send(&name, repeated).await?);
+            contents
+                .unknown_ids
+                .extend(results.filter(|(_, sent)| !sent.duplicate).map(|(id, _)| (queue, id)));
+        }
+    }
+    Ok(contents)
 }

@@ -26,7 +26,7 @@ pub use exclusive::{CallResult, ExclusiveEvent};
 pub use fan_out::{Attributes, FIRST_BINDING, FanOutEvent, PublishResult, conditions, is_match};
 pub use holds::{HoldEvent, HolderEvent};
 pub use incarnations::{IncarnationEvent, RawSendResult};
-pub use ledger::{COPIED_QUEUES, CopyKind, CopyRecord, Flow, LedgerEvent};
+pub use ledger::{COPIED_QUEUES, CopyContents, CopyKind, CopyRecord, Flow, LedgerEvent};
 pub use single_client::{
     AT_MOST_ONCE_QUEUE, DROP_OLDEST_LENGTH_MAX, DROP_OLDEST_QUEUE, FAIR_QUEUE, GROUP_STATES_QUEUE,
     ReceivedMessage, SCHEDULED_QUEUE, ScheduleTotals, SingleClientEvent, group_of, tenant_of,

@@ -57,6 +57,7 @@ features! {
     Selectors = ("selectors", 30),
     Transactions = ("transactions", 30),
     AutoAckStream = ("auto-ack-stream", 35),
+    Binding = ("binding", 30),
     /// Large bodies that stay in their queue until the faults are over.
     LargeBodies = ("large-bodies", 25),
     /// The first action of an operator. Runs with a fail point or a defect have nothing from here on.

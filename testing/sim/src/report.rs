@@ -39,6 +39,8 @@ pub struct Report {
     pub carried: u64,
     /// Deliveries of dead letters.
     pub dead_letters: u64,
+    /// Promotions that have warned of a shard that was copied ahead of another.
+    pub warned_promotions: u64,
     /// Sends confirmed.
     pub sends_confirmed: u64,
     /// Of these: while a fault was in force.
@@ -107,6 +109,9 @@ impl Report {
                     known(&without_result(end), |report| &mut report.settles_answered)
                 }
                 EventKind::Deliver(_) => known(&Outcome::Known(()), |report| &mut report.deliveries),
+                EventKind::Copy(copy) if copy.has_shard_ahead => {
+                    known(&Outcome::Known(()), |report| &mut report.warned_promotions)
+                }
                 _ => {}
             }
         }

@@ -42,6 +42,7 @@ struct Row {
 /// Runs seeds with and without canaries.
 struct CanaryRunner<'a> {
     program: &'a Path,
+    transport: Transport,
     from: u64,
     seeds_max: u64,
     jobs: u64,
@@ -53,13 +54,14 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
     let seeds_max = options.number("--seeds")?.unwrap_or(SEEDS_MAX);
     let from = options.number("--from")?.unwrap_or(1);
     let jobs = options.jobs()?;
+    let transport = options.transport()?;
     let only = options.value("--only")?;
     let json = options.flag("--json");
     options.end()?;
     let all = Canary::ALL.into_iter().filter(|canary| !canary.needs_real_processes()).collect();
     let canaries = only.map_or(Ok(all), |name| find(name).map(|canary| vec![canary]))?;
     let program = canary_build::build()?;
-    let runner = CanaryRunner { program: &program, from, seeds_max, jobs, bar: bar() };
+    let runner = CanaryRunner { program: &program, transport, from, seeds_max, jobs, bar: bar() };
     let rows = runner.all(&canaries);
     // A canary that nobody caught fails the command anyway, so the clean build need not run all of its seeds.
     let needed = rows.iter().filter(|row| row.seed.is_some()).map(|row| row.seeds).max().unwrap_or(0);
@@ -122,7 +124,11 @@ impl CanaryRunner<'_> {
                     seed: Some(seed),
                     evidence: report.violations[0].evidence.clone(),
                     caught_by: report.violations.into_iter().map(|violation| violation.invariant).collect(),
-                    replay: format!("{} run --seed {seed} --canary {name}", self.program.display()),
+                    replay: format!(
+                        "{} run --seed {seed} --transport {} --canary {name}",
+                        self.program.display(),
+                        self.transport.name()
+                    ),
                 };
             }
         }
@@ -156,7 +162,7 @@ impl CanaryRunner<'_> {
 
     fn run(&self, seed: u64, canary: Option<&str>) -> Report {
         let order =
-            RunConfig { seed, transport: Transport::Tonic, nodes: None, fail_point: None, planted: None };
+            RunConfig { seed, transport: self.transport, nodes: None, fail_point: None, planted: None };
         let report = match canary {
             Some(name) => run_one(self.program, &order, &["--canary", name]),
             None => run_one(self.program, &order, &[]),

@@ -29,7 +29,7 @@ const USAGE: &str = "usage:
                                                                      many runs, each in a process of its own
   phalanx-sim failpoints [--transport tonic|message] [--from S] [--jobs J] [--json]
                                                                      a process ends at every boundary of a persist
-  phalanx-sim canaries [--seeds MAX] [--from S] [--jobs J] [--only NAME] [--json]
+  phalanx-sim canaries [--seeds MAX] [--from S] [--jobs J] [--only NAME] [--transport T] [--json]
                                                                      bugs planted on purpose: each must be found
   phalanx-sim standby --seed N [--transport tonic|message] [--trace FILE]
                                                                      a standby region follows, and is promoted

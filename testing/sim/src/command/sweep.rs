@@ -42,6 +42,7 @@ struct Summary {
     leaders: u64,
     carried: u64,
     dead_letters: u64,
+    warned_promotions: u64,
     sends_confirmed: u64,
     sends_confirmed_in_fault: u64,
     deliveries: u64,
@@ -153,6 +154,7 @@ fn summarize(reports: &[Report]) -> Summary {
         summary.simulated_hours += report.simulated_ms as f64 / 3_600_000.0;
         summary.carried += report.carried;
         summary.dead_letters += report.dead_letters;
+        summary.warned_promotions += report.warned_promotions;
         summary.sends_confirmed += report.sends_confirmed;
         summary.sends_confirmed_in_fault += report.sends_confirmed_in_fault;
         summary.deliveries += report.deliveries;
@@ -194,6 +196,7 @@ fn table(summary: &Summary) -> String {
     row("deliveries", summary.deliveries.to_string());
     row("deliveries through bindings", summary.carried.to_string());
     row("deliveries of dead letters", summary.dead_letters.to_string());
+    row("promotions with a shard ahead", summary.warned_promotions.to_string());
     row("settles answered", summary.settles_answered.to_string());
     row("operations of unknown outcome", summary.unknown_operations.to_string());
     row("slowest rest after healing", format!("{} ms", summary.slowest_rest_ms));

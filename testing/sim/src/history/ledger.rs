@@ -7,6 +7,8 @@ pub enum Flow {
     RetryLoop,
     /// Its queue forwards it to another one.
     Forwarding,
+    /// A binding takes it from a topic to a queue.
+    Binding,
     /// One of two consumers with selectors takes it.
     Selectors,
     /// A transaction acknowledges it, and sends it to another queue.
@@ -20,9 +22,10 @@ pub enum Flow {
 }
 
 impl Flow {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::RetryLoop,
         Self::Forwarding,
+        Self::Binding,
         Self::Selectors,
         Self::Transactions,
         Self::AutoAck,
@@ -35,6 +38,7 @@ impl Flow {
         match self {
             Self::RetryLoop => &["loop-work", "loop-wait"],
             Self::Forwarding => &["forward-from", "forward-to"],
+            Self::Binding => &["bound-from", "bound-to"],
             Self::Selectors => &["selected"],
             Self::Transactions => &["relay-from", "relay-to"],
             Self::AutoAck => &["auto-ack"],
@@ -70,8 +74,19 @@ pub struct CopyRecord {
     pub complete_until_us: u64,
     /// It has heard of nothing after this time, µs.
     pub taken_until_us: u64,
-    /// The numbers of its messages, in the queues of all flows and in [`COPIED_QUEUES`].
-    pub messages: Vec<u64>,
+    /// Its promotion has warned that messages between two shards may be missing.
+    pub has_shard_ahead: bool,
+    pub contents: CopyContents,
+}
+
+/// What clients have found in a copy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CopyContents {
+    /// The number and the sequence of each message in the queues of all flows and in [`COPIED_QUEUES`], in
+    /// the order of their deliveries.
+    pub messages: Vec<(u64, u64)>,
+    /// The deduplication ids that a queue has taken for new, each after the number of that queue.
+    pub unknown_ids: Vec<(u64, u64)>,
 }
 
 /// The numbers of the plain queues that are read in a copy.

@@ -84,7 +84,7 @@ pub(super) fn of_mix(seed: u64, mix: &Mix, nodes: Option<u64>, pace: &Timing) ->
     let mut setup = plain(seed, nodes, pace);
     let mut random = Random::new(seed, 32);
     if mix.has(Feature::Standby) {
-        setup.standbys = if random.chance(30) { 3 } else { 1 };
+        setup.standbys = *random.pick(&[1, 1, 2, 3]);
     }
     if mix.has(Feature::Backup) {
         setup.empty_cluster_shards = random.within(1..4);

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::future::join3;
-use phalanx_client::{Client, Delivery, Error, Extended, Message, QueueSettings};
+use phalanx_client::{Client, Conditions, Delivery, Error, Extended, Message, QueueSettings, TopicSettings};
 use tokio::time::{sleep, timeout};
 
 use super::{Actor, CALL_DEADLINE, NEVER_PARKED, Phase, RESUME, SharedState, number_of};
@@ -80,6 +80,13 @@ impl Ledger {
         }
         if let Some(name) = queues.get(1) {
             admin.create_queue(name, second.clone()).await?;
+        }
+        if self.flow == Flow::Binding {
+            admin.create_topic(queues[0], TopicSettings::default()).await?;
+            return admin
+                .create_binding(queues[0], "all", queues[1], Conditions::default(), None)
+                .await
+                .map(drop);
         }
         admin.extended().create_queue(queues[0], "", first, Default::default()).await?;
         if self.flow == Flow::RetryLoop {

@@ -54,7 +54,7 @@ const NEVER_PARKED: u32 = 1_000_000;
 /// Bodies are padded up to this, bytes.
 const PADDING_MAX: u64 = 400;
 /// Deduplication ids that all clients share.
-const DEDUP_IDS: u64 = 12;
+pub const DEDUP_IDS: u64 = 12;
 /// Groups of a grouped queue.
 const GROUPS: u64 = 4;
 /// Messages in groups have a delay if their number is a multiple of this.
@@ -199,6 +199,7 @@ fn clients_of(feature: Feature) -> (u64, &'static [Role]) {
         Feature::Parts => (PARTS_QUEUE, &[Role::PartSender, Role::PartConsumer, Role::PartConsumer]),
         Feature::RetryLoop => (0, &[Role::Ledger(Flow::RetryLoop)]),
         Feature::Forwarding => (0, &[Role::Ledger(Flow::Forwarding)]),
+        Feature::Binding => (0, &[Role::Ledger(Flow::Binding)]),
         Feature::Selectors => (0, &[Role::Ledger(Flow::Selectors)]),
         Feature::Transactions => (0, &[Role::Ledger(Flow::Transactions)]),
         Feature::AutoAckStream => (0, &[Role::Ledger(Flow::AutoAck)]),

@@ -12,10 +12,12 @@ use crate::history::EventKind;
 
 /// The queues that the probes send to. They begin on different shards.
 pub(super) const PROBED_QUEUES: [&str; 2] = ["probed-1", "probed-2"];
-/// Two of these begin on one shard.
+/// At least two of these begin on one shard.
 pub(super) const BUSY_QUEUES: [&str; 3] = ["busy-1", "busy-2", "busy-3"];
-/// Messages of one send to the first busy queue. The others get half of the one before.
-const BUSY_BATCH: usize = 80;
+/// Messages of one send to a busy queue.
+const BUSY_BATCH: usize = 100;
+/// Short enough for a send in each measurement of the balancer.
+const BUSY_PAUSE: Duration = Duration::from_millis(70);
 const PAUSE: Duration = Duration::from_millis(150);
 
 /// Creates queues whose messages expire at once. Tries until it succeeds.
@@ -46,12 +48,17 @@ pub(super) async fn probe(actor: Actor, nodes: u64) {
     actor.shared.sending.fetch_sub(1, Relaxed);
 }
 
+/// Loads only the queues that share a shard, so that moving one of them is worthwhile.
 pub(super) async fn keep_busy(actor: Actor) {
     let actor = &actor;
-    let senders = BUSY_QUEUES.iter().enumerate().map(async |(at, queue)| {
+    let mut queues = actor.client.admin().list_queues().await.unwrap_or_default();
+    queues.retain(|queue| BUSY_QUEUES.contains(&queue.name.as_str()));
+    let crowded =
+        queues.iter().filter(|one| queues.iter().filter(|other| other.shard == one.shard).count() > 1);
+    let senders = crowded.map(async |queue| {
         while actor.shared.phase() == Phase::Work {
-            let _ = actor.client.send(queue, vec!["x"; BUSY_BATCH >> at]).await;
-            tokio::time::sleep(PAUSE).await;
+            let _ = actor.client.send(&queue.name, vec!["x"; BUSY_BATCH]).await;
+            tokio::time::sleep(BUSY_PAUSE).await;
         }
     });
     join_all(senders).await;

@@ -149,7 +149,9 @@ impl SimMachine {
             config.cluster.shards = setup.empty_cluster_shards;
         } else if standbys.contains(&id) {
             config.peers = standbys.map(peer).collect();
-            config.cluster.replicas = setup.replicas.min(setup.standbys);
+            // Two standbys have different shards, so each must ask the other how far those are.
+            config.cluster.replicas =
+                if setup.standbys == 2 { 1 } else { setup.replicas.min(setup.standbys) };
             // They find the others in the catalog.
             config.cluster.standby_of = [peer(1).peer, peer(2).peer].join(",");
         } else if id > setup.nodes {
