@@ -158,12 +158,12 @@ pub(super) fn schedules(clients: &mut Clients) -> SetupResult {
     Ok(())
 }
 
-pub(super) fn standby(clients: &mut Clients) -> SetupResult {
+pub(super) fn single_active(clients: &mut Clients) -> SetupResult {
     for _ in 0..2 {
-        clients.add("standby", |role| send_by_stream(role, MessageKind::Plain))?;
+        clients.add("single-active", |role| send_by_stream(role, MessageKind::Plain))?;
     }
     for _ in 0..4 {
-        clients.add("standby", |role| {
+        clients.add("single-active", |role| {
             by_stream(role, ConsumerBehaviour { nacks: 5, leaves: 1, ..ConsumerBehaviour::default() })
         })?;
     }

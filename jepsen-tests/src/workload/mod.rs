@@ -48,7 +48,7 @@ pub const ALL: [(&str, &str); 33] = [
     ("deferral", "messages that are deferred, and asked for by sequence"),
     ("states", "ordering groups, each with the number of its last acknowledged message"),
     ("schedules", "queues that send themselves a message every second"),
-    ("standby", "one active consumer, others that stand by, and connections that end"),
+    ("single-active", "one active consumer, others that stand by, and connections that end"),
     ("mutex", "a queue of one message as a lock that is sometimes held too long"),
     ("dedup", "the same request through other nodes, and deduplication ids"),
     ("pauses", "consumers that go on after their lease has run out"),
@@ -296,7 +296,7 @@ impl Clients {
                 }
                 client_mix::schedules(self)
             }
-            "standby" => client_mix::standby(self),
+            "single-active" => client_mix::single_active(self),
             "mutex" => client_mix::mutex(self),
             "dedup" => client_mix::dedup(self),
             "pauses" => client_mix::pauses(self),

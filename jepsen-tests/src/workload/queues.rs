@@ -56,7 +56,9 @@ pub fn of(workload: &str) -> Vec<(&'static str, &'static str, QueueSettings)> {
         "deferral" => vec![("deferral", "deferred", lease(8))],
         "states" => vec![("states", "stated", lease(8))],
         "schedules" => SCHEDULED.into_iter().map(|queue| (queue, "scheduled", lease(8))).collect(),
-        "standby" => vec![("standby", "single", QueueSettings { single_active: true, ..lease(8) })],
+        "single-active" => {
+            vec![("single-active", "single", QueueSettings { single_active: true, ..lease(8) })]
+        }
         "mutex" => vec![("mutex", "mutex", lease(3))],
         "dedup" => vec![("dedup", "dedup", lease(8))],
         "pauses" => vec![("pauses", "plain", lease(2))],
