@@ -1,16 +1,33 @@
 //! A restored backup has each message that was confirmed before the backup began, unless a consumer may have
 //! acknowledged it before the backup ended. No queue has one twice.
+//!
+//! The same holds for a promoted standby, from the earliest time in its report until it was cut off. But a
+//! message between two shards may arrive twice there, and may be missing if the report has objections.
 
 use std::collections::BTreeSet;
 
 use super::Finding;
 use super::fan_out::source_of;
 use super::nothing_lost::DIRECT;
-use crate::history::{Function, Index, Kind, Op};
+use crate::history::{Facts, Function, Index, Kind, Op};
 
 /// The events of a gateway's clients are recorded when their lines are read, so an ack may be older than the
 /// history says by this much, ns.
 const DRIVER_DELAY_NS: u64 = 1_000_000_000;
+/// Gets the dead letters of the workload `amqp`, whose driver records each as a send to this queue.
+const AMQP_GRAVE: &str = "amqp-dead";
+
+/// What a restored backup or the promoted standby must have.
+struct Promise {
+    /// The number of the backup. `None`: the standby.
+    backup: Option<u64>,
+    /// Messages that were confirmed before this time are due, ns.
+    confirmed_before_ns: u64,
+    /// An ack that began before this time may have removed its message, ns.
+    acked_before_ns: u64,
+    /// Whether a message on its way to a dead-letter queue may be missing.
+    may_lack_dead_letters: bool,
+}
 
 /// Each queue to which clients send, followed by its dead-letter queue if it has one.
 pub fn judged_queues(index: &Index) -> Vec<Vec<&str>> {
@@ -32,8 +49,14 @@ pub(super) fn check(index: &Index) -> Finding {
         match index.noted(Function::Restore).find(|note| note.facts.backup == backup.value) {
             Some(restore) if restore.kind == Kind::Ok => {
                 finding.count("restored", 1);
+                let promise = Promise {
+                    backup: backup.value,
+                    confirmed_before_ns: backup.began_ns,
+                    acked_before_ns: backup.ended_ns,
+                    may_lack_dead_letters: false,
+                };
                 for queues in judged_queues(index) {
-                    check_queues(index, backup, &queues, &mut finding);
+                    check_queues(index, &promise, &queues, &mut finding);
                 }
             }
             Some(restore) => {
@@ -46,39 +69,72 @@ pub(super) fn check(index: &Index) -> Finding {
     finding
 }
 
-fn check_queues(index: &Index, backup: &Op, queues: &[&str], finding: &mut Finding) {
-    let number = backup.value.unwrap_or_default();
-    let mut excused_or_found = BTreeSet::new();
+pub(super) fn check_standby(index: &Index) -> Finding {
+    let mut finding = Finding::new("standby");
+    let Some(cut) = index.noted(Function::CutOff).next() else { return finding };
+    match index.noted(Function::Promotion).next().map(|note| &note.facts) {
+        None => finding.unknown("the run ended before the promotion"),
+        Some(Facts { error: Some(why), .. }) => finding.fault(format!("not promoted and read: {why}")),
+        Some(Facts { complete_ns: None, .. }) => finding.unknown("the report has no time for some shard"),
+        Some(Facts { complete_ns: Some(complete_ns), objections, .. }) => {
+            finding.count("promoted", 1);
+            finding.count("with-objections", objections.iter().len());
+            finding.count("lag-ms", (cut.time_ns.saturating_sub(*complete_ns) / 1_000_000) as usize);
+            let promise = Promise {
+                backup: None,
+                confirmed_before_ns: *complete_ns,
+                acked_before_ns: cut.time_ns,
+                may_lack_dead_letters: objections.is_some(),
+            };
+            for queues in judged_queues(index) {
+                check_queues(index, &promise, &queues, &mut finding);
+            }
+        }
+    }
+    finding
+}
+
+fn check_queues(index: &Index, promise: &Promise, queues: &[&str], finding: &mut Finding) {
+    let copy = promise.backup.map_or("the standby".to_owned(), |number| format!("backup {number}"));
+    let mut excused = BTreeSet::new();
     let mut found = BTreeSet::new();
     for queue in queues {
         let is_driven = index.driven_queues().any(|driven| driven == *queue);
-        let until_ns = backup.ended_ns + if is_driven { DRIVER_DELAY_NS } else { 0 };
+        let until_ns = promise.acked_before_ns + if is_driven { DRIVER_DELAY_NS } else { 0 };
         let acks = index.of(queue, Function::Ack).filter(|ack| ack.is_possible() && ack.began_ns < until_ns);
-        excused_or_found.extend(acks.filter_map(|ack| ack.value));
+        excused.extend(acks.filter_map(|ack| ack.value));
+        let is_grave = *queue != queues[0] || *queue == AMQP_GRAVE;
+        if is_grave && promise.may_lack_dead_letters {
+            excused.extend(index.deliveries(queue).filter_map(|delivery| delivery.value));
+        }
+        let may_have_twice = is_grave && promise.backup.is_none();
         let restored = index.noted(Function::Restored).map(|note| &note.facts);
         let restored =
-            restored.filter(|one| one.backup == backup.value && one.queue.as_deref() == Some(queue));
+            restored.filter(|one| one.backup == promise.backup && one.queue.as_deref() == Some(queue));
         for value in restored.filter_map(|one| one.message) {
-            excused_or_found.insert(value);
-            if !found.insert((queue, value)) {
-                finding.fault(format!("duplicated: backup {number} has {value} twice in {queue}"));
+            if !found.insert((queue, value)) && !may_have_twice {
+                finding.fault(format!("duplicated: {copy} has {value} twice in {queue}"));
             }
         }
     }
     finding.count("messages", found.len());
-    let is_due = |send: &&Op| send.is_ok() && send.ended < backup.began && send.facts.duplicate != Some(1);
+    let is_due = |send: &&Op| {
+        send.is_ok() && send.ended_ns < promise.confirmed_before_ns && send.facts.duplicate != Some(1)
+    };
     let due = index.of(queues[0], Function::Enqueue).filter(is_due).filter_map(|send| send.value);
-    for value in due.filter(|value| !excused_or_found.contains(value)) {
-        finding.fault(format!("lost: backup {number} lacks {value} of {}", queues[0]));
+    for value in due.filter(|value| !excused.contains(value)) {
+        finding.count("due", 1);
+        if !queues.iter().any(|queue| found.contains(&(queue, value))) {
+            finding.fault(format!("lost: {copy} lacks {value} of {}", queues[0]));
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::Verdict;
-    use super::super::history_builder::{HistoryBuilder, QUEUE};
+    use super::super::history_builder::{HistoryBuilder, QUEUE, queue_facts};
     use super::*;
-    use crate::history::Facts;
 
     #[test]
     fn a_backup_has_what_was_confirmed_before_it_and_not_acknowledged_until_its_end() {
@@ -96,6 +152,36 @@ mod tests {
                 );
             }
             story.note(Function::Restore, Kind::Ok, of_backup).expect("backups", verdict);
+        }
+    }
+
+    #[test]
+    fn a_standby_has_what_was_confirmed_before_its_time_and_not_acknowledged_before_the_cut() {
+        const GRAVE: &str = "grave-0-of-q";
+        let cases: [(&[u64], &[u64], bool, Verdict); 7] = [
+            (&[2, 3], &[], false, Verdict::Valid),
+            (&[2], &[3, 3], false, Verdict::Valid),
+            (&[2], &[], true, Verdict::Valid),
+            (&[2], &[], false, Verdict::Invalid),
+            (&[], &[3], false, Verdict::Invalid),
+            (&[], &[3], true, Verdict::Invalid),
+            (&[2, 2], &[3], false, Verdict::Invalid),
+        ];
+        for (in_queue, in_grave, has_objections, verdict) in cases {
+            let mut story = HistoryBuilder::of_class("dying");
+            story.queue(GRAVE, "grave").sent(1, 1).sent(2, 2).sent(3, 3);
+            let complete_ns = story.events().last().map(|event| event.time_ns + 1);
+            story.sent(4, 4).delivered(1, 1, 1, 1).acked(1, 1).delivered_as(3, 1, 1, 2, queue_facts(GRAVE));
+            story.note(Function::CutOff, Kind::Info, Facts::default()).delivered(2, 2, 2, 1).acked(2, 2);
+            story.expect("standby", Verdict::Unknown);
+            for (queue, messages) in [(QUEUE, in_queue), (GRAVE, in_grave)] {
+                for message in messages.iter().copied().map(Some) {
+                    story.note(Function::Restored, Kind::Info, Facts { message, ..queue_facts(queue) });
+                }
+            }
+            let objections = has_objections.then(|| "messages between shards are missing".to_owned());
+            story.note(Function::Promotion, Kind::Ok, Facts { complete_ns, objections, ..Facts::default() });
+            story.expect("standby", verdict);
         }
     }
 }

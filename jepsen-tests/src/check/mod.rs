@@ -186,6 +186,7 @@ pub fn check(events: &[Event]) -> CheckResults {
     };
     let between_parts = parts::check(&index);
     let in_backups = backups::check(&index);
+    let on_standby = backups::check_standby(&index);
     let index = parts::split(index);
     let findings = vec![
         nothing_lost::check(&index),
@@ -219,6 +220,7 @@ pub fn check(events: &[Event]) -> CheckResults {
         cluster::unplanned_stops(&index),
         moves::check(&index),
         in_backups,
+        on_standby,
         self_healing::check(&index),
         health::check(&index),
         cluster::coverage(&index),

@@ -7,7 +7,8 @@ pub use node::Node;
 
 use std::fmt::Write as _;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::net::{Gateway, Network, PORTS};
@@ -34,6 +35,8 @@ pub struct ClusterConfig {
     pub engine: &'static str,
     /// The gateways of each node.
     pub gateways: Vec<Gateway>,
+    /// Whether a standby is prepared, too. It has the number after the last member's.
+    pub has_standby: bool,
 }
 
 /// Logs are small, so that segments are recycled and checkpoints made all the time. Little memory for bodies
@@ -43,25 +46,29 @@ const CONFIG: &str = "[wal]\nsegment_bytes = 4194304\nbudget_bytes = 20971520\n\
 
 /// A cluster of child processes. Dropping it kills them.
 pub struct Cluster {
+    /// Its standby, not started. It is none of its nodes.
+    pub standby: Option<Node>,
     nodes: Vec<Node>,
-    network: Network,
+    network: Arc<Network>,
     copies: usize,
 }
 
-fn config(spec: &ClusterConfig, network: &Network, id: u64) -> String {
+fn config(spec: &ClusterConfig, network: &Network, id: u64, data_dir: &Path) -> String {
     let [client, peer, admin] = PORTS;
     let host = network.listen_host(id);
-    let nodes = spec.data_dirs.len();
+    let members = 1..=spec.data_dirs.len() as u64;
+    // The standby is a region of one node.
+    let (peers, copies) = if members.contains(&id) { (members, spec.copies) } else { (id..=id, 1) };
     let mut text = String::from("insecure = true\n");
-    let data_dir = spec.data_dirs[id as usize - 1].display();
+    let data_dir = data_dir.display();
     let _ = write!(
         text,
         "\n[node]\nid = {id}\ndata_dir = '{data_dir}'\n\n[client]\nlisten = \"{host}:{client}\"\n\n\
          [peer]\nlisten = \"{host}:{peer}\"\n\n[admin]\nlisten = \"{host}:{admin}\"\n\n\
          [cluster]\nshards = {}\nreplicas = {}\n\n[checkpoint]\nengine = \"{}\"\n",
-        spec.shards, spec.copies, spec.engine,
+        spec.shards, copies, spec.engine,
     );
-    for node in 1..=nodes as u64 {
+    for node in peers {
         let host = network.host(node);
         let _ = write!(
             text,
@@ -86,22 +93,31 @@ impl Cluster {
     /// # Errors
     /// When files cannot be written.
     pub fn prepare(spec: &ClusterConfig, network: Network) -> io::Result<Self> {
-        let nodes = (1..=spec.data_dirs.len() as u64).map(|id| {
+        let node = |id: u64| {
             let dir = spec.dir.join(format!("node-{id}"));
-            let data_dir = &spec.data_dirs[id as usize - 1];
-            Node::new(id, &dir, data_dir, &config(spec, &network, id), network.wrapper(id), &spec.binary)
-        });
-        Ok(Self { nodes: nodes.collect::<io::Result<_>>()?, network, copies: spec.copies })
+            let data_dir = &spec.data_dirs.get(id as usize - 1).cloned().unwrap_or_else(|| dir.join("data"));
+            let config = config(spec, &network, id, data_dir);
+            Node::new(id, &dir, data_dir, &config, network.wrapper(id), &spec.binary)
+        };
+        let size = spec.data_dirs.len() as u64;
+        let nodes = (1..=size).map(node).collect::<io::Result<_>>()?;
+        let standby = spec.has_standby.then(|| node(size + 1)).transpose()?;
+        Ok(Self { standby, nodes, network: Arc::new(network), copies: spec.copies })
     }
 
     /// The network.
-    pub fn network(&self) -> &Network {
+    pub fn network(&self) -> &Arc<Network> {
         &self.network
     }
 
     /// All nodes, by their number.
     pub fn nodes(&mut self) -> &mut [Node] {
         &mut self.nodes
+    }
+
+    /// All nodes, and the standby.
+    pub fn nodes_and_standby(&mut self) -> impl Iterator<Item = &mut Node> {
+        self.nodes.iter_mut().chain(&mut self.standby)
     }
 
     /// One node; they count from 1.

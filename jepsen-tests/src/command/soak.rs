@@ -119,7 +119,8 @@ fn parts(args: &SoakArgs, dir: &Path) -> Result<impl Iterator<Item = ChildRun> +
 }
 
 fn forget_data(part: &ChildRun) {
-    for node in 1..=part.nodes {
+    // The last one is the standby, if the run had one.
+    for node in 1..=part.nodes + 1 {
         // There is none if it was on a disk that this program had mounted.
         let _ = std::fs::remove_dir_all(part.dir.join(format!("node-{node}/data")));
     }

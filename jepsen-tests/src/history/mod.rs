@@ -92,8 +92,12 @@ pub enum Function {
     Backup,
     /// How the restore of a backup has ended.
     Restore,
-    /// A message that a restored backup has.
+    /// A message that a restored backup has. Without `backup`, the promoted standby has it.
     Restored,
+    /// The standby is cut off from the cluster, permanently.
+    CutOff,
+    /// How the promotion of the standby has ended.
+    Promotion,
     /// A node has left the cluster, and joined it again.
     Rejoined,
     /// A node has dealt with an ailment (`:ok`) after `took_ms`, has not (`:fail`), or was not tested.
@@ -107,7 +111,7 @@ pub enum Function {
 }
 
 impl Function {
-    const ALL: [(Self, &'static str); 32] = [
+    const ALL: [(Self, &'static str); 34] = [
         (Self::Enqueue, "enqueue"),
         (Self::Dequeue, "dequeue"),
         (Self::Ack, "ack"),
@@ -135,6 +139,8 @@ impl Function {
         (Self::Backup, "backup"),
         (Self::Restore, "restore"),
         (Self::Restored, "restored"),
+        (Self::CutOff, "cut-off"),
+        (Self::Promotion, "promotion"),
         (Self::Rejoined, "rejoined"),
         (Self::Cure, "cure"),
         (Self::Health, "health"),
@@ -257,6 +263,8 @@ facts! {
     backup = "backup",
     /// The number of a message in it.
     message = "message",
+    /// The earliest time in the report of a promotion, ns since the start.
+    complete_ns = "complete-ns",
     /// Last entry applied.
     applied = "applied",
     /// Digest there.
@@ -283,6 +291,8 @@ facts! {
     driver = "driver",
     /// Sequences, as ranges: `1-3 7`.
     seen = "seen",
+    /// The objections in the final report of a promotion.
+    objections = "objections",
     /// Why it failed.
     error = "error",
     /// Details, for people and for some checkers.

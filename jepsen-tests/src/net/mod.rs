@@ -114,6 +114,20 @@ impl Network {
         }
     }
 
+    /// Cuts a node off from all other nodes, but not from clients. [`Network::heal`] does not undo it.
+    ///
+    /// # Errors
+    /// When the kernel refuses.
+    pub async fn cut_off(&self, node: u64) -> io::Result<()> {
+        match self {
+            Self::Namespaces(namespaces) => namespaces.cut_off(node).await,
+            Self::Proxies(proxies) => {
+                proxies.cut_off(node);
+                Ok(())
+            }
+        }
+    }
+
     /// Links of a node to all others become bad.
     ///
     /// # Errors

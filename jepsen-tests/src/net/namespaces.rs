@@ -187,6 +187,13 @@ impl Namespaces {
         self.add(PREFERENCE_CUT, links, "blackhole").await
     }
 
+    pub(super) async fn cut_off(&self, node: u64) -> io::Result<()> {
+        let rule =
+            |from, to| format!("rule add pref {PREFERENCE_CUT} iif n{from} to 10.77.{to}.2/32 blackhole\n");
+        let others = (1..=self.nodes).filter(|other| *other != node);
+        ip(&others.flat_map(|other| [rule(node, other), rule(other, node)]).collect::<String>()).await
+    }
+
     pub(super) async fn worsen(&self, node: u64, bad: LinkFaults) -> io::Result<()> {
         self.wire.set(bad);
         let others = (1..=self.nodes).filter(|other| *other != node).map(LinkEnd::Node);

@@ -27,6 +27,8 @@ const PIECE_BYTES: usize = 64 * 1024;
 #[derive(Default)]
 struct State {
     cut: BTreeSet<(LinkEnd, LinkEnd)>,
+    /// The cuts that are never healed.
+    permanent: BTreeSet<(LinkEnd, LinkEnd)>,
     bad: BTreeMap<u64, LinkFaults>,
     pids: BTreeMap<u64, u32>,
 }
@@ -62,13 +64,21 @@ impl Proxies {
         self.state.lock().cut.extend(links);
     }
 
+    pub(super) fn cut_off(&self, node: u64) {
+        let State { cut, permanent, pids, .. } = &mut *self.state.lock();
+        let others = pids.keys().filter(|other| **other != node).map(|other| LinkEnd::Node(*other));
+        permanent
+            .extend(others.flat_map(|other| [(LinkEnd::Node(node), other), (other, LinkEnd::Node(node))]));
+        cut.extend(permanent.iter());
+    }
+
     pub(super) fn worsen(&self, node: u64, bad: LinkFaults) {
         self.state.lock().bad.insert(node, bad);
     }
 
     pub(super) fn heal(&self) {
         let mut state = self.state.lock();
-        state.cut.clear();
+        state.cut = state.permanent.clone();
         state.bad.clear();
     }
 }

@@ -7,8 +7,8 @@ use phalanx_client::{Client, Error, Peek, QueueInfo, Receiver};
 
 use crate::check::at_most_once::AUTO_ACK_CLASSES;
 use crate::check::source_of;
-use crate::cluster::START_DEADLINE;
-use crate::history::{Facts, Function, Index, Kind};
+use crate::cluster::{Node, START_DEADLINE};
+use crate::history::{Facts, Function, Index, Kind, Recorder};
 use crate::nemesis::Nemesis;
 use crate::survey;
 use crate::workload::client::{AbandonedAttempts, LONGEST_DEADLINE, RecordedCalls, connect};
@@ -77,7 +77,9 @@ pub async fn finish(nemesis: &mut Nemesis, client: &Client) -> Result<(), String
     compare(nemesis, client).await;
     nemesis.supervise().map_err(|error| error.to_string())?;
     nemesis.cluster.stop_all().await.map_err(|error| error.to_string())?;
-    read_logs(nemesis);
+    for node in nemesis.cluster.nodes() {
+        note_panics(node, &nemesis.recorder);
+    }
     nemesis.machines.heal().map_err(|error| error.to_string())
 }
 
@@ -224,14 +226,12 @@ async fn compare(nemesis: &mut Nemesis, client: &Client) {
     }
 }
 
-/// Looks for panics.
-fn read_logs(nemesis: &mut Nemesis) {
-    for node in nemesis.cluster.nodes() {
-        let log = std::fs::read(node.log_path()).unwrap_or_default();
-        let log = String::from_utf8_lossy(&log);
-        for line in log.lines().filter(|line| line.contains("panicked at")) {
-            let facts = Facts { node: Some(node.id()), note: Some(line.to_owned()), ..Facts::default() };
-            nemesis.recorder.note(Function::Panic, Kind::Info, facts);
-        }
+/// Looks for panics in the log of a node.
+pub(super) fn note_panics(node: &Node, recorder: &Recorder) {
+    let log = std::fs::read(node.log_path()).unwrap_or_default();
+    let log = String::from_utf8_lossy(&log);
+    for line in log.lines().filter(|line| line.contains("panicked at")) {
+        let facts = Facts { node: Some(node.id()), note: Some(line.to_owned()), ..Facts::default() };
+        recorder.note(Function::Panic, Kind::Info, facts);
     }
 }

@@ -3,6 +3,7 @@
 mod failover;
 mod finish;
 mod setup;
+mod standby;
 
 pub use failover::{FailoverSettings, LeaderFault, Trial, failover};
 pub use setup::SHARDS;
@@ -20,6 +21,7 @@ use crate::nemesis::{Fault, Nemesis, Plan};
 use crate::report;
 use crate::workload::client::{LONGEST_DEADLINE, connect};
 use crate::workload::{Clients, SharedContext, gateways};
+use standby::Standby;
 
 /// How often the run checks whether a process has ended by itself.
 const SUPERVISE: Duration = Duration::from_millis(200);
@@ -166,13 +168,21 @@ async fn act(settings: &Settings, recorder: &Recorder, watch: &mut dyn Watch) ->
     let mut clients = Clients::new(shared, settings.seed);
     prepare(&mut clients, &client, &settings.workload).await?;
     nemesis.queue = first_queue(recorder);
-    let result = strike_until_time_is_over(settings, &mut nemesis, watch).await;
+    let standby = Standby::start(settings, &mut nemesis.cluster, recorder).await;
+    let mut standby = standby.map_err(|error| format!("the standby does not follow: {error}"))?;
+    let faults = strike_until_time_is_over(settings, &mut nemesis, watch);
+    let result = match &mut standby {
+        Some(standby) => standby.cut_off_during(faults).await,
+        None => faults.await,
+    };
     result.map_err(|error| format!("a fault could not be caused: {error}"))?;
     watch.tell(settings.time, recorder.counts().0, recorder.counts().1, 0, "healed, draining");
     finish::wait_for_leaders(&mut nemesis, &client).await;
     stop.send_replace(true);
     clients.join().await?;
-    finish::finish(&mut nemesis, &client).await
+    finish::finish(&mut nemesis, &client).await?;
+    let Some(standby) = standby else { return Ok(()) };
+    standby.finish().await.map_err(|error| format!("the standby does not stop: {error}"))
 }
 
 /// Creates the queues of each workload, and starts its clients. The calls wait until all shards have leaders.

@@ -29,11 +29,13 @@ const SLOW_COPY: [(&str, u64); 4] = [
 pub async fn build(settings: &Settings) -> Result<(Cluster, Box<dyn Machines>), String> {
     let dir = std::path::absolute(&settings.dir).map_err(|error| error.to_string())?;
     let needs = |what| settings.faults.iter().any(|fault| fault.needs() == what);
+    let has_standby = settings.has_workload("standby");
+    let hosts = settings.nodes + u64::from(has_standby);
     let network = if net::is_inside() {
-        let made = Namespaces::new(settings.nodes, settings.seed).await;
+        let made = Namespaces::new(hosts, settings.seed).await;
         Network::Namespaces(made.map_err(|error| format!("namespaces: {error}"))?)
     } else {
-        let made = Proxies::new(settings.nodes).await;
+        let made = Proxies::new(hosts).await;
         Network::Proxies(made.map_err(|error| format!("proxies on 127.77.0.0/16: {error}"))?)
     };
     let data_dirs: Vec<PathBuf> =
@@ -54,6 +56,7 @@ pub async fn build(settings: &Settings) -> Result<(Cluster, Box<dyn Machines>), 
         copies,
         engine,
         gateways: gateways::needed_by(&settings.workload),
+        has_standby,
     };
     let mut cluster = Cluster::prepare(&spec, network).map_err(|error| error.to_string())?;
     if needs(Needs::FakeTime) {
@@ -65,7 +68,7 @@ pub async fn build(settings: &Settings) -> Result<(Cluster, Box<dyn Machines>), 
             }
         }
     }
-    for node in cluster.nodes() {
+    for node in cluster.nodes_and_standby() {
         if let Some(canary) = &settings.canary {
             node.set_environment("CANARY", canary.clone());
         }

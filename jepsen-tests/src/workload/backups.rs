@@ -12,20 +12,20 @@ use phalanx_local_cluster::{ClusterOptions, LocalCluster};
 use super::Actor;
 use super::body::value_in;
 use crate::check::backups::judged_queues;
-use crate::history::{Facts, Function, Index, Kind};
+use crate::history::{Facts, Function, Index, Kind, Recorder};
 use crate::run::SHARDS;
 
 /// Pause between two backups.
 const PAUSE: Duration = Duration::from_secs(3);
-/// A backup or a restore that takes longer has failed.
-const DEADLINE: Duration = Duration::from_secs(120);
+/// A backup, a restore or a promotion that takes longer has failed.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
 /// Most backups that are restored. They wait in memory.
 const KEPT_MAX: usize = 6;
 const CHUNK_BYTES: usize = 512 * 1024;
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 const UNROUTED_PREFIX: &str = "~gateway.amqp.dead-letters";
 
-type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+pub(crate) type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
 pub(super) async fn run(mut actor: Actor) {
     let recorder = actor.shared.recorder.clone();
@@ -55,7 +55,7 @@ pub(super) async fn run(mut actor: Actor) {
     }
 }
 
-async fn within_deadline<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
+pub(crate) async fn within_deadline<T>(work: impl Future<Output = Outcome<T>>) -> Outcome<T> {
     tokio::time::timeout(DEADLINE, Box::pin(work)).await?
 }
 
@@ -74,13 +74,25 @@ async fn restore(actor: &Actor, declared: &Index, number: u64, backup: Vec<u8>) 
     let client = Client::connect(cluster.addresses()).await?;
     let chunks: Vec<_> = backup.chunks(CHUNK_BYTES).map(|chunk| Ok(chunk.to_vec().into())).collect();
     client.admin().restore_backup(futures::stream::iter(chunks)).await?;
-    wait_for_routed_dead_letters(&client).await?;
+    note_messages(&client, &actor.shared.recorder, declared, Some(number)).await?;
+    cluster.stop().await?;
+    Ok(std::fs::remove_dir_all(dir)?)
+}
+
+/// Notes the messages of a restored backup or, without the number of one, of the promoted standby.
+pub(crate) async fn note_messages(
+    client: &Client,
+    recorder: &Recorder,
+    declared: &Index,
+    backup: Option<u64>,
+) -> Outcome {
     for queues in judged_queues(declared) {
         for queue in queues {
-            for message in values_in(&client, queue).await?.into_values() {
+            wait_for_routed_dead_letters(client).await?;
+            for message in values_in(client, queue).await?.into_values() {
                 let queue = Some(queue.to_owned());
-                let facts = Facts { backup: Some(number), message, queue, ..Facts::default() };
-                actor.shared.recorder.note(Function::Restored, Kind::Info, facts);
+                let facts = Facts { backup, message, queue, ..Facts::default() };
+                recorder.note(Function::Restored, Kind::Info, facts);
             }
             // What has left it unseen must be in its dead-letter queue before that is read.
             while client.admin().queue_info(queue).await?.leaving > 0 {
@@ -88,8 +100,7 @@ async fn restore(actor: &Actor, declared: &Index, number: u64, backup: Vec<u8>) 
             }
         }
     }
-    cluster.stop().await?;
-    Ok(std::fs::remove_dir_all(dir)?)
+    Ok(())
 }
 
 /// RabbitMQ's dead letters wait in a queue of the gateway, until that has routed them.

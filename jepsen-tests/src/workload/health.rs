@@ -55,7 +55,8 @@ async fn create_on_each_shard(client: &Client) -> Result<Vec<String>, String> {
     Err(format!("a shard has none of {QUEUES_MAX} queues"))
 }
 
-async fn probe(mut actor: Actor) {
+/// Sends a few messages a second.
+pub(super) async fn probe(mut actor: Actor) {
     while !actor.must_stop() {
         let value = actor.shared.recorder.fresh_value();
         actor.calls.send(&actor.client, value.to_string().into(), value, Facts::default(), None).await;

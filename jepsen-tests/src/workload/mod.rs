@@ -4,7 +4,7 @@
 //! clients. They work until they are told to stop. Then [`crate::run`] receives what is left in the queues.
 
 pub mod backlog;
-mod backups;
+pub(crate) mod backups;
 pub mod body;
 pub mod client;
 mod client_mix;
@@ -35,7 +35,7 @@ use client::{AbandonedAttempts, RecordedCalls};
 use queues::{DELIVERIES_MAX, lease};
 
 /// Every workload, and its description.
-pub const ALL: [(&str, &str); 33] = [
+pub const ALL: [(&str, &str); 34] = [
     ("queue", "producers, pipelined and by call; consumers that sometimes nack"),
     ("fifo", "one message at a time, by calls, with receives of an empty queue"),
     ("groups", "ordering groups and a strict queue, with consumers that nack"),
@@ -69,6 +69,7 @@ pub const ALL: [(&str, &str); 33] = [
     ("parts", "partitioned queues of 8 parts on 8 shards: plain, with ordering groups, with repeated sends"),
     ("health", "`phalanx check` every second, and sends to each shard through each node"),
     ("backups", "beside other workloads: a backup every 3 s, of which the last six are restored and judged"),
+    ("standby", "beside other workloads: a standby node that is cut off under load, promoted and judged"),
     ("amqp", "pika: confirms, consumers, dead letters, and transactions that consume and publish"),
     ("amqp-get", "pika: one message at a time, by `basic.get`"),
     ("kafka", "confluent-kafka: idempotence, transactions, and a group that consumes and produces"),
@@ -322,6 +323,8 @@ impl Clients {
             "parts" => parts::start(self, client).await,
             "health" => health::start(self, client).await,
             "backups" => self.add("", backups::run),
+            // The run has the node. Nobody consumes from this queue, so no ack excuses a missing message.
+            "standby" => self.add("standby", health::probe),
             "mixed" => {
                 for (workload, _) in ALL.iter().take_while(|(name, _)| *name != "mixed") {
                     Box::pin(self.start(client, workload)).await?;
