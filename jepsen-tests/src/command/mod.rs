@@ -5,6 +5,7 @@ mod canaries;
 mod failover;
 mod interrupt;
 mod list;
+mod mix;
 mod processes;
 mod progress;
 mod run;
@@ -12,6 +13,7 @@ mod soak;
 mod standby;
 
 use std::io::Write as _;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -134,6 +136,9 @@ struct RunArgs {
     /// Pause between two messages of a producer, ms. Default: 8; 40 for `mixed`; 50 with a gateway.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1000))]
     send_interval_ms: Option<u64>,
+    /// Size of a log segment, KiB: a multiple of 4. The log has five. Default: 4096.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1024..=1_048_576))]
+    segment_kib: Option<u64>,
     #[command(flatten)]
     place: ClusterOptions,
 }
@@ -146,13 +151,22 @@ struct SoakArgs {
     /// Seconds of each run.
     #[arg(long, default_value_t = 90)]
     time: u64,
-    /// Faults, separated by commas. Default: four sets in turn, with all that this machine can cause.
+    /// Faults, separated by commas. Default: four sets in turn, with all that this machine can cause. With
+    /// --mix, runs draw from these.
     #[arg(long, short, value_delimiter = ',')]
     nemesis: Vec<String>,
     /// Only these workloads.
     #[arg(long, short, value_delimiter = ',')]
     workload: Vec<String>,
-    /// Seed of the first run. Each later run uses the next number. Clusters have 3 and 5 nodes in turn.
+    /// Each run draws from its seed this many workloads (3 without a number), and backups, a standby, faults,
+    /// actions of an operator and sizes. There are no quotas then.
+    #[arg(long, value_name = "WORKLOADS", num_args = 0..=1, default_missing_value = "3")]
+    #[arg(conflicts_with = "workload")]
+    mix: Option<NonZeroUsize>,
+    /// Pause between two messages of a producer, ms. Default: as for `run`; with --mix 200, or 60 with Kafka.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1000))]
+    send_interval_ms: Option<u64>,
+    /// Seed of the first run. Each later run uses the next number.
     #[arg(long)]
     seed: Option<u64>,
     #[command(flatten)]

@@ -45,18 +45,30 @@ pub(super) struct ChildRun {
 impl ChildRun {
     /// Runs it; its verdict, and its results as far as there are any.
     pub fn run(&self, place: &ClusterOptions) -> Result<(Verdict, Edn), String> {
+        self.run_with(place, &[])
+    }
+
+    /// Like [`ChildRun::run`], with those of these options that have a value.
+    pub fn run_with(
+        &self,
+        place: &ClusterOptions,
+        options: &[(&str, Option<u64>)],
+    ) -> Result<(Verdict, Edn), String> {
         let program = std::env::current_exe().map_err(|error| error.to_string())?;
         let mut command = Command::new(program);
         command.env(CHILD, "1").args(["run", "--workload", &self.workload, "--nemesis", &self.nemesis]);
         for (name, number) in [("--nodes", self.nodes), ("--time", self.time), ("--seed", self.seed)] {
             command.arg(name).arg(number.to_string());
         }
-        if let Some(rounds) = self.rounds {
-            command.arg("--rounds").arg(rounds.to_string());
+        for (name, number) in [("--rounds", self.rounds)].iter().chain(options) {
+            command.args(number.map(|number| format!("{name}={number}")));
         }
-        command.arg("--binary").arg(&place.binary).arg("--out").arg(&self.dir);
+        command.arg("--binary").arg(&place.binary);
         if let Some(cli) = &place.cli {
             command.arg("--cli").arg(cli);
+        }
+        if let Some(other) = &place.other {
+            command.arg("--other").arg(other);
         }
         if place.proxies {
             command.arg("--proxies");
@@ -64,12 +76,17 @@ impl ChildRun {
         if let Some(canary) = &place.canary {
             command.args(["--canary", canary]);
         }
-        let status = command.status().map_err(|error| error.to_string())?;
+        let words = std::iter::once(command.get_program()).chain(command.get_args());
+        let again = words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
+        let status = command.arg("--out").arg(&self.dir).status().map_err(|error| error.to_string())?;
         let verdict = match status.code() {
             Some(0) => Verdict::Valid,
             Some(1) => Verdict::Invalid,
             _ => Verdict::Unknown,
         };
+        if verdict != Verdict::Valid {
+            say(&format!("again, with the same server: {again}\n"));
+        }
         let results = std::fs::read_to_string(self.dir.join("results.edn")).unwrap_or_default();
         Ok((verdict, Edn::parse(&results).unwrap_or(Edn::Nil)))
     }

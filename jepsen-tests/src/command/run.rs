@@ -111,6 +111,7 @@ pub(super) fn settings_of(
         time: Duration::ZERO,
         rounds: None,
         send_interval: None,
+        segment_bytes: None,
         seed,
         cli: place.cli.clone().unwrap_or_else(|| binary.clone()),
         binary,
@@ -134,7 +135,11 @@ fn settings(args: &RunArgs, seed: u64, dir: PathBuf) -> Result<Settings, String>
     for (name, number) in [("--nodes", args.nodes), ("--time", args.time), ("--seed", seed)] {
         words.extend([name.to_owned(), number.to_string()]);
     }
-    for (name, number) in [("--rounds", args.rounds), ("--send-interval-ms", args.send_interval_ms)] {
+    for (name, number) in [
+        ("--rounds", args.rounds),
+        ("--send-interval-ms", args.send_interval_ms),
+        ("--segment-kib", args.segment_kib),
+    ] {
         words.extend(number.into_iter().flat_map(|number| [name.to_owned(), number.to_string()]));
     }
     Ok(Settings {
@@ -142,6 +147,7 @@ fn settings(args: &RunArgs, seed: u64, dir: PathBuf) -> Result<Settings, String>
         time: Duration::from_secs(args.time),
         rounds: args.rounds,
         send_interval: args.send_interval_ms.map(Duration::from_millis),
+        segment_bytes: args.segment_kib.map(|kib| kib << 10),
         ..settings_of(&args.place, &args.workload, args.nodes, seed, dir, words)?
     })
 }

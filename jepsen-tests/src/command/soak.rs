@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::list::obstacle;
+use super::mix::{self, Mix};
 use super::processes::{ChildRun, figure};
 use super::run::{fresh_seed, results_dir};
 use super::{SoakArgs, interrupt, say};
@@ -40,6 +41,7 @@ const SLOWEST: usize = 10;
 /// One run that is over.
 struct FinishedRun {
     part: ChildRun,
+    mix: Option<Mix>,
     verdict: Verdict,
     results: Edn,
     begin: u64,
@@ -53,24 +55,33 @@ pub fn soak(args: &SoakArgs) -> Result<Verdict, String> {
     let begin = Instant::now();
     let mut runs = Vec::new();
     interrupt::listen()?;
-    for part in parts(args, &dir)? {
+    let parts: Box<dyn Iterator<Item = _>> = match args.mix {
+        Some(workload_count) => Box::new(mixed_parts(args, workload_count.get(), &dir)?),
+        None => Box::new(parts(args, &dir)?.map(|part| (part, None))),
+    };
+    // A mix spreads its strikes over all faults, so it has no quotas, like a short soak.
+    let minutes = if args.mix.is_some() { 0 } else { args.minutes };
+    for (part, mix) in parts {
         if begin.elapsed() >= Duration::from_secs(args.minutes * 60) || interrupt::is_interrupted() {
             break;
         }
         let began = begin.elapsed().as_secs();
-        let (verdict, results) = part.run(&args.place)?;
+        let send_interval_ms = args.send_interval_ms.or(mix.as_ref().map(Mix::send_interval_ms));
+        let segment_kib = mix.as_ref().map(|mix| mix.segment_kib);
+        let options = [("--send-interval-ms", send_interval_ms), ("--segment-kib", segment_kib)];
+        let (verdict, results) = part.run_with(&args.place, &options)?;
         let text = std::fs::read_to_string(part.dir.join("series.edn")).unwrap_or_default();
         let series = Edn::parse(&text).map(|edn| Series::from_edn(&edn)).unwrap_or_default();
         if verdict == Verdict::Valid {
             // The data of a valid run is of no use.
             forget_data(&part);
         }
-        runs.push(FinishedRun { part, verdict, results, begin: began, series });
+        runs.push(FinishedRun { part, mix, verdict, results, begin: began, series });
         // After each run, so that an early end leaves the results so far.
-        write(&dir, &runs, args.minutes, begin.elapsed().as_secs())?;
+        write(&dir, &runs, minutes, begin.elapsed().as_secs())?;
     }
-    say(&markdown(&runs, args.minutes, begin.elapsed().as_secs()));
-    let verdict = verdict(&runs, args.minutes);
+    say(&markdown(&runs, minutes, begin.elapsed().as_secs()));
+    let verdict = verdict(&runs, minutes);
     say(&format!("{verdict:?}: {}\n", dir.display()));
     Ok(verdict)
 }
@@ -82,6 +93,41 @@ fn possible(words: &str, args: &SoakArgs) -> Result<String, String> {
     Ok(faults.map(Fault::name).collect::<Vec<_>>().join(","))
 }
 
+/// All faults that this machine can cause. Prints why it cannot cause the others.
+fn announce_possible_faults(args: &SoakArgs) -> Vec<Fault> {
+    let mut faults = Vec::new();
+    for (fault, name, needs) in Fault::ALL {
+        match obstacle(needs, &args.place) {
+            Some(why) => eprintln!("jepsen: without {name}: {why}"),
+            None => faults.push(fault),
+        }
+    }
+    faults
+}
+
+fn mixed_parts(
+    args: &SoakArgs,
+    workload_count: usize,
+    dir: &Path,
+) -> Result<impl Iterator<Item = (ChildRun, Option<Mix>)>, String> {
+    let named = args.nemesis.iter().map(|word| Fault::parse(word)).collect::<Result<Vec<_>, _>>()?;
+    let possible = if named.is_empty() { announce_possible_faults(args) } else { named.concat() };
+    Ok((args.seed.unwrap_or_else(fresh_seed)..).enumerate().map(move |(number, seed)| {
+        let mix = Mix::of(seed, workload_count, &possible);
+        let faults: Vec<_> = mix.faults.iter().map(|fault| fault.name()).collect();
+        let part = ChildRun {
+            workload: mix.workloads.join(","),
+            nemesis: if faults.is_empty() { "none".to_owned() } else { faults.join(",") },
+            nodes: mix.nodes,
+            time: args.time,
+            seed,
+            rounds: None,
+            dir: dir.join(format!("{number:03}-mix-{seed}")),
+        };
+        (part, Some(mix))
+    }))
+}
+
 fn parts(args: &SoakArgs, dir: &Path) -> Result<impl Iterator<Item = ChildRun> + use<>, String> {
     let workloads: Vec<String> = match args.workload.is_empty() {
         true => {
@@ -91,11 +137,7 @@ fn parts(args: &SoakArgs, dir: &Path) -> Result<impl Iterator<Item = ChildRun> +
         false => args.workload.clone(),
     };
     let sets: Vec<String> = if args.nemesis.is_empty() {
-        for (_, name, needs) in Fault::ALL {
-            if let Some(why) = obstacle(needs, &args.place) {
-                eprintln!("jepsen: without {name}: {why}");
-            }
-        }
+        announce_possible_faults(args);
         SETS.iter().map(|words| possible(words, args)).collect::<Result<_, _>>()?
     } else {
         vec![args.nemesis.join(",")]
@@ -151,15 +193,22 @@ fn verdict(runs: &[FinishedRun], minutes: u64) -> Verdict {
 
 fn write(dir: &Path, runs: &[FinishedRun], minutes: u64, seconds: u64) -> Result<(), String> {
     let stretches: Vec<SoakRun> = runs.iter().map(soak_run).collect();
-    for (name, text) in [
+    let files = [
         ("figures.md", markdown(runs, minutes, seconds)),
         ("results.edn", to_edn(runs, minutes, seconds).to_string() + "\n"),
         ("soak.svg", report::soak(&stretches, seconds)),
-    ] {
+    ];
+    for (name, text) in files.into_iter().chain(pairs(runs).map(|(_, table)| ("pairs.csv", table))) {
         let path: PathBuf = dir.join(name);
         std::fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
     }
     Ok(())
+}
+
+/// The summary and the table of [`mix::pairs`], if the runs were mixed.
+fn pairs(runs: &[FinishedRun]) -> Option<(String, String)> {
+    let met: Vec<_> = runs.iter().filter_map(|run| Some(run.mix.as_ref()?.met(&run.results))).collect();
+    (!met.is_empty()).then(|| mix::pairs(&met))
 }
 
 fn soak_run(run: &FinishedRun) -> SoakRun {
@@ -261,7 +310,7 @@ fn markdown(runs: &[FinishedRun], minutes: u64, seconds: u64) -> String {
         let least = match (minutes >= QUOTA_MINUTES, seen < least) {
             (true, true) => format!("{least}: MISSED"),
             (true, false) => least.to_string(),
-            (false, _) => format!("({least} from {QUOTA_MINUTES} minutes on)"),
+            (false, _) => format!("({least} from {QUOTA_MINUTES} minutes on, without --mix)"),
         };
         text += &format!("| {what} | {seen} | {least} |\n");
     }
@@ -291,6 +340,10 @@ fn markdown(runs: &[FinishedRun], minutes: u64, seconds: u64) -> String {
     let known = sums(runs, |checker| !["strikes", "operations", "recovery"].contains(&checker));
     for part in known.chunk_by(|a, b| a.0 == b.0) {
         text += &format!("- `{}`: {}\n", part[0].0, listed(part.to_vec()));
+    }
+    text.extend(pairs(runs).map(|(summary, _)| summary));
+    for run in runs.iter().filter(|run| run.verdict != Verdict::Valid) {
+        text += &format!("\n{:?}: `jepsen replay {}`\n", run.verdict, run.part.dir.display());
     }
     text
 }

@@ -45,6 +45,8 @@ pub struct Settings {
     pub rounds: Option<u64>,
     /// Pause between two messages of a producer, if not the usual one of the workload.
     pub send_interval: Option<Duration>,
+    /// Size of a log segment, if not the usual one.
+    pub segment_bytes: Option<u64>,
     /// Decides faults and clients.
     pub seed: u64,
     /// The server.

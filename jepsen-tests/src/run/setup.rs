@@ -14,6 +14,12 @@ use crate::workload::gateways;
 pub const SHARDS: u64 = 2;
 /// Replicas of each shard when nodes come and go.
 const COPIES_WITH_SPARES: usize = 3;
+/// The fewest segments with which a node starts.
+const SEGMENTS_MIN: u64 = 5;
+/// Half a segment must hold the largest request, and this much more.
+const REQUEST_MARGIN_BYTES: u64 = 264 << 10;
+/// The limit on requests where segments allow it, as in runs with the usual segments.
+const REQUEST_BYTES_MAX: u64 = 1536 << 10;
 /// Settings with which a scrubber makes a pass every few seconds.
 const QUICK_SCRUB: [(&str, u64); 2] =
     [("PHALANX_SCRUB_BYTES_PER_SECOND", 16 << 20), ("PHALANX_SCRUB_INTERVAL_SECONDS", 3)];
@@ -72,9 +78,20 @@ pub async fn build(settings: &Settings) -> Result<(Cluster, Box<dyn Machines>), 
         if let Some(canary) = &settings.canary {
             node.set_environment("CANARY", canary.clone());
         }
+        if let Some(bytes) = settings.segment_bytes {
+            size_log(node, bytes);
+        }
         prepare_for_ailments(node, &settings.faults);
     }
     Ok((cluster, Box::new(machines)))
+}
+
+/// Gives a node the shortest log that is valid with these segments, and a limit on requests that fits.
+fn size_log(node: &mut Node, segment_bytes: u64) {
+    let request_bytes = (segment_bytes / 2 - REQUEST_MARGIN_BYTES).min(REQUEST_BYTES_MAX);
+    node.set_environment("PHALANX_WAL_SEGMENT_BYTES", segment_bytes.to_string());
+    node.set_environment("PHALANX_WAL_BUDGET_BYTES", (SEGMENTS_MIN * segment_bytes).to_string());
+    node.set_environment("PHALANX_LIMITS_REQUEST_BYTES", request_bytes.to_string());
 }
 
 fn prepare_for_ailments(node: &mut Node, faults: &[Fault]) {
