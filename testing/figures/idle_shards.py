@@ -26,8 +26,8 @@ QUIET_S = 20
 WINDOWS = 3
 FALL_ASLEEP_S = 3
 FAILOVER_S_MAX = 3
-#: The line that a new leader logs, with its time.
-LEADS = re.compile(r'(\d{4}-[\d-]+T[\d:.]+Z).*\bleads(?:"| group_id)')
+#: The lines that a leader logs when it begins and ends, with their time and group.
+LEADS = re.compile(r"(\d{4}-[\d-]+T[\d:.]+Z).*\bleads( no more)?\W+group_id\W+(\d+)")
 #: A frozen process neither answers nor refuses, like one that is cut off.
 LOSSES = {"Led after a kill, s": signal.SIGKILL, "Led after a freeze, s": signal.SIGSTOP}
 
@@ -81,4 +81,9 @@ def _failover_s(nodes: Cluster, how: signal.Signals) -> float:
     text = "".join(nodes.log(node).read_bytes()[size:].decode() for node, size in sizes.items())
     with nodes.killed(lost):
         assert all(row["leader_node"] in sizes for row in nodes.ask("cluster", "status")["groups"])
-    return max(datetime.fromisoformat(stamp).timestamp() for stamp in LEADS.findall(text)) - start
+    # After a few seconds the balancer hands leaderships over between the survivors, which is no fail-over.
+    first_lines: dict[str, tuple[str, str]] = {}
+    for stamp, no_more, group in sorted(LEADS.findall(text)):
+        first_lines.setdefault(group, (stamp, no_more))
+    stamps = [stamp for stamp, no_more in first_lines.values() if not no_more]
+    return datetime.fromisoformat(max(stamps)).timestamp() - start
