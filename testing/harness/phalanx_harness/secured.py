@@ -19,13 +19,16 @@ EVERY_QUEUE = [("allow", "send,receive,browse,manage", "*")]
 class SecuredCluster(Cluster):
     """Its commands are the administrator's, unless a call names another login."""
 
-    def __init__(self, binary: str | Path, *, audit_file: bool = False, **options: Any) -> None:
-        """With `audit_file`, all nodes write to one audit log. The `options` are those of `Cluster`."""
+    def __init__(self, binary: str | Path, *, audit_file: bool = False, key_secret: str = "", **options: Any) -> None:
+        """With `audit_file`, all nodes write to one audit log. The `options` are those of `Cluster`.
+
+        Access keys are derived from `key_secret`, which is random by default.
+        """
         super().__init__(binary, **options)
         self._login = ADMINISTRATOR
         self._audit = self.directory / "audit.log"
         self._sections += "[access]\nenabled = true\n"
-        for key, secret in [("password_file", PASSWORD), ("key_secret", secrets.token_hex(32))]:
+        for key, secret in [("password_file", PASSWORD), ("key_secret", key_secret or secrets.token_hex(32))]:
             file = self.directory / key
             file.touch(0o600)
             file.write_text(secret)
