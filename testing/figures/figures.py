@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+import backup
 import capacity
 import footprint
 import growth
@@ -42,6 +43,8 @@ class Part(NamedTuple):
     measure: Callable[[Setup], Iterator[Sample]]
     #: Otherwise it runs only in the first round, to keep the run short, unless it is named.
     is_repeated: bool = True
+    #: Otherwise `phalanx-bench` and `jepsen` are not built for it.
+    needs_tools: bool = True
 
 
 def side_by_side(workload: str, *systems: str, is_repeated: bool = True) -> list[Part]:
@@ -73,6 +76,7 @@ PARTS = [
     Part("queues", capacity.queues, is_repeated=False),
     Part("parts", partitioned.measure),
     Part("standby", standby.measure),
+    Part("backup", backup.measure, is_repeated=False, needs_tools=False),
     Part("growth", growth.measure, is_repeated=False),
     Part("moves/pause", moves.pause, is_repeated=False),
     Part("moves/balance", moves.balance, is_repeated=False),
@@ -135,10 +139,13 @@ def run_part(part: Part, setup: Setup, samples: list[Sample]) -> bool:
 
 def main() -> int:
     options = parse_options()
+    if any(part.needs_tools for part in parts_named(options.parts)):
+        options.bench = options.bench or build("phalanx-bench", "phalanx-bench", "--features=peers")
+        options.jepsen = options.jepsen or build("jepsen", "phalanx-jepsen")
     setup = Setup(
         phalanx=(options.phalanx or build("phalanx", "phalanx-cli")).resolve(),
-        bench=(options.bench or build("phalanx-bench", "phalanx-bench", "--features=peers")).resolve(),
-        jepsen=(options.jepsen or build("jepsen", "phalanx-jepsen")).resolve(),
+        bench=options.bench and options.bench.resolve(),
+        jepsen=options.jepsen and options.jepsen.resolve(),
         out=options.out,
         scale=options.scale,
         baseline=options.baseline and options.baseline.resolve(),

@@ -26,8 +26,9 @@ class Setup:
     """What all parts of a run share."""
 
     phalanx: Path
-    bench: Path
-    jepsen: Path
+    #: The two tools are missing only if no part of the run needs them.
+    bench: Path | None
+    jepsen: Path | None
     #: The folder for results.
     out: Path
     #: The factor for all sizes and durations.
