@@ -247,9 +247,9 @@ class ServiceBus(Client):
         client = ServiceBusClient.from_connection_string(
             self.connection_string, custom_endpoint_address=endpoint, transport_type=TransportType.Amqp, **self.options
         )
-        self.enter_context(client)
+        self.client = self.enter_context(client)
         self.sender = client.get_queue_sender(self.name)
-        self.receiver = client.get_queue_receiver(self.name)
+        self.receiver = None
 
     def create(self):
         with ServiceBusAdministrationClient.from_connection_string(self.connection_string, **self.options) as admin:
@@ -259,6 +259,9 @@ class ServiceBus(Client):
         self.sender.send_messages([ServiceBusMessage(body) for body in bodies], timeout=TIMEOUT_S)
 
     def receive(self):
+        if self.receiver is None:
+            # Opened first, or the login would have to fit into the short wait of a receive.
+            self.receiver = self.enter_context(self.client.get_queue_receiver(self.name))
         return [(str(message), message) for message in self.receiver.receive_messages(BATCH, POLL_S)]
 
     def settle(self, receipts):
