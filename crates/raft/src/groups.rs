@@ -99,6 +99,12 @@ impl Groups {
         DiskUsage { log_bytes: wal.stats().used_bytes, log_is_full: wal.is_full() }
     }
 
+    /// The size of all entries that this node has logged since its start, bytes.
+    #[must_use]
+    pub fn logged_bytes(&self) -> u64 {
+        self.context.wal.stats().body_bytes
+    }
+
     /// See [`NodeContext::entry_bytes_max`].
     #[must_use]
     pub fn entry_bytes_max(&self) -> usize {

@@ -12,9 +12,11 @@ use phalanx_proto::raft::v1::{CutRequest, CutResponse, CutStep, SnapshotPart};
 use phalanx_raft::{Group, PausedCut, PreparedCut};
 use phalanx_state_machine::ids::RaftGroupId;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
+use super::pace::BackupPace;
 use super::read::{BEGIN_DEADLINE, SnapshotPartStream, status_of};
 use crate::net::frames::FrameStream;
 use crate::routing::node_state::NodeState;
@@ -60,7 +62,7 @@ impl Caller {
         let confirming: Vec<_> = paused.into_iter().map(|cut| cut.resume().confirm(BEGIN_DEADLINE)).collect();
         let parts = try_join_all(confirming).await.map_err(|error| status_of(&error))?;
         self.respond(None).await?;
-        self.send_rows(ids.into_iter().zip(parts).collect()).await
+        self.send_rows(state, ids.into_iter().zip(parts).collect()).await
     }
 
     /// Returns when the caller asks for the pause, with the limit of that.
@@ -81,13 +83,20 @@ impl Caller {
 
     async fn send_rows(
         &mut self,
+        state: &NodeState,
         mut unread: BTreeMap<RaftGroupId, SnapshotPartStream>,
     ) -> Result<(), Status> {
+        let mut pace = BackupPace::new(state.groups.logged_bytes());
         while !unread.is_empty() {
             let wanted = self.expect(CutStep::Read).await?.groups;
             let parts = wanted.first().and_then(|group| unread.remove(group));
             let mut parts = parts.ok_or_else(|| status::invalid("groups", "names none of this cut"))?;
-            while let Some(part) = parts.try_next().await? {
+            loop {
+                let began = Instant::now();
+                let Some(part) = parts.try_next().await? else { break };
+                if let Some(pause) = pace.pause_after(began.elapsed(), state.groups.logged_bytes()) {
+                    tokio::time::sleep(pause).await;
+                }
                 self.respond(Some(part)).await?;
             }
         }

@@ -10,6 +10,7 @@ mod cut_holder;
 pub mod from_disks;
 pub(crate) mod lineage;
 mod order;
+mod pace;
 mod read;
 mod restore;
 mod restored_catalog;

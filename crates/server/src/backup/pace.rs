@@ -1,0 +1,58 @@
+//! Lets a backup give way to clients: while a node's log is busy, it reads only a small part of the time.
+//!
+//! A fixed rate would be too high for one machine and too low for another. The time that a read takes
+//! follows the machine, and grows when the node is short of processors or of disk.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// A node is busy while its log takes more than this, as a leader or a follower.
+const BUSY_BYTES_PER_SECOND: u128 = 512 * 1024;
+/// The log's rate is measured over at least this time.
+const WINDOW: Duration = Duration::from_millis(100);
+/// The pause is this multiple of a read. Sending, checking and storing the rows cost several times as much
+/// as reading them.
+const PAUSE_PER_READ: u32 = 12;
+/// Longest pause, so that a backup ends even on an overloaded node.
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// See the module.
+pub(super) struct BackupPace {
+    window_start: Instant,
+    /// What the log had taken by then, bytes.
+    logged_bytes: u64,
+    is_busy: bool,
+}
+
+impl BackupPace {
+    pub(super) fn new(logged_bytes: u64) -> Self {
+        Self { window_start: Instant::now(), logged_bytes, is_busy: false }
+    }
+
+    /// The pause after a read that took `read_time`, if the log has taken `logged_bytes` by now.
+    pub(super) fn pause_after(&mut self, read_time: Duration, logged_bytes: u64) -> Option<Duration> {
+        let window = self.window_start.elapsed();
+        if window >= WINDOW {
+            let rate = u128::from(logged_bytes - self.logged_bytes) * 1_000 / window.as_millis();
+            *self = Self { is_busy: rate > BUSY_BYTES_PER_SECOND, ..Self::new(logged_bytes) };
+        }
+        self.is_busy.then(|| PAUSE_MAX.min(read_time * PAUSE_PER_READ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backup_pauses_only_while_the_log_is_busy() {
+        let read_time = Duration::from_millis(2);
+        let mut pace = BackupPace::new(0);
+        tokio::time::advance(WINDOW).await;
+        assert_eq!(pace.pause_after(read_time, 1_000_000), Some(read_time * PAUSE_PER_READ));
+        assert_eq!(pace.pause_after(Duration::from_secs(9), 1_000_000), Some(PAUSE_MAX));
+        tokio::time::advance(WINDOW).await;
+        assert_eq!(pace.pause_after(read_time, 1_001_000), None);
+    }
+}
