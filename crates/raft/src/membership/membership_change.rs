@@ -30,6 +30,8 @@ pub struct TargetReplica {
     pub node: PeerNode,
     /// Whether it has a vote; if not, it is a learner.
     pub votes: bool,
+    /// Whether a leader that leaves may hand over to it. An unfit node would hand the group straight back.
+    pub may_lead: bool,
 }
 
 /// The result of one step.
@@ -102,10 +104,10 @@ impl MembershipView {
                 .collect();
             return if obsolete.is_empty() { NextStep::Done } else { NextStep::RemoveLearners(obsolete) };
         }
-        self.next_vote(votes)
+        self.next_vote(votes, target)
     }
 
-    fn next_vote(&self, mut votes: BTreeSet<ReplicaId>) -> NextStep {
+    fn next_vote(&self, mut votes: BTreeSet<ReplicaId>, target: &[TargetReplica]) -> NextStep {
         if let Some(new) = votes.difference(&self.voters).find(|new| !self.is_caught_up(**new)) {
             let node = self.members.get(new).map_or(0, |peer| peer.node);
             return NextStep::Wait(match self.lag.get(new) {
@@ -114,12 +116,16 @@ impl MembershipView {
             });
         }
         if !votes.contains(&self.own) {
-            let successors: Vec<_> = votes.intersection(&self.voters).copied().collect();
+            let may_lead = |voter: &ReplicaId| target.iter().any(|one| one.replica == *voter && one.may_lead);
+            let successors: Vec<_> = votes.intersection(&self.voters).copied().filter(may_lead).collect();
             if !successors.is_empty() {
                 return NextStep::TransferLeadership(successors);
             }
             // None of them can lead yet, so they get their votes in addition to this one.
             votes.insert(self.own);
+            if votes == self.voters {
+                return NextStep::Wait("no other replica is fit to lead".to_owned());
+            }
         }
         let caught_up = votes.iter().filter(|voter| self.is_caught_up(**voter)).count();
         if caught_up * 2 <= votes.len() {
@@ -226,7 +232,12 @@ mod tests {
 
     /// Replicas have the number of their node. A second replica on node 2 is 12.
     fn wanted(voters: &[u64], learners: &[u64]) -> Vec<TargetReplica> {
-        let one = |replica: &u64, votes| TargetReplica { replica: *replica, node: peer(replica % 10), votes };
+        let one = |replica: &u64, votes| TargetReplica {
+            replica: *replica,
+            node: peer(replica % 10),
+            votes,
+            may_lead: true,
+        };
         voters
             .iter()
             .map(|one_| one(one_, true))
@@ -244,6 +255,16 @@ mod tests {
             members: members.clone().map(|replica| (*replica, peer(replica % 10))).collect(),
             lag: members.map(|replica| (*replica, 0)).collect(),
         }
+    }
+
+    #[test]
+    fn a_leader_that_leaves_hands_over_only_to_a_fit_node() {
+        let mut target = wanted(&[2, 3], &[]);
+        let view = view(1, &[1, 2, 3], &[]);
+        target[0].may_lead = false;
+        assert_eq!(view.next(&target), NextStep::TransferLeadership(vec![3]));
+        target[1].may_lead = false;
+        assert!(matches!(view.next(&target), NextStep::Wait(_)));
     }
 
     /// Takes steps until nothing changes any more. The replicas in `down` never answer.

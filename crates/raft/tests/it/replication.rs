@@ -211,7 +211,12 @@ fn node_that_comes_back_under_another_address_is_replicated_to_by_the_leader_tha
     drop(listener);
     cluster.boot(moved);
     let wanted: Vec<_> = (1..=3)
-        .map(|id| TargetReplica { replica: replica_of(1, id), node: cluster.peer(id), votes: true })
+        .map(|id| TargetReplica {
+            replica: replica_of(1, id),
+            node: cluster.peer(id),
+            votes: true,
+            may_lead: true,
+        })
         .collect();
     eventually("the members are told", || {
         let arranged = cluster.block_on(cluster.group(leader, 1).arrange(&wanted));

@@ -155,8 +155,9 @@ pub async fn find_leader(state: &NodeState, caller: &Caller, group: RaftGroupId)
             return connect_to(state, leader).map(Leader::Remote);
         }
     }
-    if !caller.is_forwarded && !replica.is_leader() && state.health.log_hangs() {
-        // The replica cannot store a vote, so it does not learn who has taken over.
+    if !caller.is_forwarded && !replica.is_leader() && (state.health.log_hangs() || is_leaving(state, group))
+    {
+        // A replica does not learn who has taken over if it cannot store a vote, or its group has dropped it.
         return ask_peers_for_leader(state, caller, group).await;
     }
     let mut leadership = replica.group.leadership();
@@ -173,6 +174,14 @@ pub async fn find_leader(state: &NodeState, caller: &Caller, group: RaftGroupId)
     };
     let remote = connect_to(state, leader.ok_or_else(|| status::no_leader(group))?)?;
     Ok(Leader::Remote(RemoteLeader { leadership: Some(leadership), ..remote }))
+}
+
+/// Whether the catalog has moved this node's replica of a group elsewhere.
+fn is_leaving(state: &NodeState, group: RaftGroupId) -> bool {
+    state.catalog().group.read(|machine| {
+        let row = machine.catalog_state().and_then(|catalog| catalog.group(group));
+        row.is_some_and(|row| row.replicas.iter().all(|replica| replica.node != state.node()))
+    })
 }
 
 /// Like [`find_leader`], for a call that this node makes by itself. It may go to a peer even while a

@@ -48,7 +48,7 @@ pub async fn take_step(
     let outcome = if request.replicas.is_empty() {
         Ok(ChangeStep::Done)
     } else {
-        replica.group.arrange(&target_replicas(replica, &request)).await
+        replica.group.arrange(&target_replicas(state, replica, &request)).await
     };
     let outcome = match outcome {
         Ok(ChangeStep::Done) => {
@@ -70,17 +70,19 @@ pub async fn take_step(
 }
 
 /// The requested replicas, with their current ids: one whose log was damaged has a successor in its slot.
-fn target_replicas(replica: &Replica, request: &ArrangeRequest) -> Vec<TargetReplica> {
+fn target_replicas(state: &NodeState, replica: &Replica, request: &ArrangeRequest) -> Vec<TargetReplica> {
     let status = replica.group.status();
     let members: BTreeSet<ReplicaId> = status.voters.into_keys().chain(status.learners.into_keys()).collect();
     let current_id = |replica: ReplicaId| {
         let same = members.iter().filter(|member| replica_slot(**member) == replica_slot(replica));
         same.max().copied().unwrap_or(replica)
     };
+    let is_unfit = |node| state.peers.is_unfit(node, replica.id());
     let wanted = request.replicas.iter().map(|row| TargetReplica {
         replica: current_id(row.replica),
         node: PeerNode { node: row.node, address: row.peer_address.clone() },
         votes: !row.learner,
+        may_lead: !is_unfit(row.node) || is_unfit(state.node()),
     });
     wanted.collect()
 }
