@@ -117,6 +117,10 @@ impl Machine {
     /// [`PageRange::page_count`] rows in the range, and must drop the index when one of them changes.
     #[must_use]
     pub fn page_index(&self, range: &PageRange) -> Option<Bytes> {
+        // The checkpoint may still have this queue as a staged one, which is loaded from its pages alone.
+        if self.restoring.as_ref().is_some_and(|restoring| restoring.is_dirty) {
+            return None;
+        }
         let mut pending = self.pending_changes.rows.iter();
         if pending.any(|row| rows::row_uid_of(&row.key) == Some(range.row_uid)) {
             return None;

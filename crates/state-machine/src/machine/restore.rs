@@ -36,7 +36,7 @@ pub(super) struct RestoreState {
     phase: Phase,
     copy_state: CopyState,
     /// The checkpoint has an older row of this state.
-    is_dirty: bool,
+    pub(super) is_dirty: bool,
 }
 
 enum Phase {
