@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use phalanx_client::{Client, Error, Message};
+use phalanx_client::{Client, Error, Message, Peek};
 use tokio::time::Instant;
 
 use crate::determinism;
@@ -46,15 +46,22 @@ pub fn restore(world: &mut World, recorder: &Recorder, backup: Backup) -> Outcom
 }
 
 /// What an operator does when the standbys are gone: moves wait for them.
-pub async fn forget_standbys(client: Client) -> Outcome {
-    let forget = async || {
-        for node in client.admin().standbys().await?.nodes {
-            client.admin().forget_standby(&node.peer_address).await?;
-        }
-        Ok::<_, Error>(())
-    };
-    while forget().await.is_err() {
+pub async fn forget_standbys(client: Client, count: usize) -> Outcome {
+    // A node that is still repairing its catalog knows of none.
+    let mut nodes = Vec::new();
+    while nodes.len() < count {
         tokio::time::sleep(RETRY_PAUSE).await;
+        nodes = client.admin().standbys().await.map(|standbys| standbys.nodes).unwrap_or_default();
+    }
+    for node in nodes {
+        while client
+            .admin()
+            .forget_standby(&node.peer_address)
+            .await
+            .is_err_and(|error| error.is_retryable() || matches!(error, Error::OutcomeUnknown { .. }))
+        {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
     }
     Ok(())
 }
@@ -128,6 +135,13 @@ async fn drain(client: Client) -> Outcome<CopyContents> {
                 try_join_all(deliveries.into_iter().map(async |delivery| delivery.ack().await)).await?;
                 last_message_at.set(Instant::now());
             }
+        }
+        // If the clocks of the original were ahead, a delay lasts that much longer here.
+        let mut next = (client.admin().queue_info(name).await?.delayed > 0).then_some(0);
+        while let Some(from_sequence) = next {
+            let page = client.admin().peek(name, Peek { from_sequence, ..Peek::default() }).await?;
+            numbers.extend(page.messages.iter().map(|one| (number_of(&one.message.body), one.sequence)));
+            next = page.next_sequence;
         }
         Ok::<_, Error>(numbers)
     });

@@ -20,10 +20,10 @@ use crate::nemesis::{self, Fault, FaultTarget as _, Nemesis, PlannedFault};
 use crate::net::Transport;
 use crate::random::Random;
 use crate::report::Report;
-use crate::workload::{Phase, RESUME, SharedState, Workload};
+use crate::workload::{PROBE_DEADLINE, Phase, RESUME, SharedState, Workload};
 use crate::world::{MachineDefect, ProcessEnd as Ending, World};
 use crate::{determinism, endings, script, trace};
-use setup::{SMALL_DISK_BYTES, Timing};
+use setup::Timing;
 
 /// The cluster and its queues must be ready within this time.
 const PREPARE_MAX: Duration = Duration::from_secs(30);
@@ -43,8 +43,11 @@ const PASSES_MAX: u64 = 4;
 /// How long faults strike in a run with a fail point, ms.
 const FAIL_POINT_RUN_MS: u64 = 17_500;
 
-/// How long a lasting fault goes on after the cluster has had its time, ms.
-const STEADY_MS: u64 = 3_000;
+/// How long a lasting fault goes on after the cluster has had its time, ms. A probe must have the time to
+/// begin and to fail, after an earlier one has failed.
+const STEADY_MS: u64 = 2 * PROBE_DEADLINE.as_millis() as u64 + 500;
+/// The standbys lose one member this long before the others, so that its shards are behind there, ms.
+const FIRST_LOSS_AHEAD_MS: u64 = 700;
 
 /// Shards after a run that adds some. The new ones are mostly idle, so the faults strike them asleep.
 const GROWN_SHARDS: u64 = 4;
@@ -317,17 +320,21 @@ impl Run {
         if let Some(betrayal) = self.config.planted {
             self.world.add_defect(betrayal);
         }
-        self.world.size_disks(self.mix.has(Feature::SmallDisks).then_some(SMALL_DISK_BYTES));
+        self.world.size_disks(setup::disk_bytes(&self.mix));
         let seed = self.config.seed;
         let (during_ms, planned, mut steady_ms) = self.plan();
         // Those that see a cold copy follow until the end.
         let parts_regions = self.mix.has(Feature::Standby) && !self.mix.has(Feature::ColdCopy);
         let mut part_ms = parts_regions.then(|| Random::new(seed, 34).within(during_ms / 3..during_ms));
+        let mut first_loss_ms = part_ms.map(|at_ms| at_ms - FIRST_LOSS_AHEAD_MS);
         let mut nemesis = Nemesis::new(seed, planned);
         let begin = self.world.now();
         let mut seen = self.recorder.len();
         loop {
             let now_ms = (self.world.now() - begin).as_millis() as u64;
+            if first_loss_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
+                self.world.cut_standbys_from(1 + seed % self.report.nodes);
+            }
             if part_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
                 self.part_regions();
             }
@@ -353,7 +360,10 @@ impl Run {
         }
         nemesis.heal(&mut self.world);
         if self.parted_us.is_some() {
-            self.world.spawn(&self.world.member_ids(), endings::forget_standbys);
+            let count = self.world.standby_ids().len();
+            self.world.spawn(&self.world.member_ids(), async move |client| {
+                endings::forget_standbys(client, count).await
+            });
         }
         // Without a fault there is nothing to heal, so the disks must do until the end.
         if self.mix.weather != Weather::Calm {

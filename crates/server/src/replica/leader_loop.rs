@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use phalanx_canary::Canary;
 use phalanx_raft::{Leadership, ProposalHandle, ProposeError, sleep_about};
 use phalanx_state_machine::command::{CheckDigest, Command, CommandKind, TermStart, Tick};
 use tokio::sync::watch;
@@ -92,7 +93,10 @@ async fn lead_term(
     };
     replica.batcher.close();
     // No later leader sends an auto-acknowledged message that the last entries have given to a stream here.
-    if is_running && dispatcher.directory.has_auto_ack_streams(replica.id()) {
+    if is_running
+        && dispatcher.directory.has_auto_ack_streams(replica.id())
+        && !Canary::StreamEndsAtOnce.is_planted()
+    {
         replica.wait_for_logged_entries().await;
     }
     dispatcher.stop_leading(replica.id());

@@ -60,7 +60,7 @@ pub fn moves(seed: u64, during_ms: u64, wanted: &[&'static str]) -> Vec<PlannedF
 pub fn hand_overs(seed: u64, during_ms: u64) -> Vec<PlannedFault> {
     let mut random = Random::new(seed, 17);
     let times: Vec<u64> =
-        (0..random.within(1..5)).map(|_| random.within(0..during_ms - HAND_OVER_MS)).collect();
+        (0..random.within(1..16)).map(|_| random.within(0..during_ms - HAND_OVER_MS)).collect();
     times
         .into_iter()
         .map(|at_ms| PlannedFault { at_ms, fault: Fault::Transfer, lasts_ms: HAND_OVER_MS })

@@ -18,7 +18,9 @@ const FAST_LOAD_INTERVAL: Duration = Duration::from_millis(200);
 /// log writes nothing unless 8 MiB and twice its batch are free.
 const DISK_FREE_BYTES: u64 = 14 * 1024 * 1024;
 /// The size of a small disk, beside the log: the large bodies fit once, but not twice.
-pub(super) const SMALL_DISK_BYTES: u64 = DISK_FREE_BYTES + LARGE_BODIES_BYTES * 7 / 4;
+const SMALL_DISK_BYTES: u64 = DISK_FREE_BYTES + LARGE_BODIES_BYTES * 7 / 4;
+/// The balancer counts room in whole MiB, and would move nothing without so many bytes more.
+const BALANCER_ROOM_BYTES: u64 = 3 * 1024 * 1024;
 
 /// The durations of a run. With the message transport, runs are shorter and there are more of them.
 pub(super) struct Timing {
@@ -100,6 +102,12 @@ pub(super) fn of_mix(seed: u64, mix: &Mix, nodes: Option<u64>, pace: &Timing) ->
         setup.disk_free_bytes = DISK_FREE_BYTES;
     }
     setup
+}
+
+/// The size of the disks, beside the log; `None`: they never fill.
+pub(super) fn disk_bytes(mix: &Mix) -> Option<u64> {
+    let extra_bytes = if mix.has(Feature::Balancer) { BALANCER_ROOM_BYTES } else { 0 };
+    mix.has(Feature::SmallDisks).then_some(SMALL_DISK_BYTES + extra_bytes)
 }
 
 /// The cluster of a seed, with three nodes.

@@ -36,6 +36,7 @@ use phalanx_client::{Client, ClientBuilder, Connector, Error, Message, QueueSett
 pub use backups::Backup;
 pub use ledger::{LARGE_BODIES_BYTES, Ledger};
 pub use shared_state::{Phase, SharedState};
+pub use traffic::PROBE_DEADLINE;
 
 use crate::history::{
     AT_MOST_ONCE_QUEUE, DROP_OLDEST_QUEUE, FAIR_QUEUE, Flow, GROUP_STATES_QUEUE, ONE_ACTIVE_QUEUE, Recorder,

@@ -12,6 +12,8 @@ use crate::history::EventKind;
 
 /// The queues that the probes send to. They begin on different shards.
 pub(super) const PROBED_QUEUES: [&str; 2] = ["probed-1", "probed-2"];
+/// A probe that takes longer has failed.
+pub const PROBE_DEADLINE: Duration = Duration::from_millis(2_500);
 /// At least two of these begin on one shard.
 pub(super) const BUSY_QUEUES: [&str; 3] = ["busy-1", "busy-2", "busy-3"];
 /// Messages of one send to a busy queue.
@@ -35,7 +37,11 @@ pub(super) async fn probe(actor: Actor, nodes: u64) {
     let actor = &actor;
     let probes = (1..=nodes).zip(&actor.addresses).map(async |(node, address)| {
         let builder = client_builder(std::slice::from_ref(address), &actor.network, u64::MAX - 100 - node);
-        let client = builder.go_to_leader(false).build().expect("the address is well-formed");
+        let client = builder
+            .go_to_leader(false)
+            .request_deadline(PROBE_DEADLINE)
+            .build()
+            .expect("the address is well-formed");
         for queue in PROBED_QUEUES.iter().cycle().take_while(|_| actor.shared.phase() == Phase::Work) {
             let began_us = determinism::now_ns() / 1_000;
             if let Err(error) = client.send(queue, ["probe"]).await {

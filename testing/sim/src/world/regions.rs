@@ -47,12 +47,15 @@ impl World {
     }
 
     pub(super) fn cut_regions(&mut self) {
-        for standby in self.standby_ids().into_iter().filter(|_| self.are_regions_parted).collect::<Vec<_>>()
-        {
-            for member in self.member_ids() {
-                self.cut(member, standby);
-                self.cut(standby, member);
-            }
+        if self.are_regions_parted {
+            self.member_ids().into_iter().for_each(|member| self.cut_standbys_from(member));
+        }
+    }
+
+    pub fn cut_standbys_from(&mut self, member: u64) {
+        for standby in self.standby_ids() {
+            self.cut(member, standby);
+            self.cut(standby, member);
         }
     }
 
