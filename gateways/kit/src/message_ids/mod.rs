@@ -123,6 +123,14 @@ impl MessageIds {
         self.first_queue(ClusterQueue { cluster: self.cluster, uid }, sequence).uid
     }
 
+    /// Tells a message from the others of its queue, for the deduplication ids of a relay. The sequence alone
+    /// does so only in a cluster's first life: a promotion gives sequences again that targets still remember.
+    #[must_use]
+    pub fn relay_key(&self, uid: u64, sequence: u64) -> String {
+        let cluster = self.first_queue(ClusterQueue { cluster: self.cluster, uid }, sequence).cluster;
+        if self.was_restored(cluster) { format!("{sequence}@{cluster:x}") } else { sequence.to_string() }
+    }
+
     /// A dead letter has the id of its origin.
     #[must_use]
     pub fn of_received(&self, uid: u64, sequence: u64, message: &Message) -> String {

@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use futures::{StreamExt as _, stream};
 use phalanx_client::headers::amqp091::TRAIL;
@@ -36,6 +36,9 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// Longest pause before a dead letter without a target is routed again, seconds.
 const REROUTE_PAUSE_SECS_MAX: u64 = 180;
+
+/// From this feature level on, all gateways put the time into the deduplication id of a dead letter.
+const TIMED_IDS_LEVEL: u32 = 10;
 
 /// A dead letter for each of its targets.
 type Copies = Vec<(Arc<str>, Message)>;
@@ -233,12 +236,21 @@ impl Forwarder<'_> {
         self.send_each(delivery, copies, None).await;
     }
 
+    /// A promotion gives sequences again that a target still remembers, so the id also has the letter's time.
+    async fn deduplication_id(&self, letter: &Delivery) -> String {
+        let id = format!("{}/{}", self.transit_queue, letter.sequence());
+        if !self.host.level.is_at_least(TIMED_IDS_LEVEL).await {
+            return id;
+        }
+        format!("{id}@{}", letter.enqueued().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis())
+    }
+
     /// Sends to every target that takes its copy. With a `refusal`, the dead letter is kept in any case.
     async fn send_each(&mut self, delivery: Delivery, mut copies: Copies, mut refusal: Option<ReplyError>) {
         let client = &self.host.client;
         let level = &self.host.level;
         let transit_queue = self.transit_queue;
-        let id = &format!("{}/{}", self.transit_queue, delivery.sequence());
+        let id = &self.deduplication_id(&delivery).await;
         let had_targets = !copies.is_empty();
         let mut served = self.served.take(delivery.sequence());
         copies.retain(|(queue, _)| !served.contains(queue));

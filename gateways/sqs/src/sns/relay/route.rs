@@ -34,6 +34,8 @@ pub(super) struct Notification {
     pub(super) form: Form,
     /// It was a dead letter of this subscription.
     pub(super) is_sent_back: bool,
+    /// Tells it from the other messages of its topic.
+    pub(super) relay_key: String,
 }
 
 impl<'a> Route<'a> {
@@ -78,8 +80,10 @@ impl<'a> Route<'a> {
         }
         let sequence = delivery.sequence();
         message.headers.insert(headers::TOPIC.to_owned(), subscription.topic_arn.clone().into());
+        let ids = state.message_ids.ids(topic.uid).await?;
+        let relay_key = ids.relay_key(topic.uid, sequence);
         if !message.headers.contains_key(headers::TOPIC_MESSAGE_ID) {
-            let id = state.message_ids.ids(topic.uid).await?.of(topic.uid, sequence);
+            let id = ids.of(topic.uid, sequence);
             message.headers.insert(headers::TOPIC_MESSAGE_ID.to_owned(), id.into());
         }
         let mut form = Form {
@@ -97,7 +101,7 @@ impl<'a> Route<'a> {
             let envelope = form.envelope(&message, "");
             form.signature = Some(state.sns.signer.sign(&envelope, version.unwrap_or_default()).await?);
         }
-        Ok(Some(Notification { delivery, message, form, is_sent_back }))
+        Ok(Some(Notification { delivery, message, form, is_sent_back, relay_key }))
     }
 
     /// Notes in messages why they go to the dead-letter queue.

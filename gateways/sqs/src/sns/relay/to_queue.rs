@@ -253,7 +253,7 @@ impl Target {
 
     /// Order and deduplication are those of the queue, not of the topic.
     fn adapt(&self, notification: &Notification, is_atomic: bool) -> Message {
-        let Notification { delivery, form, message, is_sent_back } = notification;
+        let Notification { form, message, is_sent_back, relay_key, .. } = notification;
         let form_header = serde_json::to_vec(form).expect("texts and numbers become JSON");
         // A delay has passed in the backlog.
         let message = Message { delay: None, deliver_at: None, ..message.clone() };
@@ -271,7 +271,7 @@ impl Target {
                 self.queue.deduplicates_by_group().then_some(&group),
             );
         } else if !is_atomic {
-            message.deduplication_id = format!("{}:{}", form.subscription_id, delivery.sequence());
+            message.deduplication_id = format!("{}:{relay_key}", form.subscription_id);
             // Receivers are not shown this id.
             let shown_id = if has_id { given_id } else { String::new() };
             message.headers.insert(headers::DEDUPLICATION_ID.to_owned(), shown_id.into());
