@@ -52,6 +52,9 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, mut options: WalOptions) -> 
         let (asked, kept) = (options.segment_bytes, found.inventory.segment_bytes);
         tracing::warn!(asked, kept, "the log keeps the segment size it was created with");
         options.segment_bytes = kept;
+        // These were chosen for segments of another size.
+        options.batch_bytes_max = options.batch_bytes_max.min(kept as usize / 4);
+        options.budget_bytes = options.budget_bytes.max(super::options::SEGMENTS_MIN * kept);
         options.check()?;
     }
     let (mut replayed, damage) = match found.newest() {
