@@ -432,7 +432,7 @@ fn cuts(fault: Fault, victims: &[u64], nodes: &[u64], random: &mut SmallRng) -> 
             for a in 0..count {
                 for b in a + 1..count {
                     let apart = (b - a).min(count - (b - a));
-                    if apart > count / 4 + usize::from(count > 3) || (count == 3 && (a, b) == (0, 1)) {
+                    if apart > count / 4 + usize::from(count >= 3) || (count == 3 && (a, b) == (0, 1)) {
                         links.extend(both(LinkEnd::Node(nodes[a]), LinkEnd::Node(nodes[b])));
                     }
                 }
