@@ -23,6 +23,7 @@ pub fn names() -> Vec<String> {
         "machine",
         "machine-level",
         "machine-wall",
+        "machine-dependencies",
         "schedule-set-back",
         "state-dated",
         "restore",
