@@ -70,6 +70,13 @@ fn runtime() -> Result<tokio::runtime::Runtime, String> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(|error| error.to_string())
 }
 
+pub(super) fn require_binary(binary: &Path) -> Result<(), String> {
+    if !binary.is_file() {
+        return Err(format!("{} is not there: build it, or name it with --binary", binary.display()));
+    }
+    Ok(())
+}
+
 /// Runs `act` with a progress bar, and with a future that ends on an interrupt.
 pub(super) fn execute<T>(
     settings: &Settings,
@@ -77,12 +84,7 @@ pub(super) fn execute<T>(
     length: u64,
     act: impl AsyncFnOnce(&mut Progress, Interrupted) -> Result<T, String>,
 ) -> Result<T, String> {
-    if !settings.binary.is_file() {
-        return Err(format!(
-            "{} is not there: build it, or name it with --binary",
-            settings.binary.display()
-        ));
-    }
+    require_binary(&settings.binary)?;
     let runtime = runtime()?;
     interrupt::listen()?;
     let title = format!("{} seed {}", settings.workload, settings.seed);

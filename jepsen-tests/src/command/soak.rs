@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::list::obstacle;
 use super::mix::{self, Mix};
 use super::processes::{ChildRun, figure};
-use super::run::{fresh_seed, results_dir};
+use super::run::{fresh_seed, require_binary, results_dir};
 use super::{SoakArgs, interrupt, say};
 use crate::check::Verdict;
 use crate::edn::Edn;
@@ -65,6 +65,8 @@ pub fn soak(args: &SoakArgs) -> Result<Verdict, String> {
         if begin.elapsed() >= Duration::from_secs(args.minutes * 60) || interrupt::is_interrupted() {
             break;
         }
+        // A build may remove it at any time. Each run would then fail at once, until the time is over.
+        require_binary(&args.place.binary)?;
         let began = begin.elapsed().as_secs();
         let send_interval_ms = args.send_interval_ms.or(mix.as_ref().map(Mix::send_interval_ms));
         let segment_kib = mix.as_ref().map(|mix| mix.segment_kib);

@@ -74,6 +74,16 @@ fn the_results_of_an_earlier_run_are_neither_used_nor_overwritten() {
 }
 
 #[test]
+fn a_soak_without_a_server_stops_before_its_first_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let out = dir.path().to_str().unwrap();
+    let output = jepsen(&["soak", "--mix", "--minutes", "1", "--binary", "/nowhere/phalanx", "--out", out]);
+    let said = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(2), "{said}");
+    assert_eq!(said.matches("/nowhere/phalanx is not there").count(), 1, "{said}");
+}
+
+#[test]
 fn all_workloads_and_nemeses_are_listed() {
     let output = jepsen(&["list"]);
     let said = String::from_utf8(output.stdout).unwrap();
