@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Client, PromoteMode};
 use rand::rngs::SmallRng;
@@ -18,6 +18,8 @@ use crate::net::{Network, PORTS};
 use crate::workload::backups::{DEADLINE, Outcome, note_messages, within_deadline};
 
 const POLL_PAUSE: Duration = Duration::from_millis(200);
+/// The group of the catalog in a report.
+const CATALOG: u64 = 0;
 
 pub(super) struct Standby {
     node: Node,
@@ -104,7 +106,10 @@ impl Standby {
             }
         };
         std::fs::write(self.node.dir().join("promotion"), format!("{report:#?}\n"))?;
-        let earliest = report.groups.iter().map(|group| group.complete_until).min().flatten();
+        let queues = self.client.admin().list_queues().await?;
+        let used_shards: Vec<u64> = queues.iter().map(|queue| queue.shard).collect();
+        let times = report.groups.iter().map(|group| (group.group, group.complete_until));
+        let earliest = earliest_time(times, &used_shards);
         let now_ns = self.recorder.now_ns();
         let age = earliest.map(|time| time.elapsed().unwrap_or_default());
         let complete_ns = age.map(|age| now_ns.saturating_sub(age.as_nanos() as u64));
@@ -118,5 +123,30 @@ impl Standby {
             let (node, note) = (Some(self.node.id()), Some(status.to_string()));
             self.recorder.note(Function::Exit, Kind::Info, Facts { node, note, ..Facts::default() });
         }
+    }
+}
+
+/// Until when the report promises that all queues are complete. A shard that was added just before the cut
+/// may have no time. If it has no queue either, the times of the others cover every message.
+fn earliest_time(
+    times: impl IntoIterator<Item = (u64, Option<SystemTime>)>,
+    used_shards: &[u64],
+) -> Option<SystemTime> {
+    let needs_time = |group: &u64| *group == CATALOG || used_shards.contains(group);
+    let counted = times.into_iter().filter(|(group, time)| time.is_some() || needs_time(group));
+    counted.map(|(_, time)| time).min().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_shard_without_queues_may_lack_a_time() {
+        let at = |seconds| Some(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
+        let times = [(CATALOG, at(7)), (1, at(6)), (2, at(5)), (3, None)];
+        assert_eq!(earliest_time(times, &[1]), at(5));
+        assert_eq!(earliest_time(times, &[1, 3]), None);
+        assert_eq!(earliest_time([(CATALOG, None), (1, at(6))], &[1]), None);
     }
 }
