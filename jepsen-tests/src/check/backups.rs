@@ -1,5 +1,5 @@
 //! A restored backup has each message that was confirmed before the backup began, unless a consumer may have
-//! acknowledged it before the backup ended. No queue has one twice.
+//! acknowledged it before the backup ended. No queue has one twice, or one that nobody sent.
 //!
 //! The same holds for a promoted standby, from the earliest time in its report until it was cut off. But a
 //! message between two shards may arrive twice there, and may be missing if the report has objections.
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::Finding;
 use super::fan_out::source_of;
-use super::nothing_lost::DIRECT;
+use super::nothing_lost::{DIRECT, known_sends};
 use crate::history::{Facts, Function, Index, Kind, Op};
 
 /// The events of a gateway's clients are recorded when their lines are read, so an ack may be older than the
@@ -25,17 +25,18 @@ struct Promise {
     confirmed_before_ns: u64,
     /// An ack that began before this time may have removed its message, ns.
     acked_before_ns: u64,
-    /// Whether a message on its way to a dead-letter queue may be missing.
-    may_lack_dead_letters: bool,
+    /// Whether a message on its way to another queue may be missing.
+    may_lack_transfers: bool,
 }
 
-/// Each queue to which clients send, followed by its dead-letter queue if it has one.
+/// Each queue to which clients send, followed by the one to which it forwards or dead-letters, if any.
 pub fn judged_queues(index: &Index) -> Vec<Vec<&str>> {
-    let with_grave = |queue| {
-        let graves = index.queues_of(&["grave"]).filter(|grave| source_of(grave) == Some(queue));
-        [queue].into_iter().chain(graves).collect()
+    let with_target = |queue| {
+        let targets =
+            index.queues_of(&["grave", "forwarded"]).filter(|target| source_of(target) == Some(queue));
+        [queue].into_iter().chain(targets).collect()
     };
-    index.queues_of(&DIRECT).chain(index.queues_of(&["dying"])).map(with_grave).collect()
+    index.queues_of(&DIRECT).chain(index.queues_of(&["dying", "forwarding"])).map(with_target).collect()
 }
 
 pub(super) fn check(index: &Index) -> Finding {
@@ -53,7 +54,7 @@ pub(super) fn check(index: &Index) -> Finding {
                     backup: backup.value,
                     confirmed_before_ns: backup.began_ns,
                     acked_before_ns: backup.ended_ns,
-                    may_lack_dead_letters: false,
+                    may_lack_transfers: false,
                 };
                 for queues in judged_queues(index) {
                     check_queues(index, &promise, &queues, &mut finding);
@@ -75,7 +76,7 @@ pub(super) fn check_standby(index: &Index) -> Finding {
     match index.noted(Function::Promotion).next().map(|note| &note.facts) {
         None => finding.unknown("the run ended before the promotion"),
         Some(Facts { error: Some(why), .. }) => finding.fault(format!("not promoted and read: {why}")),
-        Some(Facts { complete_ns: None, .. }) => finding.unknown("the report has no time for some shard"),
+        Some(Facts { complete_ns: None, .. }) => finding.unknown("the report has no time for a shard in use"),
         Some(Facts { complete_ns: Some(complete_ns), objections, .. }) => {
             finding.count("promoted", 1);
             finding.count("with-objections", objections.iter().len());
@@ -84,7 +85,7 @@ pub(super) fn check_standby(index: &Index) -> Finding {
                 backup: None,
                 confirmed_before_ns: *complete_ns,
                 acked_before_ns: cut.time_ns,
-                may_lack_dead_letters: objections.is_some(),
+                may_lack_transfers: objections.is_some(),
             };
             for queues in judged_queues(index) {
                 check_queues(index, &promise, &queues, &mut finding);
@@ -96,6 +97,7 @@ pub(super) fn check_standby(index: &Index) -> Finding {
 
 fn check_queues(index: &Index, promise: &Promise, queues: &[&str], finding: &mut Finding) {
     let copy = promise.backup.map_or("the standby".to_owned(), |number| format!("backup {number}"));
+    let sent = known_sends(index, queues[0]);
     let mut excused = BTreeSet::new();
     let mut found = BTreeSet::new();
     for queue in queues {
@@ -103,15 +105,18 @@ fn check_queues(index: &Index, promise: &Promise, queues: &[&str], finding: &mut
         let until_ns = promise.acked_before_ns + if is_driven { DRIVER_DELAY_NS } else { 0 };
         let acks = index.of(queue, Function::Ack).filter(|ack| ack.is_possible() && ack.began_ns < until_ns);
         excused.extend(acks.filter_map(|ack| ack.value));
-        let is_grave = *queue != queues[0] || *queue == AMQP_GRAVE;
-        if is_grave && promise.may_lack_dead_letters {
+        let is_target = *queue != queues[0] || *queue == AMQP_GRAVE;
+        if is_target && promise.may_lack_transfers {
             excused.extend(index.deliveries(queue).filter_map(|delivery| delivery.value));
         }
-        let may_have_twice = is_grave && promise.backup.is_none();
+        let may_have_twice = is_target && promise.backup.is_none();
         let restored = index.noted(Function::Restored).map(|note| &note.facts);
         let restored =
             restored.filter(|one| one.backup == promise.backup && one.queue.as_deref() == Some(queue));
         for value in restored.filter_map(|one| one.message) {
+            if matches!(sent.get(&value), None | Some(Kind::Fail)) {
+                finding.fault(format!("unexpected: {copy} has {value} in {queue}, which nobody sent"));
+            }
             if !found.insert((queue, value)) && !may_have_twice {
                 finding.fault(format!("duplicated: {copy} has {value} twice in {queue}"));
             }
@@ -182,6 +187,29 @@ mod tests {
             let objections = has_objections.then(|| "messages between shards are missing".to_owned());
             story.note(Function::Promotion, Kind::Ok, Facts { complete_ns, objections, ..Facts::default() });
             story.expect("standby", verdict);
+        }
+    }
+
+    /// Promotes a standby that must have all that was sent, and has these messages.
+    fn promoted(story: &HistoryBuilder, queue: &str, messages: &[u64]) -> HistoryBuilder {
+        let mut story = story.clone();
+        story.note(Function::CutOff, Kind::Info, Facts::default());
+        let complete_ns = story.events().last().map(|event| event.time_ns);
+        for message in messages.iter().copied().map(Some) {
+            story.note(Function::Restored, Kind::Info, Facts { message, ..queue_facts(queue) });
+        }
+        story.note(Function::Promotion, Kind::Ok, Facts { complete_ns, ..Facts::default() }).clone()
+    }
+
+    #[test]
+    fn a_copy_has_forwarded_and_unselected_messages_and_none_of_another_history() {
+        const TARGET: &str = "all-0-of-q";
+        let forwarding = HistoryBuilder::of_class("forwarding").queue(TARGET, "forwarded").clone();
+        for (mut story, queue) in [(forwarding, TARGET), (HistoryBuilder::of_class("selected"), QUEUE)] {
+            story.sent(1, 1).sent(2, 2);
+            promoted(&story, queue, &[1, 2]).valid("standby");
+            promoted(&story, queue, &[1]).finds("standby", "lacks 2");
+            promoted(&story, queue, &[1, 2, 3]).finds("standby", "nobody sent");
         }
     }
 }

@@ -18,14 +18,19 @@ pub fn is_match(subscription: &str, value: u64) -> bool {
     }
 }
 
-/// The topic that feeds a bound queue of that name, or the queue whose dead letters go there.
+/// The topic that feeds a bound queue of that name, or the queue that forwards or dead-letters to it.
 pub fn source_of(bound: &str) -> Option<&str> {
     bound.split_once("-of-").map(|(_, topic)| topic)
 }
 
 pub(super) fn check(index: &Index) -> Finding {
-    let mut finding = Finding::new("fan-out");
-    for topic in index.queues_of(&["topic"]) {
+    check_sources(index, "topic", "bound", Finding::new("fan-out"))
+}
+
+/// Judges each source of a class, with its subscriptions and the queues of `fed_class` that it feeds.
+pub(super) fn check_sources(index: &Index, class: &str, fed_class: &str, mut finding: Finding) -> Finding {
+    let fed_classes = [fed_class];
+    for topic in index.queues_of(&[class]) {
         let mut known: BTreeMap<u64, Kind> = BTreeMap::new();
         let mut confirmed: Vec<(u64, u64)> = Vec::new();
         for send in index.of(topic, Function::Enqueue) {
@@ -39,7 +44,7 @@ pub(super) fn check(index: &Index) -> Finding {
         finding.count("published", confirmed.len());
         let mut seen: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
         let prefix = format!("{topic}/");
-        let bound = index.queues_of(&["bound"]).filter(|name| source_of(name) == Some(topic));
+        let bound = index.queues_of(&fed_classes).filter(|name| source_of(name) == Some(topic));
         for queue in bound.clone() {
             finding.count("carried", index.deliveries(queue).count());
             check_arrives_once(index, queue, &mut finding);

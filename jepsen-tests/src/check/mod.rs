@@ -17,6 +17,7 @@ pub mod fairness;
 mod fan_out;
 pub mod fifo;
 pub mod fifo_by_search;
+mod forwarding;
 pub mod gateway_coverage;
 mod group_batches;
 mod group_states;
@@ -36,6 +37,7 @@ pub mod parts;
 mod reads;
 mod recovery;
 mod schedules;
+pub mod selectors;
 pub mod self_healing;
 mod sessions;
 mod stream_order;
@@ -207,6 +209,8 @@ pub fn check(events: &[Event]) -> CheckResults {
         fairness::check(&index),
         exclusive::check(&index),
         fan_out::check(&index),
+        forwarding::check(&index),
+        selectors::check(&index),
         dead_letters::check(&index),
         incarnations::check(&index),
         reads::check(&index),

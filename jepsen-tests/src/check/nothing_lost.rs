@@ -7,9 +7,9 @@ use super::Finding;
 use crate::history::{Function, Index, Kind};
 
 /// Classes of queues to which messages are sent directly and from which they are taken.
-pub(super) const DIRECT: [&str; 14] = [
+pub(super) const DIRECT: [&str; 15] = [
     "plain", "fifo", "groups", "strict", "mutex", "dedup", "ranked", "fair", "single", "delayed", "deferred",
-    "stated", "probe", "sessions",
+    "stated", "probe", "sessions", "selected",
 ];
 /// Classes of queues whose messages may disappear before anybody has got or acknowledged them. Their own
 /// checkers say which messages may.
@@ -25,7 +25,7 @@ pub(super) fn check(index: &Index) -> Finding {
     {
         only_what_was_sent(index, queue, &mut finding);
     }
-    let others = index.queues_of(&["subscription", "bound", "dying", "grave", "scheduled"]);
+    let others = index.queues_of(&["subscription", "bound", "dying", "grave", "forwarded", "scheduled"]);
     for queue in index.queues_of(&DIRECT).chain(index.queues_of(&VANISHING_CLASSES)).chain(others) {
         acknowledged_never_returns(index, queue, &mut finding);
     }

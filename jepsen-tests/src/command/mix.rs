@@ -18,8 +18,15 @@ use crate::workload;
 const SEND_INTERVAL_MS: u64 = 200;
 /// The same in a run with `kafka`. At 200 ms, every second strike waits up to 20 s for its transactions.
 const KAFKA_SEND_INTERVAL_MS: u64 = 60;
-/// Workloads that copy the queues of the others. Each has a checker of its name.
+/// Workloads that copy the queues of the others.
 const COPYING: [&str; 2] = ["backups", "standby"];
+/// Workloads that count only if a figure shows that they had their effect: workload, checker, figure.
+const EVIDENCE: [(&str, &str, &str); 4] = [
+    ("backups", "backups", "due"),
+    ("standby", "standby", "due"),
+    ("forwarding", "forwarding", "carried"),
+    ("selectors", "selectors", "selected"),
+];
 /// These two workloads have the same queues, so a run has at most one.
 const BACKLOGS: [&str; 2] = ["backlog", "archive"];
 /// Sizes of log segments, KiB, and their names in the table. The first is the least that is valid.
@@ -78,12 +85,17 @@ impl Mix {
             return BTreeSet::new();
         }
         let workloads = self.workloads.iter().copied();
-        let judged = workloads.filter(|name| !COPYING.contains(name) || figure(results, name, "due") > 0);
+        let judged = workloads.filter(|name| had_effect(name, results));
         let faults = self.faults.iter().map(|fault| fault.name());
         let struck = faults.filter(|name| figure(results, "strikes", name) > 0);
         let size = SEGMENTS.iter().filter(|row| row.0 == self.segment_kib).map(|row| row.1);
         judged.chain(struck).chain(size).collect()
     }
+}
+
+fn had_effect(workload: &str, results: &Edn) -> bool {
+    let evidence = EVIDENCE.iter().find(|row| row.0 == workload);
+    evidence.is_none_or(|(_, checker, name)| figure(results, checker, name) > 0)
 }
 
 /// The percentage of seeds that draw a fault. An ailment takes most of a run's time.
@@ -148,13 +160,13 @@ mod tests {
         Mix::of(seed, 3, &Fault::ALL.map(|row| row.0))
     }
 
-    fn results(struck: &[Fault], due: u64) -> Edn {
-        Edn::map([
+    fn results(struck: &[Fault], effects: u64) -> Edn {
+        let evidence = EVIDENCE.map(|(_, checker, name)| (checker, Edn::map([(name, Edn::from(effects))])));
+        let tallies = [
             ("operations", Edn::map([("dequeue-ok", Edn::from(1_u64))])),
             ("strikes", Edn::map(struck.iter().map(|fault| (fault.name(), Edn::from(1_u64))))),
-            ("backups", Edn::map([("due", Edn::from(due))])),
-            ("standby", Edn::map([("due", Edn::from(due))])),
-        ])
+        ];
+        Edn::map(tallies.into_iter().chain(evidence))
     }
 
     #[test]
@@ -176,8 +188,9 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_never_struck_and_a_copy_that_owed_nothing_have_met_nothing() {
-        let (workloads, faults) = (vec!["fifo", "standby"], vec![Fault::Kill, Fault::Move]);
+    fn a_fault_that_never_struck_and_a_workload_without_effect_have_met_nothing() {
+        let workloads = EVIDENCE.iter().map(|row| row.0).chain(["fifo"]).collect();
+        let faults = vec![Fault::Kill, Fault::Move];
         let mix = Mix { workloads, faults, nodes: 3, segment_kib: 1024 };
         let met = mix.met(&results(&[Fault::Kill], 0));
         assert_eq!(met, BTreeSet::from(["fifo", "kill", "segment-1024"]));

@@ -68,6 +68,8 @@ pub enum Function {
     Schedule,
     /// A queue of this run and its class (`note`).
     Queue,
+    /// The consumer `holder` selects the messages of one colour (`note`).
+    Selection,
     /// A fault begins.
     Fault,
     /// Faults end.
@@ -111,7 +113,7 @@ pub enum Function {
 }
 
 impl Function {
-    const ALL: [(Self, &'static str); 34] = [
+    const ALL: [(Self, &'static str); 35] = [
         (Self::Enqueue, "enqueue"),
         (Self::Dequeue, "dequeue"),
         (Self::Ack, "ack"),
@@ -126,6 +128,7 @@ impl Function {
         (Self::Peek, "peek"),
         (Self::Schedule, "schedule"),
         (Self::Queue, "queue"),
+        (Self::Selection, "selection"),
         (Self::Fault, "fault"),
         (Self::Heal, "heal"),
         (Self::Healed, "healed"),

@@ -63,7 +63,7 @@ fn queues(nemesis: &Nemesis) -> Vec<(String, String)> {
     index
         .queues
         .into_iter()
-        .filter(|(_, class)| !matches!(class.as_str(), "topic" | "log" | "owned"))
+        .filter(|(_, class)| !matches!(class.as_str(), "topic" | "forwarding" | "log" | "owned"))
         .collect()
 }
 
@@ -129,11 +129,11 @@ fn totals(info: &QueueInfo) -> Facts {
     }
 }
 
-/// Whether nothing is still on its way to a queue that a binding feeds, or that gets dead letters.
+/// Whether nothing is still on its way to a queue that a binding or another queue feeds.
 async fn has_all_arrived(client: &Client, queue: &str, class: &str) -> bool {
     match source_of(queue) {
-        Some(dying) if class == "grave" => {
-            let info = client.admin().queue_info(dying).await;
+        Some(source) if matches!(class, "grave" | "forwarded") => {
+            let info = client.admin().queue_info(source).await;
             info.is_ok_and(|info| info.ready + info.leased + info.leaving == 0)
         }
         Some(topic) => client.admin().binding_info(topic, queue).await.is_ok_and(|info| info.waiting == 0),

@@ -89,6 +89,11 @@ pub(crate) async fn note_messages(
     for queues in judged_queues(declared) {
         for queue in queues {
             wait_for_routed_dead_letters(client).await?;
+            if declared.queues.get(queue).is_some_and(|class| class == "forwarding") {
+                // A copy must go on forwarding, so only what reaches the target counts.
+                wait_until_forwarded(client, queue).await?;
+                continue;
+            }
             for message in values_in(client, queue).await?.into_values() {
                 let queue = Some(queue.to_owned());
                 let facts = Facts { backup, message, queue, ..Facts::default() };
@@ -99,6 +104,13 @@ pub(crate) async fn note_messages(
                 tokio::time::sleep(POLL_PAUSE).await;
             }
         }
+    }
+    Ok(())
+}
+
+async fn wait_until_forwarded(client: &Client, queue: &str) -> Outcome {
+    while client.admin().queue_info(queue).await.map(|info| info.ready + info.leaving)? > 0 {
+        tokio::time::sleep(POLL_PAUSE).await;
     }
     Ok(())
 }

@@ -43,6 +43,8 @@ pub struct ConsumerBehaviour {
     /// Goes on under a new consumer id whenever it may hold a suspect. The receives of a consumer on trial
     /// find nothing, whatever waits in the queue.
     pub avoids_trials: bool,
+    /// Gets only the messages that match this. If it is empty, all do.
+    pub selector: &'static str,
 }
 
 impl Default for ConsumerBehaviour {
@@ -58,6 +60,7 @@ impl Default for ConsumerBehaviour {
             rests: false,
             auto_ack: false,
             avoids_trials: false,
+            selector: "",
         }
     }
 }
@@ -72,7 +75,7 @@ fn rest_left(actor: &Actor, habits: ConsumerBehaviour) -> Option<Duration> {
 /// Consumes one message after the other, each by a call.
 pub async fn by_calls(mut actor: Actor, habits: ConsumerBehaviour) {
     let new_receiver = |actor: &Actor| {
-        let receiver = actor.client.receiver(&actor.calls.queue);
+        let receiver = actor.client.receiver(&actor.calls.queue).selector(habits.selector);
         if habits.auto_ack { receiver.auto_ack() } else { receiver }
     };
     let mut receiver = new_receiver(&actor);
@@ -137,6 +140,7 @@ pub async fn by_stream(mut actor: Actor, habits: ConsumerBehaviour) {
             .client
             .consumer(&actor.calls.queue)
             .window(habits.window)
+            .selector(habits.selector)
             .settle_deadline(Duration::from_secs(10));
         let builder = if habits.auto_ack { builder.auto_ack() } else { builder };
         let Ok(mut consumer) = builder.open().await else {

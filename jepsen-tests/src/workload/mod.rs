@@ -11,6 +11,7 @@ mod client_mix;
 mod consume;
 mod deferral;
 mod exclusive;
+mod forwarding;
 pub mod gateways;
 mod group_states;
 mod health;
@@ -20,6 +21,7 @@ mod produce;
 mod queues;
 mod reads;
 mod schedules;
+mod selectors;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -35,7 +37,7 @@ use client::{AbandonedAttempts, RecordedCalls};
 use queues::{DELIVERIES_MAX, lease};
 
 /// Every workload, and its description.
-pub const ALL: [(&str, &str); 34] = [
+pub const ALL: [(&str, &str); 36] = [
     ("queue", "producers, pipelined and by call; consumers that sometimes nack"),
     ("fifo", "one message at a time, by calls, with receives of an empty queue"),
     ("groups", "ordering groups and a strict queue, with consumers that nack"),
@@ -67,6 +69,8 @@ pub const ALL: [(&str, &str); 34] = [
     ),
     ("archive", "the same, with 24 MiB at rest"),
     ("parts", "partitioned queues of 8 parts on 8 shards: plain, with ordering groups, with repeated sends"),
+    ("forwarding", "queues that forward to a queue on another shard, with and without a consumer there"),
+    ("selectors", "consumers with disjoint selectors, and messages that nobody selects"),
     ("health", "`phalanx check` every second, and sends to each shard through each node"),
     ("backups", "beside other workloads: a backup every 3 s, of which the last six are restored and judged"),
     ("standby", "beside other workloads: a standby node that is cut off under load, promoted and judged"),
@@ -321,6 +325,8 @@ impl Clients {
             "backlog" => backlog::start(self, backlog::RESTING_MESSAGES).await,
             "archive" => backlog::start(self, backlog::ARCHIVE_MESSAGES).await,
             "parts" => parts::start(self, client).await,
+            "forwarding" => forwarding::start(self, client).await,
+            "selectors" => selectors::start(self),
             "health" => health::start(self, client).await,
             "backups" => self.add("", backups::run),
             // The run has the node. Nobody consumes from this queue, so no ack excuses a missing message.

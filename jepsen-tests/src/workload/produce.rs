@@ -14,6 +14,7 @@ use crate::check::delays::delay_of;
 use crate::check::expiry::ttl_of;
 use crate::check::fairness::tenant_of;
 use crate::check::fifo::priority_of;
+use crate::check::selectors::colour_of;
 use crate::history::{Facts, Kind as End};
 
 /// Number of ordering groups.
@@ -34,6 +35,8 @@ pub enum MessageKind {
     Ranked,
     /// With a tenant, who follows from its number.
     WithTenant,
+    /// With a colour for selectors, which follows from its number.
+    Coloured,
     /// With a delay, which follows from its number.
     Delayed,
     /// With a time to live, which follows from its number.
@@ -56,6 +59,7 @@ fn message(actor: &mut Actor, kind: MessageKind) -> (Message, u64, Facts) {
         MessageKind::WithTenant => {
             (message.header(TENANT, tenant_of(value).to_string()), value, Facts::default())
         }
+        MessageKind::Coloured => (message.header("colour", colour_of(value)), value, Facts::default()),
         MessageKind::Delayed => {
             (message.delay(Duration::from_millis(delay_of(value))), value, Facts::default())
         }

@@ -59,6 +59,7 @@ pub fn of(workload: &str) -> Vec<(&'static str, &'static str, QueueSettings)> {
         "single-active" => {
             vec![("single-active", "single", QueueSettings { single_active: true, ..lease(8) })]
         }
+        "selectors" => vec![("selectors", "selected", lease(8))],
         "standby" => vec![("standby", "plain", lease(8))],
         "mutex" => vec![("mutex", "mutex", lease(3))],
         "dedup" => vec![("dedup", "dedup", lease(8))],
