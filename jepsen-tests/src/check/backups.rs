@@ -79,6 +79,7 @@ pub(super) fn check_standby(index: &Index) -> Finding {
         Some(Facts { complete_ns: None, .. }) => finding.unknown("the report has no time for a shard in use"),
         Some(Facts { complete_ns: Some(complete_ns), objections, .. }) => {
             finding.count("promoted", 1);
+            finding.count("after-cold-copy", index.noted(Function::WentBack).count());
             finding.count("with-objections", objections.iter().len());
             finding.count("lag-ms", (cut.time_ns.saturating_sub(*complete_ns) / 1_000_000) as usize);
             let promise = Promise {

@@ -6,6 +6,7 @@
 
 pub mod at_most_once;
 pub mod backups;
+mod balancer;
 mod cluster;
 mod dead_letters;
 mod deferral;
@@ -223,6 +224,7 @@ pub fn check(events: &[Event]) -> CheckResults {
         cluster::liveness(&index),
         cluster::unplanned_stops(&index),
         moves::check(&index),
+        balancer::check(&index),
         in_backups,
         on_standby,
         self_healing::check(&index),

@@ -18,12 +18,15 @@ use crate::workload;
 const SEND_INTERVAL_MS: u64 = 200;
 /// The same in a run with `kafka`. At 200 ms, every second strike waits up to 20 s for its transactions.
 const KAFKA_SEND_INTERVAL_MS: u64 = 60;
-/// Workloads that copy the queues of the others.
-const COPYING: [&str; 2] = ["backups", "standby"];
+/// Workloads that go beside the others, and the percentage of seeds that draw each. The balancer makes a run
+/// over a minute longer.
+const BESIDE: [(&str, u32); 4] = [("backups", 60), ("standby", 50), ("cold-copy", 20), ("balancer", 10)];
 /// Workloads that count only if a figure shows that they had their effect: workload, checker, figure.
-const EVIDENCE: [(&str, &str, &str); 4] = [
+const EVIDENCE: [(&str, &str, &str); 6] = [
     ("backups", "backups", "due"),
     ("standby", "standby", "due"),
+    ("cold-copy", "standby", "after-cold-copy"),
+    ("balancer", "balancer", "moved"),
     ("forwarding", "forwarding", "carried"),
     ("selectors", "selectors", "selected"),
 ];
@@ -54,10 +57,14 @@ impl Mix {
         if faults.iter().any(|fault| !fault.workloads().is_empty()) {
             faults.retain(|fault| fault.needs() != Needs::SpareNodes);
         }
-        let with_clients: Vec<_> = workload_names().filter(|name| !COPYING.contains(name)).collect();
+        let with_clients: Vec<_> =
+            workload_names().filter(|name| BESIDE.iter().all(|row| row.0 != *name)).collect();
         let mut workloads: Vec<_> =
             with_clients.choose_multiple(&mut random, workload_count).copied().collect();
-        workloads.extend(COPYING.into_iter().filter(|_| random.random_bool(0.6)));
+        workloads.extend(BESIDE.iter().filter(|row| random.random_ratio(row.1, 100)).map(|row| row.0));
+        if workloads.contains(&"cold-copy") && !workloads.contains(&"standby") {
+            workloads.push("standby");
+        }
         for needed in faults.iter().map(|fault| fault.workloads()) {
             if !needed.iter().any(|name| workloads.contains(name)) {
                 workloads.extend(needed.first());
@@ -161,7 +168,8 @@ mod tests {
     }
 
     fn results(struck: &[Fault], effects: u64) -> Edn {
-        let evidence = EVIDENCE.map(|(_, checker, name)| (checker, Edn::map([(name, Edn::from(effects))])));
+        let figures = Edn::map(EVIDENCE.map(|row| (row.2, Edn::from(effects))));
+        let evidence = EVIDENCE.map(|row| (row.1, figures.clone()));
         let tallies = [
             ("operations", Edn::map([("dequeue-ok", Edn::from(1_u64))])),
             ("strikes", Edn::map(struck.iter().map(|fault| (fault.name(), Edn::from(1_u64))))),

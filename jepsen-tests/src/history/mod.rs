@@ -90,6 +90,10 @@ pub enum Function {
     Replica,
     /// A queue has moved to another shard (`:ok`), has stayed, or still moves.
     Move,
+    /// The balancer has moved a queue (`:ok`) after `took_ms`, or has not.
+    Balanced,
+    /// The cluster has gone back to a cold copy of its disks, while its standby was ahead.
+    WentBack,
     /// A backup is made. Its value is its number.
     Backup,
     /// How the restore of a backup has ended.
@@ -113,7 +117,7 @@ pub enum Function {
 }
 
 impl Function {
-    const ALL: [(Self, &'static str); 35] = [
+    const ALL: [(Self, &'static str); 37] = [
         (Self::Enqueue, "enqueue"),
         (Self::Dequeue, "dequeue"),
         (Self::Ack, "ack"),
@@ -139,6 +143,8 @@ impl Function {
         (Self::Level, "level"),
         (Self::Replica, "replica"),
         (Self::Move, "move"),
+        (Self::Balanced, "balanced"),
+        (Self::WentBack, "went-back"),
         (Self::Backup, "backup"),
         (Self::Restore, "restore"),
         (Self::Restored, "restored"),

@@ -1,6 +1,7 @@
 //! The machines below the nodes: their disks and clocks.
 
 mod controlled;
+pub(crate) mod directory;
 mod fuse;
 mod rot;
 mod tree;

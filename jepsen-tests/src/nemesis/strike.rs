@@ -1,8 +1,8 @@
 //! Carries out faults, and heals them.
 
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use std::{fs, io};
 
 use phalanx_client::{Client, NodeChange};
 use rand::rngs::SmallRng;
@@ -13,6 +13,7 @@ use super::shards::add_and_use;
 use super::{Fault, Strike};
 use crate::cluster::{Cluster, START_DEADLINE};
 use crate::history::{Facts, Function, Kind, Recorder};
+use crate::machine::directory::empty;
 use crate::net::{LinkEnd, LinkFaults};
 use crate::run::SHARDS;
 use crate::survey;
@@ -409,15 +410,6 @@ impl Nemesis {
         self.recorder.note(Function::Heal, Kind::Info, Facts::default());
         Ok(())
     }
-}
-
-/// Removes all that is in a directory, for good.
-fn empty(dir: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        if path.is_dir() { fs::remove_dir_all(&path)? } else { fs::remove_file(&path)? }
-    }
-    fs::File::open(dir)?.sync_all()
 }
 
 /// The links that a partition cuts.

@@ -1,5 +1,6 @@
 //! One run: a cluster, clients and faults. In the end everything is healed, emptied, compared and judged.
 
+mod cold_copy;
 mod failover;
 mod finish;
 mod setup;
@@ -20,7 +21,7 @@ use crate::history::{Facts, Function, Index, Kind, Recorder};
 use crate::nemesis::{Fault, Nemesis, Plan};
 use crate::report;
 use crate::workload::client::{LONGEST_DEADLINE, connect};
-use crate::workload::{Clients, SharedContext, gateways};
+use crate::workload::{Clients, SharedContext, balancer, gateways};
 use standby::Standby;
 
 /// How often the run checks whether a process has ended by itself.
@@ -168,10 +169,7 @@ async fn act(settings: &Settings, recorder: &Recorder, watch: &mut dyn Watch) ->
         dir: settings.dir.clone(),
     };
     let mut clients = Clients::new(shared, settings.seed);
-    prepare(&mut clients, &client, &settings.workload).await?;
-    nemesis.queue = first_queue(recorder);
-    let standby = Standby::start(settings, &mut nemesis.cluster, recorder).await;
-    let mut standby = standby.map_err(|error| format!("the standby does not follow: {error}"))?;
+    let mut standby = start_work(settings, &mut nemesis, &mut clients).await?;
     let faults = strike_until_time_is_over(settings, &mut nemesis, watch);
     let result = match &mut standby {
         Some(standby) => standby.cut_off_during(faults).await,
@@ -185,6 +183,36 @@ async fn act(settings: &Settings, recorder: &Recorder, watch: &mut dyn Watch) ->
     finish::finish(&mut nemesis, &client).await?;
     let Some(standby) = standby else { return Ok(()) };
     standby.finish().await.map_err(|error| format!("the standby does not stop: {error}"))
+}
+
+/// Starts the clients and the standby, and does all that must come before the faults.
+async fn start_work(
+    settings: &Settings,
+    nemesis: &mut Nemesis,
+    clients: &mut Clients,
+) -> Result<Option<Standby>, String> {
+    let mut standby = None;
+    if settings.has_workload("cold-copy") {
+        standby = start_standby(settings, nemesis).await?;
+        let gone_back = cold_copy::go_back(&mut nemesis.cluster, &nemesis.recorder, settings.seed).await;
+        gone_back.map_err(|error| format!("going back to a cold copy: {error}"))?;
+    }
+    prepare(clients, &nemesis.client, &settings.workload).await?;
+    nemesis.queue = first_queue(&nemesis.recorder);
+    // In all other runs, its first copy is made under load.
+    if standby.is_none() {
+        standby = start_standby(settings, nemesis).await?;
+    }
+    // The balancer needs a minute of steady load under one leader of the catalog, which faults do not leave.
+    if settings.has_workload("balancer") {
+        balancer::wait_for_move(&nemesis.client, &nemesis.recorder).await;
+    }
+    Ok(standby)
+}
+
+async fn start_standby(settings: &Settings, nemesis: &mut Nemesis) -> Result<Option<Standby>, String> {
+    let standby = Standby::start(settings, &mut nemesis.cluster, &nemesis.recorder).await;
+    standby.map_err(|error| format!("the standby does not follow: {error}"))
 }
 
 /// Creates the queues of each workload, and starts its clients. The calls wait until all shards have leaders.

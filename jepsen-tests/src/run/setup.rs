@@ -35,7 +35,7 @@ const SLOW_COPY: [(&str, u64); 4] = [
 pub async fn build(settings: &Settings) -> Result<(Cluster, Box<dyn Machines>), String> {
     let dir = std::path::absolute(&settings.dir).map_err(|error| error.to_string())?;
     let needs = |what| settings.faults.iter().any(|fault| fault.needs() == what);
-    let has_standby = settings.has_workload("standby");
+    let has_standby = settings.has_workload("standby") || settings.has_workload("cold-copy");
     let hosts = settings.nodes + u64::from(has_standby);
     let network = if net::is_inside() {
         let made = Namespaces::new(hosts, settings.seed).await;

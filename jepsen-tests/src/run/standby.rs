@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use phalanx_client::{Client, PromoteMode};
 use rand::rngs::SmallRng;
@@ -45,13 +45,7 @@ impl Standby {
         network.started(node.id(), node.spawn()?);
         let address = format!("http://{}:{}", network.host(node.id()), PORTS[0]);
         let client = Client::builder().addresses([address]).request_deadline(DEADLINE).build()?;
-        within_deadline(async {
-            while client.admin().standbys().await?.nodes.iter().all(|node| node.lag.is_none()) {
-                tokio::time::sleep(POLL_PAUSE).await;
-            }
-            Ok(())
-        })
-        .await?;
+        wait_until_current(&client).await?;
         // Inverted, so that these draws do not repeat those of the plan of faults.
         let mut random = SmallRng::seed_from_u64(!settings.seed);
         let follows_for = settings.time.mul_f64(random.random_range(0.4..1.0));
@@ -124,6 +118,22 @@ impl Standby {
             self.recorder.note(Function::Exit, Kind::Info, Facts { node, note, ..Facts::default() });
         }
     }
+}
+
+/// Waits until the standby is said to have all that was confirmed before this call.
+pub(super) async fn wait_until_current(client: &Client) -> Outcome {
+    let begin = Instant::now();
+    within_deadline(async {
+        loop {
+            let waited = begin.elapsed();
+            let nodes = client.admin().standbys().await?.nodes;
+            if nodes.iter().any(|node| node.lag.is_some_and(|lag| lag < waited)) {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_PAUSE).await;
+        }
+    })
+    .await
 }
 
 /// Until when the report promises that all queues are complete. A shard that was added just before the cut

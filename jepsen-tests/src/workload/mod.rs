@@ -5,6 +5,7 @@
 
 pub mod backlog;
 pub(crate) mod backups;
+pub(crate) mod balancer;
 pub mod body;
 pub mod client;
 mod client_mix;
@@ -18,7 +19,7 @@ mod health;
 mod incarnations;
 pub mod parts;
 mod produce;
-mod queues;
+pub(crate) mod queues;
 mod reads;
 mod schedules;
 mod selectors;
@@ -37,7 +38,7 @@ use client::{AbandonedAttempts, RecordedCalls};
 use queues::{DELIVERIES_MAX, lease};
 
 /// Every workload, and its description.
-pub const ALL: [(&str, &str); 36] = [
+pub const ALL: [(&str, &str); 38] = [
     ("queue", "producers, pipelined and by call; consumers that sometimes nack"),
     ("fifo", "one message at a time, by calls, with receives of an empty queue"),
     ("groups", "ordering groups and a strict queue, with consumers that nack"),
@@ -74,6 +75,8 @@ pub const ALL: [(&str, &str); 36] = [
     ("health", "`phalanx check` every second, and sends to each shard through each node"),
     ("backups", "beside other workloads: a backup every 3 s, of which the last six are restored and judged"),
     ("standby", "beside other workloads: a standby node that is cut off under load, promoted and judged"),
+    ("cold-copy", "a standby as above, but first the cluster goes back to a copy of its disks behind it"),
+    ("balancer", "busy queues on one shard; the faults begin when the balancer has moved a queue"),
     ("amqp", "pika: confirms, consumers, dead letters, and transactions that consume and publish"),
     ("amqp-get", "pika: one message at a time, by `basic.get`"),
     ("kafka", "confluent-kafka: idempotence, transactions, and a group that consumes and produces"),
@@ -331,6 +334,8 @@ impl Clients {
             "backups" => self.add("", backups::run),
             // The run has the node. Nobody consumes from this queue, so no ack excuses a missing message.
             "standby" => self.add("standby", health::probe),
+            "cold-copy" => self.add(queues::COLD_COPY, health::probe),
+            "balancer" => balancer::start(self, client).await,
             "mixed" => {
                 for (workload, _) in ALL.iter().take_while(|(name, _)| *name != "mixed") {
                     Box::pin(self.start(client, workload)).await?;

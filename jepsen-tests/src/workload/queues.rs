@@ -14,6 +14,10 @@ pub const LIVES: [&str; 3] = ["lives-1", "lives-2", "lives-3"];
 pub const OWNED: [&str; 3] = ["owned-1", "owned-2", "owned-3"];
 /// Queues with schedules.
 pub const SCHEDULED: [&str; 3] = ["schedules-1", "schedules-2", "schedules-3"];
+/// Busy queues that begin on one shard.
+pub const CROWDED: [&str; 4] = ["crowded-1", "crowded-2", "crowded-3", "crowded-4"];
+/// The queue that has had another history. It has no consumer, so the standby must have all its messages.
+pub const COLD_COPY: &str = "cold-copy";
 /// Header with the tenant of a message.
 pub const TENANT: &str = "tenant";
 /// More deliveries of one message than any run has.
@@ -61,6 +65,8 @@ pub fn of(workload: &str) -> Vec<(&'static str, &'static str, QueueSettings)> {
         }
         "selectors" => vec![("selectors", "selected", lease(8))],
         "standby" => vec![("standby", "plain", lease(8))],
+        "cold-copy" => vec![(COLD_COPY, "plain", lease(8))],
+        "balancer" => CROWDED.into_iter().map(|queue| (queue, "plain", lease(8))).collect(),
         "mutex" => vec![("mutex", "mutex", lease(3))],
         "dedup" => vec![("dedup", "dedup", lease(8))],
         "pauses" => vec![("pauses", "plain", lease(2))],
