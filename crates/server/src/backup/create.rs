@@ -17,9 +17,10 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::cut::Cut;
-use super::order::{FeedEdge, PassFilter, ReadOrder, find_router};
+use super::order::{FeedEdge, PassFilter, ReadOrder, decode_queue_row, find_router};
 use super::read::{PART_DEADLINE, SnapshotPartStream, read_group};
 use super::salvage::SalvagedQueues;
+use super::transfers::SavedQueues;
 use crate::convert::id_bytes;
 use crate::replica::CATALOG;
 use crate::routing::node_state::NodeState;
@@ -87,6 +88,8 @@ struct Backup<'a> {
     without_access: bool,
     /// The queues and topics in the catalog of the backup.
     entries: Vec<QueueEntry>,
+    /// Set while the shards of a running cluster are read one after the other.
+    saved: Option<SavedQueues>,
 }
 
 /// Makes a backup of the whole cluster.
@@ -126,12 +129,15 @@ pub(crate) async fn create(
 /// Refuses to read the shards one after the other where that could miss messages. Leaders check this, too,
 /// because a node of an older version that makes the backup does not.
 pub(crate) fn check_ordered_reading(state: &NodeState) -> Result<(), Status> {
-    let name = state.catalog().group.read(|machine| {
-        let catalog = machine.catalog_state()?;
-        let uid = FeedEdge::find_cycle(catalog.queues()).or_else(|| find_router(catalog.queues()))?;
-        Some(catalog.queue(uid)?.name.clone())
-    });
-    match name.filter(|_| !Canary::BackupWithoutCut.is_planted()) {
+    state.catalog().group.read(|machine| match machine.catalog_state() {
+        Some(catalog) if !Canary::BackupWithoutCut.is_planted() => check_order_exists(catalog.queues()),
+        _ => Ok(()),
+    })
+}
+
+fn check_order_exists<'a>(mut entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> Result<(), Status> {
+    let uid = FeedEdge::find_cycle(entries.clone()).or_else(|| find_router(entries.clone()));
+    match entries.find(|entry| Some(entry.uid) == uid).map(|entry| &entry.name) {
         None => Ok(()),
         Some(name) => Err(status::new(
             Reason::Unsupported,
@@ -164,17 +170,24 @@ pub(crate) async fn write(
         salvage,
         without_access,
         entries: Vec::new(),
+        saved: None,
     };
     let version = env!("CARGO_PKG_VERSION").to_owned();
     let begin =
         backup.writer.frame(Frame::Begin(Begin { cluster: id_bytes(cluster), version, begun_ms, uid_max }));
     backup.send(begin).await?;
     if let Some(order) = order {
+        let is_checked = backup.salvage.is_none() && !Canary::BackupWithoutCut.is_planted();
         backup.order = order;
+        backup.saved = is_checked.then(SavedQueues::default);
         backup.write_shards(&mut shards).await?;
+        backup.check_transfers(&shards).await?;
         // Last, so that it has every queue that the shards had.
         backup.write_group(CATALOG, 0).await?;
         backup.check_unchanged()?;
+        if is_checked {
+            check_order_exists(backup.entries.iter())?;
+        }
     } else {
         // First, because it says which of two shards has a queue that moves.
         backup.write_group(CATALOG, 0).await?;
@@ -222,6 +235,9 @@ impl Backup<'_> {
         let mut parts = self.source.read(group).await?;
         let order = self.order.clone();
         let mut filter = PassFilter::new(&order, group, pass);
+        if let Some(saved) = &mut self.saved {
+            saved.begin_read();
+        }
         while let Some(part) = parts.next().await {
             match part?.part {
                 Some(Part::Header(header)) => {
@@ -247,6 +263,11 @@ impl Backup<'_> {
                         if self.without_access && access_uid_of(&key).is_some() {
                             filter.is_complete = false;
                         } else if filter.select(&key, &value)? {
+                            if let Some(saved) = &mut self.saved
+                                && let Some((uid, row)) = decode_queue_row(&key, &value)?
+                            {
+                                saved.add(uid, row);
+                            }
                             taken.push(Row { key, value });
                         }
                     }
@@ -265,7 +286,34 @@ impl Backup<'_> {
                 None => return Err(status::internal("an unknown part of a checkpoint")),
             }
         }
-        Err(status::unavailable(format!("reading group {group} ended early")))
+        Err(ended_early(group))
+    }
+
+    /// Reads the shards once more: see [`super::transfers`].
+    async fn check_transfers(&mut self, shards: &[RaftGroupId]) -> Result<(), Status> {
+        let Some(saved) = self.saved.take().filter(|saved| !saved.are_from_one_moment()) else {
+            return Ok(());
+        };
+        for &shard in shards {
+            let mut parts = self.source.read(shard).await?;
+            loop {
+                let rows = match parts.next().await.ok_or_else(|| ended_early(shard))??.part {
+                    Some(Part::Rows(rows)) => {
+                        phalanx_raft::snapshot_rows(rows).map_err(status::unavailable)?
+                    }
+                    Some(Part::Trailer(_)) => break,
+                    _ => continue,
+                };
+                for (key, value) in rows {
+                    if let Some((uid, row)) = decode_queue_row(&key, &value)?
+                        && saved.may_lack_messages_of(uid, &row)
+                    {
+                        return Err(changed_meanwhile(&format!("messages were moved to {:?}", row.name)));
+                    }
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the backup is consistent: its order was chosen by the bindings and shards at its
@@ -279,6 +327,10 @@ impl Backup<'_> {
         }
         Ok(())
     }
+}
+
+fn ended_early(group: RaftGroupId) -> Status {
+    status::unavailable(format!("reading group {group} ended early"))
 }
 
 fn changed_meanwhile(what: &str) -> Status {

@@ -15,6 +15,7 @@ mod read;
 mod restore;
 mod restored_catalog;
 mod salvage;
+mod transfers;
 mod verify;
 
 pub use create::ChunkSender;

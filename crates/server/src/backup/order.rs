@@ -24,6 +24,9 @@ use tonic::Status;
 
 use crate::status;
 
+/// A gateway keeps the messages of an open transaction in a topic `~gateway.NAME.stage.*`.
+const STAGE_KIND: &str = "stage";
+
 /// The pass in which each queue is read.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReadOrder {
@@ -42,12 +45,14 @@ pub(super) fn is_journal(entry: &QueueEntry) -> bool {
 }
 
 /// A queue whose messages can go to any shard, so that no order is safe for them: the outbox of
-/// transactions, or one from which a gateway routes dead letters.
+/// transactions, a gateway's stage of a transaction, or one from which a gateway routes dead letters.
 pub(super) fn find_router<'a>(mut entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> Option<QueueUid> {
     let shards: BTreeSet<RaftGroupId> = entries.clone().map(|entry| entry.group).collect();
     let targets: BTreeSet<QueueUid> = entries.clone().map(|entry| entry.settings.dead_letter_uid).collect();
     let routes = |entry: &&QueueEntry| {
-        entry.name.starts_with(OUTBOX_PREFIX) || entry.is_internal() && targets.contains(&entry.uid)
+        let is_stage = entry.name.split('.').nth(2) == Some(STAGE_KIND);
+        entry.name.starts_with(OUTBOX_PREFIX)
+            || entry.is_internal() && (is_stage || targets.contains(&entry.uid))
     };
     entries.find(routes).filter(|_| shards.len() > 1).map(|entry| entry.uid)
 }
@@ -203,6 +208,16 @@ impl ReadOrder {
     }
 }
 
+/// The uid of a queue and the row that describes it; `None` for any other row.
+pub(super) fn decode_queue_row(key: &Bytes, value: &Bytes) -> Result<Option<(QueueUid, QueueRow)>, Status> {
+    let Some(key_uid) = rows::row_uid_of(key).filter(|_| key.get(9) == Some(&(Table::Queue as u8))) else {
+        return Ok(None);
+    };
+    let row = QueueRow::decode(value.clone())
+        .map_err(|error| status::internal(format!("the row of a queue does not decode: {error}")))?;
+    Ok(Some((if row.uid == 0 { key_uid } else { row.uid }, row)))
+}
+
 /// Selects the rows of one shard that belong to one pass.
 pub(super) struct PassFilter<'a> {
     order: &'a ReadOrder,
@@ -244,23 +259,16 @@ impl<'a> PassFilter<'a> {
         }
         self.last_uid = self.last_uid.max(uid);
         if uid != self.current.0 {
-            // Rows that are being deleted have no such row, and belong to no queue.
-            let is_queue_row = key.get(9) == Some(&(Table::Queue as u8));
-            let row = if is_queue_row {
-                QueueRow::decode(value.clone()).map_err(unreadable)?
-            } else {
-                QueueRow::default()
-            };
-            // A subscription refers to sequences of its topic, so both must be from the same log entry.
-            let own = if row.uid == 0 { uid } else { row.uid };
-            let of = row.source.as_ref().map_or(own, |source| source.topic);
-            // A subscription that the catalog did not have yet is on its topic's shard.
-            let shard = self.order.shards.get(&own).or_else(|| self.order.shards.get(&of));
-            let is_own_shard = shard.is_none_or(|(shard, _)| *shard == self.group);
-            let is_selected = if is_queue_row {
-                is_own_shard && self.order.pass(of) == self.pass
-            } else {
-                self.order.passes.is_empty()
+            let is_selected = match decode_queue_row(key, value)? {
+                Some((own, row)) => {
+                    // A subscription refers to sequences of its topic, so both must be from the same entry.
+                    let of = row.source.as_ref().map_or(own, |source| source.topic);
+                    // A subscription that the catalog did not have yet is on its topic's shard.
+                    let shard = self.order.shards.get(&own).or_else(|| self.order.shards.get(&of));
+                    shard.is_none_or(|(shard, _)| *shard == self.group) && self.order.pass(of) == self.pass
+                }
+                // Rows that are being deleted have no such row, and belong to no queue.
+                None => self.order.passes.is_empty(),
             };
             self.current = (uid, is_selected);
         }
@@ -317,6 +325,17 @@ mod tests {
         assert_eq!(order_of(&entries), [0, 1]);
         entries[1].settings.dead_letter_uid = 1;
         assert_eq!(order_of(&entries), [0, 1], "the way back is left out");
+    }
+
+    #[test]
+    fn no_order_is_safe_for_the_stage_of_a_transaction_among_several_shards() {
+        let mut entries = entries(&[(1, 1), (2, 2)], &[]);
+        for (name, router) in [("our.own.stage.1", None), ("~gateway.line.stage.ba78.ff.3", Some(2))] {
+            entries[1].name = name.into();
+            assert_eq!(find_router(entries.iter()), router);
+        }
+        entries[1].group = 1;
+        assert_eq!(find_router(entries.iter()), None);
     }
 
     #[test]

@@ -11,10 +11,10 @@ use bytes::Bytes;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use phalanx_state_machine::restore::decode_queue_entry;
-use phalanx_state_machine::rows::{self, QueueRow, Table};
 use prost::Message as _;
 use tonic::Status;
 
+use super::order::decode_queue_row;
 use crate::status;
 
 /// The shard where each queue was found.
@@ -65,13 +65,9 @@ impl SalvagedQueues {
             let now = self.entry(&entry);
             return Ok((now != entry).then(|| now.encode_to_vec().into()));
         }
-        if rows::row_uid_of(key).is_none() || key.get(9) != Some(&(Table::Queue as u8)) {
-            return Ok(None);
-        }
-        let mut row = QueueRow::decode(value.clone()).map_err(|error| unreadable(error.to_string()))?;
+        let Some((uid, mut row)) = decode_queue_row(key, value)? else { return Ok(None) };
         let before = (row.inboxes.len(), row.version);
         row.inboxes.retain(|inbox| self.shards.contains_key(&inbox.source));
-        let uid = if row.uid == 0 { rows::row_uid_of(key).unwrap_or(0) } else { row.uid };
         // With a newer version than the catalog's, the shard would ignore the next change of settings.
         row.version = self.versions.get(&uid).map_or(row.version, |known| row.version.min(*known));
         Ok((before != (row.inboxes.len(), row.version)).then(|| row.encode_to_vec().into()))
@@ -80,7 +76,7 @@ impl SalvagedQueues {
 
 #[cfg(test)]
 mod tests {
-    use phalanx_state_machine::rows::InboxRow;
+    use phalanx_state_machine::rows::{self, InboxRow, QueueRow, Table};
 
     use super::*;
 
