@@ -24,16 +24,22 @@ const QUIET: Duration = Duration::from_millis(1_500);
 const CHUNK_BYTES: usize = 32 * 1024;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Restores a backup into a cluster with other nodes and shards.
+/// Restores a backup into a cluster with other nodes and shards, and returns its node.
+pub fn start_restored_cluster(world: &mut World, backup: Vec<u8>) -> Outcome<u64> {
+    let node = world.start_empty_cluster();
+    world.call("the backup is restored", &[node], async move |client| {
+        let chunks: Vec<_> =
+            backup.chunks(CHUNK_BYTES).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect();
+        client.admin().restore_backup(futures::stream::iter(chunks)).await?;
+        Ok(node)
+    })
+}
+
+/// Restores and drains a backup.
 pub fn restore(world: &mut World, recorder: &Recorder, backup: Backup) -> Outcome {
     let Backup { bytes, began_us, ended_us } = backup;
-    let node = world.start_empty_cluster();
-    let contents = world.call("the backup is restored and drained", &[node], async move |client| {
-        let chunks: Vec<_> =
-            bytes.chunks(CHUNK_BYTES).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect();
-        client.admin().restore_backup(futures::stream::iter(chunks)).await?;
-        drain(client).await
-    })?;
+    let node = start_restored_cluster(world, bytes)?;
+    let contents = world.call("the restored cluster is drained", &[node], drain)?;
     let (complete_until_us, taken_until_us) = (began_us, ended_us);
     recorder.add(EventKind::Copy(CopyRecord {
         kind: CopyKind::Backup,

@@ -230,6 +230,9 @@ pub enum EventKind {
     InPart { group: u8, number: u64, sequence: u64, is_delivered: bool },
     /// An event of a message that has only to arrive.
     Ledger { flow: Flow, message: u64, event: LedgerEvent },
+    /// The clients have lost their cluster. Their next answers come from this copy, which has all that they
+    /// were told.
+    FailOver(CopyKind),
     /// A copy of the cluster was drained.
     Copy(CopyRecord),
     /// From now on the cluster has had the time to work around its fault, which keeps the nodes `struck`

@@ -8,6 +8,7 @@ mod coverage;
 
 use std::collections::BTreeSet;
 
+use crate::history::CopyKind;
 use crate::random::Random;
 
 /// Declares the features, each with its name in tables and the percentage of seeds that draw it.
@@ -74,6 +75,8 @@ features! {
     LargeSegments = ("large-segments", 20),
     /// The disks have room for the clients, but not for a second copy of the large bodies.
     SmallDisks = ("small-disks", 30),
+    /// The clients go on with a copy of the cluster, if the seed has one.
+    FailOver = ("fail-over", 40),
 }
 
 /// The faults of a seed. Each kind is a feature in tables, too.
@@ -107,6 +110,8 @@ const FIRST_FEATURE_PURPOSE: u64 = 100;
 #[derive(Clone, Debug)]
 pub struct Mix {
     pub weather: Weather,
+    /// The copy on which the clients end; `None`: they stay with the original.
+    pub successor: Option<CopyKind>,
     features: BTreeSet<Feature>,
 }
 
@@ -123,14 +128,22 @@ impl Mix {
             18..26 => Weather::Lasting,
             _ => Weather::Stormy,
         };
-        Self { weather, features }
+        let has = |feature| features.contains(&feature);
+        // After a cold copy, the standbys have messages that the clients do not know of.
+        let may_promote = has(Feature::Standby) && !has(Feature::ColdCopy);
+        let copy = if may_promote {
+            Some(CopyKind::Standby)
+        } else {
+            has(Feature::Backup).then_some(CopyKind::Backup)
+        };
+        Self { weather, successor: copy.filter(|_| has(Feature::FailOver)), features }
     }
 
     /// Only the workloads of a seed, under faults.
     pub fn without_operator(seed: u64) -> Self {
         let mut features = Self::of(seed).features;
         features.retain(|feature| *feature < Feature::Moves);
-        Self { weather: Weather::Stormy, features }
+        Self { weather: Weather::Stormy, successor: None, features }
     }
 
     pub fn has(&self, feature: Feature) -> bool {

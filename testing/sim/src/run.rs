@@ -1,9 +1,10 @@
 //! One run: a cluster, its clients and its faults follow from one seed. Then the rules check the history.
 //!
 //! First the clients work while the nemesis strikes (safety). Then everything is healed, and within a bound
-//! of simulated time every message must be consumed and all replicas must be level (liveness). In the end,
-//! the copies of the cluster are drained.
+//! of simulated time every message must be consumed and all replicas must be level (liveness). That may
+//! happen on a copy of the cluster. In the end, the other copies are drained.
 
+mod copies;
 mod setup;
 
 use std::sync::atomic::Ordering::Relaxed;
@@ -22,7 +23,7 @@ use crate::random::Random;
 use crate::report::Report;
 use crate::workload::{PROBE_DEADLINE, Phase, RESUME, SharedState, Workload};
 use crate::world::{MachineDefect, ProcessEnd as Ending, World};
-use crate::{determinism, endings, script, trace};
+use crate::{determinism, endings, trace};
 use setup::Timing;
 
 /// The cluster and its queues must be ready within this time.
@@ -147,7 +148,7 @@ impl Run {
         let addresses = (self.world.addresses(), self.report.nodes);
         let workload =
             Workload::new((seed, &self.mix), lease, addresses, self.recorder.clone(), self.shared.clone());
-        let clients = workload.hosts(|name| self.world.host_network(name));
+        let clients = workload.hosts(|name| self.world.routed_connector(name));
         for (name, client) in clients {
             self.world.client(&name, client);
         }
@@ -155,57 +156,34 @@ impl Run {
         self.wait_until("the cluster and its queues are there", PREPARE_MAX, move |_| {
             shared.prepared.load(Relaxed)
         })?;
-        if let count @ 1.. = self.world.standby_ids().len() {
-            let waiting = async move |client| script::wait_for_standbys(client, count).await;
-            self.world.call("the standbys are current", &[1], waiting).map_err(stuck)?;
-        }
+        self.wait_for_standbys().map_err(stuck)?;
         let grows = self.mix.has(Feature::Shards);
         if grows {
             let wait_ms = Random::new(seed, 69).within(0..GROW_WITHIN_MS);
             self.world.add_shards(GROWN_SHARDS, Duration::from_millis(wait_ms));
         }
         self.work()?;
+        if let Some(copy) = self.mix.successor {
+            self.fail_over(copy).map_err(stuck)?;
+        }
         self.drain()?;
         self.shared.begin_phase(Phase::Stopped);
         let until = self.world.now() + END_MAX;
         while self.world.now() < until && !self.world.clients_are_done() {
             self.step()?;
         }
-        if grows {
-            self.isolate_sleeping_leader()?;
-            self.note(Feature::Shards);
+        if self.mix.successor.is_none() {
+            if grows {
+                self.isolate_sleeping_leader()?;
+                self.note(Feature::Shards);
+            }
+            self.end_original().map_err(stuck)?;
         }
-        self.end_on_copies().map_err(stuck)
+        self.end_on_backup().map_err(stuck)
     }
 
     fn note(&mut self, feature: Feature) {
         self.report.features.insert(feature.name().to_owned());
-    }
-
-    fn end_on_copies(&mut self) -> script::Outcome {
-        self.world.stop_sampling();
-        self.world.heal_network();
-        if self.mix.has(Feature::ColdCopy) {
-            let random = Random::new(self.config.seed, 33);
-            endings::go_back(&mut self.world, &self.recorder, &self.shared, random)?;
-            self.part_regions();
-            self.note(Feature::ColdCopy);
-        }
-        if let Some(parted_us) = self.parted_us {
-            endings::promote(&mut self.world, &self.recorder, parted_us)?;
-            self.note(Feature::Standby);
-        }
-        let backup = self.shared.backup.lock().take();
-        if let Some(backup) = backup {
-            endings::restore(&mut self.world, &self.recorder, backup)?;
-            self.note(Feature::Backup);
-        }
-        Ok(())
-    }
-
-    fn part_regions(&mut self) {
-        self.world.part_regions();
-        self.parted_us = Some(determinism::now_ns() / 1_000);
     }
 
     /// No client is left who could wake the shard.
@@ -323,8 +301,10 @@ impl Run {
         self.world.size_disks(setup::disk_bytes(&self.mix));
         let seed = self.config.seed;
         let (during_ms, planned, mut steady_ms) = self.plan();
-        // Those that see a cold copy follow until the end.
-        let parts_regions = self.mix.has(Feature::Standby) && !self.mix.has(Feature::ColdCopy);
+        // Those that see a cold copy, or get the clients, follow until the end.
+        let parts_regions = self.mix.has(Feature::Standby)
+            && !self.mix.has(Feature::ColdCopy)
+            && self.mix.successor.is_none();
         let mut part_ms = parts_regions.then(|| Random::new(seed, 34).within(during_ms / 3..during_ms));
         let mut first_loss_ms = part_ms.map(|at_ms| at_ms - FIRST_LOSS_AHEAD_MS);
         let mut nemesis = Nemesis::new(seed, planned);

@@ -5,6 +5,7 @@ use std::error::Error;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::TryStreamExt as _;
 use phalanx_client::{Client, Connector, PromoteMode, Promotion};
 
 use crate::trace;
@@ -82,6 +83,18 @@ pub async fn promote(client: Client) -> Outcome<Promotion> {
         match client.admin().promote(PromoteMode::Forced).await {
             Ok(report) if report.waits_for.is_none() => return Ok(report),
             other => trace::record(&format!("promote: {:?}", other.map(|report| report.waits_for))),
+        }
+        tokio::time::sleep(POLL_PAUSE).await;
+    }
+}
+
+/// Makes a backup. Tries until it succeeds.
+pub async fn back_up(client: Client) -> Outcome<Vec<u8>> {
+    loop {
+        let attempt = async { client.admin().create_backup().await?.try_collect::<Vec<_>>().await };
+        match attempt.await {
+            Ok(chunks) => return Ok(chunks.concat()),
+            Err(error) => trace::record(&format!("a backup: {error}")),
         }
         tokio::time::sleep(POLL_PAUSE).await;
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::{
-    Action, DeliveryRecord, Event, EventKind, History, OpId, Outcome, Replica, SendKey, SendResult,
+    Action, CopyKind, DeliveryRecord, Event, EventKind, History, OpId, Outcome, Replica, SendKey, SendResult,
     SentMessage, SettleResult, Totals,
 };
 
@@ -86,6 +86,8 @@ pub struct Index {
     pub time_jumps: Vec<usize>,
     /// The jumps that came with a new term. The others are violations themselves, and excuse nothing.
     pub jumps_with_new_term: Vec<usize>,
+    /// The position from which on the clients use a restored backup.
+    pub restored_at: Option<usize>,
     /// A clock was set, so times of day from before and after that cannot be compared.
     pub clock_was_set: bool,
     /// All messages were consumed in the end.
@@ -161,6 +163,7 @@ impl Index {
                 self.deliveries.push(Delivery { at, at_us: event.at_us, record: given.clone() });
             }
             EventKind::Replica(replica) => self.replicas.push((at, replica.clone())),
+            EventKind::FailOver(CopyKind::Backup) => self.restored_at = Some(at),
             EventKind::Drained => self.drained = true,
             EventKind::Incarnation { .. }
             | EventKind::FanOut(_)
@@ -170,6 +173,7 @@ impl Index {
             | EventKind::Exclusive(_)
             | EventKind::Hold(_)
             | EventKind::Ledger { .. }
+            | EventKind::FailOver(CopyKind::Standby)
             | EventKind::Copy(_)
             | EventKind::Steady { .. }
             | EventKind::FailedProbe { .. }
@@ -187,6 +191,12 @@ impl Index {
     /// Whether machine time jumped between two positions, with a new term.
     pub fn jumped(&self, from: usize, to: usize) -> bool {
         self.jumps_with_new_term.iter().any(|at| (from..=to).contains(at))
+    }
+
+    /// Whether the answers to consumers may have been forgotten early between two positions. A restore keeps
+    /// no consumers.
+    pub fn lost_consumers(&self, from: usize, to: usize) -> bool {
+        self.jumped(from, to) || self.restored_at.is_some_and(|at| (from..=to).contains(&at))
     }
 
     /// Deliveries of each message, by token. Queue and sequence identify a message: one that was stored
@@ -235,7 +245,7 @@ impl Index {
             Outcome::Known(SettleResult::Done) | Outcome::Unknown(_) => true,
             Outcome::Known(SettleResult::LeaseOver) => {
                 let took_us = settle.span.ended_us.saturating_sub(settle.span.began_us);
-                took_us >= self.remembered_us() || self.jumped(settle.span.began, settle.span.ended)
+                took_us >= self.remembered_us() || self.lost_consumers(settle.span.began, settle.span.ended)
             }
             Outcome::Refused(_) => false,
         }

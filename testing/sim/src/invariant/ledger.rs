@@ -12,6 +12,7 @@ pub(super) fn check(history: &History, index: &Index) -> Result<(), String> {
     for event in &history.events {
         match event.kind {
             EventKind::Steady { is_calm: true, .. } => is_calm = true,
+            EventKind::FailOver(_) => is_calm = false,
             // Those are looked for on the standby.
             EventKind::Ledger { flow: Flow::AfterColdCopy, .. } => {}
             EventKind::Ledger { flow, message, event: LedgerEvent::Confirmed } => {

@@ -67,7 +67,7 @@ fn answers_agree(index: &Index, settles: &[&Operation<SettleCall, SettleResult>]
                 && *again == SettleResult::LeaseOver
                 && first == second
                 && kept_for_us < index.remembered_us()
-                && !index.jumped(earlier.span.began, later.span.ended);
+                && !index.lost_consumers(earlier.span.began, later.span.ended);
             if revived || forgot {
                 return Err(format!(
                     "{:?}: op {} was answered {answer:?}, op {} {again:?}",

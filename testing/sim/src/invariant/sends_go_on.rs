@@ -8,6 +8,7 @@ pub(super) fn check(history: &History, _: &Index) -> Result<(), String> {
     for event in &history.events {
         match &event.kind {
             EventKind::Steady { struck, .. } => steady = Some((event.at_us, struck)),
+            EventKind::FailOver(_) => steady = None,
             EventKind::FailedProbe { node, began_us, why }
                 if steady
                     .is_some_and(|(since_us, struck)| since_us <= *began_us && !struck.contains(node)) =>

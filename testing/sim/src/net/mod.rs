@@ -6,6 +6,7 @@
 //! loses power closes none.
 
 mod messages;
+mod routes;
 mod sockets;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,8 @@ use phalanx_raft::Dialer;
 use phalanx_server::net::transport::Listen;
 use serde::{Deserialize, Serialize};
 use turmoil::Sim;
+
+pub use routes::Routes;
 
 /// Longest latency of a healthy network.
 pub const LATENCY_MAX: Duration = Duration::from_millis(5);

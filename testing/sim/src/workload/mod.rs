@@ -43,7 +43,6 @@ use crate::history::{
     SCHEDULED_QUEUE, SentMessage,
 };
 use crate::mix::{Feature, Mix, Weather};
-use crate::net::HostNetwork;
 use crate::random::Random;
 
 /// How long a lost consumer keeps its leases, and the server its answers to repeated calls.
@@ -137,7 +136,7 @@ struct Actor {
     recorder: Recorder,
     shared: SharedState,
     client: Client,
-    network: Arc<dyn HostNetwork>,
+    network: Arc<dyn Connector>,
     addresses: Vec<String>,
 }
 
@@ -212,7 +211,7 @@ fn clients_of(feature: Feature) -> (u64, &'static [Role]) {
         Feature::Moves | Feature::Shards | Feature::Members | Feature::Standby | Feature::ColdCopy => {
             (0, &[])
         }
-        Feature::LargeSegments | Feature::SmallDisks => (0, &[]),
+        Feature::LargeSegments | Feature::SmallDisks | Feature::FailOver => (0, &[]),
     }
 }
 
@@ -277,7 +276,7 @@ impl Workload {
     /// The tasks of each client host, by host name.
     pub fn hosts(
         self,
-        mut host_network: impl FnMut(&str) -> Arc<dyn HostNetwork>,
+        mut connector_of: impl FnMut(&str) -> Arc<dyn Connector>,
     ) -> Vec<(String, BoxFuture<'static, ()>)> {
         let mut futures: Vec<(String, BoxFuture<'static, ()>)> = Vec::new();
         for (host, roles) in self.hosts.iter().enumerate() {
@@ -297,7 +296,7 @@ impl Workload {
             let (queues, all_roles) = (self.queues.clone(), self.hosts.concat());
             let mut random = Random::new(self.seed, 19);
             let name = format!("clients-{host}");
-            let network = host_network(&name);
+            let network = connector_of(&name);
             let has_backlog = self.seed.is_multiple_of(3);
             let future = async move {
                 if prepares && has_backlog {
@@ -346,11 +345,11 @@ impl Workload {
     }
 }
 
-fn client(addresses: &[String], network: &Arc<dyn HostNetwork>, seed: u64) -> Client {
+fn client(addresses: &[String], network: &Arc<dyn Connector>, seed: u64) -> Client {
     client_builder(addresses, network, seed).build().expect("the addresses are well-formed")
 }
 
-fn client_builder(addresses: &[String], network: &Arc<dyn HostNetwork>, seed: u64) -> ClientBuilder {
+fn client_builder(addresses: &[String], network: &Arc<dyn Connector>, seed: u64) -> ClientBuilder {
     let network = Arc::clone(network);
     Client::builder()
         .addresses(addresses.to_vec())

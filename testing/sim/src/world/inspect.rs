@@ -99,7 +99,7 @@ impl World {
     /// leader.
     pub fn depth(&self) -> Option<u64> {
         let mut depths: BTreeMap<u64, Option<u64>> = BTreeMap::new();
-        for node in self.members().iter().filter_map(SimMachine::node) {
+        for node in self.serving().iter().filter_map(SimMachine::node) {
             for shard in node.replicas() {
                 let depth = depths.entry(shard.id()).or_default();
                 if shard.is_leader() {
@@ -121,7 +121,7 @@ impl World {
 
     /// Whether every node runs, and all replicas of each group have applied the same entries.
     pub fn replicas_are_level(&self) -> bool {
-        let nodes: Vec<_> = self.members().iter().filter_map(SimMachine::node).collect();
+        let nodes: Vec<_> = self.serving().iter().filter_map(SimMachine::node).collect();
         let mut applied: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
         let mut hosted = 0;
         for shard in nodes.iter().flat_map(|node| node.replicas()) {
@@ -139,14 +139,14 @@ impl World {
                 })
             })
             .unwrap_or(0);
-        nodes.len() == self.member_count
+        nodes.len() == self.serving.len()
             && hosted == planned
             && applied.values().all(|(least, most)| least == most)
     }
 
     /// Whether every leader has the right time of day.
     pub fn time_of_day_is_right(&self) -> bool {
-        let shards = self.members().iter().filter_map(SimMachine::node).flat_map(|node| node.replicas());
+        let shards = self.serving().iter().filter_map(SimMachine::node).flat_map(|node| node.replicas());
         shards.filter(|shard| shard.is_leader()).all(|shard| {
             let (now_ms, wall) = shard.clock.now();
             wall.wall_ms(now_ms).abs_diff(determinism::wall_ms()) <= TOLERANCE_MS.unsigned_abs()

@@ -15,6 +15,7 @@ mod sleep;
 pub use host::{Setup, SimMachine};
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -29,7 +30,7 @@ use self::host::AdminCommand;
 use crate::determinism;
 use crate::history::{EventKind, Recorder, Replica};
 use crate::mix::Feature;
-use crate::net::{HostNetwork, LATENCY_MAX, LATENCY_MIN, Network, Transport};
+use crate::net::{HostNetwork, LATENCY_MAX, LATENCY_MIN, Network, Routes, Transport};
 use crate::trace;
 
 /// Interval between two samples of the replicas.
@@ -59,6 +60,9 @@ pub struct World {
     nodes: Vec<SimMachine>,
     member_count: usize,
     standby_count: usize,
+    /// The places in `nodes` of the cluster that the clients use.
+    serving: Range<usize>,
+    routes: Routes,
     are_regions_parted: bool,
     /// See [`Self::size_disks`].
     disk_bytes: Option<u64>,
@@ -138,6 +142,8 @@ impl World {
             nodes,
             member_count: setup.members() as usize,
             standby_count: setup.standbys as usize,
+            serving: 0..setup.members() as usize,
+            routes: Routes::default(),
             are_regions_parted: false,
             disk_bytes: None,
             limited_disks: BTreeSet::new(),

@@ -2,8 +2,10 @@
 //! cold copies of the members' disks.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use phalanx_client::Connector;
 use phalanx_storage::checkpoint::Engine as _;
 use phalanx_storage::disk::Disk as _;
 
@@ -31,6 +33,31 @@ impl World {
         let node = self.nodes.len() as u64;
         self.start(node);
         node
+    }
+
+    /// The connector of a host whose clients follow a fail-over.
+    pub fn routed_connector(&mut self, host: &str) -> Arc<dyn Connector> {
+        self.routes.connector(self.network.host_network(host))
+    }
+
+    /// From now on, those clients hear nothing more of the members.
+    pub fn withdraw_addresses(&mut self) {
+        self.members().iter().for_each(|member| self.routes.point(member.name(), None));
+        self.clients.iter().for_each(|client| self.network.reset(client));
+    }
+
+    /// Points the addresses of the members to these consecutive nodes.
+    pub fn point_addresses_to(&mut self, nodes: &[u64]) {
+        for (member, node) in self.members().iter().zip(nodes.iter().cycle()) {
+            self.routes.point(member.name(), Some(self.address_of(*node)));
+        }
+        let first = nodes[0] as usize - 1;
+        self.serving = first..first + nodes.len();
+    }
+
+    /// The machines of the cluster that the clients use.
+    pub(super) fn serving(&self) -> &[SimMachine] {
+        &self.nodes[self.serving.clone()]
     }
 
     /// Starts a node with an empty disk.
