@@ -108,27 +108,27 @@ fn load_group<R: Read>(
     let kind = if group.group == CATALOG { MachineKind::Catalog } else { MachineKind::Shard(group.group) };
     let mut rows = Vec::new().into_iter();
     let mut ended: Option<Result<GroupEnd, VerifyError>> = None;
-    let machine = Machine::load_within(
-        kind,
-        std::iter::from_fn(|| {
-            loop {
-                if let Some(Row { key, value }) = rows.next() {
-                    return Some((key, value));
-                }
-                if ended.is_some() {
-                    return None;
-                }
-                match frames.next() {
-                    Ok(Some(Frame::Rows(next))) => rows = next.rows.into_iter(),
-                    Ok(Some(Frame::GroupEnd(end))) => ended = Some(Ok(end)),
-                    // The reader allows no other frame here.
-                    Ok(_) => ended = Some(Ok(GroupEnd::default())),
-                    Err(error) => ended = Some(Err(error)),
-                }
+    let mut all_rows = std::iter::from_fn(|| {
+        loop {
+            if let Some(Row { key, value }) = rows.next() {
+                return Some((key, value));
             }
-        }),
-        0,
-    );
+            if ended.is_some() {
+                return None;
+            }
+            match frames.next() {
+                Ok(Some(Frame::Rows(next))) => rows = next.rows.into_iter(),
+                Ok(Some(Frame::GroupEnd(end))) => ended = Some(Ok(end)),
+                // The reader allows no other frame here.
+                Ok(_) => ended = Some(Ok(GroupEnd::default())),
+                Err(error) => ended = Some(Err(error)),
+            }
+        }
+    })
+    .peekable();
+    // A new shard has no rows before its first command.
+    let is_new = group.group != CATALOG && all_rows.peek().is_none();
+    let machine = if is_new { Ok(Machine::new(kind)) } else { Machine::load_within(kind, all_rows, 0) };
     // An error of the file is reported before one of the rows, which may be its consequence.
     let end = ended.transpose()?.unwrap_or_default();
     let machine = machine.map_err(|why| VerifyError::Machine { group: group.group, why })?;
@@ -142,4 +142,26 @@ fn load_group<R: Read>(
         .map(|queue| queue.ready_count + queue.leased_count + queue.parked_count + queue.leaving_count);
     contents.messages += waiting.sum::<u64>();
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use phalanx_backup::Writer;
+
+    use super::*;
+
+    #[test]
+    fn a_shard_may_be_without_rows_only_if_it_has_the_digest_of_a_new_one() {
+        let new_digest = Machine::new(MachineKind::Shard(3)).digest();
+        for digest in [new_digest, !new_digest] {
+            let mut writer = Writer::default();
+            let frames = [
+                writer.frame(Frame::Begin(Begin::default())),
+                writer.frame(Frame::Group(Group { group: 3, digest, ..Group::default() })),
+                writer.group_end(true),
+                writer.end(),
+            ];
+            assert_eq!(verify(&frames.concat()[..]).is_ok(), digest == new_digest);
+        }
+    }
 }
