@@ -191,7 +191,7 @@ impl Groups {
             group: spec.group,
             replica: spec.replica,
             chunk_timeout: options.snapshot_chunk_timeout,
-            unreadable: Arc::clone(log.unreadable()),
+            log: log.clone(),
         };
         let config = config_of(options, spec.group).map_err(|error| refused(error.to_string()))?;
         let built = Raft::build(spec.replica, Arc::new(config), network, log.clone(), store.clone()).await;

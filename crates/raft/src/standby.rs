@@ -26,7 +26,7 @@ use crate::transport::wire::{self, RpcRoute};
 use crate::types::{Vote, log_id, position, vote};
 
 /// The leader in the vote of a standby. No replica has this id.
-const NO_REPLICA: ReplicaId = 0;
+pub(crate) const NO_REPLICA: ReplicaId = 0;
 /// More elections than a group holds unseen.
 const TERMS_SKIPPED: u64 = 1_000_000;
 /// Most entries of one group in one response.

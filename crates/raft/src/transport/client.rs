@@ -12,7 +12,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
-use openraft::OptionalSend;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
@@ -20,6 +19,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use openraft::{OptionalSend, RaftLogReader as _};
 use phalanx_proto::raft::v1;
 use phalanx_state_machine::ids::Id128;
 use tokio::time::Instant;
@@ -29,9 +29,10 @@ use super::connections::{Connections, PeerConnection};
 use super::multiplex::receiver::Answers;
 use super::wire::{self, RpcRoute};
 use crate::idle_timer::in_about;
+use crate::log_store::LogStore;
 use crate::snapshot::{SnapshotHandle, copy_calls};
-use crate::types::{PeerNode, Snapshot, Types, Vote};
-use crate::unreadable_entries::UnreadableEntries;
+use crate::standby::NO_REPLICA;
+use crate::types::{PeerNode, Snapshot, Types, Vote, vote};
 
 /// An append stream must be set up within this time.
 const STREAM_SETUP: Duration = Duration::from_secs(2);
@@ -55,7 +56,7 @@ pub(crate) struct ClientFactory {
     pub group: u64,
     pub replica: u64,
     pub chunk_timeout: Duration,
-    pub unreadable: Arc<UnreadableEntries>,
+    pub log: LogStore,
 }
 
 /// The client for one replica.
@@ -66,7 +67,7 @@ pub(crate) struct Client {
     address: String,
     route: RpcRoute,
     chunk_timeout: Duration,
-    unreadable: Arc<UnreadableEntries>,
+    log: LogStore,
     /// The client is for heartbeats, which share the control connection with those of other groups.
     is_for_heartbeats: bool,
 }
@@ -79,7 +80,7 @@ impl ClientFactory {
             address: node.address.clone(),
             route: RpcRoute { cluster: self.cluster, group: self.group, from: self.replica, to: target },
             chunk_timeout: self.chunk_timeout,
-            unreadable: Arc::clone(&self.unreadable),
+            log: self.log.clone(),
             is_for_heartbeats: heartbeats,
         }
     }
@@ -154,6 +155,17 @@ impl Client {
         wire::decode_vote_response(answer.into_inner()).map_err(network_error)
     }
 
+    /// Gives another founder the entry with the first members, before it votes. openraft initializes no replica
+    /// that has voted, so if this candidate were lost then, no other could ever stand.
+    async fn share_first_entry(&mut self, limit: Duration) -> Result<(), RpcError> {
+        let entries = self.log.try_get_log_entries(0..1).await.map_err(network_error)?;
+        // Term 0 never has a leader, and all founders write the same entry in it.
+        let vote = vote(0, NO_REPLICA, true);
+        let append = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
+        // A founder that refuses it is in a later term, and needs it no more.
+        self.send_heartbeat(&append, limit).await.map(drop)
+    }
+
     /// Sends one append on the control connection, together with the heartbeats of other groups.
     async fn send_heartbeat(
         &self,
@@ -179,7 +191,7 @@ impl Client {
         let Some(first) = input.next().await else {
             return Ok(Box::pin(futures::stream::empty()));
         };
-        let unreadable = Arc::clone(&self.unreadable);
+        let unreadable = Arc::clone(self.log.unreadable());
         let is_stuck = move |request: &AppendEntriesRequest<Types>| {
             request.entries.is_empty()
                 && unreadable.contains(request.prev_log_id.map_or(0, |id| id.index + 1))
@@ -296,9 +308,15 @@ impl RaftNetworkV2<Types> for Client {
 
     async fn vote(
         &mut self,
-        request: VoteRequest<Types>,
+        mut request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
+        if request.last_log_id.is_some_and(|last| last.index == 0) {
+            self.share_first_entry(option.soft_ttl()).await?;
+            // The voter takes that append for a leader's, and would wait for its lease to end. No real lease is
+            // at stake: a voter that has an entry of any leader refuses this candidate for its log.
+            request.leadership_transfer = true;
+        }
         self.ask_vote(request, &option, false).await
     }
 

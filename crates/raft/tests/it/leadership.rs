@@ -12,6 +12,19 @@ use tonic::transport::Endpoint;
 use crate::cluster::{CLUSTER, Cluster, PATIENCE, eventually, propose_once, quiet, replica_of};
 
 #[test]
+fn a_founder_that_has_voted_knows_the_members_even_if_its_candidate_never_leads() {
+    const GROUP: u64 = 2;
+    let cluster = Cluster::start(1, quiet());
+    let [candidate, voter] = [1, 2].map(|id| cluster.open(id, GROUP, replica_of(GROUP, id)).unwrap());
+    // Two of the four never open, so nobody wins.
+    let members = (1..=4).map(|id| (replica_of(GROUP, id), cluster.peer(id.min(3)))).collect();
+    cluster.block_on(candidate.initialize(members)).unwrap();
+    eventually("it has voted, and can stand itself", || {
+        (voter.status().term > 0 && voter.has_members()).then_some(())
+    });
+}
+
+#[test]
 fn leadership_goes_where_it_is_handed() {
     let cluster = Cluster::start(1, quiet());
     for _ in 0..3 {
