@@ -155,7 +155,9 @@ pub async fn find_leader(state: &NodeState, caller: &Caller, group: RaftGroupId)
             return connect_to(state, leader).map(Leader::Remote);
         }
     }
-    if !caller.is_forwarded && !replica.is_leader() && (state.health.log_hangs() || is_leaving(state, group))
+    if !caller.is_forwarded
+        && !replica.is_leader()
+        && (state.health.log_hangs() || may_be_no_member(state, &replica))
     {
         // A replica does not learn who has taken over if it cannot store a vote, or its group has dropped it.
         return ask_peers_for_leader(state, caller, group).await;
@@ -176,12 +178,17 @@ pub async fn find_leader(state: &NodeState, caller: &Caller, group: RaftGroupId)
     Ok(Leader::Remote(RemoteLeader { leadership: Some(leadership), ..remote }))
 }
 
-/// Whether the catalog has moved this node's replica of a group elsewhere.
-fn is_leaving(state: &NodeState, group: RaftGroupId) -> bool {
-    state.catalog().group.read(|machine| {
-        let row = machine.catalog_state().and_then(|catalog| catalog.group(group));
-        row.is_some_and(|row| row.replicas.iter().all(|replica| replica.node != state.node()))
-    })
+/// Whether the catalog has moved this replica elsewhere, or is still moving it here. The leader that has
+/// added it may have gone before any voter heard of that.
+fn may_be_no_member(state: &NodeState, replica: &Replica) -> bool {
+    let is_wanted = state.catalog().group.read(|machine| {
+        let row = machine.catalog_state()?.group(replica.id())?;
+        let is_wanted = row.replicas.iter().any(|replica| replica.node == state.node());
+        (!is_wanted || !row.is_settled()).then_some(is_wanted)
+    });
+    let votes =
+        || replica.group.status().voters.into_iter().any(|(voter, _)| voter == replica.group.replica());
+    is_wanted.is_some_and(|is_wanted| !is_wanted || !votes())
 }
 
 /// Like [`find_leader`], for a call that this node makes by itself. It may go to a peer even while a
