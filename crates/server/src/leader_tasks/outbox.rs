@@ -19,11 +19,12 @@ use parking_lot::Mutex;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
-    Command, CommandKind, ParkUndeliverable, Transfer, TransferMessage, Transferred,
+    Command, CommandKind, ParkUndeliverable, Transfer, TransferMessage, TransferTimes, Transferred,
 };
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use phalanx_state_machine::machine::{OutboxMessage, OutboxPage, TransferInfo, TransferRoute};
 use phalanx_state_machine::reply::LeaveReason;
+use phalanx_state_machine::wall_clock::WallClock;
 use prost::Message as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -35,9 +36,9 @@ use crate::leader_tasks::dead_letter_headers::{self, DeliveryTimes, SourcePositi
 use crate::leader_tasks::forwarded_id::forwarded_id;
 use crate::replica::Replica;
 use crate::replica::payloads::{ReadPurpose, read_payloads};
-use crate::routing::dependencies;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{CommandRoom, reply_result, run_on_leader};
+use crate::routing::{clock_shift, dependencies};
 use crate::status::{self, Reason};
 
 /// Most routes of one shard that are served at the same time.
@@ -237,9 +238,15 @@ async fn transfer_page(
         found => found?,
     };
     let _permit = target_limits.try_acquire(group)?;
-    let ReadPage { mut transfer, undeliverable } = read_page(replica, page, is_from_queue, &settings).await?;
+    let wall = replica.clock.wall_clock();
+    let ReadPage { mut transfer, undeliverable } =
+        read_page(replica, page, is_from_queue, &settings, wall).await?;
     if !undeliverable.is_empty() {
         return park_undeliverable(replica, route, undeliverable).await;
+    }
+    if transfer.messages.iter().any(has_span) {
+        let shift_ms = clock_shift::measure_ms(state, replica, group).boxed().await?;
+        convert_spans(&mut transfer.messages, shift_ms.saturating_sub(wall.offset_ms()));
     }
     // The headers of dead letters have made the page larger.
     let fitting = CommandRoom::new(bytes_max).take(&mut &transfer.messages[..]).len();
@@ -262,6 +269,22 @@ async fn transfer_page(
     }
     // If the target had all of them already, at least one counts, so that the route goes on.
     Ok(sequences.partition_point(|number| *number <= through).max(1))
+}
+
+fn has_span(message: &TransferMessage) -> bool {
+    message.times() == TransferTimes::Spans && (message.deliver_at_ms != 0 || message.expires_ms != 0)
+}
+
+/// Gives the ends of delays and times to live in the target's machine time, which is `ahead_ms` from the
+/// source's time of day. The target's own time of day may have been set just now.
+fn convert_spans(messages: &mut [TransferMessage], ahead_ms: i64) {
+    let convert =
+        |time_ms: u64| if time_ms == 0 { 0 } else { time_ms.saturating_add_signed(ahead_ms).max(1) };
+    for message in messages.iter_mut().filter(|message| has_span(message)) {
+        message.deliver_at_ms = convert(message.deliver_at_ms);
+        message.expires_ms = convert(message.expires_ms);
+        message.set_times(TransferTimes::Machine);
+    }
 }
 
 async fn propose(replica: &Replica, kind: CommandKind) -> Result<(), Status> {
@@ -340,9 +363,11 @@ async fn read_page(
     page: OutboxPage,
     is_from_queue: bool,
     target: &TargetSettings,
+    wall: WallClock,
 ) -> Result<ReadPage, Status> {
     let wanted = page.messages.into_iter().map(|next| (next.sequence, next.payload.clone(), next)).collect();
-    let (mut messages, mut undeliverable, wall) = (Vec::new(), Vec::new(), replica.clock.wall_clock());
+    let mut messages = Vec::new();
+    let mut undeliverable = Vec::new();
     for (_, payload, next) in
         read_payloads(&replica.group, page.payload_uid, wanted, ReadPurpose::Consume).await?
     {

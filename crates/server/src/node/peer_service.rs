@@ -178,13 +178,7 @@ impl Node for NodeService {
     async fn time(&self, request: Request<TimeRequest>) -> Result<Response<TimeResponse>, Status> {
         let group = request.get_ref().group;
         let shard = self.state()?.replica(group).ok_or_else(|| status::not_leader(group, None))?;
-        let clock = &shard.clock;
-        Ok(Response::new(TimeResponse {
-            in_step: clock.is_in_step(),
-            machine_time_ms: clock.now_ms(),
-            wall_ms: clock.wall_ms(),
-            wall_offset_ms: shard.group.read(|machine| machine.wall_clock().offset_ms()),
-        }))
+        Ok(Response::new(shard.time()))
     }
 
     async fn carry_out(

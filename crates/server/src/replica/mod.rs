@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use phalanx_proto::raft::v1::TimeResponse;
 use phalanx_raft::{Group, Opaque};
 use phalanx_state_machine::ids::{RaftGroupId, TimestampMs};
 use phalanx_state_machine::machine::Machine;
@@ -83,6 +84,16 @@ impl Deref for Replica {
 }
 
 impl Replica {
+    /// Its clocks, as other nodes and shards compare them with their own.
+    pub(crate) fn time(&self) -> TimeResponse {
+        TimeResponse {
+            in_step: self.clock.is_in_step(),
+            machine_time_ms: self.clock.now_ms(),
+            wall_ms: self.clock.wall_ms(),
+            wall_offset_ms: self.group.read(|machine| machine.wall_clock().offset_ms()),
+        }
+    }
+
     /// The id of its group.
     #[must_use]
     pub fn id(&self) -> RaftGroupId {

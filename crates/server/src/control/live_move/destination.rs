@@ -19,9 +19,9 @@ use tonic::Status;
 
 use super::MoveFailure;
 use crate::replica::Replica;
+use crate::routing::clock_shift;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{reply_result, run_local, run_with_retry, runs_of};
-use crate::routing::router::{self, Leader};
 use crate::status;
 
 /// Most messages in a page row.
@@ -123,17 +123,8 @@ impl<'a> Destination<'a> {
         self.page_count * PAGE_MESSAGES_MAX / PREPARED_MESSAGES_MAX
     }
 
-    /// Both shards have the same time of day.
     async fn measure_shift_ms(&self) -> Result<i64, Status> {
-        let shard = self.migration.shard;
-        let offset_ms = match router::find_leader_for_node(self.state, shard).await? {
-            Leader::Local(replica) => replica.group.read(Machine::wall_clock).offset_ms(),
-            Leader::Remote(remote) => {
-                let answer = self.state.peers.ask_time(remote.node, shard).await;
-                answer.ok_or_else(|| status::no_leader(shard))?.wall_offset_ms
-            }
-        };
-        Ok(self.source.group.read(Machine::wall_clock).offset_ms().saturating_sub(offset_ms))
+        clock_shift::measure_ms(self.state, self.source, self.migration.shard).await
     }
 
     async fn restore(&mut self, rows: Vec<RestoredRow>) -> Result<(), MoveFailure> {
