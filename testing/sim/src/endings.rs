@@ -133,7 +133,8 @@ async fn drain(client: Client) -> Outcome<CopyContents> {
     let last_message_at = &Cell::new(Instant::now());
     let draining = names.iter().map(async |name| {
         let (receiver, mut numbers) = (client.receiver(name.as_str()), Vec::new());
-        while last_message_at.get().elapsed() < QUIET {
+        // A receive that the network has repeated may hold messages until their leases end.
+        while last_message_at.get().elapsed() < QUIET || client.admin().queue_info(name).await?.leased > 0 {
             let deliveries = receiver.receive(100, QUIET / 3).await?;
             numbers
                 .extend(deliveries.iter().map(|delivery| (number_of(delivery.body()), delivery.sequence())));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::{
-    Action, CopyKind, DeliveryRecord, Event, EventKind, History, OpId, Outcome, Replica, SendKey, SendResult,
+    Action, DeliveryRecord, Event, EventKind, History, OpId, Outcome, Replica, SendKey, SendResult,
     SentMessage, SettleResult, Totals,
 };
 
@@ -86,8 +86,8 @@ pub struct Index {
     pub time_jumps: Vec<usize>,
     /// The jumps that came with a new term. The others are violations themselves, and excuse nothing.
     pub jumps_with_new_term: Vec<usize>,
-    /// The position from which on the clients use a restored backup.
-    pub restored_at: Option<usize>,
+    /// The position from which on the clients use a copy of the cluster.
+    pub fail_over_at: Option<usize>,
     /// A clock was set, so times of day from before and after that cannot be compared.
     pub clock_was_set: bool,
     /// All messages were consumed in the end.
@@ -163,7 +163,7 @@ impl Index {
                 self.deliveries.push(Delivery { at, at_us: event.at_us, record: given.clone() });
             }
             EventKind::Replica(replica) => self.replicas.push((at, replica.clone())),
-            EventKind::FailOver(CopyKind::Backup) => self.restored_at = Some(at),
+            EventKind::FailOver(_) => self.fail_over_at = Some(at),
             EventKind::Drained => self.drained = true,
             EventKind::Incarnation { .. }
             | EventKind::FanOut(_)
@@ -173,7 +173,6 @@ impl Index {
             | EventKind::Exclusive(_)
             | EventKind::Hold(_)
             | EventKind::Ledger { .. }
-            | EventKind::FailOver(CopyKind::Standby)
             | EventKind::Copy(_)
             | EventKind::Steady { .. }
             | EventKind::FailedProbe { .. }
@@ -193,10 +192,10 @@ impl Index {
         self.jumps_with_new_term.iter().any(|at| (from..=to).contains(at))
     }
 
-    /// Whether the answers to consumers may have been forgotten early between two positions. A restore keeps
+    /// Whether the answers to consumers may have been forgotten early between two positions. A copy keeps
     /// no consumers.
     pub fn lost_consumers(&self, from: usize, to: usize) -> bool {
-        self.jumped(from, to) || self.restored_at.is_some_and(|at| (from..=to).contains(&at))
+        self.jumped(from, to) || self.fail_over_at.is_some_and(|at| (from..=to).contains(&at))
     }
 
     /// Deliveries of each message, by token. Queue and sequence identify a message: one that was stored

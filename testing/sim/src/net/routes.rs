@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use phalanx_client::{Channel, Connector};
-use phalanx_proto::channel::CallError;
 use tonic::ConnectError;
 use tonic::transport::Endpoint;
 use tower::{ServiceExt as _, service_fn};
@@ -43,7 +42,7 @@ impl Routes {
             };
             async move {
                 let channel = channel.ok_or_else(|| ConnectError("the name has no address".into()))?;
-                Ok::<_, CallError>(channel.oneshot(request).await?)
+                channel.oneshot(request).await
             }
         }))
     }
