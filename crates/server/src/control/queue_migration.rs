@@ -32,6 +32,7 @@ use tonic::Status;
 use super::copy_room::check_room;
 use crate::net::forward;
 use crate::replica::Replica;
+use crate::routing::clock_shift;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{reply_result, run_on_leader, run_with_retry, runs_of};
 use crate::routing::router::{self, Leader};
@@ -61,7 +62,12 @@ pub(crate) async fn resume(state: &NodeState, entry: &QueueEntry, moving: Migrat
     let begun = record_step(state, entry.uid, 0, MoveStep::Begin, String::new()).await?;
     let moving = begun.migration.ok_or_else(|| status::unavailable("the move is over"))?;
     let time_left = Duration::from_millis(CLOSED_MS_MAX - closed_ms);
-    let copied = tokio::time::timeout(time_left, copy_rows(state, entry, moving)).await;
+    let copying = clock_shift::with_one_time_of_day(
+        state,
+        [entry.group, moving.shard],
+        copy_rows(state, entry, moving),
+    );
+    let copied = tokio::time::timeout(time_left, Box::pin(copying)).await;
     match copied.unwrap_or_else(|_| Err(status::unavailable("the shards are too slow"))) {
         Ok(bytes) => {
             let now_ms = state.catalog().clock.now_ms();

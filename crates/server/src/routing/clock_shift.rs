@@ -2,10 +2,14 @@
 //! its length when it goes from one to the other.
 //!
 //! Their distances from the time of day give that exactly, as long as both have the same time of day. But
-//! each leader notices by itself that the clocks were set, seconds apart. So the machine times are compared, too.
+//! each leader notices by itself that the clocks were set, seconds apart. So the machine times are
+//! compared, too.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
+use futures::future::try_join_all;
+use phalanx_proto::raft::v1::TimeResponse;
 use phalanx_state_machine::ids::RaftGroupId;
 use phalanx_state_machine::limits::WALL_STEP_MIN_MS;
 use tonic::Status;
@@ -15,6 +19,9 @@ use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, Leader};
 use crate::status;
+
+/// Within this time, every node has compared its clock with the others again.
+const STEP_NOTICED_WITHIN: Duration = Duration::from_secs(7);
 
 /// The machine time of `target` minus that of `source`, which this node leads, ms.
 ///
@@ -27,15 +34,48 @@ pub(crate) async fn measure_ms(
 ) -> Result<i64, Status> {
     let leader = router::find_leader_for_node(state, target).await?;
     let asked_ms = source.clock.now_ms();
-    let answer = match leader {
-        Leader::Local(replica) => Some(replica.time()),
-        Leader::Remote(remote) => state.peers.ask_time(remote.node, target).await,
-    };
-    let other = answer.filter(|time| time.in_step).ok_or_else(|| status::no_leader(target))?;
+    let other = ask_time(state, leader, target).await?;
     let own = source.time();
     let least_ms = difference_ms(other.machine_time_ms, own.machine_time_ms);
     let most_ms = difference_ms(other.machine_time_ms, asked_ms);
     Ok(choose(own.wall_offset_ms.saturating_sub(other.wall_offset_ms), least_ms..=most_ms))
+}
+
+/// Runs `copy`, which carries times of day from one shard to the other, as older versions do. It begins when
+/// both have the same time of day.
+///
+/// # Errors
+/// Those of `copy`, and a transient one if the clocks were set meanwhile.
+pub(crate) async fn with_one_time_of_day<T>(
+    state: &NodeState,
+    shards: [RaftGroupId; 2],
+    copy: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let time_of = |shard| async move {
+        ask_time(state, router::find_leader_for_node(state, shard).await?, shard).await
+    };
+    let read_both = || try_join_all(shards.map(time_of));
+    let day_ms = |time: TimeResponse| time.machine_time_ms.saturating_add_signed(time.wall_offset_ms);
+    let mut before = read_both().await?;
+    if day_ms(before[0]).abs_diff(day_ms(before[1])) >= WALL_STEP_MIN_MS {
+        // Only once: a leader of 0.1.0 does not tell its time of day, and may never seem to agree.
+        tokio::time::sleep(STEP_NOTICED_WITHIN).await;
+        before = read_both().await?;
+    }
+    let copied = copy.await?;
+    let mut both = before.into_iter().zip(read_both().await?);
+    if both.any(|(before, now)| now.wall_offset_ms.abs_diff(before.wall_offset_ms) >= WALL_STEP_MIN_MS) {
+        return Err(status::unavailable("the clock of a shard was set"));
+    }
+    Ok(copied)
+}
+
+async fn ask_time(state: &NodeState, leader: Leader, shard: RaftGroupId) -> Result<TimeResponse, Status> {
+    let answer = match leader {
+        Leader::Local(replica) => Some(replica.time()),
+        Leader::Remote(remote) => state.peers.ask_time(remote.node, shard).await,
+    };
+    answer.filter(|time| time.in_step).ok_or_else(|| status::no_leader(shard))
 }
 
 fn choose(by_time_of_day_ms: i64, measured_ms: RangeInclusive<i64>) -> i64 {

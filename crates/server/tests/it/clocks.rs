@@ -129,3 +129,33 @@ async fn what_became_due_while_the_machine_slept_comes_when_it_wakes_up() {
     }
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_time_to_live_keeps_its_length_on_a_shard_whose_leader_has_seen_the_clocks_set_first() {
+    let mut cluster = TestCluster::started(3).await;
+    let client = client(&cluster).await;
+    let admin = client.admin();
+    admin.create_topic("source", Default::default()).await.unwrap();
+    for queue in ["moved", "bound"] {
+        admin.create_queue(queue, QueueSettings::default()).await.unwrap();
+    }
+    for (name, shard) in [("source", 1), ("moved", 1), ("bound", 2)] {
+        admin.move_queue(name, shard).await.unwrap();
+    }
+    admin.create_binding("source", "all", "bound", Default::default(), None).await.unwrap();
+    for shard in [1, 2] {
+        admin.transfer_leader(shard, shard).await.unwrap();
+    }
+    let message = || [Message::new("for half an hour").ttl(HOUR / 2)];
+    client.send("moved", message()).await.unwrap();
+
+    // This lasts until the node compares its clock with the others again.
+    let clock = cluster.node(2).state().catalog().clock.clone();
+    clock.time_of_day().update(clock.wall_ms(), clock.monotonic(), -HOUR_MS, 0);
+    client.send("source", message()).await.unwrap();
+    admin.move_queue("moved", 2).await.unwrap();
+    for queue in ["moved", "bound"] {
+        assert_eq!(client.receiver(queue).receive(1, SOON).await.unwrap().len(), 1, "{queue}");
+    }
+    cluster.stop_all().await;
+}
