@@ -6,7 +6,7 @@ use std::time::Duration;
 use phalanx_raft::RaftOptions;
 use phalanx_storage::checkpoint::ValueLogLimits;
 
-use crate::mix::{Feature, Mix};
+use crate::mix::{Feature, Mix, Weather};
 use crate::net::Transport;
 use crate::random::Random;
 use crate::workload::LARGE_BODIES_BYTES;
@@ -21,6 +21,9 @@ const DISK_FREE_BYTES: u64 = 14 * 1024 * 1024;
 const SMALL_DISK_BYTES: u64 = DISK_FREE_BYTES + LARGE_BODIES_BYTES * 7 / 4;
 /// The balancer counts room in whole MiB, and would move nothing without so many bytes more.
 const BALANCER_ROOM_BYTES: u64 = 3 * 1024 * 1024;
+/// A run with a lasting fault is longer. Its clients store so many bytes more, with the garbage that the value
+/// log may keep beside them.
+const LONG_RUN_BYTES: u64 = 512 * 1024;
 
 /// The durations of a run. With the message transport, runs are shorter and there are more of them.
 pub(super) struct Timing {
@@ -107,7 +110,8 @@ pub(super) fn of_mix(seed: u64, mix: &Mix, nodes: Option<u64>, pace: &Timing) ->
 /// The size of the disks, beside the log; `None`: they never fill.
 pub(super) fn disk_bytes(mix: &Mix) -> Option<u64> {
     let extra_bytes = if mix.has(Feature::Balancer) { BALANCER_ROOM_BYTES } else { 0 };
-    mix.has(Feature::SmallDisks).then_some(SMALL_DISK_BYTES + extra_bytes)
+    let long_run_bytes = if mix.weather == Weather::Lasting { LONG_RUN_BYTES } else { 0 };
+    mix.has(Feature::SmallDisks).then_some(SMALL_DISK_BYTES + extra_bytes + long_run_bytes)
 }
 
 /// The cluster of a seed, with three nodes.

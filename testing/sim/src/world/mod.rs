@@ -175,6 +175,7 @@ impl World {
     /// Takes no more samples: what follows is not the history of one cluster.
     pub fn stop_sampling(&mut self) {
         self.next_sample = Duration::MAX;
+        self.sleep.forget_orphans();
     }
 
     /// Gives every machine a defect, from now on.

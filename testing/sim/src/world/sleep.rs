@@ -29,6 +29,11 @@ impl SleepWatch {
         let orphan_max = raft.election_max * 2 + raft.heartbeat + TRANSIT_MAX;
         Self { orphan_max, orphans: BTreeMap::new(), wanted: None }
     }
+
+    /// Without samples, nobody would see them wake up.
+    pub(super) fn forget_orphans(&mut self) {
+        self.orphans.clear();
+    }
 }
 
 impl World {
