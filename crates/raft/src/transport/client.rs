@@ -162,7 +162,7 @@ impl Client {
         // Term 0 never has a leader, and all founders write the same entry in it.
         let vote = vote(0, NO_REPLICA, true);
         let append = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
-        // A founder that refuses it is in a later term, and needs it no more.
+        // A founder that refuses it has the entry already, or is in a later term.
         self.send_heartbeat(&append, limit).await.map(drop)
     }
 

@@ -142,8 +142,9 @@ fn check_order_exists<'a>(mut entries: impl Iterator<Item = &'a QueueEntry> + Cl
         Some(name) => Err(status::new(
             Reason::Unsupported,
             format!(
-                "messages of {name:?} go back and forth between shards, and a backup could lose some while \
-                 a node runs an older version: upgrade all nodes first"
+                "messages of {name:?} go back and forth between shards, as in a retry loop or a \
+                 transaction, and a backup could lose some while a node runs an older version: upgrade all \
+                 nodes first"
             ),
         )),
     }
@@ -181,12 +182,13 @@ pub(crate) async fn write(
         backup.order = order;
         backup.saved = is_checked.then(SavedQueues::default);
         backup.write_shards(&mut shards).await?;
-        backup.check_transfers(&shards).await?;
+        let saved = backup.saved.take();
         // Last, so that it has every queue that the shards had.
         backup.write_group(CATALOG, 0).await?;
         backup.check_unchanged()?;
-        if is_checked {
+        if let Some(saved) = saved {
             check_order_exists(backup.entries.iter())?;
+            saved.check(source, &shards, &backup.entries).await?;
         }
     } else {
         // First, because it says which of two shards has a queue that moves.
@@ -289,33 +291,6 @@ impl Backup<'_> {
         Err(ended_early(group))
     }
 
-    /// Reads the shards once more: see [`super::transfers`].
-    async fn check_transfers(&mut self, shards: &[RaftGroupId]) -> Result<(), Status> {
-        let Some(saved) = self.saved.take().filter(|saved| !saved.are_from_one_moment()) else {
-            return Ok(());
-        };
-        for &shard in shards {
-            let mut parts = self.source.read(shard).await?;
-            loop {
-                let rows = match parts.next().await.ok_or_else(|| ended_early(shard))??.part {
-                    Some(Part::Rows(rows)) => {
-                        phalanx_raft::snapshot_rows(rows).map_err(status::unavailable)?
-                    }
-                    Some(Part::Trailer(_)) => break,
-                    _ => continue,
-                };
-                for (key, value) in rows {
-                    if let Some((uid, row)) = decode_queue_row(&key, &value)?
-                        && saved.may_lack_messages_of(uid, &row)
-                    {
-                        return Err(changed_meanwhile(&format!("messages were moved to {:?}", row.name)));
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
-
     /// Checks that the backup is consistent: its order was chosen by the bindings and shards at its
     /// beginning.
     fn check_unchanged(&self) -> Result<(), Status> {
@@ -329,10 +304,10 @@ impl Backup<'_> {
     }
 }
 
-fn ended_early(group: RaftGroupId) -> Status {
+pub(super) fn ended_early(group: RaftGroupId) -> Status {
     status::unavailable(format!("reading group {group} ended early"))
 }
 
-fn changed_meanwhile(what: &str) -> Status {
+pub(super) fn changed_meanwhile(what: &str) -> Status {
     status::unavailable(format!("{what} while the backup was made: start it again"))
 }

@@ -1,19 +1,31 @@
 //! Finds the transfers that a backup without a cut has missed.
 //!
 //! No setting announces that an operator will move messages, so the order of reading cannot allow for it. But
-//! each queue remembers how far it has taken the messages of each source. So the shards are read once more: if
-//! a queue has taken more since it was saved, its source must have been saved no later than the queue itself.
+//! each queue remembers how far it has taken the messages of each source. So all groups are read once more.
+//! If a queue has taken more since it was saved, its source must have been saved no later, and be restored.
 
 use std::collections::BTreeMap;
 
-use phalanx_state_machine::ids::QueueUid;
+use bytes::Bytes;
+use futures::StreamExt as _;
+use phalanx_proto::raft::v1::snapshot_part::Part;
+use phalanx_state_machine::catalog::{QueueEntry, QueueState};
+use phalanx_state_machine::ids::{CATALOG, QueueUid, RaftGroupId};
+use phalanx_state_machine::restore::decode_queue_entry;
 use phalanx_state_machine::rows::{InboxRow, QueueRow};
+use tonic::Status;
+
+use super::create::{GroupReader, changed_meanwhile, ended_early};
+use super::order::decode_queue_row;
+use crate::status;
 
 struct SavedQueue {
     /// The number of the read that has saved it.
     read: u64,
     /// In the order of their sources.
     inboxes: Vec<InboxRow>,
+    /// The target of a binding; otherwise 0.
+    target: QueueUid,
 }
 
 /// The queues that a backup has saved so far.
@@ -23,22 +35,56 @@ pub(super) struct SavedQueues {
     queues: BTreeMap<QueueUid, SavedQueue>,
 }
 
+/// The queues of the backup's catalog that a restore brings back.
+type Restored<'a> = BTreeMap<QueueUid, &'a QueueEntry>;
+
 impl SavedQueues {
     /// The queues that follow are from a later moment.
     pub(super) fn begin_read(&mut self) {
         self.read_count += 1;
     }
 
-    pub(super) fn are_from_one_moment(&self) -> bool {
-        self.read_count <= 1
+    pub(super) fn add(&mut self, uid: QueueUid, row: QueueRow) {
+        let target = row.source.map_or(0, |source| source.target);
+        self.queues.insert(uid, SavedQueue { read: self.read_count, inboxes: row.inboxes, target });
     }
 
-    pub(super) fn add(&mut self, uid: QueueUid, row: QueueRow) {
-        self.queues.insert(uid, SavedQueue { read: self.read_count, inboxes: row.inboxes });
+    /// Call it when the catalog is saved, with its `entries`.
+    ///
+    /// # Errors
+    /// The backup may lack messages, or a group was not read.
+    pub(super) async fn check(
+        mut self,
+        source: &dyn GroupReader,
+        shards: &[RaftGroupId],
+        entries: &[QueueEntry],
+    ) -> Result<(), Status> {
+        let kept = entries.iter().filter(|entry| entry.state() != QueueState::Deleting);
+        let restored: Restored<'_> = kept.map(|entry| (entry.uid, entry)).collect();
+        self.keep_only(&restored)?;
+        for &shard in shards {
+            visit_rows(source, shard, |key, value| match decode_queue_row(key, value)? {
+                Some((uid, row)) if restored.contains_key(&uid) && self.may_lack_messages_of(uid, &row) => {
+                    Err(changed_meanwhile(&format!("messages were moved to {:?}", row.name)))
+                }
+                _ => Ok(()),
+            })
+            .await?;
+        }
+        check_all_were_seen(source, restored).await
+    }
+
+    fn keep_only(&mut self, restored: &Restored<'_>) -> Result<(), Status> {
+        let mut deleted = self.queues.extract_if(.., |uid, _| !restored.contains_key(uid));
+        // Its target has forgotten what it has taken of it.
+        if deleted.any(|(_, queue)| restored.contains_key(&queue.target)) {
+            return Err(changed_meanwhile("a binding was deleted"));
+        }
+        Ok(())
     }
 
     /// Whether the queue with this current row has messages that may be nowhere in the backup.
-    pub(super) fn may_lack_messages_of(&self, uid: QueueUid, row: &QueueRow) -> bool {
+    fn may_lack_messages_of(&self, uid: QueueUid, row: &QueueRow) -> bool {
         // A queue that is not saved was created after its shard was read, which was the first one at best.
         let (read, saved) = self.queues.get(&uid).map_or((1, &[][..]), |one| (one.read, &one.inboxes));
         row.inboxes.iter().any(|inbox| {
@@ -49,8 +95,49 @@ impl SavedQueues {
     }
 }
 
+/// The second read may have missed a queue that has left its shard since the catalog was saved.
+async fn check_all_were_seen(source: &dyn GroupReader, mut unseen: Restored<'_>) -> Result<(), Status> {
+    // These come and go all the time, and their messages go with them.
+    unseen.retain(|_, entry| !entry.settings.auto_delete && !entry.settings.exclusive);
+    visit_rows(source, CATALOG, |key, value| {
+        let now = decode_queue_entry(key, value).map_err(|error| status::internal(error.to_string()))?;
+        if let Some(now) = now.filter(|now| now.state() != QueueState::Deleting)
+            && unseen.get(&now.uid).is_some_and(|saved| saved.last_migration_id == now.last_migration_id)
+        {
+            unseen.remove(&now.uid);
+        }
+        Ok(())
+    })
+    .await?;
+    match unseen.values().next() {
+        Some(entry) => Err(changed_meanwhile(&format!("{:?} was deleted or moved", entry.name))),
+        None => Ok(()),
+    }
+}
+
+async fn visit_rows(
+    source: &dyn GroupReader,
+    group: RaftGroupId,
+    mut visit: impl FnMut(&Bytes, &Bytes) -> Result<(), Status>,
+) -> Result<(), Status> {
+    let mut parts = source.read(group).await?;
+    loop {
+        match parts.next().await.ok_or_else(|| ended_early(group))??.part {
+            Some(Part::Rows(rows)) => {
+                for (key, value) in phalanx_raft::snapshot_rows(rows).map_err(status::unavailable)? {
+                    visit(&key, &value)?;
+                }
+            }
+            Some(Part::Trailer(_)) => return Ok(()),
+            _ => {}
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use phalanx_state_machine::command::Source;
+
     use super::*;
 
     fn row(source: QueueUid, through: u64) -> QueueRow {
@@ -71,5 +158,20 @@ mod tests {
         assert!(!saved.may_lack_messages_of(1, &row(4, 5)), "nothing has come since");
         assert!(!saved.may_lack_messages_of(3, &row(1, 7)), "the source still had them");
         assert!(!saved.may_lack_messages_of(3, &row(4, 7)), "both are from one moment");
+    }
+
+    #[test]
+    fn a_source_that_the_catalog_no_longer_has_counts_as_not_saved() {
+        let entry = QueueEntry::default();
+        let only_target = Restored::from([(1, &entry)]);
+        let mut saved = SavedQueues::default();
+        saved.begin_read();
+        (1..=2).for_each(|uid| saved.add(uid, QueueRow::default()));
+        saved.keep_only(&only_target).unwrap();
+        assert!(saved.may_lack_messages_of(1, &row(2, 1)));
+
+        let source = Some(Source { target: 1, ..Source::default() });
+        saved.add(3, QueueRow { source, ..QueueRow::default() });
+        assert!(saved.keep_only(&only_target).is_err(), "a deleted binding leaves no trace in its target");
     }
 }
