@@ -192,7 +192,7 @@ pub struct TransferMessage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum TransferTimes {
-    /// Machine times. Source and target are on one shard.
+    /// Machine times of the shard that has the target.
     Machine = 0,
     /// Machine times, converted to times of day for the transfer: a delay, and the end of a time to live.
     Spans = 1,
