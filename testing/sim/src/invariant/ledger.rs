@@ -1,25 +1,38 @@
 //! Every confirmed message arrives at the end of its way, and once. An auto-acknowledged one may be lost only
 //! by a fault, and is never delivered again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Index;
-use crate::history::{EventKind, Flow, History, LedgerEvent};
+use crate::history::{CopyKind, EventKind, Flow, History, LedgerEvent};
 
 pub(super) fn check(history: &History, index: &Index) -> Result<(), String> {
     let (mut confirmed, mut arrived) = (Vec::new(), BTreeMap::new());
     let mut is_calm = false;
+    let mut between_queues = BTreeSet::new();
+    // On a standby, the target of a message may be ahead of its source.
+    let mut may_be_doubled = BTreeSet::new();
     for event in &history.events {
         match event.kind {
             EventKind::Steady { is_calm: true, .. } => is_calm = true,
-            EventKind::FailOver(_) => is_calm = false,
+            EventKind::FailOver(copy) => {
+                is_calm = false;
+                if copy == CopyKind::Standby {
+                    may_be_doubled = std::mem::take(&mut between_queues);
+                }
+            }
+            EventKind::Ledger { flow, message, event: LedgerEvent::Sent } if flow.queues().len() > 1 => {
+                between_queues.insert(message);
+            }
             // Those are looked for on the standby.
             EventKind::Ledger { flow: Flow::AfterColdCopy, .. } => {}
             EventKind::Ledger { flow, message, event: LedgerEvent::Confirmed } => {
                 confirmed.push((flow, message))
             }
             EventKind::Ledger { flow, message, event: LedgerEvent::Arrived { sequence } } => {
+                between_queues.remove(&message);
                 match arrived.insert(message, sequence) {
+                    Some(_) if may_be_doubled.contains(&message) => {}
                     Some(_) if flow == Flow::AutoAck => return Err(format!("message {message} came twice")),
                     // Each round of a loop gives it another sequence.
                     Some(first) if first != sequence && flow != Flow::RetryLoop => {
@@ -55,6 +68,21 @@ mod tests {
             story.add(EventKind::Ledger { flow, message: 7, event: LedgerEvent::Arrived { sequence } });
         }
         story.drained().check("all-arrive", is_sound);
+    }
+
+    #[test]
+    fn only_a_promotion_may_double_a_message_and_only_one_that_is_on_its_way() {
+        let step = |event| EventKind::Ledger { flow: Flow::Forwarding, message: 7, event };
+        let arrived = |sequence| step(LedgerEvent::Arrived { sequence });
+        for copy in [CopyKind::Backup, CopyKind::Standby] {
+            for fail_over_at in 0..3 {
+                let mut events = vec![step(LedgerEvent::Sent), arrived(1), arrived(2)];
+                events.insert(fail_over_at, EventKind::FailOver(copy));
+                let mut story = HistoryBuilder::new();
+                events.into_iter().for_each(|event| _ = story.add(event));
+                story.check("all-arrive", copy == CopyKind::Standby && fail_over_at == 1);
+            }
+        }
     }
 
     #[test]

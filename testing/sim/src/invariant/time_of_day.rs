@@ -14,7 +14,7 @@ const WAITED_MAX_MS: i64 = 25_000;
 /// more, and their answers take a while.
 pub const TOLERANCE_MS: i64 = 2_000;
 
-pub(super) fn check(history: &History, _: &Index) -> Result<(), String> {
+pub(super) fn check(history: &History, index: &Index) -> Result<(), String> {
     // Smallest and largest error that wall clocks have had so far.
     let (mut least_ms, mut most_ms) = (0, 0);
     let mut last = BTreeMap::new();
@@ -43,7 +43,8 @@ pub(super) fn check(history: &History, _: &Index) -> Result<(), String> {
                     last.insert(replica.group, (at, ahead_ms));
                 }
             }
-            EventKind::Drained => {
+            // After a fail-over the samples are of a cluster that never came to rest.
+            EventKind::Drained if index.fail_over_at.is_none() => {
                 let wrong = last.iter().find(|(_, (_, ahead_ms))| ahead_ms.abs() > 2 * TOLERANCE_MS);
                 if let Some((group, (at, ahead_ms))) = wrong {
                     return Err(format!(
