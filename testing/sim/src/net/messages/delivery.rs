@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use phalanx_proto::v1::ReceiveRequest;
+use prost::Message as _;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -18,11 +20,15 @@ const RETRANSMIT_PERCENT: u64 = 50;
 /// Percentage of repeatable requests that arrive twice.
 const REPEAT_PERCENT: u64 = 3;
 
+const RECEIVE: &str = "/phalanx.v1.Messages/Receive";
+/// Bytes before each message of gRPC.
+const PREFIX_BYTES: usize = 5;
+
 /// Calls that may arrive twice, the second time late. Each carries an id by which it is recognised, or
 /// changes nothing.
 const REPEATABLE: [&str; 9] = [
     "/phalanx.v1.Messages/Send",
-    "/phalanx.v1.Messages/Receive",
+    RECEIVE,
     "/phalanx.v1.Messages/Settle",
     "/phalanx.v1.Holds/HoldGroup",
     "/phalanx.v1.Holds/RenewHold",
@@ -31,6 +37,12 @@ const REPEATABLE: [&str; 9] = [
     "/phalanx.raft.v1.Raft/Vote",
     "/phalanx.raft.v1.Raft/Heartbeat",
 ];
+
+/// Such a call is not safe to repeat: its messages would go with an answer that nobody reads.
+fn is_auto_ack_receive(request: &http::request::Parts, frames: &[Bytes]) -> bool {
+    let decoded = || ReceiveRequest::decode(frames.concat().get(PREFIX_BYTES..)?).ok();
+    request.uri.path() == RECEIVE && decoded().is_some_and(|receive| receive.auto_ack)
+}
 
 impl State {
     pub(super) fn deliver(&mut self, connection: ConnectionId, from: usize, packet: Packet) {
@@ -165,6 +177,9 @@ impl State {
     }
 
     fn repeat(&mut self, connection: ConnectionId, request: http::request::Parts, copied: Vec<Bytes>) {
+        if is_auto_ack_receive(&request, &copied) {
+            return;
+        }
         let Some(known) = self.connections.get(&connection) else { return };
         let Some(listener) = self.listeners.get(&(known.ends[LISTENER].host, known.port)).cloned() else {
             return;
