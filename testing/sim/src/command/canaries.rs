@@ -20,7 +20,7 @@ use crate::report::{Report, Verdict};
 use crate::run::RunConfig;
 
 /// Seeds tried for each canary, unless `--seeds` says otherwise.
-const SEEDS_MAX: u64 = 400;
+const SEEDS_MAX: u64 = 2_000;
 /// How often the bar is drawn.
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 
