@@ -155,8 +155,8 @@ impl Client {
         wire::decode_vote_response(answer.into_inner()).map_err(network_error)
     }
 
-    /// Gives another founder the entry with the first members, before it votes. openraft initializes no replica
-    /// that has voted, so if this candidate were lost then, no other could ever stand.
+    /// Gives another founder the entry with the first members, before it votes. openraft initializes no
+    /// replica that has voted, so if this candidate were lost then, no other could ever stand.
     async fn share_first_entry(&mut self, limit: Duration) -> Result<(), RpcError> {
         let entries = self.log.try_get_log_entries(0..1).await.map_err(network_error)?;
         // Term 0 never has a leader, and all founders write the same entry in it.
@@ -313,8 +313,8 @@ impl RaftNetworkV2<Types> for Client {
     ) -> Result<VoteResponse<Types>, RpcError> {
         if request.last_log_id.is_some_and(|last| last.index == 0) {
             self.share_first_entry(option.soft_ttl()).await?;
-            // The voter takes that append for a leader's, and would wait for its lease to end. No real lease is
-            // at stake: a voter that has an entry of any leader refuses this candidate for its log.
+            // The voter takes that append for a leader's, and would wait for its lease to end. No real
+            // lease is at stake: a voter that has an entry of any leader refuses this candidate for its log.
             request.leadership_transfer = true;
         }
         self.ask_vote(request, &option, false).await

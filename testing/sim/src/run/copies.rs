@@ -1,8 +1,8 @@
 //! What a run does with the copies of its cluster.
 //!
 //! A copy that was made under load lacks some of what the clients were told, so it is drained by itself. In a
-//! *fail-over*, the clients lose their cluster before the copy is made. They go on with the copy, and all rules
-//! judge their history as if it were that of one cluster.
+//! *fail-over*, the clients lose their cluster before the copy is made. They go on with the copy, and all
+//! rules judge their history as if it were that of one cluster.
 
 use std::time::Duration;
 

@@ -14,8 +14,8 @@ use crate::world::Setup;
 
 /// Time between two measurements of the balancer, where it is to act within a run.
 const FAST_LOAD_INTERVAL: Duration = Duration::from_millis(200);
-/// A small disk refuses messages when less is free, bytes. Checkpoints must go on below that, and the value
-/// log writes nothing unless 8 MiB and twice its batch are free.
+/// A small disk refuses messages when less is free, bytes. Checkpoints must go on below that, and the
+/// value log writes nothing unless 8 MiB and twice its batch are free.
 const DISK_FREE_BYTES: u64 = 14 * 1024 * 1024;
 /// The size of a small disk, beside the log: the large bodies fit once, but not twice.
 const SMALL_DISK_BYTES: u64 = DISK_FREE_BYTES + LARGE_BODIES_BYTES * 7 / 4;
