@@ -364,7 +364,7 @@ impl CheckpointStore {
         swap: impl FnOnce(),
     ) -> Result<(), phalanx_storage::Error> {
         let _gate = self.write_lock.lock().await;
-        match self.run_job(move |_| install.finish(fields, row_count)).await {
+        match self.finish_with_space(install, fields, row_count).await {
             Ok(manifest) => {
                 swap();
                 *self.breakage.lock() = None;
@@ -374,6 +374,29 @@ impl CheckpointStore {
             Err(error) => {
                 self.report_fatal("take a snapshot into use", &error);
                 Err(error)
+            }
+        }
+    }
+
+    /// Raft has accepted the snapshot, so a full disk can only be waited out.
+    async fn finish_with_space(
+        &self,
+        mut install: CheckpointInstall,
+        fields: ManifestFields,
+        row_count: u64,
+    ) -> Result<Manifest, phalanx_storage::Error> {
+        let mut is_waiting = false;
+        loop {
+            let fields = fields.clone();
+            match self.run_job(move |_| Ok((install.try_finish(fields, row_count), install))).await? {
+                (Err(error @ phalanx_storage::Error::DiskFull { .. }), kept) if self.waits_for_space => {
+                    if !std::mem::replace(&mut is_waiting, true) {
+                        tracing::warn!(group_id = self.group, %error, "a snapshot waits for disk space");
+                    }
+                    install = kept;
+                    tokio::time::sleep(FULL_PAUSE).await;
+                }
+                (outcome, _) => return outcome,
             }
         }
     }

@@ -141,6 +141,15 @@ impl CheckpointInstall {
     /// # Errors
     /// [`Error::Corrupt`] when rows are missing: nothing has changed.
     pub fn finish(mut self, fields: ManifestFields, row_count: u64) -> Result<Manifest, Error> {
+        self.try_finish(fields, row_count)
+    }
+
+    /// As [`Self::finish`]. It may be called again only after [`Error::DiskFull`], which changes no row.
+    ///
+    /// # Errors
+    /// As [`Self::finish`].
+    pub fn try_finish(&mut self, fields: ManifestFields, row_count: u64) -> Result<Manifest, Error> {
+        assert!(!self.in_use, "the rows are in use already");
         let (inner, mut manifest) = (Arc::clone(&self.inner), self.manifest.clone());
         if manifest.row_count != row_count {
             return Err(Error::Corrupt {

@@ -21,8 +21,8 @@ const DISK_FREE_BYTES: u64 = 14 * 1024 * 1024;
 const SMALL_DISK_BYTES: u64 = DISK_FREE_BYTES + LARGE_BODIES_BYTES * 7 / 4;
 /// The balancer counts room in whole MiB, and would move nothing without so many bytes more.
 const BALANCER_ROOM_BYTES: u64 = 3 * 1024 * 1024;
-/// A run with a lasting fault is longer. Its clients store so many bytes more, with the garbage that the value
-/// log may keep beside them.
+/// A run with a lasting fault is longer. Its clients store so many bytes more, with the garbage that the
+/// value log may keep beside them.
 const LONG_RUN_BYTES: u64 = 512 * 1024;
 
 /// The durations of a run. With the message transport, runs are shorter and there are more of them.
