@@ -24,8 +24,8 @@ struct SavedQueue {
     read: u64,
     /// In the order of their sources.
     inboxes: Vec<InboxRow>,
-    /// The target of a binding; otherwise 0.
-    target: QueueUid,
+    /// Where it sends as a binding, for dead letters, and by forwarding; 0 = nowhere.
+    targets: [QueueUid; 3],
 }
 
 /// The queues that a backup has saved so far.
@@ -45,8 +45,9 @@ impl SavedQueues {
     }
 
     pub(super) fn add(&mut self, uid: QueueUid, row: QueueRow) {
-        let target = row.source.map_or(0, |source| source.target);
-        self.queues.insert(uid, SavedQueue { read: self.read_count, inboxes: row.inboxes, target });
+        let bound = row.source.map_or(0, |source| source.target);
+        let targets = [bound, row.settings.dead_letter_uid, row.settings.forward_to_uid];
+        self.queues.insert(uid, SavedQueue { read: self.read_count, inboxes: row.inboxes, targets });
     }
 
     /// Call it when the catalog is saved, with its `entries`.
@@ -76,9 +77,9 @@ impl SavedQueues {
 
     fn keep_only(&mut self, restored: &Restored<'_>) -> Result<(), Status> {
         let mut deleted = self.queues.extract_if(.., |uid, _| !restored.contains_key(uid));
-        // Its target has forgotten what it has taken of it.
-        if deleted.any(|(_, queue)| restored.contains_key(&queue.target)) {
-            return Err(changed_meanwhile("a binding was deleted"));
+        // Its targets have forgotten what they have taken of it.
+        if deleted.any(|(_, queue)| queue.targets.iter().any(|uid| restored.contains_key(uid))) {
+            return Err(changed_meanwhile("a binding, or a queue that feeds another, was deleted"));
         }
         Ok(())
     }
@@ -173,5 +174,9 @@ mod tests {
         let source = Some(Source { target: 1, ..Source::default() });
         saved.add(3, QueueRow { source, ..QueueRow::default() });
         assert!(saved.keep_only(&only_target).is_err(), "a deleted binding leaves no trace in its target");
+        let mut with_dead_letters = QueueRow::default();
+        with_dead_letters.settings.dead_letter_uid = 1;
+        saved.add(4, with_dead_letters);
+        assert!(saved.keep_only(&only_target).is_err());
     }
 }
