@@ -4,6 +4,7 @@
 //! *fail-over*, the clients lose their cluster before the copy is made. They go on with the copy, and all
 //! rules judge their history as if it were that of one cluster.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::{GROWN_SHARDS, Run};
@@ -35,6 +36,7 @@ impl Run {
                 let backup = self.world.call("a backup is made", &members, script::back_up)?;
                 self.end_original()?;
                 self.note(Feature::Backup);
+                self.shared.is_restored.store(true, Relaxed);
                 vec![endings::start_restored_cluster(&mut self.world, backup)?]
             }
             CopyKind::Standby => {

@@ -105,6 +105,11 @@ impl TopicClient {
         self.actor.shared.phase() == Phase::Work
     }
 
+    /// A deletion names the uid that it has looked up, and a restore gives everything a new one.
+    fn may_have_deleted_another(&self) -> bool {
+        self.actor.shared.is_restored.load(Relaxed)
+    }
+
     fn record(&self, event: FanOutEvent) {
         self.actor.recorder.add(EventKind::FanOut(event));
     }
@@ -194,6 +199,7 @@ impl TopicClient {
         let admin = self.actor.client.admin();
         loop {
             match admin.delete_binding(&topic, &name).await {
+                Ok(()) if self.may_have_deleted_another() => {}
                 Ok(()) | Err(Error::QueueNotFound { .. }) => return,
                 Err(error) => crate::trace::record(&format!("unbind {name}: {error}")),
             }
@@ -253,6 +259,7 @@ impl TopicClient {
         let admin = self.actor.client.admin();
         loop {
             match admin.delete_subscription(&topic, &name).await {
+                Ok(()) if self.may_have_deleted_another() => {}
                 Ok(()) | Err(Error::QueueNotFound { .. }) => return,
                 Err(error) => crate::trace::record(&format!("unsubscribe {name}: {error}")),
             }

@@ -28,6 +28,8 @@ pub struct SharedState {
     pub prepared: Arc<AtomicBool>,
     /// Clients that still send, or wait for an outcome.
     pub sending: Arc<AtomicUsize>,
+    /// The clients have failed over to a restored backup.
+    pub is_restored: Arc<AtomicBool>,
     /// The last backup that was made.
     pub backup: Arc<Mutex<Option<Backup>>>,
     messages: Arc<AtomicU64>,
