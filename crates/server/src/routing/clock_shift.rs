@@ -41,8 +41,8 @@ pub(crate) async fn measure_ms(
     Ok(choose(own.wall_offset_ms.saturating_sub(other.wall_offset_ms), least_ms..=most_ms))
 }
 
-/// Runs `copy`, which carries times of day from one shard to the other, as older versions do. It begins when
-/// both have the same time of day.
+/// Runs `copy`, which carries times of day from one shard to the other, as older versions do. If their times
+/// of day differ, it first waits once for both leaders to compare their clocks, and then goes on in any case.
 ///
 /// # Errors
 /// Those of `copy`, and a transient one if the clocks were set meanwhile.
