@@ -10,6 +10,7 @@ use phalanx_gateway::config::{
 use serde::{Deserialize, Serialize};
 
 use crate::brokers::Network;
+use crate::group_configs::GroupSettings;
 use crate::limits::{BATCH_BYTES_MAX, MIB, RETENTION_MS};
 use crate::topics::configs::TopicConfigs;
 
@@ -91,6 +92,9 @@ pub struct Settings {
     /// How often it is told to send one.
     #[serde(rename = "consumer_heartbeat_interval_ms", with = "milliseconds")]
     pub consumer_heartbeat_interval: Duration,
+    /// The other numbers that concern groups.
+    #[serde(flatten)]
+    pub(crate) groups: GroupSettings,
     /// Transactional ids that are kept. Each has a topic. Beyond it, the one that is idle longest goes.
     #[serde(rename = "transactional_ids")]
     pub transactional_ids_max: usize,
@@ -129,6 +133,7 @@ impl Default for Settings {
             initial_rebalance_delay: Duration::from_secs(3),
             consumer_session_timeout: Duration::from_secs(45),
             consumer_heartbeat_interval: Duration::from_secs(5),
+            groups: GroupSettings::default(),
             transactional_ids_max: 10_000,
             connections_max: 16_384,
             memory_bytes: 256 * MIB,
@@ -187,6 +192,7 @@ impl Settings {
 
     pub(crate) fn check(&self, node: &NodeSettings) -> Result<(), ConfigError> {
         self.check_addresses(node)?;
+        self.groups.check()?;
         require_namespace("gateway.kafka.namespace", &self.namespace)?;
         require_within("gateway.kafka.partitions", self.partitions.into(), 1..=PARTITIONS_MAX)?;
         let any = i128::from(i64::MAX);
@@ -261,6 +267,8 @@ mod tests {
             ("offsets_retention_ms", json!(0), "gateway.kafka.offsets_retention_ms"),
             ("consumer_session_timeout_ms", json!(999), "gateway.kafka.consumer_session_timeout_ms"),
             ("consumer_heartbeat_interval_ms", json!(30_000), "gateway.kafka.consumer_heartbeat_interval_ms"),
+            ("share_delivery_count", json!(1), "gateway.kafka.share_delivery_count"),
+            ("share_session_timeout_ms", json!(5_000), "gateway.kafka.share_heartbeat_interval_ms"),
             ("connections", json!(0), "gateway.kafka.connections"),
             ("memory_bytes", json!(1000), "gateway.kafka.memory_bytes"),
         ] {

@@ -10,5 +10,7 @@ pub(crate) const WHOLE_COMMITS_LEVEL: u32 = 9;
 pub(crate) const OFFSET_DETAILS_LEVEL: u32 = 9;
 /// The journal has the members of groups of the consumer protocol.
 pub(crate) const CONSUMER_PROTOCOL_LEVEL: u32 = 9;
+/// Groups have settings of their own, which an older coordinator would ignore.
+pub(crate) const GROUP_CONFIGS_LEVEL: u32 = 10;
 /// A topic's limits for timestamps hold. Older nodes only store them.
 pub(crate) const TIMESTAMP_LIMITS_LEVEL: u32 = 9;

@@ -17,6 +17,7 @@ use crate::brokers::{Brokers, Network};
 use crate::config::Settings;
 use crate::connection;
 use crate::coordinator::{self, CoordinatorSlot, PendingTransactions};
+use crate::group_configs::GroupConfigs;
 use crate::limits::CONVERSIONS_MAX;
 use crate::metrics::KafkaMetrics;
 use crate::objects::KafkaObjects;
@@ -35,6 +36,7 @@ pub(crate) struct GatewayState {
     pub(crate) brokers: Brokers,
     pub(crate) connections: Connections,
     pub(crate) topics: Topics,
+    pub(crate) group_configs: GroupConfigs,
     pub(crate) log_ends: LogEnds,
     pub(crate) opener: BatchOpener,
     pub(crate) coordinator: CoordinatorSlot,
@@ -62,6 +64,7 @@ impl KafkaGateway {
         Self(Arc::new(GatewayState {
             brokers: Brokers::new(&settings, own.clone()),
             connections: Connections::new(Self::NAME, settings.broker_id as u64, callers.clone()),
+            group_configs: GroupConfigs::new(&settings, &own),
             topics: Topics::new(own.clone(), Arc::clone(&level)),
             level,
             closing: PendingTransactions::closing(),
@@ -122,6 +125,7 @@ impl KafkaGateway {
             phalanx_gateway::accept(incoming, slots, &state.shutdown, serve),
             state.brokers.follow(&state.own, &retiring, &state.shutdown),
             state.shutdown.run_until_cancelled(state.topics.follow()),
+            state.shutdown.run_until_cancelled(state.group_configs.follow()),
             state.shutdown.run_until_cancelled(state.topics.keep_upgraded(&state.brokers)),
             state.shutdown.run_until_cancelled(coordinator::run(state)),
         );

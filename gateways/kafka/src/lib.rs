@@ -8,6 +8,7 @@
 //! | `partitions/` | appending to partitions, and waiting at their ends |
 //! | `topics/` | which topics exist, with which partitions and settings |
 //! | `coordinator/` | consumer groups, their offsets, and transactions |
+//! | `group_configs/` | settings of groups, with their defaults and bounds |
 //! | `objects/` | topics and groups for the console, the command line, `export` and `apply` |
 //!
 //! Partition `P` of the topic `NAME` is the topic `NAME~P` of Phalanx. Any gateway serves any partition. One
@@ -27,6 +28,7 @@ mod feature_level;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;
+mod group_configs;
 mod inspect;
 mod limits;
 mod metrics;

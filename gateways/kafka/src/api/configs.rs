@@ -1,5 +1,6 @@
 //! `DescribeConfigs`, `AlterConfigs` and `IncrementalAlterConfigs`.
 
+use super::group_configs::{self, GROUP};
 use super::metadata::REPLICAS_MAX;
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
@@ -44,7 +45,10 @@ pub(crate) async fn describe(session: &Session, request: DescribeConfigsRequest)
                 configs = describe_broker(&session.gateway.settings);
                 Ok(())
             }
-            _ => Err(invalid("only topics and brokers have settings")),
+            GROUP => {
+                group_configs::describe(session, &name, request.with_synonyms).await.map(|all| configs = all)
+            }
+            _ => Err(invalid("only topics, groups and brokers have settings")),
         };
         if let Some(keys) = keys.filter(|keys| !keys.is_empty()) {
             configs.retain(|config| keys.contains(&config.name));
@@ -109,12 +113,20 @@ fn describe_broker(settings: &Settings) -> Vec<DescribedConfig> {
         value_type: ValueType::OneOf(&[]).code(),
         ..Default::default()
     };
-    values.into_iter().map(describe).collect()
+    let of_groups =
+        settings.groups.by_kafka_name().into_iter().map(|(name, value)| (name, value.to_string()));
+    values.into_iter().chain(of_groups).map(describe).collect()
 }
 
 pub(crate) async fn replace(session: &Session, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let mut response = AlterConfigsResponse::default();
     for ReplacedConfigs { kind, name, configs } in request.resources {
+        if kind == GROUP {
+            response
+                .resources
+                .push(group_configs::replace(session, name, configs, request.only_validates).await);
+            continue;
+        }
         response
             .resources
             .push(alter(session, kind, name, request.only_validates, |now| replaced(now, &configs)).await);
@@ -138,6 +150,12 @@ pub(crate) async fn change(
 ) -> AlterConfigsResponse {
     let mut response = AlterConfigsResponse::default();
     for ChangedConfigs { kind, name, configs: changes } in request.resources {
+        if kind == GROUP {
+            response
+                .resources
+                .push(group_configs::change(session, name, &changes, request.only_validates).await);
+            continue;
+        }
         let edit = |current: &TopicConfigs| {
             let mut configs = current.clone();
             changes.iter().try_for_each(|change| apply(change, &mut configs))?;

@@ -38,16 +38,17 @@ pub(crate) async fn heartbeat(
             let message = "group.protocol=consumer needs feature level 9: run `phalanx cluster upgrade`";
             return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
         }
+        let timing = session.gateway.group_configs.get(&request.group).consumer;
         let mut topics = None;
         if request.epoch >= JOIN_EPOCH {
             let (names, pattern) = coordinator.subscription_after(&request);
             // While the catalog does not answer, the member goes on with the topics that it has.
-            let wait_max = session.gateway.settings.consumer_heartbeat_interval / 2;
+            let wait_max = timing.heartbeat_interval / 2;
             topics = timeout(wait_max, resolve(session, &names, &pattern)).await.unwrap_or(Ok(None))?;
         }
         let heartbeat =
             Heartbeat { request, topics, client_id: &header.client_id, client_host: session.client_host() };
-        let outcome = coordinator.consumer_heartbeat(heartbeat, &session.gateway.settings);
+        let outcome = coordinator.consumer_heartbeat(heartbeat, timing);
         coordinator.flush().await?;
         outcome
     };

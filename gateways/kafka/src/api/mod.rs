@@ -6,6 +6,7 @@ pub(crate) mod configs;
 pub(crate) mod consumers;
 pub(crate) mod fetch;
 pub(crate) mod group_admin;
+mod group_configs;
 pub(crate) mod groups;
 pub(crate) mod metadata;
 pub(crate) mod offsets;

@@ -38,7 +38,6 @@ use self::transactions::Transaction;
 pub(crate) use self::transactions::{ProducerClaim, new_producer_id};
 use crate::brokers::Network;
 use crate::codec::ErrorCode;
-use crate::config::Settings;
 use crate::gateway::GatewayState;
 use crate::limits::COORDINATOR_BYTES_MAX;
 
@@ -143,7 +142,7 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
     tokio::select! {
         error = coordinator.journal.write(gateway.settings.call_bytes_max()) => Err(error),
         () = Journal::until_replaced(&gateway.own, Some(coordinator.journal.uid)) => Ok(()),
-        () = coordinator.keep_time(&gateway.settings) => Ok(()),
+        () = coordinator.keep_time(gateway) => Ok(()),
         () = coordinator.finish_transactions(gateway) => Ok(()),
         () = coordinator.sample_lag(gateway) => Ok(()),
     }
@@ -178,18 +177,21 @@ impl Coordinator {
         self.flush().await.map(|()| response)
     }
 
-    async fn keep_time(&self, settings: &Settings) {
+    async fn keep_time(&self, gateway: &GatewayState) {
         loop {
             for _ in 0..TICKS_PER_SWEEP {
                 sleep(TICK).await;
                 let now = Instant::now();
                 for group in self.state.lock().groups.values_mut() {
                     group.expire(now);
-                    group.consumers.expire(settings.consumer_session_timeout, now);
+                    if !group.consumers.is_empty() {
+                        let timing = gateway.group_configs.get(&group.row.id).consumer;
+                        group.consumers.expire(timing.session_timeout, now);
+                    }
                     self.store_if_changed(group);
                 }
             }
-            self.sweep_groups(unix_ms(SystemTime::now()), settings.offsets_retention_ms);
+            self.sweep_groups(unix_ms(SystemTime::now()), gateway.settings.offsets_retention_ms);
         }
     }
 }

@@ -13,10 +13,10 @@ use crate::transactions::TestProducer;
 
 /// A member of the group `g`, as its next heartbeat.
 #[derive(Clone)]
-struct TestConsumer(ConsumerHeartbeatRequest);
+pub struct TestConsumer(pub ConsumerHeartbeatRequest);
 
 impl TestConsumer {
-    fn new(id: &str) -> Self {
+    pub fn new(id: &str) -> Self {
         Self(ConsumerHeartbeatRequest {
             group: "g".into(),
             member: id.into(),
@@ -27,18 +27,18 @@ impl TestConsumer {
     }
 
     /// Takes its assignment at once, and returns how many partitions that has.
-    async fn beat(&mut self, client: &mut TestClient) -> Result<usize, ErrorCode> {
+    pub async fn beat(&mut self, client: &mut TestClient) -> Result<usize, ErrorCode> {
         let response = client.call(self.0.clone()).await;
         self.0.epoch = outcome(response.error, response.epoch)?;
         self.0.owned = response.assignment.map(|assignment| assignment.topics);
         Ok(self.owned().len())
     }
 
-    fn owned(&self) -> Vec<i32> {
+    pub fn owned(&self) -> Vec<i32> {
         self.0.owned.iter().flatten().flat_map(|topic| topic.partitions.clone()).collect()
     }
 
-    async fn commit(&self, client: &mut TestClient) -> ErrorCode {
+    pub async fn commit(&self, client: &mut TestClient) -> ErrorCode {
         let topics = vec![CommitTopic { name: "t".into(), partitions: vec![CommitPartition::default()] }];
         let (member, generation) = (self.0.member.clone(), self.0.epoch);
         let request =
@@ -47,7 +47,7 @@ impl TestConsumer {
     }
 }
 
-async fn grow(client: &mut TestClient, count: i32) {
+pub async fn grow(client: &mut TestClient, count: i32) {
     let topics = vec![NewPartitions { name: "t".into(), count, assignments: None }];
     client.call(CreatePartitionsRequest { topics, ..Default::default() }).await;
 }
@@ -62,7 +62,7 @@ async fn a_partition_moves_only_after_its_owner_has_given_it_up_also_at_the_next
     let mut stale = first.clone();
     assert_eq!(second.beat(&mut client).await, Ok(0));
     assert_eq!(first.beat(&mut client).await, Ok(1));
-    let client = &mut fixture.configured("{}").connect();
+    let client = &mut fixture.configured(NO_DELAYS).connect();
     assert_eq!(second.beat(client).await, Ok(0));
     assert_eq!(first.commit(client).await, ErrorCode::None);
     assert_eq!([first.beat(client).await, second.beat(client).await], [Ok(1); 2]);
@@ -181,7 +181,7 @@ async fn no_partition_has_two_owners_whatever_is_lost_and_in_the_end_each_has_on
         match random.random_range(if is_calm { 19..20 } else { 0..20 }) {
             0 => {
                 gateway.shutdown.cancel();
-                gateway = fixture.configured("{}");
+                gateway = fixture.configured(NO_DELAYS);
                 client = gateway.connect();
             }
             1..3 => {

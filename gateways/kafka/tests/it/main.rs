@@ -8,6 +8,7 @@ mod connections;
 mod consumers;
 mod fetching;
 mod golden;
+mod group_configs;
 mod groups;
 mod objects;
 mod producing;

@@ -46,10 +46,12 @@ impl Fixture {
     }
 }
 
+/// Keys with which a group reacts to each change at once.
+pub const NO_DELAYS: &str = r#"{"consumer_assignment_interval_ms": 0, "initial_rebalance_delay_ms": 0}"#;
+
 pub fn alone() -> Settings {
-    let mut settings = Settings::default();
+    let mut settings: Settings = serde_json::from_str(NO_DELAYS).unwrap();
     settings.is_alone = true;
-    settings.initial_rebalance_delay = Duration::ZERO;
     settings.request_bytes_max = phalanx_gateway_testkit::REQUEST_BYTES_MAX;
     settings
 }

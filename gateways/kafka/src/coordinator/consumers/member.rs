@@ -79,6 +79,8 @@ impl Consumer {
         let is_changed = row != self.row || topics.as_ref().is_some_and(|topics| *topics != self.topics);
         self.row = row;
         if let Some(topics) = topics {
+            // It gives up the topics that it has left without waiting for the assignor.
+            self.target.retain(|(id, _)| topics.contains_key(id));
             self.topics = topics;
         }
         is_changed

@@ -23,6 +23,8 @@ pub(in crate::coordinator) struct Consumers {
     pub(super) by_id: BTreeMap<String, Consumer>,
     /// What the targets were worked out from has changed.
     pub(super) needs_targets: bool,
+    /// When the targets were last worked out.
+    assigned_at: Option<Instant>,
     /// Members that the journal does not have as they are. In the order of their changes: a partition must
     /// leave one row before it enters another.
     changed: Vec<String>,
@@ -171,10 +173,11 @@ impl Consumers {
     }
 
     /// Returns whether a target has changed.
-    pub(super) fn renew_targets(&mut self) -> bool {
-        if !take(&mut self.needs_targets) {
+    pub(super) fn renew_targets(&mut self, interval: Duration, now: Instant) -> bool {
+        if self.assigned_at.is_some_and(|at| now < at + interval) || !take(&mut self.needs_targets) {
             return false;
         }
+        self.assigned_at = Some(now);
         let assignor = self.assignor();
         let mut members: Vec<&mut Consumer> = self.by_id.values_mut().collect();
         // A static member keeps its place when its id changes.
@@ -228,6 +231,9 @@ impl Consumers {
 
     /// A static member takes the place of its earlier life, but only if that has left.
     fn admit(&mut self, request: &ConsumerHeartbeatRequest, now: Instant) -> Result<(), ErrorCode> {
+        if self.is_empty() {
+            self.assigned_at = None;
+        }
         let earlier_id = match self.holder(request) {
             Some(holder) if holder.row.id != request.member && holder.row.epoch != PAUSE_EPOCH => {
                 return Err(ErrorCode::UnreleasedInstanceId);

@@ -12,7 +12,6 @@ mod member;
 mod members;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -25,8 +24,8 @@ use crate::codec::messages::{
     Assignment, ConsumerHeartbeatRequest, ConsumerHeartbeatResponse, DescribedConsumers,
 };
 use crate::codec::{ErrorCode, Uuid};
-use crate::config::Settings;
 use crate::error::Refusal;
+use crate::group_configs::MemberTiming;
 
 /// The epoch of a member that joins. One that leaves has a negative one.
 pub(crate) const JOIN_EPOCH: i32 = 0;
@@ -62,7 +61,7 @@ impl Coordinator {
     pub(crate) fn consumer_heartbeat(
         &self,
         heartbeat: Heartbeat<'_>,
-        settings: &Settings,
+        timing: MemberTiming,
     ) -> Result<ConsumerHeartbeatResponse, Refusal> {
         let (mut state, request) = (self.state.lock(), &heartbeat.request);
         let group = state.groups.get(&request.group);
@@ -81,8 +80,7 @@ impl Coordinator {
             return Err(ErrorCode::GroupMaxSizeReached.into());
         }
         let group = state.group(&request.group);
-        let outcome =
-            group.consumer_heartbeat(heartbeat, settings.consumer_heartbeat_interval, Instant::now());
+        let outcome = group.consumer_heartbeat(heartbeat, timing, Instant::now());
         self.store_if_changed(group);
         Ok(outcome?)
     }
@@ -99,7 +97,7 @@ impl Group {
     fn consumer_heartbeat(
         &mut self,
         heartbeat: Heartbeat<'_>,
-        interval: Duration,
+        timing: MemberTiming,
         now: Instant,
     ) -> Result<ConsumerHeartbeatResponse, ErrorCode> {
         let (id, epoch) = (heartbeat.request.member.clone(), heartbeat.request.epoch);
@@ -112,7 +110,7 @@ impl Group {
         self.consumers.hear(heartbeat, now)?;
         // A member that joins again gets a new epoch, which fences what it has sent before.
         let is_new_life = epoch == JOIN_EPOCH && self.consumers.by_id[&id].row.epoch != PAUSE_EPOCH;
-        if self.consumers.renew_targets() || is_new_life {
+        if self.consumers.renew_targets(timing.assignment_interval, now) || is_new_life {
             self.row.generation = self.row.generation.checked_add(1).unwrap_or(1);
             PROTOCOL_TYPE.clone_into(&mut self.row.protocol_type);
             (self.row.has_consumer_protocol, self.is_changed) = (true, true);
@@ -123,7 +121,7 @@ impl Group {
             member: Some(id),
             epoch: row.epoch,
             // Not shorter while it waits for partitions: librdkafka gives a heartbeat up after this time.
-            interval_ms: interval.as_millis() as i32,
+            interval_ms: timing.heartbeat_interval.as_millis() as i32,
             // Not otherwise: librdkafka would take a late repetition for that of its next subscription.
             assignment: (is_whole || *assigned != before).then(|| Assignment { topics: by_topic(assigned) }),
             ..Default::default()

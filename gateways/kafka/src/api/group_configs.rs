@@ -1,0 +1,143 @@
+//! The resource `GROUP` of `DescribeConfigs`, `AlterConfigs` and `IncrementalAlterConfigs`.
+
+use std::collections::BTreeSet;
+
+use phalanx_client::AccessAction;
+use phalanx_gateway::config::split_list;
+
+use crate::codec::ErrorCode;
+use crate::codec::messages::*;
+use crate::config::Settings;
+use crate::connection::Session;
+use crate::error::Refusal;
+use crate::feature_level::GROUP_CONFIGS_LEVEL;
+use crate::group_configs::GivenConfigs;
+use crate::group_configs::known::{self, Known, ValueType};
+
+/// The kind of the resource.
+pub(super) const GROUP: i8 = 32;
+// Where a value comes from.
+const FROM_BROKER: i8 = 4;
+const FROM_DEFAULT: i8 = 5;
+const FROM_GROUP: i8 = 8;
+// Operations on a setting.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
+
+pub(super) async fn describe(
+    session: &Session,
+    group: &str,
+    with_synonyms: bool,
+) -> Result<Vec<DescribedConfig>, Refusal> {
+    session.check_group(AccessAction::Observe, group, None)?;
+    check_named(group)?;
+    let configs = &session.gateway.group_configs;
+    let (given, _) = configs.read(group).await?;
+    let describe = |(known, built_in): (&Known, Known)| {
+        let own = given.get(known.name);
+        let configured = Some(&known.default).filter(|value| **value != built_in.default);
+        let layers = [
+            (Some(known.name.to_owned()), own, FROM_GROUP),
+            (known.broker_name(), configured, FROM_BROKER),
+            (known.broker_name(), Some(&built_in.default), FROM_DEFAULT),
+        ];
+        let synonyms: Vec<ConfigSynonym> = layers
+            .into_iter()
+            .filter_map(|(name, value, source)| {
+                Some(ConfigSynonym { name: name?, value: Some(value?.clone()), source })
+            })
+            .collect();
+        (own.is_some() || !known.is_internal).then(|| DescribedConfig {
+            name: known.name.to_owned(),
+            value: Some(own.unwrap_or(&known.default).clone()),
+            is_default: own.is_none(),
+            source: synonyms.first().map_or(FROM_DEFAULT, |first| first.source),
+            synonyms: if with_synonyms { synonyms } else { Vec::new() },
+            value_type: known.value_type.code(),
+            ..Default::default()
+        })
+    };
+    Ok(configs.known.iter().zip(known::all(&Settings::default())).filter_map(describe).collect())
+}
+
+pub(super) async fn replace(
+    session: &Session,
+    group: String,
+    values: Vec<ConfigValue>,
+    only_validates: bool,
+) -> AlteredResource {
+    let set = |ConfigValue { name, value }| ConfigChange { name, operation: SET, value };
+    let changes: Vec<ConfigChange> = values.into_iter().map(set).collect();
+    let edit = |given: &mut GivenConfigs| {
+        given.clear();
+        apply(session, &changes, given)
+    };
+    alter(session, group, only_validates, edit).await
+}
+
+pub(super) async fn change(
+    session: &Session,
+    group: String,
+    changes: &[ConfigChange],
+    only_validates: bool,
+) -> AlteredResource {
+    alter(session, group, only_validates, |given| apply(session, changes, given)).await
+}
+
+async fn alter(
+    session: &Session,
+    name: String,
+    only_validates: bool,
+    edit: impl Fn(&mut GivenConfigs) -> Result<(), Refusal>,
+) -> AlteredResource {
+    let altered = async {
+        session.check_group(AccessAction::Manage, &name, Some("kafka/AlterConfigs"))?;
+        check_named(&name)?;
+        if !session.gateway.level.has_reached(GROUP_CONFIGS_LEVEL).await? {
+            return Err(invalid("settings of groups need feature level 10: run `phalanx cluster upgrade`"));
+        }
+        session.gateway.group_configs.change(&name, only_validates, edit).await
+    };
+    let (error, message) = Refusal::split(altered.await);
+    AlteredResource { error, message, kind: GROUP, name }
+}
+
+fn apply(session: &Session, changes: &[ConfigChange], given: &mut GivenConfigs) -> Result<(), Refusal> {
+    let mut seen = BTreeSet::new();
+    for ConfigChange { name, operation, value } in changes {
+        let known = session.gateway.group_configs.find(name);
+        let is_list = known.is_some_and(|known| matches!(known.value_type, ValueType::List));
+        match (*operation, value) {
+            _ if !seen.insert(name) => return Err(invalid(format!("{name} is named twice"))),
+            (DELETE, _) => given.remove(name),
+            (_, None) => return Err(invalid(format!("{name} needs a value"))),
+            (SET, Some(value)) => given.insert(name.clone(), value.clone()),
+            (APPEND | SUBTRACT, Some(value)) if is_list => {
+                let current = given.remove(name).unwrap_or_default();
+                let mut words: Vec<&str> = split_list(&current).collect();
+                if *operation == APPEND {
+                    let mut present: BTreeSet<&str> = words.iter().copied().collect();
+                    words.extend(split_list(value).filter(|word| present.insert(word)));
+                } else {
+                    words.retain(|word| split_list(value).all(|removed| removed != *word));
+                }
+                given.insert(name.clone(), words.join(","))
+            }
+            _ => {
+                let message = format!("this operation is not possible on {name}");
+                return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+            }
+        };
+    }
+    Ok(())
+}
+
+fn check_named(group: &str) -> Result<(), Refusal> {
+    if group.is_empty() { Err(invalid("the id of the group is empty")) } else { Ok(()) }
+}
+
+fn invalid(why: impl Into<String>) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRequest, why)
+}

@@ -1,0 +1,89 @@
+//! Settings of groups.
+
+use std::time::Duration;
+
+use phalanx_gateway_kafka::codec::ErrorCode;
+use phalanx_gateway_kafka::codec::messages::*;
+use tokio::time::sleep;
+
+use crate::consumers::TestConsumer;
+use crate::support::*;
+
+const GROUP: i8 = 32;
+const RECORD_KIND: &str = "~gateway.kafka.group";
+const SESSION: &str = "consumer.session.timeout.ms";
+const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
+
+/// Changes a setting of the group `g`.
+pub async fn set_for_group(client: &mut TestClient, name: &str, value: &str) -> ErrorCode {
+    let configs = vec![ConfigChange { name: name.into(), operation: 0, value: Some(value.into()) }];
+    let resources = vec![ChangedConfigs { kind: GROUP, name: "g".into(), configs }];
+    client.call(IncrementalAlterConfigsRequest { resources, only_validates: false }).await.resources[0].error
+}
+
+/// The value and its source.
+async fn shown(client: &mut TestClient, name: &str) -> (String, i8) {
+    let resources = vec![ConfigQuery { kind: GROUP, name: "g".into(), keys: Some(vec![name.into()]) }];
+    let response = client.call(DescribeConfigsRequest { resources, ..Default::default() }).await;
+    let config = &response.resources[0].configs[0];
+    (config.value.clone().unwrap(), config.source)
+}
+
+#[tokio::test(start_paused = true)]
+async fn settings_keep_their_stored_form_and_any_gateway_shows_and_replaces_them() {
+    let (fixture, ref mut client) = Fixture::start(&[]).await;
+    assert_eq!(shown(client, SESSION).await, ("45000".into(), 5));
+    assert_eq!(set_for_group(client, SESSION, " 50000").await, ErrorCode::None);
+    let record = fixture.native.records().list(RECORD_KIND, "").await.unwrap().remove(0);
+    assert_eq!(record.key, "cd0aa9856147b6c5b4ff2b7dfee5da20aa38253099ef1b4a64aced233c9afe29");
+    assert_eq!(&record.value[..], br#"{"group":"g","configs":{"consumer.session.timeout.ms":"50000"}}"#);
+
+    let client = &mut fixture.configured(r#"{"consumer_session_timeout_ms": 20000}"#).connect();
+    for (only_validates, value, source) in [(true, "50000", 8), (false, "20000", 4)] {
+        let resources = vec![ReplacedConfigs { kind: GROUP, name: "g".into(), configs: Vec::new() }];
+        client.call(AlterConfigsRequest { resources, only_validates }).await;
+        assert_eq!(shown(client, SESSION).await, (value.into(), source));
+    }
+    assert!(fixture.native.records().list(RECORD_KIND, "").await.unwrap().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn values_are_checked_against_the_bounds_of_the_operator() {
+    let (fixture, _client) = Fixture::start(&[]).await;
+    let client = &mut fixture.configured(r#"{"consumer_session_timeout_ms_min": 2000}"#).connect();
+    assert_eq!(set_for_group(client, "retention.ms", "1").await, ErrorCode::InvalidConfig);
+    for (name, wrong, right) in [
+        (SESSION, "60001", "60000"),
+        (SESSION, "5000", "5001"),
+        ("share.delivery.count.limit", "11", "10"),
+        ("share.auto.offset.reset", "none", "by_duration:PT1H"),
+        ("share.isolation.level", "READ_COMMITTED", "read_committed"),
+        ("share.renew.acknowledge.enable", "no", "FALSE"),
+        ("errors.deadletterqueue.topic.name", "__dead", "dlq.dead"),
+        ("streams.rack.aware.assignment.tags", "a,a", "a, b"),
+    ] {
+        assert_eq!(set_for_group(client, name, wrong).await, ErrorCode::InvalidConfig, "{name}");
+        assert_eq!(set_for_group(client, name, right).await, ErrorCode::None, "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_go_by_the_times_of_their_group_within_the_current_bounds() {
+    let (fixture, ref mut client) = Fixture::start(&[]).await;
+    for (name, value) in
+        [(SESSION, "60000"), (HEARTBEAT, "9000"), ("consumer.assignment.interval.ms", "15000")]
+    {
+        assert_eq!(set_for_group(client, name, value).await, ErrorCode::None);
+    }
+    let [mut first, mut second] = ["a", "b"].map(TestConsumer::new);
+    for _ in 0..2 {
+        assert_eq!([first.beat(client).await, second.beat(client).await], [Ok(2), Ok(0)]);
+    }
+    sleep(Duration::from_secs(55)).await;
+    assert_eq!(first.beat(client).await, Ok(1));
+    assert_eq!(client.call(second.0.clone()).await.interval_ms, 9000);
+    sleep(Duration::from_secs(61)).await;
+    assert_eq!(second.beat(client).await, Err(ErrorCode::UnknownMemberId));
+    let client = &mut fixture.configured(r#"{"consumer_heartbeat_interval_ms_max": 7000}"#).connect();
+    assert_eq!(client.call(TestConsumer::new("c").0).await.interval_ms, 7000);
+}
