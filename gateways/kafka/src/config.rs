@@ -4,12 +4,13 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use phalanx_gateway::config::{
-    ConfigError, NodeSettings, is_unspecified, milliseconds, require, require_namespace, require_within,
-    split_address,
+    ConfigError, NodeSettings, comma_separated, is_unspecified, milliseconds, require, require_namespace,
+    require_within, split_address,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::brokers::Network;
+use crate::coordinator::consumers::{Assignor, MigrationPolicy};
 use crate::group_configs::GroupSettings;
 use crate::limits::{BATCH_BYTES_MAX, MIB, RETENTION_MS};
 use crate::topics::configs::TopicConfigs;
@@ -92,6 +93,11 @@ pub struct Settings {
     /// How often it is told to send one.
     #[serde(rename = "consumer_heartbeat_interval_ms", with = "milliseconds")]
     pub consumer_heartbeat_interval: Duration,
+    /// The assignors that members of the consumer protocol may ask for. The first is the default.
+    #[serde(with = "comma_separated")]
+    pub(crate) consumer_assignors: Vec<String>,
+    /// In which directions a group may change its protocol while it has members.
+    pub(crate) consumer_migration_policy: MigrationPolicy,
     /// The other numbers that concern groups.
     #[serde(flatten)]
     pub(crate) groups: GroupSettings,
@@ -133,6 +139,8 @@ impl Default for Settings {
             initial_rebalance_delay: Duration::from_secs(3),
             consumer_session_timeout: Duration::from_secs(45),
             consumer_heartbeat_interval: Duration::from_secs(5),
+            consumer_assignors: vec!["uniform".to_owned(), "range".to_owned()],
+            consumer_migration_policy: MigrationPolicy::Bidirectional,
             groups: GroupSettings::default(),
             transactional_ids_max: 10_000,
             connections_max: 16_384,
@@ -193,6 +201,12 @@ impl Settings {
     pub(crate) fn check(&self, node: &NodeSettings) -> Result<(), ConfigError> {
         self.check_addresses(node)?;
         self.groups.check()?;
+        let are_known = self.consumer_assignors.iter().all(|name| Assignor::named(name).is_some());
+        require(
+            are_known && !self.consumer_assignors.is_empty(),
+            "gateway.kafka.consumer_assignors",
+            || "gateway.kafka.consumer_assignors must name uniform, range or both".to_owned(),
+        )?;
         require_namespace("gateway.kafka.namespace", &self.namespace)?;
         require_within("gateway.kafka.partitions", self.partitions.into(), 1..=PARTITIONS_MAX)?;
         let any = i128::from(i64::MAX);
@@ -267,6 +281,8 @@ mod tests {
             ("offsets_retention_ms", json!(0), "gateway.kafka.offsets_retention_ms"),
             ("consumer_session_timeout_ms", json!(999), "gateway.kafka.consumer_session_timeout_ms"),
             ("consumer_heartbeat_interval_ms", json!(30_000), "gateway.kafka.consumer_heartbeat_interval_ms"),
+            ("consumer_assignors", json!("sticky"), "gateway.kafka.consumer_assignors"),
+            ("classic_session_timeout_ms_max", json!(999), "gateway.kafka.classic_session_timeout_ms_max"),
             ("share_delivery_count", json!(1), "gateway.kafka.share_delivery_count"),
             ("share_session_timeout_ms", json!(5_000), "gateway.kafka.share_heartbeat_interval_ms"),
             ("connections", json!(0), "gateway.kafka.connections"),

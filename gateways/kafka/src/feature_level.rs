@@ -10,6 +10,10 @@ pub(crate) const WHOLE_COMMITS_LEVEL: u32 = 9;
 pub(crate) const OFFSET_DETAILS_LEVEL: u32 = 9;
 /// The journal has the members of groups of the consumer protocol.
 pub(crate) const CONSUMER_PROTOCOL_LEVEL: u32 = 9;
+/// The row of a member has its rack, the epochs of its partitions, and what a classic member has joined with.
+pub(crate) const MIXED_GROUPS_LEVEL: u32 = 10;
+/// A row whose key would be too long has a digest as its key.
+pub(crate) const LONG_IDS_LEVEL: u32 = 10;
 /// Groups have settings of their own, which an older coordinator would ignore.
 pub(crate) const GROUP_CONFIGS_LEVEL: u32 = 10;
 /// A topic's limits for timestamps hold. Older nodes only store them.

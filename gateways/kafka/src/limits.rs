@@ -30,14 +30,16 @@ pub(crate) const CALLS_PER_REQUEST_MAX: usize = 16;
 
 /// Most partitions of a topic.
 pub(crate) const PARTITIONS_MAX: i32 = 10_000;
-/// Longest id of a group, a static member or a transactional producer, bytes.
-pub(crate) const ID_BYTES_MAX: usize = 512;
-/// Longest metadata of a committed offset, bytes.
-pub(crate) const OFFSET_METADATA_BYTES_MAX: usize = 4096;
+/// Longest id of a group, a member or a transactional producer, bytes: the longest string of the protocol.
+pub(crate) const ID_BYTES_MAX: usize = i16::MAX as usize;
+/// The same below feature level 10, where an id must fit a key of the journal.
+pub(crate) const SHORT_ID_BYTES_MAX: usize = 512;
+/// Most bytes that the group's id takes in the offsets of one commit, each of which has a copy of it.
+pub(crate) const COMMIT_ID_BYTES_MAX: usize = 64 * MIB;
 /// Longest retention that a commit gets for its offsets, unless the operator's is longer, ms.
 pub(crate) const OFFSET_RETENTION_MS_MAX: u64 = 30 * 24 * 3_600_000;
-/// Most members of a group.
-pub(crate) const MEMBERS_MAX: usize = 4096;
+/// Most members of a group that an operator can allow.
+pub(crate) const MEMBERS_MAX: usize = 32_768;
 /// Most bytes of what the members of a group have sent when they joined.
 pub(crate) const MEMBER_BYTES_MAX: usize = 8 * MIB;
 /// Most topics that a member of the consumer protocol subscribes to.
@@ -46,6 +48,8 @@ pub(crate) const SUBSCRIBED_TOPICS_MAX: usize = 4096;
 pub(crate) const SUBSCRIBED_PARTITIONS_MAX: i32 = 65_536;
 /// Most offsets that one transaction commits.
 pub(crate) const TRANSACTION_OFFSETS_MAX: usize = 2048;
+/// Most bytes of these offsets, with their metadata and the ids of their groups.
+pub(crate) const TRANSACTION_OFFSET_BYTES_MAX: usize = 12 * MIB;
 /// Longest timeout of a transaction, ms.
 pub(crate) const TRANSACTION_TIMEOUT_MS_MAX: i32 = 900_000;
 /// Most partitions that one transaction writes to.
@@ -57,7 +61,5 @@ pub(crate) const RETENTION_MS: u64 = 7 * 24 * 3_600_000;
 
 // A group and a transaction are each stored as one message.
 const _: () = assert!(MEMBER_BYTES_MAX + REQUEST_BYTES_MAX < BATCH_BYTES_MAX);
-const _: () = assert!(
-    TRANSACTION_OFFSETS_MAX * (OFFSET_METADATA_BYTES_MAX + 2 * ID_BYTES_MAX) + 8 * TRANSACTION_PARTITIONS_MAX
-        < BATCH_BYTES_MAX
-);
+const _: () =
+    assert!(TRANSACTION_OFFSET_BYTES_MAX + ID_BYTES_MAX + 8 * TRANSACTION_PARTITIONS_MAX < BATCH_BYTES_MAX);

@@ -93,6 +93,8 @@ fn describe_broker(settings: &Settings) -> Vec<DescribedConfig> {
             "group.consumer.heartbeat.interval.ms",
             settings.consumer_heartbeat_interval.as_millis().to_string(),
         ),
+        ("group.consumer.assignors", settings.consumer_assignors.join(",")),
+        ("group.consumer.migration.policy", settings.consumer_migration_policy.name().to_owned()),
         ("group.consumer.session.timeout.ms", settings.consumer_session_timeout.as_millis().to_string()),
         ("group.initial.rebalance.delay.ms", settings.initial_rebalance_delay.as_millis().to_string()),
         ("log.cleanup.policy", default("cleanup.policy")),

@@ -3,23 +3,23 @@
 use std::collections::BTreeSet;
 
 use phalanx_client::AccessAction;
-use regex::bytes::{Regex, RegexBuilder};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::acls::group_operations;
 use super::groups::coordinator_for;
-use super::in_order;
+use super::offsets::topic_error;
+use super::subscriptions::{can_mix, look_up, resolve};
 use crate::codec::messages::*;
 use crate::codec::{ErrorCode, RequestHeader};
+use crate::config::Settings;
 use crate::connection::Session;
-use crate::coordinator::consumers::{Assignor, Heartbeat, JOIN_EPOCH, PAUSE_EPOCH, SubscribedTopics};
+use crate::coordinator::Coordinator;
+use crate::coordinator::consumers::{Heartbeat, JOIN_EPOCH, PAUSE_EPOCH, TopicsByName};
 use crate::error::Refusal;
-use crate::feature_level::CONSUMER_PROTOCOL_LEVEL;
-use crate::limits::{ID_BYTES_MAX, MIB, SUBSCRIBED_PARTITIONS_MAX, SUBSCRIBED_TOPICS_MAX};
-use crate::topics::KafkaTopic;
+use crate::feature_level::{CONSUMER_PROTOCOL_LEVEL, MIXED_GROUPS_LEVEL};
 
-/// Largest compiled pattern, bytes.
-const PATTERN_BYTES_MAX: usize = MIB;
+/// What the key of a member's row has in addition to the ids of the group and the member, bytes.
+const KEY_OVERHEAD_BYTES: usize = 14;
 
 pub(crate) async fn heartbeat(
     session: &Session,
@@ -31,7 +31,7 @@ pub(crate) async fn heartbeat(
         request.member = format!("{:032x}", rand::random::<u128>());
     }
     let answered = async {
-        check(&request)?;
+        check(&request, &session.gateway.settings)?;
         let coordinator = coordinator_for(session, &request.group).await?;
         let is_possible = session.gateway.level.has_reached(CONSUMER_PROTOCOL_LEVEL).await;
         if !is_possible.map_err(|_| ErrorCode::CoordinatorLoadInProgress)? {
@@ -39,15 +39,25 @@ pub(crate) async fn heartbeat(
             return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
         }
         let timing = session.gateway.group_configs.get(&request.group).consumer;
+        // The two ids share a key, so each has half of it.
+        let key_bytes = request.group.len() + request.member.len() + KEY_OVERHEAD_BYTES;
+        session.check_id_bytes(key_bytes.div_ceil(2), ErrorCode::InvalidRequest).await?;
+        // While the catalog does not answer, the member goes on with the topics that it has.
+        let deadline = Instant::now() + timing.heartbeat_interval / 2;
         let mut topics = None;
         if request.epoch >= JOIN_EPOCH {
             let (names, pattern) = coordinator.subscription_after(&request);
-            // While the catalog does not answer, the member goes on with the topics that it has.
-            let wait_max = timing.heartbeat_interval / 2;
-            topics = timeout(wait_max, resolve(session, &names, &pattern)).await.unwrap_or(Ok(None))?;
+            topics = timeout_at(deadline, resolve(session, &names, &pattern)).await.unwrap_or(Ok(None))?;
         }
-        let heartbeat =
-            Heartbeat { request, topics, client_id: &header.client_id, client_host: session.client_host() };
+        let heartbeat = Heartbeat {
+            classic_topics: classic_topics(session, &coordinator, &request).await?,
+            stores_details: timeout_at(deadline, session.gateway.level.is_at_least(MIXED_GROUPS_LEVEL)).await
+                == Ok(true),
+            request,
+            topics,
+            client_id: &header.client_id,
+            client_host: session.client_host(),
+        };
         let outcome = coordinator.consumer_heartbeat(heartbeat, timing);
         coordinator.flush().await?;
         outcome
@@ -59,71 +69,39 @@ pub(crate) async fn heartbeat(
     })
 }
 
-fn check(request: &ConsumerHeartbeatRequest) -> Result<(), Refusal> {
+/// The topics of the classic group that this request converts, if it does.
+async fn classic_topics(
+    session: &Session,
+    coordinator: &Coordinator,
+    request: &ConsumerHeartbeatRequest,
+) -> Result<Option<TopicsByName>, Refusal> {
+    if request.epoch != JOIN_EPOCH {
+        return Ok(None);
+    }
+    let Some(names) = coordinator.topics_to_upgrade(&request.group) else { return Ok(None) };
+    if !can_mix(session).await? {
+        let message = "both protocols in one group need feature level 10: run `phalanx cluster upgrade`";
+        return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+    }
+    // The other members keep their partitions, whether or not this caller may see them.
+    look_up(session, names, |_| true).await.map(Some)
+}
+
+fn check(request: &ConsumerHeartbeatRequest, settings: &Settings) -> Result<(), Refusal> {
     let invalid = |why: &str| Err(Refusal::new(ErrorCode::InvalidRequest, why));
-    let mut ids = [&request.group, &request.member].into_iter().chain(&request.instance);
-    if !ids.all(|id| (1..=ID_BYTES_MAX).contains(&id.len())) {
-        return invalid(&format!("the id of a group, a member or an instance has 1 to {ID_BYTES_MAX} bytes"));
+    if [&request.group, &request.member].into_iter().chain(&request.instance).any(String::is_empty) {
+        return invalid("the id of a group, a member or an instance cannot be empty");
     }
     let is_whole =
         request.rebalance_timeout_ms >= 0 && (request.topics.is_some() || request.pattern.is_some());
     if request.epoch < PAUSE_EPOCH || request.epoch == JOIN_EPOCH && !is_whole {
         return invalid("a member begins with the epoch 0, a rebalance timeout and a subscription");
     }
-    if request.assignor.as_ref().is_some_and(|name| Assignor::named(name).is_none()) {
-        return Err(Refusal::new(ErrorCode::UnsupportedAssignor, "the assignors are uniform and range"));
+    if request.assignor.as_ref().is_some_and(|name| !settings.consumer_assignors.contains(name)) {
+        let message = format!("the assignors are: {}", settings.consumer_assignors.join(", "));
+        return Err(Refusal::new(ErrorCode::UnsupportedAssignor, message));
     }
     Ok(())
-}
-
-/// The topics that a subscription means for this caller now. `None`: they cannot be read.
-async fn resolve(
-    session: &Session,
-    names: &[String],
-    pattern: &str,
-) -> Result<Option<SubscribedTopics>, Refusal> {
-    let pattern = (!pattern.is_empty()).then(|| compile(pattern)).transpose()?;
-    if names.len() > SUBSCRIBED_TOPICS_MAX {
-        return Err(too_large());
-    }
-    let mut topics = SubscribedTopics::new();
-    let mut add = |topic: &KafkaTopic| topics.insert(topic.uuid, (topic.name.clone(), topic.partitions));
-    for found in in_order(names.iter().map(|name| session.topic(name))).await {
-        match found.map_err(|refusal| refusal.code) {
-            Ok(topic) => drop(add(&topic)),
-            Err(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopic) => {}
-            Err(error @ ErrorCode::TopicAuthorizationFailed) => return Err(error.into()),
-            Err(_) => return Ok(None),
-        }
-    }
-    if let Some(pattern) = pattern {
-        let Some(all) = session.gateway.topics.recent().await else { return Ok(None) };
-        for topic in
-            all.iter().filter(|topic| pattern.is_match(topic.name.as_bytes()) && session.may_see(topic))
-        {
-            add(topic);
-        }
-    }
-    if topics.len() > SUBSCRIBED_TOPICS_MAX
-        || topics.values().map(|(_, count)| count).sum::<i32>() > SUBSCRIBED_PARTITIONS_MAX
-    {
-        return Err(too_large());
-    }
-    Ok(Some(topics))
-}
-
-fn too_large() -> Refusal {
-    let message = format!(
-        "a member has at most {SUBSCRIBED_TOPICS_MAX} topics and {SUBSCRIBED_PARTITIONS_MAX} partitions"
-    );
-    Refusal::new(ErrorCode::InvalidRequest, message)
-}
-
-/// It must match a whole name.
-fn compile(pattern: &str) -> Result<Regex, Refusal> {
-    let regex =
-        RegexBuilder::new(&format!("^(?:{pattern})$")).unicode(false).size_limit(PATTERN_BYTES_MAX).build();
-    regex.map_err(|error| Refusal::new(ErrorCode::InvalidRegularExpression, error.to_string()))
 }
 
 pub(crate) async fn describe(
@@ -132,16 +110,40 @@ pub(crate) async fn describe(
 ) -> DescribeConsumersResponse {
     let (coordinator, mut seen) = (session.gateway.coordinator().await, BTreeSet::new());
     request.groups.retain(|group| seen.insert(group.clone()));
-    let groups = request.groups.into_iter().map(|group| {
-        let allowed = session.check_group(AccessAction::Observe, &group, None);
-        match allowed.and_then(|()| coordinator.clone()?.describe_consumers(&group)) {
+    let mut response = DescribeConsumersResponse::default();
+    for group in request.groups {
+        let described = async {
+            session.check_group(AccessAction::Observe, &group, None)?;
+            if group.is_empty() {
+                return Err(ErrorCode::InvalidGroupId.into());
+            }
+            let described = coordinator.clone()?.describe_consumers(&group)?;
+            check_sees_topics(session, &described).await.map(|()| described)
+        };
+        response.groups.push(match described.await {
             Ok(described) => DescribedConsumers {
                 operations: group_operations(session, &group, request.with_operations),
                 group,
                 ..described
             },
-            Err(error) => DescribedConsumers { group, error, ..Default::default() },
+            Err(Refusal { code, message }) => {
+                DescribedConsumers { group, error: code, message, ..Default::default() }
+            }
+        });
+    }
+    response
+}
+
+async fn check_sees_topics(session: &Session, group: &DescribedConsumers) -> Result<(), Refusal> {
+    let mut names = BTreeSet::new();
+    for member in &group.members {
+        names.extend(member.assignment.topics.iter().chain(&member.target.topics).map(|topic| &topic.name));
+    }
+    for name in names {
+        match session.topic(name).await.map_err(topic_error) {
+            Ok(_) | Err(ErrorCode::UnknownTopicOrPartition) => {}
+            Err(error) => return Err(error.into()),
         }
-    });
-    DescribeConsumersResponse { groups: groups.collect(), ..Default::default() }
+    }
+    Ok(())
 }

@@ -10,17 +10,26 @@ use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
 
-pub(crate) async fn describe(session: &Session, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+pub(crate) async fn describe(
+    session: &Session,
+    version: i16,
+    request: DescribeGroupsRequest,
+) -> DescribeGroupsResponse {
     let coordinator = session.gateway.coordinator().await;
     let mut seen = BTreeSet::new();
     let describe = |group: String| {
         let described = session
             .check_group(AccessAction::Observe, &group, None)
-            .and_then(|()| Ok(coordinator.clone()?.describe(&group)));
+            .and_then(|()| Ok(coordinator.clone()?.describe(&group, version)));
+        let described = described.unwrap_or_else(|error| DescribedGroup { error, ..Default::default() });
         DescribedGroup {
-            operations: group_operations(session, &group, request.with_operations),
+            operations: group_operations(
+                session,
+                &group,
+                request.with_operations && described.error == ErrorCode::None,
+            ),
             group,
-            ..described.unwrap_or_else(|error| DescribedGroup { error, ..Default::default() })
+            ..described
         }
     };
     let groups =
@@ -36,7 +45,7 @@ pub(crate) async fn list(session: &Session, request: ListGroupsRequest) -> ListG
         Err(error) => return ListGroupsResponse { error, ..Default::default() },
     };
     let has = |wanted: &[String], word: &str| {
-        wanted.is_empty() || wanted.iter().any(|one| one.eq_ignore_ascii_case(word))
+        wanted.is_empty() || wanted.iter().any(|one| one.trim().eq_ignore_ascii_case(word))
     };
     groups.retain(|listed| {
         has(&request.states, &listed.state)
@@ -48,14 +57,15 @@ pub(crate) async fn list(session: &Session, request: ListGroupsRequest) -> ListG
 
 pub(crate) async fn delete(session: &Session, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let mut response = DeleteGroupsResponse::default();
-    for name in request.groups {
+    let mut seen = BTreeSet::new();
+    for name in request.groups.into_iter().filter(|group| seen.insert(group.clone())) {
         let deleted = async {
             session.check_group(AccessAction::Manage, &name, Some("kafka/DeleteGroups"))?;
             let coordinator = session.gateway.coordinator().await?;
             coordinator.delete_group(&name)?;
             coordinator.flush().await
         };
-        response.groups.push(NamedError { error: code_of(deleted.await), name });
+        response.groups.push(NamedError { error: code_of(deleted.await), name, message: None });
     }
     response
 }

@@ -1,24 +1,34 @@
 //! What the members of a group call: `JoinGroup`, `SyncGroup`, `Heartbeat` and `LeaveGroup`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use phalanx_client::AccessAction;
 use phalanx_gateway::Reservation;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use super::code_of;
+use super::{code_of, subscriptions};
 use crate::codec::messages::*;
 use crate::codec::{ErrorCode, RequestHeader};
 use crate::connection::Session;
-use crate::coordinator::{Coordinator, Joiner, MemberClaim};
+use crate::coordinator::{Coordinator, Join, Joiner, MemberClaim};
+
+/// Longest wait of a heartbeat for the catalog. After it, the member goes on with the topics that it has.
+const LOOKUP_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The coordinator, for a caller that may be a member of this group.
 pub(super) async fn coordinator_for(session: &Session, group: &str) -> Result<Arc<Coordinator>, ErrorCode> {
     session.check_group(AccessAction::Receive, group, None)?;
+    session.check_id_bytes(group.len(), ErrorCode::InvalidGroupId).await?;
     if let Some(listing) = &session.listing {
         listing.note_group(group);
     }
     session.gateway.coordinator().await
+}
+
+/// The group with the empty id can have offsets, but no members.
+async fn coordinator_for_member(session: &Session, group: &str) -> Result<Arc<Coordinator>, ErrorCode> {
+    if group.is_empty() { Err(ErrorCode::InvalidGroupId) } else { coordinator_for(session, group).await }
 }
 
 /// The group counts what it keeps, so the `memory` of the request is given back before the others are waited
@@ -31,21 +41,33 @@ pub(crate) async fn join(
 ) -> JoinGroupResponse {
     let (group, member) = (request.group.clone(), request.member.clone());
     let joined = async {
-        if request.group.is_empty() {
-            return Err(ErrorCode::InvalidGroupId);
-        }
-        let coordinator = coordinator_for(session, &request.group).await?;
+        let coordinator = coordinator_for_member(session, &group).await?;
+        // A client gives its reason for the log of the broker (KIP-800).
+        tracing::debug!(group, member, reason = request.reason, "a member joins its group");
         let joiner = Joiner {
             client_id: header.client_id.clone(),
             client_host: session.client_host(),
-            can_come_back: header.version >= 4,
-            initial_delay: session.gateway.settings.initial_rebalance_delay,
+            version: header.version,
         };
-        let held = coordinator.join(request, joiner)?;
+        let join = Join::new(request, &joiner, &session.gateway.settings)?;
+        let mut topics = None;
+        if let Some(names) = coordinator.topics_to_join(&join) {
+            if !subscriptions::can_mix(session).await? {
+                return Err(ErrorCode::InconsistentGroupProtocol);
+            }
+            topics = Some(subscriptions::look_up_visible(session, names).await?);
+        }
+        let held = coordinator.join(join, topics)?;
         drop(memory);
         session.while_member(&group, coordinator.when_stored(held)).await
     };
-    joined.await.unwrap_or_else(|error| JoinGroupResponse { error, member, ..Default::default() })
+    let mut response =
+        joined.await.unwrap_or_else(|error| JoinGroupResponse { error, member, ..Default::default() });
+    // Only from version 7 on may the protocol be null.
+    if header.version < 7 {
+        response.protocol.get_or_insert_default();
+    }
+    response
 }
 
 pub(crate) async fn sync(
@@ -56,7 +78,7 @@ pub(crate) async fn sync(
     let SyncGroupRequest { group, generation, member, instance, protocol_type, protocol, assignments } =
         request;
     let synced = async {
-        let coordinator = coordinator_for(session, &group).await?;
+        let coordinator = coordinator_for_member(session, &group).await?;
         let claim = MemberClaim { member: &member, instance: instance.as_deref(), generation };
         let held = coordinator.with_members(&group, |group| {
             group.sync(claim, [protocol_type, protocol], assignments, Instant::now())
@@ -70,10 +92,18 @@ pub(crate) async fn sync(
 pub(crate) async fn heartbeat(session: &Session, request: HeartbeatRequest) -> HeartbeatResponse {
     let HeartbeatRequest { group, generation, member, instance } = request;
     let claim = MemberClaim { member: &member, instance: instance.as_deref(), generation };
-    let outcome = coordinator_for(session, &group).await.and_then(|coordinator| {
-        coordinator.with_members(&group, |group| group.heartbeat(claim, Instant::now()))
-    });
-    HeartbeatResponse { error: code_of(outcome), ..Default::default() }
+    let heard = async {
+        let coordinator = coordinator_for_member(session, &group).await?;
+        let mut topics = None;
+        if let Some(names) = coordinator.topics_to_watch(&group, &member) {
+            topics = timeout(LOOKUP_WAIT_MAX, subscriptions::look_up_visible(session, names))
+                .await
+                .ok()
+                .and_then(Result::ok);
+        }
+        coordinator.heartbeat(&group, claim, topics)
+    };
+    HeartbeatResponse { error: code_of(heard.await), ..Default::default() }
 }
 
 pub(crate) async fn leave(session: &Session, version: i16, request: LeaveGroupRequest) -> LeaveGroupResponse {
@@ -82,8 +112,9 @@ pub(crate) async fn leave(session: &Session, version: i16, request: LeaveGroupRe
         members.push(LeavingMember { member, ..Default::default() });
     }
     let left = async {
-        let coordinator = coordinator_for(session, &group).await?;
-        let leave = |LeavingMember { member, instance, .. }| {
+        let coordinator = coordinator_for_member(session, &group).await?;
+        let leave = |LeavingMember { member, instance, reason }| {
+            tracing::debug!(group, member, instance, reason, "a member leaves its group");
             let left = coordinator
                 .with_members(&group, |group| group.leave(&member, instance.as_deref(), Instant::now()));
             LeftMember { member, instance, error: code_of(left) }

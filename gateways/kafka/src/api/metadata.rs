@@ -159,6 +159,11 @@ pub(crate) async fn find_coordinator(
         let allowed = match request.key_type {
             0 => session.check_group(AccessAction::Observe, &key, None),
             1 => session.check_transactional_id(&key),
+            // The state of a share group in one partition, as `group:topic id:partition`.
+            2 if version >= 6 => match key.rsplitn(3, ':').nth(2) {
+                Some(group) => session.check_group(AccessAction::Observe, group, None),
+                None => Err(ErrorCode::InvalidRequest),
+            },
             _ => Err(ErrorCode::InvalidRequest),
         };
         match allowed.and_then(|()| view.coordinator.clone().ok_or(ErrorCode::CoordinatorNotAvailable)) {

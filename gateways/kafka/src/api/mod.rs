@@ -12,6 +12,7 @@ pub(crate) mod metadata;
 pub(crate) mod offsets;
 pub(crate) mod positions;
 pub(crate) mod produce;
+mod subscriptions;
 pub(crate) mod topics;
 pub(crate) mod transactions;
 

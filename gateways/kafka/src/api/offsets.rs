@@ -1,35 +1,56 @@
 //! `OffsetCommit`, `OffsetFetch` and `OffsetDelete`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use phalanx_client::{AccessAction, unix_ms};
 
 use super::code_of;
 use super::groups::coordinator_for;
-use crate::codec::ErrorCode;
 use crate::codec::messages::*;
+use crate::codec::{ErrorCode, Uuid};
 use crate::connection::Session;
+use crate::coordinator::commits::as_classic_error;
 use crate::coordinator::{MemberClaim, OffsetRow};
 use crate::error::Refusal;
 use crate::feature_level::OFFSET_DETAILS_LEVEL;
-use crate::limits::{OFFSET_METADATA_BYTES_MAX, OFFSET_RETENTION_MS_MAX};
+use crate::limits::{COMMIT_ID_BYTES_MAX, OFFSET_RETENTION_MS_MAX};
+use crate::topics::KafkaTopic;
 
-pub(crate) async fn commit(session: &Session, request: OffsetCommitRequest) -> OffsetCommitResponse {
-    let OffsetCommitRequest { group, generation, member, instance, retention_ms, topics } = request;
+/// A topic that a request names, or why the caller cannot have it.
+type FoundTopic = Result<Arc<KafkaTopic>, Refusal>;
+
+pub(crate) async fn commit(
+    session: &Session,
+    version: i16,
+    request: OffsetCommitRequest,
+) -> OffsetCommitResponse {
+    let OffsetCommitRequest { group, generation, member, instance, retention_ms, topics, topics_by_id } =
+        request;
     let retention_ms = granted_retention_ms(retention_ms, session.gateway.settings.offsets_retention_ms);
-    let (rows, mut topics) = check_offsets(session, &group, topics, retention_ms).await;
+    let ids: Vec<Uuid> = topics_by_id.iter().map(|topic| topic.id).collect();
+    let (rows, mut topics) = if version < 10 {
+        check_offsets(session, &group, topics, retention_ms).await
+    } else {
+        check_offsets_by_id(session, &group, topics_by_id).await
+    };
     let committed = async {
         let coordinator = coordinator_for(session, &group).await?;
-        coordinator.commit(
-            &group,
-            MemberClaim { member: &member, instance: instance.as_deref(), generation },
-            rows,
-        )?;
+        let claim = MemberClaim { member: &member, instance: instance.as_deref(), generation };
+        coordinator
+            .commit(&group, claim, rows)
+            .map_err(|error| if version < 9 { as_classic_error(error) } else { error })?;
         coordinator.flush().await
     };
     set_error(&mut topics, committed.await);
-    OffsetCommitResponse { topics, ..Default::default() }
+    let with_id =
+        |(id, topic): (Uuid, &TopicErrors)| TopicErrorsById { id, partitions: topic.partitions.clone() };
+    OffsetCommitResponse {
+        topics_by_id: ids.into_iter().zip(&topics).map(with_id).collect(),
+        topics,
+        ..Default::default()
+    }
 }
 
 /// The offsets that may be committed, and the answer for all.
@@ -39,17 +60,51 @@ pub(super) async fn check_offsets(
     topics: Vec<CommitTopic>,
     retention_ms: Option<u64>,
 ) -> (Vec<OffsetRow>, Vec<TopicErrors>) {
+    let mut found = Vec::new();
+    for topic in &topics {
+        found.push(session.topic(&topic.name).await);
+    }
+    check_found(session, group, topics, found, retention_ms).await
+}
+
+/// The same for topics with ids. The answers are in their order, and have no names.
+pub(super) async fn check_offsets_by_id(
+    session: &Session,
+    group: &str,
+    topics: Vec<CommitTopicById>,
+) -> (Vec<OffsetRow>, Vec<TopicErrors>) {
+    let ids: Vec<Uuid> = topics.iter().map(|topic| topic.id).collect();
+    let topics = topics
+        .into_iter()
+        .map(|topic| CommitTopic { name: String::new(), partitions: topic.partitions })
+        .collect();
+    check_found(session, group, topics, session.topics_by_id(&ids).await, None).await
+}
+
+async fn check_found(
+    session: &Session,
+    group: &str,
+    topics: Vec<CommitTopic>,
+    found: Vec<FoundTopic>,
+    retention_ms: Option<u64>,
+) -> (Vec<OffsetRow>, Vec<TopicErrors>) {
     let (mut rows, mut answers, committed_ms) = (Vec::new(), Vec::new(), unix_ms(SystemTime::now()));
-    let is_group_valid = session.check_group(AccessAction::Receive, group, None);
+    let count: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
+    let is_group_valid = match session.check_group(AccessAction::Receive, group, None) {
+        Ok(()) if count * group.len() > COMMIT_ID_BYTES_MAX => Err(ErrorCode::InvalidCommitOffsetSize),
+        Ok(()) => session.check_id_bytes(group.len(), ErrorCode::InvalidGroupId).await,
+        denied => denied,
+    };
     let has_epochs = topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.leader_epoch >= 0);
     let keeps_details = (has_epochs || retention_ms.is_some())
         && session.gateway.level.is_at_least(OFFSET_DETAILS_LEVEL).await;
-    for CommitTopic { name, partitions } in topics {
-        let topic = session.topic(&name).await;
+    for (CommitTopic { name, partitions }, topic) in topics.into_iter().zip(found) {
         let mut check = |CommitPartition { index, offset, leader_epoch, metadata, .. }| {
             is_group_valid?;
             let (topic, _) = session.log_of(&topic, index, AccessAction::Browse).map_err(topic_error)?;
-            if metadata.len() > OFFSET_METADATA_BYTES_MAX {
+            // Despite the name of its setting, Kafka counts the characters of a Java string.
+            if metadata.encode_utf16().count() as i64 > session.gateway.settings.groups.offset_metadata_bytes
+            {
                 return Err(ErrorCode::OffsetMetadataTooLarge);
             }
             let (group, topic, topic_id) = (group.to_owned(), topic.name.clone(), topic.id);
@@ -89,7 +144,7 @@ pub(super) fn set_error(topics: &mut [TopicErrors], outcome: Result<(), ErrorCod
 pub(super) fn topic_error(refusal: Refusal) -> ErrorCode {
     match refusal.code {
         ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopic => ErrorCode::UnknownTopicOrPartition,
-        ErrorCode::TopicAuthorizationFailed => refusal.code,
+        ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownTopicId => refusal.code,
         _ => ErrorCode::CoordinatorLoadInProgress,
     }
 }
@@ -104,7 +159,8 @@ pub(crate) async fn fetch(
     // librdkafka's admin client crashes if the broker that it was sent to is not the coordinator.
     session.gateway.brokers.await_late_win().await;
     if version < 8 {
-        match fetch_group(session, &group, None, topics.as_deref(), requires_stable).await {
+        let only = OffsetFetchGroup { group, topics, ..Default::default() };
+        match fetch_group(session, &only, requires_stable).await {
             Ok(topics) => response.topics = topics,
             Err(error) => {
                 // Versions 0 and 1 have room for an error only in the partitions.
@@ -114,58 +170,87 @@ pub(crate) async fn fetch(
                         error,
                         ..Default::default()
                     });
-                    TopicOffsets { name, partitions: partitions.collect() }
+                    TopicOffsets { name, id: 0, partitions: partitions.collect() }
                 };
-                response.topics = topics.filter(|_| version < 2).into_iter().flatten().map(refuse).collect();
+                response.topics =
+                    only.topics.filter(|_| version < 2).into_iter().flatten().map(refuse).collect();
                 response.error = error;
             }
         }
     }
-    for OffsetFetchGroup { group, member, epoch, topics } in groups {
-        let claim = member.as_deref().filter(|_| epoch >= 0).map(|member| MemberClaim {
-            member,
-            instance: None,
-            generation: epoch,
+    for asked in groups.into_iter().filter(|asked| seen.insert(asked.group.clone())) {
+        response.groups.push(match fetch_group(session, &asked, requires_stable).await {
+            Ok(topics) => GroupOffsets { group: asked.group, topics, error: ErrorCode::None },
+            Err(error) => GroupOffsets { group: asked.group, topics: Vec::new(), error },
         });
-        if seen.insert(group.clone()) {
-            response.groups.push(
-                match fetch_group(session, &group, claim, topics.as_deref(), requires_stable).await {
-                    Ok(topics) => GroupOffsets { group, topics, error: ErrorCode::None },
-                    Err(error) => GroupOffsets { group, topics: Vec::new(), error },
-                },
-            );
-        }
     }
     response
 }
 
-/// `wanted` is `None` for all offsets of the group.
+/// A topic whose offsets are fetched.
+struct AskedTopic {
+    /// Empty if the request has the id.
+    name: String,
+    id: Uuid,
+    found: FoundTopic,
+    indexes: BTreeSet<i32>,
+}
+
+/// A request without topics asks for all that are `committed`. Each partition comes once.
+async fn asked_topics(
+    session: &Session,
+    request: &OffsetFetchGroup,
+    committed: &BTreeMap<(String, i32), OffsetRow>,
+) -> Vec<AskedTopic> {
+    let mut by_name: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    let mut by_id: BTreeMap<Uuid, BTreeSet<i32>> = BTreeMap::new();
+    match (&request.topics, &request.topics_by_id) {
+        (Some(topics), _) => {
+            topics.iter().for_each(|one| by_name.entry(&one.name).or_default().extend(&one.partitions))
+        }
+        (_, Some(topics)) => {
+            topics.iter().for_each(|one| by_id.entry(one.id).or_default().extend(&one.partitions))
+        }
+        _ => committed.keys().for_each(|(name, index)| by_name.entry(name).or_default().extend([index])),
+    }
+    let ids: Vec<Uuid> = by_id.keys().copied().collect();
+    let mut asked = Vec::new();
+    for (found, (id, indexes)) in session.topics_by_id(&ids).await.into_iter().zip(by_id) {
+        asked.push(AskedTopic { name: String::new(), id, found, indexes });
+    }
+    for (name, indexes) in by_name {
+        let found = session.topic(name).await;
+        asked.push(AskedTopic {
+            name: name.to_owned(),
+            id: found.as_ref().map_or(0, |topic| topic.uuid),
+            found,
+            indexes,
+        });
+    }
+    asked
+}
+
 async fn fetch_group(
     session: &Session,
-    group: &str,
-    claim: Option<MemberClaim<'_>>,
-    wanted: Option<&[TopicPartitions]>,
+    request: &OffsetFetchGroup,
     requires_stable: bool,
 ) -> Result<Vec<TopicOffsets>, ErrorCode> {
-    session.check_group(AccessAction::Observe, group, None)?;
-    let (committed, pending) = session.gateway.coordinator().await?.offsets(group, claim).await?;
-    let mut asked: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
-    match wanted {
-        Some(topics) => {
-            topics.iter().for_each(|topic| asked.entry(&topic.name).or_default().extend(&topic.partitions))
-        }
-        None => committed.keys().for_each(|(topic, index)| asked.entry(topic).or_default().extend([index])),
-    }
+    session.check_group(AccessAction::Observe, &request.group, None)?;
+    let member = request.member.as_deref().filter(|_| request.epoch >= 0);
+    let claim = member.map(|member| MemberClaim { member, instance: None, generation: request.epoch });
+    let (committed, pending) = session.gateway.coordinator().await?.offsets(&request.group, claim).await?;
+    let names_topics = request.topics.is_some() || request.topics_by_id.is_some();
     let mut answers = Vec::new();
-    for (name, indexes) in asked {
-        let (topic_id, error) = match session.topic(name).await.map_err(topic_error) {
+    for AskedTopic { name, id, found, indexes } in asked_topics(session, request, &committed).await {
+        let name = found.as_ref().map_or(name, |topic| topic.name.clone());
+        let (topic_id, error) = match found.map_err(topic_error) {
             Ok(topic) => (Some(topic.id), ErrorCode::None),
             Err(ErrorCode::UnknownTopicOrPartition) => (None, ErrorCode::None),
-            Err(error @ ErrorCode::TopicAuthorizationFailed) => (None, error),
+            Err(error @ (ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownTopicId)) => (None, error),
             Err(error) => return Err(error),
         };
         let answer = |index| {
-            let key = (name.to_owned(), index);
+            let key = (name.clone(), index);
             let none = PartitionOffset { index, error, ..Default::default() };
             // What was committed for an earlier topic of this name says nothing about this one.
             match committed.get(&key).filter(|row| Some(row.topic_id) == topic_id) {
@@ -178,12 +263,12 @@ async fn fetch_group(
                     metadata: row.metadata.clone(),
                     ..none
                 }),
-                None => wanted.map(|_| none),
+                None => names_topics.then_some(none),
             }
         };
         let partitions: Vec<PartitionOffset> = indexes.into_iter().filter_map(answer).collect();
         if !partitions.is_empty() {
-            answers.push(TopicOffsets { name: name.to_owned(), partitions });
+            answers.push(TopicOffsets { name, id, partitions });
         }
     }
     Ok(answers)
@@ -195,13 +280,17 @@ pub(crate) async fn delete(session: &Session, request: OffsetDeleteRequest) -> O
         let coordinator = session.gateway.coordinator().await?;
         let mut topics = Vec::new();
         for TopicPartitions { name, partitions } in request.topics {
-            let error = match session.topic(&name).await {
-                Ok(_) => coordinator.delete_offsets(&request.group, &name, &partitions)?,
-                Err(refusal) => topic_error(refusal),
+            let topic = session.topic(&name).await.map_err(topic_error);
+            let check = |index| match &topic {
+                Ok(topic) if topic.has(index) => ErrorCode::None,
+                Ok(_) => ErrorCode::UnknownTopicOrPartition,
+                Err(error) => *error,
             };
-            let partitions = partitions.into_iter().map(|index| PartitionError { index, error }).collect();
+            let partitions =
+                partitions.into_iter().map(|index| PartitionError { index, error: check(index) }).collect();
             topics.push(TopicErrors { name, partitions });
         }
+        coordinator.delete_offsets(&request.group, &mut topics)?;
         coordinator.flush().await?;
         Ok(OffsetDeleteResponse { topics, ..Default::default() })
     };

@@ -14,6 +14,7 @@ use crate::limits::TRANSACTION_TIMEOUT_MS_MAX;
 
 async fn coordinator_for(session: &Session, transactional_id: &str) -> Result<Arc<Coordinator>, ErrorCode> {
     session.check_transactional_id(transactional_id)?;
+    session.check_id_bytes(transactional_id.len(), ErrorCode::InvalidRequest).await?;
     session.gateway.coordinator().await
 }
 

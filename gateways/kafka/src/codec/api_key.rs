@@ -68,14 +68,14 @@ api_keys! {
     1 Fetch 0..=17, 12, FetchRequest => FetchResponse;
     2 ListOffsets 0..=9, 6, ListOffsetsRequest => ListOffsetsResponse;
     3 Metadata 0..=12, 9, MetadataRequest => MetadataResponse;
-    8 OffsetCommit 0..=9, 8, OffsetCommitRequest => OffsetCommitResponse;
-    9 OffsetFetch 0..=9, 6, OffsetFetchRequest => OffsetFetchResponse;
+    8 OffsetCommit 0..=10, 8, OffsetCommitRequest => OffsetCommitResponse;
+    9 OffsetFetch 0..=10, 6, OffsetFetchRequest => OffsetFetchResponse;
     10 FindCoordinator 0..=6, 3, FindCoordinatorRequest => FindCoordinatorResponse;
     11 JoinGroup 0..=9, 6, JoinGroupRequest => JoinGroupResponse;
     12 Heartbeat 0..=4, 4, HeartbeatRequest => HeartbeatResponse;
     13 LeaveGroup 0..=5, 4, LeaveGroupRequest => LeaveGroupResponse;
     14 SyncGroup 0..=5, 4, SyncGroupRequest => SyncGroupResponse;
-    15 DescribeGroups 0..=5, 5, DescribeGroupsRequest => DescribeGroupsResponse;
+    15 DescribeGroups 0..=6, 5, DescribeGroupsRequest => DescribeGroupsResponse;
     16 ListGroups 0..=5, 3, ListGroupsRequest => ListGroupsResponse;
     17 SaslHandshake 0..=1, NEVER, SaslHandshakeRequest => SaslHandshakeResponse;
     18 ApiVersions 0..=4, 3, ApiVersionsRequest => ApiVersionsResponse;
@@ -96,7 +96,7 @@ api_keys! {
     35 DescribeLogDirs 0..=4, 2, DescribeLogDirsRequest => DescribeLogDirsResponse;
     36 SaslAuthenticate 0..=2, 2, SaslAuthenticateRequest => SaslAuthenticateResponse;
     37 CreatePartitions 0..=3, 2, CreatePartitionsRequest => CreatePartitionsResponse;
-    42 DeleteGroups 0..=2, 2, DeleteGroupsRequest => DeleteGroupsResponse;
+    42 DeleteGroups 0..=3, 2, DeleteGroupsRequest => DeleteGroupsResponse;
     43 ElectLeaders 0..=2, 2, ElectLeadersRequest => ElectLeadersResponse;
     44 IncrementalAlterConfigs 0..=1, 1, IncrementalAlterConfigsRequest => AlterConfigsResponse;
     45 AlterPartitionReassignments 0..=0, 0, AlterReassignmentsRequest => AlterReassignmentsResponse;

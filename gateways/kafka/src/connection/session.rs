@@ -14,8 +14,9 @@ use crate::acl::{GROUP_PREFIX, TRANSACTION_PREFIX};
 use crate::brokers::Network;
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
+use crate::feature_level::LONG_IDS_LEVEL;
 use crate::gateway::GatewayState;
-use crate::limits::ID_BYTES_MAX;
+use crate::limits::{ID_BYTES_MAX, SHORT_ID_BYTES_MAX};
 use crate::partitions::AppendLanes;
 use crate::topics::{KafkaTopic, partition_name};
 
@@ -219,6 +220,15 @@ impl Session {
         } else {
             Err(ErrorCode::GroupAuthorizationFailed)
         }
+    }
+
+    /// Checks that each node could coordinate an id of this length. If not, the client gets `error`.
+    pub(crate) async fn check_id_bytes(&self, bytes: usize, error: ErrorCode) -> Result<(), ErrorCode> {
+        if bytes <= SHORT_ID_BYTES_MAX {
+            return Ok(());
+        }
+        let is_possible = self.gateway.level.has_reached(LONG_IDS_LEVEL).await;
+        is_possible.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?.then_some(()).ok_or(error)
     }
 
     /// Waits for what a member of a group waits for, as long as the caller may be a member.

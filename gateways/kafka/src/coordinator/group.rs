@@ -1,14 +1,15 @@
 //! One consumer group: its members and its offsets. Time is an argument.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::consumers::Consumers;
+use super::embedded::Subscription;
 use super::rows::{GroupRow, MemberRow, OffsetRow};
 use crate::codec::ErrorCode;
 use crate::codec::messages::{DescribedGroup, DescribedMember, JoinGroupResponse, SyncGroupResponse};
@@ -18,7 +19,7 @@ pub(crate) struct Group {
     pub(super) row: GroupRow,
     pub(super) phase: GroupPhase,
     pub(super) members: BTreeMap<String, Member>,
-    /// The members of the consumer protocol. A group has these or the others.
+    /// Has all members instead, the classic ones too, while the coordinator assigns the partitions.
     pub(super) consumers: Consumers,
     /// Ids that new members were told to come back with, and until when they may.
     pub(super) offered_ids: HashMap<String, Instant>,
@@ -47,6 +48,8 @@ pub(super) struct Member {
     pub(super) heard_at: Instant,
     /// It comes from the journal, and has not called this coordinator yet.
     pub(super) is_restored: bool,
+    /// Until when it must have asked for its assignment. Otherwise nobody would read its partitions.
+    pub(super) sync_due: Option<Instant>,
     /// Calls that wait for the other members. A member does not time out while it has one.
     pub(super) held_join: Option<oneshot::Sender<JoinGroupResponse>>,
     pub(super) held_sync: Option<oneshot::Sender<SyncGroupResponse>>,
@@ -69,7 +72,7 @@ impl MemberClaim<'_> {
 
 impl Member {
     pub(super) fn new(row: MemberRow, now: Instant) -> Self {
-        Self { row, heard_at: now, is_restored: false, held_join: None, held_sync: None }
+        Self { row, heard_at: now, is_restored: false, sync_due: None, held_join: None, held_sync: None }
     }
 
     pub(super) fn metadata(&self, protocol: &str) -> Option<&Bytes> {
@@ -107,6 +110,9 @@ impl Group {
             .collect();
         self.phase = if self.members.is_empty() { GroupPhase::Empty } else { GroupPhase::Stable };
         self.row = row;
+        if self.row.leader.is_empty() && !self.members.is_empty() {
+            self.begin_rebalance(Duration::ZERO, now);
+        }
     }
 
     pub(super) fn to_row(&self) -> GroupRow {
@@ -131,7 +137,7 @@ impl Group {
             let is_in_doubt = self.members[&holder].is_restored;
             return Err(if is_in_doubt { ErrorCode::UnknownMemberId } else { ErrorCode::FencedInstanceId });
         }
-        self.members.get_mut(id).ok_or(ErrorCode::UnknownMemberId)
+        self.members.get_mut(id).filter(|_| is_known || instance.is_none()).ok_or(ErrorCode::UnknownMemberId)
     }
 
     /// Checks that a call comes from a member of this generation, which counts as a sign of life.
@@ -145,35 +151,6 @@ impl Group {
         Ok(member)
     }
 
-    pub(super) fn check_commit(&mut self, claim: MemberClaim<'_>, now: Instant) -> Result<(), ErrorCode> {
-        if !self.consumers.is_empty() {
-            return self.consumers.check(claim);
-        }
-        if claim.generation < 0 && self.members.is_empty() {
-            return Ok(());
-        }
-        self.hear(claim, now)?;
-        // Members commit before they join again, but not between joining and learning their partitions.
-        if matches!(self.phase, GroupPhase::Syncing { .. }) {
-            Err(ErrorCode::RebalanceInProgress)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// Checks the member that a producer commits for. Producers know only the errors of the classic protocol.
-    pub(super) fn check_transaction(
-        &mut self,
-        claim: MemberClaim<'_>,
-        now: Instant,
-    ) -> Result<(), ErrorCode> {
-        match self.consumers.check(claim) {
-            _ if self.consumers.is_empty() => self.hear(claim, now).map(drop),
-            Err(ErrorCode::StaleMemberEpoch) => Err(ErrorCode::IllegalGeneration),
-            outcome => outcome,
-        }
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.phase == GroupPhase::Empty && self.consumers.is_empty()
     }
@@ -183,7 +160,7 @@ impl Group {
         let mut subscriptions = self.members.values().flat_map(|member| &member.row.protocols);
         self.consumers.is_subscribed_to(topic)
             || subscriptions.any(|protocol| {
-                subscribed_topics(&protocol.metadata).is_none_or(|topics| topics.contains(topic.as_bytes()))
+                Subscription::read(&protocol.metadata).is_none_or(|read| read.topics.contains(topic))
             })
     }
 
@@ -225,20 +202,9 @@ impl Group {
         let members = self.members.values().map(|member| size_of::<Member>() + member.row.encoded_len());
         let offered = self.offered_ids.keys().map(|id| size_of::<Member>() + id.len());
         size_of::<Self>()
+            + self.row.id.len()
             + self.row.encoded_len()
             + self.consumers.bytes()
             + members.chain(offered).chain(self.offsets.values().map(OffsetRow::bytes)).sum::<usize>()
     }
-}
-
-/// Reads the subscription of a consumer: a version, then its topics. `None`: it is something else.
-pub(super) fn subscribed_topics(subscription: &Bytes) -> Option<BTreeSet<Bytes>> {
-    let mut rest = subscription.clone();
-    rest.try_get_i16().ok()?;
-    let count = rest.try_get_u32().ok()?;
-    let topic = |_| {
-        let length = usize::from(rest.try_get_u16().ok()?);
-        (length <= rest.len()).then(|| rest.split_to(length))
-    };
-    (0..count).map(topic).collect()
 }

@@ -4,39 +4,72 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use phalanx_client::unix_ms;
+use prost::Message as _;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::consumers::{PROTOCOL_TYPE, TopicsByName};
 use super::group::{Group, Member, MemberClaim};
-use super::membership::Joiner;
+use super::join::Join;
+use super::membership::at_once;
 use super::rows::{ConsumerRow, GroupRow, OffsetRow, Row};
 use super::{Coordinator, CoordinatorState};
 use crate::codec::ErrorCode;
-use crate::codec::messages::{DescribedGroup, JoinGroupRequest, JoinGroupResponse, ListedGroup};
-use crate::limits::ID_BYTES_MAX;
+use crate::codec::messages::{DescribedGroup, JoinGroupResponse, ListedGroup, TopicErrors};
 
 /// A topic and a partition.
 type Position = (String, i32);
 
 impl Coordinator {
+    /// `topics` are those that [`Self::topics_to_join`] has named.
     pub(crate) fn join(
         &self,
-        request: JoinGroupRequest,
-        joiner: Joiner,
+        join: Join,
+        topics: Option<TopicsByName>,
     ) -> Result<oneshot::Receiver<JoinGroupResponse>, ErrorCode> {
         let mut state = self.state.lock();
-        if request.member.is_empty() {
-            let metadata_bytes: usize =
-                request.protocols.iter().map(|one| one.name.len() + one.metadata.len()).sum();
-            if !state.grow(size_of::<Group>() + size_of::<Member>() + 2 * ID_BYTES_MAX + metadata_bytes) {
-                return Err(ErrorCode::GroupMaxSizeReached);
+        let growth = match state.groups.get(&join.group) {
+            Some(group) if !group.consumers.is_empty() => {
+                group.consumers.classic_growth(&join, topics.as_ref())
             }
-            state.group(&request.group);
+            _ if join.is_new => {
+                size_of::<Group>()
+                    + size_of::<Member>()
+                    + 2 * join.group.len()
+                    + join.protocol_type.len()
+                    + join.row.encoded_len()
+            }
+            Some(_) => 0,
+            None => return Err(ErrorCode::UnknownMemberId),
+        };
+        if growth > 0 && !state.grow(growth) {
+            return Err(ErrorCode::GroupMaxSizeReached);
         }
-        let group = state.groups.get_mut(&request.group).ok_or(ErrorCode::UnknownMemberId)?;
-        let outcome = group.join(request, &joiner, Instant::now());
-        self.store_if_changed(group);
+        let group = state.group(&join.group);
+        let outcome = match topics {
+            _ if group.consumers.is_empty() => group.join(join, &self.settings, Instant::now()),
+            Some(topics) => group.join_mixed(join, &topics, &self.settings, Instant::now()).map(at_once),
+            // The group has changed its protocol since the caller has looked. The client retries.
+            None => Err(ErrorCode::CoordinatorLoadInProgress),
+        };
+        self.settle(group);
         outcome
+    }
+
+    /// A classic heartbeat. `topics` are those that [`Self::topics_to_watch`] has named.
+    pub(crate) fn heartbeat(
+        &self,
+        id: &str,
+        claim: MemberClaim<'_>,
+        topics: Option<TopicsByName>,
+    ) -> Result<(), ErrorCode> {
+        self.with_members(id, |group| {
+            if group.consumers.is_empty() {
+                group.heartbeat(claim, Instant::now())
+            } else {
+                group.heartbeat_mixed(claim, topics.as_ref(), &self.settings, Instant::now())
+            }
+        })
     }
 
     /// Runs a call of a member.
@@ -48,7 +81,7 @@ impl Coordinator {
         let mut state = self.state.lock();
         let group = state.groups.get_mut(id).ok_or(ErrorCode::UnknownMemberId)?;
         let outcome = call(group);
-        self.store_if_changed(group);
+        self.settle(group);
         outcome
     }
 
@@ -59,11 +92,7 @@ impl Coordinator {
         rows: Vec<OffsetRow>,
     ) -> Result<(), ErrorCode> {
         let mut state = self.state.lock();
-        match state.groups.get_mut(id) {
-            Some(group) => group.check_commit(claim, Instant::now())?,
-            None if claim.generation < 0 => {}
-            None => return Err(ErrorCode::IllegalGeneration),
-        }
+        state.check_commit(id, claim, &rows)?;
         state.make_room_for(&rows)?;
         self.store_offsets(&mut state, rows);
         Ok(())
@@ -94,9 +123,9 @@ impl Coordinator {
         let found = {
             let state = self.state.lock();
             if let Some((claim, group)) = claim.zip(state.groups.get(id))
-                && !group.consumers.is_empty()
+                && group.row.has_consumer_protocol
             {
-                group.consumers.check(claim)?;
+                group.consumers.check_epoch(claim)?;
             }
             let pending = state.transactions.values().flat_map(|transaction| &transaction.row.offsets);
             let pending = pending.filter(|row| row.group == id).map(OffsetRow::position).collect();
@@ -105,22 +134,26 @@ impl Coordinator {
         self.journal.confirm().await.map(|()| found)
     }
 
-    /// The error is for the whole group, the value for these partitions.
-    pub(crate) fn delete_offsets(
-        &self,
-        id: &str,
-        topic: &str,
-        partitions: &[i32],
-    ) -> Result<ErrorCode, ErrorCode> {
+    /// Deletes the offsets of the partitions that have no error yet, or gives them one.
+    pub(crate) fn delete_offsets(&self, id: &str, topics: &mut [TopicErrors]) -> Result<(), ErrorCode> {
         let mut state = self.state.lock();
         let group = state.groups.get_mut(id).ok_or(ErrorCode::GroupIdNotFound)?;
-        if group.is_subscribed_to(topic) {
-            return Ok(ErrorCode::GroupSubscribedToTopic);
+        // Only consumers tell which topics they read.
+        if !group.is_empty() && group.row.protocol_type != PROTOCOL_TYPE {
+            return Err(ErrorCode::NonEmptyGroup);
         }
-        for row in partitions.iter().filter_map(|index| group.offsets.remove(&(topic.to_owned(), *index))) {
-            self.journal.delete(row.key());
+        for TopicErrors { name, partitions } in topics {
+            let mut valid = partitions.iter_mut().filter(|one| one.error == ErrorCode::None).peekable();
+            let is_subscribed = valid.peek().is_some() && group.is_subscribed_to(name);
+            for one in valid {
+                if is_subscribed {
+                    one.error = ErrorCode::GroupSubscribedToTopic;
+                } else if let Some(row) = group.offsets.remove(&(name.clone(), one.index)) {
+                    self.journal.delete(row.key());
+                }
+            }
         }
-        Ok(ErrorCode::None)
+        Ok(())
     }
 
     pub(crate) fn delete_group(&self, id: &str) -> Result<(), ErrorCode> {
@@ -135,9 +168,16 @@ impl Coordinator {
         Ok(())
     }
 
-    pub(crate) fn describe(&self, id: &str) -> DescribedGroup {
-        let dead = || DescribedGroup { state: "Dead".to_owned(), ..Default::default() };
-        self.state.lock().groups.get(id).map_or_else(dead, Group::describe)
+    /// From version 6 on, a client learns that it has asked for no classic group (KIP-1043).
+    pub(crate) fn describe(&self, id: &str, version: i16) -> DescribedGroup {
+        let dead = DescribedGroup { state: "Dead".to_owned(), ..Default::default() };
+        let message = match self.state.lock().groups.get(id) {
+            Some(group) if version < 6 || !group.row.has_consumer_protocol => return group.describe(),
+            None if version < 6 => return dead,
+            Some(_) => format!("Group {id} is not a classic group."),
+            None => format!("Group {id} not found."),
+        };
+        DescribedGroup { error: ErrorCode::GroupIdNotFound, message: Some(message), ..dead }
     }
 
     pub(crate) fn list(&self) -> Vec<ListedGroup> {
@@ -157,7 +197,9 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn store_if_changed(&self, group: &mut Group) {
+    /// Ends each change of a group: returns it to the classic protocol if that is due, and stores it.
+    pub(super) fn settle(&self, group: &mut Group) {
+        group.downgrade_if_due(&self.settings, Instant::now());
         let changed = group.consumers.take_changed();
         // The retention of offsets counts from when the last member has left.
         let is_deserted = !changed.is_empty() && group.consumers.is_empty();
@@ -167,6 +209,10 @@ impl Coordinator {
             self.journal
                 .put(GroupRow::key(&group.row.id), &Row { group: Some(group.to_row()), ..Row::default() });
         }
+        self.store_consumers(group, changed);
+    }
+
+    pub(super) fn store_consumers(&self, group: &Group, changed: Vec<String>) {
         for id in changed {
             let key = ConsumerRow::key(&group.row.id, &id);
             match group.consumers.row_of(&id) {

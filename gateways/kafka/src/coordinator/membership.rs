@@ -4,7 +4,6 @@
 //! leader, gets what all have sent. `SyncGroup` is held back until the leader has sent the assignments. The
 //! coordinator looks into neither.
 
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,64 +11,37 @@ use prost::Message as _;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::group::{Group, GroupPhase, Member, MemberClaim, subscribed_topics};
+use super::embedded::Subscription;
+use super::group::{Group, GroupPhase, Member, MemberClaim};
+use super::join::Join;
 use super::rows::{MemberRow, ProtocolRow};
 use crate::codec::ErrorCode;
-use crate::codec::messages::{
-    JoinGroupRequest, JoinGroupResponse, JoinedMember, MemberAssignment, SyncGroupResponse,
-};
-use crate::limits::{ID_BYTES_MAX, MEMBER_BYTES_MAX, MEMBERS_MAX};
-
-/// Kafka's least is 6 s, but its operators can lower that, and programs rely on it.
-const SESSION_TIMEOUT_MS: RangeInclusive<i32> = 1_000..=1_800_000;
-/// Most protocols that a member offers.
-const PROTOCOLS_MAX: usize = 32;
-/// Most of a client's id that is kept, bytes.
-pub(super) const CLIENT_ID_BYTES_MAX: usize = 255;
-
-/// What is known of a joining member beside its request.
-pub(crate) struct Joiner {
-    pub(crate) client_id: String,
-    pub(crate) client_host: String,
-    /// It understands being told to come back with an id. Then a join that it gives up leaves no member.
-    pub(crate) can_come_back: bool,
-    pub(crate) initial_delay: Duration,
-}
+use crate::codec::messages::{JoinGroupResponse, JoinedMember, MemberAssignment, SyncGroupResponse};
+use crate::config::Settings;
+use crate::limits::{MEMBER_BYTES_MAX, MEMBERS_MAX};
 
 impl Group {
     pub(super) fn join(
         &mut self,
-        request: JoinGroupRequest,
-        joiner: &Joiner,
+        join: Join,
+        settings: &Settings,
         now: Instant,
     ) -> Result<oneshot::Receiver<JoinGroupResponse>, ErrorCode> {
-        let (held, response) = oneshot::channel();
-        if !self.consumers.is_empty() {
-            return Err(ErrorCode::InconsistentGroupProtocol);
-        }
-        let mut row = member_row(&request, joiner)?;
-        let is_new = request.member.is_empty();
         // The member that this join stands in for: itself, or the earlier life of a static member.
-        let earlier_id = if is_new {
-            self.id_of_instance(row.instance.as_deref())
-        } else if self.offered_ids.contains_key(&row.id) && row.instance.is_none() {
+        let earlier_id = if join.is_new {
+            self.id_of_instance(join.row.instance.as_deref())
+        } else if self.take_offer(&join.row) {
             None
         } else {
-            Some(self.member(&row.id, row.instance.as_deref())?.row.id.clone())
+            Some(self.member(&join.row.id, join.row.instance.as_deref())?.row.id.clone())
         };
-        self.offered_ids.remove(&row.id);
-        self.check_fits(&row, &request.protocol_type, earlier_id.as_deref())?;
-        if is_new && row.instance.is_none() && joiner.can_come_back {
-            self.offered_ids
-                .insert(row.id.clone(), now + Duration::from_millis(row.session_timeout_ms.into()));
-            let _ = held.send(JoinGroupResponse {
-                error: ErrorCode::MemberIdRequired,
-                member: row.id,
-                ..Default::default()
-            });
-            return Ok(response);
+        self.check_fits(&join.row, &join.protocol_type, earlier_id.as_deref(), settings)?;
+        if join.needs_id() {
+            return self.offer_id(join.row, now).map(at_once);
         }
-        self.row.protocol_type = request.protocol_type;
+        let can_skip_assignment = join.can_skip_assignment();
+        let Join { mut row, is_new, protocol_type, .. } = join;
+        self.row.protocol_type = protocol_type;
         self.row.has_consumer_protocol = false;
         let id = row.id.clone();
         if let Some(mut earlier) = earlier_id.and_then(|id| self.members.remove(&id)) {
@@ -80,29 +52,49 @@ impl Group {
             });
             let is_settled = self.needs_no_rebalance(&earlier.row, &row);
             row.assignment = earlier.row.assignment;
-            // The response names the earlier leader, so that the new life does not assign partitions.
-            let leader = self.row.leader.clone();
-            if leader == earlier.row.id {
+            let earlier_leader = self.row.leader.clone();
+            if earlier_leader == earlier.row.id {
                 self.row.leader.clone_from(&id);
             }
-            if is_settled {
+            self.members.insert(id.clone(), Member::new(row.clone(), now));
+            // A rolling restart of static members may change the assignor that most of them prefer.
+            if is_settled && (!is_new || self.choose_protocol() == self.row.protocol) {
                 self.is_changed |= is_new;
-                self.members.insert(id.clone(), Member::new(row, now));
-                let _ = held.send(self.join_response(&id, leader));
-                return Ok(response);
+                // Only the leader watches for new partitions, so its next life must know that it leads. An
+                // older client would then assign in vain, so it is told the earlier id.
+                let skips_assignment = is_new && can_skip_assignment && id == self.row.leader;
+                let leader = if skips_assignment { id.clone() } else { earlier_leader };
+                return Ok(at_once(JoinGroupResponse {
+                    skips_assignment,
+                    ..self.join_response(&id, leader)
+                }));
             }
         }
+        let (held, response) = oneshot::channel();
         self.members.insert(id, Member { held_join: Some(held), ..Member::new(row, now) });
         match &mut self.phase {
-            GroupPhase::Empty => self.begin_rebalance(joiner.initial_delay, now),
+            GroupPhase::Empty => self.begin_rebalance(settings.initial_rebalance_delay, now),
             // Each further member of a new group prolongs the wait for more.
             GroupPhase::Joining { not_before, .. } if *not_before > now => {
-                *not_before = now + joiner.initial_delay
+                *not_before = now + settings.initial_rebalance_delay
             }
             _ => self.begin_rebalance(Duration::ZERO, now),
         }
         self.end_joining_if_due(now);
         Ok(response)
+    }
+
+    pub(super) fn offer_id(&mut self, row: MemberRow, now: Instant) -> Result<JoinGroupResponse, ErrorCode> {
+        if self.offered_ids.len() >= MEMBERS_MAX {
+            return Err(ErrorCode::GroupMaxSizeReached);
+        }
+        self.offered_ids.insert(row.id.clone(), now + Duration::from_millis(row.session_timeout_ms.into()));
+        Ok(JoinGroupResponse { error: ErrorCode::MemberIdRequired, member: row.id, ..Default::default() })
+    }
+
+    /// Whether this member comes back with an id that it was offered.
+    pub(super) fn take_offer(&mut self, row: &MemberRow) -> bool {
+        row.instance.is_none() && self.offered_ids.remove(&row.id).is_some()
     }
 
     pub(crate) fn sync(
@@ -112,6 +104,9 @@ impl Group {
         assignments: Vec<MemberAssignment>,
         now: Instant,
     ) -> Result<oneshot::Receiver<SyncGroupResponse>, ErrorCode> {
+        if !self.consumers.is_empty() {
+            return self.sync_mixed(claim, protocol_type, protocol, now).map(at_once);
+        }
         let (phase, (held, response)) = (self.phase, oneshot::channel());
         let is_other_protocol = protocol_type.is_some_and(|named| named != self.row.protocol_type)
             || protocol.is_some_and(|named| named != self.row.protocol);
@@ -123,6 +118,7 @@ impl Group {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         member.held_sync = Some(held);
+        member.sync_due = None;
         if phase != GroupPhase::Stable && claim.member == self.row.leader {
             for MemberAssignment { member, assignment } in assignments {
                 if let Some(member) = self.members.get_mut(&member) {
@@ -147,7 +143,7 @@ impl Group {
         Ok(response)
     }
 
-    pub(crate) fn heartbeat(&mut self, claim: MemberClaim<'_>, now: Instant) -> Result<(), ErrorCode> {
+    pub(super) fn heartbeat(&mut self, claim: MemberClaim<'_>, now: Instant) -> Result<(), ErrorCode> {
         self.hear(claim, now)?;
         if matches!(self.phase, GroupPhase::Joining { .. }) {
             Err(ErrorCode::RebalanceInProgress)
@@ -158,11 +154,11 @@ impl Group {
 
     /// Tools remove a static member by its instance alone.
     pub(crate) fn leave(&mut self, id: &str, instance: Option<&str>, now: Instant) -> Result<(), ErrorCode> {
-        if !self.consumers.is_empty() {
-            return self.consumers.remove(id, instance);
-        }
         if self.offered_ids.remove(id).is_some() {
             return Ok(());
+        }
+        if !self.consumers.is_empty() {
+            return self.consumers.remove(id, instance);
         }
         let id = self.id_of_instance(instance).filter(|_| id.is_empty()).unwrap_or_else(|| id.to_owned());
         self.member(&id, instance)?.refuse_held(ErrorCode::UnknownMemberId);
@@ -177,8 +173,10 @@ impl Group {
         self.offered_ids.retain(|_, until| *until > now);
         let count = self.members.len();
         let is_sync_over = matches!(self.phase, GroupPhase::Syncing { deadline } if now >= deadline);
-        self.members
-            .retain(|_, member| !(member.is_silent(now) || is_sync_over && member.held_sync.is_none()));
+        let is_late = |member: &Member| {
+            is_sync_over && member.held_sync.is_none() || member.sync_due.is_some_and(|due| now >= due)
+        };
+        self.members.retain(|_, member| !member.is_silent(now) && !is_late(member));
         if self.members.len() < count {
             self.begin_rebalance(Duration::ZERO, now);
         }
@@ -192,7 +190,7 @@ impl Group {
             GroupPhase::Stable if earlier.id != joining.id => {
                 let topics = |row: &MemberRow| {
                     let chosen = row.protocols.iter().find(|protocol| protocol.name == self.row.protocol);
-                    chosen.map(|protocol| subscribed_topics(&protocol.metadata))
+                    chosen.map(|protocol| Subscription::read(&protocol.metadata).map(|read| read.topics))
                 };
                 topics(earlier) == topics(joining)
             }
@@ -209,6 +207,7 @@ impl Group {
         row: &MemberRow,
         protocol_type: &str,
         earlier_id: Option<&str>,
+        settings: &Settings,
     ) -> Result<(), ErrorCode> {
         let others = || self.members.values().filter(|member| Some(member.row.id.as_str()) != earlier_id);
         let is_shared =
@@ -220,16 +219,18 @@ impl Group {
         }
         let joined_bytes = |row: &MemberRow| row.encoded_len() - row.assignment.len();
         let bytes = others().map(|member| joined_bytes(&member.row)).sum::<usize>() + joined_bytes(row);
-        let is_one_more = earlier_id.is_none() && self.members.len() + self.offered_ids.len() >= MEMBERS_MAX;
+        let is_one_more =
+            earlier_id.is_none() && self.members.len() as i64 >= settings.groups.classic_members;
         if is_one_more || bytes > MEMBER_BYTES_MAX { Err(ErrorCode::GroupMaxSizeReached) } else { Ok(()) }
     }
 
     /// Does nothing during a rebalance that is in its first round.
-    fn begin_rebalance(&mut self, delay: Duration, now: Instant) {
+    pub(super) fn begin_rebalance(&mut self, delay: Duration, now: Instant) {
         if matches!(self.phase, GroupPhase::Joining { .. }) {
             return;
         }
         for member in self.members.values_mut() {
+            member.sync_due = None;
             if let Some(held) = member.held_sync.take() {
                 member.heard_at = now;
                 let _ = held
@@ -262,10 +263,12 @@ impl Group {
             (self.phase, self.is_changed) = (GroupPhase::Empty, true);
             return;
         }
-        self.phase = GroupPhase::Syncing { deadline: now + self.rebalance_timeout() };
+        let deadline = now + self.rebalance_timeout();
+        self.phase = GroupPhase::Syncing { deadline };
         let mut held = Vec::new();
         for (id, member) in &mut self.members {
             member.row.assignment = Bytes::new();
+            member.sync_due = Some(deadline);
             if let Some(join) = member.held_join.take() {
                 member.heard_at = now;
                 held.push((id.clone(), join));
@@ -290,7 +293,13 @@ impl Group {
             };
             self.members.values().filter(is_first).count()
         };
-        shared.iter().rev().max_by_key(votes).map(|name| (*name).clone()).unwrap_or_default()
+        // A tie does not change the protocol, whichever member's id comes first.
+        shared
+            .iter()
+            .rev()
+            .max_by_key(|name| (votes(name), ***name == self.row.protocol))
+            .map(|name| (*name).clone())
+            .unwrap_or_default()
     }
 
     fn join_response(&self, id: &str, leader: String) -> JoinGroupResponse {
@@ -304,7 +313,7 @@ impl Group {
         JoinGroupResponse {
             generation,
             protocol_type: Some(self.row.protocol_type.clone()),
-            protocol,
+            protocol: Some(protocol),
             leader,
             member: id.to_owned(),
             members,
@@ -318,33 +327,9 @@ impl Group {
     }
 }
 
-fn member_row(request: &JoinGroupRequest, joiner: &Joiner) -> Result<MemberRow, ErrorCode> {
-    if !SESSION_TIMEOUT_MS.contains(&request.session_timeout_ms) {
-        return Err(ErrorCode::InvalidSessionTimeout);
-    }
-    if !(1..=ID_BYTES_MAX).contains(&request.protocol_type.len()) || request.protocols.len() > PROTOCOLS_MAX {
-        return Err(ErrorCode::InconsistentGroupProtocol);
-    }
-    if request.instance.as_ref().is_some_and(|instance| instance.len() > ID_BYTES_MAX) {
-        return Err(ErrorCode::InvalidRequest);
-    }
-    let client_id = &joiner.client_id[..joiner.client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX)];
-    let new_id =
-        || format!("{}-{:032x}", request.instance.as_deref().unwrap_or(client_id), rand::random::<u128>());
-    // Copies, so that the member does not keep its whole request in memory.
-    let protocols = request.protocols.iter().map(|protocol| ProtocolRow {
-        name: protocol.name.clone(),
-        metadata: Bytes::copy_from_slice(&protocol.metadata),
-    });
-    Ok(MemberRow {
-        id: if request.member.is_empty() { new_id() } else { request.member.clone() },
-        instance: request.instance.clone(),
-        client_id: client_id.to_owned(),
-        client_host: joiner.client_host.clone(),
-        session_timeout_ms: request.session_timeout_ms as u32,
-        rebalance_timeout_ms: u32::try_from(request.rebalance_timeout_ms)
-            .unwrap_or(request.session_timeout_ms as u32),
-        protocols: protocols.collect(),
-        assignment: Bytes::new(),
-    })
+/// A response that need not wait for other members.
+pub(super) fn at_once<T>(response: T) -> oneshot::Receiver<T> {
+    let (sender, receiver) = oneshot::channel();
+    let _ = sender.send(response);
+    receiver
 }

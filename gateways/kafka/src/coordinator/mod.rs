@@ -5,9 +5,12 @@
 //! memory is dropped and read again.
 
 mod barrier;
+pub(crate) mod commits;
 pub(crate) mod consumers;
+mod embedded;
 mod group;
 mod groups;
+mod join;
 mod journal;
 pub(crate) mod lag;
 mod membership;
@@ -29,8 +32,8 @@ use tokio::time::{Instant, sleep, timeout};
 pub(crate) use self::barrier::{Barrier, PendingTransactions};
 use self::group::Group;
 pub(crate) use self::group::MemberClaim;
+pub(crate) use self::join::{Join, Joiner};
 use self::journal::Journal;
-pub(crate) use self::membership::Joiner;
 use self::progress::LagHistory;
 pub(crate) use self::rows::OffsetRow;
 use self::rows::Row;
@@ -38,6 +41,7 @@ use self::transactions::Transaction;
 pub(crate) use self::transactions::{ProducerClaim, new_producer_id};
 use crate::brokers::Network;
 use crate::codec::ErrorCode;
+use crate::config::Settings;
 use crate::gateway::GatewayState;
 use crate::limits::COORDINATOR_BYTES_MAX;
 
@@ -61,6 +65,7 @@ pub(crate) struct Coordinator {
     /// Rows are put in line for the journal under this lock, so they are stored in the order of the changes.
     state: Mutex<CoordinatorState>,
     journal: Journal,
+    settings: Settings,
     pub(crate) history: Mutex<LagHistory>,
 }
 
@@ -133,8 +138,10 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
     let coordinator = Arc::new(Coordinator {
         state: Mutex::new(CoordinatorState::from_rows(rows)),
         journal,
+        settings: gateway.settings.clone(),
         history: Mutex::default(),
     });
+    coordinator.recover_conversions();
     gateway.coordinator.current.send_replace(Some(Arc::clone(&coordinator)));
     gateway.metrics.is_coordinator.set(1);
     let _term = CoordinatorTerm(gateway);
@@ -186,9 +193,10 @@ impl Coordinator {
                     group.expire(now);
                     if !group.consumers.is_empty() {
                         let timing = gateway.group_configs.get(&group.row.id).consumer;
+                        group.consumers.assignment_interval = timing.assignment_interval;
                         group.consumers.expire(timing.session_timeout, now);
                     }
-                    self.store_if_changed(group);
+                    self.settle(group);
                 }
             }
             self.sweep_groups(unix_ms(SystemTime::now()), gateway.settings.offsets_retention_ms);

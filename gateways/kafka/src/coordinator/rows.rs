@@ -1,8 +1,10 @@
 //! The messages of the journal. A stored format: fields are only added.
 
 use bytes::Bytes;
+use phalanx_client::limits::GROUP_BYTES_MAX;
 
 use super::stage::partition_hash;
+use crate::group_configs::hex_digest;
 
 /// The body of a message. One of its fields is set. The ordering key is that of the field.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -29,6 +31,7 @@ pub(super) struct GroupRow {
     pub(super) protocol_type: String,
     #[prost(string, tag = "4")]
     pub(super) protocol: String,
+    /// Empty in a group with members: it has returned to the classic protocol, and needs a rebalance.
     #[prost(string, tag = "5")]
     pub(super) leader: String,
     #[prost(message, repeated, tag = "6")]
@@ -72,6 +75,21 @@ pub(super) struct ConsumerRow {
     pub(super) assignor: Option<String>,
     #[prost(message, repeated, tag = "12")]
     pub(super) topics: Vec<ConsumerTopicRow>,
+    /// From feature level 10 on, like the next.
+    #[prost(string, optional, tag = "13")]
+    pub(super) rack: Option<String>,
+    /// Set if the member itself uses the classic protocol.
+    #[prost(message, optional, tag = "14")]
+    pub(super) classic: Option<ClassicRow>,
+}
+
+/// What a classic member has sent with its last `JoinGroup`.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct ClassicRow {
+    #[prost(uint32, tag = "1")]
+    pub(super) session_timeout_ms: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) protocols: Vec<ProtocolRow>,
 }
 
 /// A topic that a member subscribes to, or still has partitions of.
@@ -90,6 +108,10 @@ pub(super) struct ConsumerTopicRow {
     pub(super) assigned: Vec<i32>,
     #[prost(int32, repeated, tag = "6")]
     pub(super) revoking: Vec<i32>,
+    /// The epoch in which the member got each partition of `assigned`, and then of `revoking`. Empty below
+    /// feature level 10.
+    #[prost(int32, repeated, tag = "7")]
+    pub(super) epochs: Vec<i32>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -209,21 +231,21 @@ pub(super) enum TransactionPhase {
 
 impl GroupRow {
     pub(super) fn key(id: &str) -> Bytes {
-        format!("group/{id}").into()
+        fitted_key(format!("group/{id}"))
     }
 }
 
 impl ConsumerRow {
     /// Both ids may have slashes.
     pub(super) fn key(group: &str, id: &str) -> Bytes {
-        format!("consumer/{}/{group}/{id}", group.len()).into()
+        fitted_key(format!("consumer/{}/{group}/{id}", group.len()))
     }
 }
 
 impl OffsetRow {
     /// The name of a topic has no slash, so keys differ whatever the group is called.
     pub(super) fn key(&self) -> Bytes {
-        format!("offset/{}/{}/{}", self.group, self.topic, self.partition).into()
+        fitted_key(format!("offset/{}/{}/{}", self.group, self.topic, self.partition))
     }
 
     pub(super) fn position(&self) -> (String, i32) {
@@ -243,8 +265,13 @@ impl TransactionRow {
     }
 
     pub(super) fn key(id: &str) -> Bytes {
-        format!("transaction/{id}").into()
+        fitted_key(format!("transaction/{id}"))
     }
+}
+
+/// A key that is too long for the journal is replaced by its digest. The row itself has the ids.
+pub(super) fn fitted_key(key: String) -> Bytes {
+    if key.len() <= GROUP_BYTES_MAX { key.into() } else { format!("long/{}", hex_digest(&key)).into() }
 }
 
 #[cfg(test)]
@@ -252,6 +279,22 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
+
+    #[test]
+    fn the_stored_form_of_mixed_groups_and_long_keys_stays_the_same() {
+        let protocols = vec![ProtocolRow { name: "p".into(), metadata: "x".into() }];
+        let consumer = ConsumerRow {
+            topics: vec![ConsumerTopicRow { epochs: vec![3], ..Default::default() }],
+            rack: Some("r".into()),
+            classic: Some(ClassicRow { session_timeout_ms: 5, protocols }),
+            ..Default::default()
+        };
+        let stored = b"\x62\x03\x3a\x01\x03\x6a\x01r\x72\x0a\x08\x05\x12\x06\x0a\x01p\x12\x01x";
+        assert_eq!(consumer.encode_to_vec(), stored);
+        assert_eq!(GroupRow::key(&"g".repeat(1018)).len(), 1024);
+        let digest = "long/79e0b5caa03681699b700858cf12b8c7c650159e4004aec57a038de509898114";
+        assert_eq!(GroupRow::key(&"g".repeat(1019)), digest);
+    }
 
     #[test]
     fn the_stored_form_of_the_consumer_protocol_stays_the_same() {
@@ -262,6 +305,7 @@ mod tests {
             partition_count: 4,
             assigned: vec![5],
             revoking: vec![6],
+            epochs: Vec::new(),
         };
         let consumer = ConsumerRow {
             group: "g".into(),
@@ -276,6 +320,8 @@ mod tests {
             pattern: "p".into(),
             assignor: Some("r".into()),
             topics: vec![topic],
+            rack: None,
+            classic: None,
         };
         let group = GroupRow { has_consumer_protocol: true, ..Default::default() };
         let stored = b"\x0a\x02\x40\x01\x22\x3d\x0a\x01g\x12\x01m\x1a\x01i\x22\x01c\x2a\x01h\

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{Buf as _, Bytes};
-
 use super::Coordinator;
 use super::consumers::PROTOCOL_TYPE;
+use super::embedded::ClassicAssignment;
 use super::group::Group;
 use crate::codec::messages::DescribedGroup;
 
@@ -60,7 +59,9 @@ impl GroupSnapshot {
         // Others, such as the workers of Kafka Connect, assign something else than partitions.
         let consumers = described.members.iter().filter(|_| described.protocol_type == PROTOCOL_TYPE);
         for (position, member) in consumers.enumerate() {
-            for (topic, partitions) in assigned_partitions(member.assignment.clone()).unwrap_or_default() {
+            for (topic, partitions) in
+                ClassicAssignment::read(&member.assignment).unwrap_or_default().partitions
+            {
                 let owned = partitions.into_iter().map(|partition| (partition, position));
                 topics.entry(topic).or_default().owners.extend(owned);
             }
@@ -74,18 +75,4 @@ impl GroupSnapshot {
             topics,
         }
     }
-}
-
-/// Reads the assignment of a consumer: a version, then topics with partitions. `None`: it is something else.
-fn assigned_partitions(mut rest: Bytes) -> Option<Vec<(String, Vec<i32>)>> {
-    rest.try_get_i16().ok()?;
-    let mut topics = Vec::new();
-    for _ in 0..rest.try_get_u32().ok()? {
-        let length = usize::from(rest.try_get_u16().ok()?);
-        let name = str::from_utf8(rest.get(..length)?).ok()?.to_owned();
-        rest.advance(length);
-        let count = rest.try_get_u32().ok()?;
-        topics.push((name, (0..count).map(|_| rest.try_get_i32().ok()).collect::<Option<_>>()?));
-    }
-    Some(topics)
 }

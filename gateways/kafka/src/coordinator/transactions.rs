@@ -19,7 +19,9 @@ use crate::codec::ErrorCode;
 use crate::error::{Refusal, ok_if_missing};
 use crate::feature_level::WHOLE_COMMITS_LEVEL;
 use crate::gateway::GatewayState;
-use crate::limits::{RETENTION_MS, TRANSACTION_OFFSETS_MAX, TRANSACTION_PARTITIONS_MAX};
+use crate::limits::{
+    RETENTION_MS, TRANSACTION_OFFSET_BYTES_MAX, TRANSACTION_OFFSETS_MAX, TRANSACTION_PARTITIONS_MAX,
+};
 
 /// How often unfinished and overdue transactions are looked for.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -212,14 +214,7 @@ impl Coordinator {
         rows: Vec<OffsetRow>,
     ) -> Result<(), ErrorCode> {
         let mut state = self.state.lock();
-        // Old clients do not say which member they are.
-        if !member.is_outsider() {
-            state
-                .groups
-                .get_mut(group)
-                .ok_or(ErrorCode::UnknownMemberId)?
-                .check_transaction(member, Instant::now())?;
-        }
+        state.check_transaction(group, member, &rows).map_err(super::commits::as_classic_error)?;
         state.make_room_for(&rows)?;
         let transaction =
             state.transactions.get_mut(producer.id).ok_or(ErrorCode::InvalidProducerIdMapping)?;
@@ -229,7 +224,8 @@ impl Coordinator {
         }
         let all = transaction.row.offsets.iter().cloned().chain(rows).map(|row| (row.key(), row));
         let newest: std::collections::BTreeMap<_, _> = all.collect();
-        if newest.len() > TRANSACTION_OFFSETS_MAX {
+        let bytes: usize = newest.values().map(OffsetRow::bytes).sum();
+        if newest.len() > TRANSACTION_OFFSETS_MAX || bytes > TRANSACTION_OFFSET_BYTES_MAX {
             return Err(ErrorCode::InvalidCommitOffsetSize);
         }
         transaction.row.offsets = newest.into_values().collect();

@@ -3,6 +3,8 @@
 use phalanx_gateway::config::{ConfigError, require, require_within};
 use serde::{Deserialize, Serialize};
 
+use crate::limits::MEMBERS_MAX;
+
 /// The largest number that Kafka takes.
 const ANY: i128 = i32::MAX as i128;
 
@@ -37,6 +39,12 @@ macro_rules! group_settings {
 
 // Key, default, range, and Kafka's name.
 group_settings! {
+    // Kafka's default is 6 s, but its operators can lower that, and programs rely on it.
+    classic_session_timeout_ms_min = 1_000, 1..=ANY, "group.min.session.timeout.ms";
+    classic_session_timeout_ms_max = 1_800_000, 1..=ANY, "group.max.session.timeout.ms";
+    classic_members = 4_096, 1..=MEMBERS_MAX as i128, "group.max.size";
+    consumer_members = 4_096, 1..=MEMBERS_MAX as i128, "group.consumer.max.size";
+    offset_metadata_bytes = 4_096, 0..=ANY, "offset.metadata.max.bytes";
     consumer_session_timeout_ms_min = 45_000, 1..=ANY, "group.consumer.min.session.timeout.ms";
     consumer_session_timeout_ms_max = 60_000, 1..=ANY, "group.consumer.max.session.timeout.ms";
     consumer_heartbeat_interval_ms_min = 5_000, 1..=ANY, "group.consumer.min.heartbeat.interval.ms";
@@ -67,6 +75,11 @@ group_settings! {
 impl GroupSettings {
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         self.check_ranges()?;
+        require_within(
+            "gateway.kafka.classic_session_timeout_ms_max",
+            self.classic_session_timeout_ms_max.into(),
+            self.classic_session_timeout_ms_min.into()..=ANY,
+        )?;
         let key = "gateway.kafka.share_heartbeat_interval_ms";
         require(self.share_heartbeat_interval_ms < self.share_session_timeout_ms, key, || {
             format!("{key} must be less than gateway.kafka.share_session_timeout_ms")

@@ -26,7 +26,7 @@ pub(super) struct TopicNames {
     listing: Mutex<()>,
 }
 
-pub(super) fn uuid_of(name: &str, id: u64) -> Uuid {
+pub(crate) fn uuid_of(name: &str, id: u64) -> Uuid {
     // Without its first bit, its Base64 does not begin with a dash, which tools take for an option.
     Uuid::from(hash(name) >> 1) << 64 | Uuid::from(id)
 }

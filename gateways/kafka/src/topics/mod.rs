@@ -8,6 +8,7 @@ mod changes;
 pub(crate) mod configs;
 mod ids;
 pub(crate) mod known;
+pub(crate) mod pattern;
 mod retention;
 mod upgrade;
 
@@ -24,7 +25,7 @@ use tokio::time::Instant;
 use self::cache::TopicCache;
 pub use self::changes::TOPIC_ID_ANNOTATION;
 use self::configs::TopicConfigs;
-use self::ids::uuid_of;
+pub(crate) use self::ids::uuid_of;
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
 

@@ -39,7 +39,14 @@ impl TestConsumer {
     }
 
     pub async fn commit(&self, client: &mut TestClient) -> ErrorCode {
-        let topics = vec![CommitTopic { name: "t".into(), partitions: vec![CommitPartition::default()] }];
+        self.commit_to(client, 0).await
+    }
+
+    async fn commit_to(&self, client: &mut TestClient, index: i32) -> ErrorCode {
+        let topics = vec![CommitTopic {
+            name: "t".into(),
+            partitions: vec![CommitPartition { index, ..Default::default() }],
+        }];
         let (member, generation) = (self.0.member.clone(), self.0.epoch);
         let request =
             OffsetCommitRequest { group: "g".into(), member, generation, topics, ..Default::default() };
@@ -66,23 +73,40 @@ async fn a_partition_moves_only_after_its_owner_has_given_it_up_also_at_the_next
     assert_eq!(second.beat(client).await, Ok(0));
     assert_eq!(first.commit(client).await, ErrorCode::None);
     assert_eq!([first.beat(client).await, second.beat(client).await], [Ok(1); 2]);
-    assert_eq!(stale.commit(client).await, ErrorCode::StaleMemberEpoch);
+    assert_eq!(stale.commit_to(client, first.owned()[0]).await, ErrorCode::None);
+    let moved = second.owned()[0];
+    assert_eq!(stale.commit_to(client, moved).await, ErrorCode::StaleMemberEpoch);
     assert_eq!(stale.beat(client).await, Err(ErrorCode::FencedMemberEpoch));
+    client.call(ConsumerHeartbeatRequest { epoch: -1, ..second.0 }).await;
+    assert_eq!(first.beat(client).await, Ok(2));
+    assert_eq!(
+        stale.commit_to(client, moved).await,
+        ErrorCode::StaleMemberEpoch,
+        "another member has had it"
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transaction_takes_offsets_only_with_the_current_epoch_of_a_member() {
+async fn a_transaction_takes_offsets_with_any_epoch_since_the_member_got_the_partition() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     let mut member = TestConsumer::new("a");
     member.beat(&mut client).await.unwrap();
     grow(&mut client, 3).await;
     member.beat(&mut client).await.unwrap();
-    let mut producer = TestProducer::init(fixture.gateway.connect()).await;
+    let successor = fixture.configured(NO_DELAYS);
+    let mut client = successor.connect();
+    let mut producer = TestProducer::init(successor.connect()).await;
     producer.begin().await;
-    for (generation, error) in
-        [(member.0.epoch - 1, ErrorCode::IllegalGeneration), (member.0.epoch, ErrorCode::None)]
-    {
-        let topics = vec![TxnCommitTopic { name: "t".into(), partitions: vec![Default::default()] }];
+    for (generation, index, error) in [
+        (member.0.epoch - 1, 0, ErrorCode::None),
+        (member.0.epoch - 1, 2, ErrorCode::IllegalGeneration),
+        (member.0.epoch + 1, 0, ErrorCode::IllegalGeneration),
+        (member.0.epoch, 2, ErrorCode::None),
+    ] {
+        let topics = vec![TxnCommitTopic {
+            name: "t".into(),
+            partitions: vec![TxnCommitPartition { index, ..Default::default() }],
+        }];
         let request = TxnOffsetCommitRequest {
             transactional_id: "x".into(),
             producer_id: producer.producer_id,
@@ -147,26 +171,6 @@ async fn a_pattern_follows_the_topics_whose_whole_names_match() {
     assert_eq!(member.beat(client).await, Ok(5));
     client.recreate().await;
     assert_eq!([member.beat(client).await, member.beat(client).await], [Ok(1), Ok(3)]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_group_changes_its_protocol_only_without_members_and_keeps_its_offsets() {
-    let (_fixture, ref mut client) = Fixture::start(&[]).await;
-    let mut member = TestConsumer::new("a");
-    member.beat(client).await.unwrap();
-    member.commit(client).await;
-    let join = JoinGroupRequest {
-        group: "g".into(),
-        session_timeout_ms: 10_000,
-        protocol_type: "consumer".into(),
-        protocols: vec![GroupProtocol::default()],
-        ..Default::default()
-    };
-    assert_eq!(client.call_in(3, join.clone()).await.error, ErrorCode::InconsistentGroupProtocol);
-    client.call(ConsumerHeartbeatRequest { epoch: -1, ..member.0 }).await;
-    assert_eq!(client.call_in(3, join).await.error, ErrorCode::None);
-    assert_eq!(TestConsumer::new("b").beat(client).await, Err(ErrorCode::GroupIdNotFound));
-    assert_eq!(client.committed().await, Ok(0));
 }
 
 #[tokio::test(start_paused = true)]

@@ -210,6 +210,7 @@ fn usual_version(key: ApiKey) -> i16 {
     match key {
         ApiKey::Fetch => 12,
         ApiKey::DeleteTopics => 5,
+        ApiKey::OffsetCommit | ApiKey::OffsetFetch => 9,
         ApiKey::AddPartitionsToTxn => 3,
         _ => *key.versions().end(),
     }

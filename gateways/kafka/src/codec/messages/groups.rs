@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::TopicPartitions;
-use crate::codec::ErrorCode;
+use super::{PartitionsById, TopicPartitions};
 use crate::codec::wire::messages;
+use crate::codec::{ErrorCode, Uuid};
 
 messages! {
     JoinGroupRequest {
@@ -23,7 +23,7 @@ messages! {
         error: ErrorCode,
         generation: i32 = -1,
         protocol_type: Option<String> [7..],
-        protocol: String,
+        protocol: Option<String>,
         leader: String,
         skips_assignment: bool [9..],
         member: String,
@@ -63,8 +63,10 @@ messages! {
         member: String [1..],
         instance: Option<String> [7..],
         retention_ms: i64 [2..5] = -1,
-        topics: Vec<CommitTopic>,
+        topics: Vec<CommitTopic> [..10],
+        topics_by_id: Vec<CommitTopicById> [10..],
     }
+    CommitTopicById { id: Uuid, partitions: Vec<CommitPartition> }
     CommitTopic { name: String, partitions: Vec<CommitPartition> }
     CommitPartition {
         index: i32,
@@ -73,7 +75,12 @@ messages! {
         time_ms: i64 [1..2] = -1,
         metadata: String,
     }
-    OffsetCommitResponse { throttle_ms: i32 [3..], topics: Vec<TopicErrors> }
+    OffsetCommitResponse {
+        throttle_ms: i32 [3..],
+        topics: Vec<TopicErrors> [..10],
+        topics_by_id: Vec<TopicErrorsById> [10..],
+    }
+    TopicErrorsById { id: Uuid, partitions: Vec<PartitionError> }
     TopicErrors { name: String, partitions: Vec<PartitionError> }
     PartitionError { index: i32, error: ErrorCode }
 
@@ -87,7 +94,8 @@ messages! {
         group: String,
         member: Option<String> [9..],
         epoch: i32 [9..] = -1,
-        topics: Option<Vec<TopicPartitions>>,
+        topics: Option<Vec<TopicPartitions>> [..10],
+        topics_by_id: Option<Vec<PartitionsById>> [10..],
     }
     OffsetFetchResponse {
         throttle_ms: i32 [3..],
@@ -96,7 +104,7 @@ messages! {
         groups: Vec<GroupOffsets> [8..],
     }
     GroupOffsets { group: String, topics: Vec<TopicOffsets>, error: ErrorCode }
-    TopicOffsets { name: String, partitions: Vec<PartitionOffset> }
+    TopicOffsets { name: String [..10], id: Uuid [10..], partitions: Vec<PartitionOffset> }
     PartitionOffset {
         index: i32,
         offset: i64 = -1,
@@ -112,6 +120,7 @@ messages! {
     DescribeGroupsResponse { throttle_ms: i32 [1..], groups: Vec<DescribedGroup> }
     DescribedGroup {
         error: ErrorCode,
+        message: Option<String> [6..],
         group: String,
         state: String,
         protocol_type: String,
@@ -134,5 +143,5 @@ messages! {
 
     DeleteGroupsRequest { groups: Vec<String> }
     DeleteGroupsResponse { throttle_ms: i32, groups: Vec<NamedError> }
-    NamedError { name: String, error: ErrorCode }
+    NamedError { name: String, error: ErrorCode, message: Option<String> [3..] }
 }

@@ -8,9 +8,10 @@ use crate::codec::Uuid;
 /// Most further passes over all partitions, which only members with different subscriptions need.
 const PASSES_MAX: usize = 16;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) enum Assignor {
     /// Evenly, with few moves.
+    #[default]
     Uniform,
     /// Topics with the same subscribers and as many partitions are divided alike, as joins need it.
     Range,

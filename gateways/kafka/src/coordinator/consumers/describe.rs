@@ -2,11 +2,10 @@
 
 use std::collections::HashMap;
 
-use bytes::{BufMut as _, Bytes};
-
 use super::member::{Consumer, by_topic};
 use super::{Consumers, PAUSE_EPOCH, PROTOCOL_TYPE};
 use crate::codec::messages::*;
+use crate::coordinator::embedded::Subscription;
 
 impl Consumers {
     /// Kafka's name of the state of a group with this epoch.
@@ -42,13 +41,14 @@ impl Consumers {
             pattern: Some(row.pattern.clone()).filter(|pattern| !pattern.is_empty()),
             assignment: with_names(assigned),
             target: with_names(target),
-            ..Default::default()
+            rack: row.rack.clone(),
+            kind: i8::from(row.classic.is_none()),
         });
         DescribedConsumers {
             state: self.state(epoch).to_owned(),
             epoch,
             assignment_epoch: epoch,
-            assignor: self.assignor().name().to_owned(),
+            assignor: self.assignor.name().to_owned(),
             members: members.collect(),
             ..Default::default()
         }
@@ -57,16 +57,15 @@ impl Consumers {
     /// For tools that know only `DescribeGroups`, and would take the group for an unused one.
     pub(crate) fn describe_as_classic(&self, epoch: i32) -> DescribedGroup {
         let group = self.describe(epoch);
-        let members = group.members.into_iter().map(|one| DescribedMember {
-            metadata: classic_form(one.topics.iter().map(|name| (name, None))),
-            assignment: classic_form(
-                one.assignment.topics.iter().map(|topic| (&topic.name, Some(&topic.partitions))),
-            ),
-            member: one.member,
-            instance: one.instance,
-            client_id: one.client_id,
-            client_host: one.client_host,
-        });
+        let members =
+            group.members.into_iter().zip(self.by_id.values()).map(|(one, member)| DescribedMember {
+                metadata: Subscription::write(&one.topics),
+                assignment: member.classic_assignment(),
+                member: one.member,
+                instance: one.instance,
+                client_id: one.client_id,
+                client_host: one.client_host,
+            });
         DescribedGroup {
             state: if group.state == "Stable" { group.state } else { "CompletingRebalance".to_owned() },
             protocol_type: PROTOCOL_TYPE.to_owned(),
@@ -75,21 +74,4 @@ impl Consumers {
             ..Default::default()
         }
     }
-}
-
-/// Version 0 of a consumer's subscription, or with partitions of its assignment. It has no user data.
-fn classic_form<'a>(topics: impl ExactSizeIterator<Item = (&'a String, Option<&'a Vec<i32>>)>) -> Bytes {
-    let mut bytes = Vec::new();
-    bytes.put_i16(0);
-    bytes.put_i32(topics.len() as i32);
-    for (name, partitions) in topics {
-        bytes.put_i16(name.len() as i16);
-        bytes.put_slice(name.as_bytes());
-        if let Some(partitions) = partitions {
-            bytes.put_i32(partitions.len() as i32);
-            partitions.iter().for_each(|index| bytes.put_i32(*index));
-        }
-    }
-    bytes.put_i32(0);
-    bytes.into()
 }

@@ -4,13 +4,21 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::time::Duration;
 
+use bytes::Bytes;
+use prost::Message as _;
 use tokio::time::Instant;
 
 use super::{Heartbeat, JOIN_EPOCH, Partitions, SubscribedTopics};
 use crate::codec::Uuid;
 use crate::codec::messages::PartitionsById;
-use crate::coordinator::membership::CLIENT_ID_BYTES_MAX;
-use crate::coordinator::rows::{ConsumerRow, ConsumerTopicRow};
+use crate::coordinator::embedded::{ClassicAssignment, Subscription};
+use crate::coordinator::join::CLIENT_ID_BYTES_MAX;
+use crate::coordinator::rows::{ConsumerRow, ConsumerTopicRow, ProtocolRow};
+
+/// What an entry of a set or a map takes in memory beside its text, about.
+const ENTRY_BYTES: usize = 64;
+/// What a partition takes: an entry in a target, in an assignment, and for its epoch.
+pub(super) const PARTITION_BYTES: usize = 3 * ENTRY_BYTES;
 
 pub(super) struct Consumer {
     /// Without its topics.
@@ -23,6 +31,14 @@ pub(super) struct Consumer {
     pub(super) revoking: Partitions,
     pub(super) revoking_since: Instant,
     pub(super) heard_at: Instant,
+    /// The epoch in which it got each partition that it has or gives up (KIP-1251).
+    pub(super) epochs: BTreeMap<(Uuid, i32), i32>,
+    /// Until when a classic member that was told of a rebalance must join.
+    pub(super) join_due: Option<Instant>,
+    /// Until when a classic member that has joined must ask for its assignment.
+    pub(super) sync_due: Option<Instant>,
+    /// It comes from the row of a classic group, which may lack a later life of this static member.
+    pub(super) is_in_doubt: bool,
 }
 
 impl Consumer {
@@ -30,35 +46,56 @@ impl Consumer {
     pub(super) fn from_row(mut row: ConsumerRow, now: Instant) -> Self {
         let (mut topics, mut assigned, mut revoking) =
             (SubscribedTopics::new(), Partitions::new(), Partitions::new());
+        let mut epochs = BTreeMap::new();
         for topic in take(&mut row.topics) {
             let id = Uuid::from(topic.id_high) << 64 | Uuid::from(topic.id_low);
             assigned.extend(topic.assigned.iter().map(|index| (id, *index)));
             revoking.extend(topic.revoking.iter().map(|index| (id, *index)));
+            let held = topic.assigned.iter().chain(&topic.revoking).map(|index| (id, *index));
+            // An older row has no epochs. The member's own is the latest that each can be.
+            epochs.extend(held.zip(topic.epochs.into_iter().chain(std::iter::repeat(row.epoch))));
             if !topic.name.is_empty() {
                 topics.insert(id, (topic.name, topic.partition_count));
             }
         }
-        Self { row, topics, target: assigned.clone(), assigned, revoking, revoking_since: now, heard_at: now }
+        Self {
+            row,
+            topics,
+            target: assigned.clone(),
+            assigned,
+            revoking,
+            revoking_since: now,
+            heard_at: now,
+            epochs,
+            join_due: None,
+            sync_due: None,
+            is_in_doubt: false,
+        }
     }
 
-    pub(super) fn to_row(&self) -> ConsumerRow {
+    /// Without `has_details`, it has only the fields of feature level 9.
+    pub(super) fn to_row(&self, has_details: bool) -> ConsumerRow {
         let mut rows: BTreeMap<Uuid, ConsumerTopicRow> = BTreeMap::new();
         for (id, (name, partition_count)) in self.topics.clone() {
             rows.insert(id, ConsumerTopicRow { name, partition_count, ..Default::default() });
         }
         self.assigned.iter().for_each(|(id, index)| rows.entry(*id).or_default().assigned.push(*index));
         self.revoking.iter().for_each(|(id, index)| rows.entry(*id).or_default().revoking.push(*index));
+        for held in self.held().filter(|_| has_details) {
+            rows.entry(held.0).or_default().epochs.push(*self.epochs.get(held).unwrap_or(&self.row.epoch));
+        }
+        let rack = self.row.rack.clone().filter(|_| has_details);
         let topics = rows.into_iter().map(|(id, row)| ConsumerTopicRow {
             id_high: (id >> 64) as u64,
             id_low: id as u64,
             ..row
         });
-        ConsumerRow { topics: topics.collect(), ..self.row.clone() }
+        ConsumerRow { topics: topics.collect(), rack, ..self.row.clone() }
     }
 
     /// Takes what a heartbeat says about the member. Returns whether any of it is new.
     pub(super) fn update(&mut self, heartbeat: Heartbeat<'_>) -> bool {
-        let Heartbeat { request, topics, client_id, client_host } = heartbeat;
+        let Heartbeat { request, topics, client_id, client_host, .. } = heartbeat;
         let mut row = self.row.clone();
         if request.epoch == JOIN_EPOCH {
             row = ConsumerRow {
@@ -75,22 +112,72 @@ impl Consumer {
             u32::try_from(request.rebalance_timeout_ms).unwrap_or(row.rebalance_timeout_ms);
         row.names = request.topics.unwrap_or(row.names);
         row.pattern = request.pattern.unwrap_or(row.pattern);
+        row.rack = request.rack.or(row.rack);
         row.assignor = request.assignor.or(row.assignor);
-        let is_changed = row != self.row || topics.as_ref().is_some_and(|topics| *topics != self.topics);
+        let is_changed = row != self.row;
         self.row = row;
-        if let Some(topics) = topics {
-            // It gives up the topics that it has left without waiting for the assignor.
-            self.target.retain(|(id, _)| topics.contains_key(id));
-            self.topics = topics;
-        }
-        is_changed
+        topics.is_some_and(|topics| self.subscribe(topics)) || is_changed
     }
 
-    pub(super) fn is_late(&self, session_timeout: Duration, now: Instant) -> bool {
-        let rebalance_timeout = Duration::from_millis(self.row.rebalance_timeout_ms.into());
-        now >= self.heard_at + session_timeout
-            || !self.revoking.is_empty() && now >= self.revoking_since + rebalance_timeout
+    /// Returns whether these are other topics, or have other partitions.
+    pub(super) fn subscribe(&mut self, topics: SubscribedTopics) -> bool {
+        if topics == self.topics {
+            return false;
+        }
+        // It gives up the topics that it has left without waiting for the assignor.
+        self.target.retain(|(id, _)| topics.contains_key(id));
+        self.topics = topics;
+        true
     }
+
+    /// The partitions that it may be reading.
+    pub(super) fn held(&self) -> impl Iterator<Item = &(Uuid, i32)> {
+        self.assigned.iter().chain(&self.revoking)
+    }
+
+    /// Whether nobody else can have had this partition since the member had this epoch.
+    pub(super) fn has_held_since(&self, partition: (Uuid, i32), epoch: i32) -> bool {
+        (self.assigned.contains(&partition) || self.revoking.contains(&partition))
+            && self.epochs.get(&partition).is_some_and(|since| *since <= epoch)
+    }
+
+    /// Its partitions as the leader of a classic group would write them.
+    pub(super) fn classic_assignment(&self) -> Bytes {
+        let subscription = self.protocols().first().and_then(|first| Subscription::read(&first.metadata));
+        let with_name =
+            |PartitionsById { id, partitions }| Some((self.topics.get(&id)?.0.clone(), partitions));
+        let partitions = by_topic(&self.assigned).into_iter().filter_map(with_name).collect();
+        ClassicAssignment::write(subscription.map_or(0, |read| read.version), &partitions)
+    }
+
+    /// Empty unless it is a classic member.
+    pub(super) fn protocols(&self) -> &[ProtocolRow] {
+        self.row.classic.as_ref().map_or(&[], |classic| &classic.protocols)
+    }
+
+    pub(super) fn rebalance_timeout(&self) -> Duration {
+        Duration::from_millis(self.row.rebalance_timeout_ms.into())
+    }
+
+    /// A classic member has a session timeout of its own.
+    pub(super) fn is_late(&self, session_timeout: Duration, now: Instant) -> bool {
+        let own =
+            self.row.classic.as_ref().map(|classic| Duration::from_millis(classic.session_timeout_ms.into()));
+        now >= self.heard_at + own.unwrap_or(session_timeout)
+            || !self.revoking.is_empty() && now >= self.revoking_since + self.rebalance_timeout()
+            || self.join_due.into_iter().chain(self.sync_due).any(|due| now >= due)
+    }
+
+    /// What it takes in memory without its partitions, about.
+    pub(super) fn bytes(&self) -> usize {
+        member_bytes(self.row.encoded_len() + self.row.id.len(), self.row.names.len(), &self.topics)
+    }
+}
+
+/// [`Consumer::bytes`] of a member with strings of this length, which has named so many topics.
+pub(super) fn member_bytes(text_bytes: usize, name_count: usize, topics: &SubscribedTopics) -> usize {
+    let topic_bytes: usize = topics.values().map(|(name, _)| ENTRY_BYTES + name.len()).sum();
+    size_of::<Consumer>() + text_bytes + ENTRY_BYTES * name_count + topic_bytes
 }
 
 pub(super) fn by_topic(partitions: &Partitions) -> Vec<PartitionsById> {

@@ -7,16 +7,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::assignor::{Assignor, Subscriber};
-use super::member::Consumer;
+use super::member::{Consumer, PARTITION_BYTES, member_bytes};
 use super::{Heartbeat, JOIN_EPOCH, PAUSE_EPOCH, Partitions, SubscribedTopics};
 use crate::codec::ErrorCode;
 use crate::codec::messages::ConsumerHeartbeatRequest;
+use crate::config::Settings;
 use crate::coordinator::MemberClaim;
-use crate::coordinator::rows::ConsumerRow;
-use crate::limits::{ID_BYTES_MAX, MEMBERS_MAX};
-
-/// What an entry of a set or a map takes in memory beside its text, about.
-const ENTRY_BYTES: usize = 64;
+use crate::coordinator::rows::{ConsumerRow, OffsetRow};
+use crate::topics::uuid_of;
 
 #[derive(Default)]
 pub(in crate::coordinator) struct Consumers {
@@ -25,9 +23,14 @@ pub(in crate::coordinator) struct Consumers {
     pub(super) needs_targets: bool,
     /// When the targets were last worked out.
     assigned_at: Option<Instant>,
+    /// The group's `consumer.assignment.interval.ms`.
+    pub(in crate::coordinator) assignment_interval: Duration,
+    pub(super) assignor: Assignor,
+    /// Whether the cluster is known to have the feature level for all fields of a member's row.
+    pub(super) stores_details: bool,
     /// Members that the journal does not have as they are. In the order of their changes: a partition must
     /// leave one row before it enters another.
-    changed: Vec<String>,
+    pub(super) changed: Vec<String>,
 }
 
 impl Consumers {
@@ -50,16 +53,30 @@ impl Consumers {
     }
 
     pub(in crate::coordinator) fn row_of(&self, id: &str) -> Option<ConsumerRow> {
-        self.by_id.get(id).map(Consumer::to_row)
+        self.by_id.get(id).map(|member| member.to_row(self.stores_details || member.row.classic.is_some()))
     }
 
-    /// Checks a member that commits or fetches offsets.
-    pub(crate) fn check(&self, claim: MemberClaim<'_>) -> Result<(), ErrorCode> {
-        let epoch = self.by_id.get(claim.member).ok_or(ErrorCode::UnknownMemberId)?.row.epoch;
-        if claim.generation == epoch && epoch > JOIN_EPOCH {
+    /// A commit may cross the heartbeat that raises its member's epoch. So an earlier epoch holds for the
+    /// partitions that the member has had ever since (KIP-1251).
+    pub(crate) fn check_commit(&self, claim: MemberClaim<'_>, rows: &[OffsetRow]) -> Result<(), ErrorCode> {
+        let member = self.by_id.get(claim.member).ok_or(ErrorCode::UnknownMemberId)?;
+        let is_own = |row: &OffsetRow| {
+            member.has_held_since((uuid_of(&row.topic, row.topic_id), row.partition), claim.generation)
+        };
+        if claim.generation < member.row.epoch && rows.iter().all(is_own) {
             Ok(())
         } else {
-            Err(ErrorCode::StaleMemberEpoch)
+            self.check_epoch(claim)
+        }
+    }
+
+    /// Checks that a call comes from a member with its current epoch.
+    pub(crate) fn check_epoch(&self, claim: MemberClaim<'_>) -> Result<(), ErrorCode> {
+        let row = &self.by_id.get(claim.member).ok_or(ErrorCode::UnknownMemberId)?.row;
+        match row.classic {
+            _ if claim.generation == row.epoch && row.epoch > JOIN_EPOCH => Ok(()),
+            Some(_) => Err(ErrorCode::IllegalGeneration),
+            None => Err(ErrorCode::StaleMemberEpoch),
         }
     }
 
@@ -77,34 +94,35 @@ impl Consumers {
 
     /// What they take in memory, about.
     pub(crate) fn bytes(&self) -> usize {
-        let bytes = |one: &Consumer| {
-            member_bytes(&one.row.names, &one.row.pattern, &one.topics)
-                + ENTRY_BYTES * (one.target.len() + one.assigned.len() + one.revoking.len())
-        };
+        let bytes = |one: &Consumer| one.bytes() + PARTITION_BYTES * one.target.len().max(one.epochs.len());
         self.by_id.values().map(bytes).sum()
     }
 
     /// By how much a heartbeat may raise [`Self::bytes`].
-    pub(super) fn growth(&self, heartbeat: &Heartbeat<'_>) -> Result<usize, ErrorCode> {
-        let (request, none) = (&heartbeat.request, SubscribedTopics::new());
-        let known = self.by_id.get(&request.member);
-        if known.is_none() && request.epoch != JOIN_EPOCH {
-            return Ok(0);
+    pub(super) fn growth(&self, heartbeat: &Heartbeat<'_>) -> usize {
+        let request = &heartbeat.request;
+        if request.epoch != JOIN_EPOCH && !self.by_id.contains_key(&request.member) {
+            return 0;
         }
-        if known.is_none() && self.len() >= MEMBERS_MAX && self.holder(request).is_none() {
-            return Err(ErrorCode::GroupMaxSizeReached);
-        }
+        let names = request.topics.as_deref().unwrap_or_default();
+        let optional = [&request.instance, &request.rack, &request.pattern].into_iter().flatten();
+        let texts = [&request.group, &request.member].into_iter().chain(optional).chain(names);
+        let none = SubscribedTopics::new();
         let topics = heartbeat.topics.as_ref().unwrap_or(&none);
+        self.growth_to(
+            &request.member,
+            member_bytes(texts.map(String::len).sum(), names.len(), topics),
+            topics,
+        )
+    }
+
+    /// The same for a member that is about to take `bytes`, and to have these topics.
+    pub(super) fn growth_to(&self, id: &str, bytes: usize, topics: &SubscribedTopics) -> usize {
+        let known = self.by_id.get(id);
         let is_new =
             |id| !known.into_iter().chain(self.by_id.values()).any(|one| one.topics.contains_key(id));
         let partitions: i32 = topics.iter().filter(|(id, _)| is_new(*id)).map(|(_, (_, count))| count).sum();
-        let before = known.map_or(0, |one| member_bytes(&one.row.names, &one.row.pattern, &one.topics));
-        let after = member_bytes(
-            request.topics.as_deref().unwrap_or_default(),
-            request.pattern.as_deref().unwrap_or_default(),
-            topics,
-        );
-        Ok(after.saturating_sub(before) + 2 * ENTRY_BYTES * partitions as usize)
+        bytes.saturating_sub(known.map_or(0, Consumer::bytes)) + PARTITION_BYTES * partitions as usize
     }
 
     /// Takes the heartbeat of a member that joins or stays.
@@ -155,37 +173,31 @@ impl Consumers {
 
     /// For tools, which name a static member by its instance alone.
     pub(crate) fn remove(&mut self, id: &str, instance: Option<&str>) -> Result<(), ErrorCode> {
-        let is_named = |row: &ConsumerRow| {
-            if id.is_empty() {
-                instance.is_some() && row.instance.as_deref() == instance
-            } else {
-                row.id == id
-            }
-        };
-        let (id, _) = self
-            .by_id
-            .extract_if(.., |_, one| is_named(&one.row))
-            .next()
-            .ok_or(ErrorCode::UnknownMemberId)?;
+        let id =
+            self.holder(instance).filter(|_| id.is_empty()).map_or(id, |holder| &holder.row.id).to_owned();
+        self.find(&id, instance)?;
+        self.by_id.remove(&id);
         self.changed.push(id);
         self.needs_targets = true;
         Ok(())
     }
 
     /// Returns whether a target has changed.
-    pub(super) fn renew_targets(&mut self, interval: Duration, now: Instant) -> bool {
-        if self.assigned_at.is_some_and(|at| now < at + interval) || !take(&mut self.needs_targets) {
+    pub(super) fn renew_targets(&mut self, settings: &Settings, now: Instant) -> bool {
+        if self.assigned_at.is_some_and(|at| now < at + self.assignment_interval)
+            || !take(&mut self.needs_targets)
+        {
             return false;
         }
         self.assigned_at = Some(now);
-        let assignor = self.assignor();
+        self.choose_assignor(settings);
         let mut members: Vec<&mut Consumer> = self.by_id.values_mut().collect();
         // A static member keeps its place when its id changes.
         members.sort_by(|one, other| one.row.instance.cmp(&other.row.instance));
         let subscribers: Vec<_> =
             members.iter().map(|one| Subscriber { topics: &one.topics, earlier: &one.target }).collect();
         let mut is_changed = false;
-        for (target, member) in assignor.assign(&subscribers).into_iter().zip(members) {
+        for (target, member) in self.assignor.assign(&subscribers).into_iter().zip(members) {
             is_changed |= member.target != target;
             member.target = target;
         }
@@ -194,12 +206,7 @@ impl Consumers {
 
     /// Brings a member that was just heard one step nearer to its target.
     pub(super) fn reconcile(&mut self, id: &str, group_epoch: i32, now: Instant) -> &Consumer {
-        let mut free: Partitions = &self.by_id[id].target - &self.by_id[id].assigned;
-        if !free.is_empty() {
-            for held in self.by_id.values().flat_map(|one| one.assigned.iter().chain(&one.revoking)) {
-                free.remove(held);
-            }
-        }
+        let mut free = self.free_for(id);
         let member = self.by_id.get_mut(id).expect("it was just heard");
         let is_settled =
             member.row.epoch == group_epoch && free.is_empty() && member.assigned.is_subset(&member.target);
@@ -213,7 +220,11 @@ impl Consumers {
             if member.row.epoch != group_epoch {
                 (member.row.previous_epoch, member.row.epoch) = (member.row.epoch, group_epoch);
             }
+            member.epochs.retain(|partition, _| member.assigned.contains(partition));
             member.assigned.append(&mut free);
+            for partition in &member.assigned {
+                member.epochs.entry(*partition).or_insert(group_epoch);
+            }
         } else {
             (member.revoking, member.revoking_since) = (surplus, now);
         }
@@ -221,52 +232,75 @@ impl Consumers {
         member
     }
 
-    /// The one that most members ask for.
-    pub(super) fn assignor(&self) -> Assignor {
-        let votes = |assignor: Assignor| {
-            self.by_id.values().filter(|one| one.row.assignor.as_deref() == Some(assignor.name())).count()
-        };
-        if votes(Assignor::Range) > votes(Assignor::Uniform) { Assignor::Range } else { Assignor::Uniform }
+    /// The part of a member's target that nobody has.
+    pub(super) fn free_for(&self, id: &str) -> Partitions {
+        let mut free: Partitions = &self.by_id[id].target - &self.by_id[id].assigned;
+        if !free.is_empty() {
+            for held in self.by_id.values().flat_map(Consumer::held) {
+                free.remove(held);
+            }
+        }
+        free
     }
 
-    /// A static member takes the place of its earlier life, but only if that has left.
+    /// Takes the one that most members ask for, and in a tie the one that the operator has named first.
+    pub(super) fn choose_assignor(&mut self, settings: &Settings) {
+        let votes = |name: &&String| {
+            self.by_id.values().filter(|one| one.row.assignor.as_ref() == Some(name)).count()
+        };
+        let chosen = settings.consumer_assignors.iter().rev().max_by_key(votes);
+        self.assignor = chosen.and_then(|name| Assignor::named(name)).unwrap_or_default();
+    }
+
+    /// A static member takes the place of its earlier life, but only if that has left. A classic one does not
+    /// say that it leaves.
     fn admit(&mut self, request: &ConsumerHeartbeatRequest, now: Instant) -> Result<(), ErrorCode> {
-        if self.is_empty() {
-            self.assigned_at = None;
-        }
-        let earlier_id = match self.holder(request) {
-            Some(holder) if holder.row.id != request.member && holder.row.epoch != PAUSE_EPOCH => {
+        let earlier_id = match self.holder(request.instance.as_deref()) {
+            Some(Consumer { row, .. })
+                if row.id != request.member && row.epoch != PAUSE_EPOCH && row.classic.is_none() =>
+            {
                 return Err(ErrorCode::UnreleasedInstanceId);
             }
             holder => holder.map_or(&request.member, |holder| &holder.row.id).clone(),
         };
-        let mut member =
-            self.by_id.remove(&earlier_id).unwrap_or_else(|| Consumer::from_row(ConsumerRow::default(), now));
-        member.row.epoch = member.row.epoch.min(JOIN_EPOCH);
-        self.by_id.insert(request.member.clone(), member);
-        self.changed.push(earlier_id);
+        self.begin_life(&request.member, earlier_id, now);
         Ok(())
     }
 
-    /// The static member that has the instance id of this request.
-    fn holder(&self, request: &ConsumerHeartbeatRequest) -> Option<&Consumer> {
-        request.instance.as_ref()?;
-        self.by_id.values().find(|member| member.row.instance == request.instance)
+    /// Adds a member that reads nothing yet. It gets the partitions of `earlier_id`, if that is a member.
+    pub(super) fn begin_life(&mut self, id: &str, earlier_id: String, now: Instant) {
+        if self.is_empty() {
+            self.assigned_at = None;
+        }
+        let mut member = Consumer::from_row(ConsumerRow::default(), now);
+        if let Some(Consumer { row, topics, target, assigned, .. }) = self.by_id.remove(&earlier_id) {
+            member = Consumer { topics, target, assigned, ..member };
+            // The earlier life is fenced by its id, so the group needs no new epoch.
+            member.row.epoch = if earlier_id == id { row.epoch.min(JOIN_EPOCH) } else { PAUSE_EPOCH };
+        }
+        self.by_id.insert(id.to_owned(), member);
+        self.changed.push(earlier_id);
+    }
+
+    /// The static member that has this instance id.
+    pub(super) fn holder(&self, instance: Option<&str>) -> Option<&Consumer> {
+        instance?;
+        self.by_id.values().find(|member| member.row.instance.as_deref() == instance)
+    }
+
+    pub(super) fn find(&mut self, id: &str, instance: Option<&str>) -> Result<&mut Consumer, ErrorCode> {
+        if instance.is_some() && self.by_id.get(id).is_none_or(|one| one.row.instance.as_deref() != instance)
+        {
+            let is_replaced = self.holder(instance).is_some_and(|holder| !holder.is_in_doubt);
+            return Err(if is_replaced { ErrorCode::FencedInstanceId } else { ErrorCode::UnknownMemberId });
+        }
+        self.by_id.get_mut(id).ok_or(ErrorCode::UnknownMemberId)
     }
 
     fn member(&mut self, request: &ConsumerHeartbeatRequest) -> Result<&mut Consumer, ErrorCode> {
-        if !self.by_id.contains_key(&request.member) && self.holder(request).is_some() {
-            return Err(ErrorCode::FencedInstanceId);
-        }
-        self.by_id.get_mut(&request.member).ok_or(ErrorCode::UnknownMemberId)
+        // One that was just admitted does not have its instance id yet.
+        let member =
+            self.find(&request.member, request.instance.as_deref().filter(|_| request.epoch != JOIN_EPOCH))?;
+        if member.row.classic.is_some() { Err(ErrorCode::UnknownMemberId) } else { Ok(member) }
     }
-}
-
-/// Without its partitions.
-fn member_bytes(names: &[String], pattern: &str, topics: &SubscribedTopics) -> usize {
-    let texts = names.iter().chain(topics.values().map(|(name, _)| name));
-    size_of::<Consumer>()
-        + 5 * ID_BYTES_MAX
-        + pattern.len()
-        + texts.map(|text| ENTRY_BYTES + text.len()).sum::<usize>()
 }

@@ -7,6 +7,8 @@
 //! Targets are not stored. The next coordinator works them out from what the members have.
 
 mod assignor;
+mod classic;
+mod conversion;
 mod describe;
 mod member;
 mod members;
@@ -16,14 +18,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
 pub(crate) use self::assignor::Assignor;
+pub(crate) use self::conversion::MigrationPolicy;
 use self::member::{Consumer, by_topic};
 pub(super) use self::members::Consumers;
 use super::Coordinator;
-use super::group::{Group, GroupPhase};
+use super::group::Group;
 use crate::codec::messages::{
     Assignment, ConsumerHeartbeatRequest, ConsumerHeartbeatResponse, DescribedConsumers,
 };
 use crate::codec::{ErrorCode, Uuid};
+use crate::config::Settings;
 use crate::error::Refusal;
 use crate::group_configs::MemberTiming;
 
@@ -36,6 +40,8 @@ pub(super) const PROTOCOL_TYPE: &str = "consumer";
 
 /// The name of each topic, and its number of partitions.
 pub(crate) type SubscribedTopics = BTreeMap<Uuid, (String, i32)>;
+/// The id and the number of partitions of each topic that was looked up. `None`: there is no such topic.
+pub(crate) type TopicsByName = BTreeMap<String, Option<(Uuid, i32)>>;
 type Partitions = BTreeSet<(Uuid, i32)>;
 
 pub(crate) struct Heartbeat<'a> {
@@ -43,6 +49,10 @@ pub(crate) struct Heartbeat<'a> {
     pub(crate) request: ConsumerHeartbeatRequest,
     /// What the member's subscription means now. `None`: not known.
     pub(crate) topics: Option<SubscribedTopics>,
+    /// What [`Coordinator::topics_to_upgrade`] has named.
+    pub(crate) classic_topics: Option<TopicsByName>,
+    /// Whether the cluster has the feature level for all fields of a member's row.
+    pub(crate) stores_details: bool,
     pub(crate) client_id: &'a str,
     pub(crate) client_host: String,
 }
@@ -65,42 +75,74 @@ impl Coordinator {
     ) -> Result<ConsumerHeartbeatResponse, Refusal> {
         let (mut state, request) = (self.state.lock(), &heartbeat.request);
         let group = state.groups.get(&request.group);
-        if group.is_none() && request.epoch != JOIN_EPOCH {
+        if request.epoch != JOIN_EPOCH && group.is_none_or(|group| group.consumers.is_empty()) {
             return Err(ErrorCode::UnknownMemberId.into());
         }
-        if group.is_some_and(|group| group.phase != GroupPhase::Empty) {
-            let message = "the group has members of the classic protocol: stop them first";
-            return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+        let mut upgrade = None;
+        if let Some(group) = group.filter(|_| request.epoch == JOIN_EPOCH) {
+            group.check_room(&request.member, request.instance.as_deref(), &self.settings)?;
+            upgrade =
+                group.plan_upgrade(heartbeat.classic_topics.as_ref(), &self.settings, Instant::now())?;
         }
         let growth = match group {
-            Some(group) => group.consumers.growth(&heartbeat)?,
-            None => size_of::<Group>() + Consumers::default().growth(&heartbeat)?,
+            Some(group) => {
+                group.consumers.growth(&heartbeat) + upgrade.as_ref().map_or(0, |upgrade| upgrade.bytes())
+            }
+            None => size_of::<Group>() + 2 * request.group.len() + Consumers::default().growth(&heartbeat),
         };
         if growth > 0 && !state.grow(growth) {
             return Err(ErrorCode::GroupMaxSizeReached.into());
         }
         let group = state.group(&request.group);
-        let outcome = group.consumer_heartbeat(heartbeat, timing, Instant::now());
-        self.store_if_changed(group);
+        if let Some(upgrade) = upgrade {
+            self.upgrade(group, upgrade);
+        }
+        let outcome = group.consumer_heartbeat(heartbeat, timing, &self.settings, Instant::now());
+        self.settle(group);
         Ok(outcome?)
     }
 
     /// After the error, clients ask for a classic group.
-    pub(crate) fn describe_consumers(&self, id: &str) -> Result<DescribedConsumers, ErrorCode> {
-        let state = self.state.lock();
-        let group = state.groups.get(id).filter(|group| group.row.has_consumer_protocol);
-        group.map(|group| group.consumers.describe(group.row.generation)).ok_or(ErrorCode::GroupIdNotFound)
+    pub(crate) fn describe_consumers(&self, id: &str) -> Result<DescribedConsumers, Refusal> {
+        let message = match self.state.lock().groups.get(id) {
+            Some(group) if group.row.has_consumer_protocol => {
+                return Ok(group.consumers.describe(group.row.generation));
+            }
+            Some(_) => format!("Group {id} is not a consumer group."),
+            None => format!("Group {id} not found."),
+        };
+        Err(Refusal::new(ErrorCode::GroupIdNotFound, message))
     }
 }
 
 impl Group {
+    /// A member that takes the place of another one always has room.
+    fn check_room(&self, id: &str, instance: Option<&str>, settings: &Settings) -> Result<(), ErrorCode> {
+        let has_room = ((self.consumers.len() + self.members.len()) as i64)
+            < settings.groups.consumer_members
+            || self.consumers.by_id.contains_key(id)
+            || self.consumers.holder(instance).is_some()
+            || self.id_of_instance(instance).is_some();
+        if has_room { Ok(()) } else { Err(ErrorCode::GroupMaxSizeReached) }
+    }
+
+    fn raise_epoch(&mut self) {
+        self.row.generation = self.row.generation.checked_add(1).unwrap_or(1);
+        PROTOCOL_TYPE.clone_into(&mut self.row.protocol_type);
+        self.row.has_consumer_protocol = true;
+        self.is_changed = true;
+    }
+
     fn consumer_heartbeat(
         &mut self,
         heartbeat: Heartbeat<'_>,
         timing: MemberTiming,
+        settings: &Settings,
         now: Instant,
     ) -> Result<ConsumerHeartbeatResponse, ErrorCode> {
         let (id, epoch) = (heartbeat.request.member.clone(), heartbeat.request.epoch);
+        self.consumers.assignment_interval = timing.assignment_interval;
+        self.consumers.stores_details |= heartbeat.stores_details;
         if epoch < JOIN_EPOCH {
             self.consumers.leave(&heartbeat.request, now)?;
             return Ok(ConsumerHeartbeatResponse { member: Some(id), epoch, ..Default::default() });
@@ -110,10 +152,8 @@ impl Group {
         self.consumers.hear(heartbeat, now)?;
         // A member that joins again gets a new epoch, which fences what it has sent before.
         let is_new_life = epoch == JOIN_EPOCH && self.consumers.by_id[&id].row.epoch != PAUSE_EPOCH;
-        if self.consumers.renew_targets(timing.assignment_interval, now) || is_new_life {
-            self.row.generation = self.row.generation.checked_add(1).unwrap_or(1);
-            PROTOCOL_TYPE.clone_into(&mut self.row.protocol_type);
-            (self.row.has_consumer_protocol, self.is_changed) = (true, true);
+        if self.consumers.renew_targets(settings, now) || is_new_life {
+            self.raise_epoch();
         }
         let before = self.consumers.by_id[&id].assigned.clone();
         let Consumer { row, assigned, .. } = self.consumers.reconcile(&id, self.row.generation, now);

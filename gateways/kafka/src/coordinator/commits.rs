@@ -1,0 +1,59 @@
+//! Who may commit offsets for a group.
+
+use tokio::time::Instant;
+
+use super::CoordinatorState;
+use super::group::{Group, GroupPhase, MemberClaim};
+use super::rows::OffsetRow;
+use crate::codec::ErrorCode;
+
+impl CoordinatorState {
+    /// Checks a consumer or a tool that commits.
+    pub(super) fn check_commit(
+        &mut self,
+        id: &str,
+        claim: MemberClaim<'_>,
+        rows: &[OffsetRow],
+    ) -> Result<(), ErrorCode> {
+        self.check_member(id, claim, rows)?;
+        // Members commit before they join again, but not between joining and learning their partitions.
+        match self.groups.get(id) {
+            Some(Group { phase: GroupPhase::Syncing { .. }, .. }) => Err(ErrorCode::RebalanceInProgress),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks the member that a producer commits for. Old clients do not say which member that is.
+    pub(super) fn check_transaction(
+        &mut self,
+        id: &str,
+        claim: MemberClaim<'_>,
+        rows: &[OffsetRow],
+    ) -> Result<(), ErrorCode> {
+        if claim.is_outsider() { Ok(()) } else { self.check_member(id, claim, rows) }
+    }
+
+    fn check_member(
+        &mut self,
+        id: &str,
+        claim: MemberClaim<'_>,
+        rows: &[OffsetRow],
+    ) -> Result<(), ErrorCode> {
+        match self.groups.get_mut(id) {
+            Some(group) if !group.consumers.is_empty() => group.consumers.check_commit(claim, rows),
+            Some(group) if claim.generation >= 0 || !group.members.is_empty() => {
+                group.hear(claim, Instant::now()).map(drop)
+            }
+            None if claim.generation >= 0 => Err(ErrorCode::GroupIdNotFound),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The error for `OffsetCommit` before version 9, and for `TxnOffsetCommit` before version 6.
+pub(crate) fn as_classic_error(error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch => ErrorCode::IllegalGeneration,
+        other => other,
+    }
+}

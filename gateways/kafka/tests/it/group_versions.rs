@@ -1,0 +1,191 @@
+//! What single versions of the calls about groups have added, and the limits of groups.
+
+use std::time::Duration;
+
+use phalanx_gateway_kafka::codec::ErrorCode;
+use phalanx_gateway_kafka::codec::messages::*;
+use tokio::time::sleep;
+
+use crate::consumers::TestConsumer;
+use crate::support::*;
+
+fn join(instance: &str, assignors: &[&str]) -> JoinGroupRequest {
+    JoinGroupRequest {
+        group: "g".into(),
+        session_timeout_ms: 30_000,
+        rebalance_timeout_ms: 5_000,
+        instance: Some(instance.into()),
+        protocol_type: "connect".into(),
+        protocols: assignors
+            .iter()
+            .map(|name| GroupProtocol { name: (*name).into(), ..Default::default() })
+            .collect(),
+        ..Default::default()
+    }
+}
+
+async fn sync(client: &mut TestClient, joined: &JoinGroupResponse) -> ErrorCode {
+    let request = SyncGroupRequest {
+        group: "g".into(),
+        generation: joined.generation,
+        member: joined.member.clone(),
+        ..Default::default()
+    };
+    client.call(request).await.error
+}
+
+fn commit(group: &str, metadata: &str) -> OffsetCommitRequest {
+    let partitions = vec![CommitPartition { offset: 5, metadata: metadata.into(), ..Default::default() }];
+    OffsetCommitRequest {
+        group: group.into(),
+        topics: vec![CommitTopic { name: "t".into(), partitions }],
+        ..Default::default()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_static_leader_learns_that_it_leads_if_it_can_skip_the_assignment() {
+    let (_fixture, ref mut client) = Fixture::start(&[]).await;
+    let first = client.call(join("i", &["range"])).await;
+    sync(client, &first).await;
+    let second = client.call_in(9, join("i", &["range"])).await;
+    assert!(second.skips_assignment && !first.skips_assignment);
+    assert_eq!((&second.leader, second.members.len(), second.generation), (&second.member, 1, 1));
+    let third = client.call_in(8, join("i", &["range"])).await;
+    assert_eq!((&third.leader, third.members.len(), third.generation), (&second.member, 0, 1));
+
+    let changed = client.call(join("i", &["sticky", "range"])).await;
+    assert_eq!(
+        (changed.protocol.as_deref(), changed.generation, changed.skips_assignment),
+        (Some("sticky"), 2, false)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_never_asks_for_its_assignment_is_removed() {
+    let (fixture, ref mut client) = Fixture::start(&[]).await;
+    client.call(join("leader", &["range"])).await;
+    let mut other = fixture.gateway.connect();
+    other.send(join("idle", &["range"])).await;
+    sleep(Duration::from_secs(1)).await;
+    let leader = client.call(join("leader", &["range"])).await;
+    assert_eq!(sync(client, &leader).await, ErrorCode::None);
+    let idle = other.receive::<JoinGroupRequest>().await;
+    sleep(Duration::from_secs(6)).await;
+    assert_eq!(sync(client, &idle).await, ErrorCode::UnknownMemberId);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_newer_versions_say_that_a_group_is_missing_or_of_another_kind() {
+    let (_fixture, ref mut client) = Fixture::start(&[]).await;
+    TestConsumer::new("a").beat(client).await.unwrap();
+    for (version, error) in [(5, ErrorCode::None), (6, ErrorCode::GroupIdNotFound)] {
+        let request = DescribeGroupsRequest { groups: vec!["g".into(), "none".into()], ..Default::default() };
+        let groups = client.call_in(version, request).await.groups;
+        assert_eq!([groups[0].error, groups[1].error], [error; 2]);
+    }
+    for (version, error) in [(8, ErrorCode::IllegalGeneration), (9, ErrorCode::GroupIdNotFound)] {
+        let request = OffsetCommitRequest { generation: 1, ..commit("none", "") };
+        assert_eq!(client.call_in(version, request).await.topics[0].partitions[0].error, error);
+    }
+    assert_eq!(client.call(HeartbeatRequest::default()).await.error, ErrorCode::InvalidGroupId);
+}
+
+#[tokio::test(start_paused = true)]
+async fn offsets_by_id_do_not_reach_a_later_topic_of_the_same_name() {
+    let (_fixture, ref mut client) = Fixture::start(&[]).await;
+    let id = client.metadata("t", 0).await.id;
+    for (error, offset) in [(ErrorCode::None, 5), (ErrorCode::UnknownTopicId, -1)] {
+        let mut request = commit("g", "");
+        request.topics_by_id = vec![CommitTopicById { id, partitions: request.topics.remove(0).partitions }];
+        let topic = client.call_in(10, request).await.topics_by_id.remove(0);
+        assert_eq!((topic.id, topic.partitions[0].error), (id, error));
+        let topics_by_id = Some(vec![PartitionsById { id, partitions: vec![0] }]);
+        let groups = vec![OffsetFetchGroup { group: "g".into(), topics_by_id, ..Default::default() }];
+        let response = client.call_in(10, OffsetFetchRequest { groups, ..Default::default() }).await;
+        let topic = &response.groups[0].topics[0];
+        assert_eq!((topic.id, topic.partitions[0].error, topic.partitions[0].offset), (id, error, offset));
+        assert_eq!(client.committed().await, Ok(offset));
+        client.recreate().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deleting_offsets_checks_the_group_and_each_partition() {
+    let (_fixture, ref mut client) = Fixture::start(&[]).await;
+    let topics = vec![TopicPartitions { name: "t".into(), partitions: vec![0, 2] }];
+    let request = OffsetDeleteRequest { group: "g".into(), topics };
+    assert_eq!(client.call(request.clone()).await.error, ErrorCode::GroupIdNotFound);
+    client.call(commit("g", "")).await;
+    let partitions = client.call(request.clone()).await.topics.remove(0).partitions;
+    assert_eq!(
+        [partitions[0].error, partitions[1].error],
+        [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]
+    );
+    assert_eq!(client.committed().await, Ok(-1));
+    client.call(join("i", &["range"])).await;
+    assert_eq!(client.call(request).await.error, ErrorCode::NonEmptyGroup);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_longest_ids_stay_apart_and_outlast_the_coordinator() {
+    let (fixture, ref mut client) = Fixture::start(&[]).await;
+    let ids = ["a", "b"].map(|last| "x".repeat(32_766) + last);
+    let mut member = TestConsumer::new(&ids[0]);
+    member.0.group = ids[1].clone();
+    for id in &ids {
+        client.call(commit(id, &id[32_766..])).await;
+    }
+    member.beat(client).await.unwrap();
+    let joined = client.call(join(&ids[0], &["range"])).await;
+    sync(client, &joined).await;
+    let init = InitProducerIdRequest {
+        transactional_id: Some(ids[0].clone()),
+        timeout_ms: 60_000,
+        ..Default::default()
+    };
+    let producer = client.call(init.clone()).await;
+
+    let client = &mut fixture.configured(NO_DELAYS).connect();
+    assert_eq!(member.beat(client).await, Ok(2));
+    assert_eq!(sync(client, &joined).await, ErrorCode::None);
+    let next = client.call(init).await;
+    assert_eq!((next.producer_id, next.epoch), (producer.producer_id, producer.epoch + 1));
+    for id in ids {
+        let fetched = client.call_in(7, OffsetFetchRequest { group: id.clone(), ..Default::default() }).await;
+        assert_eq!(fetched.topics[0].partitions[0].metadata, id[32_766..]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_operator_sets_the_limits_of_groups() {
+    let (fixture, _client) = Fixture::start(&[]).await;
+    let keys = r#"{"classic_session_timeout_ms_min": 20000, "classic_session_timeout_ms_max": 30000,
+        "classic_members": 1, "consumer_members": 1, "offset_metadata_bytes": 2,
+        "consumer_assignors": "range"}"#;
+    let client = &mut fixture.configured(keys).connect();
+    for (metadata, error) in [("éé", ErrorCode::None), ("abc", ErrorCode::OffsetMetadataTooLarge)] {
+        assert_eq!(client.call(commit("g", metadata)).await.topics[0].partitions[0].error, error);
+    }
+    for (instance, session_timeout_ms, error) in [
+        ("a", 19_999, ErrorCode::InvalidSessionTimeout),
+        ("a", 30_001, ErrorCode::InvalidSessionTimeout),
+        ("a", 30_000, ErrorCode::None),
+        ("b", 30_000, ErrorCode::GroupMaxSizeReached),
+    ] {
+        let request =
+            JoinGroupRequest { group: "classic".into(), session_timeout_ms, ..join(instance, &["range"]) };
+        assert_eq!(client.call(request).await.error, error);
+    }
+    let [mut first, mut second] = ["a", "b"].map(TestConsumer::new);
+    first.0.rack = Some("r".into());
+    assert_eq!(
+        [first.beat(client).await, second.beat(client).await],
+        [Ok(2), Err(ErrorCode::GroupMaxSizeReached)]
+    );
+    first.0.assignor = Some("uniform".into());
+    assert_eq!(first.beat(client).await, Err(ErrorCode::UnsupportedAssignor));
+    let request = DescribeConsumersRequest { groups: vec!["g".into()], ..Default::default() };
+    let group = client.call(request).await.groups.remove(0);
+    assert_eq!((group.assignor.as_str(), &group.members[0].rack), ("range", &first.0.rack));
+}
