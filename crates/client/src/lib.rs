@@ -153,7 +153,7 @@ pub use settle::{SettleItem, SettleOutcome};
 pub use time::unix_ms;
 pub use topic_log::{
     AppendBatch, AppendMessage, Appended, FetchPage, FetchedMessage, FoundOffset, IfLatest, LogBounds,
-    ProducerSequence, TopicLog,
+    LogMarker, LogProducer, MessageTransaction, ProducerSequence, TopicLog,
 };
 pub use trace::{ParseTraceParentError, TraceParent};
 pub use transaction::Transaction;

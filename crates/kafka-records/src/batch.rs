@@ -2,9 +2,9 @@
 
 use std::ops::{ControlFlow, RangeInclusive};
 
-use bytes::{BufMut as _, Bytes};
+use bytes::{Buf as _, BufMut as _, Bytes};
 
-use crate::compression::{OPENED_BYTES_MAX, ZSTD, decompress};
+use crate::compression::{GZIP, OPENED_BYTES_MAX, ZSTD, decompress, gzip};
 use crate::error::BatchError;
 use crate::message::fits_message;
 use crate::record::{Record, RecordView, write_bytes};
@@ -209,6 +209,23 @@ impl RecordBatch {
         Ok(records)
     }
 
+    /// As [`Self::records`], but one at a time: a [`Record`] takes many times the bytes of a small record.
+    ///
+    /// # Errors
+    /// As [`Self::summarize`].
+    pub fn iter_records(&self) -> Result<impl Iterator<Item = (i64, Record)> + Send + use<>, BatchError> {
+        let mut opened = self.open()?;
+        self.walk(&opened, |_, _| ControlFlow::Continue(()))?;
+        let time_ms_of = self.record_times();
+        Ok(std::iter::from_fn(move || {
+            let mut unread = &opened[..];
+            let view = RecordView::read(&mut unread)?;
+            let record = (view.offset_delta, view.to_record(&opened, time_ms_of(&view)));
+            opened.advance(opened.len() - unread.len());
+            Some(record)
+        }))
+    }
+
     /// The position and the time of the first record from position `from` on that has at least this time.
     ///
     /// # Errors
@@ -263,6 +280,19 @@ impl RecordBatch {
         let mut bytes = self.0.to_vec();
         (&mut bytes[ATTRIBUTES..]).put_i16(self.attributes() | HAS_APPEND_TIME);
         (&mut bytes[HIGHEST_TIME..]).put_i64(time_ms);
+        seal(&mut bytes);
+        Self(bytes.into())
+    }
+
+    /// The same batch as a part of this producer's transaction.
+    pub(crate) fn in_transaction(self, stamp: ProducerStamp) -> Self {
+        if self.producer().is_some_and(|own| own.is_transactional && own.id == stamp.id) {
+            return self;
+        }
+        let mut bytes = self.0.to_vec();
+        (&mut bytes[ATTRIBUTES..]).put_i16(self.attributes() | IS_TRANSACTIONAL);
+        (&mut bytes[PRODUCER_ID..]).put_i64(stamp.id);
+        (&mut bytes[PRODUCER_EPOCH..]).put_i16(stamp.epoch);
         seal(&mut bytes);
         Self(bytes.into())
     }
@@ -324,6 +354,8 @@ pub struct BatchBuilder {
     base_time_ms: Option<i64>,
     /// The time of all its records, if a broker has given it.
     pub(crate) append_time_ms: Option<i64>,
+    /// Those that neither the time nor the producer decide.
+    attributes: i16,
     highest_time_ms: i64,
     count: u32,
     records: Vec<u8>,
@@ -340,10 +372,30 @@ impl BatchBuilder {
             last_offset: base_offset,
             base_time_ms: None,
             append_time_ms: None,
+            attributes: 0,
             highest_time_ms: -1,
             count: 0,
             records,
             scratch,
+        }
+    }
+
+    /// The control batch that ends a transaction.
+    pub(crate) fn marker(offset: u64, time_ms: i64, commits: bool) -> Self {
+        // The key is a version and the type. The value is a version and the epoch of the coordinator.
+        let key = Bytes::from_static(if commits { &[0, 0, 0, 1] } else { &[0; 4] });
+        let record =
+            Record { time_ms, key: Some(key), value: Some(Bytes::from_static(&[0; 6])), headers: Vec::new() };
+        let mut builder = Self { attributes: IS_CONTROL, ..Self::new(offset) };
+        builder.push(offset, &record);
+        builder
+    }
+
+    /// Compresses the records if the batch would be larger than this. No record may follow.
+    pub(crate) fn compress_beyond(&mut self, bytes_max: usize) {
+        if RECORDS + self.records.len() > bytes_max {
+            self.records = gzip(&self.records);
+            self.attributes |= GZIP;
         }
     }
 
@@ -383,7 +435,8 @@ impl BatchBuilder {
         output.put_u8(2);
         output.put_u32(0);
         let time_type = if self.append_time_ms.is_some() { HAS_APPEND_TIME } else { 0 };
-        output.put_i16(time_type | if stamp.is_transactional { IS_TRANSACTIONAL } else { 0 });
+        output
+            .put_i16(self.attributes | time_type | if stamp.is_transactional { IS_TRANSACTIONAL } else { 0 });
         output.put_u32((self.last_offset - self.base_offset) as u32);
         output.put_i64(self.base_time_ms.unwrap_or(-1));
         output.put_i64(self.highest_time_ms);

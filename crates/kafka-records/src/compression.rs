@@ -1,6 +1,6 @@
-//! Decompresses the records of a batch, up to a limit. The gateway never compresses.
+//! Decompresses the records of a batch, up to a limit.
 
-use std::io::Read;
+use std::io::{Read, Write as _};
 
 use bytes::{Buf as _, Bytes};
 
@@ -15,13 +15,19 @@ const XERIAL_HEADER_BYTES: usize = 16;
 const SNAPPY_RATIO_MAX: usize = 22;
 /// The decoder of zstd may fill its whole window before it returns a byte, so no limit makes it quick.
 pub(crate) const ZSTD: i16 = 4;
+pub(crate) const GZIP: i16 = 1;
+
+pub(crate) fn gzip(input: &[u8]) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(input).and_then(|()| encoder.finish()).expect("writing to memory does not fail")
+}
 
 /// `codec` is that in the attributes of a batch. `bytes_max` limits what compressed records grow to.
 pub(crate) fn decompress(codec: i16, input: Bytes, bytes_max: usize) -> Result<Bytes, BatchError> {
     let mut output = Vec::new();
     match codec {
         0 => return Ok(input),
-        1 => read_all(flate2::bufread::MultiGzDecoder::new(&input[..]), &mut output, bytes_max)?,
+        GZIP => read_all(flate2::bufread::MultiGzDecoder::new(&input[..]), &mut output, bytes_max)?,
         2 => snappy(&input, &mut output, bytes_max)?,
         3 => read_all(lz4_flex::frame::FrameDecoder::new(&input[..]), &mut output, bytes_max)?,
         ZSTD => {

@@ -11,10 +11,10 @@ use bytes::Bytes;
 use phalanx_client::headers::kafka::EXTRAS;
 use phalanx_client::headers::{is_of_dead_letter, is_private, stored_name, user_headers};
 use phalanx_client::limits::{self, GROUP_BYTES_MAX as KEY_BYTES_MAX, HEADER_NAME_BYTES_MAX};
-use phalanx_client::{AppendMessage, FetchPage, FetchedMessage, Message, unix_ms};
+use phalanx_client::{AppendMessage, FetchPage, FetchedMessage, LogMarker, Message, unix_ms};
 use ring::digest::{SHA256, digest};
 
-use crate::batch::{BatchBuilder, CONTENT_TYPE, RecordBatch};
+use crate::batch::{BatchBuilder, CONTENT_TYPE, ProducerStamp, RecordBatch};
 use crate::record::{Record, RecordView, read_bytes, read_headers, read_varint, write_bytes, write_varint};
 
 const VALUE_IS_NULL: u8 = 1;
@@ -85,6 +85,35 @@ pub fn to_message(record: &Record, is_compacted: bool) -> AppendMessage {
     }
     let mut appended = AppendMessage::new(message, 1, u64::try_from(record.time_ms).ok());
     appended.keeps_key = keeps_key;
+    appended
+}
+
+/// As [`to_message`], but for any record. One whose headers, key or value are too large for a message becomes
+/// a whole batch of one record, with the same ordering key.
+#[must_use]
+pub fn to_fitting_message(
+    record: &Record,
+    is_compacted: bool,
+    has_append_time: bool,
+    body_bytes_max: usize,
+) -> AppendMessage {
+    let mut appended = to_message(record, is_compacted);
+    let message = &mut appended.message;
+    if has_append_time {
+        mark_append_time(message);
+    }
+    let headers_bytes: usize = message.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if headers_bytes <= limits::HEADERS_BYTES_MAX && message.body.len() <= body_bytes_max {
+        return appended;
+    }
+    let mut builder = BatchBuilder::new(0);
+    builder.append_time_ms = has_append_time.then_some(record.time_ms);
+    builder.push(0, record);
+    builder.compress_beyond(body_bytes_max);
+    let mut body = Vec::new();
+    builder.finish(None, &mut body);
+    *message = Message::new(body).content_type(CONTENT_TYPE).group(take(&mut message.group));
+    appended.deletes_key = record.value.is_none();
     appended
 }
 
@@ -201,30 +230,46 @@ pub fn append_page(page: FetchPage, offset: u64, is_compacted: bool, output: &mu
         empty.skip_to(page.next_offset - 1);
         return empty.finish(None, output);
     }
-    let mut open: Option<BatchBuilder> = None;
+    let mut open: Option<(BatchBuilder, Option<ProducerStamp>)> = None;
     for fetched in page.messages {
         let whole = whole_batch(&fetched);
         // A batch has one such time for all its records.
         let is_append_time = flags_of(&fetched.message) & IS_APPEND_TIME != 0;
         let append_time_ms = fetched.time_ms.filter(|_| is_append_time).map(|time_ms| time_ms as i64);
-        let ends = |builder: &mut BatchBuilder| {
-            whole.is_some() || !builder.reaches(fetched.offset) || builder.append_time_ms != append_time_ms
+        // Consumers leave out aborted records by the producer of their batch.
+        let stamp = fetched.transaction.map(|transaction| ProducerStamp {
+            id: transaction.producer_id as i64 & i64::MAX,
+            epoch: transaction.producer_epoch as i16,
+            sequence: -1,
+            is_transactional: true,
+        });
+        let marker = fetched.transaction.and_then(|transaction| transaction.marker);
+        let ends = |(builder, open_stamp): &mut (BatchBuilder, _)| {
+            whole.is_some()
+                || marker.is_some()
+                || *open_stamp != stamp
+                || !builder.reaches(fetched.offset)
+                || builder.append_time_ms != append_time_ms
         };
-        if let Some(builder) = open.take_if(ends) {
-            builder.finish(None, output);
+        if let Some((builder, stamp)) = open.take_if(ends) {
+            builder.finish(stamp, output);
         }
-        if let Some(batch) = whole {
+        let published_ms = unix_ms(fetched.published);
+        if let Some(marker) = marker {
+            let time_ms = fetched.time_ms.unwrap_or(published_ms) as i64;
+            BatchBuilder::marker(fetched.offset, time_ms, marker == LogMarker::Commit).finish(stamp, output);
+        } else if let Some(batch) = whole {
+            let batch = if let Some(stamp) = stamp { batch.in_transaction(stamp) } else { batch };
             batch.write_at(fetched.offset, output);
         } else {
-            let record =
-                to_record(fetched.message, fetched.time_ms, unix_ms(fetched.published), is_compacted);
-            let builder = open.get_or_insert_with(|| BatchBuilder::new(fetched.offset));
+            let record = to_record(fetched.message, fetched.time_ms, published_ms, is_compacted);
+            let (builder, _) = open.get_or_insert_with(|| (BatchBuilder::new(fetched.offset), stamp));
             builder.append_time_ms = append_time_ms;
             builder.push(fetched.offset, &record);
         }
     }
-    if let Some(builder) = open {
-        builder.finish(None, output);
+    if let Some((builder, stamp)) = open {
+        builder.finish(stamp, output);
     }
 }
 

@@ -1,13 +1,10 @@
 //! Opens a message that is a whole batch, for readers that are no clients of Kafka.
 
-use std::ops::ControlFlow;
-
-use bytes::Buf as _;
 use phalanx_client::Message;
 
 use crate::batch::{CONTENT_TYPE, RecordBatch, claimed_count};
 use crate::message::to_message;
-use crate::record::{Record, RecordView};
+use crate::record::Record;
 
 /// How many records a message says that it holds. `None`: it is no batch. The beginning of the body is
 /// enough.
@@ -29,17 +26,7 @@ pub fn unpack(message: &Message) -> Option<impl Iterator<Item = Message> + use<>
 pub fn unpack_records(message: &Message) -> Option<impl Iterator<Item = (u64, Record)> + Send + use<>> {
     packed_count(message)?;
     let batch = RecordBatch::accept(message.body.clone()).ok()?;
-    let mut opened = batch.open().ok()?;
-    batch.walk(&opened, |_, _| ControlFlow::Continue(())).ok()?;
-    let time_ms_of = batch.record_times();
-    // One at a time: a message takes many times the bytes of a small record.
-    Some(std::iter::from_fn(move || {
-        let mut unread = &opened[..];
-        let view = RecordView::read(&mut unread)?;
-        let record = (view.offset_delta.max(0) as u64, view.to_record(&opened, time_ms_of(&view)));
-        opened.advance(opened.len() - unread.len());
-        Some(record)
-    }))
+    Some(batch.iter_records().ok()?.map(|(delta, record)| (delta.max(0) as u64, record)))
 }
 
 #[cfg(test)]

@@ -37,7 +37,9 @@ impl Objects {
 
     /// Asks each node which gateways it runs, and no gateway.
     pub async fn served(&self) -> Result<Served, ObjectError> {
-        let response = gateways::list(&self.client).await.map_err(relay_error)?;
+        let mut response = gateways::list(&self.client).await.map_err(relay_error)?;
+        // Gateways ask each other under such names.
+        response.protocols.retain(|name| !name.starts_with('~'));
         let gaps = response.silent_nodes.into_iter().map(silence_of).collect();
         Ok(Served { protocols: response.protocols, gaps })
     }

@@ -38,7 +38,7 @@ pub use journal::{
     CatchUp, JournalChange, JournalEntry, JournalResult, JournalStep, JournalSubscription, JournalSweep,
     MoveProof,
 };
-pub use logs::{Append, AppendBatch, IfLatest, MessageRecords, ProducerSequence, TrimTopic};
+pub use logs::{Append, AppendBatch, IfLatest, Marker, MessageRecords, ProducerSequence, TrimTopic};
 pub use members::{
     Balance, ConfirmGroup, GroupRow, JoinNode, NodeRow, NodeState, PlaceGroup, ReplicaRow, SetNode,
 };

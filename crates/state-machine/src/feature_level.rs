@@ -92,3 +92,5 @@ pub const RESTORED_RULES_LEVEL: u32 = 10;
 pub const CONSUMER_PROGRESS_LEVEL: u32 = 10;
 /// A shard records which entries of other shards a standby needs first.
 pub const DEPENDENCIES_LEVEL: u32 = 10;
+/// A topic's log has transactions, batches that come in parts, and messages that are retained for longer.
+pub const LOG_TRANSACTIONS_LEVEL: u32 = 10;

@@ -172,6 +172,10 @@ pub const RECORD_NUMBERS: u64 = 1 << 31;
 pub const BATCH_RECORDS_END: u64 = RECORD_NUMBERS / 2;
 /// Batches whose offsets are remembered for each producer that numbers its records.
 pub const PRODUCER_BATCHES_MAX: usize = 8;
+/// Most transactions that are open in one topic.
+pub const OPEN_TRANSACTIONS_MAX: usize = PRODUCERS_PER_QUEUE_MAX;
+/// How long other appends wait for the next part of a batch, ms.
+pub const CONTINUATION_WAIT_MS: u64 = 5_000;
 
 /// Largest state of an ordering group, bytes.
 pub const GROUP_STATE_BYTES_MAX: usize = 64 * 1024;

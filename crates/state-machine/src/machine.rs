@@ -43,7 +43,7 @@ mod transact;
 pub use crate::queue::selectors::{
     HeaderWatch, IdKey, MatchSet, ScannedMessage, Selector, SelectorView, StreamRoom,
 };
-pub use crate::queue::{BodyCheck, LogView, OffsetMessage};
+pub use crate::queue::{BodyCheck, Isolation, LogProducer, LogView, MessageTransaction, OffsetMessage};
 pub use activity::{QueueActivity, QueueUsage};
 pub use damaged_page::replacement_page;
 pub use interface::{
@@ -282,6 +282,7 @@ impl Machine {
                 shift_ms,
             );
             self.expired.extend(topic.has_expired().then_some(uid));
+            self.release_stable(uid, effects);
         } else {
             let mut has_expired = false;
             self.with_queue(uid, effects, |queue, context| {

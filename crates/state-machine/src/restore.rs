@@ -215,6 +215,7 @@ impl Translator {
             | Table::SettleResults
             | Table::SendResults
             | Table::Copies
+            | Table::LogTransactions
             | Table::Matches => value.clone(),
         };
         let (start, _) = rows::queue_row_range(self.new_uid(self.current_uids.1)?);
@@ -280,6 +281,7 @@ impl Translator {
         }
         let level = match row.record_log {
             None => 0,
+            Some(log) if log.level != 0 => log.level,
             Some(log) if log.gap_end != 0 => crate::feature_level::STANDBY_LEVEL,
             Some(log) if log.keys_from == 0 && log.tombstones_from == 0 => OFFSETS_LEVEL,
             Some(_) => KEY_RETENTION_LEVEL,

@@ -32,7 +32,7 @@ pub use idempotency::{
     DuplicateRow, IdWindowItem, IdWindowRow, IdWindowValue, ProducerRow, SendResultRow, SendResultsRow,
     SettleResultsRow,
 };
-pub use logs::{AppendedBatchRow, CopyRow, RecordLogRow, RecordProducerRow, RecordSpan};
+pub use logs::{AppendedBatchRow, CopyRow, LogTransactionRow, RecordLogRow, RecordProducerRow, RecordSpan};
 pub use messages::{
     LeaseItem, LeaseRow, LostBody, MessageStateRow, OutboxRow, PageMessage, PageRow, PageStateRow,
     PastDelivery, ScheduleMark,
@@ -196,6 +196,8 @@ pub enum Table {
     RecordProducers = 15,
     /// [`CopyRow`] by the sequence of the copy.
     Copies = 20,
+    /// [`LogTransactionRow`] by the sequence of its first message.
+    LogTransactions = 21,
 }
 
 impl Table {
@@ -223,6 +225,7 @@ impl Table {
             GroupStates,
             RecordProducers,
             Self::Copies,
+            Self::LogTransactions,
         ];
         all.into_iter().find(|table| *table as u8 == byte)
     }

@@ -151,6 +151,12 @@ impl Callers {
         if self.directory.is_proof_required() { self.named(OWN_NAME) } else { self.anonymous() }
     }
 
+    /// Whether a node has given this name to a call of [`Self::own`], at this gateway or another.
+    #[must_use]
+    pub fn is_own(&self, name: &str) -> bool {
+        name == OWN_NAME || !self.directory.is_proof_required()
+    }
+
     /// The caller of [`Self::own`].
     pub(crate) fn own_caller(&self) -> Caller {
         if self.directory.is_proof_required() { Caller::proven(OWN_NAME, None) } else { Caller::default() }

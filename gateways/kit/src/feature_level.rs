@@ -73,7 +73,9 @@ impl FeatureLevel {
         self.known.fetch_max(level, Ordering::Relaxed);
     }
 
-    fn knows(&self, level: u32) -> bool {
+    /// Whether an earlier call has seen this level or a higher one. It makes no call.
+    #[must_use]
+    pub fn knows(&self, level: u32) -> bool {
         self.known.load(Ordering::Relaxed) >= level
     }
 

@@ -1,5 +1,6 @@
 //! A topic as a log of records, for programs that keep their own position in it.
 
+mod transactions;
 mod types;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,6 +20,7 @@ use crate::message::to_millis;
 use crate::router::{QueueKey, Target};
 use crate::status::Failure;
 
+pub use transactions::{LogMarker, LogProducer, MessageTransaction};
 pub use types::{
     AppendBatch, AppendMessage, Appended, FetchPage, FetchedMessage, FoundOffset, IfLatest, LogBounds,
     ProducerSequence,
@@ -52,17 +54,44 @@ pub use types::{
 pub struct TopicLog {
     client: Client,
     topic: QueueKey,
+    isolation: v1::LogIsolation,
+    /// The offset at which searches by time begin.
+    search_from: u64,
 }
 
 impl Client {
     /// A topic as a log of records: appending, and reading by offset.
     #[must_use]
     pub fn log(&self, topic: impl AsRef<str>) -> TopicLog {
-        TopicLog { client: self.clone(), topic: self.key(topic) }
+        TopicLog {
+            client: self.clone(),
+            topic: self.key(topic),
+            isolation: v1::LogIsolation::Committed,
+            search_from: 0,
+        }
     }
 }
 
 impl TopicLog {
+    /// The same log with the markers of transactions, and with their open and aborted messages.
+    #[must_use]
+    pub fn uncommitted(self) -> Self {
+        Self { isolation: v1::LogIsolation::Uncommitted, ..self }
+    }
+
+    /// As [`Self::uncommitted`], but fetches and searches stop at the first open transaction.
+    #[must_use]
+    pub fn stable(self) -> Self {
+        Self { isolation: v1::LogIsolation::Stable, ..self }
+    }
+
+    /// The same log, whose searches by time begin with the message that holds `offset`. A node that does not
+    /// know feature level 10 searches the whole log.
+    #[must_use]
+    pub fn searching_from(self, offset: u64) -> Self {
+        Self { search_from: offset, ..self }
+    }
+
     /// Publishes batches with one call, and returns a result for each. They are judged one by one, in order.
     /// The call is retried until its deadline, and appends nothing twice. A retry may store a batch that the
     /// first attempt refused, so only the batches of one producer always keep their order. Needs feature
@@ -95,15 +124,16 @@ impl TopicLog {
                 message: format!("{} results for {count} batches", results.len()),
             });
         }
-        let result = |v1::AppendResult { failure, first_offset, first_sequence, repeated }| {
-            match failure.map(|failure| Failure::from_stream(&failure).error) {
-                None => Ok(Appended { first_offset, first_sequence, repeated }),
-                Some(error @ Error::Duplicate { .. }) => Err(error),
-                // Refusals are not remembered, so the attempt that got no answer may still append the batch.
-                Some(error) if was_unanswered.load(Ordering::Relaxed) => Err(error.into_unknown()),
-                Some(error) => Err(error),
-            }
-        };
+        let result =
+            |v1::AppendResult { failure, first_offset, first_sequence, repeated, log_start_offset }| {
+                match failure.map(|failure| Failure::from_stream(&failure).error) {
+                    None => Ok(Appended { first_offset, first_sequence, repeated, log_start_offset }),
+                    Some(error @ Error::Duplicate { .. }) => Err(error),
+                    // Refusals are not remembered, so the attempt that got no answer may still append the batch.
+                    Some(error) if was_unanswered.load(Ordering::Relaxed) => Err(error.into_unknown()),
+                    Some(error) => Err(error),
+                }
+            };
         Ok(results.into_iter().map(result).collect())
     }
 
@@ -117,7 +147,13 @@ impl TopicLog {
     /// [`Error::QueueNotFound`].
     pub async fn fetch(&self, offset: u64, bytes_max: u32) -> Result<FetchPage, Error> {
         let (namespace, topic) = self.names();
-        let request = v1::FetchRequest { namespace, topic, offset, max_bytes: bytes_max };
+        let request = v1::FetchRequest {
+            namespace,
+            topic,
+            offset,
+            max_bytes: bytes_max,
+            isolation: self.isolation.into(),
+        };
         let response = self.client.shared.call(self.call(Idempotency::ReadOnly), |target, _| {
             let request = request.clone();
             async move { logs_client(&target).fetch(request).await }
@@ -133,6 +169,7 @@ impl TopicLog {
     /// # Errors
     /// [`Error::QueueNotFound`]; [`Error::Overloaded`] when 10,000 others wait for this topic.
     pub async fn wait(&self, offset: u64, wait: Duration) -> Result<LogBounds, Error> {
+        let isolation = self.isolation.into();
         let wait = wait.min(limits::RECEIVE_WAIT_MAX);
         let until = Instant::now() + wait;
         let mut call = self.call(Idempotency::ReadOnly);
@@ -142,7 +179,7 @@ impl TopicLog {
         let response = self.client.shared.call(call, |target, _| {
             let (namespace, topic) = self.names();
             let wait_ms = to_millis(until.saturating_duration_since(Instant::now()));
-            let request = v1::WaitForRecordsRequest { namespace, topic, offset, wait_ms };
+            let request = v1::WaitForRecordsRequest { namespace, topic, offset, wait_ms, isolation };
             async move { logs_client(&target).wait_for_records(request).await }
         });
         response.await.map(LogBounds::from_wire)
@@ -180,6 +217,16 @@ impl TopicLog {
     /// [`Error::QueueNotFound`].
     pub async fn is_full(&self) -> Result<bool, Error> {
         Ok(self.find(None).await?.is_full)
+    }
+
+    /// The producers that number their records, with their open transactions. Linearizable. A node that does
+    /// not know feature level 10 returns none.
+    ///
+    /// # Errors
+    /// [`Error::QueueNotFound`].
+    pub async fn producers(&self) -> Result<Vec<LogProducer>, Error> {
+        let request = v1::FindOffsetRequest { with_producers: true, ..self.find_request(None) };
+        Ok(self.find_with(request).await?.producers.into_iter().map(LogProducer::from_wire).collect())
     }
 
     /// The first message whose time is `time_ms` or later: the sender's time, or else when it was published.
@@ -242,13 +289,26 @@ impl TopicLog {
     }
 
     async fn find(&self, find: Option<Find>) -> Result<v1::FindOffsetResponse, Error> {
-        let response =
-            self.client.shared.call(self.call(Idempotency::ReadOnly), |target, _| {
-                let (namespace, topic) = self.names();
-                async move {
-                    logs_client(&target).find_offset(v1::FindOffsetRequest { namespace, topic, find }).await
-                }
-            });
+        self.find_with(self.find_request(find)).await
+    }
+
+    fn find_request(&self, find: Option<Find>) -> v1::FindOffsetRequest {
+        let (namespace, topic) = self.names();
+        v1::FindOffsetRequest {
+            namespace,
+            topic,
+            find,
+            isolation: self.isolation.into(),
+            from_offset: self.search_from,
+            with_producers: false,
+        }
+    }
+
+    async fn find_with(&self, request: v1::FindOffsetRequest) -> Result<v1::FindOffsetResponse, Error> {
+        let response = self.client.shared.call(self.call(Idempotency::ReadOnly), |target, _| {
+            let request = request.clone();
+            async move { logs_client(&target).find_offset(request).await }
+        });
         response.await
     }
 

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use phalanx_proto::v1;
 
+use super::transactions::{LogMarker, MessageTransaction};
 use crate::admin::system_time;
 use crate::error::Error;
 use crate::id::Id;
@@ -33,6 +34,15 @@ pub struct AppendBatch {
     /// The topic's limits of length, bytes and bodies do not refuse the batch. For one that was promised,
     /// such as a part of a commit that is decided. Needs the permission to manage the topic, and feature level 9.
     pub ignores_limits: bool,
+    /// The number of the producer's transaction that the batch belongs to; 0: none. Numbers must rise. Until
+    /// its [marker](Self::marker()), subscriptions and readers of committed messages get nothing from its
+    /// first batch on. Needs the permission to manage the topic, and feature level 10.
+    pub transaction: u64,
+    /// Set if the batch ends `transaction`.
+    pub marker: Option<LogMarker>,
+    /// The producer's next batch must get the next offsets, so other appends wait for it, for at most 5 s.
+    /// For records that are too many for one call. Needs feature level 10.
+    pub is_continued: bool,
 }
 
 impl AppendBatch {
@@ -40,6 +50,18 @@ impl AppendBatch {
     #[must_use]
     pub fn new(messages: impl IntoIterator<Item = impl Into<AppendMessage>>) -> Self {
         Self { messages: messages.into_iter().map(Into::into).collect(), ..Self::default() }
+    }
+
+    /// The batch that ends a transaction. It takes an offset, but no number of its producer, and passes the
+    /// topic's limits. A repetition appends nothing, and its result has no position.
+    #[must_use]
+    pub fn marker(producer_id: u64, epoch: u32, transaction: u64, marker: LogMarker) -> Self {
+        Self {
+            producer: Some(ProducerSequence::new(producer_id, epoch, 0)),
+            transaction,
+            marker: Some(marker),
+            ..Self::new([Message::default()])
+        }
     }
 
     /// `checksum_for`: the topic, if the messages get checksums.
@@ -53,6 +75,8 @@ impl AppendBatch {
             records: one.records,
             time_ms: one.time_ms,
             keeps_key: one.keeps_key,
+            deletes_key: one.deletes_key,
+            extra_retention_ms: one.extra_retention_ms,
         };
         let request_id = self.request_id.or_else(|| self.producer.is_none().then(random_id));
         v1::AppendBatch {
@@ -71,6 +95,9 @@ impl AppendBatch {
             if_no_subscriptions: self.if_no_subscriptions,
             resumes_producer: self.resumes_producer,
             ignores_limits: self.ignores_limits,
+            transaction: self.transaction,
+            marker: self.marker.map_or(v1::LogMarker::None, LogMarker::to_wire).into(),
+            is_continued: self.is_continued,
         }
     }
 }
@@ -88,13 +115,18 @@ pub struct AppendMessage {
     /// An empty body is a value, and does not delete its key. In a compacted topic this needs feature
     /// level 9.
     pub keeps_key: bool,
+    /// In a compacted topic, the message deletes its key although it has a body. Needs feature level 10.
+    pub deletes_key: bool,
+    /// Retention by time begins so much later for this message, and ends no sooner for those behind it. Needs
+    /// feature level 10.
+    pub extra_retention_ms: u64,
 }
 
 impl AppendMessage {
     /// A message that holds so many records, of which `time_ms` is the highest time.
     #[must_use]
     pub fn new(message: Message, records: u32, time_ms: Option<u64>) -> Self {
-        Self { message, records, time_ms, keeps_key: false }
+        Self { message, records, time_ms, keeps_key: false, deletes_key: false, extra_retention_ms: 0 }
     }
 }
 
@@ -154,6 +186,8 @@ pub struct Appended {
     pub first_sequence: u64,
     /// An earlier call, or an earlier attempt of this one, has appended the batch.
     pub repeated: bool,
+    /// Where the log began when the call was answered. `None`: the node did not say.
+    pub log_start_offset: Option<u64>,
 }
 
 /// Where the records of a topic begin and end.
@@ -162,13 +196,21 @@ pub struct Appended {
 pub struct LogBounds {
     /// Records before this one were removed by retention or a trim. Compaction does not raise it.
     pub first_offset: u64,
-    /// The offset of the next record that is published.
+    /// The offset of the next record that is published. For a reader of committed messages, the log ends at
+    /// its first open transaction.
     pub end_offset: u64,
+    /// The offset of the first open transaction, or else `end_offset`.
+    pub stable_offset: u64,
+    /// From here on the log has only markers and aborted messages. Set by
+    /// [`TopicLog::bounds`](crate::TopicLog::bounds), if the log ends with such.
+    pub hidden_from: Option<u64>,
 }
 
 impl LogBounds {
-    pub(super) fn from_wire(v1::LogBounds { first_offset, end_offset }: v1::LogBounds) -> Self {
-        Self { first_offset, end_offset }
+    pub(super) fn from_wire(
+        v1::LogBounds { first_offset, end_offset, stable_offset, hidden_from }: v1::LogBounds,
+    ) -> Self {
+        Self { first_offset, end_offset, stable_offset: stable_offset.unwrap_or(end_offset), hidden_from }
     }
 }
 
@@ -176,7 +218,7 @@ impl LogBounds {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FetchPage {
-    /// In order. A compacted topic may return none although more follow.
+    /// In order. There may be none although more follow, after compaction or transactions.
     pub messages: Vec<FetchedMessage>,
     /// Where to go on.
     pub next_offset: u64,
@@ -200,15 +242,27 @@ pub struct FetchedMessage {
     pub published: SystemTime,
     /// The message.
     pub message: Message,
+    /// `None`: it was published outside of a transaction.
+    pub transaction: Option<MessageTransaction>,
 }
 
 impl FetchedMessage {
     pub(super) fn from_wire(wire: v1::FetchedMessage) -> Result<Self, Error> {
-        let v1::FetchedMessage { offset, records, sequence, time_ms, enqueued_ms, message } = wire;
+        let v1::FetchedMessage { offset, records, sequence, time_ms, enqueued_ms, message, transaction } =
+            wire;
+        let transaction = transaction.map(MessageTransaction::from_wire);
         let damaged =
             || Error::Unavailable { message: format!("the message at offset {offset} arrived damaged") };
         let message = Message::decode(message.unwrap_or_default()).ok().flatten().ok_or_else(damaged)?;
-        Ok(Self { offset, records, sequence, time_ms, published: system_time(enqueued_ms), message })
+        Ok(Self {
+            offset,
+            records,
+            sequence,
+            time_ms,
+            published: system_time(enqueued_ms),
+            message,
+            transaction,
+        })
     }
 }
 

@@ -47,6 +47,37 @@ pub struct AppendBatch {
     /// [`IGNORED_LIMITS_LEVEL`](crate::feature_level::IGNORED_LIMITS_LEVEL) on.
     #[prost(bool, tag = "8")]
     pub ignores_limits: bool,
+    /// The number of the producer's transaction that the batch belongs to; 0 = none. Numbers rise.
+    #[prost(uint64, tag = "9")]
+    pub transaction: u64,
+    /// Set if the batch is the one message that ends `transaction`.
+    #[prost(enumeration = "Marker", tag = "10")]
+    pub marker: i32,
+    /// The producer's next batch must get the next offsets, so other appends wait for it.
+    #[prost(bool, tag = "11")]
+    pub is_continued: bool,
+}
+
+impl AppendBatch {
+    /// Whether it needs [`LOG_TRANSACTIONS_LEVEL`](crate::feature_level::LOG_TRANSACTIONS_LEVEL).
+    #[must_use]
+    pub fn needs_transactions_level(&self) -> bool {
+        self.transaction != 0
+            || self.marker != 0
+            || self.is_continued
+            || self.contents.iter().any(|one| one.deletes_key || one.extra_retention_ms != 0)
+    }
+}
+
+/// How a message ends a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub enum Marker {
+    /// The message is no marker.
+    None = 0,
+    /// The messages of the transaction become visible.
+    Commit = 1,
+    /// The messages of the transaction stay hidden.
+    Abort = 2,
 }
 
 /// What the sender says about the records in a message.
@@ -62,6 +93,12 @@ pub struct MessageRecords {
     /// [`KEY_RETENTION_LEVEL`](crate::feature_level::KEY_RETENTION_LEVEL) on.
     #[prost(bool, tag = "3")]
     pub keeps_key: bool,
+    /// The message is a tombstone, even if it has a body.
+    #[prost(bool, tag = "4")]
+    pub deletes_key: bool,
+    /// Retention by time begins so much later for this message, and so ends no sooner for those behind it.
+    #[prost(uint64, tag = "5")]
+    pub extra_retention_ms: u64,
 }
 
 /// The position of a batch among the records of its producer.

@@ -119,16 +119,11 @@ impl Machine {
         effects: &mut Effects,
     ) -> Result<Sequence, Rejection> {
         // In a compacted topic, an old message would replace the newest one of its key.
-        let topic = self.topics.get_mut(&topic_uid);
-        let topic = topic.filter(|topic| !topic.is_deleted_topic() && !topic.is_compact());
-        let topic = topic.ok_or(Rejection::QueueGone)?;
-        mark_touched(&mut self.touched, topic);
-        for uid in topic.topic().map(|topic| topic.subscriptions_with_cursors()).unwrap_or_default() {
-            if let Some(subscription) = self.queues.get_mut(&uid) {
-                mark_touched(&mut self.touched, subscription);
-                subscription.give_up_cursor(topic);
-            }
+        if self.topics.get(&topic_uid).is_none_or(|topic| topic.is_deleted_topic() || topic.is_compact()) {
+            return Err(Rejection::QueueGone);
         }
+        self.give_up_cursors(topic_uid);
+        let topic = self.topics.get_mut(&topic_uid).ok_or(Rejection::QueueGone)?;
         let subscription = self.queues.get_mut(&transfer.uid).ok_or(Rejection::QueueGone)?;
         let now = ApplyTime { ms: self.now_ms, wall: self.wall, level: self.level };
         let through = subscription.take_moved(topic, transfer.source, &transfer.messages, now)?;

@@ -1,10 +1,10 @@
 //! Topics as logs of records: appending batches, trimming, and reading.
 
 use super::binding_transfer::Cascade;
-use super::{LogView, Machine, invalid, mark_touched, queue_gone};
+use super::{Isolation, LogView, Machine, invalid, mark_touched, queue_gone};
 use crate::command::{Append, AppendBatch, TrimTopic};
 use crate::effects::Effects;
-use crate::feature_level::OFFSETS_LEVEL;
+use crate::feature_level::{LOG_TRANSACTIONS_LEVEL, OFFSETS_LEVEL};
 use crate::ids::QueueUid;
 use crate::limits::{
     APPEND_BATCHES_MAX, APPEND_CONDITIONS_MAX, FANOUT_MAX, SEND_BYTES_MAX, SEND_MESSAGES_MAX,
@@ -16,7 +16,7 @@ impl Machine {
     /// A topic as a log of records; `None` if no topic has that uid.
     #[must_use]
     pub fn log_view(&self, uid: QueueUid) -> Option<LogView<'_>> {
-        Some(LogView { topic: self.topics.get(&uid)?, wall: self.wall })
+        Some(LogView { topic: self.topics.get(&uid)?, wall: self.wall, isolation: Isolation::Committed })
     }
 
     pub(super) fn append(&mut self, append: &Append, effects: &mut Effects) -> Reply {
@@ -26,9 +26,24 @@ impl Machine {
         if !is_within_limits(&append.batches) {
             return invalid("more batches, messages, bytes or conditions than one append may have");
         }
+        let needs_level = append.batches.iter().any(AppendBatch::needs_transactions_level);
+        if needs_level && self.level < LOG_TRANSACTIONS_LEVEL {
+            return Reply::Rejected(Rejection::Unsupported);
+        }
+        // The whole command waits, so that its batches keep their order.
+        let awaited = self.topics.get(&append.uid).and_then(|topic| topic.awaited_producer(self.now_ms));
+        let first_producer = append.batches.first().and_then(|batch| batch.producer);
+        if awaited.is_some() && awaited != first_producer.map(|producer| producer.id) {
+            return Reply::Rejected(Rejection::QueueFull("another producer continues a batch".into()));
+        }
+        if append.batches.iter().any(|batch| batch.transaction != 0) {
+            self.give_up_cursors(append.uid);
+        }
         let mut matches = 0;
         let append_batch = |batch| self.append_batch(append.uid, batch, &mut matches, effects);
-        Reply::Appended(append.batches.iter().map(append_batch).collect())
+        let results = append.batches.iter().map(append_batch).collect();
+        self.release_stable(append.uid, effects);
+        Reply::Appended(results)
     }
 
     /// `matches` counts the pairs of a message and a subscription in the whole command, to bound its work.

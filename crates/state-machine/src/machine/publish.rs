@@ -72,6 +72,41 @@ impl Machine {
         cascade.topics.push((uid, usize::try_from(count).unwrap_or(usize::MAX)));
     }
 
+    /// Gives each subscription of a topic a bit for each waiting message, before messages come that some of
+    /// them must skip.
+    pub(super) fn give_up_cursors(&mut self, topic_uid: QueueUid) {
+        let Some(topic) = self.topics.get_mut(&topic_uid) else { return };
+        mark_touched(&mut self.touched, topic);
+        for uid in topic.topic().map(|topic| topic.subscriptions_with_cursors()).unwrap_or_default() {
+            if let Some(subscription) = self.queues.get_mut(&uid) {
+                mark_touched(&mut self.touched, subscription);
+                subscription.give_up_cursor(topic);
+            }
+        }
+    }
+
+    /// Gives subscriptions the next messages that no open transaction holds back any longer. A leader
+    /// transfers those of bindings, because not every replica has their payloads in memory.
+    pub(super) fn release_stable(&mut self, uid: QueueUid, effects: &mut Effects) {
+        let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
+        let Some(topic) = self.topics.get_mut(&uid).filter(|topic| topic.has_releasable()) else { return };
+        mark_touched(&mut self.touched, topic);
+        let released = topic.release_stable();
+        let uids: Vec<QueueUid> = topic.topic().into_iter().flat_map(|topic| topic.subscriptions()).collect();
+        for uid in uids {
+            let Some(subscription) = self.queues.get_mut(&uid) else { continue };
+            if !subscription.take_released(topic, &released) {
+                continue;
+            }
+            mark_touched(&mut self.touched, subscription);
+            if subscription.binding_target().is_none() || topic.settings().keep_scheduled {
+                subscription.assign(&mut ApplyContext { now_ms, level, wall, effects, topic: Some(topic) });
+                subscription.release_settled(topic);
+            }
+        }
+        topic.trim(released.count());
+    }
+
     /// Creates a subscription or binding, or brings its settings to a newer version.
     pub(super) fn put_subscription(&mut self, put: &PutQueue, source: &Source) -> Reply {
         let reply = self.create_or_update_subscription(put, source);
@@ -126,6 +161,8 @@ impl Machine {
             subscription.start_with_backlog(topic, copy);
         } else if let Some(position) = &put.start {
             subscription.start_at_position(topic, position, self.wall);
+        } else {
+            subscription.start_at_withheld(topic);
         }
         subscription.stage_later(topic);
         mark_touched(&mut self.touched, topic);

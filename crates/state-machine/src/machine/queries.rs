@@ -1,6 +1,6 @@
 //! Queries of a machine. Nothing here changes it.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use bytes::Bytes;
 
@@ -237,15 +237,17 @@ impl Machine {
         }
     }
 
-    /// A page of a topic's log, and the first sequence that can be read; `None` if no topic has that uid.
+    /// A page of a topic's committed log, and the sequences that can be read; `None` if no topic has that uid.
     #[must_use]
-    pub fn log_page(&self, uid: QueueUid, query: &PeekQuery<'_>) -> Option<(MessagePage, Sequence)> {
+    pub fn log_page(&self, uid: QueueUid, query: &PeekQuery<'_>) -> Option<(MessagePage, Range<Sequence>)> {
         let topic = self.topics.get(&uid)?;
         let first = topic.first_readable();
         let mut page =
             topic.peek(&PeekQuery { from: query.from.max(first), ..*query }, &PeekScope::default(), None);
-        page.messages.retain(|seen| topic.is_readable(seen.sequence));
-        Some((page, first))
+        let end = topic.stable_sequence();
+        page.messages.retain(|seen| seen.sequence < end && topic.is_readable(seen.sequence));
+        page.next = page.next.filter(|next| *next < end);
+        Some((page, first..end))
     }
 
     /// Whether messages wait on that route.
@@ -280,11 +282,11 @@ impl Machine {
     /// [`crate::limits::PEEK_STEPS_MAX`] steps.
     #[must_use]
     pub fn peek(&self, uid: QueueUid, query: &PeekQuery<'_>) -> Option<MessagePage> {
-        self.peek_in(uid, query, &PeekScope::default())
+        self.queue(uid).map(|queue| queue.peek(query, &PeekScope::default(), self.topic_of(queue)))
     }
 
     /// As [`Self::peek`], within a scope. Parked, leased and delayed messages are found without walking the
-    /// others: see [`crate::limits::PEEK_INDEX_ENTRIES_MAX`].
+    /// others: see [`crate::limits::PEEK_INDEX_ENTRIES_MAX`]. Of a topic it shows only what is committed.
     #[must_use]
     pub fn peek_in(
         &self,
@@ -292,7 +294,13 @@ impl Machine {
         query: &PeekQuery<'_>,
         scope: &PeekScope<'_>,
     ) -> Option<MessagePage> {
-        self.queue(uid).map(|queue| queue.peek(query, scope, self.topic_of(queue)))
+        let queue = self.queue(uid)?;
+        let mut page = queue.peek(query, scope, self.topic_of(queue));
+        if queue.topic().is_some() {
+            page.messages
+                .retain(|seen| seen.sequence < queue.stable_sequence() && !queue.is_void(seen.sequence));
+        }
+        Some(page)
     }
 
     /// Reads messages of a queue that wait for a time, the next due first, behind the position `after` (time

@@ -51,7 +51,7 @@ pub use store::messages::BodyCheck;
 pub(crate) use store::messages::{IndexSpan, SPARSE_DIVISOR, SearchStep, body_bytes};
 pub(crate) use topic::binding::{check_transfer, into_resident_transfer};
 pub(crate) use topic::copies::NO_PAST_COPIES;
-pub use topic::log_view::{LogView, OffsetMessage};
+pub use topic::log_view::{Isolation, LogProducer, LogView, MessageTransaction, OffsetMessage};
 pub(crate) use topic::{Routes, parse_conditions};
 
 use collections::lazy::Lazy;
@@ -255,6 +255,7 @@ impl Queue {
         let consumer = self.consumers.first_due().map(|(due, _)| due);
         let trial = self.consumers.first_trial_end_ms();
         let at_once = self.is_untrimmed()
+            || self.has_releasable()
             || self.is_overfull()
             || self.has_ready_surplus()
             || self.needs_pull()

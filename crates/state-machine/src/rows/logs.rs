@@ -1,5 +1,6 @@
 //! Rows of a topic that is used as a log of records.
 
+use crate::command::Marker;
 use crate::ids::{Offset, Sequence, TimestampMs};
 
 /// What the row of a topic says about its records. Stored.
@@ -26,6 +27,18 @@ pub struct RecordLogRow {
     /// The offset behind those that the last promotion has skipped; 0: there was none.
     #[prost(uint64, tag = "7")]
     pub gap_end: u64,
+    /// Subscriptions and compaction have not been given the messages from here on; 0 = they have all.
+    #[prost(uint64, tag = "8")]
+    pub withheld_from: Sequence,
+    /// The sequence behind the last message of any transaction; 0 = there was none.
+    #[prost(uint64, tag = "9")]
+    pub transactional_end: Sequence,
+    /// The producer whose last batch is to be continued.
+    #[prost(uint64, optional, tag = "10")]
+    pub continued_by: Option<u64>,
+    /// The feature level that the topic's messages need, if that is 10 or higher. A restore checks it.
+    #[prost(uint32, tag = "11")]
+    pub level: u32,
 }
 
 /// The records of a message. Without this, a message is one record at the offset `sequence - 1`. Stored.
@@ -40,6 +53,41 @@ pub struct RecordSpan {
     /// Their highest time by the sender's clock. It is no machine time, so it is never shifted.
     #[prost(uint64, optional, tag = "3")]
     pub time_ms: Option<TimestampMs>,
+    /// Retention by time begins so much after the message was published.
+    #[prost(uint64, tag = "4")]
+    pub extra_retention_ms: u64,
+    /// The first message of the transaction that it belongs to; 0 = none.
+    #[prost(uint64, tag = "5")]
+    pub transaction: Sequence,
+    /// The producer of that transaction.
+    #[prost(uint64, tag = "6")]
+    pub producer_id: u64,
+    /// The epoch of that producer.
+    #[prost(uint32, tag = "7")]
+    pub producer_epoch: u32,
+    /// Set if the message ends that transaction.
+    #[prost(enumeration = "Marker", tag = "8")]
+    pub marker: i32,
+}
+
+/// A transaction that is open, or that was aborted and still has messages in the log. Stored.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct LogTransactionRow {
+    /// Its producer.
+    #[prost(uint64, tag = "1")]
+    pub producer_id: u64,
+    /// The number that its producer has given it.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    /// The offset of its first record.
+    #[prost(uint64, tag = "3")]
+    pub first_offset: Offset,
+    /// Its messages that are still there, with the marker.
+    #[prost(uint64, tag = "4")]
+    pub message_count: u64,
+    /// Otherwise it is open.
+    #[prost(bool, tag = "5")]
+    pub is_aborted: bool,
 }
 
 /// A producer that numbers its records. Stored.
@@ -54,12 +102,15 @@ pub struct RecordProducerRow {
     /// When it last appended, machine time.
     #[prost(uint64, tag = "3")]
     pub active_ms: TimestampMs,
-    /// Its last batches, oldest first; at least one.
+    /// Its last batches, oldest first. A marker clears them.
     #[prost(message, repeated, tag = "4")]
     pub batches: Vec<AppendedBatchRow>,
     /// The number of the first of its `record_count` records: 0, unless it was resumed.
     #[prost(uint32, tag = "5")]
     pub first_number: u32,
+    /// The number of its last transaction that a marker has ended; 0 = none.
+    #[prost(uint64, tag = "6")]
+    pub ended_transaction: u64,
 }
 
 /// A batch that was appended. Stored.

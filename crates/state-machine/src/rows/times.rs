@@ -67,6 +67,7 @@ pub(crate) fn shifted(table: Table, value: &Bytes, by_ms: i64) -> Result<Bytes, 
         | Table::SettleResults
         | Table::SendResults
         | Table::Copies
+        | Table::LogTransactions
         | Table::Matches => Ok(value.clone()),
     }
 }

@@ -104,7 +104,7 @@ pub fn small_log() -> (Driver, Rows) {
         let message = NewMessage { payload, group: vec![b'a' + number % 2].into(), ..NewMessage::default() };
         let send = Send { uid: UID, messages: vec![message], ..Send::default() };
         let contents =
-            vec![MessageRecords { count: 2 + u32::from(number), time_ms: Some(99), keeps_key: false }];
+            vec![MessageRecords { count: 2 + u32::from(number), time_ms: Some(99), ..Default::default() }];
         let batches = vec![AppendBatch { send, contents, ..AppendBatch::default() }];
         driver.one(CommandKind::Append(Append { uid: UID, batches }));
         rows.checkpoint(&mut driver.machine, true);

@@ -3,6 +3,8 @@
 //! Only what no state can change is checked before the log. So a repeated batch is never refused here if it
 //! was accepted the first time.
 
+use std::time::Duration;
+
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{
     Append, AppendBatch, Command, CommandKind, IfLatest, MessageRecords, ProducerSequence, Send,
@@ -18,6 +20,11 @@ use crate::api::messages::{accept_each, at_most};
 use crate::routing::router::LocalQueue;
 use crate::status::Reason;
 use crate::{convert, status};
+
+/// How often a call that waits for the parts of another producer's batch looks whether they have come.
+const CONTINUATION_POLL: Duration = Duration::from_millis(5);
+/// After so many looks it tries again, because only the machine knows when that producer's time is over.
+const CONTINUATION_LOOKS_MAX: usize = 200;
 
 /// Checks the limits of a whole call.
 pub(super) fn check_size(batches: &[v1::AppendBatch]) -> Result<(), Status> {
@@ -42,6 +49,13 @@ pub(super) fn needs_kept_keys(local: &LocalQueue, batches: &[v1::AppendBatch]) -
             .read(|machine| machine.queue_settings(local.uid).is_some_and(|(settings, _)| settings.compact))
 }
 
+pub(super) fn needs_transactions_level(batch: &v1::AppendBatch) -> bool {
+    batch.transaction != 0
+        || batch.marker != 0
+        || batch.is_continued
+        || batch.messages.iter().any(|one| one.deletes_key || one.extra_retention_ms != 0)
+}
+
 /// `topic_path` is `namespace/topic`.
 pub(super) async fn serve(
     local: LocalQueue,
@@ -53,19 +67,38 @@ pub(super) async fn serve(
     if with_log(&local, |_| ()).is_err_and(|error| status::has_reason(&error, Reason::QueueNotFound)) {
         return Err(no_topic());
     }
-    let mut append = Append { uid: local.uid, batches: Vec::with_capacity(batches.len()) };
-    let mut refusals = Vec::with_capacity(batches.len());
-    for batch in batches {
-        refusals.push(batch_from_proto(batch, topic_path).map(|batch| append.batches.push(batch)).err());
-    }
-    let command = Command::from(CommandKind::Append(append));
-    let mut applied = match local.replica.batcher.enqueue(command, deadline)?.await? {
-        Reply::Appended(results) => results.into_iter().map(result_to_proto),
-        other => return Err(status::unexpected_reply(other)),
+    let (refusals, applied) = loop {
+        let mut append = Append { uid: local.uid, batches: Vec::with_capacity(batches.len()) };
+        let mut refusals = Vec::with_capacity(batches.len());
+        for batch in batches {
+            refusals.push(batch_from_proto(batch, topic_path).map(|batch| append.batches.push(batch)).err());
+        }
+        let command = Command::from(CommandKind::Append(append));
+        match local.replica.batcher.enqueue(command, deadline)?.await? {
+            Reply::Appended(results) => break (refusals, results),
+            // A shard learns of a new feature level a moment after its node does.
+            Reply::Rejected(Rejection::QueueFull(_) | Rejection::Unsupported)
+                if Instant::now() < deadline =>
+            {
+                wait_for_continuation(&local).await;
+            }
+            other => return Err(status::unexpected_reply(other)),
+        }
     };
+    let log_start_offset = with_log(&local, |log| log.bounds().first_offset).ok();
+    let mut applied = applied.into_iter().map(|result| result_to_proto(result, log_start_offset));
     let results =
         refusals.into_iter().filter_map(|refusal| refusal.as_ref().map(refused).or_else(|| applied.next()));
     Ok(v1::AppendResponse { results: results.collect() })
+}
+
+async fn wait_for_continuation(local: &LocalQueue) {
+    for _ in 0..CONTINUATION_LOOKS_MAX {
+        tokio::time::sleep(CONTINUATION_POLL).await;
+        if !with_log(local, |log| log.is_continued()).unwrap_or(false) {
+            return;
+        }
+    }
 }
 
 fn batch_from_proto(batch: &v1::AppendBatch, topic_path: &str) -> Result<AppendBatch, Status> {
@@ -86,6 +119,8 @@ fn batch_from_proto(batch: &v1::AppendBatch, topic_path: &str) -> Result<AppendB
         count: one.records.max(1),
         time_ms: one.time_ms,
         keeps_key: one.keeps_key,
+        deletes_key: one.deletes_key,
+        extra_retention_ms: one.extra_retention_ms,
     };
     let condition = |one: &v1::IfLatest| IfLatest { key: one.key.clone(), offset: one.offset };
     Ok(AppendBatch {
@@ -101,16 +136,20 @@ fn batch_from_proto(batch: &v1::AppendBatch, topic_path: &str) -> Result<AppendB
         largest_body_bytes,
         resumes_producer: batch.resumes_producer,
         ignores_limits: batch.ignores_limits,
+        transaction: batch.transaction,
+        marker: batch.marker,
+        is_continued: batch.is_continued,
     })
 }
 
-fn result_to_proto(result: Result<Appended, Rejection>) -> v1::AppendResult {
+fn result_to_proto(result: Result<Appended, Rejection>, log_start_offset: Option<u64>) -> v1::AppendResult {
     match result {
         Ok(appended) => v1::AppendResult {
             failure: None,
             first_offset: appended.first_offset,
             first_sequence: appended.first_sequence,
             repeated: appended.is_repeated(),
+            log_start_offset,
         },
         Err(rejection) => refused(&status::from_rejection(&rejection)),
     }

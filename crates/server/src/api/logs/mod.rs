@@ -9,8 +9,10 @@ mod wait;
 use phalanx_proto::v1;
 use phalanx_proto::v1::logs_server::Logs;
 use phalanx_state_machine::command::{CommandKind, QueueKind, TrimTopic};
-use phalanx_state_machine::feature_level::{IGNORED_LIMITS_LEVEL, KEY_RETENTION_LEVEL};
-use phalanx_state_machine::machine::LogView;
+use phalanx_state_machine::feature_level::{
+    IGNORED_LIMITS_LEVEL, KEY_RETENTION_LEVEL, LOG_TRANSACTIONS_LEVEL,
+};
+use phalanx_state_machine::machine::{Isolation, LogView};
 use phalanx_state_machine::reply::{LogBounds, Reply};
 use tonic::{Request, Response, Status};
 
@@ -31,11 +33,14 @@ impl Logs for AdminApi {
         let call = self.admit(request, &authorize::APPEND, |asked| topic(&asked.namespace, &asked.topic))?;
         let asked = &call.request;
         check_offsets_level(call.state, "Append")?;
-        if asked.batches.iter().any(|batch| batch.ignores_limits) {
-            // Who may change the limits may also pass them.
+        if asked.batches.iter().any(|batch| batch.ignores_limits || batch.transaction != 0) {
+            // Who may change the limits may also pass them. An open transaction holds up all readers.
             let target = Target::Queue { namespace: &call.namespace, name: &asked.topic };
             call.state.admit(&call.caller, &authorize::APPEND.as_manage(), &target)?;
             check_supported(call.state, IGNORED_LIMITS_LEVEL, "ignores_limits")?;
+        }
+        if asked.batches.iter().any(append::needs_transactions_level) {
+            check_supported(call.state, LOG_TRANSACTIONS_LEVEL, "this batch")?;
         }
         append::check_size(&asked.batches)?;
         let path = format!("{}/{}", call.namespace, asked.topic);
@@ -62,7 +67,7 @@ impl Logs for AdminApi {
             self.admit(request, &authorize::WAIT_FOR_RECORDS, |asked| topic(&asked.namespace, &asked.topic))?;
         let times = wait::WaitTimes::new(&call.caller, call.request.wait_ms)?;
         call.deadline = times.deadline;
-        let serve = |local| wait::serve(call.state, local, call.request.offset, times);
+        let serve = |local| wait::serve(call.state, local, &call.request, times);
         let answer = call.at_known_queue(&call.request.topic, CallKind::Read, serve);
         let target = Target::Queue { namespace: &call.namespace, name: &call.request.topic };
         call.state.answer_while_allowed((&call.caller, &authorize::WAIT_FOR_RECORDS), &target, answer).await
@@ -74,7 +79,7 @@ impl Logs for AdminApi {
     ) -> Result<Response<v1::FindOffsetResponse>, Status> {
         let call =
             self.admit(request, &authorize::FIND_OFFSET, |asked| topic(&asked.namespace, &asked.topic))?;
-        let serve = |local| read::find_offset(local, call.request.find, call.deadline);
+        let serve = |local| read::find_offset(local, &call.request, call.deadline);
         call.at_known_queue(&call.request.topic, CallKind::Read, serve).await
     }
 
@@ -125,5 +130,25 @@ fn no_topic() -> Status {
 }
 
 fn bounds_to_proto(LogBounds { first_offset, end_offset }: LogBounds) -> v1::LogBounds {
-    v1::LogBounds { first_offset, end_offset }
+    v1::LogBounds { first_offset, end_offset, ..Default::default() }
+}
+
+/// The bounds for a reader at `offset`.
+fn seen_bounds(log: LogView<'_>, isolation: v1::LogIsolation, offset: u64) -> v1::LogBounds {
+    let mut bounds = bounds_to_proto(log.bounds());
+    let stable_offset = log.stable_offset();
+    if isolation == v1::LogIsolation::Committed {
+        // Readers fetch until they are at the end, and take an end before their offset for a lost log.
+        bounds.end_offset = bounds.end_offset.min(stable_offset.max(offset));
+    }
+    bounds.stable_offset = (stable_offset < bounds.end_offset).then_some(stable_offset);
+    bounds
+}
+
+fn isolated(log: LogView<'_>, isolation: v1::LogIsolation) -> LogView<'_> {
+    log.with_isolation(match isolation {
+        v1::LogIsolation::Committed => Isolation::Committed,
+        v1::LogIsolation::Stable => Isolation::Stable,
+        v1::LogIsolation::Uncommitted => Isolation::Uncommitted,
+    })
 }

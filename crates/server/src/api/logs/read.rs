@@ -4,12 +4,11 @@ use bytes::Bytes;
 use phalanx_proto::v1;
 use phalanx_proto::v1::find_offset_request::Find;
 use phalanx_state_machine::ids::{Offset, Sequence};
-use phalanx_state_machine::machine::{LogView, OffsetMessage};
-use phalanx_state_machine::reply::LogBounds;
+use phalanx_state_machine::machine::{LogProducer, LogView, OffsetMessage};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{bounds_to_proto, with_log};
+use super::{isolated, seen_bounds, with_log};
 use crate::api::messages::at_most;
 use crate::api::messages::limits::{FETCH_BYTES_DEFAULT, FETCH_BYTES_MAX, GROUP_BYTES_MAX, LATEST_KEYS_MAX};
 use crate::api::retry::time_left;
@@ -22,14 +21,15 @@ use crate::status;
 /// the reader. So it asks a majority before it says that the log ends earlier, or that the topic is gone.
 pub(super) async fn bounds_for(
     local: &LocalQueue,
+    isolation: v1::LogIsolation,
     offset: Offset,
     deadline: Instant,
-) -> Result<LogBounds, Status> {
-    match with_log(local, |log| log.bounds()) {
+) -> Result<v1::LogBounds, Status> {
+    match with_log(local, |log| seen_bounds(log, isolation, offset)) {
         Ok(bounds) if offset <= bounds.end_offset => Ok(bounds),
         Ok(_) | Err(_) => {
             linearize(&local.replica, time_left(deadline)).await?;
-            with_log(local, |log| log.bounds())
+            with_log(local, |log| seen_bounds(log, isolation, offset))
         }
     }
 }
@@ -39,13 +39,15 @@ pub(super) async fn fetch(
     request: &v1::FetchRequest,
     deadline: Instant,
 ) -> Result<v1::FetchResponse, Status> {
-    bounds_for(&local, request.offset, deadline).await?;
+    let isolation = request.isolation();
+    let bounds_of = |log: LogView<'_>| seen_bounds(log, isolation, request.offset);
+    bounds_for(&local, isolation, request.offset, deadline).await?;
     let bytes_max = match request.max_bytes {
         0 => FETCH_BYTES_DEFAULT,
         bytes => u64::from(bytes).min(FETCH_BYTES_MAX),
     };
     let ((page, next_offset), mut bounds) =
-        with_log(&local, |log| (log.fetch(request.offset, bytes_max), log.bounds()))?;
+        with_log(&local, |log| (isolated(log, isolation).fetch(request.offset, bytes_max), bounds_of(log)))?;
     let sequences: Vec<Sequence> = page.iter().map(|message| message.sequence).collect();
     let found = with_payloads(&local, page).await?;
     let missing = sequences.into_iter().zip(&found).filter(|(_, message)| message.is_none());
@@ -56,24 +58,26 @@ pub(super) async fn fetch(
     if !missing.is_empty() {
         // They were removed while they were read, and the reader must see that the log begins later now. If
         // one is still there, the reader must not skip it.
-        let now = with_log(&local, |log| (!log.has_any(&missing)).then(|| log.bounds()))?;
+        let now =
+            with_log(&local, |log| (!isolated(log, isolation).has_any(&missing)).then(|| bounds_of(log)))?;
         bounds = now.ok_or_else(|| status::unavailable("a message's body could not be read back here"))?;
         messages.retain(|message| message.offset + u64::from(message.records) > bounds.first_offset);
     }
-    Ok(v1::FetchResponse { messages, next_offset, bounds: Some(bounds_to_proto(bounds)) })
+    Ok(v1::FetchResponse { messages, next_offset, bounds: Some(bounds) })
 }
 
 pub(super) async fn find_offset(
     local: LocalQueue,
-    find: Option<Find>,
+    request: &v1::FindOffsetRequest,
     deadline: Instant,
 ) -> Result<v1::FindOffsetResponse, Status> {
     linearize(&local.replica, time_left(deadline)).await?;
     with_log(&local, |log| {
-        let found = match find {
+        let log = isolated(log, request.isolation());
+        let found = match request.find {
             None | Some(Find::HighestTime(false)) => None,
-            Some(Find::TimeMs(time_ms)) => log.find_time(time_ms),
-            Some(Find::HighestTime(true)) => log.find_highest_time(),
+            Some(Find::TimeMs(time_ms)) => log.find_time(request.from_offset, time_ms),
+            Some(Find::HighestTime(true)) => log.find_highest_time(request.from_offset),
         };
         let found = found.map(|message| v1::FoundOffset {
             offset: message.offset,
@@ -81,8 +85,31 @@ pub(super) async fn find_offset(
             sequence: message.sequence,
             time_ms: message.effective_time_ms(),
         });
-        v1::FindOffsetResponse { bounds: Some(bounds_to_proto(log.bounds())), found, is_full: log.is_full() }
+        let producers = if request.with_producers { log.producers() } else { Vec::new() };
+        v1::FindOffsetResponse {
+            bounds: Some(v1::LogBounds {
+                hidden_from: log.hidden_from(),
+                ..seen_bounds(log, request.isolation(), 0)
+            }),
+            found,
+            is_full: log.is_full(),
+            producers: producers.into_iter().map(producer_to_proto).collect(),
+        }
     })
+}
+
+fn producer_to_proto(
+    LogProducer { id, epoch, next_number, active_ms, open }: LogProducer,
+) -> v1::LogProducer {
+    let open = open.unwrap_or_default();
+    v1::LogProducer {
+        id,
+        epoch,
+        next_number,
+        active_ms,
+        transaction: open.number,
+        transaction_offset: open.first_offset,
+    }
 }
 
 pub(super) fn check_keys(keys: &[Bytes]) -> Result<(), Status> {
@@ -141,16 +168,23 @@ async fn with_payloads(
     local: &LocalQueue,
     messages: Vec<OffsetMessage>,
 ) -> Result<Vec<Option<v1::FetchedMessage>>, Status> {
-    let wanted = messages.into_iter().map(
-        |OffsetMessage { offset, records, sequence, time_ms, published_ms, payload }| {
-            let enqueued_ms = published_ms;
-            (
-                sequence,
-                payload,
-                v1::FetchedMessage { offset, records, sequence, time_ms, enqueued_ms, message: None },
-            )
-        },
-    );
+    let wanted = messages.into_iter().map(|message| {
+        let fetched = v1::FetchedMessage {
+            offset: message.offset,
+            records: message.records,
+            sequence: message.sequence,
+            time_ms: message.time_ms,
+            enqueued_ms: message.published_ms,
+            message: None,
+            transaction: message.transaction.map(|transaction| v1::MessageTransaction {
+                producer_id: transaction.producer_id,
+                producer_epoch: transaction.producer_epoch,
+                marker: transaction.marker.into(),
+                aborted_from: transaction.aborted_from,
+            }),
+        };
+        (message.sequence, message.payload, fetched)
+    });
     let found =
         read_payloads(&local.replica.group, local.uid, wanted.collect(), ReadPurpose::Consume).await?;
     let complete = |(_, message, fetched): (_, Option<Bytes>, _)| {

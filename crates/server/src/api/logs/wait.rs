@@ -6,11 +6,9 @@
 use std::time::Duration;
 
 use phalanx_proto::v1;
-use phalanx_state_machine::ids::Offset;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::bounds_to_proto;
 use super::read::bounds_for;
 use crate::api::messages::limits::{RECEIVE_ANSWER_MARGIN, RECEIVE_WAIT_MAX};
 use crate::auth::caller::Caller;
@@ -48,7 +46,7 @@ impl WaitTimes {
 pub(super) async fn serve(
     state: &NodeState,
     local: LocalQueue,
-    offset: Offset,
+    request: &v1::WaitForRecordsRequest,
     times: WaitTimes,
 ) -> Result<v1::LogBounds, Status> {
     // Registered before the first look, so that nothing is missed that is published after it.
@@ -58,9 +56,9 @@ pub(super) async fn serve(
         RegisterError::TooMany => status::overloaded(error.to_string(), status::RETRY_OVERLOAD),
     })?;
     loop {
-        let bounds = bounds_for(&local, offset, times.deadline).await?;
-        if bounds.end_offset != offset || Instant::now() >= times.until {
-            return Ok(bounds_to_proto(bounds));
+        let bounds = bounds_for(&local, request.isolation(), request.offset, times.deadline).await?;
+        if bounds.end_offset != request.offset || Instant::now() >= times.until {
+            return Ok(bounds);
         }
         tokio::select! {
             biased;

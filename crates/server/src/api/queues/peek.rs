@@ -147,8 +147,10 @@ pub(in crate::api) async fn read_log(
         bytes_max: PEEK_BYTES_MAX,
     };
     let found = replica.group.read(|machine| {
-        let (page, first) = machine.log_page(uid, &query)?;
-        Some((page, first, machine.queue_info(uid)?.next_sequence))
+        let (page, readable) = machine.log_page(uid, &query)?;
+        // A reader that begins behind an open transaction must not be sent back to it.
+        let from = query.from.min(machine.queue_info(uid)?.next_sequence);
+        Some((page, readable.start, readable.end.max(from)))
     });
     let (page, first_sequence, end) = found.ok_or_else(queue_gone)?;
     let more = page.next.is_some();

@@ -73,7 +73,9 @@ impl AdmissionClass {
 /// schedule creates, do not pass through here.
 pub(super) fn adds_messages(command: &Command) -> bool {
     match &command.kind {
-        Some(CommandKind::Send(_) | CommandKind::Append(_) | CommandKind::Transfer(_)) => true,
+        Some(CommandKind::Send(_) | CommandKind::Transfer(_)) => true,
+        // Without its marker, a transaction would keep consumers from draining a full disk.
+        Some(CommandKind::Append(append)) => append.batches.iter().any(|batch| batch.marker == 0),
         Some(CommandKind::Transaction(transaction)) => !transaction.sends.is_empty(),
         // A restore without rows ends or cancels it.
         Some(CommandKind::Restore(restore)) => !restore.rows.is_empty(),

@@ -57,6 +57,9 @@ impl Queue {
             return (self.purge_page(context, purge.before), None);
         }
         let (reply, deferred) = self.purge_all(context);
+        if let Some(topic) = context.topic.as_deref_mut() {
+            self.start_at_withheld(topic);
+        }
         (reply, Some(deferred))
     }
 

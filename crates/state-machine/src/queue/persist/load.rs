@@ -138,6 +138,9 @@ impl QueueLoader {
             Table::RecordProducers => {
                 self.queue.load_record_producer(parse_number(suffix)?, decode(value, "producer row")?)
             }
+            Table::LogTransactions => {
+                self.queue.load_transaction(parse_number(suffix)?, decode(value, "row of a transaction")?)
+            }
             Table::GroupStates => {
                 self.queue.group_states.load_row(suffix, &decode(value, "row of a group's state")?)
             }

@@ -76,7 +76,7 @@ impl<'a> SelectorView<'a> {
     /// The same, with the messages that a subscription has yet to pull.
     #[must_use]
     pub fn waiting_end(&self) -> Sequence {
-        self.topic.filter(|_| self.queue.has_waiting()).unwrap_or(self.queue).messages.next_sequence()
+        self.topic.filter(|_| self.queue.has_waiting()).map_or(self.end(), Queue::released_end)
     }
 
     /// Messages below [`Self::end`].

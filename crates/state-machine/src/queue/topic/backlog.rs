@@ -62,7 +62,9 @@ impl Queue {
         let unsettled = origin.messages.iter_from(from).chain(origin.waiting_from(topic, from));
         let log = topic.messages.iter_from(if backlog.with_settled { from } else { end });
         let all = unsettled.chain(log.filter(|(sequence, _)| topic.is_readable(*sequence)));
-        Ok(BacklogCopy { masks_by_chunk: chunk_masks(all.map(|(sequence, _)| sequence)), is_matched })
+        let withheld = origin.matches_from(from.max(topic.released_end()));
+        let masks_by_chunk = chunk_masks(all.map(|(sequence, _)| sequence).chain(withheld));
+        Ok(BacklogCopy { masks_by_chunk, is_matched })
     }
 
     /// Gives up all its messages for these.
@@ -85,7 +87,7 @@ impl Queue {
         let Some(first) = copy.sequences().next() else { return end };
         if self.cursor().is_some() {
             let is_whole_tail = first >= topic.kept_from() && copy.sequences().count() as u64 == end - first;
-            if is_whole_tail && !topic.is_compact() && !topic.has_copy_from(first) {
+            if is_whole_tail && !topic.needs_matches_from(first) {
                 self.start_at(topic, first);
                 return first;
             }

@@ -5,7 +5,8 @@
 //! body is a tombstone: it deletes its key. It is held only while an older message of the key is there, so
 //! that no reader gets the older one without it. Invariant: `latest` has the last live message of every key,
 //! except for keys that have expired, and tombstones that are alone and not kept: see `key_retention.rs`.
-//! It has none from before the topic was compacted: see `late_compaction.rs`.
+//! It has none from before the topic was compacted: see `late_compaction.rs`. Messages that are withheld or
+//! aborted are *hidden*: they replace nothing, and do not keep a tombstone from being alone.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +25,8 @@ pub(super) struct LatestByKey {
     pub(super) bytes: u64,
     /// What the topic had before it was compacted.
     pub(super) head: HeadSize,
+    /// How many live messages of each key are hidden, if any are.
+    hidden: BTreeMap<u32, u64>,
 }
 
 impl Queue {
@@ -67,8 +70,13 @@ impl Queue {
         first.map_or(self.kept_from(), |first| first.min(self.kept_from()))
     }
 
-    /// Whether a new subscription can read a live message.
+    /// Whether a new subscription can read a live message, at the latest when it is released.
     pub(crate) fn is_readable(&self, sequence: Sequence) -> bool {
+        self.is_in_log(sequence) && !self.is_void(sequence)
+    }
+
+    /// Whether a reader that also wants markers and aborted messages can read a live message.
+    pub(super) fn is_in_log(&self, sequence: Sequence) -> bool {
         if self.messages.is_cancelled(sequence) {
             return false;
         }
@@ -88,9 +96,9 @@ impl Queue {
         if group == NO_GROUP || !self.is_compact() {
             return;
         }
-        let is_alone = self.messages.groups().message_count(group) == 1;
-        let before = self.set_latest(group, (!deletes || !is_alone).then_some(sequence));
-        if let Some(topic) = self.topic_mut().filter(|_| !deletes || !is_alone) {
+        let is_held = !deletes || !self.is_alone(group) || self.keeps_tombstone(sequence);
+        let before = self.set_latest(group, is_held.then_some(sequence));
+        if let Some(topic) = self.topic_mut().filter(|_| is_held) {
             topic.hold(sequence);
         }
         if let Some(before) = before {
@@ -98,11 +106,69 @@ impl Queue {
         }
     }
 
+    /// A message is no longer withheld. Its key may have expired meanwhile.
+    pub(super) fn compact_released(&mut self, sequence: Sequence) {
+        if self.is_void(sequence) {
+            return;
+        }
+        self.count_hidden(sequence, -1);
+        if sequence >= self.log_row().keys_from.max(self.log_row().compacted_from) {
+            self.update_latest(sequence);
+        }
+    }
+
+    /// Notes that a live message begins or ceases to be hidden.
+    pub(super) fn count_hidden(&mut self, sequence: Sequence, change: i64) {
+        if !self.is_compact() || sequence < self.log_row().compacted_from {
+            return;
+        }
+        let group = self.messages.get(sequence).map_or(NO_GROUP, |slot| slot.group);
+        let count = self.hidden_count(group).saturating_add_signed(change);
+        let Some(compact) = self.topic_mut().and_then(|topic| topic.compact.as_mut()) else { return };
+        if count == 0 || group == NO_GROUP {
+            compact.hidden.remove(&group);
+        } else {
+            compact.hidden.insert(group, count);
+        }
+    }
+
+    fn hidden_count(&self, group: u32) -> u64 {
+        let compact = self.topic().and_then(|topic| topic.compact.as_ref());
+        compact.and_then(|compact| compact.hidden.get(&group)).copied().unwrap_or(0)
+    }
+
+    pub(super) fn is_hidden(&self, sequence: Sequence) -> bool {
+        sequence >= self.released_end() || self.is_void(sequence)
+    }
+
+    /// Whether a key has exactly one live message that is not hidden.
+    pub(super) fn is_alone(&self, group: u32) -> bool {
+        self.messages.groups().message_count(group) == self.hidden_count(group) + 1
+    }
+
+    /// Whether the newest message of a key may be among the withheld ones.
+    pub(super) fn may_be_withheld(&self, key: &[u8]) -> bool {
+        let group = self.messages.groups().find(key, digest::bytes(key));
+        self.is_withholding() && group.is_some_and(|group| self.hidden_count(group) > 0)
+    }
+
+    fn find_hidden(&self) -> BTreeMap<u32, u64> {
+        let mut hidden = BTreeMap::new();
+        if self.log_row().transactional_end != 0 {
+            for (sequence, slot) in self.messages.iter_from(self.log_row().compacted_from) {
+                if slot.group != NO_GROUP && self.is_hidden(sequence) {
+                    *hidden.entry(slot.group).or_default() += 1;
+                }
+            }
+        }
+        hidden
+    }
+
     /// A message of a key is gone. If only a tombstone is left, that is not needed any longer.
     pub(in crate::queue) fn release_lone_tombstone(&mut self, group: u32) {
         let Some(latest) = self.latest_of(group) else { return };
         let deletes = self.messages.get(latest).is_some_and(|slot| slot.is_tombstone());
-        if deletes && self.messages.groups().message_count(group) == 1 && !self.keeps_tombstone(latest) {
+        if deletes && self.is_alone(group) && !self.keeps_tombstone(latest) {
             self.set_latest(group, None);
             self.release(latest);
         }
@@ -112,12 +178,13 @@ impl Queue {
         let mut latest = BTreeMap::new();
         let row = self.log_row();
         let unexpired = self.messages.iter_from(row.keys_from.max(row.compacted_from));
-        for (sequence, slot) in unexpired.filter(|(_, slot)| slot.group != NO_GROUP) {
+        for (sequence, slot) in unexpired.filter(|(at, slot)| slot.group != NO_GROUP && !self.is_hidden(*at))
+        {
             latest.insert(slot.group, sequence);
         }
         latest.retain(|group, sequence| {
             let deletes = self.messages.get(*sequence).is_some_and(|slot| slot.is_tombstone());
-            !deletes || self.messages.groups().message_count(*group) > 1 || self.keeps_tombstone(*sequence)
+            !deletes || !self.is_alone(*group) || self.keeps_tombstone(*sequence)
         });
         latest
     }
@@ -131,17 +198,24 @@ impl Queue {
         if !self.is_compact() {
             return;
         }
+        let hidden = self.find_hidden();
+        if let Some(topic) = self.topic_mut() {
+            topic.compact = Some(LatestByKey { hidden, ..LatestByKey::default() });
+        }
         let latest = self.find_latest();
         let bytes = self.bytes_of_all(&latest);
         let head = self.measure_head();
         let Some(topic) = self.topic_mut() else { return };
         latest.values().for_each(|sequence| topic.hold(*sequence));
-        topic.compact = Some(LatestByKey { latest, bytes, head });
+        topic.compact = topic.compact.take().map(|compact| LatestByKey { latest, bytes, head, ..compact });
     }
 
     /// See [`crate::invariants::check`]: counts what compaction holds.
     pub(in crate::queue) fn check_latest(&self, holds: &mut BTreeMap<Sequence, u32>) -> Result<(), String> {
         let Some(compact) = self.topic().and_then(|topic| topic.compact.as_ref()) else { return Ok(()) };
+        if compact.hidden != self.find_hidden() {
+            return Err(format!("the hidden messages of each key are not {:?}", compact.hidden));
+        }
         if compact.latest != self.find_latest() || compact.bytes != self.bytes_of_all(&compact.latest) {
             return Err(format!("the newest of each key are not {:?}", compact.latest));
         }

@@ -76,7 +76,7 @@ impl Queue {
         let due_ms = match settings.key_ttl_ms {
             _ if is_too_much || sequence < row.retain_from => 0,
             0 => return None,
-            ttl_ms => slot.enqueued_ms.checked_add(ttl_ms)?,
+            ttl_ms => self.retained_since(sequence, &slot).checked_add(ttl_ms)?,
         };
         Some(NextMessage { sequence, group: slot.group, due_ms })
     }
@@ -108,7 +108,7 @@ impl Queue {
         // Readers know that they are at the end of the log when they have its last message.
         let stays_as_last = tombstone_ms > 0 && sequence + 1 == self.messages.next_sequence();
         let due_ms = slot.enqueued_ms.checked_add(tombstone_ms)?;
-        (sequence < self.tail_from() && !stays_as_last).then_some(NextMessage {
+        (sequence < self.tail_from().min(self.released_end()) && !stays_as_last).then_some(NextMessage {
             sequence,
             group: slot.group,
             due_ms,
@@ -125,7 +125,8 @@ impl Queue {
     fn hold_tombstones(&mut self, left: Range<Sequence>) {
         for sequence in left.start.max(self.log_row().keys_from)..left.end {
             let Some(slot) = self.messages.get(sequence).filter(|slot| slot.is_tombstone()) else { continue };
-            if self.messages.groups().message_count(slot.group) == 1
+            if !self.is_hidden(sequence)
+                && self.is_alone(slot.group)
                 && self.set_latest(slot.group, Some(sequence)).is_none()
                 && let Some(topic) = self.topic_mut()
             {

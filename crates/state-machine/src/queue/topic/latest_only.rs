@@ -32,8 +32,10 @@ impl Subscription {
         let bytes = topic.bytes_of(sequence);
         let Some(matches) = &mut self.matches else { return };
         matches.change(chunk_of(sequence), |bits| bits & !bit_of(sequence));
-        self.waiting -= 1;
-        self.waiting_bytes -= u64::from(bytes);
+        if sequence < topic.released_end() {
+            self.waiting -= 1;
+            self.waiting_bytes -= u64::from(bytes);
+        }
         topic.release(sequence);
     }
 

@@ -10,6 +10,7 @@
 //! narrows; a live message below `trimmed_to` is held; `trimmed_to` is at most `kept_from`, which is at most
 //! `retained.from`.
 
+mod append;
 pub mod attributes;
 mod backlog;
 pub mod binding;
@@ -29,6 +30,8 @@ pub mod role;
 mod scheduled;
 pub mod seek;
 pub mod subscription;
+mod transactions;
+mod withheld;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -221,11 +224,15 @@ impl Topic {
         self.hold_counts.pack();
     }
 
+    fn withheld_from(&self) -> Option<Sequence> {
+        Some(self.log.as_ref()?.row.withheld_from).filter(|sequence| *sequence != 0)
+    }
+
     /// Messages below may be removed, unless a subscription holds them.
     fn trim_end(&self) -> Sequence {
         // Below `kept_from` the log has gaps already: a pin there keeps nothing.
         let pin = self.pins.first().map(|(at, _)| (*at).max(self.kept_from));
-        let needed = [self.cursors.first().map(|(at, _)| *at), pin];
+        let needed = [self.cursors.first().map(|(at, _)| *at), pin, self.withheld_from()];
         needed.into_iter().flatten().min().unwrap_or(self.retained.from).min(self.retained.from)
     }
 }
@@ -322,7 +329,11 @@ impl Queue {
             self.keep_scheduled(sequences.clone());
         }
         self.count_single_records(sequences.clone());
-        sequences.for_each(|sequence| self.update_latest(sequence));
+        if self.is_withholding() {
+            sequences.for_each(|sequence| self.count_hidden(sequence, 1));
+        } else {
+            sequences.for_each(|sequence| self.update_latest(sequence));
+        }
     }
 
     /// After a load: starts counting the holds of all messages.
@@ -371,6 +382,13 @@ impl Queue {
     }
 
     fn discard(&mut self, sequence: Sequence) {
+        if self.is_void(sequence) {
+            self.count_hidden(sequence, -1);
+            let transaction = self.messages.span_of(sequence).transaction;
+            if let Some(log) = self.record_log_mut() {
+                log.transactions.remove_message(transaction);
+            }
+        }
         let group = self.messages.discard(sequence);
         if let Some(topic) = self.topic_mut() {
             topic.hold_counts.remove(sequence);

@@ -1,29 +1,29 @@
-//! A topic as a log of records: `Append` and `TrimTopic`.
+//! A topic as a log of records: its offsets, and `TrimTopic`.
 //!
 //! The offset of a message is the number of records that were published before it. A topic gets a
-//! [`RecordLog`] with the first of these commands that changes it; until then, offset = sequence - 1.
+//! [`RecordLog`] with the first append or trim that changes it; until then, offset = sequence - 1.
 
 use std::ops::Range;
 
 use super::record_producers::RecordProducers;
-use crate::command::{AppendBatch, IfLatest};
+use super::transactions::LogTransactions;
 use crate::digest;
-use crate::feature_level::{IGNORED_LIMITS_LEVEL, KEY_RETENTION_LEVEL};
 use crate::ids::{Offset, Sequence, TimestampMs};
 use crate::invariants::ensure;
-use crate::limits::{BATCH_RECORDS_END, BODY_BYTES_MAX, COUNTER_END, MESSAGE_RECORDS_MAX};
+use crate::limits::COUNTER_END;
 use crate::machine::LoadError;
 use crate::promotion::OFFSETS_SKIPPED;
+use crate::queue::Queue;
 use crate::queue::persist::rows::RowWriter;
-use crate::queue::{ApplyContext, Queue};
-use crate::reply::{Appended, LogBounds, Rejection};
-use crate::rows::{AppendedBatchRow, RecordLogRow, RecordProducerRow, RecordSpan};
+use crate::reply::{LogBounds, Rejection};
+use crate::rows::{RecordLogRow, RecordProducerRow, RecordSpan};
 
 /// What a topic knows about its records, beside the spans of its messages.
 #[derive(Debug, Default)]
 pub(in crate::queue) struct RecordLog {
     pub(super) row: RecordLogRow,
-    producers: RecordProducers,
+    pub(super) producers: RecordProducers,
+    pub(super) transactions: LogTransactions,
 }
 
 impl RecordLog {
@@ -33,9 +33,11 @@ impl RecordLog {
         let is_inside = row.retain_from <= next_sequence
             && row.keys_from <= row.retain_from
             && row.tombstones_from <= next_sequence
+            && row.withheld_from < next_sequence
+            && row.transactional_end <= next_sequence
             && row.start_offset < next_sequence.saturating_add(row.extra_records);
         ensure(is_inside, "a log begins behind its end")?;
-        Ok(Self { row, producers: RecordProducers::default() })
+        Ok(Self { row, ..Self::default() })
     }
 
     pub(super) fn hash(&self) -> u64 {
@@ -47,54 +49,40 @@ impl RecordLog {
             tombstones_from,
             compacted_from,
             gap_end,
+            withheld_from,
+            transactional_end,
+            continued_by,
+            level,
         } = self.row;
         digest::words(102, &[extra_records, start_offset, retain_from, self.producers.hash_sum])
             ^ digest::words_if_used(145, &[keys_from, tombstones_from])
             ^ digest::words_if_used(160, &[compacted_from])
             ^ digest::words_if_used(274, &[gap_end])
+            ^ digest::words_if_used(
+                281,
+                &[withheld_from, transactional_end, self.transactions.hash_sum, level.into()],
+            )
+            ^ continued_by.map_or(0, |id| digest::words(282, &[id]))
     }
 
     /// Writes the rows that changed.
     pub(super) fn take_rows(&mut self, rows: &mut RowWriter<'_>) {
         self.producers.take_rows(rows);
+        self.transactions.take_rows(rows);
     }
 
     /// How many rows changed.
     pub(super) fn dirty_rows(&self) -> usize {
-        self.producers.dirty_rows()
+        self.producers.dirty_rows() + self.transactions.dirty_rows()
     }
 }
 
-fn invalid<T>(text: impl Into<String>) -> Result<T, Rejection> {
+pub(super) fn invalid<T>(text: impl Into<String>) -> Result<T, Rejection> {
     Err(Rejection::Invalid(text.into()))
 }
 
-/// The number of records in a batch that is well-formed.
-fn count_records(batch: &AppendBatch) -> Result<u32, Rejection> {
-    let send = &batch.send;
-    if send.producer.is_some() || (send.request.is_some() && batch.producer.is_some()) {
-        return invalid("a batch has a producer that numbers records, or a request id");
-    }
-    if send.messages.is_empty() || send.messages.len() != batch.contents.len() {
-        return invalid("a batch needs at least one message, and the records of each");
-    }
-    if send.messages.iter().any(|message| message.dedup_hash.is_some()) {
-        return invalid(
-            "a deduplication id would leave a gap in the offsets: use a producer or a request id",
-        );
-    }
-    if batch.contents.iter().any(|records| !(1..=MESSAGE_RECORDS_MAX).contains(&records.count)) {
-        return invalid(format!("a message has 1 to {MESSAGE_RECORDS_MAX} records"));
-    }
-    let count: u64 = batch.contents.iter().map(|records| u64::from(records.count)).sum();
-    if count >= BATCH_RECORDS_END {
-        return invalid(format!("a batch of {count} records, fewer than {BATCH_RECORDS_END} are allowed"));
-    }
-    Ok(count as u32)
-}
-
 impl Queue {
-    fn record_log(&self) -> Option<&RecordLog> {
+    pub(super) fn record_log(&self) -> Option<&RecordLog> {
         self.topic()?.log.as_deref()
     }
 
@@ -139,101 +127,11 @@ impl Queue {
         }
     }
 
-    /// Appends a batch to a topic. A refusal changes nothing, except that expired ids may be forgotten.
-    pub(crate) fn append_batch(
-        &mut self,
-        context: &mut ApplyContext<'_>,
-        batch: &AppendBatch,
-    ) -> Result<Appended, Rejection> {
-        let record_count = count_records(batch)?;
-        if let Some(repeated) = self.earlier_append(batch, record_count, context.now_ms)? {
-            return Ok(repeated);
-        }
-        let mut plan = if batch.ignores_limits && context.level >= IGNORED_LIMITS_LEVEL {
-            self.check_append(batch, record_count, BODY_BYTES_MAX)?;
-            self.plan_beyond_limits(&batch.send, context.now())?
-        } else {
-            self.check_append(batch, record_count, self.settings().body_bytes_max)?;
-            self.plan(&batch.send, context.now())?
-        };
-        let (first_offset, first_sequence) = (self.log_bounds().end_offset, self.messages.next_sequence());
-        if context.level >= KEY_RETENTION_LEVEL {
-            // A batch has no duplicates, so each of its messages takes the next sequence.
-            let contents_of = |sequence: Sequence| batch.contents.get((sequence - first_sequence) as usize);
-            plan.routes.tombstones.retain(|sequence| contents_of(*sequence).is_none_or(|one| !one.keeps_key));
-        }
-        let mut extra_before = self.log_row().extra_records;
-        for (sequence, records) in (first_sequence..).zip(&batch.contents) {
-            let span = RecordSpan { extra_before, extra: records.count - 1, time_ms: records.time_ms };
-            self.messages.ensure_span(sequence, span);
-            extra_before += u64::from(span.extra);
-        }
-        if let Some(log) = self.record_log_mut() {
-            log.row.extra_records = extra_before;
-            if let Some(producer) = batch.producer {
-                let appended = AppendedBatchRow { record_count, first_offset, first_sequence };
-                log.producers.record(producer, appended, context.now_ms);
-            }
-        }
-        let sent = self.send_prepared(context, &batch.send, plan);
-        if let Some(request) = batch.send.request {
-            self.idempotency.remember_appended(request, &sent, first_offset, context.now_ms);
-        }
-        Ok(Appended { first_offset, first_sequence, new_messages: sent.count })
-    }
-
-    /// The first answer, if the batch is a repetition.
-    fn earlier_append(
-        &self,
-        batch: &AppendBatch,
-        record_count: u32,
-        now_ms: TimestampMs,
-    ) -> Result<Option<Appended>, Rejection> {
-        match (batch.producer, batch.send.request) {
-            (Some(producer), _) => {
-                let none = RecordProducers::default();
-                let producers = self.record_log().map_or(&none, |log| &log.producers);
-                producers.check(producer, record_count, batch.resumes_producer, now_ms)
-            }
-            (None, Some(request)) => self.idempotency.earlier_append(request, now_ms),
-            (None, None) => Ok(None),
-        }
-    }
-
-    /// Checks what depends on the topic's state, and what a send does not have.
-    fn check_append(&self, batch: &AppendBatch, record_count: u32, bytes_max: u64) -> Result<(), Rejection> {
-        let bytes = batch.largest_body_bytes;
-        if bytes > bytes_max {
-            return invalid(format!("a body of {bytes} bytes, at most {bytes_max}"));
-        }
-        if self.log_bounds().end_offset + u64::from(record_count) >= COUNTER_END {
-            return invalid("the topic has used up its offsets");
-        }
-        let has_subscriptions = self.topic().is_some_and(|topic| !topic.subscriptions.is_empty());
-        // Compaction cannot read such a body either, and its sender may not know yet that it has begun.
-        if batch.if_no_subscriptions && (has_subscriptions || self.is_compacted_late()) {
-            return Err(Rejection::HasSubscriptions);
-        }
-        if !batch.if_latest.is_empty() && !self.is_compact() {
-            return invalid("only a compacted topic knows the newest message of a key");
-        }
-        for (position, IfLatest { key, offset }) in (0_u32..).zip(&batch.if_latest) {
-            if self.may_be_in_head(key) {
-                return invalid("a key may have its newest message from before the topic was compacted");
-            }
-            let actual = self.latest_with_key(key).map(|latest| self.messages.span_of(latest).offset(latest));
-            if actual != *offset {
-                return Err(Rejection::NotLatest { position, actual });
-            }
-        }
-        Ok(())
-    }
-
     /// Gives offsets to published messages that came without `Append`: each is one record.
     pub(super) fn count_single_records(&mut self, sequences: Range<Sequence>) {
         let extra_before = self.log_row().extra_records;
         if extra_before != 0 {
-            let span = RecordSpan { extra_before, extra: 0, time_ms: None };
+            let span = RecordSpan { extra_before, ..RecordSpan::default() };
             sequences.for_each(|sequence| self.messages.ensure_span(sequence, span));
         }
     }
@@ -283,6 +181,8 @@ impl Queue {
     /// Checks offsets and producers, after a load and for [`crate::invariants::check`].
     pub(in crate::queue) fn check_record_log(&self) -> Result<(), String> {
         self.messages.check_spans(self.record_log().map(|log| log.row.extra_records))?;
-        self.record_log().map_or(Ok(()), |log| log.producers.check_indexes())
+        let Some(log) = self.record_log() else { return Ok(()) };
+        self.check_transactions(&log.transactions)?;
+        log.producers.check_indexes()
     }
 }

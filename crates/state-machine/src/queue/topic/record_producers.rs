@@ -37,9 +37,19 @@ fn hash(id: u64, producer: &RecordProducerRow) -> u64 {
 }
 
 impl RecordProducerRow {
+    /// The number that its next record must have.
+    pub(super) fn next_number(&self) -> u32 {
+        ((u64::from(self.first_number) + self.record_count) % RECORD_NUMBERS) as u32
+    }
+
+    /// Whether only markers have told of this epoch, so that the topic does not know its numbers.
+    pub(super) fn has_no_records(&self) -> bool {
+        self.record_count == 0
+    }
+
     /// As [`RecordProducers::check`], for a batch of this epoch.
     fn check(&self, first: u64, record_count: u32) -> Result<Option<Appended>, Rejection> {
-        let expected = (u64::from(self.first_number) + self.record_count) % RECORD_NUMBERS;
+        let expected = u64::from(self.next_number());
         let behind = (expected + RECORD_NUMBERS - first) % RECORD_NUMBERS;
         if behind == 0 {
             return Ok(None);
@@ -62,6 +72,14 @@ impl RecordProducerRow {
 }
 
 impl RecordProducers {
+    pub(super) fn get(&self, id: u64) -> Option<&RecordProducerRow> {
+        self.by_id.get(&id)
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = u64> {
+        self.by_id.keys().copied()
+    }
+
     /// `None` if the batch is the producer's next one; the first answer if it is a repetition.
     ///
     /// # Errors
@@ -79,6 +97,13 @@ impl RecordProducers {
         }
         match self.by_id.get(&batch.id).filter(|known| is_remembered(known, now_ms)) {
             Some(known) if batch.epoch < known.epoch => Err(Rejection::ProducerFenced { epoch: known.epoch }),
+            Some(known) if batch.epoch == known.epoch && known.has_no_records() => {
+                if first == 0 || resumes {
+                    Ok(None)
+                } else {
+                    Err(Rejection::ProducerForgotten)
+                }
+            }
             Some(known) if batch.epoch == known.epoch => known.check(first, record_count),
             Some(_) if first == 0 => Ok(None),
             Some(_) => Err(Rejection::SequenceGap { expected: 0 }),
@@ -106,16 +131,10 @@ impl RecordProducers {
         appended: AppendedBatchRow,
         now_ms: TimestampMs,
     ) {
-        let known =
-            self.remove(batch.id).filter(|known| known.epoch == batch.epoch && is_remembered(known, now_ms));
-        if self.by_id.len() >= PRODUCERS_PER_QUEUE_MAX
-            && let Some((_, oldest)) = self.idle.first().copied()
-        {
-            self.remove(oldest);
+        let mut producer = self.take_for_change(batch.id, batch.epoch, now_ms);
+        if producer.has_no_records() {
+            producer.first_number = batch.first;
         }
-        let mut producer =
-            known.unwrap_or(RecordProducerRow { first_number: batch.first, ..Default::default() });
-        (producer.epoch, producer.active_ms) = (batch.epoch, now_ms);
         producer.record_count += u64::from(appended.record_count);
         if producer.batches.len() >= PRODUCER_BATCHES_MAX {
             producer.batches.remove(0);
@@ -123,6 +142,33 @@ impl RecordProducers {
         producer.batches.push(appended);
         self.insert(batch.id, producer);
         self.dirty.insert(batch.id);
+    }
+
+    /// Remembers that a transaction has ended, so that its late batches are refused. Its batches are forgotten:
+    /// librdkafka gives the numbers of aborted records to new ones, which must not count as repetitions.
+    pub(super) fn record_marker(&mut self, marker: ProducerSequence, transaction: u64, now_ms: TimestampMs) {
+        if !self.has_room(marker.id, now_ms) {
+            return;
+        }
+        let epoch = self.get(marker.id).map_or(0, |known| known.epoch).max(marker.epoch);
+        let mut producer = self.take_for_change(marker.id, epoch, now_ms);
+        producer.batches.clear();
+        producer.ended_transaction = transaction;
+        self.insert(marker.id, producer);
+        self.dirty.insert(marker.id);
+    }
+
+    /// Takes out the row of a producer that is active in this epoch, and leaves room to put it back.
+    fn take_for_change(&mut self, id: u64, epoch: u32, now_ms: TimestampMs) -> RecordProducerRow {
+        let known = self.remove(id);
+        if self.by_id.len() >= PRODUCERS_PER_QUEUE_MAX
+            && let Some((_, oldest)) = self.idle.first().copied()
+        {
+            self.remove(oldest);
+        }
+        let ended_transaction = known.as_ref().map_or(0, |known| known.ended_transaction);
+        let continued = known.filter(|known| known.epoch == epoch && is_remembered(known, now_ms));
+        RecordProducerRow { epoch, active_ms: now_ms, ended_transaction, ..continued.unwrap_or_default() }
     }
 
     fn insert(&mut self, id: u64, producer: RecordProducerRow) {
@@ -171,7 +217,8 @@ impl RecordProducers {
     /// Takes a producer of the checkpoint.
     pub(super) fn load_row(&mut self, id: u64, row: RecordProducerRow) -> Result<(), LoadError> {
         let is_batch = |batch: &AppendedBatchRow| (1..BATCH_RECORDS_END).contains(&batch.record_count.into());
-        let is_bounded = (1..=PRODUCER_BATCHES_MAX).contains(&row.batches.len())
+        let is_bounded = row.batches.len() <= PRODUCER_BATCHES_MAX
+            && (!row.batches.is_empty() || row.ended_transaction != 0)
             && row.batches.iter().all(is_batch)
             && row.record_count < COUNTER_END;
         ensure(is_bounded, "a producer beyond all bounds")?;

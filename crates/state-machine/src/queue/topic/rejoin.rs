@@ -45,9 +45,11 @@ impl Queue {
             let sizes = self.waiting_from(topic, 0).map(|(_, slot)| u64::from(slot.payload_bytes));
             sizes.fold((0, 0), |(count, sum), bytes| (count + 1, sum + bytes))
         };
+        let withheld = self.matches_from(topic.released_end()).filter(|at| topic.messages.get(*at).is_some());
+        let match_count = waiting + withheld.count() as u64;
         let Some(subscription) = self.subscription_mut() else { return Ok(()) };
         (subscription.waiting, subscription.waiting_bytes) = (waiting, waiting_bytes);
-        if subscription.matches.as_ref().is_some_and(|matches| matches.count() != waiting) {
+        if subscription.matches.as_ref().is_some_and(|matches| matches.count() != match_count) {
             return Err("it waits for messages that its topic does not have".into());
         }
         Ok(())
@@ -84,8 +86,7 @@ impl Queue {
 
     /// All messages that it holds in its topic.
     pub(crate) fn held_in_topic(&self) -> impl Iterator<Item = Sequence> + '_ {
-        let matches = self.subscription().and_then(|subscription| subscription.matches.as_ref());
         let own = self.messages.iter().map(|(sequence, _)| sequence);
-        own.chain(matches.into_iter().flat_map(|matches| matches.iter_from(0)))
+        own.chain(self.matches_from(0))
     }
 }

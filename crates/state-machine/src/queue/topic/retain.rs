@@ -8,6 +8,7 @@ use super::Topic;
 use crate::ids::{Sequence, TimestampMs};
 use crate::limits::{RETAIN_STEP_MS, TRIM_PER_ENTRY_MAX};
 use crate::queue::Queue;
+use crate::queue::store::messages::Slot;
 
 /// The end of the log that is kept.
 #[derive(Clone, Copy, Debug)]
@@ -33,9 +34,17 @@ impl Queue {
 
     /// The first retained message, its payload bytes, and whether its retention is over.
     fn first_retained(&self, retained: &RetainedTail, now_ms: TimestampMs) -> Option<(Sequence, u32, bool)> {
-        let (sequence, slot) = self.messages.iter_from(retained.from).next()?;
-        let is_old = self.retained_until(slot.enqueued_ms).is_some_and(|until_ms| until_ms <= now_ms);
+        let (sequence, slot) = self.next_to_leave(retained)?;
+        let is_old = self.retained_until(sequence, &slot).is_some_and(|until_ms| until_ms <= now_ms);
         Some((sequence, slot.payload_bytes, is_old || self.is_too_much(retained)))
+    }
+
+    /// The first retained message, unless it is a marker at the end of a compacted log. Readers know that they
+    /// are at the end when they have the last message, so that stays for as long as a key would.
+    fn next_to_leave(&self, retained: &RetainedTail) -> Option<(Sequence, Slot)> {
+        let (sequence, slot) = self.messages.iter_from(retained.from).next()?;
+        let is_last_marker = retained.count == 1 && self.has_kept_tombstones() && self.is_void(sequence);
+        (!is_last_marker || sequence < self.log_row().retain_from).then_some((sequence, slot))
     }
 
     /// Every message costs memory, however small it is: the topic's length bounds what is retained, too. So
@@ -47,8 +56,16 @@ impl Queue {
             || retained.from < self.log_row().retain_from
     }
 
-    fn retained_until(&self, enqueued_ms: TimestampMs) -> Option<TimestampMs> {
-        (self.settings().retain_ms > 0).then(|| enqueued_ms.saturating_add(self.settings().retain_ms))
+    /// The time from which the retention of a message counts.
+    pub(super) fn retained_since(&self, sequence: Sequence, slot: &Slot) -> TimestampMs {
+        slot.enqueued_ms.saturating_add(self.messages.span_of(sequence).extra_retention_ms)
+    }
+
+    fn retained_until(&self, sequence: Sequence, slot: &Slot) -> Option<TimestampMs> {
+        let retain_ms = self.settings().retain_ms;
+        // In a compacted topic this time only delays compaction, and `key_ttl_ms` deletes.
+        let since_ms = if self.is_compact() { slot.enqueued_ms } else { self.retained_since(sequence, slot) };
+        (retain_ms > 0).then(|| since_ms.saturating_add(retain_ms))
     }
 
     /// Ends the retention of messages that are too old or too many. Looks at no more than
@@ -94,11 +111,11 @@ impl Queue {
 
     fn tail_due_ms(&self) -> Option<TimestampMs> {
         let retained = self.topic()?.retained;
-        let (_, slot) = self.messages.iter_from(retained.from).next()?;
+        let (sequence, slot) = self.next_to_leave(&retained)?;
         if self.is_too_much(&retained) {
             return Some(0);
         }
-        self.retained_until(slot.enqueued_ms)
+        self.retained_until(sequence, &slot)
     }
 
     /// Messages and payload bytes that count in the limits of the queue.

@@ -28,11 +28,13 @@ impl Queue {
         wall: WallClock,
     ) -> Result<Sequence, String> {
         let (kept, end) = (topic.first_readable(), topic.messages.next_sequence());
+        let makes_copies = topic.topic().is_some_and(|topic| topic.copies_for(self.uid()));
         match &position.kind {
             // The machine resolves a backlog, from the feature level on that has it.
             None | Some(TopicPositionKind::Backlog(_)) => Err("a place of an unknown kind".into()),
             Some(TopicPositionKind::Earliest(_)) => Ok(kept),
-            Some(TopicPositionKind::Latest(_)) => Ok(end),
+            Some(TopicPositionKind::Latest(_)) if makes_copies => Ok(end),
+            Some(TopicPositionKind::Latest(_)) => Ok(topic.released_end()),
             Some(TopicPositionKind::Sequence(sequence)) => Ok((*sequence).clamp(1, end)),
             Some(TopicPositionKind::Time(time_ms)) => Ok(topic.first_since(wall.machine_ms(*time_ms))),
             Some(TopicPositionKind::Mark(name)) => {
@@ -98,8 +100,7 @@ impl Queue {
 
     /// Lets all messages from `sequence` on wait for a subscription for which none waits.
     pub(super) fn start_at(&mut self, topic: &mut Self, sequence: Sequence) {
-        if (topic.is_compact() || topic.has_copy_from(sequence)) && self.cursor().is_some() {
-            // A cursor can neither count the gaps that compaction has left, nor skip the copies of others.
+        if topic.needs_matches_from(sequence) && self.cursor().is_some() {
             self.give_up_cursor(topic);
         }
         let (uid, end) = (self.uid(), topic.messages.next_sequence());
@@ -175,7 +176,7 @@ impl Queue {
         let unseen =
             self.subscription().and_then(|subscription| subscription.replaying).map(|replaying| replaying.at);
         let waiting = self.waiting_from(topic, 0).next().map(|(sequence, _)| sequence);
-        [own, unseen, waiting].into_iter().flatten().min().unwrap_or(topic.messages.next_sequence())
+        [own, unseen, waiting].into_iter().flatten().fold(topic.released_end(), Sequence::min)
     }
 
     /// Names its position, or forgets a name.

@@ -84,17 +84,20 @@ impl Subscription {
 
     /// The first match that may be pulled.
     fn first_match(&self) -> Option<Sequence> {
-        let first = self.matches.as_ref()?.first()?;
+        // Withheld matches are not counted, and come behind all that wait.
+        let first = self.matches.as_ref()?.first().filter(|_| self.waiting > 0)?;
         self.replaying.is_none_or(|replaying| first < replaying.at).then_some(first)
     }
 
-    /// Adds a match, which waits from now on; `holds`: the topic has not counted it yet.
+    /// Adds a match, which waits unless it is withheld; `holds`: the topic has not counted it yet.
     pub(super) fn add_match(&mut self, topic: &mut Queue, sequence: Sequence, holds: bool) {
         let bytes = topic.bytes_of(sequence);
         let Some(matches) = &mut self.matches else { return };
         matches.change(chunk_of(sequence), |bits| bits | bit_of(sequence));
-        self.waiting += 1;
-        self.waiting_bytes += u64::from(bytes);
+        if sequence < topic.released_end() {
+            self.waiting += 1;
+            self.waiting_bytes += u64::from(bytes);
+        }
         if let Some(topic) = topic.topic_mut().filter(|_| holds) {
             topic.hold(sequence);
         }
@@ -161,7 +164,7 @@ impl Queue {
 
     /// A published message matches.
     pub(crate) fn add_published_match(&mut self, topic: &mut Self, sequence: Sequence) {
-        self.totals.sent += 1;
+        self.totals.sent += u64::from(sequence < topic.released_end());
         self.accept_match(topic, sequence, false);
     }
 
@@ -180,7 +183,9 @@ impl Queue {
         let group = topic.messages.get(sequence).map_or(NO_GROUP, |slot| slot.group);
         let key = self.conflation_key(group);
         let Some(subscription) = self.subscription_mut() else { return };
-        if key.is_none_or(|key| subscription.supersede(topic, key, sequence)) {
+        if sequence >= topic.released_end() {
+            subscription.add_match(topic, sequence, holds);
+        } else if key.is_none_or(|key| subscription.supersede(topic, key, sequence)) {
             subscription.add_match(topic, sequence, holds);
             self.conflate_with(topic, group, sequence);
         }
@@ -300,10 +305,9 @@ impl Queue {
     /// Starts a new subscription behind the last message of its topic.
     pub(crate) fn start_at_end(&mut self, topic: &Self) {
         self.messages.move_cursor(topic.messages.next_sequence());
-        if topic.is_compact()
+        if topic.needs_matches_from(topic.messages.next_sequence())
             && let Some(subscription) = self.subscription_mut()
         {
-            // Compaction may remove messages behind the cursor, so each waiting one needs a bit.
             subscription.matches.get_or_insert_default();
         }
     }
@@ -432,9 +436,10 @@ impl Queue {
         match self.subscription().map(|subscription| &subscription.matches) {
             None => Box::new(std::iter::empty()),
             Some(None) => Box::new(topic.messages.iter_from(from)),
-            Some(Some(matches)) => Box::new(
-                matches.iter_from(from).filter_map(|at| topic.messages.get(at).map(|slot| (at, slot))),
-            ),
+            Some(Some(matches)) => {
+                let released = matches.iter_from(from).take_while(|at| *at < topic.released_end());
+                Box::new(released.filter_map(|at| topic.messages.get(at).map(|slot| (at, slot))))
+            }
         }
     }
 
@@ -445,6 +450,7 @@ impl Queue {
         from: Sequence,
     ) -> Box<dyn Iterator<Item = (Sequence, Slot)> + 'a> {
         let cursor = self.messages.next_sequence();
+        let from = from.min(topic.released_end() - 1);
         match self.subscription().map(|subscription| &subscription.matches) {
             None => Box::new(std::iter::empty()),
             Some(None) => {

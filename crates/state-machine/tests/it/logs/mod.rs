@@ -7,6 +7,8 @@ mod key_retention;
 mod late_compaction;
 mod model;
 mod rules;
+mod transaction_histories;
+pub mod transactions;
 
 use std::collections::BTreeSet;
 
@@ -56,7 +58,7 @@ pub fn batch(counts: &[u32]) -> AppendBatch {
         send: Send { messages: counts.iter().map(|_| message("", 1)).collect(), ..Send::default() },
         contents: counts
             .iter()
-            .map(|count| MessageRecords { count: *count, time_ms: None, keeps_key: false })
+            .map(|count| MessageRecords { count: *count, time_ms: None, ..Default::default() })
             .collect(),
         ..AppendBatch::default()
     }
@@ -77,6 +79,8 @@ pub fn any(random: &mut Rng, mut send: Send) -> CommandKind {
         count: (number() as u32).saturating_add(1),
         time_ms: Some(number()),
         keeps_key: true,
+        deletes_key: number() == 1,
+        extra_retention_ms: number(),
     };
     let contents = send.messages.iter().map(records).collect();
     let producer = ProducerSequence { id: number(), epoch: number() as u32, first: number() as u32 / 4 };
@@ -90,6 +94,9 @@ pub fn any(random: &mut Rng, mut send: Send) -> CommandKind {
         largest_body_bytes: random.below(3),
         resumes_producer: random.chance(10),
         ignores_limits: random.chance(10),
+        transaction: random.below(3),
+        marker: *random.pick(&[0, 0, 0, 1, 2, 9]),
+        is_continued: random.chance(5),
     };
     CommandKind::Append(Append { uid, batches: vec![batch; random.below(3) as usize] })
 }
@@ -139,7 +146,7 @@ impl History {
         let records = |_| MessageRecords {
             count: *random.pick(&[1, 1, 2, 7, 1_000]),
             time_ms: random.chance(70).then(|| START_MS - 20_000 + 1_000 * random.below(200)),
-            keeps_key: false,
+            ..Default::default()
         };
         let contents = messages.iter().map(records).collect();
         let producer = random.chance(70).then(|| {
@@ -284,8 +291,8 @@ impl History {
             assert!((end..=expected_next).contains(&next), "{next} after {bytes_max} bytes from {offset}");
         }
         let time_ms = START_MS - 25_000 + 500 * random.below(500);
-        assert_eq!(log.find_time(time_ms).map(with_size_only), model.find_time(time_ms), "at {time_ms}");
-        assert_eq!(log.find_highest_time().map(with_size_only), model.find_highest_time());
+        assert_eq!(log.find_time(0, time_ms).map(with_size_only), model.find_time(time_ms), "at {time_ms}");
+        assert_eq!(log.find_highest_time(0).map(with_size_only), model.find_highest_time());
         for key in KEYS.map(str::as_bytes) {
             assert_eq!(log.latest(key).map(with_size_only), model.latest(key));
         }

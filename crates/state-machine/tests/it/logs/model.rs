@@ -89,6 +89,7 @@ impl Model {
     fn publish(&mut self, messages: &[NewMessage], contents: &[MessageRecords]) {
         for (message, records) in messages.iter().zip(contents) {
             let stored = OffsetMessage {
+                transaction: None,
                 offset: self.end(),
                 records: records.count,
                 sequence: self.messages.len() as u64 + 1,
@@ -104,7 +105,7 @@ impl Model {
     pub fn send(&mut self, messages: &[NewMessage]) {
         self.publish(
             messages,
-            &vec![MessageRecords { count: 1, time_ms: None, keeps_key: false }; messages.len()],
+            &vec![MessageRecords { count: 1, time_ms: None, ..Default::default() }; messages.len()],
         );
     }
 

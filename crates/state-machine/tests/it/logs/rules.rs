@@ -16,28 +16,28 @@ use phalanx_state_machine::restore::Translator;
 use super::{KIND, TOPIC, batch, message, put_subscription, put_topic};
 use crate::support::{Driver, Rows, id};
 
-fn retained() -> QueueSettings {
+pub(super) fn retained() -> QueueSettings {
     QueueSettings { retain_bytes: 1 << 30, ..QueueSettings::default() }
 }
 
-fn with_topic(settings: QueueSettings) -> Driver {
+pub(super) fn with_topic(settings: QueueSettings) -> Driver {
     let mut driver = Driver::new(KIND);
     assert_eq!(driver.one(put_topic(1, settings)), Reply::Done);
     driver
 }
 
-fn command(batches: Vec<AppendBatch>) -> CommandKind {
+pub(super) fn command(batches: Vec<AppendBatch>) -> CommandKind {
     CommandKind::Append(Append { uid: TOPIC, batches })
 }
 
-fn append(driver: &mut Driver, batch: AppendBatch) -> Result<Appended, Rejection> {
+pub(super) fn append(driver: &mut Driver, batch: AppendBatch) -> Result<Appended, Rejection> {
     match driver.one(command(vec![batch])) {
         Reply::Appended(mut results) => results.remove(0),
         other => panic!("{other:?}"),
     }
 }
 
-fn by(id: u64, first: u32, counts: &[u32]) -> AppendBatch {
+pub(super) fn by(id: u64, first: u32, counts: &[u32]) -> AppendBatch {
     AppendBatch { producer: Some(ProducerSequence { id, epoch: 0, first }), ..batch(counts) }
 }
 

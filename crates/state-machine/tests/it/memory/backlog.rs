@@ -151,7 +151,7 @@ fn a_batch_of_records_in_a_log_costs_at_most_18_bytes() {
         let records = |number| MessageRecords {
             count: 1 + number as u32 % 50,
             time_ms: Some((1 << 40) + number),
-            keeps_key: false,
+            ..Default::default()
         };
         let contents = numbers.clone().map(records).collect();
         let batch = AppendBatch { send: send_of(numbers), contents, ..AppendBatch::default() };

@@ -13,6 +13,9 @@ use crate::queue::collections::seq_map::{Pack, PackedMap, bit_of, chunk_of};
 use crate::rows::RecordSpan;
 use crate::wall_clock::WallClock;
 
+/// A packed span has its marker in the lowest bits of the column of the epoch.
+const MARKER_BITS: u32 = 2;
+
 #[derive(Debug, Default)]
 pub(super) struct RecordSpans {
     by_sequence: PackedMap<RecordSpan, ChunkTimes>,
@@ -42,19 +45,39 @@ impl RecordSpan {
     }
 
     fn hash(self, sequence: Sequence) -> u64 {
-        let (has_time, time_ms) = (u64::from(self.time_ms.is_some()), self.time_ms.unwrap_or(0));
-        digest::words(100, &[sequence, self.extra_before, u64::from(self.extra), has_time, time_ms])
+        let [extra_before, extra, has_time, time_ms, of_level_10 @ ..] = self.to_row();
+        let hash = digest::words(100, &[sequence, extra_before, extra, has_time, time_ms]);
+        if of_level_10 == [0; 4] { hash } else { digest::words(hash, &of_level_10) }
     }
 }
 
 impl Pack for RecordSpan {
     fn to_row(&self) -> Row {
-        let Self { extra_before, extra, time_ms } = *self;
-        [extra_before, extra.into(), time_ms.is_some().into(), time_ms.unwrap_or(0), 0, 0, 0, 0]
+        [
+            self.extra_before,
+            self.extra.into(),
+            self.time_ms.is_some().into(),
+            self.time_ms.unwrap_or(0),
+            self.extra_retention_ms,
+            self.transaction,
+            self.producer_id,
+            u64::from(self.producer_epoch) << MARKER_BITS | self.marker() as u64,
+        ]
     }
 
-    fn from_row([extra_before, extra, has_time, time_ms, ..]: Row) -> Self {
-        Self { extra_before, extra: extra as u32, time_ms: (has_time != 0).then_some(time_ms) }
+    fn from_row(row: Row) -> Self {
+        let [extra_before, extra, has_time, time_ms, extra_retention_ms, transaction, producer_id, last] =
+            row;
+        Self {
+            extra_before,
+            extra: extra as u32,
+            time_ms: (has_time != 0).then_some(time_ms),
+            extra_retention_ms,
+            transaction,
+            producer_id,
+            producer_epoch: (last >> MARKER_BITS) as u32,
+            marker: (last % (1 << MARKER_BITS)) as i32,
+        }
     }
 }
 
