@@ -101,9 +101,13 @@ pub struct Settings {
     /// The other numbers that concern groups.
     #[serde(flatten)]
     pub(crate) groups: GroupSettings,
-    /// Transactional ids that are kept. Each has a topic. Beyond it, the one that is idle longest goes.
+    /// Transactional ids that are kept. Beyond it, the one that is idle longest goes.
     #[serde(rename = "transactional_ids")]
     pub transactional_ids_max: usize,
+    /// A transactional id is forgotten after this time without a transaction.
+    pub transactional_id_expiration_ms: u64,
+    /// The longest `transaction.timeout.ms` that a producer may ask for.
+    pub transaction_max_timeout_ms: i32,
     /// Open connections. Further ones are closed at once.
     #[serde(rename = "connections")]
     pub connections_max: usize,
@@ -143,6 +147,8 @@ impl Default for Settings {
             consumer_migration_policy: MigrationPolicy::Bidirectional,
             groups: GroupSettings::default(),
             transactional_ids_max: 10_000,
+            transactional_id_expiration_ms: RETENTION_MS,
+            transaction_max_timeout_ms: 900_000,
             connections_max: 16_384,
             memory_bytes: 256 * MIB,
             request_bytes_max: 21 * MIB,
@@ -154,6 +160,11 @@ impl Settings {
     /// Batches, or rows of the coordinator, share a call up to this many bytes.
     pub(crate) fn call_bytes_max(&self) -> usize {
         (self.request_bytes_max / 2).min(4 * MIB)
+    }
+
+    /// The messages of one batch go in one call up to this many bytes.
+    pub(crate) fn batch_bytes_max(&self) -> usize {
+        (self.request_bytes_max - self.request_bytes_max / 8).min(BATCH_BYTES_MAX)
     }
 
     /// The settings of a new topic.
@@ -228,6 +239,12 @@ impl Settings {
             self.transactional_ids_max as i128,
             1..=TRANSACTIONAL_IDS_MAX,
         )?;
+        for (key, time_ms) in [
+            ("gateway.kafka.transaction_max_timeout_ms", self.transaction_max_timeout_ms.into()),
+            ("gateway.kafka.transactional_id_expiration_ms", self.transactional_id_expiration_ms.into()),
+        ] {
+            require_within(key, time_ms, 1..=i32::MAX.into())?;
+        }
         let session_ms = self.consumer_session_timeout.as_millis() as i128;
         require_within("gateway.kafka.consumer_session_timeout_ms", session_ms, SESSION_TIMEOUT_MS)?;
         require_within(

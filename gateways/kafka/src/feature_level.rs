@@ -4,6 +4,10 @@
 pub(crate) const KEY_RETENTION_LEVEL: u32 = 9;
 /// A record that is a message says whether it has `LogAppendTime`.
 pub(crate) const APPEND_TIME_LEVEL: u32 = 9;
+/// Transactions write to their partitions, and end with markers. Below it they are staged.
+pub(crate) const MARKERS_LEVEL: u32 = 10;
+/// The parts of a large batch stay together, and retention counts from a timestamp that is ahead.
+pub(crate) const APPEND_OPTIONS_LEVEL: u32 = 10;
 /// The row of a transaction names its partitions, and their limits do not refuse its commit.
 pub(crate) const WHOLE_COMMITS_LEVEL: u32 = 9;
 /// A committed offset keeps the leader epoch and the retention that came with it.

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::brokers::{Brokers, Network};
 use crate::config::Settings;
 use crate::connection;
-use crate::coordinator::{self, CoordinatorSlot, PendingTransactions};
+use crate::coordinator::{self, CoordinatorSlot, StagedTransactions};
 use crate::group_configs::GroupConfigs;
 use crate::limits::CONVERSIONS_MAX;
 use crate::metrics::KafkaMetrics;
@@ -40,9 +40,7 @@ pub(crate) struct GatewayState {
     pub(crate) log_ends: LogEnds,
     pub(crate) opener: BatchOpener,
     pub(crate) coordinator: CoordinatorSlot,
-    pub(crate) closing: PendingTransactions,
-    /// These may be many, so they are read only for topics that ask for it.
-    pub(crate) open: PendingTransactions,
+    pub(crate) staged: StagedTransactions,
     pub(crate) conversions: Semaphore,
     pub(crate) request_memory: MemoryPool,
     pub(crate) response_memory: MemoryPool,
@@ -67,8 +65,7 @@ impl KafkaGateway {
             group_configs: GroupConfigs::new(&settings, &own),
             topics: Topics::new(own.clone(), Arc::clone(&level)),
             level,
-            closing: PendingTransactions::closing(),
-            open: PendingTransactions::open(),
+            staged: StagedTransactions::default(),
             conversions: Semaphore::new(CONVERSIONS_MAX),
             log_ends: LogEnds::new(own.clone(), shutdown.clone()),
             opener: BatchOpener::default(),

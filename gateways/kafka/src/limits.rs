@@ -46,20 +46,12 @@ pub(crate) const MEMBER_BYTES_MAX: usize = 8 * MIB;
 pub(crate) const SUBSCRIBED_TOPICS_MAX: usize = 4096;
 /// Most partitions of these topics.
 pub(crate) const SUBSCRIBED_PARTITIONS_MAX: i32 = 65_536;
-/// Most offsets that one transaction commits.
-pub(crate) const TRANSACTION_OFFSETS_MAX: usize = 2048;
-/// Most bytes of these offsets, with their metadata and the ids of their groups.
-pub(crate) const TRANSACTION_OFFSET_BYTES_MAX: usize = 12 * MIB;
-/// Longest timeout of a transaction, ms.
-pub(crate) const TRANSACTION_TIMEOUT_MS_MAX: i32 = 900_000;
-/// Most partitions that one transaction writes to.
-pub(crate) const TRANSACTION_PARTITIONS_MAX: usize = 32_768;
+/// Largest row of a transaction, with its offsets and the names of its topics, bytes.
+pub(crate) const TRANSACTION_BYTES_MAX: usize = BATCH_BYTES_MAX - MIB;
 /// The coordinator takes no further groups, members and offsets beyond about this many bytes.
 pub(crate) const COORDINATOR_BYTES_MAX: usize = 256 * MIB;
-/// Unused transactional ids are kept this long, and by default records and offsets, too, ms.
+/// By default, records, offsets and unused transactional ids are kept this long, ms.
 pub(crate) const RETENTION_MS: u64 = 7 * 24 * 3_600_000;
 
 // A group and a transaction are each stored as one message.
 const _: () = assert!(MEMBER_BYTES_MAX + REQUEST_BYTES_MAX < BATCH_BYTES_MAX);
-const _: () =
-    assert!(TRANSACTION_OFFSET_BYTES_MAX + ID_BYTES_MAX + 8 * TRANSACTION_PARTITIONS_MAX < BATCH_BYTES_MAX);

@@ -7,7 +7,6 @@ use crate::codec::messages::*;
 use crate::config::Settings;
 use crate::connection::Session;
 use crate::error::Refusal;
-use crate::limits::{RETENTION_MS, TRANSACTION_TIMEOUT_MS_MAX};
 use crate::topics::configs::TopicConfigs;
 use crate::topics::known::{self, KNOWN, ValueType};
 
@@ -104,8 +103,8 @@ fn describe_broker(settings: &Settings) -> Vec<DescribedConfig> {
         ("min.insync.replicas", default("min.insync.replicas")),
         ("num.partitions", settings.partitions.to_string()),
         ("offsets.retention.minutes", (settings.offsets_retention_ms / 60_000).to_string()),
-        ("transaction.max.timeout.ms", TRANSACTION_TIMEOUT_MS_MAX.to_string()),
-        ("transactional.id.expiration.ms", RETENTION_MS.to_string()),
+        ("transaction.max.timeout.ms", settings.transaction_max_timeout_ms.to_string()),
+        ("transactional.id.expiration.ms", settings.transactional_id_expiration_ms.to_string()),
     ];
     let describe = |(name, value): (&str, String)| DescribedConfig {
         name: name.to_owned(),

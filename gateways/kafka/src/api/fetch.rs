@@ -1,17 +1,20 @@
 //! `Fetch`. A fetch that waits holds no records and makes no call: it watches the ends of its partitions.
 //!
-//! Logs have only committed records, so both isolation levels read the same. There are no fetch sessions.
+//! With `read_committed` a partition ends at its first open transaction, and the consumer leaves out the
+//! aborted ones that the response names. There are no fetch sessions.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, select_all};
-use phalanx_client::{AccessAction, Error, FetchPage, LogBounds};
+use phalanx_client::{AccessAction, Error, FetchPage, LogBounds, TopicLog};
 use phalanx_gateway::Reservation;
 use phalanx_gateway::metrics::GaugeGuard;
 use phalanx_kafka_records::{MessageFormat, MessageSetWriter, append_page, mark_empty_value};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
+use super::positions::READ_COMMITTED;
 use crate::codec::messages::*;
 use crate::codec::{ErrorCode, Uuid};
 use crate::connection::Session;
@@ -40,11 +43,13 @@ struct Reader {
     bounds: Option<LogBounds>,
     /// `None`: record batches.
     format: Option<MessageFormat>,
+    is_committed: bool,
 }
 
 /// What was read of a partition, in the consumer's format.
 struct Page {
     records: Vec<u8>,
+    aborted: Vec<AbortedTransaction>,
     bounds: LogBounds,
     has_more: bool,
 }
@@ -66,12 +71,14 @@ pub(crate) async fn fetch(
     version: i16,
     request: FetchRequest,
 ) -> (FetchResponse, Option<Reservation>) {
-    if request.session_id != 0 {
+    // The epochs 0 and -1 name all partitions, and close any session. kafka-go sends them with the id -1.
+    if request.session_id != 0 && !matches!(request.session_epoch, 0 | -1) {
         return (FetchResponse { error: ErrorCode::FetchSessionIdNotFound, ..Default::default() }, None);
     }
     let deadline = Instant::now() + Duration::from_millis(request.wait_ms.max(0) as u64).min(FETCH_WAIT_MAX);
     let bytes_max = (request.bytes_max.max(1) as usize).min(FETCH_BYTES_MAX);
-    let (mut response, mut readers, mut has_errors) = resolve(session, version, request.topics).await;
+    let (mut response, mut readers, mut has_errors) =
+        resolve(session, version, request.isolation_level == READ_COMMITTED, request.topics).await;
     if let Some(listing) = &mut session.listing {
         listing.note_fetch(readers.iter().map(|reader| &reader.log));
     }
@@ -115,6 +122,7 @@ pub(crate) async fn fetch(
 async fn resolve(
     session: &Session,
     version: i16,
+    is_committed: bool,
     topics: Vec<FetchTopic>,
 ) -> (FetchResponse, Vec<Reader>, bool) {
     let (mut response, mut readers, mut has_errors) = (FetchResponse::default(), Vec::new(), false);
@@ -146,6 +154,7 @@ async fn resolve(
                     bytes_max: bytes_max.max(1) as usize,
                     bounds: None,
                     format,
+                    is_committed,
                 })
             });
             has_errors |= reader.is_err();
@@ -166,7 +175,9 @@ async fn read_all(
     let mut behind = Vec::new();
     for reader in readers {
         match session.gateway.log_ends.known(&reader.log) {
-            Some(bounds) if bounds.end_offset == reader.offset => reader.report(bounds, response),
+            Some(bounds) if (reader.end_of(bounds)..=bounds.end_offset).contains(&reader.offset) => {
+                reader.report(bounds, response)
+            }
             _ => behind.push(reader),
         }
     }
@@ -231,13 +242,52 @@ async fn in_time<T>(read: impl Future<Output = Result<T, Error>>) -> Result<T, E
     }
 }
 
+/// The aborted transactions of a page. A consumer leaves out a producer's records until it meets the marker, so
+/// the page is cut where compaction or damage has removed one: each response starts afresh.
+fn find_aborted(page: &mut FetchPage) -> Vec<AbortedTransaction> {
+    let mut aborted = Vec::new();
+    let mut unmarked: HashMap<u64, u64> = HashMap::new();
+    for (position, message) in page.messages.iter().enumerate() {
+        let Some(transaction) = message.transaction else { continue };
+        let awaited = unmarked.remove(&transaction.producer_id);
+        if awaited.is_some() && awaited != transaction.aborted_from {
+            page.next_offset = message.offset;
+            page.messages.truncate(position);
+            break;
+        }
+        let Some(first_offset) = transaction.aborted_from else { continue };
+        if transaction.marker.is_none() {
+            unmarked.insert(transaction.producer_id, first_offset);
+        }
+        let is_empty = transaction.marker.is_some() && first_offset == message.offset;
+        if awaited.is_none() && !is_empty {
+            let producer_id = transaction.producer_id as i64 & i64::MAX;
+            aborted.push(AbortedTransaction { producer_id, first_offset: first_offset as i64 });
+        }
+    }
+    aborted.sort_by_key(|transaction| transaction.first_offset);
+    aborted
+}
+
 impl Reader {
+    fn open(&self, session: &Session) -> TopicLog {
+        let log = session.client.log(&self.log);
+        if self.is_committed { log.stable() } else { log.uncommitted() }
+    }
+
+    /// The offset before which this consumer may read.
+    fn end_of(&self, bounds: LogBounds) -> u64 {
+        if self.is_committed { bounds.stable_offset } else { bounds.end_offset }
+    }
+
     async fn read(&self, session: &Session, share: usize) -> Result<Page, ErrorCode> {
         let mut page = self.read_messages(session, share).await?;
         if self.topic.configs.is_compacted_late() {
             page.messages.iter_mut().for_each(mark_empty_value);
         }
-        let (bounds, has_more) = (page.bounds, page.next_offset < page.bounds.end_offset);
+        let aborted = if self.is_committed { find_aborted(&mut page) } else { Vec::new() };
+        let bounds = page.bounds;
+        let has_more = page.next_offset < self.end_of(bounds);
         let mut records = Vec::with_capacity(page.messages.iter().map(|one| one.message.body.len()).sum());
         append_page(page, self.offset, self.topic.is_compacted, &mut records);
         if let Some(format) = self.format {
@@ -249,17 +299,22 @@ impl Reader {
                 return Err(ErrorCode::MessageTooLarge);
             }
         }
-        Ok(Page { records, bounds, has_more })
+        Ok(Page { records, aborted, bounds, has_more })
     }
 
     async fn read_messages(&self, session: &Session, share: usize) -> Result<FetchPage, ErrorCode> {
-        let log = session.client.log(&self.log);
+        let log = self.open(session);
         let read = async {
             let mut offset = self.offset;
             loop {
-                let page = log.fetch(offset, self.bytes_max.min(share) as u32).await?;
+                let mut page = log.fetch(offset, self.bytes_max.min(share) as u32).await?;
+                if self.format.is_some() {
+                    // These formats have no markers.
+                    page.messages
+                        .retain(|one| one.transaction.is_none_or(|transaction| transaction.marker.is_none()));
+                }
                 let is_in_hole = page.messages.is_empty()
-                    && (offset + 1..page.bounds.end_offset).contains(&page.next_offset);
+                    && (offset + 1..self.end_of(page.bounds)).contains(&page.next_offset);
                 if !is_in_hole {
                     return Ok(page);
                 }
@@ -270,7 +325,7 @@ impl Reader {
     }
 
     async fn read_bounds(&self, session: &Session) -> Result<LogBounds, ErrorCode> {
-        in_time(session.client.log(&self.log).wait(self.offset, Duration::ZERO)).await
+        in_time(self.open(session).wait(self.offset, Duration::ZERO)).await
     }
 
     fn take(
@@ -285,7 +340,7 @@ impl Reader {
             let is_in_range = (page.bounds.first_offset..=page.bounds.end_offset).contains(&self.offset);
             if is_in_range { Ok(page) } else { Err(ErrorCode::OffsetOutOfRange) }
         });
-        let Page { records, has_more, .. } = match page {
+        let Page { records, aborted, has_more, .. } = match page {
             Ok(page) => page,
             Err(error) => {
                 (self.slot(response).error, round.is_final) = (error, true);
@@ -297,6 +352,7 @@ impl Reader {
         if round.bytes == 0 || round.bytes + records.len() <= bytes_max {
             round.bytes += records.len();
             self.slot(response).records = records.into();
+            self.slot(response).aborted = aborted;
         } else {
             (round.is_full, round.is_final) = (true, true);
         }
@@ -304,9 +360,10 @@ impl Reader {
 
     fn report(&mut self, bounds: LogBounds, response: &mut FetchResponse) {
         self.bounds = Some(bounds);
-        let (slot, end) = (self.slot(response), bounds.end_offset as i64);
-        (slot.start_offset, slot.high_watermark, slot.last_stable_offset) =
-            (bounds.first_offset as i64, end, end);
+        let slot = self.slot(response);
+        slot.start_offset = bounds.first_offset as i64;
+        slot.high_watermark = bounds.end_offset as i64;
+        slot.last_stable_offset = bounds.stable_offset as i64;
     }
 
     fn slot<'a>(&self, response: &'a mut FetchResponse) -> &'a mut FetchedPartition {

@@ -4,6 +4,7 @@ pub(crate) mod acls;
 pub(crate) mod cluster;
 pub(crate) mod configs;
 pub(crate) mod consumers;
+mod enlist;
 pub(crate) mod fetch;
 pub(crate) mod group_admin;
 mod group_configs;
@@ -14,6 +15,7 @@ pub(crate) mod positions;
 pub(crate) mod produce;
 mod subscriptions;
 pub(crate) mod topics;
+pub(crate) mod transaction_admin;
 pub(crate) mod transactions;
 
 use futures::{StreamExt as _, stream};

@@ -1,9 +1,10 @@
 //! `ListOffsets` and `DeleteRecords`: positions in a partition.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
-use phalanx_client::{AccessAction, TopicLog};
-use phalanx_kafka_records::whole_batch;
+use phalanx_client::{AccessAction, FoundOffset, TopicLog};
+use phalanx_kafka_records::{RecordBatch, whole_batch};
 
 use super::in_order;
 use crate::codec::ErrorCode;
@@ -19,8 +20,9 @@ const EARLIEST: i64 = -2;
 const HIGHEST_TIME: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-const READ_COMMITTED: i8 = 1;
+pub(super) const READ_COMMITTED: i8 = 1;
 
 pub(crate) async fn list_offsets(session: &Session, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let mut response = ListOffsetsResponse::default();
@@ -52,48 +54,89 @@ pub(crate) async fn find(
     time_ms: i64,
 ) -> Result<(i64, i64), Refusal> {
     let (topic, name) = session.log_of(topic, partition, AccessAction::Observe)?;
-    let log = session.client.log(&name);
-    // A search by time must not miss a commit that is still on its way.
-    if matches!(time_ms, HIGHEST_TIME | 0..) {
-        barrier.wait_for_commits(&topic, partition).await?;
-    }
+    // The caller learns only a position, so it needs no right to read a batch.
+    let log = session.gateway.own.log(&name).uncommitted();
+    let end = async || {
+        let bounds = log.bounds().await?;
+        Ok::<_, Refusal>(if barrier.only_commits { bounds.stable_offset } else { bounds.end_offset } as i64)
+    };
     let found = match time_ms {
         LATEST => {
             barrier.wait(&topic, partition).await?;
-            return Ok((log.bounds().await?.end_offset as i64, -1));
+            return Ok((end().await?, -1));
         }
-        LATEST_TIERED => None,
         EARLIEST | EARLIEST_LOCAL => return Ok((log.bounds().await?.first_offset as i64, -1)),
-        HIGHEST_TIME => log.find_highest_time().await?,
-        0.. => log.find_time(time_ms as u64).await?,
+        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => None,
+        HIGHEST_TIME | 0.. => {
+            // A search by time must not miss a staged commit that is still on its way.
+            barrier.wait_for_commits(&topic, partition).await?;
+            search(session, &log, u64::try_from(time_ms).ok()).await?
+        }
         _ => return Err(ErrorCode::UnsupportedVersion.into()),
     };
-    let Some(found) = found else { return Ok((-1, -1)) };
-    let first = (found.offset as i64, found.time_ms as i64);
-    if found.records <= 1 {
-        return Ok(first);
+    match found {
+        Some(found) if !barrier.only_commits || found.0 < end().await? => Ok(found),
+        _ => Ok((-1, -1)),
     }
-    // The caller learns only a position, so it needs no right to read the batch.
-    let wanted_ms = if time_ms == HIGHEST_TIME { first.1 } else { time_ms };
-    find_in_batch(session, &session.gateway.own.log(&name), found.offset, wanted_ms).await
 }
 
+/// The first record with at least this time, or without one the first with the highest time.
+///
+/// The cluster finds a batch by the highest time that it ever had. That record may have been deleted, and then
+/// the search goes on behind the batch.
+async fn search(
+    session: &Session,
+    log: &TopicLog,
+    wanted_ms: Option<u64>,
+) -> Result<Option<(i64, i64)>, Refusal> {
+    let mut best: Option<(i64, i64)> = None;
+    let mut from = 0;
+    loop {
+        let rest = log.clone().searching_from(from);
+        let found = match wanted_ms {
+            Some(time_ms) => rest.find_time(time_ms).await?,
+            None => rest.find_highest_time().await?,
+        };
+        let Some(found) = found else { return Ok(best) };
+        if found.offset < from {
+            // An older node cannot search on. From here a consumer skips nothing.
+            return Ok(best.or(Some((from as i64, -1))));
+        }
+        let record = find_in_batch(session, log, found, wanted_ms).await?;
+        best = best.into_iter().chain(record).min_by_key(|(_, time_ms)| Reverse(*time_ms));
+        if best.is_some_and(|(_, time_ms)| time_ms >= wanted_ms.unwrap_or(found.time_ms) as i64) {
+            return Ok(best);
+        }
+        from = found.offset + u64::from(found.records);
+    }
+}
+
+/// As [`search`], among those records of one message that are not deleted.
 async fn find_in_batch(
     session: &Session,
     log: &TopicLog,
-    offset: u64,
-    time_ms: i64,
-) -> Result<(i64, i64), Refusal> {
-    let page = log.fetch(offset, 1).await?;
-    let Some((base, batch)) =
-        page.messages.first().and_then(|first| Some((first.offset as i64, whole_batch(first)?)))
-    else {
-        return Ok((page.bounds.first_offset.max(offset) as i64, -1));
+    found: FoundOffset,
+    wanted_ms: Option<u64>,
+) -> Result<Option<(i64, i64)>, Refusal> {
+    let base = found.offset as i64;
+    if found.records <= 1 {
+        return Ok(Some((base, found.time_ms as i64)));
+    }
+    let page = log.fetch(found.offset, 1).await?;
+    let first = page.bounds.first_offset as i64;
+    let Some(message) = page.messages.first().filter(|message| message.offset == found.offset) else {
+        return Ok(None);
     };
-    let (from, end) = (page.bounds.first_offset as i64 - base, base + i64::from(batch.count()));
-    let found = session.gateway.opener.run(&batch, move |batch| batch.find_time(from, time_ms)).await?;
-    // Without one, the record was deleted from this batch, and what follows is the nearest.
-    Ok(found.map_or((end, -1), |(position, time_ms)| (base + position, time_ms)))
+    let Some(batch) = whole_batch(message) else { return Ok(Some((base.max(first), found.time_ms as i64))) };
+    let find = move |batch: &RecordBatch| {
+        let times = batch.iter_records()?.map(|(delta, record)| (base + delta, record.time_ms));
+        let mut kept = times.filter(|(offset, _)| *offset >= first);
+        Ok(match wanted_ms {
+            Some(wanted_ms) => kept.find(|(_, time_ms)| *time_ms >= wanted_ms as i64),
+            None => kept.min_by_key(|(_, time_ms)| Reverse(*time_ms)),
+        })
+    };
+    session.gateway.opener.run(&batch, find).await
 }
 
 pub(crate) async fn delete_records(
@@ -131,7 +174,7 @@ async fn trim(
     if offset == LATEST {
         barrier.wait_for_commits(&topic, partition).await?;
     }
-    let log = session.client.log(name);
+    let log = session.client.log(name).uncommitted();
     let end = log.bounds().await?.end_offset;
     let before =
         if offset == LATEST { Some(end) } else { u64::try_from(offset).ok().filter(|offset| *offset <= end) };

@@ -10,6 +10,7 @@ use phalanx_gateway::Reservation;
 use phalanx_kafka_records::{RecordBatch, from_message_set, is_message_set};
 use tokio::sync::oneshot;
 
+use super::enlist::{RequestTransaction, enlist};
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
@@ -17,10 +18,10 @@ use crate::coordinator::stage;
 use crate::error::Refusal;
 use crate::feature_level::TIMESTAMP_LIMITS_LEVEL;
 use crate::limits::BATCH_BYTES_MAX;
-use crate::partitions::{CheckedBatch, Destination};
+use crate::partitions::{CheckedBatch, Destination, Stored};
 use crate::topics::KafkaTopic;
 
-/// The offsets of a transaction's records are not known before it commits. Most clients count up from what
+/// The offsets of staged records are not known before they are committed. Most clients count up from what
 /// they are told, so -1 would give the second record the offset 0.
 const UNKNOWN_OFFSET: i64 = -(1 << 40);
 
@@ -42,10 +43,10 @@ impl<Cause: Into<Refusal>> From<Cause> for BatchRefusal {
 
 /// A batch that waits for its outcome.
 struct Enqueued {
-    outcome: oneshot::Receiver<Result<u64, Refusal>>,
+    outcome: oneshot::Receiver<Result<Stored, Refusal>>,
     append_time_ms: i64,
-    /// What is answered instead of the offset, for a batch of a transaction.
-    staged_offset: Option<i64>,
+    /// What is answered instead of the offset, if that is not known.
+    unknown_offset: i64,
 }
 
 /// Checks the batches and puts them in line. The future that it returns waits until they are stored.
@@ -55,7 +56,10 @@ pub(crate) async fn begin(
     request: ProduceRequest,
     memory: Arc<Reservation>,
 ) -> impl Future<Output = ProduceResponse> + use<> {
-    let transactional_id = request.transactional_id.as_deref();
+    let transaction = match &request.transactional_id {
+        Some(id) => Box::pin(enlist(session, version, id, &request.topics)).await,
+        None => Err(ErrorCode::TransactionalIdAuthorizationFailed.into()),
+    };
     let mut pending = Vec::new();
     for ProduceTopic { name, partitions } in request.topics {
         let topic = if !(-1..=1).contains(&request.acks) {
@@ -67,7 +71,7 @@ pub(crate) async fn begin(
         for partition in partitions {
             enqueued.push((
                 partition.index,
-                enqueue(session, version, &topic, partition, transactional_id, &memory).await,
+                enqueue(session, version, &topic, partition, &transaction, &memory).await,
             ));
         }
         pending.push((name, enqueued));
@@ -105,7 +109,7 @@ async fn enqueue(
     version: i16,
     topic: &Result<Arc<KafkaTopic>, Refusal>,
     partition: ProducePartition,
-    transactional_id: Option<&str>,
+    transaction: &Result<RequestTransaction, Refusal>,
     memory: &Arc<Reservation>,
 ) -> Result<Enqueued, BatchRefusal> {
     let gateway = &session.gateway;
@@ -140,24 +144,37 @@ async fn enqueue(
     let stamp = batch.producer();
     let producer =
         stamp.map(|stamp| ProducerSequence::new(stamp.id as u64, stamp.epoch as u32, stamp.sequence as u32));
-    let mut checked =
-        CheckedBatch { batch, summary, producer, resumes_producer: false, ignores_limits: false };
+    let mut checked = CheckedBatch {
+        batch,
+        summary,
+        producer,
+        resumes_producer: false,
+        ignores_limits: false,
+        transaction: 0,
+    };
     let mut to = Destination { topic, partition: partition.index, stage: None };
-    let (mut client, mut staged_offset) = (&session.client, None);
+    let mut client = &session.client;
     if let Some(stamp) = stamp.filter(|stamp| stamp.is_transactional) {
-        let id = transactional_id.ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
-        session.check_transactional_id(id)?;
-        // After the commit nothing can be refused, also if the partition has a subscription by then.
-        checked.check_as_messages()?;
-        stage::check_fits(&to.topic, &checked)?;
-        checked.producer = producer
-            .map(|producer| ProducerSequence::new(stage::sequence_id(&log), producer.epoch, producer.first));
-        to.stage = Some(stage::log_name(id, stamp.id, stamp.epoch));
+        let transaction = transaction.as_ref().map_err(Clone::clone)?;
+        if (stamp.id, stamp.epoch) != (transaction.stamp.id, transaction.stamp.epoch) {
+            return Err(ErrorCode::InvalidProducerIdMapping.into());
+        }
+        if !transaction.logs.contains(&log) {
+            // The partition, or the right to write to it, is newer than the coordinator's answer.
+            return Err(ErrorCode::NotEnoughReplicas.into());
+        }
+        // Nodes let only those who manage a topic hold up its readers.
         client = &gateway.own;
-        staged_offset = Some(if session.knows_unknown_offset { -1 } else { UNKNOWN_OFFSET });
+        checked.transaction = transaction.number;
+        if transaction.number == 0 {
+            stage::check_fits(&to.topic, &checked)?;
+            checked.producer.iter_mut().for_each(|producer| producer.id = stage::sequence_id(&log));
+            to.stage = Some(stage::log_name(&transaction.id, stamp.id, stamp.epoch));
+        }
     }
     let outcome = session.lanes.enqueue((gateway, client), to, checked, memory);
-    Ok(Enqueued { outcome, append_time_ms, staged_offset })
+    let unknown_offset = if session.knows_unknown_offset { -1 } else { UNKNOWN_OFFSET };
+    Ok(Enqueued { outcome, append_time_ms, unknown_offset })
 }
 
 /// The request has memory only for the compressed form, and could wait for ever for more of its own pool.
@@ -175,7 +192,7 @@ async fn check_times(
     session: &Session,
     batch: &RecordBatch,
     skew_ms: RangeInclusive<i64>,
-) -> Result<(), Refusal> {
+) -> Result<(), BatchRefusal> {
     let now_ms = unix_ms(SystemTime::now()) as i64;
     let (first_ms, last_ms) =
         (now_ms.saturating_add(*skew_ms.start()), now_ms.saturating_add(*skew_ms.end()));
@@ -183,24 +200,22 @@ async fn check_times(
     let Some(time_ms) = session.gateway.opener.run(batch, find).await? else { return Ok(()) };
     let message =
         format!("a record has the timestamp {time_ms}, and the topic takes {first_ms} to {last_ms}");
-    Err(Refusal::new(ErrorCode::InvalidTimestamp, message))
+    let records = session.gateway.opener.run(batch, RecordBatch::iter_records).await?;
+    let invalid =
+        records.filter(|(_, one)| one.time_ms != -1 && !(first_ms..=last_ms).contains(&one.time_ms));
+    Err(BatchRefusal {
+        refusal: Refusal::new(ErrorCode::InvalidTimestamp, message),
+        invalid_records: invalid.take(INVALID_RECORDS_MAX).map(|(position, _)| position as i32).collect(),
+    })
 }
 
 async fn stored(enqueued: Result<Enqueued, BatchRefusal>) -> Result<ProducedPartition, BatchRefusal> {
-    let Enqueued { outcome, append_time_ms, staged_offset } = enqueued?;
-    match outcome.await.map_err(|_| ErrorCode::RequestTimedOut)? {
-        Ok(offset) => {
-            let base_offset = staged_offset.unwrap_or(offset as i64);
-            Ok(ProducedPartition { base_offset, append_time_ms, ..Default::default() })
-        }
-        // Each epoch has a stage of its own, and the next epoch deletes it.
-        Err(refusal) if staged_offset.is_some() && refusal.code == ErrorCode::UnknownTopicOrPartition => {
-            Err(Refusal::new(
-                ErrorCode::InvalidProducerEpoch,
-                "the producer was replaced, or its transaction timed out",
-            )
-            .into())
-        }
-        Err(refusal) => Err(refusal.into()),
-    }
+    let Enqueued { outcome, append_time_ms, unknown_offset } = enqueued?;
+    let Stored { offset, start_offset } = outcome.await.map_err(|_| ErrorCode::RequestTimedOut)??;
+    Ok(ProducedPartition {
+        base_offset: offset.map_or(unknown_offset, |offset| offset as i64),
+        append_time_ms,
+        start_offset: start_offset.map_or(-1, |offset| offset as i64),
+        ..Default::default()
+    })
 }

@@ -9,8 +9,19 @@ use super::offsets::{check_offsets, set_error, topic_error};
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
-use crate::coordinator::{Coordinator, MemberClaim, ProducerClaim, new_producer_id, stage};
-use crate::limits::TRANSACTION_TIMEOUT_MS_MAX;
+use crate::coordinator::transactions::Ending;
+use crate::coordinator::{Coordinator, MemberClaim, ProducerClaim, TransactionTopicRow, new_producer_id};
+use crate::feature_level::MARKERS_LEVEL;
+
+/// Newer versions of the coordinator's calls have a code of their own for an outdated epoch (KIP-588).
+fn tell_fenced(error: ErrorCode, is_understood: bool) -> ErrorCode {
+    if is_understood && error == ErrorCode::InvalidProducerEpoch { ErrorCode::ProducerFenced } else { error }
+}
+
+/// Newer versions let a producer abort and go on after a write that its transaction did not cover (KIP-890).
+pub(super) fn tell_abortable(error: ErrorCode, is_understood: bool) -> ErrorCode {
+    if is_understood && error == ErrorCode::InvalidTxnState { ErrorCode::TransactionAbortable } else { error }
+}
 
 async fn coordinator_for(session: &Session, transactional_id: &str) -> Result<Arc<Coordinator>, ErrorCode> {
     session.check_transactional_id(transactional_id)?;
@@ -20,13 +31,14 @@ async fn coordinator_for(session: &Session, transactional_id: &str) -> Result<Ar
 
 pub(crate) async fn init_producer_id(
     session: &Session,
+    version: i16,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
     let InitProducerIdRequest { transactional_id, timeout_ms, producer_id, epoch } = request;
     let identity = async {
         let Some(id) = &transactional_id else { return Ok((new_producer_id(), 0)) };
         let coordinator = coordinator_for(session, id).await?;
-        if !(1..=TRANSACTION_TIMEOUT_MS_MAX).contains(&timeout_ms) {
+        if !(1..=session.gateway.settings.transaction_max_timeout_ms).contains(&timeout_ms) {
             return Err(ErrorCode::InvalidTransactionTimeout);
         }
         let claim = ProducerClaim { id, producer_id, epoch };
@@ -34,7 +46,9 @@ pub(crate) async fn init_producer_id(
     };
     match identity.await {
         Ok((producer_id, epoch)) => InitProducerIdResponse { producer_id, epoch, ..Default::default() },
-        Err(error) => InitProducerIdResponse { error, ..Default::default() },
+        Err(error) => {
+            InitProducerIdResponse { error: tell_fenced(error, version >= 4), ..Default::default() }
+        }
     }
 }
 
@@ -47,20 +61,21 @@ pub(crate) async fn add_partitions(
     let mut response = AddPartitionsToTxnResponse::default();
     if version < 4 {
         let only = TxnPartitions { transactional_id, producer_id, epoch, only_verifies: false, topics };
-        response.topics = add_to_one(session, only).await.topics;
+        response.topics = add_to_one(session, version, only).await.topics;
     }
     for transaction in transactions {
-        response.transactions.push(add_to_one(session, transaction).await);
+        response.transactions.push(add_to_one(session, version, transaction).await);
     }
     response
 }
 
-async fn add_to_one(session: &Session, request: TxnPartitions) -> TxnErrors {
+async fn add_to_one(session: &Session, version: i16, request: TxnPartitions) -> TxnErrors {
     let mut topics = Vec::new();
-    let mut hashes = Vec::new();
+    let mut added = Vec::new();
     for TopicPartitions { name, partitions } in request.topics {
         let topic = session.topic(&name).await;
-        hashes.extend(partitions.iter().map(|index| stage::partition_hash(&name, *index)));
+        let is_native = topic.as_ref().is_ok_and(|topic| topic.is_native);
+        added.push(TransactionTopicRow { name: name.clone(), is_native, partitions: partitions.clone() });
         let check = |index| {
             let error = code_of(session.log_of(&topic, index, AccessAction::Send).map_err(topic_error));
             PartitionError { index, error }
@@ -77,30 +92,38 @@ async fn add_to_one(session: &Session, request: TxnPartitions) -> TxnErrors {
     let outcome = if has_errors {
         Err(ErrorCode::OperationNotAttempted)
     } else if request.only_verifies {
-        verify(session, claim, &mut topics).await
+        verify(session, version, claim, &mut topics).await
     } else {
-        begin(session, claim, &hashes).await
+        begin(session, claim, &added).await
     };
-    set_error(&mut topics, outcome);
+    set_error(&mut topics, outcome.map_err(|error| tell_fenced(error, version >= 2)));
     TxnErrors { transactional_id: request.transactional_id, topics }
 }
 
 /// Gives an error to the partitions that the open transaction does not have.
 async fn verify(
     session: &Session,
+    version: i16,
     claim: ProducerClaim<'_>,
     topics: &mut [TopicErrors],
 ) -> Result<(), ErrorCode> {
     let coordinator = coordinator_for(session, claim.id).await?;
     for TopicErrors { name, partitions } in topics {
         for one in partitions {
-            one.error = code_of(coordinator.check_added(claim, name, one.index));
+            let topic =
+                TransactionTopicRow { name: name.clone(), is_native: false, partitions: vec![one.index] };
+            let error = code_of(coordinator.verify(claim, &[topic]).await);
+            one.error = tell_abortable(tell_fenced(error, true), version >= 5);
         }
     }
     Ok(())
 }
 
-pub(crate) async fn add_offsets(session: &Session, request: AddOffsetsToTxnRequest) -> TxnResponse {
+pub(crate) async fn add_offsets(
+    session: &Session,
+    version: i16,
+    request: AddOffsetsToTxnRequest,
+) -> TxnResponse {
     let claim = ProducerClaim {
         id: &request.transactional_id,
         producer_id: request.producer_id,
@@ -110,17 +133,22 @@ pub(crate) async fn add_offsets(session: &Session, request: AddOffsetsToTxnReque
         session.check_group(AccessAction::Receive, &request.group, None)?;
         begin(session, claim, &[]).await
     };
-    TxnResponse { error: code_of(added.await), ..Default::default() }
+    TxnResponse { error: tell_fenced(code_of(added.await), version >= 2), ..Default::default() }
 }
 
-async fn begin(session: &Session, claim: ProducerClaim<'_>, partitions: &[u64]) -> Result<(), ErrorCode> {
+async fn begin(
+    session: &Session,
+    claim: ProducerClaim<'_>,
+    topics: &[TransactionTopicRow],
+) -> Result<(), ErrorCode> {
     let coordinator = coordinator_for(session, claim.id).await?;
-    let begun = coordinator.begin_transaction(&session.gateway, claim, partitions, session.number).await;
-    coordinator.confirm_fatal(begun).await
+    let begun = coordinator.begin_transaction(&session.gateway, claim, topics, session.number).await;
+    coordinator.confirm_fatal(begun).await.map(drop)
 }
 
 pub(crate) async fn commit_offsets(
     session: &Session,
+    version: i16,
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
     let TxnOffsetCommitRequest {
@@ -142,19 +170,32 @@ pub(crate) async fn commit_offsets(
     };
     let (rows, mut topics) =
         check_offsets(session, &group, topics.into_iter().map(as_commit).collect(), None).await;
-    let staged = async {
+    let added = async {
         let coordinator = coordinator_for(session, &transactional_id).await?;
         let producer = ProducerClaim { id: &transactional_id, producer_id, epoch };
         let member = MemberClaim { member: &member, instance: instance.as_deref(), generation };
-        coordinator.confirm_fatal(coordinator.stage_offsets(producer, &group, member, rows)).await?;
+        session.check_group(AccessAction::Receive, &group, None)?;
+        // This version comes without `AddOffsetsToTxn` (KIP-890).
+        if version >= 5
+            && coordinator.verify(producer, &[]).await.is_err()
+            && session
+                .gateway
+                .level
+                .has_reached(MARKERS_LEVEL)
+                .await
+                .map_err(|_| ErrorCode::CoordinatorNotAvailable)?
+        {
+            begin(session, producer, &[]).await?;
+        }
+        coordinator.confirm_fatal(coordinator.add_offsets(producer, &group, member, rows)).await?;
         coordinator.flush().await
     };
-    set_error(&mut topics, staged.await);
+    set_error(&mut topics, added.await.map_err(|error| tell_abortable(error, version >= 4)));
     TxnOffsetCommitResponse { topics, ..Default::default() }
 }
 
 /// `None`: the request is a late one for an earlier transaction.
-pub(crate) async fn end(session: &Session, request: EndTxnRequest) -> Option<TxnResponse> {
+pub(crate) async fn end(session: &Session, version: i16, request: EndTxnRequest) -> Option<TxnResponse> {
     let claim = ProducerClaim {
         id: &request.transactional_id,
         producer_id: request.producer_id,
@@ -162,12 +203,13 @@ pub(crate) async fn end(session: &Session, request: EndTxnRequest) -> Option<Txn
     };
     let ended = async {
         let coordinator = coordinator_for(session, claim.id).await?;
-        let ended =
-            coordinator.end_transaction(&session.gateway, claim, request.commits, session.number).await;
+        let ending =
+            Ending { commits: request.commits, raises_epoch: version >= 5, connection: session.number };
+        let ended = coordinator.end_transaction(&session.gateway, claim, ending).await;
         coordinator.confirm_fatal(ended).await
     };
     match ended.await {
-        Ok(false) => None,
-        outcome => Some(TxnResponse { error: code_of(outcome), ..Default::default() }),
+        Ok(next) => next.map(|(producer_id, epoch)| TxnResponse { producer_id, epoch, ..Default::default() }),
+        Err(error) => Some(TxnResponse { error: tell_fenced(error, version >= 2), ..Default::default() }),
     }
 }

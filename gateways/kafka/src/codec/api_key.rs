@@ -64,9 +64,9 @@ const NEVER: i16 = i16::MAX;
 // Key, name, versions, first flexible version. The versions are those of Kafka 3.9, since many clients choose
 // theirs by a setting that names a release.
 api_keys! {
-    0 Produce 0..=11, 9, ProduceRequest => ProduceResponse;
-    1 Fetch 0..=17, 12, FetchRequest => FetchResponse;
-    2 ListOffsets 0..=9, 6, ListOffsetsRequest => ListOffsetsResponse;
+    0 Produce 0..=12, 9, ProduceRequest => ProduceResponse;
+    1 Fetch 0..=18, 12, FetchRequest => FetchResponse;
+    2 ListOffsets 0..=11, 6, ListOffsetsRequest => ListOffsetsResponse;
     3 Metadata 0..=12, 9, MetadataRequest => MetadataResponse;
     8 OffsetCommit 0..=10, 8, OffsetCommitRequest => OffsetCommitResponse;
     9 OffsetFetch 0..=10, 6, OffsetFetchRequest => OffsetFetchResponse;
@@ -85,8 +85,9 @@ api_keys! {
     22 InitProducerId 0..=5, 2, InitProducerIdRequest => InitProducerIdResponse;
     24 AddPartitionsToTxn 0..=5, 3, AddPartitionsToTxnRequest => AddPartitionsToTxnResponse;
     25 AddOffsetsToTxn 0..=4, 3, AddOffsetsToTxnRequest => TxnResponse;
-    26 EndTxn 0..=4, 3, EndTxnRequest => TxnResponse;
-    28 TxnOffsetCommit 0..=4, 3, TxnOffsetCommitRequest => TxnOffsetCommitResponse;
+    26 EndTxn 0..=5, 3, EndTxnRequest => TxnResponse;
+    27 WriteTxnMarkers 0..=2, 1, WriteTxnMarkersRequest => WriteTxnMarkersResponse;
+    28 TxnOffsetCommit 0..=5, 3, TxnOffsetCommitRequest => TxnOffsetCommitResponse;
     29 DescribeAcls 0..=3, 2, AclFilter => DescribeAclsResponse;
     30 CreateAcls 0..=3, 2, CreateAclsRequest => CreateAclsResponse;
     31 DeleteAcls 0..=3, 2, DeleteAclsRequest => DeleteAclsResponse;
@@ -103,6 +104,9 @@ api_keys! {
     46 ListPartitionReassignments 0..=0, 0, ListReassignmentsRequest => ListReassignmentsResponse;
     47 OffsetDelete 0..=0, NEVER, OffsetDeleteRequest => OffsetDeleteResponse;
     60 DescribeCluster 0..=1, 0, DescribeClusterRequest => DescribeClusterResponse;
+    61 DescribeProducers 0..=0, 0, DescribeProducersRequest => DescribeProducersResponse;
+    65 DescribeTransactions 0..=0, 0, DescribeTransactionsRequest => DescribeTransactionsResponse;
+    66 ListTransactions 0..=2, 0, ListTransactionsRequest => ListTransactionsResponse;
     // These two as in Kafka 4.0: librdkafka has only version 1 of the first.
     68 ConsumerGroupHeartbeat 0..=1, 0, ConsumerHeartbeatRequest => ConsumerHeartbeatResponse;
     69 ConsumerGroupDescribe 0..=1, 0, DescribeConsumersRequest => DescribeConsumersResponse;

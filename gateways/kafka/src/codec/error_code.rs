@@ -16,7 +16,7 @@ macro_rules! error_codes {
                 match self { $(Self::$name => stringify!($name)),* }
             }
 
-            fn from_number(number: i16) -> Option<Self> {
+            pub(crate) fn from_number(number: i16) -> Option<Self> {
                 match number {
                     $($code => Some(Self::$name),)*
                     _ => None,
@@ -88,12 +88,15 @@ error_codes! {
     GroupSubscribedToTopic = 86,
     InvalidRecord = 87,
     UnstableOffsetCommit = 88,
+    ProducerFenced = 90,
     UnknownTopicId = 100,
+    TransactionalIdNotFound = 105,
     FencedMemberEpoch = 110,
     UnreleasedInstanceId = 111,
     UnsupportedAssignor = 112,
     StaleMemberEpoch = 113,
     MismatchedEndpointType = 114,
+    TransactionAbortable = 120,
     InvalidRegularExpression = 128,
 }
 

@@ -9,7 +9,7 @@ use super::login::Login;
 use super::{CloseReason, PendingResponse, Response, Session};
 use crate::api::{
     acls, cluster, configs, consumers, fetch, group_admin, groups, metadata, offsets, positions, produce,
-    topics, transactions,
+    topics, transaction_admin, transactions,
 };
 use crate::codec::messages::{ApiRange, ApiVersionsRequest, ApiVersionsResponse, ProduceRequest};
 use crate::codec::{ApiKey, ErrorCode, RequestHeader, Wire, encode_response};
@@ -99,12 +99,16 @@ pub(super) async fn answer(
         ApiKey::ElectLeaders => call!(cluster::elect_leaders),
         ApiKey::AlterPartitionReassignments => call!(cluster::reassign),
         ApiKey::ListPartitionReassignments => respond(&gateway, header, &cluster::list_reassignments()),
-        ApiKey::InitProducerId => call!(transactions::init_producer_id),
+        ApiKey::InitProducerId => call!(transactions::init_producer_id, version),
         ApiKey::AddPartitionsToTxn => call!(transactions::add_partitions, version),
-        ApiKey::AddOffsetsToTxn => call!(transactions::add_offsets),
-        ApiKey::TxnOffsetCommit => call!(transactions::commit_offsets),
+        ApiKey::AddOffsetsToTxn => call!(transactions::add_offsets, version),
+        ApiKey::TxnOffsetCommit => call!(transactions::commit_offsets, version),
+        ApiKey::WriteTxnMarkers => call!(transaction_admin::abort),
+        ApiKey::DescribeProducers => call!(transaction_admin::describe_producers),
+        ApiKey::DescribeTransactions => call!(transaction_admin::describe),
+        ApiKey::ListTransactions => call!(transaction_admin::list),
         ApiKey::EndTxn => {
-            let response = Box::pin(transactions::end(session, header.body(body)?)).await;
+            let response = Box::pin(transactions::end(session, version, header.body(body)?)).await;
             let response = response.ok_or(CloseReason::Rule("the producer has a newer connection"))?;
             respond(&gateway, header, &response)
         }

@@ -1,4 +1,4 @@
-//! Makes the end of a partition a barrier against transactions (ADR 0054).
+//! Makes the end of a partition a barrier against staged transactions (ADR 0054). Those with markers need none.
 //!
 //! A transaction is *closing* once it has offsets of a group, or is committing. From then on it can commit
 //! although its member has lost its partitions. Their next owner restores its state up to the end of a
@@ -7,7 +7,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::journal::{OWNER_KEY, TOPIC};
 use super::rows::{Row, TransactionPhase, TransactionRow};
 use crate::codec::ErrorCode;
+use crate::feature_level::MARKERS_LEVEL;
 use crate::gateway::GatewayState;
 use crate::topics::KafkaTopic;
 
@@ -32,8 +33,10 @@ type Selection = fn(&TransactionRow) -> bool;
 type Rows = Vec<Arc<TransactionRow>>;
 
 /// What this gateway has read of the journal. It reads on only when a client asks for an end.
-pub(crate) struct PendingTransactions {
-    selection: Selection,
+#[derive(Default)]
+pub(crate) struct StagedTransactions {
+    /// The cluster has been upgraded, and the last staged transaction has ended.
+    are_over: AtomicBool,
     reader: Mutex<JournalReader>,
     begun_reads: AtomicU64,
 }
@@ -53,21 +56,14 @@ struct JournalReader {
 pub(crate) struct Barrier<'a> {
     gateway: &'a GatewayState,
     /// For `read_committed`, whose end in Kafka is before open transactions.
-    only_commits: bool,
+    pub(crate) only_commits: bool,
     deadline: Instant,
-    closing: OnceCell<Option<Rows>>,
     open: OnceCell<Option<Rows>>,
 }
 
 impl<'a> Barrier<'a> {
     pub(crate) fn new(gateway: &'a GatewayState, only_commits: bool) -> Self {
-        Self {
-            gateway,
-            only_commits,
-            deadline: Instant::now() + WAIT_MAX,
-            closing: OnceCell::new(),
-            open: OnceCell::new(),
-        }
+        Self { gateway, only_commits, deadline: Instant::now() + WAIT_MAX, open: OnceCell::new() }
     }
 
     /// Returns when the transactions have ended that the end of this partition must cover.
@@ -89,11 +85,9 @@ impl<'a> Barrier<'a> {
         } else {
             usual
         };
-        let source = if awaits_open { &self.gateway.open } else { &self.gateway.closing };
-        let rows = if awaits_open { &self.open } else { &self.closing };
         let journal = self.gateway.own.log(TOPIC);
-        let read = || async { source.read(&journal).await.ok() };
-        for row in rows.get_or_init(read).await.as_ref().ok_or(ErrorCode::LeaderNotAvailable)? {
+        let read = || async { self.gateway.staged.read(self.gateway, &journal).await.ok() };
+        for row in self.open.get_or_init(read).await.as_ref().ok_or(ErrorCode::LeaderNotAvailable)? {
             // Changelogs are compacted.
             let is_concerned = row.has_partition(&topic.name, partition).unwrap_or(topic.is_compacted);
             if is_concerned && is_awaited(row) {
@@ -105,33 +99,30 @@ impl<'a> Barrier<'a> {
     }
 }
 
-impl PendingTransactions {
-    pub(crate) fn closing() -> Self {
-        Self { selection: is_closing, reader: Mutex::default(), begun_reads: AtomicU64::new(0) }
-    }
-
-    pub(crate) fn open() -> Self {
-        Self { selection: is_open, ..Self::closing() }
-    }
-
-    async fn read(&self, journal: &TopicLog) -> Result<Rows, Error> {
+impl StagedTransactions {
+    async fn read(&self, gateway: &GatewayState, journal: &TopicLog) -> Result<Rows, Error> {
+        if self.are_over.load(Ordering::Relaxed) {
+            return Ok(Vec::new());
+        }
+        let has_markers = gateway.level.is_at_least(MARKERS_LEVEL).await;
         let earlier_reads = self.begun_reads.load(Ordering::SeqCst);
         let mut reader = self.reader.lock().await;
         // All who wait for the lock share the next read.
         if reader.finished_read <= earlier_reads {
             let number = self.begun_reads.fetch_add(1, Ordering::SeqCst) + 1;
-            match reader.catch_up(journal, self.selection).await {
+            match reader.catch_up(journal).await {
                 Err(error) if error.is_queue_missing() => *reader = JournalReader::default(),
                 outcome => outcome?,
             }
             reader.finished_read = number;
         }
+        self.are_over.fetch_or(has_markers && reader.pending.is_empty(), Ordering::Relaxed);
         Ok(reader.pending.values().cloned().collect())
     }
 }
 
 impl JournalReader {
-    async fn catch_up(&mut self, journal: &TopicLog, selection: Selection) -> Result<(), Error> {
+    async fn catch_up(&mut self, journal: &TopicLog) -> Result<(), Error> {
         // Compaction may have removed the deletion of a row, so the known ones are read by their keys.
         let keys = [OWNER_KEY.into()].into_iter().chain(self.pending.keys().cloned()).collect();
         let (latest, bounds) = tokio::try_join!(journal.latest(keys), journal.bounds())?;
@@ -142,7 +133,7 @@ impl JournalReader {
             self.next_offset = 0;
         }
         self.pending.clear();
-        latest.flatten().for_each(|fetched| self.note(&fetched.message, selection));
+        latest.flatten().for_each(|fetched| self.note(&fetched.message));
         let mut end = bounds.end_offset;
         while self.next_offset < end {
             let page = journal.fetch(self.next_offset, 0).await?;
@@ -154,7 +145,7 @@ impl JournalReader {
                 sleep(POLL).await;
                 end = journal.bounds().await?.end_offset;
             }
-            page.messages.iter().for_each(|fetched| self.note(&fetched.message, selection));
+            page.messages.iter().for_each(|fetched| self.note(&fetched.message));
             self.next_offset = page.next_offset;
             // A row that is written again meanwhile moves behind the end.
             end = end.max(page.bounds.end_offset);
@@ -162,8 +153,8 @@ impl JournalReader {
         Ok(())
     }
 
-    fn note(&mut self, message: &Message, selection: Selection) {
-        match selected_row(message, selection) {
+    fn note(&mut self, message: &Message) {
+        match selected_row(message, is_open) {
             Some(row) => self.pending.insert(TransactionRow::key(&row.id), Arc::new(row)),
             None => self.pending.remove(&message.group),
         };
@@ -184,7 +175,7 @@ async fn until_ended(journal: &TopicLog, row: &TransactionRow, is_awaited: Selec
 
 /// The offsets of a transaction may be large, and one tells that it has any.
 fn selected_row(message: &Message, selection: Selection) -> Option<TransactionRow> {
-    let row = Row::decode(message.body.clone()).ok()?.transaction?;
+    let row = Row::decode(message.body.clone()).ok()?.transaction.filter(TransactionRow::is_staged)?;
     selection(&row).then(|| TransactionRow { offsets: Vec::from_iter(row.offsets.first().cloned()), ..row })
 }
 

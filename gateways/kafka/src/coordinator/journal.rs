@@ -121,7 +121,17 @@ impl Journal {
 
     /// Waits until all rows so far are stored.
     pub(super) async fn flush(&self) -> Result<(), ErrorCode> {
-        let (wanted, mut stored) = (self.waiting.lock().total_count, self.stored_count.subscribe());
+        self.flush_through(self.position()).await
+    }
+
+    /// How many rows were put in line so far.
+    pub(super) fn position(&self) -> u64 {
+        self.waiting.lock().total_count
+    }
+
+    /// Waits until the rows up to a [`Self::position`] are stored.
+    pub(super) async fn flush_through(&self, wanted: u64) -> Result<(), ErrorCode> {
+        let mut stored = self.stored_count.subscribe();
         let flushed = self.is_closed.run_until_cancelled(stored.wait_for(|count| *count >= wanted)).await;
         flushed.map(drop).ok_or(ErrorCode::NotCoordinator)
     }

@@ -38,9 +38,9 @@ impl PartitionLag<'_> {
     /// Without a commit, the group is not known to have read any record.
     pub(crate) fn lag(&self) -> Option<u64> {
         let bounds = self.bounds?;
-        Some(
-            bounds.end_offset.saturating_sub(self.commit.map_or(bounds.first_offset, |commit| commit.offset)),
-        )
+        // Many clients commit the offset behind their last record, and so never that of a marker.
+        let end_offset = bounds.hidden_from.unwrap_or(bounds.end_offset);
+        Some(end_offset.saturating_sub(self.commit.map_or(bounds.first_offset, |commit| commit.offset)))
     }
 }
 

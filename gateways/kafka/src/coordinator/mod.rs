@@ -18,7 +18,7 @@ pub(crate) mod progress;
 mod rows;
 pub(crate) mod snapshot;
 pub(crate) mod stage;
-mod transactions;
+pub(crate) mod transactions;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,14 +29,14 @@ use phalanx_client::{Error, unix_ms};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-pub(crate) use self::barrier::{Barrier, PendingTransactions};
+pub(crate) use self::barrier::{Barrier, StagedTransactions};
 use self::group::Group;
 pub(crate) use self::group::MemberClaim;
 pub(crate) use self::join::{Join, Joiner};
 use self::journal::Journal;
 use self::progress::LagHistory;
-pub(crate) use self::rows::OffsetRow;
 use self::rows::Row;
+pub(crate) use self::rows::{OffsetRow, TransactionTopicRow};
 use self::transactions::Transaction;
 pub(crate) use self::transactions::{ProducerClaim, new_producer_id};
 use crate::brokers::Network;
@@ -151,6 +151,8 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
         () = Journal::until_replaced(&gateway.own, Some(coordinator.journal.uid)) => Ok(()),
         () = coordinator.keep_time(gateway) => Ok(()),
         () = coordinator.finish_transactions(gateway) => Ok(()),
+        () = Box::pin(coordinator.end_orphans(gateway)) => Ok(()),
+        () = Box::pin(coordinator.answer_peers(gateway)) => Ok(()),
         () = coordinator.sample_lag(gateway) => Ok(()),
     }
 }

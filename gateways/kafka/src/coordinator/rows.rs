@@ -206,9 +206,34 @@ pub(super) struct TransactionRow {
     /// The uid that the journal had when the producer id was given; 0: not known.
     #[prost(uint64, tag = "13")]
     pub(super) journal_uid: u64,
-    /// The partitions that were added to the current transaction. Absent: not known, below feature level 9.
+    /// The partitions that were added to a staged transaction. Absent: not known, below feature level 9.
     #[prost(message, optional, tag = "14")]
     pub(super) partitions: Option<PartitionSet>,
+    /// The number by which partitions know the current or last transaction; 0: transactions are staged. From
+    /// feature level 10 on, like the next.
+    #[prost(uint64, tag = "15")]
+    pub(super) number: u64,
+    /// The partitions that need a marker of the current transaction, in the order of their topics.
+    #[prost(message, repeated, tag = "16")]
+    pub(super) topics: Vec<TransactionTopicRow>,
+    /// The producer id of `resumable_epoch`, if its epochs were used up and it has been replaced.
+    #[prost(int64, optional, tag = "17")]
+    pub(super) resumable_producer_id: Option<i64>,
+    /// When the current or last transaction of this producer began, milliseconds since 1970.
+    #[prost(uint64, optional, tag = "18")]
+    pub(super) begun_ms: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct TransactionTopicRow {
+    #[prost(string, tag = "1")]
+    pub(crate) name: String,
+    /// It was not created through Kafka, so its only partition is the topic of Phalanx with this name.
+    #[prost(bool, tag = "2")]
+    pub(crate) is_native: bool,
+    /// Rising in the row of a transaction.
+    #[prost(int32, repeated, tag = "3")]
+    pub(crate) partitions: Vec<i32>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -223,10 +248,12 @@ pub(super) enum TransactionPhase {
     /// This epoch has had no transaction.
     Unused = 0,
     Open = 1,
-    /// It is decided, and its batches are on their way to their partitions.
+    /// It is decided, and its markers or staged batches are on their way to their partitions.
     Committing = 2,
     Committed = 3,
     Aborted = 4,
+    /// It is decided, and its markers are on their way. From feature level 10 on.
+    Aborting = 5,
 }
 
 impl GroupRow {
@@ -261,7 +288,18 @@ impl OffsetRow {
 impl TransactionRow {
     /// `None`: not known.
     pub(super) fn has_partition(&self, topic: &str, partition: i32) -> Option<bool> {
-        Some(self.partitions.as_ref()?.hashes.binary_search(&partition_hash(topic, partition)).is_ok())
+        if self.is_staged() {
+            return Some(
+                self.partitions.as_ref()?.hashes.binary_search(&partition_hash(topic, partition)).is_ok(),
+            );
+        }
+        let from = self.topics.partition_point(|known| known.name.as_str() < topic);
+        let mut named = self.topics[from..].iter().take_while(|known| known.name == topic);
+        Some(named.any(|known| known.partitions.binary_search(&partition).is_ok()))
+    }
+
+    pub(super) fn is_staged(&self) -> bool {
+        self.number == 0
     }
 
     pub(super) fn key(id: &str) -> Bytes {
@@ -333,6 +371,20 @@ mod tests {
     }
 
     #[test]
+    fn the_stored_form_of_a_transaction_with_markers_stays_the_same() {
+        let row = TransactionRow {
+            phase: TransactionPhase::Aborting.into(),
+            number: 2,
+            topics: vec![TransactionTopicRow { name: "t".into(), is_native: true, partitions: vec![3] }],
+            resumable_producer_id: Some(4),
+            begun_ms: Some(6),
+            ..Default::default()
+        };
+        let stored = b"\x28\x05\x78\x02\x82\x01\x08\x0a\x01t\x10\x01\x1a\x01\x03\x88\x01\x04\x90\x01\x06";
+        assert_eq!(row.encode_to_vec(), stored);
+    }
+
+    #[test]
     fn the_stored_form_of_the_rows_stays_the_same() {
         let text = |text: &str| text.to_owned();
         let offset = OffsetRow {
@@ -379,8 +431,7 @@ mod tests {
             offsets: vec![OffsetRow::default()],
             old_stages: vec![text("s")],
             resumable_epoch: Some(0),
-            journal_uid: 0,
-            partitions: None,
+            ..Default::default()
         };
         let keys = [GroupRow::key("g"), offset.key(), TransactionRow::key("x")];
         assert_eq!(keys, ["group/g", "offset/g/t/4", "transaction/x"]);

@@ -1,4 +1,5 @@
-//! The stage: the log in which the batches of a transaction wait until it commits.
+//! The stage: the log in which the batches of a transaction wait until it commits. Only for clusters below
+//! feature level 10, and for transactions that were open at an upgrade or in an older backup.
 //!
 //! Each epoch of a transactional producer has one, so deleting it fences that producer at every gateway. Its
 //! messages are whole batches with the headers `topic`, `topic-id` and `partition`. Names and ids here are
@@ -21,9 +22,9 @@ use crate::partitions::{CheckedBatch, Destination, append_all};
 use crate::topics::{KafkaTopic, partition_name};
 
 /// Clients' producer ids are not negative, so they never have this bit.
-const CARRIER_BIT: u64 = 1 << 63;
+pub(crate) const CARRIER_BIT: u64 = 1 << 63;
 /// Sequences of records wrap here.
-pub(super) const SEQUENCE_MODULUS: u32 = 1 << 31;
+pub(crate) const SEQUENCE_MODULUS: u32 = 1 << 31;
 
 /// The partition that a staged batch is for.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -53,8 +54,12 @@ pub(crate) fn partition_hash(topic: &str, partition: i32) -> u64 {
     hash(&partition_name(topic, partition))
 }
 
-/// Checks what only the topic of another program could refuse later: a value that is too large.
+/// Checks what could refuse the commit: a coordinator of an older version, or the topic of another program.
 pub(crate) fn check_fits(topic: &KafkaTopic, one: &CheckedBatch) -> Result<(), Refusal> {
+    if one.needs_parts(BATCH_BYTES_MAX) || !one.summary.fits_messages {
+        let message = "so many records or such large headers in a transaction need feature level 10";
+        return Err(Refusal::new(ErrorCode::MessageTooLarge, message));
+    }
     if topic.is_native && one.summary.opened_bytes > topic.configs.batch_bytes_max() {
         return Err(Refusal::new(
             ErrorCode::MessageTooLarge,
@@ -73,6 +78,10 @@ pub(super) async fn create(own: &Client, name: &str) -> Result<(), Error> {
         ..TopicSettings::default()
     };
     own.admin().create_topic(name, settings).await.map(drop)
+}
+
+pub(super) async fn end_offset(gateway: &GatewayState, row: &TransactionRow) -> Result<u64, Error> {
+    Ok(gateway.own.log(row.stage()).bounds().await?.end_offset)
 }
 
 /// Appends the batches of a committing transaction to their partitions.
@@ -115,6 +124,7 @@ pub(super) async fn carry_out(gateway: &GatewayState, row: &TransactionRow) -> R
                 producer: Some(producer),
                 resumes_producer: false,
                 ignores_limits,
+                transaction: 0,
             });
         }
         let carried =

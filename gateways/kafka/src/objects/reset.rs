@@ -78,7 +78,7 @@ async fn plan_all(
     group: &GroupSnapshot,
     inputs: &Inputs,
 ) -> Result<Vec<OffsetChange>, ObjectError> {
-    let barrier = Barrier::new(&session.gateway, true);
+    let barrier = Barrier::new(&session.gateway, false);
     let mut changes: Vec<OffsetChange> = Vec::new();
     for (name, partitions) in targets(session, group, inputs).await? {
         let topic = session.topic(&name).await?;
@@ -140,7 +140,7 @@ async fn plan(
     let found = Ok(Arc::clone(topic));
     let (topic, log) = session.log_of(&found, partition, AccessAction::Browse)?;
     // Before a search by time: a record that comes after a search in vain must not be skipped.
-    let bounds = session.client.log(log).bounds().await?;
+    let bounds = session.client.log(log).uncommitted().bounds().await?;
     let within = |offset: u64| offset.max(bounds.first_offset).min(bounds.end_offset);
     let commit = group.topics.get(&topic.name).and_then(|used| used.commits.get(&partition));
     let committed = commit.filter(|commit| commit.topic_id == topic.id).map(|commit| commit.offset);

@@ -1,26 +1,28 @@
 //! Appends batches to a partition: whole, or each record as a message if other programs may read them.
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use phalanx_client::limits::{APPEND_BATCHES_MAX, APPEND_MESSAGES_MAX};
 use phalanx_client::{
-    AppendBatch, AppendMessage, Appended, Client, Error, Message, ProducerSequence, TopicLog,
+    AppendBatch, AppendMessage, Appended, Client, Error, Message, ProducerSequence, TopicLog, unix_ms,
 };
-use phalanx_kafka_records::{BatchSummary, CONTENT_TYPE, RecordBatch, mark_append_time, to_message};
+use phalanx_kafka_records::{BatchSummary, CONTENT_TYPE, Record, RecordBatch, to_fitting_message};
 
-use super::staging;
+use super::{parts, transactional};
 use crate::codec::ErrorCode;
 use crate::coordinator::stage;
 use crate::error::Refusal;
-use crate::feature_level::APPEND_TIME_LEVEL;
+use crate::feature_level::{APPEND_OPTIONS_LEVEL, APPEND_TIME_LEVEL};
 use crate::gateway::GatewayState;
-use crate::limits::BATCH_BYTES_MAX;
 use crate::topics::KafkaTopic;
 
 /// What a record or a header takes in memory and in a call beside its own bytes, about.
-const OVERHEAD_BYTES: usize = 128;
+pub(super) const OVERHEAD_BYTES: usize = 128;
 /// What a whole batch takes in a call beside its own bytes, at most: a staged one names its topic.
 const WHOLE_OVERHEAD_BYTES: usize = 512;
+/// A timestamp that is less ahead than this, as between ordinary clocks, does not prolong retention, ms.
+const AHEAD_MS_MIN: u64 = 100;
 
 /// A batch whose records have been checked.
 pub(crate) struct CheckedBatch {
@@ -30,6 +32,17 @@ pub(crate) struct CheckedBatch {
     pub(crate) resumes_producer: bool,
     /// It is part of a commit that is decided.
     pub(crate) ignores_limits: bool,
+    /// The number of its transaction; 0: it has none, or that is staged.
+    pub(crate) transaction: u64,
+}
+
+/// Where a batch is. `None`: that is not known.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Stored {
+    /// The offset of its first record.
+    pub(crate) offset: Option<u64>,
+    /// The offset at which its partition begins.
+    pub(crate) start_offset: Option<u64>,
 }
 
 #[derive(Clone)]
@@ -41,19 +54,25 @@ pub(crate) struct Destination {
 }
 
 impl CheckedBatch {
-    /// Checks that each record can be stored as a message, all with one call.
-    pub(crate) fn check_as_messages(&self) -> Result<(), Refusal> {
-        let too_large = |why: String| Err(Refusal::new(ErrorCode::MessageTooLarge, why));
-        if !self.summary.fits_messages {
-            return too_large("the headers of a record, with a long key, have more than 64 KiB".to_owned());
-        }
-        if self.batch.count() as usize > APPEND_MESSAGES_MAX || self.bytes_as_messages() > BATCH_BYTES_MAX {
-            return too_large(format!(
-                "here a batch may have {APPEND_MESSAGES_MAX} records, and {BATCH_BYTES_MAX} bytes without \
-                 compression"
-            ));
-        }
-        Ok(())
+    /// Whether its records, as messages, are too many or too large for one call.
+    pub(crate) fn needs_parts(&self, bytes_max: usize) -> bool {
+        self.batch.count() as usize > APPEND_MESSAGES_MAX || self.bytes_as_messages() > bytes_max
+    }
+
+    /// Its records as messages, one at a time.
+    pub(super) async fn messages(
+        &self,
+        gateway: &GatewayState,
+        topic: &KafkaTopic,
+    ) -> Result<impl Iterator<Item = AppendMessage> + Send + use<>, Refusal> {
+        let has_append_time =
+            self.batch.has_append_time() && gateway.level.is_at_least(APPEND_TIME_LEVEL).await;
+        let is_compacted = topic.is_compacted;
+        let bytes_max = gateway.settings.batch_bytes_max();
+        let convert = move |(_, record): (i64, Record)| {
+            to_fitting_message(&record, is_compacted, has_append_time, bytes_max)
+        };
+        Ok(gateway.opener.run(&self.batch, RecordBatch::iter_records).await?.map(convert))
     }
 
     /// Headers may be stored twice.
@@ -74,53 +93,73 @@ impl CheckedBatch {
         whole
     }
 
-    fn with_messages(&self, messages: impl IntoIterator<Item = AppendMessage>) -> AppendBatch {
+    pub(super) fn with_messages(&self, messages: impl IntoIterator<Item = AppendMessage>) -> AppendBatch {
         let mut batch = AppendBatch::new(messages);
         (batch.producer, batch.resumes_producer) = (self.producer, self.resumes_producer);
         batch.ignores_limits = self.ignores_limits;
+        batch.transaction = self.transaction;
         batch
     }
 }
 
-/// Appends batches in their order. Returns the offset of the first record of each.
+/// Appends batches in their order.
 pub(crate) async fn append_all(
     gateway: &GatewayState,
     client: &Client,
     to: &Destination,
     batches: &[CheckedBatch],
-) -> Vec<Result<u64, Refusal>> {
+) -> Vec<Result<Stored, Refusal>> {
     if to.stage.is_some()
-        && let Err(refusal) = staging::check_room(gateway, to).await
+        && let Err(refusal) = transactional::check_room(gateway, to).await
     {
         return vec![Err(refusal); batches.len()];
     }
     let log = client.log(to.stage.clone().unwrap_or_else(|| to.topic.log_name(to.partition)));
     let (mut outcomes, bytes_max) = (Vec::with_capacity(batches.len()), gateway.settings.call_bytes_max());
+    let needs_parts =
+        |one: &CheckedBatch| to.stage.is_none() && one.needs_parts(gateway.settings.batch_bytes_max());
     while outcomes.len() < batches.len() {
         let rest = &batches[outcomes.len()..];
-        if to.stage.is_none() && to.topic.stores_messages(to.partition) {
+        // A repetition is recognized only in the form of its first attempt, so such a batch tries both.
+        let tries_whole = needs_parts(&rest[0]) && !to.topic.always_stores_messages();
+        if to.stage.is_none() && to.topic.stores_messages(to.partition) && !tries_whole {
             let call =
                 first_call(rest, bytes_max, |one| (one.batch.count() as usize, one.bytes_as_messages()));
-            outcomes.extend(append_messages(gateway, &log, &to.topic, call).await);
+            outcomes.extend(append_messages(gateway, &log, to, call).await);
             continue;
         }
         let call = first_call(rest, bytes_max, |one| (1, one.batch.bytes().len() + WHOLE_OVERHEAD_BYTES));
-        let appended = append(&log, call.iter().map(|one| one.as_whole(to)).collect()).await;
-        let mut has_subscriptions = false;
+        let appended = append(gateway, &log, call.iter().map(|one| one.as_whole(to)).collect()).await;
+        let mut needs_messages = false;
         for (one, outcome) in call.iter().zip(appended) {
-            has_subscriptions |= outcome.as_ref().is_err_and(Error::has_subscriptions);
-            // What an idempotent producer sent behind a refused batch was refused for the gap.
-            if has_subscriptions && outcome.as_ref().is_err_and(|error| !error.is_outcome_unknown()) {
+            if outcome.as_ref().is_err_and(Error::has_subscriptions) {
                 to.topic.note_subscription(to.partition);
-                outcomes.extend(append_messages(gateway, &log, &to.topic, std::slice::from_ref(one)).await);
-            } else if to.stage.is_some() {
-                outcomes.push(staging::confirm(gateway, &log, one, outcome).await);
+                needs_messages = true;
+            }
+            needs_messages |= matches!(outcome, Err(Error::SequenceGap { .. })) && needs_parts(one);
+            // What an idempotent producer sent behind a refused batch was refused for the gap.
+            if needs_messages && outcome.as_ref().is_err_and(|error| !error.is_outcome_unknown()) {
+                outcomes.extend(append_messages(gateway, &log, to, std::slice::from_ref(one)).await);
             } else {
-                outcomes.push(outcome.map(|done| done.first_offset).map_err(refusal));
+                outcomes.push(conclude(gateway, &log, to, one, outcome).await);
             }
         }
     }
     outcomes
+}
+
+async fn conclude(
+    gateway: &GatewayState,
+    log: &TopicLog,
+    to: &Destination,
+    one: &CheckedBatch,
+    outcome: Result<Appended, Error>,
+) -> Result<Stored, Refusal> {
+    let appended = outcome.map_err(refusal)?;
+    if appended.repeated && (one.transaction != 0 || to.stage.is_some()) {
+        Box::pin(transactional::confirm_repetition(gateway, log, one, appended)).await?;
+    }
+    Ok(Stored { offset: Some(appended.first_offset), start_offset: appended.log_start_offset })
 }
 
 /// As many batches as one call takes, at least one. `size` says the messages and the bytes of a batch.
@@ -140,38 +179,50 @@ fn first_call(
 async fn append_messages(
     gateway: &GatewayState,
     log: &TopicLog,
-    topic: &KafkaTopic,
+    to: &Destination,
     batches: &[CheckedBatch],
-) -> Vec<Result<u64, Refusal>> {
-    let bytes: usize = batches.iter().map(CheckedBatch::bytes_as_messages).sum();
-    let _memory = gateway.opened_memory.reserve(bytes.min(BATCH_BYTES_MAX)).await;
-    let (mut opened, mut checks) = (Vec::new(), Vec::new());
-    for one in batches {
-        let converted = async {
-            one.check_as_messages()?;
-            let records = gateway.opener.run(&one.batch, RecordBatch::records).await?;
-            Ok::<_, Refusal>(
-                one.with_messages(records.iter().map(|(_, record)| to_message(record, topic.is_compacted))),
-            )
-        };
-        let is_marked = one.batch.has_append_time() && gateway.level.is_at_least(APPEND_TIME_LEVEL).await;
-        checks.push(converted.await.map(|mut batch| {
-            if is_marked {
-                batch.messages.iter_mut().for_each(|one| mark_append_time(&mut one.message));
-            }
-            opened.push(batch);
-        }));
+) -> Vec<Result<Stored, Refusal>> {
+    if let [one] = batches
+        && one.needs_parts(gateway.settings.batch_bytes_max())
+    {
+        return vec![Box::pin(parts::append_in_parts(gateway, log, to, one)).await];
     }
-    let mut appended = append(log, opened).await.into_iter();
-    let mut next = || appended.next().expect("each batch of a call has an outcome").map_err(refusal);
-    checks.into_iter().map(|check| check.and_then(|()| Ok(next()?.first_offset))).collect()
+    let _memory =
+        gateway.opened_memory.reserve(batches.iter().map(CheckedBatch::bytes_as_messages).sum()).await;
+    let mut opened = Vec::new();
+    for one in batches {
+        match one.messages(gateway, &to.topic).await {
+            Ok(messages) => opened.push(one.with_messages(messages)),
+            Err(refusal) => return vec![Err(refusal); batches.len()],
+        }
+    }
+    let mut outcomes = Vec::new();
+    for (one, outcome) in batches.iter().zip(append(gateway, log, opened).await) {
+        outcomes.push(conclude(gateway, log, to, one, outcome).await);
+    }
+    outcomes
 }
 
-async fn append(log: &TopicLog, batches: Vec<AppendBatch>) -> Vec<Result<Appended, Error>> {
-    let count = batches.len();
-    if count == 0 {
-        return Vec::new();
+pub(super) async fn append(
+    gateway: &GatewayState,
+    log: &TopicLog,
+    mut batches: Vec<AppendBatch>,
+) -> Vec<Result<Appended, Error>> {
+    let now_ms = unix_ms(SystemTime::now());
+    for batch in &mut batches {
+        let ahead_ms =
+            |one: &AppendMessage| one.time_ms?.checked_sub(now_ms).filter(|ms| *ms >= AHEAD_MS_MIN);
+        if batch.is_continued || batch.messages.iter().any(|one| one.deletes_key || ahead_ms(one).is_some()) {
+            let is_supported = gateway.level.is_at_least(APPEND_OPTIONS_LEVEL).await;
+            batch.is_continued &= is_supported;
+            for one in &mut batch.messages {
+                one.deletes_key &= is_supported;
+                // Kafka counts retention from a record's timestamp.
+                one.extra_retention_ms = ahead_ms(one).filter(|_| is_supported).unwrap_or(0);
+            }
+        }
     }
+    let count = batches.len();
     log.append(batches).await.unwrap_or_else(|error| vec![Err(error); count])
 }
 
@@ -179,7 +230,9 @@ pub(super) fn refusal(error: Error) -> Refusal {
     match error {
         Error::Invalid { message } => Refusal::new(ErrorCode::InvalidRecord, message),
         // Clients repeat this without asking for metadata.
-        _ if error.retry_after().is_some() => Refusal::new(ErrorCode::NotEnoughReplicas, error.to_string()),
+        _ if error.retry_after().is_some() || error.needs_feature_level() => {
+            Refusal::new(ErrorCode::NotEnoughReplicas, error.to_string())
+        }
         _ => error.into(),
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct TopicBounds {
 
 impl TopicBounds {
     pub(crate) async fn read(client: &Client, topics: &[Arc<KafkaTopic>], deadline: Instant) -> Vec<Self> {
-        let read = |log| async move { client.log(log).bounds().await.ok() };
+        let read = |log| async move { client.log(log).uncommitted().bounds().await.ok() };
         let bounds = read_partitions(topics, deadline, read).await;
         topics.iter().cloned().zip(bounds).map(|(topic, partitions)| Self { topic, partitions }).collect()
     }

@@ -12,7 +12,7 @@ use phalanx_gateway::{KeyedBatcher, Lane, Reservation};
 use tokio::sync::oneshot;
 
 use super::resumption::RefusedBatches;
-use super::{CheckedBatch, Destination, append_all};
+use super::{CheckedBatch, Destination, Stored, append_all, transactional};
 use crate::error::Refusal;
 use crate::gateway::GatewayState;
 
@@ -32,7 +32,7 @@ struct LaneKey {
 
 /// The request that a batch came with.
 struct Waiter {
-    done: oneshot::Sender<Result<u64, Refusal>>,
+    done: oneshot::Sender<Result<Stored, Refusal>>,
     _memory: Arc<Reservation>,
 }
 
@@ -44,7 +44,7 @@ impl AppendLanes {
         to: Destination,
         batch: CheckedBatch,
         memory: Arc<Reservation>,
-    ) -> oneshot::Receiver<Result<u64, Refusal>> {
+    ) -> oneshot::Receiver<Result<Stored, Refusal>> {
         let (done, outcome) = oneshot::channel();
         let key = LaneKey { log: to.topic.log_name(to.partition), stage: to.stage.clone() };
         if let Some(lane) = self.waiting.push(key, (batch, Waiter { done, _memory: memory })) {
@@ -69,6 +69,9 @@ async fn drain(
         for ((one, waiter), mut outcome) in batches.iter().zip(waiters).zip(outcomes) {
             if let Some(producer) = one.producer.filter(|_| to.stage.is_none()) {
                 refused.lock().note(log, producer, &mut outcome);
+            }
+            if one.transaction != 0 || to.stage.is_some() {
+                outcome = Box::pin(transactional::explain(&gateway, &to, outcome)).await;
             }
             if outcome.is_ok() {
                 gateway.metrics.produced_records.inc_by(one.batch.count().into());

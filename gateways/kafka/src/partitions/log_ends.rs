@@ -49,7 +49,7 @@ impl LogEnds {
     }
 
     async fn publish(&self, log: &str, bounds: &watch::Sender<LogBounds>) {
-        let (log, mut used_at) = (self.own.log(log), Instant::now());
+        let (log, mut used_at) = (self.own.log(log).uncommitted(), Instant::now());
         while used_at.elapsed() < WAIT {
             let end = bounds.borrow().end_offset;
             let Ok(current) = log.wait(end, WAIT).await else {

@@ -5,11 +5,12 @@ mod bounds;
 mod lanes;
 mod log_ends;
 mod opener;
+mod parts;
 mod resumption;
-mod staging;
+mod transactional;
 
 pub(crate) use self::bounds::{TopicBounds, read_partitions};
-pub(crate) use append::{CheckedBatch, Destination, append_all};
+pub(crate) use append::{CheckedBatch, Destination, Stored, append_all};
 pub(crate) use lanes::AppendLanes;
 pub(crate) use log_ends::LogEnds;
 pub(crate) use opener::BatchOpener;

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 
 use phalanx_client::ProducerSequence;
 
+use super::Stored;
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
 use crate::limits::PARTITIONS_MAX;
@@ -23,7 +24,7 @@ impl RefusedBatches {
     }
 
     /// Notes the outcome of a batch, and makes it one that the client repeats if its producer is unknown.
-    pub(super) fn note(&mut self, log: &str, batch: ProducerSequence, outcome: &mut Result<u64, Refusal>) {
+    pub(super) fn note(&mut self, log: &str, batch: ProducerSequence, outcome: &mut Result<Stored, Refusal>) {
         let Err(refusal) = outcome else {
             self.0.remove(log);
             return;

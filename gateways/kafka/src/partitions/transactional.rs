@@ -1,21 +1,21 @@
-//! What is checked before a batch of a transaction is acknowledged. Its commit cannot refuse it any more.
+//! What is checked before a batch of a transaction is acknowledged.
 
 use std::time::Duration;
 
-use phalanx_client::{Appended, Error, TopicLog};
-use phalanx_kafka_records::{Record, RecordBatch, whole_batch};
+use phalanx_client::{Appended, TopicLog};
+use phalanx_kafka_records::{Record, RecordBatch, append_page};
 use tokio::time::Instant;
 
-use super::append::refusal;
-use super::{CheckedBatch, Destination};
+use super::{CheckedBatch, Destination, Stored};
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
+use crate::feature_level::MARKERS_LEVEL;
 use crate::gateway::GatewayState;
 
 /// A partition that had room is not asked again for this long.
 const ROOM_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// A commit passes the limits of its partitions, so this is where a full one holds its producers back.
+/// A staged commit passes the limits of its partitions, so this is where a full one holds producers back.
 pub(super) async fn check_room(gateway: &GatewayState, to: &Destination) -> Result<(), Refusal> {
     if to.topic.had_room_at.lock().get(&to.partition).is_some_and(|at| at.elapsed() < ROOM_AGE_MAX) {
         return Ok(());
@@ -30,37 +30,74 @@ pub(super) async fn check_room(gateway: &GatewayState, to: &Destination) -> Resu
     }
 }
 
-/// Lets a batch count as a repetition only if the stage has these very records.
+/// Lets a batch count as a repetition only if the log has these very records.
 ///
 /// When librdkafka aborts, it gives the numbers of the batches that it was about to repeat to those of its
-/// next transaction, although the first attempt may have arrived.
-pub(super) async fn confirm(
+/// next transaction, although the first attempt may still arrive.
+pub(super) async fn confirm_repetition(
     gateway: &GatewayState,
-    stage: &TopicLog,
+    log: &TopicLog,
     one: &CheckedBatch,
-    outcome: Result<Appended, Error>,
-) -> Result<u64, Refusal> {
-    // After this code a producer aborts, and goes on with a new epoch.
-    let reused = || Refusal::new(ErrorCode::UnknownProducerId, "another batch had these sequence numbers");
-    let offset = match outcome {
-        Ok(appended) if appended.repeated => appended.first_offset,
-        Ok(appended) => return Ok(appended.first_offset),
-        Err(Error::Duplicate { .. }) => return Err(reused()),
-        Err(error) => return Err(refusal(error)),
-    };
-    let page = stage.fetch(offset, 1).await?;
-    if page.bounds.end_offset <= offset {
-        return Err(ErrorCode::RequestTimedOut.into());
-    }
-    let first = page.messages.first().filter(|first| first.offset == offset);
-    let staged = first.and_then(whole_batch).ok_or_else(reused)?;
-    if staged == one.batch {
-        return Ok(offset);
-    }
+    appended: Appended,
+) -> Result<(), Refusal> {
+    let log = log.clone().uncommitted();
     // The gateway, and some clients, give a repetition another time.
-    let timeless = |(_, record)| Record { time_ms: 0, ..record };
-    let is_same = move |batch: &RecordBatch| {
-        Ok(batch.records()?.into_iter().map(timeless).eq(staged.records()?.into_iter().map(timeless)))
+    let timeless = |(_, record): (i64, Record)| Record { time_ms: 0, ..record };
+    let mut repeated = gateway.opener.run(&one.batch, RecordBatch::iter_records).await?.map(timeless);
+    let mut offset = appended.first_offset;
+    let end = offset + u64::from(one.batch.count());
+    while offset < end {
+        let mut page = log.fetch(offset, 0).await?;
+        if page.bounds.end_offset <= offset {
+            return Err(ErrorCode::RequestTimedOut.into());
+        }
+        page.messages.retain(|message| message.offset < end);
+        let next_offset = page.next_offset;
+        let mut batches = Vec::new();
+        append_page(page, offset, false, &mut batches);
+        let mut batches = bytes::Bytes::from(batches);
+        while !batches.is_empty() {
+            let batch = RecordBatch::split_from(&mut batches)?;
+            let stored = gateway.opener.run(&batch, RecordBatch::iter_records).await?.map(timeless);
+            if !stored.eq(repeated.by_ref().take(batch.count() as usize)) {
+                return Err(ErrorCode::DuplicateSequenceNumber.into());
+            }
+        }
+        offset = next_offset;
+    }
+    if repeated.next().is_none() { Ok(()) } else { Err(ErrorCode::DuplicateSequenceNumber.into()) }
+}
+
+/// The outcome of a batch as its transactional producer must understand it.
+pub(super) async fn explain(
+    gateway: &GatewayState,
+    to: &Destination,
+    outcome: Result<Stored, Refusal>,
+) -> Result<Stored, Refusal> {
+    let refusal = match outcome {
+        Ok(_) if to.stage.is_some() => return Ok(Stored::default()),
+        Ok(stored) => return Ok(stored),
+        Err(refusal) => refusal,
     };
-    if gateway.opener.run(&one.batch, is_same).await? { Ok(offset) } else { Err(reused()) }
+    // The coordinator may have been an outdated one. When the producer retries, it learns the truth.
+    let retry = Refusal::new(ErrorCode::NotEnoughReplicas, "the transaction has ended");
+    Err(match refusal.code {
+        // Producers would take this code for a success. After the other they abort, and take a new epoch.
+        ErrorCode::DuplicateSequenceNumber => {
+            Refusal::new(ErrorCode::UnknownProducerId, "another batch had these sequence numbers")
+        }
+        ErrorCode::InvalidProducerEpoch if to.stage.is_none() => retry,
+        // The next epoch deletes a stage, and so does an upgrade.
+        ErrorCode::UnknownTopicOrPartition if to.stage.is_some() => {
+            if gateway.level.has_reached(MARKERS_LEVEL).await.unwrap_or(true) {
+                retry
+            } else {
+                Refusal::new(
+                    ErrorCode::InvalidProducerEpoch,
+                    "the producer was replaced, or its transaction timed out",
+                )
+            }
+        }
+        _ => refusal,
+    })
 }

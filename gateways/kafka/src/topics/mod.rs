@@ -106,10 +106,12 @@ impl KafkaTopic {
 
     /// Whether each record is stored as a message.
     pub(crate) fn stores_messages(&self, partition: i32) -> bool {
-        self.is_native
-            || self.is_compacted
-            || self.configs.wants_messages()
-            || self.subscribed.lock().contains(&partition)
+        self.always_stores_messages() || self.subscribed.lock().contains(&partition)
+    }
+
+    /// Whether that is so with and without subscriptions.
+    pub(crate) fn always_stores_messages(&self) -> bool {
+        self.is_native || self.is_compacted || self.configs.wants_messages()
     }
 
     pub(crate) fn note_subscription(&self, partition: i32) {

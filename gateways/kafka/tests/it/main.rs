@@ -1,7 +1,6 @@
 //! The gateway with a node in memory. `../clients` has the tests with real clients.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod barriers;
 mod brokers;
 mod cluster;
 mod connections;
@@ -11,12 +10,15 @@ mod golden;
 mod group_configs;
 mod group_versions;
 mod groups;
+mod large_batches;
+mod markers;
 mod mixed_groups;
 mod objects;
 mod producing;
 mod restoring;
 mod retention;
 mod settings;
+mod staged;
 mod support;
 mod topics;
 mod transactions;

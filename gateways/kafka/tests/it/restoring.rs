@@ -22,7 +22,7 @@ async fn restore(native: &Client, backup: Vec<Bytes>) {
     native.admin().restore_backup(stream::iter(backup.into_iter().map(Ok))).await.unwrap();
 }
 
-async fn commit(client: &mut TestClient, offset: i64) {
+pub async fn commit(client: &mut TestClient, offset: i64) {
     let partitions = vec![CommitPartition { offset, ..Default::default() }];
     let topics = vec![CommitTopic { name: "t".into(), partitions }];
     let request = OffsetCommitRequest { group: "g".into(), generation: -1, topics, ..Default::default() };
@@ -101,5 +101,8 @@ async fn the_coordinator_that_wrote_a_backup_goes_back_to_it_and_producers_get_n
     assert_ne!(after.producer_id, before.producer_id);
     after.stage("b", 2).await;
     assert_eq!(after.end(true).await, ErrorCode::None);
-    assert_eq!((committed(&mut client).await, client.read(0).await), (2, log(&["a", "b"])));
+    assert_eq!(
+        (committed(&mut client).await, client.read(0).await),
+        (2, vec![(0, "a".into()), (2, "b".into())])
+    );
 }

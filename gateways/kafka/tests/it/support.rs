@@ -168,6 +168,21 @@ impl TestClient {
         values(&self.call(fetch(&[(0, offset)], 0)).await.topics[0].partitions[0])
     }
 
+    /// The values in partition 0 of `t`, for `read_committed`.
+    pub async fn read_committed(&mut self) -> Vec<String> {
+        let response = self.call(FetchRequest { isolation_level: 1, ..fetch(&[(0, 0)], 0) }).await;
+        values(&response.topics[0].partitions[0]).into_iter().map(|(_, value)| value).collect()
+    }
+
+    /// The offset in partition 0 of `t` for a time, or for what stands in place of one.
+    pub async fn offset_at(&mut self, isolation_level: i8, time_ms: i64) -> Result<i64, ErrorCode> {
+        let partitions = vec![ListOffsetsPartition { time_ms, ..Default::default() }];
+        let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
+        let response = self.call(ListOffsetsRequest { topics, isolation_level, ..Default::default() }).await;
+        let partition = &response.topics[0].partitions[0];
+        outcome(partition.error, partition.offset)
+    }
+
     /// The end of a partition of `t`, for `read_uncommitted`.
     pub async fn end_of(&mut self, index: i32) -> Result<i64, ErrorCode> {
         let partitions = vec![ListOffsetsPartition { index, time_ms: -1, ..Default::default() }];
@@ -205,9 +220,11 @@ impl TestClient {
     }
 }
 
-/// The highest version that names topics, and has one transaction.
+/// The highest version that names topics, has one transaction, and adds nothing to it by itself.
 fn usual_version(key: ApiKey) -> i16 {
     match key {
+        ApiKey::Produce => 11,
+        ApiKey::EndTxn | ApiKey::TxnOffsetCommit => 4,
         ApiKey::Fetch => 12,
         ApiKey::DeleteTopics => 5,
         ApiKey::OffsetCommit | ApiKey::OffsetFetch => 9,
@@ -270,8 +287,21 @@ pub fn fetch(positions: &[(i32, i64)], wait_ms: i32) -> FetchRequest {
 pub fn values(partition: &FetchedPartition) -> Vec<(i64, String)> {
     assert_eq!(partition.error, ErrorCode::None);
     let (mut rest, mut values) = (partition.records.clone(), Vec::new());
+    let mut aborted = partition.aborted.clone();
     while !rest.is_empty() {
         let batch = RecordBatch::split_from(&mut rest).unwrap();
+        // As a consumer does, this leaves out a producer's batches from an aborted one up to the marker.
+        let producer_id = batch.producer().map(|stamp| stamp.id);
+        let is_its = |one: &AbortedTransaction| {
+            Some(one.producer_id) == producer_id && one.first_offset <= batch.base_offset()
+        };
+        let is_marker = batch.bytes()[22] & 0x20 != 0;
+        if is_marker {
+            aborted.retain(|one| !is_its(one));
+        }
+        if is_marker || aborted.iter().any(is_its) {
+            continue;
+        }
         for (delta, record) in batch.records().unwrap() {
             values.push((
                 batch.base_offset() + delta,

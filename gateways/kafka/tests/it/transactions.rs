@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use phalanx_client::{AppendBatch, Message, ProducerSequence, SubscriptionSettings, TopicSettings};
+use phalanx_client::{SubscriptionSettings, TopicSettings};
 use phalanx_gateway_kafka::codec::ErrorCode;
 use phalanx_gateway_kafka::codec::messages::*;
 use phalanx_kafka_records::ProducerStamp;
@@ -12,10 +12,10 @@ pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A producer with the transactional id `x`.
 pub struct TestProducer {
-    client: TestClient,
+    pub client: TestClient,
     pub producer_id: i64,
-    epoch: i16,
-    sequences: [i32; 2],
+    pub epoch: i16,
+    pub sequences: [i32; 2],
 }
 
 impl TestProducer {
@@ -49,18 +49,32 @@ impl TestProducer {
     }
 
     pub async fn produce(&mut self, partition: usize, value: &str) -> Result<i64, ErrorCode> {
+        self.produce_in(11, partition, value).await
+    }
+
+    pub async fn produce_in(
+        &mut self,
+        version: i16,
+        partition: usize,
+        value: &str,
+    ) -> Result<i64, ErrorCode> {
         let sequence = self.sequences[partition];
         self.sequences[partition] += 1;
         let stamp =
             ProducerStamp { id: self.producer_id, epoch: self.epoch, sequence, is_transactional: true };
         let request = produce(partition as i32, batch_of(&[value], Some(stamp)));
-        produced(&self.client.call(ProduceRequest { transactional_id: Some("x".into()), ..request }).await)
+        produced(
+            &self
+                .client
+                .call_in(version, ProduceRequest { transactional_id: Some("x".into()), ..request })
+                .await,
+        )
     }
 
     /// Begins a transaction with a record for partition 0 and an offset for the group `g`.
     pub async fn stage(&mut self, value: &str, offset: i64) {
         self.add(&[0]).await;
-        assert!(self.produce(0, value).await.unwrap() < 0);
+        self.produce(0, value).await.unwrap();
         let partitions = vec![TxnCommitPartition { offset, ..Default::default() }];
         let request = TxnOffsetCommitRequest {
             transactional_id: "x".into(),
@@ -73,7 +87,7 @@ impl TestProducer {
         assert_eq!(self.client.call(request).await.topics[0].partitions[0].error, ErrorCode::None);
     }
 
-    fn ending(&self, commits: bool) -> EndTxnRequest {
+    pub fn ending(&self, commits: bool) -> EndTxnRequest {
         EndTxnRequest {
             transactional_id: "x".into(),
             producer_id: self.producer_id,
@@ -87,14 +101,18 @@ impl TestProducer {
     }
 }
 
+fn texts(values: &[&str]) -> Vec<String> {
+    values.iter().map(|value| (*value).to_owned()).collect()
+}
+
 #[tokio::test(start_paused = true)]
 async fn records_and_offsets_appear_with_the_commit_and_never_after_an_abort() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     let mut producer = TestProducer::init(fixture.gateway.connect()).await;
     producer.stage("a", 1).await;
     assert_eq!(
-        (client.read(0).await, client.committed().await),
-        (log(&[]), Err(ErrorCode::UnstableOffsetCommit))
+        (client.read_committed().await, client.committed().await),
+        (texts(&[]), Err(ErrorCode::UnstableOffsetCommit))
     );
     assert_eq!([producer.end(true).await, producer.end(true).await], [ErrorCode::None; 2]);
     producer.stage("aborted", 2).await;
@@ -107,7 +125,7 @@ async fn records_and_offsets_appear_with_the_commit_and_never_after_an_abort() {
     assert_eq!(producer.end(true).await, ErrorCode::None, "a transaction may be empty");
     producer.stage("b", 3).await;
     producer.end(true).await;
-    assert_eq!((client.read(0).await, client.committed().await), (log(&["a", "b"]), Ok(3)));
+    assert_eq!((client.read_committed().await, client.committed().await), (texts(&["a", "b"]), Ok(3)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -117,12 +135,10 @@ async fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
     old.stage("zombie", 1).await;
     let mut new = TestProducer::init(fixture.gateway.connect()).await;
     assert_eq!(old.produce(0, "late").await, Err(ErrorCode::InvalidProducerEpoch));
-    assert_eq!((old.end(true).await, client.committed().await), (ErrorCode::InvalidProducerEpoch, Ok(-1)));
+    assert_eq!((old.end(true).await, client.committed().await), (ErrorCode::ProducerFenced, Ok(-1)));
     new.stage("a", 2).await;
     new.end(true).await;
-    assert_eq!(client.read(0).await, log(&["a"]));
-    let topics = fixture.native.admin().list_topics().await.unwrap();
-    assert_eq!(topics.iter().filter(|topic| topic.name.contains(".stage.")).count(), 1);
+    assert_eq!(client.read_committed().await, texts(&["a"]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -133,41 +149,9 @@ async fn a_transaction_that_stays_open_is_aborted() {
     while client.committed().await != Ok(-1) {
         sleep(TIMEOUT / 4).await;
     }
-    assert_eq!((producer.end(true).await, client.read(0).await), (ErrorCode::InvalidProducerEpoch, log(&[])));
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_next_coordinator_finishes_a_commit_that_was_half_carried_out() {
-    let (fixture, mut client) = Fixture::start(&[]).await;
-    let admin = fixture.native.admin();
-    let settings = admin.topic_info("t~1").await.unwrap().topic.settings;
-    let mut producer = TestProducer::init(fixture.gateway.connect()).await;
-    // The partition expects another number of the coordinator, so it refuses the commit.
-    let mut obstacle = AppendBatch::new([Message::new("x")]);
-    obstacle.producer = Some(ProducerSequence::new(producer.producer_id as u64 | 1 << 63, 0, 100));
-    obstacle.resumes_producer = true;
-    fixture.native.log("t~1").append(vec![obstacle]).await.unwrap();
-    producer.begin().await;
-    // More batches than a partition remembers the results of.
-    for offset in 1..=20 {
-        producer.stage("a", offset).await;
-    }
-    producer.produce(1, "b").await.unwrap();
-    assert_eq!(producer.end(true).await, ErrorCode::CoordinatorNotAvailable);
     assert_eq!(
-        (client.read(0).await.len(), client.committed().await),
-        (20, Err(ErrorCode::UnstableOffsetCommit))
-    );
-    assert_eq!(client.end_of(1).await, Err(ErrorCode::LeaderNotAvailable), "the commit is not there yet");
-    fixture.gateway.shutdown.cancel();
-    admin.delete_topic("t~1").await.unwrap();
-    admin.create_topic("t~1", settings).await.unwrap();
-    producer.client = fixture.successor();
-    assert_eq!((producer.end(true).await, producer.client.committed().await), (ErrorCode::None, Ok(20)));
-    let response = producer.client.call(fetch(&[(0, 0), (1, 0)], 0)).await;
-    assert_eq!(
-        response.topics[0].partitions.iter().map(|one| one.high_watermark).collect::<Vec<_>>(),
-        [20, 1]
+        (producer.end(true).await, client.read_committed().await),
+        (ErrorCode::ProducerFenced, texts(&[]))
     );
 }
 
@@ -178,7 +162,10 @@ async fn a_late_commit_on_an_old_connection_does_not_end_the_next_transaction() 
     producer.stage("a", 1).await;
     old.send(producer.ending(true)).await;
     assert_eq!(old.frame().await, None);
-    assert_eq!((producer.end(false).await, producer.client.read(0).await), (ErrorCode::None, log(&[])));
+    assert_eq!(
+        (producer.end(false).await, producer.client.read_committed().await),
+        (ErrorCode::None, texts(&[]))
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -202,9 +189,11 @@ async fn a_batch_that_arrives_after_the_abort_is_not_part_of_the_next_transactio
     let mut producer = TestProducer::init(fixture.gateway.connect()).await;
     producer.begin().await;
     producer.end(false).await;
-    producer.produce(0, "late").await.unwrap();
+    assert_eq!(producer.produce_in(10, 0, "late").await, Err(ErrorCode::InvalidTxnState));
+    producer.sequences[0] = 0;
     producer.stage("a", 1).await;
-    assert_eq!((producer.end(true).await, client.read(0).await), (ErrorCode::None, log(&["a"])));
+    assert_eq!(producer.produce(1, "late").await, Err(ErrorCode::TransactionAbortable));
+    assert_eq!((producer.end(true).await, client.read_committed().await), (ErrorCode::None, texts(&["a"])));
 }
 
 #[tokio::test(start_paused = true)]
@@ -213,8 +202,14 @@ async fn records_for_a_deleted_topic_do_not_go_to_a_later_one_of_its_name() {
     let mut producer = TestProducer::init(fixture.gateway.connect()).await;
     producer.stage("old", 1).await;
     client.recreate().await;
+    assert_eq!(
+        producer.produce(0, "new").await,
+        Err(ErrorCode::NotEnoughReplicas),
+        "the producer is unknown"
+    );
+    producer.sequences[0] -= 1;
     producer.produce(0, "new").await.unwrap();
-    assert_eq!((producer.end(true).await, client.read(0).await), (ErrorCode::None, log(&["new"])));
+    assert_eq!((producer.end(true).await, client.read_committed().await), (ErrorCode::None, texts(&["new"])));
 }
 
 #[tokio::test(start_paused = true)]
@@ -222,19 +217,19 @@ async fn a_commit_is_whole_whatever_limit_a_partition_has_by_then() {
     let unlimited = TopicSettings::default;
     for limited in [
         TopicSettings { length_max: Some(2), ..unlimited() },
-        TopicSettings { bytes_max: Some(10), body_bytes_max: Some(1), ..unlimited() },
+        TopicSettings { bytes_max: Some(10), ..unlimited() },
     ] {
         let (fixture, mut client) = Fixture::start(&[]).await;
         let mut producer = TestProducer::init(fixture.gateway.connect()).await;
+        let admin = fixture.native.admin();
+        admin.create_subscription("t~0", "s", SubscriptionSettings::default()).await.unwrap();
         producer.begin().await;
         for (partition, value) in [(1, "debit"), (0, "credit"), (0, "credit"), (0, "credit")] {
             producer.produce(partition, value).await.unwrap();
         }
-        let admin = fixture.native.admin();
-        admin.create_subscription("t~0", "s", SubscriptionSettings::default()).await.unwrap();
         admin.update_topic("t~0", limited, None).await.unwrap();
         assert_eq!(producer.end(true).await, ErrorCode::None);
-        assert_eq!((client.read(0).await, client.end_of(1).await), (log(&["credit"; 3]), Ok(1)));
+        assert_eq!((client.read_committed().await, client.end_of(1).await), (texts(&["credit"; 3]), Ok(2)));
 
         sleep(Duration::from_secs(2)).await;
         producer.begin().await;
@@ -245,8 +240,8 @@ async fn a_commit_is_whole_whatever_limit_a_partition_has_by_then() {
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_with_the_numbers_of_an_aborted_one_is_not_taken_for_its_repetition() {
-    // The aborted batch arrives before the abort, after it, or within the next transaction.
-    for (arrival, value) in [(0, "new"), (0, "aborted"), (1, "aborted"), (2, "new")] {
+    // The aborted batch arrives before the abort, or within the next transaction.
+    for (arrival, value) in [(0, "new"), (0, "aborted"), (2, "new")] {
         let (fixture, _client) = Fixture::start(&[]).await;
         let mut producer = TestProducer::init(fixture.gateway.connect()).await;
         for step in 0..3 {
@@ -266,34 +261,18 @@ async fn a_batch_with_the_numbers_of_an_aborted_one_is_not_taken_for_its_repetit
 
 #[tokio::test(start_paused = true)]
 async fn a_repeated_batch_is_committed_once_although_it_gets_another_append_time() {
-    let (fixture, mut client) = Fixture::start(&[("message.timestamp.type", "LogAppendTime")]).await;
-    let mut producer = TestProducer::init(fixture.gateway.connect()).await;
-    producer.stage("a", 1).await;
-    producer.sequences[0] = 0;
-    producer.produce(0, "a").await.unwrap();
-    assert_eq!((producer.end(true).await, client.read(0).await), (ErrorCode::None, log(&["a"])));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_late_batch_is_not_committed_by_a_transaction_without_its_partition() {
-    let (fixture, mut client) = Fixture::start(&[]).await;
-    let mut producer = TestProducer::init(fixture.gateway.connect()).await;
-    producer.begin().await;
-    producer.end(false).await;
-    producer.stage("a", 1).await;
-    producer.produce(1, "aborted").await.unwrap();
-    assert_eq!((producer.end(true).await, client.end_of(1).await), (ErrorCode::None, Ok(0)));
-}
-
-#[tokio::test(start_paused = true)]
-async fn no_client_can_count_from_an_unknown_offset_up_to_a_real_one() {
-    let (fixture, _client) = Fixture::start(&[]).await;
-    let mut producer = TestProducer::init(fixture.gateway.connect()).await;
-    producer.begin().await;
-    assert!(producer.produce(0, "a").await.unwrap() + i64::from(i32::MAX) < 0);
-    let java = ApiVersionsRequest { software_name: "apache-kafka-java".into(), ..Default::default() };
-    producer.client.call(java).await;
-    assert_eq!(producer.produce(0, "b").await, Ok(-1));
+    for policy in ["delete", "compact"] {
+        let (fixture, mut client) =
+            Fixture::start(&[("message.timestamp.type", "LogAppendTime"), ("cleanup.policy", policy)]).await;
+        let mut producer = TestProducer::init(fixture.gateway.connect()).await;
+        producer.stage("a", 1).await;
+        producer.sequences[0] = 0;
+        producer.produce(0, "a").await.unwrap();
+        assert_eq!(
+            (producer.end(true).await, client.read_committed().await),
+            (ErrorCode::None, texts(&["a"]))
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -323,8 +302,6 @@ async fn an_idle_transactional_id_makes_room_for_a_new_one_and_a_busy_one_does_n
         assert_eq!(gateway.connect().call(lasting(id)).await.error, error);
     }
     assert_eq!(busy.end(true).await, ErrorCode::None);
-    let topics = fixture.native.admin().list_topics().await.unwrap();
-    assert_eq!(topics.iter().filter(|topic| topic.name.contains(".stage.")).count(), 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -341,5 +318,5 @@ async fn a_partition_can_be_verified_without_being_added() {
     let transactions = [true, true, false, true].map(step).into();
     let response = client.call_in(5, AddPartitionsToTxnRequest { transactions, ..Default::default() }).await;
     let errors: Vec<_> = response.transactions.iter().map(|one| one.topics[0].partitions[0].error).collect();
-    assert_eq!(errors, [[ErrorCode::InvalidTxnState; 2], [ErrorCode::None; 2]].concat());
+    assert_eq!(errors, [[ErrorCode::TransactionAbortable; 2], [ErrorCode::None; 2]].concat());
 }

@@ -69,7 +69,12 @@ messages! {
     }
     AbortedTransaction { producer_id: i64, first_offset: i64 }
 
-    ListOffsetsRequest { replica: i32 = -1, isolation_level: i8 [2..], topics: Vec<ListOffsetsTopic> }
+    ListOffsetsRequest {
+        replica: i32 = -1,
+        isolation_level: i8 [2..],
+        topics: Vec<ListOffsetsTopic>,
+        timeout_ms: i32 [10..],
+    }
     ListOffsetsTopic { name: String, partitions: Vec<ListOffsetsPartition> }
     ListOffsetsPartition {
         index: i32,

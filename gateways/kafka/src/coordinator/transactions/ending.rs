@@ -1,0 +1,222 @@
+//! Commits and aborts: those that producers ask for, timeouts, and what an earlier coordinator has left.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::transitions::FIRST_NUMBER;
+use super::{ProducerClaim, Transaction, markers, unavailable};
+use crate::codec::ErrorCode;
+use crate::coordinator::rows::TransactionPhase::{Aborted, Aborting, Committed, Committing, Open};
+use crate::coordinator::rows::TransactionRow;
+use crate::coordinator::{Coordinator, stage};
+use crate::error::ok_if_missing;
+use crate::feature_level::MARKERS_LEVEL;
+use crate::gateway::GatewayState;
+
+/// How often unfinished and overdue transactions are looked for.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Transactions that are finished at a time without a call of their producer.
+const FINISHING_MAX: usize = 256;
+
+/// How a producer ends its transaction.
+#[derive(Clone, Copy)]
+pub(crate) struct Ending {
+    pub(crate) commits: bool,
+    /// Each transaction has an epoch of its own (KIP-890).
+    pub(crate) raises_epoch: bool,
+    /// The number of the connection that the call came by.
+    pub(crate) connection: u64,
+}
+
+impl Coordinator {
+    /// Returns when all partitions have the outcome, with the producer's next id and epoch, or -1 if they stay.
+    /// `None`: nothing was done, because the call came by an older connection than the transaction. Its epoch
+    /// does not tell the transaction, so it may be meant for an earlier one.
+    pub(crate) async fn end_transaction(
+        &self,
+        gateway: &GatewayState,
+        claim: ProducerClaim<'_>,
+        mut ending: Ending,
+    ) -> Result<Option<(i64, i16)>, ErrorCode> {
+        let _turn = self.take_turn(gateway, claim.id).await?;
+        let (row, is_repeated, is_late) = self.read(claim.id, |current| {
+            // A staged transaction keeps its epoch, also when its commit is retried after the stage has gone.
+            ending.raises_epoch &=
+                !(current.row.is_staged() || ending.commits && current.row.number == FIRST_NUMBER);
+            let has_ended = matches!(current.row.phase(), Committed | Aborted);
+            let is_repeated = has_ended && (!ending.raises_epoch || current.row.is_resumed_by(claim));
+            if !(is_repeated && ending.raises_epoch) {
+                current.check(claim)?;
+            }
+            Ok((current.row.clone(), is_repeated, ending.connection < current.connection))
+        })?;
+        match (row.phase(), ending.commits) {
+            (Open, _) if is_late && !ending.raises_epoch => return Ok(None),
+            (Open, _) => self.decide(gateway, &row, ending).await?,
+            (Committed, true) | (Aborted, false) if is_repeated => self.journal.confirm().await?,
+            // The producer cannot know whether one of its batches is still about to open a transaction.
+            (_, false) if ending.raises_epoch && !is_repeated => self.decide(gateway, &row, ending).await?,
+            _ => return Err(ErrorCode::InvalidTxnState),
+        }
+        self.read(claim.id, |Transaction { row, .. }| {
+            Ok(Some(if ending.raises_epoch { (row.producer_id, row.epoch as i16) } else { (-1, -1) }))
+        })
+    }
+
+    async fn decide(
+        &self,
+        gateway: &GatewayState,
+        row: &TransactionRow,
+        ending: Ending,
+    ) -> Result<(), ErrorCode> {
+        let mut stage_end = 0;
+        if row.is_staged() {
+            stage_end = stage::end_offset(gateway, row).await.map_err(|error| unavailable(&row.id, error))?;
+        }
+        self.change(&row.id, |Transaction { row, .. }| {
+            if row.phase() != Open {
+                row.begin();
+            }
+            if ending.raises_epoch {
+                row.raise_epoch(true);
+            }
+            row.stage_end = stage_end;
+            if ending.commits {
+                row.enter(Committing);
+            } else {
+                row.offsets.clear();
+                row.stage_start = stage_end;
+                row.enter(if row.is_staged() { Aborted } else { Aborting });
+            }
+            Ok(())
+        })?;
+        self.flush().await?;
+        if row.is_staged() && !ending.commits {
+            // The next transaction trims what this leaves.
+            let _ = gateway.own.log(row.stage()).trim(stage_end).await;
+        }
+        self.finish(gateway, &row.id).await
+    }
+
+    /// Aborts the open transaction without its producer. The caller has the turn.
+    pub(super) async fn fence(
+        &self,
+        gateway: &GatewayState,
+        id: &str,
+        is_resumable: bool,
+    ) -> Result<(), ErrorCode> {
+        self.change_if(id, |current| current.row.phase() == Open, |row| row.fence(is_resumable));
+        Box::pin(self.finish(gateway, id)).await
+    }
+
+    /// Finishes what no call does: decisions of an earlier coordinator, timeouts, stages that are not needed any
+    /// more, and ids that are not used any more. Never returns.
+    pub(in crate::coordinator) async fn finish_transactions(&self, gateway: &GatewayState) {
+        let finish = |(id, turn): (String, OwnedMutexGuard<()>)| async move {
+            let _turn = turn;
+            self.finish(gateway, &id).await?;
+            let is_abandoned = self.read(&id, |current| Ok(current.is_abandoned(&gateway.settings)))?;
+            if is_abandoned { self.remove(gateway, &id).await } else { Ok(()) }
+        };
+        // A partition without a leader must not delay the timeouts of other transactions.
+        let mut running = FuturesUnordered::new();
+        let mut ticks = interval(INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                Some(_) = running.next() => {}
+                _ = ticks.tick() => {
+                    let due = self.take_due(gateway, FINISHING_MAX - running.len());
+                    running.extend(due.into_iter().map(finish));
+                }
+            }
+        }
+    }
+
+    fn take_due(&self, gateway: &GatewayState, count_max: usize) -> Vec<(String, OwnedMutexGuard<()>)> {
+        let has_markers = gateway.level.knows(MARKERS_LEVEL);
+        let state = self.state.lock();
+        let due = state.transactions.values().filter(|one| {
+            one.row.is_ending()
+                || one.is_overdue()
+                || one.is_abandoned(&gateway.settings)
+                || !one.row.old_stages.is_empty()
+                || (has_markers && one.row.is_staged() && !one.row.is_busy())
+        });
+        let turns =
+            due.filter_map(|one| Some((one.row.id.clone(), Arc::clone(&one.turn).try_lock_owned().ok()?)));
+        turns.take(count_max).collect()
+    }
+
+    /// The caller has the turn.
+    pub(super) async fn finish(&self, gateway: &GatewayState, id: &str) -> Result<(), ErrorCode> {
+        self.change_if(id, Transaction::is_overdue, |row| row.fence(true));
+        let (ending, position) = self.read(id, |current| {
+            Ok((current.row.is_ending().then(|| current.row.clone()), current.journal_position))
+        })?;
+        if let Some(row) = ending {
+            // Only what is stored may have effects.
+            self.journal.flush_through(position).await?;
+            if row.is_staged() {
+                Box::pin(stage::carry_out(gateway, &row))
+                    .await
+                    .map_err(|refusal| unavailable(id, refusal))?;
+                // The next commit trims what this leaves.
+                let _ = gateway.own.log(row.stage()).trim(row.stage_end).await;
+            } else {
+                markers::write_all(gateway, &row).await.map_err(|error| unavailable(id, error))?;
+            }
+            self.complete(id);
+            self.flush().await?;
+        }
+        if gateway.level.is_at_least(MARKERS_LEVEL).await {
+            self.change_if(id, |one| one.row.is_staged() && !one.row.is_busy(), TransactionRow::end_staging);
+        }
+        for name in self.read(id, |current| Ok(current.row.old_stages.clone()))? {
+            self.flush().await?;
+            ok_if_missing(gateway.own.admin().delete_topic(&name).await)
+                .map_err(|error| unavailable(id, error))?;
+            self.change_if(id, |_| true, |row| row.old_stages.retain(|other| *other != name));
+        }
+        Ok(())
+    }
+
+    fn complete(&self, id: &str) {
+        let mut state = self.state.lock();
+        let Some(mut transaction) = state.transactions.remove(id) else { return };
+        let row = &mut transaction.row;
+        let mut offsets = std::mem::take(&mut row.offsets);
+        row.enter(if row.phase() == Committing { Committed } else { Aborted });
+        if row.is_staged() {
+            row.stage_start = row.stage_end;
+            row.commit_count += 1;
+        } else {
+            offsets.retain(|offset| offset.committed_ms >= state.committed_ms(offset));
+            if row.is_used_up() {
+                row.replace_producer_id();
+            }
+        }
+        // The offsets come first: if the row is not stored, the next coordinator writes them again.
+        self.store_offsets(&mut state, offsets);
+        self.store_transaction(&mut transaction);
+        state.transactions.insert(id.to_owned(), transaction);
+    }
+
+    fn change_if(
+        &self,
+        id: &str,
+        is_due: impl Fn(&Transaction) -> bool,
+        change: impl FnOnce(&mut TransactionRow),
+    ) {
+        let mut state = self.state.lock();
+        if let Some(transaction) = state.transactions.get_mut(id).filter(|transaction| is_due(transaction)) {
+            change(&mut transaction.row);
+            self.store_transaction(transaction);
+        }
+    }
+}

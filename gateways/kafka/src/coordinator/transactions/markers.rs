@@ -1,0 +1,126 @@
+//! Writes the markers that end transactions in their partitions.
+//!
+//! A marker names its transaction by a number, so any number of coordinators may write it at any time: the
+//! partition stores it once, and it never ends a later transaction.
+
+use std::time::{Duration, SystemTime};
+
+use phalanx_client::{AppendBatch, Error, LogMarker, LogProducer, unix_ms};
+use tokio::time::sleep;
+
+use super::unavailable;
+use crate::api::in_order;
+use crate::codec::ErrorCode;
+use crate::coordinator::Coordinator;
+use crate::coordinator::rows::{TransactionPhase, TransactionRow};
+use crate::error::ok_if_missing;
+use crate::feature_level::MARKERS_LEVEL;
+use crate::gateway::GatewayState;
+use crate::topics::partition_name;
+
+/// Time between two searches for orphans.
+const ORPHANS_INTERVAL: Duration = Duration::from_secs(600);
+/// The same while some partition cannot be searched.
+const ORPHANS_RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+/// Writes the markers of a transaction whose end is decided and stored.
+pub(super) async fn write_all(gateway: &GatewayState, row: &TransactionRow) -> Result<(), Error> {
+    let outcome =
+        if row.phase() == TransactionPhase::Committing { LogMarker::Commit } else { LogMarker::Abort };
+    let marker = AppendBatch::marker(row.producer_id as u64, row.epoch as u32, row.number, outcome);
+    let mut writes = Vec::new();
+    for topic in &row.topics {
+        for partition in &topic.partitions {
+            let log =
+                if topic.is_native { topic.name.clone() } else { partition_name(&topic.name, *partition) };
+            writes.push(write(gateway, log, &marker));
+        }
+    }
+    in_order(writes).await.into_iter().collect()
+}
+
+/// A partition that was deleted needs no marker.
+async fn write(gateway: &GatewayState, log: String, marker: &AppendBatch) -> Result<(), Error> {
+    let mut marker = marker.clone();
+    marker.messages[0].time_ms = Some(unix_ms(SystemTime::now()));
+    let results = Box::pin(gateway.own.log(log).append(vec![marker])).await;
+    ok_if_missing(results.and_then(|results| results.into_iter().try_for_each(|result| result.map(drop))))
+}
+
+impl Coordinator {
+    /// Ends the transactions that are open in a partition, and not in the journal. A promoted standby or a forced
+    /// recovery can have such *orphans*, which would hold up readers for ever. Never returns.
+    pub(in crate::coordinator) async fn end_orphans(&self, gateway: &GatewayState) {
+        loop {
+            let is_done =
+                gateway.level.is_at_least(MARKERS_LEVEL).await && self.search_orphans(gateway).await;
+            sleep(if is_done { ORPHANS_INTERVAL } else { ORPHANS_RETRY_PAUSE }).await;
+        }
+    }
+
+    async fn search_orphans(&self, gateway: &GatewayState) -> bool {
+        let Ok(topics) = gateway.topics.list().await else { return false };
+        let search = |log: String| async move {
+            let bounds = match gateway.own.log(&log).uncommitted().wait(0, Duration::ZERO).await {
+                Err(error) => return error.is_queue_missing(),
+                Ok(bounds) => bounds,
+            };
+            bounds.stable_offset == bounds.end_offset
+                || Box::pin(self.end_open(gateway, &log, None)).await.is_ok()
+        };
+        let logs: Vec<String> = topics.iter().flat_map(|topic| topic.log_names()).collect();
+        !in_order(logs.into_iter().map(search)).await.contains(&false)
+    }
+
+    /// Ends the orphans of a partition. The transaction of `aborted`, a producer id with its epoch, is aborted
+    /// even if it is no orphan, and then in all its partitions.
+    pub(super) async fn end_open(
+        &self,
+        gateway: &GatewayState,
+        log: &str,
+        aborted: Option<(i64, i32)>,
+    ) -> Result<(), ErrorCode> {
+        let producers = gateway.own.log(log).producers().await.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+        // A successor's transactions would look like orphans.
+        self.journal.confirm().await?;
+        for open in producers {
+            // Higher ids are left to other programs.
+            let Ok(producer_id) = i64::try_from(open.id) else { continue };
+            let aborted_epoch = aborted.filter(|(id, _)| *id == producer_id).map(|(_, epoch)| epoch);
+            if aborted_epoch.is_some_and(|epoch| epoch < open.epoch as i32) {
+                return Err(ErrorCode::InvalidProducerEpoch);
+            }
+            if open.transaction == 0 {
+                continue;
+            }
+            match self.find_transaction(&open) {
+                Some((id, TransactionPhase::Open)) if aborted_epoch.is_some() => {
+                    let _turn = self.take_turn(gateway, &id).await?;
+                    if self.find_transaction(&open).is_some() {
+                        self.fence(gateway, &id, true).await?;
+                    }
+                }
+                Some((
+                    _,
+                    TransactionPhase::Open | TransactionPhase::Committing | TransactionPhase::Aborting,
+                )) => {}
+                known => {
+                    // If it has ended since the partition was read, this marker counts as a repetition.
+                    let commits = matches!(known, Some((_, TransactionPhase::Committed)));
+                    let outcome = if commits { LogMarker::Commit } else { LogMarker::Abort };
+                    let marker = AppendBatch::marker(open.id, open.epoch, open.transaction, outcome);
+                    write(gateway, log.to_owned(), &marker).await.map_err(|error| unavailable("", error))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The transactional id and the phase of a partition's open transaction, if it is the last one of that id.
+    fn find_transaction(&self, open: &LogProducer) -> Option<(String, TransactionPhase)> {
+        let state = self.state.lock();
+        let mut rows = state.transactions.values().map(|transaction| &transaction.row);
+        let row = rows.find(|row| row.producer_id as u64 == open.id && row.number == open.transaction)?;
+        Some((row.id.clone(), row.phase()))
+    }
+}

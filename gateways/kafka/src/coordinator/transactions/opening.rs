@@ -1,0 +1,136 @@
+//! Opens a transaction, and adds partitions and offsets to it.
+
+use std::collections::BTreeMap;
+
+use prost::Message as _;
+
+use super::{ProducerClaim, unavailable};
+use crate::codec::ErrorCode;
+use crate::coordinator::commits::as_classic_error;
+use crate::coordinator::rows::{
+    OffsetRow, PartitionSet, TransactionPhase, TransactionRow, TransactionTopicRow,
+};
+use crate::coordinator::{Coordinator, CoordinatorState, MemberClaim, stage};
+use crate::feature_level::WHOLE_COMMITS_LEVEL;
+use crate::gateway::GatewayState;
+use crate::limits::TRANSACTION_BYTES_MAX;
+
+impl Coordinator {
+    /// Opens a transaction unless one is open, and adds these partitions. Returns its number.
+    pub(crate) async fn begin_transaction(
+        &self,
+        gateway: &GatewayState,
+        claim: ProducerClaim<'_>,
+        topics: &[TransactionTopicRow],
+        connection: u64,
+    ) -> Result<u64, ErrorCode> {
+        let turn = self.take_turn(gateway, claim.id).await?;
+        let before = self.read(claim.id, |current| current.check(claim).map(|()| current.row.clone()))?;
+        let mut begun = None;
+        if before.phase() != TransactionPhase::Open {
+            begun = Some(self.begun(gateway, before).await?);
+        }
+        // An unchanged row is written, too: that fails if a successor has ended the transaction.
+        let number = self.change(claim.id, |transaction| {
+            let is_new = begun.is_some();
+            let mut row = begun.unwrap_or_else(|| transaction.row.clone());
+            row.add_partitions(topics);
+            if row.encoded_len() > TRANSACTION_BYTES_MAX {
+                return Err(ErrorCode::PolicyViolation);
+            }
+            transaction.row = row;
+            if is_new {
+                transaction.restart_timeout();
+                transaction.connection = connection;
+            }
+            Ok(transaction.row.number)
+        })?;
+        // Several gateways add partitions at a time, and can share a write.
+        drop(turn);
+        self.flush().await.map(|()| number)
+    }
+
+    async fn begun(
+        &self,
+        gateway: &GatewayState,
+        mut row: TransactionRow,
+    ) -> Result<TransactionRow, ErrorCode> {
+        if row.is_staged() && row.phase() == TransactionPhase::Aborted {
+            // An append that the producer had given up may have arrived after the abort. It must be gone
+            // before a new batch can be taken for its repetition.
+            row.stage_start =
+                stage::end_offset(gateway, &row).await.map_err(|error| unavailable(&row.id, error))?;
+            self.journal.confirm().await?;
+            let trimmed = gateway.own.log(row.stage()).trim(row.stage_start).await;
+            trimmed.map_err(|error| unavailable(&row.id, error))?;
+        }
+        row.begin();
+        if row.is_staged() && gateway.level.is_at_least(WHOLE_COMMITS_LEVEL).await {
+            row.partitions = Some(PartitionSet::default());
+        }
+        Ok(row)
+    }
+
+    /// The number of the open transaction, if its stored row has all these partitions. A coordinator that was
+    /// replaced may name one that has ended, but its markers then refuse the batches.
+    pub(crate) async fn verify(
+        &self,
+        claim: ProducerClaim<'_>,
+        topics: &[TransactionTopicRow],
+    ) -> Result<u64, ErrorCode> {
+        let (number, position) = self.read(claim.id, |current| {
+            current.check(claim)?;
+            let is_added = current.row.has_all(topics);
+            is_added
+                .then_some((current.row.number, current.journal_position))
+                .ok_or(ErrorCode::InvalidTxnState)
+        })?;
+        self.journal.flush_through(position).await.map(|()| number)
+    }
+
+    pub(crate) fn add_offsets(
+        &self,
+        producer: ProducerClaim<'_>,
+        group: &str,
+        member: MemberClaim<'_>,
+        mut rows: Vec<OffsetRow>,
+    ) -> Result<(), ErrorCode> {
+        let mut state = self.state.lock();
+        state.check_transaction(group, member, &rows).map_err(as_classic_error)?;
+        state.make_room_for(&rows)?;
+        state.date_after_known(group, &mut rows);
+        let transaction =
+            state.transactions.get_mut(producer.id).ok_or(ErrorCode::InvalidProducerIdMapping)?;
+        transaction.check(producer)?;
+        if transaction.row.phase() != TransactionPhase::Open {
+            return Err(ErrorCode::InvalidTxnState);
+        }
+        let all = transaction.row.offsets.iter().cloned().chain(rows).map(|row| (row.key(), row));
+        let newest: BTreeMap<_, _> = all.collect();
+        let before = std::mem::replace(&mut transaction.row.offsets, newest.into_values().collect());
+        if transaction.row.encoded_len() > TRANSACTION_BYTES_MAX {
+            transaction.row.offsets = before;
+            return Err(ErrorCode::InvalidCommitOffsetSize);
+        }
+        self.store_transaction(transaction);
+        Ok(())
+    }
+}
+
+impl CoordinatorState {
+    /// When the group's current offset for the partition of this row was written; 0: it has none.
+    pub(super) fn committed_ms(&self, row: &OffsetRow) -> u64 {
+        let current = self.groups.get(&row.group).and_then(|group| group.offsets.get(&row.position()));
+        current.map_or(0, |current| current.committed_ms)
+    }
+
+    /// At a commit, the offset that was written last wins. An earlier coordinator's clock may have been ahead.
+    fn date_after_known(&self, group: &str, rows: &mut [OffsetRow]) {
+        let pending = self.transactions.values().flat_map(|transaction| &transaction.row.offsets);
+        let pending_ms =
+            pending.filter(|row| row.group == group).map(|row| row.committed_ms).max().unwrap_or(0);
+        for row in rows {
+            row.committed_ms = row.committed_ms.max(pending_ms).max(self.committed_ms(row));
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! What any gateway asks the coordinator: whether a transaction may write to partitions, and to abort one.
+//!
+//! The nodes relay these questions as they do those of operators (ADR 0066). Gateways of two versions exchange
+//! them, so fields are only added.
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use phalanx_client::gateways::{self, AskGatewayRequest, Attachment, GatewayOutcome, GatewayQuestion};
+use prost::Message as _;
+use tokio::time::{sleep, timeout};
+
+use super::ProducerClaim;
+use crate::codec::ErrorCode;
+use crate::coordinator::{Coordinator, TransactionTopicRow};
+use crate::feature_level::MARKERS_LEVEL;
+use crate::gateway::GatewayState;
+
+/// The name under which the coordinator takes questions.
+const PROTOCOL: &str = "~kafka.coordinator";
+/// Questions that are worked on at a time: as many as a node relays.
+const QUESTIONS_MAX: usize = 256;
+/// Longest wait for an answer. The requests behind the one that asks wait, too.
+const ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Time between two attempts to take questions.
+const ATTACH_PAUSE: Duration = Duration::from_millis(200);
+
+/// The asking gateway has checked what its client may do.
+#[derive(prost::Message)]
+pub(crate) struct PeerQuestion {
+    #[prost(string, tag = "1")]
+    pub(crate) transactional_id: String,
+    #[prost(int64, tag = "2")]
+    pub(crate) producer_id: i64,
+    #[prost(int32, tag = "3")]
+    pub(crate) epoch: i32,
+    /// The partitions that the producer is about to write to.
+    #[prost(message, repeated, tag = "4")]
+    pub(crate) topics: Vec<TransactionTopicRow>,
+    /// They are added to the transaction, which begins if need be (KIP-890). Otherwise it must have them.
+    #[prost(bool, tag = "5")]
+    pub(crate) adds: bool,
+    /// In place of all that, the transaction is aborted that the producer has open in this log.
+    #[prost(string, optional, tag = "6")]
+    pub(crate) aborts_in: Option<String>,
+}
+
+#[derive(prost::Message)]
+struct PeerAnswer {
+    /// An [`ErrorCode`]. Absent if the coordinator has not answered, since the body is empty then.
+    #[prost(int32, optional, tag = "1")]
+    error: Option<i32>,
+    #[prost(uint64, tag = "2")]
+    number: u64,
+}
+
+/// Returns the number of the producer's transaction; 0 if it is staged.
+pub(crate) async fn ask(gateway: &GatewayState, question: &PeerQuestion) -> Result<u64, ErrorCode> {
+    match gateway.coordinator().await {
+        Err(ErrorCode::NotCoordinator) => {}
+        local => return local?.answer(gateway, question).await,
+    }
+    let request = AskGatewayRequest {
+        protocol: PROTOCOL.to_owned(),
+        body: question.encode_to_vec().into(),
+        ..Default::default()
+    };
+    let response = timeout(ANSWER_WAIT_MAX, gateways::ask(&gateway.own, &request)).await;
+    let answer =
+        response.ok().and_then(|response| PeerAnswer::decode(response.ok()?.answers.pop()?.body).ok());
+    let PeerAnswer { error, number } = answer.unwrap_or_default();
+    match error.and_then(|error| ErrorCode::from_number(error as i16)) {
+        Some(ErrorCode::None) => Ok(number),
+        error => Err(error.unwrap_or(ErrorCode::CoordinatorNotAvailable)),
+    }
+}
+
+impl Coordinator {
+    /// Answers the other gateways. Never returns.
+    pub(in crate::coordinator) async fn answer_peers(&self, gateway: &GatewayState) {
+        loop {
+            // The console of an older node would show the name as a protocol.
+            if gateway.level.is_at_least(MARKERS_LEVEL).await
+                && let Ok(Attachment { questions, answers }) =
+                    gateways::attach(&gateway.own, &[PROTOCOL.to_owned()]).await
+            {
+                let answers = &answers;
+                let answer = |question: GatewayQuestion| async move {
+                    let id = question.id;
+                    let outcome = self.answer_relayed(gateway, question).await;
+                    let error = Some(outcome.err().unwrap_or_default() as i32);
+                    let body = PeerAnswer { error, number: outcome.unwrap_or(0) }.encode_to_vec();
+                    // If the stream has ended, the node has told the asker.
+                    let _ = answers.send((id, GatewayOutcome::Unknown, body.into())).await;
+                };
+                questions.for_each_concurrent(QUESTIONS_MAX, answer).await;
+            }
+            sleep(ATTACH_PAUSE).await;
+        }
+    }
+
+    async fn answer_relayed(
+        &self,
+        gateway: &GatewayState,
+        relayed: GatewayQuestion,
+    ) -> Result<u64, ErrorCode> {
+        if !gateway.callers.is_own(&relayed.caller) {
+            return Err(ErrorCode::ClusterAuthorizationFailed);
+        }
+        let question = PeerQuestion::decode(relayed.request.unwrap_or_default().body);
+        self.answer(gateway, &question.map_err(|_| ErrorCode::InvalidRequest)?).await
+    }
+
+    async fn answer(&self, gateway: &GatewayState, question: &PeerQuestion) -> Result<u64, ErrorCode> {
+        let &PeerQuestion { producer_id, epoch, .. } = question;
+        if let Some(log) = &question.aborts_in {
+            return Box::pin(self.end_open(gateway, log, Some((producer_id, epoch)))).await.map(|()| 0);
+        }
+        let claim = ProducerClaim { id: &question.transactional_id, producer_id, epoch: epoch as i16 };
+        let mut outcome = self.verify(claim, &question.topics).await;
+        if question.adds && outcome == Err(ErrorCode::InvalidTxnState) {
+            outcome = Box::pin(self.begin_transaction(gateway, claim, &question.topics, 0)).await;
+        }
+        self.confirm_fatal(outcome).await
+    }
+}

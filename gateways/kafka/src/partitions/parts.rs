@@ -1,0 +1,65 @@
+//! Appends a batch whose records are too many for one call. Kafka limits a batch only by its compressed size,
+//! so clients cannot know of another limit.
+//!
+//! The parts are numbered batches, and each but the last makes other appends wait, so their offsets follow
+//! each other. If a gateway dies between them, the producer's retry is cut alike and adds the rest.
+
+use phalanx_client::limits::APPEND_MESSAGES_MAX;
+use phalanx_client::{Error, ProducerSequence, TopicLog};
+
+use super::append::{OVERHEAD_BYTES, append, refusal};
+use super::{CheckedBatch, Destination, Stored};
+use crate::coordinator::stage::{CARRIER_BIT, SEQUENCE_MODULUS};
+use crate::error::Refusal;
+use crate::feature_level::WHOLE_COMMITS_LEVEL;
+use crate::gateway::GatewayState;
+
+pub(super) async fn append_in_parts(
+    gateway: &GatewayState,
+    log: &TopicLog,
+    to: &Destination,
+    one: &CheckedBatch,
+) -> Result<Stored, Refusal> {
+    let bytes_max = gateway.settings.call_bytes_max();
+    let _memory = gateway.opened_memory.reserve(one.summary.opened_bytes + 2 * bytes_max).await;
+    let mut messages = one.messages(gateway, &to.topic).await?.peekable();
+    let mut producer =
+        one.producer.unwrap_or_else(|| ProducerSequence::new(rand::random::<u64>() | CARRIER_BIT, 0, 0));
+    // A partition that has taken the first part must not refuse the others for being full.
+    let passes_limits = gateway.level.is_at_least(WHOLE_COMMITS_LEVEL).await;
+    let own_log = gateway.own.log(to.topic.log_name(to.partition));
+    let mut stored = Stored::default();
+    let mut stored_count = 0;
+    while messages.peek().is_some() {
+        let mut bytes = 0;
+        let fitting = std::iter::from_fn(|| {
+            messages.next_if(|next| {
+                let is_first = bytes == 0;
+                bytes += next.message.size() + OVERHEAD_BYTES * (1 + next.message.headers.len());
+                is_first || bytes <= bytes_max
+            })
+        });
+        let mut part = one.with_messages(fitting.take(APPEND_MESSAGES_MAX));
+        let count = part.messages.len() as u32;
+        let is_first = stored_count == 0;
+        part.producer = Some(producer);
+        part.resumes_producer &= is_first;
+        part.ignores_limits |= passes_limits && !is_first;
+        part.is_continued = messages.peek().is_some();
+        match append(gateway, if is_first { log } else { &own_log }, vec![part]).await.remove(0) {
+            Ok(appended) if is_first => {
+                stored =
+                    Stored { offset: Some(appended.first_offset), start_offset: appended.log_start_offset };
+            }
+            Ok(appended) => {
+                stored.offset = stored.offset.filter(|first| first + stored_count == appended.first_offset)
+            }
+            // In a transaction, these numbers may be those of an aborted batch.
+            Err(Error::Duplicate { .. }) if one.transaction == 0 => stored.offset = None,
+            Err(error) => return Err(refusal(error)),
+        }
+        stored_count += u64::from(count);
+        producer.first = (producer.first + count) % SEQUENCE_MODULUS;
+    }
+    Ok(stored)
+}
