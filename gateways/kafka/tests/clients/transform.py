@@ -43,7 +43,7 @@ for number in itertools.count():
         positions = consumer.position(consumer.assignment())
         repeat(producer.send_offsets_to_transaction, positions, consumer.consumer_group_metadata())
         producer.flush()
-        # A kill is most likely to come here, where records and offsets are staged.
+        # A kill is most likely to come here, where records and offsets are uncommitted.
         print("open", number)
         time.sleep(0.1)
         if number % 5 == 4:
