@@ -4,23 +4,21 @@
 //! One with an external listener adds a second `HOST PORT`.
 //! Gateways may disagree for a moment, so the coordinator fences its writes.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use phalanx_client::{Client, Error};
 use phalanx_gateway::{Election, Standings};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Settings;
 
 /// The queue of the election. Gateways of all versions must agree on it.
 const QUEUE: &str = "~gateway.kafka.brokers";
-/// Pause between two reads of the shards' leaders.
-const LEADERS_PAUSE: Duration = Duration::from_millis(400);
+/// Brokers whose addresses are kept after they have left.
+const DEPARTED_MAX: usize = 256;
 /// Longest wait of a request for the first view.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 /// A gateway that has no view so long after its start serves what it can by itself.
@@ -51,6 +49,8 @@ pub(crate) struct BrokerView {
     /// Brokers that have been silent for some seconds at most. They lead nothing, but stay in the list:
     /// librdkafka can hang if a broker that it uses is missing from even one response.
     absent: Vec<Broker>,
+    /// Brokers that have left the list, the latest first.
+    departed: Vec<Broker>,
     /// The election has been read, so these are all brokers.
     is_complete: bool,
     /// How often a broker has left the list.
@@ -63,8 +63,6 @@ pub(crate) struct Brokers {
     election: Election,
     started_at: Instant,
     view: watch::Sender<Arc<BrokerView>>,
-    /// The node that leads each shard.
-    leaders: Mutex<HashMap<u64, u64>>,
 }
 
 impl BrokerView {
@@ -85,7 +83,12 @@ impl BrokerView {
         self
     }
 
-    fn lists(&self, id: i32) -> bool {
+    /// The brokers that lead nothing because they are silent or stopping.
+    pub(crate) fn fenced(&self) -> impl Iterator<Item = &Broker> {
+        self.absent.iter().chain(&self.departed)
+    }
+
+    pub(crate) fn lists(&self, id: i32) -> bool {
         self.listed().any(|broker| broker.id == id)
     }
 }
@@ -111,7 +114,6 @@ impl Brokers {
             started_at: Instant::now(),
             is_alone: settings.is_alone,
             view: watch::Sender::new(view.into()),
-            leaders: Mutex::default(),
         }
     }
 
@@ -130,6 +132,7 @@ impl Brokers {
             brokers: view.brokers.iter().filter_map(from_outside).collect(),
             coordinator: view.coordinator.as_ref().and_then(from_outside),
             absent: view.absent.iter().filter_map(from_outside).collect(),
+            departed: view.departed.iter().filter_map(from_outside).collect(),
             ..*view
         })
     }
@@ -162,24 +165,13 @@ impl Brokers {
         let _ = self.view.subscribe().wait_for(is_so).await;
     }
 
-    /// The position in `view` of the broker on the node that leads a shard.
-    pub(crate) fn leader_of(&self, shard: u64, view: &BrokerView) -> Option<usize> {
-        let node = *self.leaders.lock().get(&shard)?;
-        view.brokers.iter().position(|broker| u64::try_from(broker.id) == Ok(node))
-    }
-
     /// Whether this gateway is about to stop, and others lead its partitions.
     pub(crate) fn has_retired(&self) -> bool {
         !self.view.borrow().brokers.iter().any(|broker| broker.id == self.this.id)
     }
 
     /// Keeps this gateway registered until it is `retiring`, and the view current until the shutdown.
-    pub(crate) async fn follow(
-        &self,
-        own: &Client,
-        retiring: &CancellationToken,
-        shutdown: &CancellationToken,
-    ) {
+    pub(crate) async fn follow(&self, retiring: &CancellationToken, shutdown: &CancellationToken) {
         if self.is_alone {
             return;
         }
@@ -194,19 +186,7 @@ impl Brokers {
             shutdown.run_until_cancelled(retiring.cancelled()).await;
             resigning.cancel();
         };
-        tokio::join!(stand, resign, shutdown.run_until_cancelled(self.follow_leaders(own)));
-    }
-
-    async fn follow_leaders(&self, own: &Client) {
-        loop {
-            if let Ok(status) = own.admin().status().await {
-                let leaders =
-                    status.placements.iter().filter_map(|group| Some((group.group, group.leader_node?)));
-                // During an election the last leader stays: any other broker may not be reachable yet.
-                self.leaders.lock().extend(leaders);
-            }
-            sleep(LEADERS_PAUSE).await;
-        }
+        tokio::join!(stand, resign);
     }
 
     fn view_of(&self, standings: &Standings) -> BrokerView {
@@ -230,6 +210,8 @@ impl Brokers {
         let before = self.view.borrow();
         let has_lost_one = before.listed().any(|broker| !view.lists(broker.id));
         view.departure_count = before.departure_count + u64::from(has_lost_one);
+        let departed = before.listed().chain(&before.departed).filter(|broker| !view.lists(broker.id));
+        view.departed = departed.take(DEPARTED_MAX).cloned().collect();
         view
     }
 }

@@ -14,6 +14,7 @@ use crate::coordinator::consumers::{Assignor, MigrationPolicy};
 use crate::group_configs::GroupSettings;
 use crate::limits::{BATCH_BYTES_MAX, MIB, RETENTION_MS};
 use crate::topics::configs::TopicConfigs;
+use crate::topics::defaults::TopicDefaults;
 
 /// Longest advertised host, or both together, bytes. They are part of the name of a consumer.
 const HOST_BYTES_MAX: usize = 235;
@@ -27,6 +28,8 @@ const INITIAL_REBALANCE_DELAY_MS_MAX: i128 = 300_000;
 const SESSION_TIMEOUT_MS: RangeInclusive<i128> = 1_000..=1_800_000;
 /// Least `consumer_heartbeat_interval_ms`.
 const HEARTBEAT_INTERVAL_MS_MIN: i128 = 50;
+/// The range of `idle_timeout_ms`: a second to a year.
+const IDLE_TIMEOUT_MS: RangeInclusive<i128> = 1_000..=365 * 86_400_000;
 /// Most `connections`.
 const CONNECTIONS_MAX: i128 = 1_000_000;
 /// Most `transactional_ids`.
@@ -82,6 +85,17 @@ pub struct Settings {
     /// Its `max.message.bytes`.
     #[serde(rename = "message_bytes")]
     pub message_bytes_max: usize,
+    /// Its other settings.
+    #[serde(flatten)]
+    pub(crate) topic_defaults: TopicDefaults,
+    /// How much longer than `retention.ms` a record stays.
+    pub retention_check_interval_ms: u64,
+    /// Whether clients of Kafka may delete topics.
+    #[serde(rename = "delete_topics")]
+    pub deletes_topics: bool,
+    /// A connection without requests is closed after this time.
+    #[serde(rename = "idle_timeout_ms", with = "milliseconds")]
+    pub idle_timeout: Duration,
     /// How long the offsets of a group without members are kept.
     pub offsets_retention_ms: u64,
     /// How long a group without members waits for further ones after the first has joined.
@@ -135,6 +149,10 @@ impl Default for Settings {
             retention_ms: RETENTION_MS as i64,
             retention_bytes: -1,
             message_bytes_max: 1_048_588,
+            topic_defaults: TopicDefaults::default(),
+            retention_check_interval_ms: 300_000,
+            deletes_topics: true,
+            idle_timeout: Duration::from_secs(600),
             offsets_retention_ms: RETENTION_MS,
             initial_rebalance_delay: Duration::from_secs(3),
             consumer_session_timeout: Duration::from_secs(45),
@@ -161,6 +179,7 @@ impl Settings {
         configs.inherit("retention.ms", self.retention_ms.to_string());
         configs.inherit("retention.bytes", self.retention_bytes.to_string());
         configs.inherit("max.message.bytes", self.message_bytes_max.to_string());
+        self.topic_defaults.pass_on(&mut configs);
         configs
     }
 
@@ -210,6 +229,12 @@ impl Settings {
         require_namespace("gateway.kafka.namespace", &self.namespace)?;
         require_within("gateway.kafka.partitions", self.partitions.into(), 1..=PARTITIONS_MAX)?;
         let any = i128::from(i64::MAX);
+        self.topic_defaults.check()?;
+        require_within(
+            "gateway.kafka.idle_timeout_ms",
+            self.idle_timeout.as_millis() as i128,
+            IDLE_TIMEOUT_MS,
+        )?;
         require_within("gateway.kafka.retention_ms", self.retention_ms.into(), -1..=any)?;
         require_within("gateway.kafka.retention_bytes", self.retention_bytes.into(), -1..=any)?;
         require_within(
@@ -275,6 +300,9 @@ mod tests {
             ("namespace", json!(""), "gateway.kafka.namespace"),
             ("partitions", json!(0), "gateway.kafka.partitions"),
             ("initial_rebalance_delay_ms", json!(300_001), "gateway.kafka.initial_rebalance_delay_ms"),
+            ("cleanup_policy", json!("keep"), "gateway.kafka.cleanup_policy"),
+            ("timestamp_after_max_ms", json!(-2), "gateway.kafka.timestamp_after_max_ms"),
+            ("idle_timeout_ms", json!(0), "gateway.kafka.idle_timeout_ms"),
             ("retention_ms", json!(-2), "gateway.kafka.retention_ms"),
             ("retention_bytes", json!(-2), "gateway.kafka.retention_bytes"),
             ("message_bytes", json!(17 * MIB), "gateway.kafka.message_bytes"),

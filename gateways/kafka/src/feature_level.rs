@@ -2,6 +2,12 @@
 
 /// Compacted partitions keep tombstones for a time of their own, and their keys can expire.
 pub(crate) const KEY_RETENTION_LEVEL: u32 = 9;
+/// Topics have the settings and defaults of Kafka 4, and an interval of retention checks.
+pub(crate) const KAFKA_4_TOPICS_LEVEL: u32 = 10;
+/// Operations of administration have ACLs of their own. Older nodes would ignore one that denies.
+pub(crate) const OPERATION_ACLS_LEVEL: u32 = 10;
+/// `ApiVersions` announces `share.version` and `transaction.version`.
+pub(crate) const KAFKA_4_FEATURES_LEVEL: u32 = 10;
 /// A record that is a message says whether it has `LogAppendTime`.
 pub(crate) const APPEND_TIME_LEVEL: u32 = 9;
 /// The row of a transaction names its partitions, and their limits do not refuse its commit.

@@ -18,6 +18,7 @@ use crate::config::Settings;
 use crate::connection;
 use crate::coordinator::{self, CoordinatorSlot, PendingTransactions};
 use crate::group_configs::GroupConfigs;
+use crate::health::HealthMonitor;
 use crate::limits::CONVERSIONS_MAX;
 use crate::metrics::KafkaMetrics;
 use crate::objects::KafkaObjects;
@@ -34,6 +35,7 @@ pub(crate) struct GatewayState {
     pub(crate) own: Client,
     pub(crate) level: Arc<FeatureLevel>,
     pub(crate) brokers: Brokers,
+    pub(crate) health: HealthMonitor,
     pub(crate) connections: Connections,
     pub(crate) topics: Topics,
     pub(crate) group_configs: GroupConfigs,
@@ -63,9 +65,10 @@ impl KafkaGateway {
         let level = Arc::new(FeatureLevel::new(own.clone()));
         Self(Arc::new(GatewayState {
             brokers: Brokers::new(&settings, own.clone()),
+            health: HealthMonitor::new(own.clone()),
             connections: Connections::new(Self::NAME, settings.broker_id as u64, callers.clone()),
             group_configs: GroupConfigs::new(&settings, &own),
-            topics: Topics::new(own.clone(), Arc::clone(&level)),
+            topics: Topics::new(own.clone(), Arc::clone(&level), settings.retention_check_interval_ms),
             level,
             closing: PendingTransactions::closing(),
             open: PendingTransactions::open(),
@@ -123,7 +126,8 @@ impl KafkaGateway {
         };
         tokio::join!(
             phalanx_gateway::accept(incoming, slots, &state.shutdown, serve),
-            state.brokers.follow(&state.own, &retiring, &state.shutdown),
+            state.brokers.follow(&retiring, &state.shutdown),
+            state.shutdown.run_until_cancelled(state.health.follow()),
             state.shutdown.run_until_cancelled(state.topics.follow()),
             state.shutdown.run_until_cancelled(state.group_configs.follow()),
             state.shutdown.run_until_cancelled(state.topics.keep_upgraded(&state.brokers)),

@@ -5,6 +5,7 @@
 //! | `codec/` | requests and responses as bytes; pure |
 //! | `connection/` | frames, logins, the order of responses, and which function answers a call |
 //! | `api/` | a file for each call or family of calls |
+//! | `health/` | which nodes have the replicas of a partition, and which of these are in sync |
 //! | `partitions/` | appending to partitions, and waiting at their ends |
 //! | `topics/` | which topics exist, with which partitions and settings |
 //! | `coordinator/` | consumer groups, their offsets, and transactions |
@@ -29,6 +30,7 @@ mod feature_level;
 pub mod fuzzing;
 mod gateway;
 mod group_configs;
+mod health;
 mod inspect;
 mod limits;
 mod metrics;

@@ -14,8 +14,6 @@ pub(crate) const LOGIN_BYTES_MAX: usize = 16 * 1024;
 pub(crate) const REQUESTS_IN_FLIGHT_MAX: usize = 64;
 /// Time to log in, to send a request that has begun, and to take a response.
 pub(crate) const TRANSFER_MAX: Duration = Duration::from_secs(30);
-/// A connection without requests is closed after this time, as by Kafka.
-pub(crate) const IDLE_MAX: Duration = Duration::from_secs(600);
 
 /// Largest batch as it is sent, bytes: the largest body of a message.
 pub(crate) const BATCH_BYTES_MAX: usize = 16 * MIB;

@@ -21,6 +21,7 @@ import sys
 from .balancer import Balancer
 from .cluster import SHARDS, Cluster
 from .repository import binary
+from .secured import SecuredCluster
 
 
 def respond(nodes: Cluster, balancers: list[Balancer], request: list[str]) -> str:
@@ -52,10 +53,12 @@ def main() -> None:
     parser.add_argument("gateway", help="the section of [gateway] that each node serves, such as kafka")
     parser.add_argument("keys", nargs="*", metavar="KEY=VALUE", help="further keys of that section, in TOML")
     parser.add_argument("--shards", type=int, default=SHARDS)
+    parser.add_argument("--secured", action="store_true", help="enables access rules; `ask` acts as the administrator")
     arguments = parser.parse_args()
     keys = "\n".join(arguments.keys)
     balancers: list[Balancer] = []
-    with Cluster(binary(), shards=arguments.shards, gateway=arguments.gateway, gateway_config=keys) as nodes:
+    kind = SecuredCluster if arguments.secured else Cluster
+    with kind(binary(), shards=arguments.shards, gateway=arguments.gateway, gateway_config=keys) as nodes:
         print(",".join(nodes.gateway_addresses.values()), flush=True)
         for line in sys.stdin:
             try:

@@ -5,13 +5,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use phalanx_client::{Access, AccessAction, AccessRule, Error};
-use phalanx_gateway::Resource;
 
-use crate::acl::{self, ALTER, CREATE, DESCRIBE, DESCRIBE_CONFIGS, GROUP, IDEMPOTENT_WRITE, TOPIC};
+use crate::acl::operations::{
+    self, ALTER_GROUP_CONFIGS, CLUSTER, CLUSTER_NAME, Operation, READ_GROUP_CONFIGS,
+};
+use crate::acl::{self, ALTER, DESCRIBE, GROUP, TOPIC};
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
 use crate::error::Refusal;
+use crate::feature_level::OPERATION_ACLS_LEVEL;
 use crate::topics::KafkaTopic;
 
 /// Attempts of a change while others change the same entry. Terraform makes ten calls at a time.
@@ -40,18 +43,69 @@ pub(crate) async fn describe(session: &Session, filter: AclFilter) -> DescribeAc
     DescribeAclsResponse { error, message, resources: resources.collect(), ..Default::default() }
 }
 
+/// An ACL that Kafka refuses fails alone, as it does there. The others are stored together or not at all: a
+/// grant without the denial that came with it would allow too much.
 pub(crate) async fn create(session: &Session, request: CreateAclsRequest) -> CreateAclsResponse {
-    let mut response = CreateAclsResponse::default();
-    for acl in request.acls {
-        let add = |entry: &mut Access, rules: &[AccessRule]| {
-            let missing: Vec<_> = rules.iter().filter(|rule| !entry.rules.contains(rule)).cloned().collect();
-            entry.rules.extend(missing);
+    let admitted = entries(session).await.map(drop);
+    let stored = if admitted.is_ok() { create_all(session, &request.acls).await } else { Ok(()) };
+    let outcome = |acl| {
+        let (error, message) =
+            Refusal::split(admitted.clone().and(acl::check_form(acl).map_err(invalid)).and(stored.clone()));
+        CreatedAcl { error, message }
+    };
+    CreateAclsResponse { throttle_ms: 0, results: request.acls.iter().map(outcome).collect() }
+}
+
+async fn create_all(session: &Session, acls: &[Acl]) -> Result<(), Refusal> {
+    let gateway = &session.gateway;
+    let none_stored = |why| invalid(&format!("no ACL of the request is stored: {why}"));
+    let mut by_entry: BTreeMap<String, BTreeSet<AccessRule>> = BTreeMap::new();
+    for acl in acls {
+        if acl::check_form(acl).is_err() {
+            continue;
+        }
+        if operations::of(acl).is_some() && !gateway.level.has_reached(OPERATION_ACLS_LEVEL).await? {
+            return Err(none_stored("an operation of administration needs feature level 10"));
+        }
+        let (entry, rules) = acl::to_rules(acl, &gateway.settings.namespace).map_err(none_stored)?;
+        by_entry.entry(entry).or_default().extend(rules);
+    }
+    // Entries are stored one by one. Denials go first, in case this gateway stops in between.
+    let mut wanted: Vec<_> = by_entry.into_iter().collect();
+    wanted.sort_by_key(|(_, rules)| rules.iter().all(|rule| !rule.deny));
+    let mut added = Vec::new();
+    for (name, rules) in wanted {
+        let missing_in = |entry: &Access| -> Vec<_> {
+            rules.iter().filter(|rule| !entry.rules.contains(rule)).cloned().collect()
+        };
+        let add = |entry: &mut Access| {
+            entry.rules.extend(missing_in(entry));
             Ok(())
         };
-        let (error, message) = Refusal::split(change(session, &acl, add).await);
-        response.results.push(CreatedAcl { error, message });
+        match change(session, &name, add).await {
+            Ok(before) => added.push((missing_in(&before), before)),
+            // The entry may have been stored, and the client sends the request again.
+            Err(refusal) if refusal.code == ErrorCode::RequestTimedOut => return Err(refusal),
+            Err(refusal) => return take_back(session, added).await.and(Err(refusal)),
+        }
     }
-    response
+    Ok(())
+}
+
+/// Removes the rules that were added to each of these entries.
+async fn take_back(session: &Session, added: Vec<(Vec<AccessRule>, Access)>) -> Result<(), Refusal> {
+    for (rules, before) in added.into_iter().rev() {
+        let remove = |entry: &mut Access| {
+            entry.rules.retain(|rule| !rules.contains(rule));
+            Ok(())
+        };
+        let changed = change(session, &before.name, remove).await?;
+        // Even an empty entry gives its caller the rules of `User:*`.
+        if before.version == 0 && changed == (Access { version: changed.version, rules, ..before }) {
+            session.client.admin().delete_access(&changed.name).await.map_err(refusal)?;
+        }
+    }
+    Ok(())
 }
 
 pub(crate) async fn delete(session: &Session, request: DeleteAclsRequest) -> DeleteAclsResponse {
@@ -84,7 +138,8 @@ pub(crate) async fn delete(session: &Session, request: DeleteAclsRequest) -> Del
 
 async fn delete_one(session: &Session, acl: &Acl) -> Result<(), Refusal> {
     let namespace = &session.gateway.settings.namespace;
-    let remove = |entry: &mut Access, rules: &[AccessRule]| {
+    let (name, rules) = acl::to_rules(acl, namespace).map_err(invalid)?;
+    let remove = |entry: &mut Access| {
         for rule in
             entry.rules.iter_mut().filter(|rule| acl::from_rule(&entry.name, rule, namespace).contains(acl))
         {
@@ -95,7 +150,7 @@ async fn delete_one(session: &Session, acl: &Acl) -> Result<(), Refusal> {
         entry.rules.retain(|rule| !rule.actions.is_empty());
         Ok(())
     };
-    change(session, acl, remove).await
+    change(session, &name, remove).await.map(drop)
 }
 
 async fn find(session: &Session, filter: &AclFilter) -> Result<Vec<Acl>, Refusal> {
@@ -111,26 +166,26 @@ async fn find(session: &Session, filter: &AclFilter) -> Result<Vec<Acl>, Refusal
     Ok(found)
 }
 
-/// `edit` gets the entry of the ACL's principal and the ACL's rules. It may run several times.
+/// Returns the entry as it was before. `edit` may run several times.
 async fn change(
     session: &Session,
-    acl: &Acl,
-    edit: impl Fn(&mut Access, &[AccessRule]) -> Result<(), &'static str>,
-) -> Result<(), Refusal> {
-    let invalid = |why| Refusal::new(ErrorCode::InvalidRequest, why);
+    name: &str,
+    edit: impl Fn(&mut Access) -> Result<(), &'static str>,
+) -> Result<Access, Refusal> {
     for _ in 0..ATTEMPTS_MAX {
         let all = entries(session).await?;
-        let (name, rules) = acl::to_rules(acl, &session.gateway.settings.namespace).map_err(invalid)?;
-        let before =
-            all.into_iter().find(|entry| entry.name == name).unwrap_or(Access { name, ..Access::default() });
+        let before = all
+            .into_iter()
+            .find(|entry| entry.name == name)
+            .unwrap_or(Access { name: name.to_owned(), ..Access::default() });
         let mut entry = before.clone();
-        edit(&mut entry, &rules).map_err(invalid)?;
+        edit(&mut entry).map_err(invalid)?;
         if entry == before {
-            return Ok(());
+            return Ok(before);
         }
         match session.client.admin().put_access(entry, None).await {
             Err(Error::VersionMismatch { .. }) => {}
-            outcome => return outcome.map_err(refusal),
+            outcome => return outcome.map(|()| before).map_err(refusal),
         }
     }
     Err(Refusal::new(ErrorCode::RequestTimedOut, "others keep changing the rules of this principal"))
@@ -150,27 +205,55 @@ fn refusal(error: Error) -> Refusal {
     }
 }
 
-/// The caller may see this topic, and so its settings.
-pub(super) fn topic_operations(session: &Session, topic: &KafkaTopic, is_asked: bool) -> i32 {
-    let may = |action| session.allows(action, &topic.log_name(0), None);
-    if is_asked { bits(&TOPIC.operations(may)) | bits(&[DESCRIBE_CONFIGS]) } else { NOT_ASKED }
+fn invalid(why: &str) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRequest, why)
 }
 
-pub(super) fn group_operations(session: &Session, group: &str, is_asked: bool) -> i32 {
-    let may = |action| session.check_group(action, group, None).is_ok();
-    if is_asked { bits(&GROUP.operations(may)) } else { NOT_ASKED }
-}
-
-pub(super) fn cluster_operations(session: &Session, is_asked: bool) -> i32 {
+/// The caller may describe this topic.
+pub(super) async fn topic_operations(session: &Session, topic: &KafkaTopic, is_asked: bool) -> i32 {
     if !is_asked {
         return NOT_ASKED;
     }
-    let may = |action, resource| session.gateway.callers.allows(&session.caller, action, resource, None);
-    let mut operations = vec![DESCRIBE, DESCRIBE_CONFIGS, IDEMPOTENT_WRITE];
-    let namespace = Resource::Namespace(&session.gateway.settings.namespace);
-    operations.extend(may(AccessAction::Manage, namespace).then_some(CREATE));
-    operations.extend(may(AccessAction::Cluster, Resource::Cluster).then_some(ALTER));
-    bits(&operations)
+    let log = topic.log_name(0);
+    let of_actions =
+        TOPIC.operations(|action| action != AccessAction::Manage && session.allows(action, &log, None));
+    bits(&of_actions) | bits(&[DESCRIBE]) | administration(session, TOPIC.code, &topic.name, &[log]).await
+}
+
+/// Asks no node, so it can name an operation on settings that one rule allows and another denies.
+pub(super) fn group_operations(session: &Session, group: &str, is_asked: bool) -> i32 {
+    if !is_asked {
+        return NOT_ASKED;
+    }
+    let may = |action| session.check_group(action, group, None).is_ok();
+    let has = |operation: Operation| session.allows(operation.action, &operation.rule_name(group), None);
+    let may_alter = may(AccessAction::Manage) || has(ALTER_GROUP_CONFIGS);
+    let mut allowed = GROUP.operations(may);
+    allowed.extend(may_alter.then_some(ALTER_GROUP_CONFIGS.code));
+    allowed.extend((may_alter || has(READ_GROUP_CONFIGS)).then_some(READ_GROUP_CONFIGS.code));
+    bits(&allowed)
+}
+
+pub(super) async fn cluster_operations(session: &Session, is_asked: bool) -> i32 {
+    if !is_asked {
+        return NOT_ASKED;
+    }
+    match administration(session, CLUSTER, CLUSTER_NAME, &[]).await {
+        allowed if allowed & bits(&[DESCRIBE]) == 0 => 0,
+        allowed if session.allows_for_cluster(AccessAction::Cluster) => allowed | bits(&[ALTER]),
+        allowed => allowed,
+    }
+}
+
+/// The bits of those [`operations`] on a resource that the caller may do.
+async fn administration(session: &Session, kind: i8, resource: &str, names: &[String]) -> i32 {
+    let mut allowed = Vec::new();
+    for operation in operations::ALL {
+        if operation.kind == kind && session.check_operation(operation, resource, names, None).await.is_ok() {
+            allowed.push(operation.code);
+        }
+    }
+    bits(&allowed)
 }
 
 fn bits(operations: &[i8]) -> i32 {

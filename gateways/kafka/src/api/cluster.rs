@@ -1,90 +1,140 @@
-//! What tools call about brokers and replicas.
-//!
-//! The cluster places replicas and leaders itself. A call that asks for what is so already succeeds, and any
-//! other is refused.
+//! `DescribeCluster`, and the log directories of brokers.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
-use phalanx_client::AccessAction;
+use phalanx_client::{AccessAction, ConditionKind};
 
 use super::acls::cluster_operations;
-use super::{in_order, metadata};
+use super::in_order;
+use crate::acl::operations::DESCRIBE_CLUSTER;
+use crate::brokers::Broker;
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
 use crate::error::Refusal;
+use crate::health::Layout;
+use crate::topics::KafkaTopic;
 
 /// The only log directory of each broker. Clients are not told the real one.
-const LOG_DIR: &str = "/phalanx";
-/// The type of endpoint that is no controller of KRaft.
+pub(super) const LOG_DIR: &str = "/phalanx";
+// Types of endpoints.
 const BROKERS: i8 = 1;
+const CONTROLLERS: i8 = 2;
+/// Kafka's value for a figure that a broker does not know.
+const UNKNOWN: i64 = -1;
 
 pub(crate) async fn describe(session: &Session, request: DescribeClusterRequest) -> DescribeClusterResponse {
     if request.endpoint_type != BROKERS {
-        let message = Some("there are only brokers: use bootstrap.servers".to_owned());
-        return DescribeClusterResponse {
-            error: ErrorCode::MismatchedEndpointType,
-            message,
-            ..Default::default()
+        let error = match request.endpoint_type {
+            CONTROLLERS => ErrorCode::MismatchedEndpointType,
+            _ => ErrorCode::UnsupportedEndpointType,
         };
+        let message = Some("there are only brokers: use bootstrap.servers".to_owned());
+        return DescribeClusterResponse { error, message, ..Default::default() };
     }
-    let (settings, view) = (&session.gateway.settings, session.gateway.brokers.view(session.network).await);
-    let brokers = view.listed().map(|one| DescribedBroker {
-        id: one.id,
-        host: one.host.clone(),
-        port: one.port.into(),
-        rack: None,
-    });
+    let settings = &session.gateway.settings;
+    let layout = Layout::read(session, false).await;
     DescribeClusterResponse {
         cluster_id: settings.cluster_id.clone(),
-        controller: view.coordinator.as_ref().map_or(settings.broker_id, |broker| broker.id),
-        brokers: brokers.collect(),
-        operations: cluster_operations(session, request.with_operations),
+        controller: layout.view.coordinator.as_ref().map_or(settings.broker_id, |broker| broker.id),
+        brokers: brokers(&layout, request.with_fenced),
+        operations: cluster_operations(session, request.with_operations).await,
         ..Default::default()
     }
+}
+
+fn brokers(Layout { view, health, .. }: &Layout, with_fenced: bool) -> Vec<DescribedBroker> {
+    let describe = |broker: &Broker, is_fenced| DescribedBroker {
+        id: broker.id,
+        host: broker.host.clone(),
+        port: broker.port.into(),
+        rack: health.rack_of(broker.id),
+        is_fenced,
+    };
+    let mut brokers: Vec<_> = view.brokers.iter().map(|broker| describe(broker, false)).collect();
+    if with_fenced {
+        let members = view.fenced().filter(|broker| health.node(broker.id).is_some());
+        brokers.extend(members.map(|broker| describe(broker, true)));
+        // A gateway has no address of a node that was down before its own start.
+        for id in health.nodes.iter().filter(|node| !node.reachable).map(|node| node.node as i32) {
+            if brokers.iter().all(|broker| broker.id != id) {
+                let rack = health.rack_of(id);
+                brokers.push(DescribedBroker { id, host: String::new(), port: -1, rack, is_fenced: true });
+            }
+        }
+    }
+    brokers
 }
 
 pub(crate) async fn describe_log_dirs(
     session: &Session,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
-    let mut dir = LogDir { path: LOG_DIR.to_owned(), ..Default::default() };
-    match sizes(session, request.topics).await {
-        Ok(topics) => dir.topics = topics,
-        Err(refusal) => dir.error = refusal.code,
+    if let Err(refusal) = session.check_cluster_operation(&DESCRIBE_CLUSTER).await {
+        return DescribeLogDirsResponse { error: refusal.code, ..Default::default() };
     }
-    DescribeLogDirsResponse { dirs: vec![dir], ..Default::default() }
+    let failed = |refusal: Refusal| LogDir { error: refusal.code, ..Default::default() };
+    let dir = log_dir(session, request.topics).await.unwrap_or_else(failed);
+    DescribeLogDirsResponse { dirs: vec![LogDir { path: LOG_DIR.to_owned(), ..dir }], ..Default::default() }
 }
 
-/// Of the partitions that the caller may see, and whose metadata names this broker as a replica.
-async fn sizes(session: &Session, wanted: Option<Vec<TopicPartitions>>) -> Result<Vec<TopicSizes>, Refusal> {
-    let gateway = &session.gateway;
-    let (view, shards) = (gateway.brokers.view(session.network).await, gateway.topics.shards().await);
-    let mut named: HashMap<&str, BTreeSet<i32>> = HashMap::new();
-    wanted.iter().flatten().for_each(|topic| named.entry(&topic.name).or_default().extend(&topic.partitions));
-    let mut topics = Vec::new();
-    for topic in &gateway.topics.list().await? {
-        let is_shown = |index: &i32| {
-            (wanted.is_none() || named.get(topic.name.as_str()).is_some_and(|named| named.contains(index)))
-                && session.allows(AccessAction::Observe, &topic.log_name(*index), None)
-                && metadata::partition(session, topic, *index, &view, &shards)
-                    .replicas
-                    .contains(&gateway.settings.broker_id)
-        };
+async fn log_dir(session: &Session, wanted: Option<Vec<TopicPartitions>>) -> Result<LogDir, Refusal> {
+    let admin = &session.gateway.own.admin();
+    let broker = session.gateway.settings.broker_id;
+    let report = admin.report().await?;
+    if report.conditions.iter().any(|condition| condition.kind == ConditionKind::DiskHangs) {
+        return Err(ErrorCode::KafkaStorageError.into());
+    }
+    let layout = &Layout::read(session, true).await;
+    let resources = report.status.resources.unwrap_or_default();
+    let mut dir = LogDir {
+        total_bytes: resources.disk_bytes.map_or(UNKNOWN, |bytes| bytes as i64),
+        usable_bytes: resources.disk_free_bytes.map_or(UNKNOWN, |bytes| bytes as i64),
+        is_cordoned: layout.health.node(broker).is_some_and(|node| node.state.starts_with("drain")),
+        ..Default::default()
+    };
+    for (topic, indexes) in &visible_partitions(session, wanted).await? {
         let read = |index| async move {
-            match session.client.admin().topic_info(&topic.log_name(index)).await {
-                Ok(info) => Some(Ok(PartitionSize { index, bytes: info.bytes as i64, ..Default::default() })),
+            let shard = layout.shard(topic, index);
+            // Only the leader tells a size.
+            if !shard.replicas.contains(&broker) || shard.is_unavailable {
+                return None;
+            }
+            // A replica knows how far it is behind in its shard, but not in one partition.
+            let lag = if shard.in_sync.contains(&broker) { 0 } else { UNKNOWN };
+            match admin.topic_info(&topic.log_name(index)).await {
+                Ok(info) => {
+                    Some(Ok(PartitionSize { index, bytes: info.bytes as i64, lag, is_future: false }))
+                }
                 Err(error) => (!error.is_queue_missing()).then_some(Err(error)),
             }
         };
-        let shown: Vec<i32> = (0..topic.partitions).filter(is_shown).collect();
-        let partitions: Vec<_> =
-            in_order(shown.into_iter().map(read)).await.into_iter().flatten().collect::<Result<_, _>>()?;
+        let sizes = in_order(indexes.iter().copied().map(read)).await;
+        let partitions: Vec<_> = sizes.into_iter().flatten().collect::<Result<_, _>>()?;
         if !partitions.is_empty() {
-            topics.push(TopicSizes { name: topic.name.clone(), partitions });
+            dir.topics.push(TopicSizes { name: topic.name.clone(), partitions });
         }
     }
-    Ok(topics)
+    Ok(dir)
+}
+
+/// Those of these partitions that exist, and that the caller may see. `None` stands for all.
+pub(super) async fn visible_partitions(
+    session: &Session,
+    wanted: Option<Vec<TopicPartitions>>,
+) -> Result<Vec<(Arc<KafkaTopic>, Vec<i32>)>, Refusal> {
+    let mut named: HashMap<&str, BTreeSet<i32>> = HashMap::new();
+    wanted.iter().flatten().for_each(|topic| named.entry(&topic.name).or_default().extend(&topic.partitions));
+    let select = |topic: Arc<KafkaTopic>| {
+        let is_shown = |index: &i32| {
+            (wanted.is_none() || named.get(topic.name.as_str()).is_some_and(|named| named.contains(index)))
+                && session.allows(AccessAction::Observe, &topic.log_name(*index), None)
+        };
+        let indexes: Vec<i32> = (0..topic.partitions).filter(is_shown).collect();
+        (!indexes.is_empty()).then_some((topic, indexes))
+    };
+    Ok(session.gateway.topics.list().await?.into_iter().filter_map(select).collect())
 }
 
 pub(crate) async fn alter_log_dirs(
@@ -93,67 +143,17 @@ pub(crate) async fn alter_log_dirs(
 ) -> AlterReplicaLogDirsResponse {
     let mut response = AlterReplicaLogDirsResponse::default();
     for WantedLogDir { path, topics } in request.dirs {
-        for topic in topics {
-            let verdict = if path == LOG_DIR { ErrorCode::None } else { ErrorCode::LogDirNotFound };
-            let TopicOutcomes { name, partitions } = answer_each(session, topic, verdict).await;
-            let partitions =
-                partitions.iter().map(|one| PartitionError { index: one.index, error: one.error });
-            response.topics.push(TopicErrors { name, partitions: partitions.collect() });
+        let verdict = if path == LOG_DIR { ErrorCode::None } else { ErrorCode::LogDirNotFound };
+        for TopicPartitions { name, partitions } in topics {
+            let topic = session.topic(&name).await;
+            let answer = |index| {
+                let allowed = session.log_of(&topic, index, AccessAction::Manage);
+                PartitionError { index, error: allowed.map_or_else(|refusal| refusal.code, |_| verdict) }
+            };
+            response
+                .topics
+                .push(TopicErrors { name, partitions: partitions.into_iter().map(answer).collect() });
         }
     }
     response
-}
-
-/// In the metadata, the leader is always the first replica, which is the preferred one.
-pub(crate) async fn elect_leaders(session: &Session, request: ElectLeadersRequest) -> ElectLeadersResponse {
-    let topics = request
-        .topics
-        .unwrap_or_default()
-        .into_iter()
-        .map(|topic| answer_each(session, topic, ErrorCode::ElectionNotNeeded));
-    ElectLeadersResponse { topics: in_order(topics).await, ..Default::default() }
-}
-
-/// Gives the verdict to each partition that exists, and that the caller may manage.
-async fn answer_each(session: &Session, wanted: TopicPartitions, verdict: ErrorCode) -> TopicOutcomes {
-    let topic = session.topic(&wanted.name).await;
-    let answer = |index| {
-        let error = session
-            .log_of(&topic, index, AccessAction::Manage)
-            .map_or_else(|refusal| refusal.code, |_| verdict);
-        PartitionOutcome { index, error, message: None }
-    };
-    TopicOutcomes { name: wanted.name, partitions: wanted.partitions.into_iter().map(answer).collect() }
-}
-
-pub(crate) async fn reassign(
-    session: &Session,
-    request: AlterReassignmentsRequest,
-) -> AlterReassignmentsResponse {
-    let gateway = &session.gateway;
-    let (view, shards) = (gateway.brokers.view(session.network).await, gateway.topics.shards().await);
-    let mut response = AlterReassignmentsResponse::default();
-    for WantedTopicReplicas { name, partitions } in request.topics {
-        let topic = session.topic(&name).await;
-        let check = |index, wanted: Option<Vec<i32>>| {
-            let (topic, _) = session.log_of(&topic, index, AccessAction::Manage)?;
-            let wanted = wanted.ok_or(ErrorCode::NoReassignmentInProgress)?;
-            let current = metadata::partition(session, &topic, index, &view, &shards).replicas;
-            if wanted.len() == current.len() && current.iter().all(|broker| wanted.contains(broker)) {
-                return Ok(());
-            }
-            Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, "the cluster places replicas itself"))
-        };
-        let partitions = partitions.into_iter().map(|WantedReplicas { index, brokers }| {
-            let (error, message) = Refusal::split(check(index, brokers));
-            PartitionOutcome { index, error, message }
-        });
-        response.topics.push(TopicOutcomes { name, partitions: partitions.collect() });
-    }
-    response
-}
-
-/// [`reassign`] never begins one.
-pub(crate) fn list_reassignments() -> ListReassignmentsResponse {
-    ListReassignmentsResponse::default()
 }

@@ -1,7 +1,15 @@
 //! `DescribeConfigs`, `AlterConfigs` and `IncrementalAlterConfigs`.
 
+use std::collections::BTreeSet;
+
+use phalanx_gateway::config::split_list;
+
+use super::assignments::{USUAL_REPLICAS, replication_factor};
+use super::config_resources::{self, BROKER, TOPIC};
+use super::features::RELEASE;
 use super::group_configs::{self, GROUP};
-use super::metadata::REPLICAS_MAX;
+use super::repeated;
+use crate::acl::operations::{ALTER_TOPIC_CONFIGS, READ_TOPIC_CONFIGS};
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::config::Settings;
@@ -12,9 +20,6 @@ use crate::topics::configs::TopicConfigs;
 use crate::topics::known::{self, KNOWN, ValueType};
 
 pub(crate) const IN_SYNC: &str = "min.insync.replicas";
-// Kinds of resources.
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
 // Where a value comes from.
 const FROM_TOPIC: i8 = 1;
 const FROM_BROKER: i8 = 4;
@@ -29,6 +34,7 @@ const RESOURCES_MAX: usize = 10_000;
 
 pub(crate) async fn describe(session: &Session, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     let mut response = DescribeConfigsResponse::default();
+    let factor = replication_factor(session).await;
     for ConfigQuery { kind, name, keys } in request.resources {
         let mut configs = Vec::new();
         let outcome = match kind {
@@ -36,22 +42,27 @@ pub(crate) async fn describe(session: &Session, request: DescribeConfigsRequest)
                 Err(invalid("the request names too many resources"))
             }
             TOPIC => {
-                let topic = session.if_visible(&name, session.gateway.topics.read(&name).await);
-                topic.map(|topic| configs.extend(describe_topic(&topic.configs)))
+                let topic = session.topic_for(&READ_TOPIC_CONFIGS, &name, 0, None).await;
+                topic.map(|topic| configs.extend(describe_topic(&topic.configs, factor)))
             }
-            // Without a name: what was changed for all brokers while they ran, which is nothing.
-            BROKER if name.is_empty() => Ok(()),
             BROKER => {
-                configs = describe_broker(&session.gateway.settings);
-                Ok(())
+                let allowed = config_resources::check_reads_broker(session, &name).await;
+                // Without a name: what was changed for all brokers while they ran, which is nothing.
+                if allowed.is_ok() && !name.is_empty() {
+                    configs = describe_broker(&session.gateway.settings, factor);
+                }
+                allowed
             }
             GROUP => {
                 group_configs::describe(session, &name, request.with_synonyms).await.map(|all| configs = all)
             }
-            _ => Err(invalid("only topics, groups and brokers have settings")),
+            _ => Err(config_resources::decline(kind)),
         };
         if let Some(keys) = keys.filter(|keys| !keys.is_empty()) {
             configs.retain(|config| keys.contains(&config.name));
+        }
+        if !request.with_synonyms {
+            configs.iter_mut().for_each(|config| config.synonyms.clear());
         }
         if !request.with_documentation {
             configs.iter_mut().for_each(|config| config.documentation = None);
@@ -62,33 +73,46 @@ pub(crate) async fn describe(session: &Session, request: DescribeConfigsRequest)
     response
 }
 
-pub(super) fn describe_topic(configs: &TopicConfigs) -> impl Iterator<Item = DescribedConfig> {
-    KNOWN.iter().map(|(name, _, value_type, effect)| DescribedConfig {
-        name: (*name).to_owned(),
-        value: Some(configs.get(name).to_owned()),
-        is_default: configs.given(name).is_none() || configs.is_inherited(name),
-        source: match configs.given(name) {
-            None => FROM_DEFAULT,
-            Some(_) if configs.is_inherited(name) => FROM_BROKER,
-            Some(_) => FROM_TOPIC,
-        },
-        documentation: Some(effect.text("Kafka")),
-        value_type: value_type.code(),
-        ..Default::default()
+/// `factor` is the cluster's replication factor.
+pub(super) fn describe_topic(configs: &TopicConfigs, factor: usize) -> impl Iterator<Item = DescribedConfig> {
+    let shown =
+        KNOWN.iter().filter(|(name, ..)| !name.starts_with("internal.") || configs.given(name).is_some());
+    shown.map(move |&(name, default, value_type, effect)| {
+        let given = configs.given(name).map(str::to_owned);
+        let (source, default) = match given {
+            None => (FROM_DEFAULT, configs.get(name)),
+            Some(_) if configs.is_inherited(name) => (FROM_BROKER, default),
+            Some(_) => (FROM_TOPIC, default),
+        };
+        let default = if name == IN_SYNC { (factor / 2 + 1).to_string() } else { default.to_owned() };
+        let synonym = |(value, source): (Option<String>, i8)| {
+            let name = if source == FROM_TOPIC { name.to_owned() } else { known::broker_name(name)? };
+            Some(ConfigSynonym { name, value: Some(value?), source })
+        };
+        let layers = [(given.clone(), source), (Some(default.clone()), FROM_DEFAULT)];
+        DescribedConfig {
+            name: name.to_owned(),
+            value: given.or(Some(default)),
+            is_default: source != FROM_TOPIC,
+            source,
+            synonyms: layers.into_iter().filter_map(synonym).collect(),
+            documentation: Some(effect.text("Kafka")),
+            value_type: value_type.code(),
+            ..Default::default()
+        }
     })
 }
 
-fn describe_broker(settings: &Settings) -> Vec<DescribedConfig> {
-    let defaults = settings.with_defaults(TopicConfigs::default());
-    let default = |name| defaults.get(name).to_owned();
+fn describe_broker(settings: &Settings, factor: usize) -> Vec<DescribedConfig> {
     let mut listeners = format!("INTERNAL://{}:{}", settings.host, settings.port);
     listeners.extend(settings.external.iter().map(|(host, port)| format!(",EXTERNAL://{host}:{port}")));
     let values = [
         ("advertised.listeners", listeners),
         ("auto.create.topics.enable", settings.creates_topics.to_string()),
         ("broker.id", settings.broker_id.to_string()),
-        ("default.replication.factor", REPLICAS_MAX.to_string()),
-        ("delete.topic.enable", true.to_string()),
+        ("connections.max.idle.ms", settings.idle_timeout.as_millis().to_string()),
+        ("default.replication.factor", factor.to_string()),
+        ("delete.topic.enable", settings.deletes_topics.to_string()),
         (
             "group.consumer.heartbeat.interval.ms",
             settings.consumer_heartbeat_interval.as_millis().to_string(),
@@ -97,11 +121,11 @@ fn describe_broker(settings: &Settings) -> Vec<DescribedConfig> {
         ("group.consumer.migration.policy", settings.consumer_migration_policy.name().to_owned()),
         ("group.consumer.session.timeout.ms", settings.consumer_session_timeout.as_millis().to_string()),
         ("group.initial.rebalance.delay.ms", settings.initial_rebalance_delay.as_millis().to_string()),
-        ("log.cleanup.policy", default("cleanup.policy")),
-        ("log.retention.bytes", default("retention.bytes")),
-        ("log.retention.ms", default("retention.ms")),
-        ("message.max.bytes", default("max.message.bytes")),
-        ("min.insync.replicas", default("min.insync.replicas")),
+        ("inter.broker.protocol.version", RELEASE.to_owned()),
+        ("log.dirs", super::cluster::LOG_DIR.to_owned()),
+        ("log.retention.check.interval.ms", settings.retention_check_interval_ms.to_string()),
+        ("max.connections", settings.connections_max.to_string()),
+        ("node.id", settings.broker_id.to_string()),
         ("num.partitions", settings.partitions.to_string()),
         ("offsets.retention.minutes", (settings.offsets_retention_ms / 60_000).to_string()),
         ("transaction.max.timeout.ms", TRANSACTION_TIMEOUT_MS_MAX.to_string()),
@@ -109,29 +133,52 @@ fn describe_broker(settings: &Settings) -> Vec<DescribedConfig> {
     ];
     let describe = |(name, value): (&str, String)| DescribedConfig {
         name: name.to_owned(),
+        value_type: type_of(name, &value).code(),
+        synonyms: vec![ConfigSynonym {
+            name: name.to_owned(),
+            value: Some(value.clone()),
+            source: FROM_BROKER,
+        }],
         value: Some(value),
         is_read_only: true,
         source: FROM_BROKER,
-        value_type: ValueType::OneOf(&[]).code(),
         ..Default::default()
     };
     let of_groups =
         settings.groups.by_kafka_name().into_iter().map(|(name, value)| (name, value.to_string()));
-    values.into_iter().chain(of_groups).map(describe).collect()
+    let defaults = settings.with_defaults(TopicConfigs::default());
+    let of_topics = describe_topic(&defaults, factor).filter_map(|config| {
+        Some(DescribedConfig { name: known::broker_name(&config.name)?, is_read_only: true, ..config })
+    });
+    values.into_iter().chain(of_groups).map(describe).chain(of_topics).collect()
+}
+
+/// The type that Kafka gives this setting of a broker.
+fn type_of(name: &str, value: &str) -> ValueType {
+    match name {
+        "advertised.listeners" | "log.dirs" => ValueType::List(&[]),
+        "connections.max.idle.ms" | "log.retention.check.interval.ms" => ValueType::Long(0),
+        _ if value.parse::<bool>().is_ok() => ValueType::Boolean,
+        _ if value.parse::<i32>().is_ok() => ValueType::Int(0, i32::MAX),
+        _ => ValueType::OneOf(&[]),
+    }
 }
 
 pub(crate) async fn replace(session: &Session, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let mut response = AlterConfigsResponse::default();
+    let only_validates = request.only_validates;
+    let twice = repeated(request.resources.iter().map(|resource| (resource.kind, resource.name.clone())));
     for ReplacedConfigs { kind, name, configs } in request.resources {
-        if kind == GROUP {
-            response
-                .resources
-                .push(group_configs::replace(session, name, configs, request.only_validates).await);
-            continue;
-        }
-        response
-            .resources
-            .push(alter(session, kind, name, request.only_validates, |now| replaced(now, &configs)).await);
+        let values = configs.iter().map(|config| (&config.name, config.value.is_some()));
+        let outcome = match (check_form(twice.contains(&(kind, name.clone())), values), kind) {
+            (Err(refusal), _) => Err(refusal),
+            (_, TOPIC) => alter(session, &name, only_validates, |now| replaced(now, &configs)).await,
+            (_, GROUP) => group_configs::replace(session, &name, configs, only_validates).await,
+            (_, BROKER) => config_resources::alter_broker(session, &name, configs.is_empty()).await,
+            _ => Err(config_resources::decline(kind)),
+        };
+        let (error, message) = Refusal::split(outcome);
+        response.resources.push(AlteredResource { error, message, kind, name });
     }
     response
 }
@@ -139,7 +186,10 @@ pub(crate) async fn replace(session: &Session, request: AlterConfigsRequest) -> 
 pub(crate) fn replaced(current: &TopicConfigs, values: &[ConfigValue]) -> Result<TopicConfigs, Refusal> {
     let mut configs = current.only(|name| values.iter().any(|config| config.name == name));
     values.iter().try_for_each(|config| configs.set(&config.name, config.value.as_deref()))?;
-    if current.is_compacted() && configs.given("cleanup.policy").is_none() {
+    if current.is_compacted()
+        && configs.given("cleanup.policy").is_none()
+        && !current.is_inherited("cleanup.policy")
+    {
         let message = "cleanup.policy must be given for a compacted topic: its default deletes old keys";
         return Err(Refusal::new(ErrorCode::InvalidConfig, message));
     }
@@ -151,36 +201,62 @@ pub(crate) async fn change(
     request: IncrementalAlterConfigsRequest,
 ) -> AlterConfigsResponse {
     let mut response = AlterConfigsResponse::default();
+    let only_validates = request.only_validates;
+    let twice = repeated(request.resources.iter().map(|resource| (resource.kind, resource.name.clone())));
     for ChangedConfigs { kind, name, configs: changes } in request.resources {
-        if kind == GROUP {
-            response
-                .resources
-                .push(group_configs::change(session, name, &changes, request.only_validates).await);
-            continue;
-        }
         let edit = |current: &TopicConfigs| {
             let mut configs = current.clone();
             changes.iter().try_for_each(|change| apply(change, &mut configs))?;
             Ok(configs)
         };
-        response.resources.push(alter(session, kind, name, request.only_validates, edit).await);
+        let only_deletes = changes.iter().all(|change| change.operation == DELETE);
+        let values =
+            changes.iter().map(|change| (&change.name, change.value.is_some() || change.operation == DELETE));
+        let outcome = match (check_form(twice.contains(&(kind, name.clone())), values), kind) {
+            (Err(refusal), _) => Err(refusal),
+            (_, TOPIC) => alter(session, &name, only_validates, edit).await,
+            (_, GROUP) => group_configs::change(session, &name, &changes, only_validates).await,
+            (_, BROKER) => config_resources::alter_broker(session, &name, only_deletes).await,
+            _ => Err(config_resources::decline(kind)),
+        };
+        let (error, message) = Refusal::split(outcome);
+        response.resources.push(AlteredResource { error, message, kind, name });
     }
     response
 }
 
+/// `values` has the name of each setting, and whether it has the value that it needs.
+fn check_form<'a>(
+    is_named_twice: bool,
+    values: impl Iterator<Item = (&'a String, bool)> + Clone,
+) -> Result<(), Refusal> {
+    if is_named_twice {
+        Err(invalid("the request names this resource twice"))
+    } else if let Some((name, _)) = values.clone().find(|(_, has_value)| !has_value) {
+        Err(invalid(&format!("{name} needs a value")))
+    } else if let Some((name, _)) = repeated(values).first() {
+        Err(invalid(&format!("{name} is named twice")))
+    } else {
+        Ok(())
+    }
+}
+
 fn apply(change: &ConfigChange, configs: &mut TopicConfigs) -> Result<(), Refusal> {
     let value = change.value.as_deref();
-    let is_list = known::find(&change.name).is_some_and(|known| matches!(known.2, ValueType::List(_)));
+    let is_list = known::find(&change.name)
+        .is_some_and(|known| matches!(known.2, ValueType::List(_) | ValueType::Replicas));
     match change.operation {
         SET => configs.set(&change.name, value),
         DELETE => configs.set(&change.name, None),
         APPEND | SUBTRACT if is_list => {
-            let given: Vec<&str> = value.unwrap_or_default().split(',').map(str::trim).collect();
-            let current = configs.get(&change.name).split(',').map(str::trim);
-            let mut words: Vec<&str> =
-                current.filter(|word| !word.is_empty() && !given.contains(word)).collect();
+            let given = split_list(value.unwrap_or_default());
+            let mut words: Vec<&str> = split_list(configs.get(&change.name)).collect();
             if change.operation == APPEND {
-                words.extend(given);
+                let mut present: BTreeSet<&str> = words.iter().copied().collect();
+                words.extend(given.filter(|word| present.insert(word)));
+            } else {
+                let removed: BTreeSet<&str> = given.collect();
+                words.retain(|word| !removed.contains(word));
             }
             let list = words.join(",");
             configs.set(&change.name, Some(&list))
@@ -194,32 +270,31 @@ fn apply(change: &ConfigChange, configs: &mut TopicConfigs) -> Result<(), Refusa
 
 async fn alter(
     session: &Session,
-    kind: i8,
-    name: String,
+    name: &str,
     only_validates: bool,
     edit: impl Fn(&TopicConfigs) -> Result<TopicConfigs, Refusal>,
-) -> AlteredResource {
-    let altered = async {
-        if kind != TOPIC {
-            return Err(invalid("only topics can be changed: the rest is in the configuration of the nodes"));
-        }
-        check_manages(session, &name, 0, "kafka/AlterConfigs").await?;
-        let current = &session.topic(&name).await?.configs;
-        let edited = edit(current)?;
-        check_in_sync(session, edited.given(IN_SYNC).filter(|value| *value != current.get(IN_SYNC))).await?;
-        let defaults = session.gateway.settings.with_defaults(TopicConfigs::default());
-        let replace = |_: &mut i32, configs: &mut TopicConfigs| {
-            edit(configs).map(|wanted| configs.change_to(wanted, &defaults))
-        };
-        session.gateway.topics.change(&name, only_validates, replace).await
+) -> Result<(), Refusal> {
+    let topic = session.topic_for(&ALTER_TOPIC_CONFIGS, name, 0, Some("kafka/AlterConfigs")).await?;
+    let edited = edit(&topic.configs)?;
+    // Tools clear throttles on each topic that they have looked at, also on one of another program.
+    if topic.is_native && edited == topic.configs {
+        return Ok(());
+    }
+    check_in_sync(session, edited.given(IN_SYNC).filter(|value| *value != topic.configs.get(IN_SYNC)))
+        .await?;
+    let defaults = session.gateway.settings.with_defaults(TopicConfigs::default());
+    let replace = |_: &mut i32, configs: &mut TopicConfigs| {
+        edit(configs).map(|wanted| configs.change_to(wanted, &defaults))
     };
-    let (error, message) = Refusal::split(altered.await);
-    AlteredResource { error, message, kind, name }
+    session.gateway.topics.change(name, only_validates, replace).await
 }
 
 pub(super) fn configs_from(values: &[ConfigValue]) -> Result<TopicConfigs, Refusal> {
     let mut configs = TopicConfigs::default();
-    values.iter().try_for_each(|config| configs.set(&config.name, config.value.as_deref()))?;
+    for ConfigValue { name, value } in values {
+        let missing = || Refusal::new(ErrorCode::InvalidConfig, format!("{name} needs a value"));
+        configs.set(name, Some(value.as_deref().ok_or_else(missing)?))?;
+    }
     Ok(configs)
 }
 
@@ -227,19 +302,12 @@ pub(super) fn configs_from(values: &[ConfigValue]) -> Result<TopicConfigs, Refus
 pub(crate) async fn check_in_sync(session: &Session, value: Option<&str>) -> Result<(), Refusal> {
     let wanted: usize = value.and_then(|value| value.parse().ok()).unwrap_or(0);
     let exceeds_majority_of = |replicas: usize| wanted > replicas / 2 + 1;
-    if exceeds_majority_of(REPLICAS_MAX) && exceeds_majority_of(replica_count(session).await?) {
+    if exceeds_majority_of(USUAL_REPLICAS) && exceeds_majority_of(replication_factor(session).await) {
         let message =
             format!("{IN_SYNC}: a record is acknowledged by a majority, which is less than {wanted}");
         return Err(Refusal::new(ErrorCode::InvalidConfig, message));
     }
     Ok(())
-}
-
-/// The replicas that each shard has at least. Up to [`REPLICAS_MAX`] are not checked, so that the usual
-/// settings of production work on a developer's one node.
-pub(super) async fn replica_count(session: &Session) -> Result<usize, Refusal> {
-    let groups = session.gateway.own.admin().status().await?.groups;
-    Ok(groups.iter().map(|group| group.voter_nodes.len()).filter(|count| *count > 0).min().unwrap_or(0))
 }
 
 /// Checks that the caller may manage all partitions of a topic, and at least so many.

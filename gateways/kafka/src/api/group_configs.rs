@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use phalanx_client::AccessAction;
 use phalanx_gateway::config::split_list;
 
+use crate::acl::operations::{ALTER_GROUP_CONFIGS, READ_GROUP_CONFIGS};
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::config::Settings;
@@ -31,7 +31,7 @@ pub(super) async fn describe(
     group: &str,
     with_synonyms: bool,
 ) -> Result<Vec<DescribedConfig>, Refusal> {
-    session.check_group(AccessAction::Observe, group, None)?;
+    session.check_group_operation(&READ_GROUP_CONFIGS, group, None).await?;
     check_named(group)?;
     let configs = &session.gateway.group_configs;
     let (given, _) = configs.read(group).await?;
@@ -64,10 +64,10 @@ pub(super) async fn describe(
 
 pub(super) async fn replace(
     session: &Session,
-    group: String,
+    group: &str,
     values: Vec<ConfigValue>,
     only_validates: bool,
-) -> AlteredResource {
+) -> Result<(), Refusal> {
     let set = |ConfigValue { name, value }| ConfigChange { name, operation: SET, value };
     let changes: Vec<ConfigChange> = values.into_iter().map(set).collect();
     let edit = |given: &mut GivenConfigs| {
@@ -79,40 +79,33 @@ pub(super) async fn replace(
 
 pub(super) async fn change(
     session: &Session,
-    group: String,
+    group: &str,
     changes: &[ConfigChange],
     only_validates: bool,
-) -> AlteredResource {
+) -> Result<(), Refusal> {
     alter(session, group, only_validates, |given| apply(session, changes, given)).await
 }
 
 async fn alter(
     session: &Session,
-    name: String,
+    name: &str,
     only_validates: bool,
     edit: impl Fn(&mut GivenConfigs) -> Result<(), Refusal>,
-) -> AlteredResource {
-    let altered = async {
-        session.check_group(AccessAction::Manage, &name, Some("kafka/AlterConfigs"))?;
-        check_named(&name)?;
-        if !session.gateway.level.has_reached(GROUP_CONFIGS_LEVEL).await? {
-            return Err(invalid("settings of groups need feature level 10: run `phalanx cluster upgrade`"));
-        }
-        session.gateway.group_configs.change(&name, only_validates, edit).await
-    };
-    let (error, message) = Refusal::split(altered.await);
-    AlteredResource { error, message, kind: GROUP, name }
+) -> Result<(), Refusal> {
+    session.check_group_operation(&ALTER_GROUP_CONFIGS, name, Some("kafka/AlterConfigs")).await?;
+    check_named(name)?;
+    if !session.gateway.level.has_reached(GROUP_CONFIGS_LEVEL).await? {
+        return Err(invalid("settings of groups need feature level 10: run `phalanx cluster upgrade`"));
+    }
+    session.gateway.group_configs.change(name, only_validates, edit).await
 }
 
 fn apply(session: &Session, changes: &[ConfigChange], given: &mut GivenConfigs) -> Result<(), Refusal> {
-    let mut seen = BTreeSet::new();
     for ConfigChange { name, operation, value } in changes {
         let known = session.gateway.group_configs.find(name);
         let is_list = known.is_some_and(|known| matches!(known.value_type, ValueType::List));
         match (*operation, value) {
-            _ if !seen.insert(name) => return Err(invalid(format!("{name} is named twice"))),
             (DELETE, _) => given.remove(name),
-            (_, None) => return Err(invalid(format!("{name} needs a value"))),
             (SET, Some(value)) => given.insert(name.clone(), value.clone()),
             (APPEND | SUBTRACT, Some(value)) if is_list => {
                 let current = given.remove(name).unwrap_or_default();

@@ -1,22 +1,20 @@
 //! `Metadata` and `FindCoordinator`: where clients are to connect.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use phalanx_client::AccessAction;
 
 use super::acls::{cluster_operations, topic_operations};
 use super::in_order;
-use crate::brokers::BrokerView;
+use crate::acl::{TRANSACTION_PREFIX, operations};
 use crate::codec::messages::*;
 use crate::codec::{ErrorCode, Uuid};
 use crate::connection::Session;
 use crate::error::Refusal;
+use crate::health::Layout;
 use crate::topics::configs::TopicConfigs;
-use crate::topics::{KafkaTopic, is_reserved, partition_name};
-
-/// Brokers that are named as the replicas of a partition.
-pub(super) const REPLICAS_MAX: usize = 3;
+use crate::topics::{KafkaTopic, is_reserved, partition_names};
 
 /// `None`: the topics or the brokers cannot be listed. The response has no room for that error, and a short
 /// list would tell clients that the others are gone.
@@ -29,46 +27,50 @@ pub(crate) async fn metadata(
     let found = match request.topics.filter(|names| version > 0 || !names.is_empty()) {
         Some(wanted) => find_all(session, wanted, request.allows_creation).await,
         None => {
-            let visible =
-                gateway.topics.list().await.ok()?.into_iter().filter(|topic| session.may_see(topic));
-            visible.map(|topic| (TopicName::default(), Ok(topic))).collect()
+            let mut visible = Vec::new();
+            for topic in gateway.topics.list().await.ok()? {
+                if session.may_describe(&topic).await {
+                    visible.push((TopicName::default(), Ok(topic)));
+                }
+            }
+            visible
         }
     };
-    let view = gateway.brokers.view(session.network).await;
-    if gateway.brokers.is_premature(&view) {
+    let layout = Layout::read(session, !found.is_empty()).await;
+    let view = &layout.view;
+    if gateway.brokers.is_premature(view) {
         return None;
     }
-    let shards = if view.brokers.len() > 1 && !found.is_empty() {
-        gateway.topics.shards().await
-    } else {
-        Arc::default()
-    };
-    let topics = found.into_iter().map(|(TopicName { name, id }, topic)| match topic {
-        Ok(topic) => {
-            let partitions =
-                (0..topic.partitions).map(|index| partition(session, &topic, index, &view, &shards));
-            TopicMetadata {
-                name: topic.name.clone(),
+    let mut topics = Vec::with_capacity(found.len());
+    for (TopicName { name, id }, topic) in found {
+        topics.push(match topic {
+            Ok(topic) => TopicMetadata {
+                name: Some(topic.name.clone()),
                 id: topic.uuid,
-                operations: topic_operations(session, &topic, request.with_topic_operations),
-                partitions: partitions.collect(),
+                operations: topic_operations(session, &topic, request.with_topic_operations).await,
+                partitions: (0..topic.partitions)
+                    .map(|index| partition(&layout, version, &topic, index))
+                    .collect(),
                 ..Default::default()
+            },
+            Err(error) => {
+                let is_by_id = version >= 12 && name.is_empty() && id != 0;
+                TopicMetadata { name: (!is_by_id).then_some(name), id, error, ..Default::default() }
             }
-        }
-        Err(error) => TopicMetadata { name, id, error, ..Default::default() },
-    });
+        });
+    }
     let brokers = view.listed().map(|broker| BrokerMetadata {
         id: broker.id,
         host: broker.host.clone(),
         port: broker.port.into(),
-        rack: None,
+        rack: layout.health.rack_of(broker.id),
     });
     Some(MetadataResponse {
         brokers: brokers.collect(),
         cluster_id: Some(gateway.settings.cluster_id.clone()),
         controller: view.coordinator.as_ref().map_or(gateway.settings.broker_id, |broker| broker.id),
-        cluster_operations: cluster_operations(session, request.with_cluster_operations),
-        topics: topics.collect(),
+        cluster_operations: cluster_operations(session, request.with_cluster_operations).await,
+        topics,
         ..Default::default()
     })
 }
@@ -96,25 +98,25 @@ async fn find_or_create(
     may_create: bool,
 ) -> Result<Arc<KafkaTopic>, ErrorCode> {
     let (topics, settings) = (&session.gateway.topics, &session.gateway.settings);
-    let mut found = session.if_visible(name, topics.read_settled(name).await);
+    let mut found = session.if_describable(name, topics.read_settled(name).await).await;
     let is_missing = found.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::UnknownTopicOrPartition);
     if is_missing && may_create && settings.creates_topics && !is_reserved(name) {
-        let logs = (0..settings.partitions).map(|index| partition_name(name, index));
-        // Clients ask again and again for a topic that is missing, so only a creation is audited.
-        if logs.clone().all(|log| session.allows(AccessAction::Manage, &log, None)) {
-            session.check_manages(logs, "kafka/CreateTopics").map_err(|refusal| refusal.code)?;
-            found = match topics
-                .create(name, settings.partitions, settings.with_defaults(TopicConfigs::default()))
-                .await
-            {
-                Ok(_) | Err(Refusal { code: ErrorCode::TopicAlreadyExists, .. }) => {
-                    topics.read_settled(name).await
-                }
-                Err(refusal) => Err(refusal),
-            };
-        }
+        found = Box::pin(create(session, name)).await;
     }
     if_ready(found)
+}
+
+async fn create(session: &Session, name: &str) -> Result<Arc<KafkaTopic>, Refusal> {
+    let (topics, settings) = (&session.gateway.topics, &session.gateway.settings);
+    let logs = partition_names(name, settings.partitions);
+    // Clients ask again and again for a topic that is missing, so only a creation is audited.
+    session.check_operation(&operations::CREATE_TOPIC, name, &logs, None).await?;
+    topics.check_collision(name).await?;
+    session.check_operation(&operations::CREATE_TOPIC, name, &logs, Some("kafka/CreateTopics")).await?;
+    match topics.create(name, settings.partitions, settings.with_defaults(TopicConfigs::default())).await {
+        Ok(_) | Err(Refusal { code: ErrorCode::TopicAlreadyExists, .. }) => topics.read_settled(name).await,
+        Err(refusal) => Err(refusal),
+    }
 }
 
 fn if_ready(found: Result<Arc<KafkaTopic>, Refusal>) -> Result<Arc<KafkaTopic>, ErrorCode> {
@@ -127,26 +129,17 @@ fn if_ready(found: Result<Arc<KafkaTopic>, Refusal>) -> Result<Arc<KafkaTopic>, 
     }
 }
 
-/// Any gateway serves any partition. The leader is the one where that takes no further hop.
-pub(super) fn partition(
-    session: &Session,
-    topic: &KafkaTopic,
-    index: i32,
-    view: &BrokerView,
-    shards: &HashMap<String, u64>,
-) -> PartitionMetadata {
-    let nearest =
-        shards.get(&topic.log_name(index)).and_then(|shard| session.gateway.brokers.leader_of(*shard, view));
-    let first = nearest.unwrap_or((topic.id as usize).wrapping_add(index as usize) % view.brokers.len());
-    let brokers = view.brokers.iter().cycle().skip(first).take(view.brokers.len().min(REPLICAS_MAX));
-    let replicas: Vec<i32> = brokers.map(|broker| broker.id).collect();
-    PartitionMetadata {
-        index,
-        leader: replicas[0],
-        in_sync_replicas: replicas.clone(),
-        replicas,
-        ..Default::default()
+fn partition(layout: &Layout, version: i16, topic: &KafkaTopic, index: i32) -> PartitionMetadata {
+    let mut partition = layout.partition(topic, index);
+    // Clients of version 0 look up each replica among the brokers.
+    if version == 0 {
+        partition.replicas.retain(|id| layout.view.lists(*id));
+        partition.in_sync_replicas.retain(|id| layout.view.lists(*id));
+        if partition.error == ErrorCode::None && !partition.offline_replicas.is_empty() {
+            partition.error = ErrorCode::ReplicaNotAvailable;
+        }
     }
+    partition
 }
 
 pub(crate) async fn find_coordinator(
@@ -158,7 +151,9 @@ pub(crate) async fn find_coordinator(
     let find = |key: String| {
         let allowed = match request.key_type {
             0 => session.check_group(AccessAction::Observe, &key, None),
-            1 => session.check_transactional_id(&key),
+            // Whoever may describe a transaction must find its coordinator, too.
+            1 if session.allows(AccessAction::Observe, &format!("{TRANSACTION_PREFIX}{key}"), None) => Ok(()),
+            1 => Err(ErrorCode::TransactionalIdAuthorizationFailed),
             // The state of a share group in one partition, as `group:topic id:partition`.
             2 if version >= 6 => match key.rsplitn(3, ':').nth(2) {
                 Some(group) => session.check_group(AccessAction::Observe, group, None),

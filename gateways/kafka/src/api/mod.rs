@@ -1,9 +1,13 @@
 //! The calls. Each function takes a request and returns its response: errors are fields of that.
 
 pub(crate) mod acls;
+mod assignments;
 pub(crate) mod cluster;
+pub(crate) mod config_resources;
 pub(crate) mod configs;
 pub(crate) mod consumers;
+pub(crate) mod declined;
+pub(crate) mod features;
 pub(crate) mod fetch;
 pub(crate) mod group_admin;
 mod group_configs;
@@ -12,9 +16,14 @@ pub(crate) mod metadata;
 pub(crate) mod offsets;
 pub(crate) mod positions;
 pub(crate) mod produce;
+pub(crate) mod quorum;
+pub(crate) mod reassignments;
+mod record_limits;
 mod subscriptions;
 pub(crate) mod topics;
 pub(crate) mod transactions;
+
+use std::collections::BTreeSet;
 
 use futures::{StreamExt as _, stream};
 
@@ -26,6 +35,12 @@ pub(crate) fn in_order<F: Future>(
     steps: impl IntoIterator<Item = F>,
 ) -> impl Future<Output = Vec<F::Output>> {
     stream::iter(steps.into_iter().collect::<Vec<_>>()).buffered(CALLS_PER_REQUEST_MAX).collect()
+}
+
+/// The values that occur more than once.
+fn repeated<T: Ord>(values: impl Iterator<Item = T>) -> BTreeSet<T> {
+    let mut seen = BTreeSet::new();
+    values.filter_map(|value| seen.replace(value)).collect()
 }
 
 fn code_of<T>(outcome: Result<T, ErrorCode>) -> ErrorCode {

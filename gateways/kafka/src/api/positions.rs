@@ -6,6 +6,7 @@ use phalanx_client::{AccessAction, TopicLog};
 use phalanx_kafka_records::whole_batch;
 
 use super::in_order;
+use crate::acl::operations::DELETE_TOPIC;
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
@@ -103,7 +104,7 @@ pub(crate) async fn delete_records(
     let mut response = DeleteRecordsResponse::default();
     let barrier = &Barrier::new(&session.gateway, false);
     for DeleteRecordsTopic { name, partitions } in request.topics {
-        let topic = &session.topic(&name).await;
+        let topic = &session.if_describable(&name, session.gateway.topics.get(&name).await).await;
         let delete = |DeleteRecordsPartition { index, offset }| async move {
             match trim(session, barrier, topic, index, offset).await {
                 Ok(start) => TrimmedPartition { index, start_offset: start as i64, error: ErrorCode::None },
@@ -124,14 +125,20 @@ async fn trim(
     partition: i32,
     offset: i64,
 ) -> Result<u64, Refusal> {
-    let (topic, name) = session.log_of(topic, partition, AccessAction::Manage)?;
-    if !topic.configs.deletes() {
+    let topic = topic.clone()?;
+    if !topic.has(partition) {
+        return Err(ErrorCode::UnknownTopicOrPartition.into());
+    }
+    let name = topic.log_name(partition);
+    let logs = std::slice::from_ref(&name);
+    session.check_operation(&DELETE_TOPIC, &topic.name, logs, Some("kafka/DeleteRecords")).await?;
+    if topic.configs.is_compacted() && !topic.configs.deletes() {
         return Err(ErrorCode::PolicyViolation.into());
     }
     if offset == LATEST {
         barrier.wait_for_commits(&topic, partition).await?;
     }
-    let log = session.client.log(name);
+    let log = session.gateway.own.log(name);
     let end = log.bounds().await?.end_offset;
     let before =
         if offset == LATEST { Some(end) } else { u64::try_from(offset).ok().filter(|offset| *offset <= end) };

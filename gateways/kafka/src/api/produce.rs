@@ -1,6 +1,5 @@
 //! `Produce`. Whatever `acks` says, a batch is answered when it is on disk on a majority.
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -10,12 +9,12 @@ use phalanx_gateway::Reservation;
 use phalanx_kafka_records::{RecordBatch, from_message_set, is_message_set};
 use tokio::sync::oneshot;
 
+use super::record_limits;
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
 use crate::coordinator::stage;
 use crate::error::Refusal;
-use crate::feature_level::TIMESTAMP_LIMITS_LEVEL;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::partitions::{CheckedBatch, Destination};
 use crate::topics::KafkaTopic;
@@ -124,12 +123,9 @@ async fn enqueue(
     if topic.configs.has_append_time() {
         append_time_ms = unix_ms(SystemTime::now()) as i64;
         batch = batch.with_append_time(append_time_ms);
-    } else if let Some(skew_ms) = topic.configs.allowed_skew_ms()
-        && gateway.level.is_at_least(TIMESTAMP_LIMITS_LEVEL).await
-    {
-        check_times(session, &batch, skew_ms).await?;
     }
     let summary = gateway.opener.summarize(&batch).await?;
+    record_limits::check(gateway, &topic.configs, &batch, &summary).await?;
     if topic.is_compacted && !summary.has_keys && topic.configs.is_compacted() {
         let invalid_records =
             gateway.opener.run(&batch, |batch| batch.find_keyless(INVALID_RECORDS_MAX)).await?;
@@ -169,21 +165,6 @@ async fn convert(session: &Session, message_set: Bytes) -> Result<(RecordBatch, 
     }
     memory.shrink_to(batch.bytes().len());
     Ok((batch, Arc::new(memory)))
-}
-
-async fn check_times(
-    session: &Session,
-    batch: &RecordBatch,
-    skew_ms: RangeInclusive<i64>,
-) -> Result<(), Refusal> {
-    let now_ms = unix_ms(SystemTime::now()) as i64;
-    let (first_ms, last_ms) =
-        (now_ms.saturating_add(*skew_ms.start()), now_ms.saturating_add(*skew_ms.end()));
-    let find = move |batch: &RecordBatch| batch.find_time_outside(&(first_ms..=last_ms));
-    let Some(time_ms) = session.gateway.opener.run(batch, find).await? else { return Ok(()) };
-    let message =
-        format!("a record has the timestamp {time_ms}, and the topic takes {first_ms} to {last_ms}");
-    Err(Refusal::new(ErrorCode::InvalidTimestamp, message))
 }
 
 async fn stored(enqueued: Result<Enqueued, BatchRefusal>) -> Result<ProducedPartition, BatchRefusal> {

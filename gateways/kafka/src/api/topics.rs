@@ -1,18 +1,26 @@
 //! `CreateTopics`, `DeleteTopics` and `CreatePartitions`.
 
-use super::configs::{IN_SYNC, check_in_sync, check_manages, configs_from, describe_topic, replica_count};
-use super::metadata::REPLICAS_MAX;
+use std::collections::BTreeSet;
+
+use super::configs::{IN_SYNC, check_in_sync, configs_from, describe_topic};
+use super::{assignments, repeated};
+use crate::acl::operations::{ALTER_TOPIC, CREATE_TOPIC, DELETE_TOPIC, READ_TOPIC_CONFIGS};
 use crate::codec::messages::*;
 use crate::codec::{ErrorCode, Uuid};
 use crate::connection::Session;
 use crate::error::Refusal;
 use crate::limits::PARTITIONS_MAX;
-use crate::topics::{check_name, is_reserved, partition_name};
+use crate::topics::configs::TopicConfigs;
+use crate::topics::{check_name, is_reserved, partition_names};
 
 pub(crate) async fn create(session: &Session, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let mut response = CreateTopicsResponse::default();
-    for topic in request.topics {
-        response.topics.push(match create_one(session, &topic, request.only_validates).await {
+    for (topic, single) in distinct(request.topics, |topic| topic.name.clone()) {
+        let created = async {
+            single?;
+            create_one(session, &topic, request.only_validates).await
+        };
+        response.topics.push(match created.await {
             Ok(created) => CreatedTopic { name: topic.name, ..created },
             Err(Refusal { code, message }) => {
                 CreatedTopic { name: topic.name, error: code, message, ..Default::default() }
@@ -36,7 +44,8 @@ pub(crate) async fn create_one(
         count => count,
     };
     check_count(partitions)?;
-    session.check_manages((0..partitions).map(|index| partition_name(name, index)), "kafka/CreateTopics")?;
+    let logs = partition_names(name, partitions);
+    session.check_operation(&CREATE_TOPIC, name, &logs, Some("kafka/CreateTopics")).await?;
     // Programs create their topics at each start, and go on only after this error.
     if gateway.topics.read(name).await.is_ok() {
         return Err(Refusal::new(ErrorCode::TopicAlreadyExists, format!("Topic '{name}' already exists.")));
@@ -45,17 +54,30 @@ pub(crate) async fn create_one(
         let message = "this is the name of an internal topic of Kafka, which Phalanx does not have";
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
-    check_replicas(session, topic).await?;
-    let configs = gateway.settings.with_defaults(configs_from(&topic.configs)?);
+    // `apply` must take each export, and earlier releases allowed names that collide.
+    if session.listing.is_some() {
+        gateway.topics.check_collision(name).await?;
+    }
+    let mut configs = gateway.settings.with_defaults(configs_from(&topic.configs)?);
+    configs.check_together(&TopicConfigs::default())?;
+    gateway.topics.fit_level(&mut configs).await?;
+    assignments::check_new_topic(session, topic).await?;
     check_in_sync(session, configs.given(IN_SYNC)).await?;
-    let described = describe_topic(&configs).map(|DescribedConfig { name, value, source, .. }| {
-        CreatedConfig { name, value, source, ..Default::default() }
-    });
-    let mut created = CreatedTopic {
-        partitions,
-        replicas: REPLICAS_MAX as i16,
-        configs: described.collect(),
+    let factor = assignments::replication_factor(session).await;
+    let describe = |DescribedConfig { name, value, source, .. }| CreatedConfig {
+        name,
+        value,
+        source,
         ..Default::default()
+    };
+    let mut created = match session.check_operation(&READ_TOPIC_CONFIGS, name, &logs, None).await {
+        Ok(()) => CreatedTopic {
+            partitions,
+            replicas: factor as i16,
+            configs: describe_topic(&configs, factor).map(describe).collect(),
+            ..Default::default()
+        },
+        Err(refusal) => CreatedTopic { config_error: refusal.code, ..Default::default() },
     };
     if !only_validates {
         created.id = gateway.topics.create(name, partitions, configs).await?;
@@ -63,21 +85,31 @@ pub(crate) async fn create_one(
     Ok(created)
 }
 
-pub(crate) async fn delete(session: &Session, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub(crate) async fn delete(
+    session: &Session,
+    version: i16,
+    request: DeleteTopicsRequest,
+) -> DeleteTopicsResponse {
     let mut response = DeleteTopicsResponse::default();
     let by_name = request.names.into_iter().map(|name| TopicToDelete { name: Some(name), id: 0 });
-    let wanted: Vec<TopicToDelete> = by_name.chain(request.topics).collect();
-    let ids: Vec<Uuid> = wanted.iter().map(|topic| topic.id).collect();
-    for (TopicToDelete { mut name, mut id }, by_id) in
+    let wanted = distinct(by_name.chain(request.topics).collect(), |topic| (topic.name.clone(), topic.id));
+    let ids: Vec<Uuid> = wanted.iter().map(|(topic, _)| topic.id).collect();
+    for ((TopicToDelete { mut name, mut id }, single), by_id) in
         wanted.into_iter().zip(session.topics_by_id(&ids).await)
     {
         let deleted = async {
+            if !session.gateway.settings.deletes_topics {
+                let code =
+                    if version < 3 { ErrorCode::InvalidRequest } else { ErrorCode::TopicDeletionDisabled };
+                return Err(Refusal::new(code, "gateway.kafka.delete_topics is off"));
+            }
+            single?;
             let name = match &name {
                 Some(name) if id == 0 => name,
                 None if id != 0 => name.insert(by_id?.name.clone()),
                 _ => return Err(Refusal::new(ErrorCode::InvalidRequest, "give a name or an id")),
             };
-            check_manages(session, name, 0, "kafka/DeleteTopics").await?;
+            session.topic_for(&DELETE_TOPIC, name, 0, Some("kafka/DeleteTopics")).await?;
             id = session.gateway.topics.delete(name, (id != 0).then_some(id)).await?;
             Ok(())
         };
@@ -92,17 +124,27 @@ pub(crate) async fn create_partitions(
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
     let mut response = CreatePartitionsResponse::default();
-    for NewPartitions { name, count, .. } in request.topics {
+    for (NewPartitions { name, count, assignments }, single) in
+        distinct(request.topics, |topic| topic.name.clone())
+    {
         let grown = async {
+            single?;
             check_count(count)?;
-            check_manages(session, &name, count, "kafka/CreatePartitions").await?;
+            session.topic_for(&ALTER_TOPIC, &name, count, Some("kafka/CreatePartitions")).await?;
+            let lists: Vec<&[i32]> = assignments.iter().flatten().map(|list| &list.brokers[..]).collect();
+            let assigned = assignments::check_lists(session, &name, &lists).await;
             let grow = |partitions: &mut i32, _: &mut _| {
                 if count <= *partitions {
                     let message = format!("the topic has {partitions} partitions, and can only get more");
                     return Err(Refusal::new(ErrorCode::InvalidPartitions, message));
                 }
+                if !lists.is_empty() && lists.len() as i32 != count - *partitions {
+                    return Err(assignments::invalid(
+                        "the assignment must have one list for each new partition",
+                    ));
+                }
                 *partitions = count;
-                Ok(())
+                assigned.clone()
             };
             session.gateway.topics.change(&name, request.only_validates, grow).await
         };
@@ -112,18 +154,16 @@ pub(crate) async fn create_partitions(
     response
 }
 
-/// The cluster's own number of replicas holds, so a topic cannot have more.
-async fn check_replicas(session: &Session, topic: &NewTopic) -> Result<(), Refusal> {
-    let invalid = |why: &str| Err(Refusal::new(ErrorCode::InvalidReplicationFactor, why));
-    if topic.replicas == 0 || topic.replicas < -1 {
-        return invalid("the replication factor must be positive or -1");
-    }
-    let assigned = topic.assignments.iter().map(|one| one.brokers.len());
-    let wanted = assigned.fold(topic.replicas.max(0) as usize, usize::max);
-    if wanted > REPLICAS_MAX && wanted > replica_count(session).await? {
-        return invalid("the cluster keeps fewer replicas than this replication factor");
-    }
-    Ok(())
+/// Each topic once, with a refusal if the request names it more often.
+fn distinct<T, K: Ord>(topics: Vec<T>, key: fn(&T) -> K) -> Vec<(T, Result<(), Refusal>)> {
+    let twice = repeated(topics.iter().map(key));
+    let check = |topic| {
+        let refusal = || Refusal::new(ErrorCode::InvalidRequest, "the request names this topic twice");
+        let single = if twice.contains(&key(&topic)) { Err(refusal()) } else { Ok(()) };
+        (topic, single)
+    };
+    let mut seen = BTreeSet::new();
+    topics.into_iter().filter(|topic| seen.insert(key(topic))).map(check).collect()
 }
 
 pub(crate) fn check_count(partitions: i32) -> Result<(), Refusal> {

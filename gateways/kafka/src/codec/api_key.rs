@@ -93,19 +93,34 @@ api_keys! {
     32 DescribeConfigs 0..=4, 4, DescribeConfigsRequest => DescribeConfigsResponse;
     33 AlterConfigs 0..=2, 2, AlterConfigsRequest => AlterConfigsResponse;
     34 AlterReplicaLogDirs 0..=2, 2, AlterReplicaLogDirsRequest => AlterReplicaLogDirsResponse;
-    35 DescribeLogDirs 0..=4, 2, DescribeLogDirsRequest => DescribeLogDirsResponse;
+    35 DescribeLogDirs 0..=5, 2, DescribeLogDirsRequest => DescribeLogDirsResponse;
     36 SaslAuthenticate 0..=2, 2, SaslAuthenticateRequest => SaslAuthenticateResponse;
     37 CreatePartitions 0..=3, 2, CreatePartitionsRequest => CreatePartitionsResponse;
+    38 CreateDelegationToken 0..=3, 2, CreateDelegationTokenRequest => CreateDelegationTokenResponse;
+    39 RenewDelegationToken 0..=2, 2, RenewDelegationTokenRequest => TokenExpiryResponse;
+    40 ExpireDelegationToken 0..=2, 2, ExpireDelegationTokenRequest => TokenExpiryResponse;
+    41 DescribeDelegationToken 0..=3, 2, DescribeDelegationTokenRequest => DescribeDelegationTokenResponse;
     42 DeleteGroups 0..=3, 2, DeleteGroupsRequest => DeleteGroupsResponse;
     43 ElectLeaders 0..=2, 2, ElectLeadersRequest => ElectLeadersResponse;
     44 IncrementalAlterConfigs 0..=1, 1, IncrementalAlterConfigsRequest => AlterConfigsResponse;
-    45 AlterPartitionReassignments 0..=0, 0, AlterReassignmentsRequest => AlterReassignmentsResponse;
+    45 AlterPartitionReassignments 0..=1, 0, AlterReassignmentsRequest => AlterReassignmentsResponse;
     46 ListPartitionReassignments 0..=0, 0, ListReassignmentsRequest => ListReassignmentsResponse;
     47 OffsetDelete 0..=0, NEVER, OffsetDeleteRequest => OffsetDeleteResponse;
-    60 DescribeCluster 0..=1, 0, DescribeClusterRequest => DescribeClusterResponse;
+    48 DescribeClientQuotas 0..=1, 1, DescribeClientQuotasRequest => DeclinedListResponse;
+    49 AlterClientQuotas 0..=1, 1, AlterClientQuotasRequest => AlterClientQuotasResponse;
+    50 DescribeUserScramCredentials 0..=0, 0, DescribeScramUsersRequest => DeclinedListResponse;
+    51 AlterUserScramCredentials 0..=0, 0, AlterScramUsersRequest => AlterScramUsersResponse;
+    55 DescribeQuorum 0..=2, 0, DescribeQuorumRequest => DescribeQuorumResponse;
+    57 UpdateFeatures 0..=2, 0, UpdateFeaturesRequest => UpdateFeaturesResponse;
+    60 DescribeCluster 0..=2, 0, DescribeClusterRequest => DescribeClusterResponse;
+    64 UnregisterBroker 0..=0, 0, UnregisterBrokerRequest => DeclinedResponse;
     // These two as in Kafka 4.0: librdkafka has only version 1 of the first.
     68 ConsumerGroupHeartbeat 0..=1, 0, ConsumerHeartbeatRequest => ConsumerHeartbeatResponse;
     69 ConsumerGroupDescribe 0..=1, 0, DescribeConsumersRequest => DescribeConsumersResponse;
+    74 ListConfigResources 0..=1, 0, ListConfigResourcesRequest => ListConfigResourcesResponse;
+    80 AddRaftVoter 0..=1, 0, AddRaftVoterRequest => DeclinedResponse;
+    81 RemoveRaftVoter 0..=0, 0, RemoveRaftVoterRequest => DeclinedResponse;
+    94 UnregisterController 0..=0, 0, UnregisterControllerRequest => DeclinedResponse;
 }
 
 /// What each request begins with.

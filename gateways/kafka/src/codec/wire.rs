@@ -1,7 +1,7 @@
 //! The primitive types of the protocol, and the macro that declares messages.
 //!
 //! From some version on, each call is *flexible* (KIP-482): lengths are varints, and structs end with tagged
-//! fields. No announced version has a tagged field that matters, so they are skipped.
+//! fields. Those that a message does not declare are skipped.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
@@ -13,6 +13,9 @@ const ELEMENTS_MAX: usize = 100_000;
 
 /// The id of a topic; 0: none.
 pub type Uuid = u128;
+
+/// A tag, and the bytes of its value.
+type TaggedField = (u32, Vec<u8>);
 
 /// Why bytes are not a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,11 +71,21 @@ impl Decoder {
     }
 
     pub(super) fn skip_tagged_fields(&mut self) -> Result<(), DecodeError> {
+        self.tagged_fields(|_, _| Ok(()))
+    }
+
+    /// Calls `read` with each tag, and a decoder that has only the bytes of that field.
+    pub(super) fn tagged_fields(
+        &mut self,
+        mut read: impl FnMut(u32, &mut Self) -> Result<(), DecodeError>,
+    ) -> Result<(), DecodeError> {
         if self.is_flexible {
             for _ in 0..self.varint()? {
-                self.varint()?;
+                let tag = self.varint()?;
                 let bytes = self.varint()?;
-                self.take(bytes as usize)?;
+                let mut field = Self { input: self.take(bytes as usize)?, ..*self };
+                read(tag, &mut field)?;
+                self.elements_left = field.elements_left;
             }
         }
         Ok(())
@@ -117,17 +130,44 @@ impl Encoder {
         }
     }
 
+    /// The tag and the bytes of a field. `None`: it has its default, so it is left out.
+    pub(super) fn tagged<T: Wire + PartialEq>(
+        &self,
+        tag: u32,
+        value: &T,
+        default: &T,
+    ) -> Option<TaggedField> {
+        (value != default).then(|| {
+            let mut field = Self { output: Vec::new(), ..*self };
+            value.encode(&mut field);
+            (tag, field.output)
+        })
+    }
+
+    /// The tags must rise.
+    pub(super) fn tagged_fields(&mut self, fields: &[Option<TaggedField>]) {
+        if self.is_flexible {
+            self.varint(fields.iter().flatten().count() as u64);
+            for (tag, bytes) in fields.iter().flatten() {
+                self.varint((*tag).into());
+                self.varint(bytes.len() as u64);
+                self.output.extend_from_slice(bytes);
+            }
+        }
+    }
+
+    fn varint(&mut self, mut rest: u64) {
+        while rest >= 0x80 {
+            self.output.push(rest as u8 | 0x80);
+            rest >>= 7;
+        }
+        self.output.push(rest as u8);
+    }
+
     fn length(&mut self, length: Option<usize>, width: LengthWidth) {
         let length = length.map_or(-1, |length| length as i64);
         match width {
-            _ if self.is_flexible => {
-                let mut rest = length + 1;
-                while rest >= 0x80 {
-                    self.output.push(rest as u8 | 0x80);
-                    rest >>= 7;
-                }
-                self.output.push(rest as u8);
-            }
+            _ if self.is_flexible => self.varint((length + 1) as u64),
             LengthWidth::Short => self.output.put_i16(length as i16),
             LengthWidth::Long => self.output.put_i32(length as i32),
         }
@@ -164,6 +204,7 @@ macro_rules! integers {
     )*};
 }
 integers!(i8: try_get_i8, i16: try_get_i16, i32: try_get_i32, i64: try_get_i64, Uuid: try_get_u128);
+integers!(u16: try_get_u16);
 
 impl Wire for bool {
     fn decode(decoder: &mut Decoder) -> Result<Self, DecodeError> {
@@ -231,37 +272,48 @@ impl<T: Wire> Wire for Vec<T> {
 }
 
 /// Declares structs as Kafka's schemas do: `name: Type [versions] = default`. A field without versions is in
-/// all. In other versions, it has its default.
+/// all. In other versions, it has its default. Tagged fields follow as `+ { tag => name: Type = default }`.
 macro_rules! messages {
-    ($($name:ident { $($field:ident: $type:ty $([$versions:expr])? $(= $default:expr)?),* $(,)? })*) => {$(
+    ($(
+        $name:ident { $($field:ident: $type:ty $([$versions:expr])? $(= $default:expr)?),* $(,)? }
+        $(+ { $($tag:literal => $tagged:ident: $tagged_type:ty $(= $absent:expr)?),* $(,)? })?
+    )*) => {$(
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub struct $name { $(pub $field: $type),* }
+        pub struct $name { $(pub $field: $type,)* $($(pub $tagged: $tagged_type,)*)? }
 
         #[allow(clippy::derivable_impls, reason = "only some structs name defaults")]
         impl Default for $name {
             fn default() -> Self {
-                Self { $($field: messages!(@default $($default)?)),* }
+                Self {
+                    $($field: messages!(@default $($default)?),)*
+                    $($($tagged: messages!(@default $($absent)?),)*)?
+                }
             }
         }
 
         impl $crate::codec::Wire for $name {
             fn decode(decoder: &mut $crate::codec::Decoder) -> Result<Self, $crate::codec::DecodeError> {
-                let message = Self {$(
-                    $field: if messages!(@has decoder $($versions)?) {
-                        $crate::codec::Wire::decode(decoder)?
-                    } else {
-                        messages!(@default $($default)?)
-                    }
-                ),*};
-                decoder.skip_tagged_fields()?;
-                Ok(message)
+                $(let $field = if messages!(@has decoder $($versions)?) {
+                    $crate::codec::Wire::decode(decoder)?
+                } else {
+                    messages!(@default $($default)?)
+                };)*
+                $($(let mut $tagged: $tagged_type = messages!(@default $($absent)?);)*)?
+                decoder.tagged_fields(|_tag, _value| {
+                    $($(if _tag == $tag {
+                        $tagged = $crate::codec::Wire::decode(_value)?;
+                    })*)?
+                    Ok(())
+                })?;
+                Ok(Self { $($field,)* $($($tagged,)*)? })
             }
 
             fn encode(&self, encoder: &mut $crate::codec::Encoder) {
                 $(if messages!(@has encoder $($versions)?) {
                     $crate::codec::Wire::encode(&self.$field, encoder);
                 })*
-                encoder.no_tagged_fields();
+                let fields = [$($(encoder.tagged($tag, &self.$tagged, &messages!(@default $($absent)?))),*)?];
+                encoder.tagged_fields(&fields);
             }
         }
     )*};

@@ -8,8 +8,8 @@ use phalanx_gateway::Reservation;
 use super::login::Login;
 use super::{CloseReason, PendingResponse, Response, Session};
 use crate::api::{
-    acls, cluster, configs, consumers, fetch, group_admin, groups, metadata, offsets, positions, produce,
-    topics, transactions,
+    acls, cluster, config_resources, configs, consumers, declined, features, fetch, group_admin, groups,
+    metadata, offsets, positions, produce, quorum, reassignments, topics, transactions,
 };
 use crate::codec::messages::{ApiRange, ApiVersionsRequest, ApiVersionsResponse, ProduceRequest};
 use crate::codec::{ApiKey, ErrorCode, RequestHeader, Wire, encode_response};
@@ -37,6 +37,7 @@ pub(super) async fn produce(
     }))
 }
 
+#[allow(clippy::too_many_lines, reason = "a table with a line for each call")]
 pub(super) async fn answer(
     session: &mut Session,
     login: &mut Login,
@@ -51,9 +52,14 @@ pub(super) async fn answer(
             respond(&gateway, header, &Box::pin($function(session, $($argument,)* header.body(body)?)).await)
         };
     }
+    macro_rules! reply {
+        ($response:expr) => {
+            respond(&gateway, header, &$response)
+        };
+    }
     Ok(match header.key {
         ApiKey::Produce => return Err(CloseReason::Rule("a request came before the login")),
-        ApiKey::ApiVersions => api_versions(session, header, body)?,
+        ApiKey::ApiVersions => Box::pin(api_versions(session, header, body)).await?,
         ApiKey::SaslHandshake => {
             respond(&gateway, header, &login.handshake(session, version, &header.body(body)?))
         }
@@ -85,7 +91,7 @@ pub(super) async fn answer(
         ApiKey::ListGroups => call!(group_admin::list),
         ApiKey::DeleteGroups => call!(group_admin::delete),
         ApiKey::CreateTopics => call!(topics::create),
-        ApiKey::DeleteTopics => call!(topics::delete),
+        ApiKey::DeleteTopics => call!(topics::delete, version),
         ApiKey::CreatePartitions => call!(topics::create_partitions),
         ApiKey::DescribeConfigs => call!(configs::describe),
         ApiKey::AlterConfigs => call!(configs::replace),
@@ -96,9 +102,21 @@ pub(super) async fn answer(
         ApiKey::DescribeCluster => call!(cluster::describe),
         ApiKey::DescribeLogDirs => call!(cluster::describe_log_dirs),
         ApiKey::AlterReplicaLogDirs => call!(cluster::alter_log_dirs),
-        ApiKey::ElectLeaders => call!(cluster::elect_leaders),
-        ApiKey::AlterPartitionReassignments => call!(cluster::reassign),
-        ApiKey::ListPartitionReassignments => respond(&gateway, header, &cluster::list_reassignments()),
+        ApiKey::ElectLeaders => call!(reassignments::elect_leaders),
+        ApiKey::AlterPartitionReassignments => call!(reassignments::alter),
+        ApiKey::ListPartitionReassignments => call!(reassignments::list),
+        ApiKey::ListConfigResources => call!(config_resources::list),
+        ApiKey::DescribeQuorum => call!(quorum::describe),
+        ApiKey::UpdateFeatures => call!(features::update),
+        ApiKey::DescribeClientQuotas => reply!(declined::describe_quotas()),
+        ApiKey::AlterClientQuotas => reply!(declined::alter_quotas(header.body(body)?)),
+        ApiKey::DescribeUserScramCredentials => reply!(declined::describe_scram_users()),
+        ApiKey::AlterUserScramCredentials => reply!(declined::alter_scram_users(header.body(body)?)),
+        ApiKey::CreateDelegationToken => reply!(declined::create_token()),
+        ApiKey::RenewDelegationToken | ApiKey::ExpireDelegationToken => reply!(declined::change_token()),
+        ApiKey::DescribeDelegationToken => reply!(declined::describe_tokens()),
+        ApiKey::UnregisterBroker | ApiKey::UnregisterController => reply!(declined::unregister()),
+        ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => reply!(declined::change_voters()),
         ApiKey::InitProducerId => call!(transactions::init_producer_id),
         ApiKey::AddPartitionsToTxn => call!(transactions::add_partitions, version),
         ApiKey::AddOffsetsToTxn => call!(transactions::add_offsets),
@@ -111,7 +129,11 @@ pub(super) async fn answer(
     })
 }
 
-fn api_versions(session: &mut Session, header: &RequestHeader, body: Bytes) -> Result<Response, CloseReason> {
+async fn api_versions(
+    session: &mut Session,
+    header: &RequestHeader,
+    body: Bytes,
+) -> Result<Response, CloseReason> {
     let range = |key: &ApiKey| ApiRange {
         key: *key as i16,
         version_min: *key.versions().start(),
@@ -124,6 +146,7 @@ fn api_versions(session: &mut Session, header: &RequestHeader, body: Bytes) -> R
         response.error = ErrorCode::UnsupportedVersion;
         return Ok(respond(&session.gateway, &RequestHeader { version: 0, ..header.clone() }, &response));
     }
+    features::announce(&session.gateway, header.version, &mut response).await;
     let ApiVersionsRequest { software_name: software, software_version } = header.body(body)?;
     if let Some(listing) = session.listing.as_ref().filter(|_| !software.is_empty()) {
         listing.guard.set_fact("software", format!("{software} {software_version}").into());

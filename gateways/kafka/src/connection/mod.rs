@@ -8,6 +8,7 @@
 mod dispatch;
 mod listing;
 mod login;
+mod permissions;
 mod session;
 
 use std::io;
@@ -29,7 +30,7 @@ use crate::brokers::Network;
 use crate::codec::{ApiKey, DecodeError, RequestHeader};
 use crate::gateway::GatewayState;
 use crate::limits::{
-    IDLE_MAX, LOGIN_BYTES_MAX, PRODUCE_BYTES_MAX, REQUEST_BYTES_MAX, REQUESTS_IN_FLIGHT_MAX, TRANSFER_MAX,
+    LOGIN_BYTES_MAX, PRODUCE_BYTES_MAX, REQUEST_BYTES_MAX, REQUESTS_IN_FLIGHT_MAX, TRANSFER_MAX,
 };
 
 /// Requests up to this size take nothing of the pool, so heartbeats pass while producers wait for memory.
@@ -155,7 +156,8 @@ async fn read_frame(
     needs_login: bool,
 ) -> Result<(Bytes, Option<Arc<Reservation>>), CloseReason> {
     let length =
-        timeout(if needs_login { TRANSFER_MAX } else { IDLE_MAX }, input.read_u32()).await?? as usize;
+        timeout(if needs_login { TRANSFER_MAX } else { gateway.settings.idle_timeout }, input.read_u32())
+            .await?? as usize;
     let wrong_length = CloseReason::Rule("a request is too large or too short; does the client expect TLS?");
     if !(2..=if needs_login { LOGIN_BYTES_MAX } else { PRODUCE_BYTES_MAX }).contains(&length) {
         return Err(wrong_length);

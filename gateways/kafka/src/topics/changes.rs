@@ -14,6 +14,7 @@ use super::configs::TopicConfigs;
 use super::{KIND, KafkaTopic, TopicRow, Topics, partition_name, uuid_of};
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::{Refusal, ok_if_missing};
+use crate::feature_level::KAFKA_4_TOPICS_LEVEL;
 use crate::limits::CALLS_PER_REQUEST_MAX;
 
 /// The annotation of a partition that has the id of its topic.
@@ -38,6 +39,7 @@ impl Topics {
         }
         // JSON tools read up to 53 bits exactly.
         let id = rand::random::<u64>() >> 11;
+        self.fit_level(&mut configs).await?;
         let level = self.row_level().await;
         if level == 0 {
             configs.fit_older_nodes()?;
@@ -61,7 +63,10 @@ impl Topics {
                     "this topic was not created through Kafka: change it with `phalanx topic update`";
                 return Err(Refusal::new(ErrorCode::PolicyViolation, advice));
             };
+            let before = row.configs.clone();
             edit(&mut row.partitions, &mut row.configs)?;
+            row.configs.check_together(&before)?;
+            self.fit_level(&mut row.configs).await?;
             row.changing = true;
             row.level = row.level.max(self.row_level().await);
             if row.level == 0 {
@@ -75,6 +80,15 @@ impl Topics {
             }
         }
         Err(contended())
+    }
+
+    /// Adds what settings have from feature level 10 on, or refuses what needs that level.
+    pub(crate) async fn fit_level(&self, configs: &mut TopicConfigs) -> Result<(), Refusal> {
+        if configs.retention_check_ms.is_none() && !self.level.has_reached(KAFKA_4_TOPICS_LEVEL).await? {
+            return configs.fit_level_9();
+        }
+        configs.retention_check_ms = Some(self.retention_check_ms);
+        Ok(())
     }
 
     /// With an id, a later topic of that name stays. Returns the id.

@@ -12,6 +12,10 @@ use crate::codec::ErrorCode;
 use crate::error::Refusal;
 use crate::limits::{BATCH_BYTES_MAX, MIB};
 
+const AHEAD_MAX: &str = "message.timestamp.after.max.ms";
+const SKEW_MAX: &str = "message.timestamp.difference.max.ms";
+const OPENED_MAX: &str = "max.decompressed.message.bytes";
+
 /// Part of a topic's record, so a stored format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -28,6 +32,13 @@ pub(crate) struct TopicConfigs {
     /// `compact` was added to the policy of partitions that were created without it.
     #[serde(skip_serializing_if = "Not::not")]
     compacted_late: bool,
+    /// The topic is from before feature level 10 or from another program. As in Kafka 3.9, its producers may
+    /// use timestamps far ahead unless it has a limit of its own.
+    #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
+    has_old_defaults: bool,
+    /// The operator's `retention_check_interval_ms` at the topic's last change. From feature level 10 on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) retention_check_ms: Option<u64>,
 }
 
 impl TopicConfigs {
@@ -48,7 +59,7 @@ impl TopicConfigs {
             ("retention.ms", retention_ms.to_string()),
         ];
         let given = given.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-        Self { given, ..Self::default() }
+        Self { given, has_old_defaults: true, ..Self::default() }
     }
 
     pub(crate) fn given(&self, name: &str) -> Option<&str> {
@@ -60,7 +71,11 @@ impl TopicConfigs {
     }
 
     pub(crate) fn get(&self, name: &str) -> &str {
-        self.given(name).or_else(|| Some(known::find(name)?.1)).unwrap_or_default()
+        match self.given(name) {
+            Some(value) => value,
+            None if name == AHEAD_MAX && (self.has_old_defaults || self.given(SKEW_MAX).is_some()) => FOREVER,
+            None => known::find(name).map_or("", |known| known.1),
+        }
     }
 
     /// The values with these names, as if a client had set them.
@@ -78,6 +93,10 @@ impl TopicConfigs {
             return Ok(());
         }
         let invalid = |why| Refusal::new(ErrorCode::InvalidConfig, why);
+        // As in Kafka, a setting that does not exist can be deleted.
+        if value.is_none() && known::find(name).is_none() {
+            return Ok(());
+        }
         let (_, default, value_type, effect) =
             known::find(name).ok_or_else(|| invalid(format!("Unknown topic config name: {name}")))?;
         if let SettingEffect::Refused(why) = effect
@@ -100,7 +119,7 @@ impl TopicConfigs {
 
     /// Takes the operator's default, unless a client has set another value.
     pub(crate) fn inherit(&mut self, name: &str, value: String) {
-        if self.given(name).is_none() && self.get(name) != value {
+        if self.given(name).is_none() && known::find(name).is_some_and(|known| known.1 != value) {
             self.given.insert(name.to_owned(), value);
             self.inherited.insert(name.to_owned());
         }
@@ -109,13 +128,42 @@ impl TopicConfigs {
     /// Becomes `wanted`. A setting that this takes back gets the value of `defaults`. No other setting does,
     /// so that a change of one never shortens the retention by the way.
     pub(crate) fn change_to(&mut self, mut wanted: Self, defaults: &Self) {
-        wanted.compacted_late = self.compacted_late || wanted.is_compacted() && !self.has_compacted_logs();
-        wanted.was_compacted = self.has_compacted_logs() && !wanted.is_compacted();
         for name in self.given.keys() {
             let source = if self.is_inherited(name) { &*self } else { defaults };
             wanted.inherit(name, source.get(name).to_owned());
         }
+        wanted.compacted_late = self.compacted_late || wanted.is_compacted() && !self.has_compacted_logs();
+        wanted.was_compacted = self.has_compacted_logs() && !wanted.is_compacted();
+        wanted.has_old_defaults = self.has_old_defaults;
+        wanted.retention_check_ms = self.retention_check_ms;
         *self = wanted;
+    }
+
+    /// Checks the settings against each other. Values that the topic had `before` stay allowed.
+    pub(crate) fn check_together(&self, before: &Self) -> Result<(), Refusal> {
+        let lags = |configs: &Self| {
+            ["min.compaction.lag.ms", "max.compaction.lag.ms"].map(|name| configs.limit(name))
+        };
+        let [least_ms, most_ms] = lags(self);
+        if least_ms > most_ms && lags(self) != lags(before) {
+            let message =
+                format!("min.compaction.lag.ms ({least_ms}) is above max.compaction.lag.ms ({most_ms})");
+            return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+        }
+        Ok(())
+    }
+
+    /// Leaves out, or refuses, what needs feature level 10.
+    pub(super) fn fit_level_9(&mut self) -> Result<(), Refusal> {
+        self.has_old_defaults = true;
+        let what = if self.get("cleanup.policy").is_empty() {
+            "an empty cleanup.policy"
+        } else if self.get(OPENED_MAX) != Self::default().get(OPENED_MAX) {
+            OPENED_MAX
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::new(ErrorCode::InvalidConfig, format!("{what} needs feature level 10")))
     }
 
     /// Leaves out, or refuses, what needs feature level 9.
@@ -147,10 +195,10 @@ impl TopicConfigs {
 
     /// The times that a producer may give its records, counted from now. `None`: any.
     pub(crate) fn allowed_skew_ms(&self) -> Option<RangeInclusive<i64>> {
-        let read = |name| self.given(name).filter(|value| *value != FOREVER)?.parse::<i64>().ok();
-        let both = read("message.timestamp.difference.max.ms");
+        let read = |name| Some(self.get(name)).filter(|value| *value != FOREVER)?.parse::<i64>().ok();
+        let both = read(SKEW_MAX);
         let before = read("message.timestamp.before.max.ms").or(both);
-        let after = read("message.timestamp.after.max.ms").or(both);
+        let after = read(AHEAD_MAX).or(both);
         before.or(after).map(|_| -before.unwrap_or(i64::MAX)..=after.unwrap_or(i64::MAX))
     }
 
@@ -166,6 +214,11 @@ impl TopicConfigs {
         self.limit("max.message.bytes").min(BATCH_BYTES_MAX as u64) as usize
     }
 
+    /// The largest record of a compressed batch, once it is decompressed.
+    pub(crate) fn opened_record_bytes_max(&self) -> usize {
+        self.limit(OPENED_MAX) as usize
+    }
+
     /// Whether consumers from before Kafka 0.11 are served.
     pub(crate) fn converts_down(&self) -> bool {
         self.get("message.downconversion.enable").eq_ignore_ascii_case("true")
@@ -175,7 +228,7 @@ impl TopicConfigs {
         self.get("phalanx.messages").eq_ignore_ascii_case("true")
     }
 
-    /// Whether records go for their age or size, and can be deleted.
+    /// Whether records go for their age or size.
     pub(crate) fn deletes(&self) -> bool {
         self.get("cleanup.policy").contains("delete")
     }
@@ -184,4 +237,8 @@ impl TopicConfigs {
     pub(super) fn limit(&self, name: &str) -> u64 {
         self.get(name).parse().unwrap_or(u64::MAX)
     }
+}
+
+fn yes() -> bool {
+    true
 }

@@ -14,6 +14,7 @@ use super::cache::TOPICS_MAX;
 use super::{KafkaTopic, Topics};
 use crate::codec::{ErrorCode, Uuid};
 use crate::coordinator::stage::hash;
+use crate::error::Refusal;
 
 /// Longest wait for the list of topics. The other topics of a request must not be held up for long.
 const LIST_WAIT_MAX: Duration = Duration::from_secs(3);
@@ -49,6 +50,27 @@ impl TopicNames {
 }
 
 impl Topics {
+    /// Kafka refuses `a_b` beside `a.b`, since their metrics would have the same name.
+    pub(crate) async fn check_collision(&self, name: &str) -> Result<(), Refusal> {
+        if !name.contains(['.', '_']) {
+            return Ok(());
+        }
+        self.mirror.sync().await.map_err(|_| ErrorCode::RequestTimedOut)?;
+        let unify = |letter| if letter == b'.' { b'_' } else { letter };
+        let collides =
+            |other: &&String| *other != name && other.bytes().map(unify).eq(name.bytes().map(unify));
+        let similar: Vec<String> =
+            self.cache.names.by_hash.read().values().filter(collides).cloned().collect();
+        for other in similar {
+            // The names of deleted topics are still known.
+            if self.read_row(&other).await?.is_some_and(|(row, _)| !row.deleting) {
+                let message = format!("Topic '{name}' collides with existing topic: {other}");
+                return Err(Refusal::new(ErrorCode::InvalidTopic, message));
+            }
+        }
+        Ok(())
+    }
+
     /// For each id, the only name under which its topic can be. It lists the topics at most once.
     pub(crate) async fn names_of(&self, ids: &[Uuid]) -> Vec<Result<String, ErrorCode>> {
         let is_known = |id: &Uuid| *id == 0 || self.cache.names.by_hash.read().contains_key(&name_hash(*id));

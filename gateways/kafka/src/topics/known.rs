@@ -1,15 +1,23 @@
 //! Each setting of a topic, with what it does here. The guide's table is made from this one.
 
-use ValueType::{Boolean, List, Long, OneOf, Ratio};
+use ValueType::{Boolean, GzipLevel, Int, List, Long, OneOf, Ratio, Replicas};
 use phalanx_gateway::SettingEffect::{self, AsInOriginal, Different, Irrelevant, Own, Refused};
+use phalanx_gateway::config::split_list;
 
 /// Longest value of a setting, bytes.
 const VALUE_BYTES_MAX: usize = 1024;
+/// Longest list of replicas, bytes. Two of them must fit into the record of a topic.
+const REPLICAS_BYTES_MAX: usize = 24 * 1024;
 pub(super) const FOREVER: &str = "9223372036854775807";
 
 #[derive(Clone, Copy)]
 pub(crate) enum ValueType {
     Boolean,
+    /// With its lowest and its highest value.
+    Int(i32, i32),
+    GzipLevel,
+    /// `*`, or a list of `PARTITION:BROKER`.
+    Replicas,
     /// With its lowest value.
     Long(i64),
     Ratio,
@@ -41,48 +49,53 @@ const SYNCED: SettingEffect = Irrelevant("each record is synced before it is ack
 /// Name, default, type and effect.
 pub(crate) type Known = (&'static str, &'static str, ValueType, SettingEffect);
 
-/// Those of Kafka 3.9, by name.
+/// Those of Kafka 4.4 and those that 4.0 has removed, by name. Each takes what Kafka 3.9 or 4.4 takes.
 pub(crate) const KNOWN: &[Known] = &[
     ("cleanup.policy", "delete", List(&["delete", "compact"]), POLICY),
-    ("compression.gzip.level", "-1", Long(-1), CODECS),
-    ("compression.lz4.level", "9", Long(1), CODECS),
+    ("compression.gzip.level", "-1", GzipLevel, CODECS),
+    ("compression.lz4.level", "9", Int(1, 17), CODECS),
     (
         "compression.type",
         "producer",
         OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
         CODECS,
     ),
-    ("compression.zstd.level", "3", Long(i64::MIN), CODECS),
+    ("compression.zstd.level", "3", Int(-131_072, 22), CODECS),
     ("delete.retention.ms", "86400000", Long(0), RETENTION),
+    ("errors.deadletterqueue.group.enable", "false", Boolean, AsInOriginal),
     ("file.delete.delay.ms", "60000", Long(0), NO_FILES),
     ("flush.messages", "1", Long(1), SYNCED),
     ("flush.ms", "0", Long(0), SYNCED),
-    ("follower.replication.throttled.replicas", "", List(&[]), NO_MOVES),
-    ("index.interval.bytes", "4096", Long(0), NO_FILES),
-    ("leader.replication.throttled.replicas", "", List(&[]), NO_MOVES),
+    ("follower.replication.throttled.replicas", "", Replicas, NO_MOVES),
+    ("index.interval.bytes", "4096", Int(0, i32::MAX), NO_FILES),
+    ("internal.segment.bytes", "", Int(i32::MIN, i32::MAX), NO_FILES),
+    ("leader.replication.throttled.replicas", "", Replicas, NO_MOVES),
     ("local.retention.bytes", "-2", Long(-2), NO_TIERS),
     ("local.retention.ms", "-2", Long(-2), NO_TIERS),
     ("max.compaction.lag.ms", FOREVER, Long(1), RETENTION),
-    ("max.message.bytes", "1048588", Long(0), SIZE),
+    ("max.decompressed.message.bytes", "2147483639", Int(1, 2_147_483_639), AsInOriginal),
+    ("max.message.bytes", "1048588", Int(0, i32::MAX), SIZE),
     ("message.downconversion.enable", "true", Boolean, AsInOriginal),
     ("message.format.version", "3.0-IV1", List(&[]), FORMAT),
-    ("message.timestamp.after.max.ms", FOREVER, Long(0), AsInOriginal),
+    ("message.timestamp.after.max.ms", "3600000", Long(0), AsInOriginal),
     ("message.timestamp.before.max.ms", FOREVER, Long(0), AsInOriginal),
     ("message.timestamp.difference.max.ms", FOREVER, Long(0), AsInOriginal),
     ("message.timestamp.type", "CreateTime", OneOf(&["CreateTime", "LogAppendTime"]), AsInOriginal),
     ("min.cleanable.dirty.ratio", "0.5", Ratio, NO_CLEANER),
     ("min.compaction.lag.ms", "0", Long(0), RETENTION),
-    ("min.insync.replicas", "2", Long(1), MAJORITY),
+    ("min.insync.replicas", "2", Int(1, i32::MAX), MAJORITY),
     ("phalanx.await.transactions", "false", Boolean, BARRIER),
     ("phalanx.messages", "false", Boolean, MESSAGES),
     ("preallocate", "false", Boolean, NO_FILES),
+    ("remote.copy.lag.bytes", "-1", Long(-1), NO_TIERS),
+    ("remote.copy.lag.ms", "0", Long(-1), NO_TIERS),
     ("remote.log.copy.disable", "false", Boolean, NO_TIERS),
     ("remote.log.delete.on.disable", "false", Boolean, NO_TIERS),
     ("remote.storage.enable", "false", Boolean, TIERS),
     ("retention.bytes", "-1", Long(i64::MIN), RETENTION),
     ("retention.ms", "604800000", Long(-1), RETENTION),
-    ("segment.bytes", "1073741824", Long(14), RETENTION),
-    ("segment.index.bytes", "10485760", Long(4), NO_FILES),
+    ("segment.bytes", "1073741824", Int(14, i32::MAX), RETENTION),
+    ("segment.index.bytes", "10485760", Int(4, i32::MAX), NO_FILES),
     ("segment.jitter.ms", "0", Long(0), NO_FILES),
     ("segment.ms", "604800000", Long(1), RETENTION),
     ("unclean.leader.election.enable", "false", Boolean, NO_LOSS),
@@ -92,22 +105,59 @@ pub(crate) fn find(name: &str) -> Option<&'static Known> {
     KNOWN.iter().find(|known| known.0 == name)
 }
 
+/// The setting of a broker that is the default for this one of a topic.
+pub(crate) fn broker_name(name: &str) -> Option<String> {
+    let renamed = match name {
+        "delete.retention.ms" | "max.compaction.lag.ms" | "min.compaction.lag.ms" => {
+            return Some(format!("log.cleaner.{name}"));
+        }
+        "file.delete.delay.ms" => "log.segment.delete.delay.ms",
+        "flush.messages" => "log.flush.interval.messages",
+        "flush.ms" => "log.flush.interval.ms",
+        "max.message.bytes" => "message.max.bytes",
+        "min.cleanable.dirty.ratio" => "log.cleaner.min.cleanable.ratio",
+        "segment.index.bytes" => "log.index.size.max.bytes",
+        "segment.jitter.ms" => "log.roll.jitter.ms",
+        "segment.ms" => "log.roll.ms",
+        _ => match name.split('.').next()? {
+            "compression" | "max" | "min" | "unclean" => name,
+            "errors" | "follower" | "internal" | "leader" | "phalanx" => return None,
+            "remote" if !name.starts_with("remote.copy.") => return None,
+            _ => return Some(format!("log.{name}")),
+        },
+    };
+    Some(renamed.to_owned())
+}
+
 impl ValueType {
     /// The number of the type in `DescribeConfigs`.
     pub(crate) fn code(self) -> i8 {
         match self {
             Boolean => 1,
             OneOf(_) => 2,
+            Int(..) | GzipLevel => 3,
             Long(_) => 5,
             Ratio => 6,
-            List(_) => 7,
+            List(_) | Replicas => 7,
         }
     }
 
     pub(super) fn allows(self, value: &str) -> bool {
-        value.len() <= VALUE_BYTES_MAX
+        let is_replica = |word: &str| {
+            word.split_once(':').is_some_and(|(partition, broker)| {
+                partition.parse::<u32>().is_ok() && broker.parse::<u32>().is_ok()
+            })
+        };
+        let bytes_max = if matches!(self, Replicas) { REPLICAS_BYTES_MAX } else { VALUE_BYTES_MAX };
+        value.len() <= bytes_max
             && match self {
                 Boolean => value.to_ascii_lowercase().parse::<bool>().is_ok(),
+                Int(lowest, highest) => {
+                    value.parse().is_ok_and(|number| (lowest..=highest).contains(&number))
+                }
+                GzipLevel => matches!(value.parse(), Ok(-1 | 1..=9)),
+                Replicas => value == "*" || split_list(value).all(is_replica),
+                List(_) if value.is_empty() => true,
                 Long(lowest) => value.parse::<i64>().is_ok_and(|number| number >= lowest),
                 Ratio => value.parse::<f64>().is_ok_and(|ratio| (0.0..=1.0).contains(&ratio)),
                 OneOf(words) => words.contains(&value),

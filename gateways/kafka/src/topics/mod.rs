@@ -6,6 +6,7 @@
 mod cache;
 mod changes;
 pub(crate) mod configs;
+pub(crate) mod defaults;
 mod ids;
 pub(crate) mod known;
 pub(crate) mod pattern;
@@ -78,6 +79,7 @@ pub(crate) struct KafkaTopic {
 pub(crate) struct Topics {
     own: Client,
     level: Arc<FeatureLevel>,
+    retention_check_ms: u64,
     cache: TopicCache,
     /// Drops topics from the cache when their records change.
     mirror: RecordMirror<TopicCache>,
@@ -141,10 +143,10 @@ impl KafkaTopic {
 }
 
 impl Topics {
-    pub(crate) fn new(own: Client, level: Arc<FeatureLevel>) -> Self {
+    pub(crate) fn new(own: Client, level: Arc<FeatureLevel>, retention_check_ms: u64) -> Self {
         let cache = TopicCache::new();
         let mirror = RecordMirror::new(own.records(), KIND, cache.clone());
-        Self { own, level, cache, mirror, settling: tokio::sync::Mutex::default() }
+        Self { own, level, retention_check_ms, cache, mirror, settling: tokio::sync::Mutex::default() }
     }
 
     /// A topic as it was a moment ago. That it does not exist is never taken from the cache.
@@ -226,6 +228,10 @@ pub(crate) fn partition_name(topic: &str, partition: i32) -> String {
     format!("{topic}~{partition}")
 }
 
+pub(crate) fn partition_names(topic: &str, count: i32) -> Vec<String> {
+    (0..count).map(|partition| partition_name(topic, partition)).collect()
+}
+
 pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
     let is_allowed = |letter: u8| letter.is_ascii_alphanumeric() || b"._-".contains(&letter);
     if (1..=NAME_BYTES_MAX).contains(&name.len())
@@ -242,7 +248,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
 
 /// Whether Kafka keeps this name for a topic of its own. Tools would take an empty one for the truth.
 pub(crate) fn is_reserved(name: &str) -> bool {
-    ["__consumer_offsets", "__transaction_state", "__cluster_metadata"].contains(&name)
+    ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"].contains(&name)
 }
 
 fn is_zero(number: &u32) -> bool {
@@ -278,5 +284,11 @@ mod tests {
         let row: TopicRow = serde_json::from_str(&late).unwrap();
         assert!(row.configs.is_compacted_late());
         assert_eq!(serde_json::to_string(&row).unwrap(), late);
+        assert_eq!(row.configs.allowed_skew_ms(), None);
+        let of_level_10 =
+            stored.replace(r#""changing""#, r#""has_old_defaults":false,"retention_check_ms":9,"changing""#);
+        let row: TopicRow = serde_json::from_str(&of_level_10).unwrap();
+        assert_eq!(row.configs.allowed_skew_ms(), Some(-i64::MAX..=3_600_000));
+        assert_eq!(serde_json::to_string(&row).unwrap(), of_level_10);
     }
 }

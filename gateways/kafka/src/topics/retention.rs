@@ -32,9 +32,11 @@ impl TopicConfigs {
             compact: self.has_compacted_logs(),
             ..TopicSettings::default()
         });
-        let retention = span(self.limit("retention.ms"));
+        let limit = |name| if self.deletes() { self.limit(name) } else { u64::MAX };
+        // Kafka deletes at its next check, so consumers are used to records that stay up to that much longer.
+        let retention = span(limit("retention.ms").saturating_add(self.retention_check_ms.unwrap_or(0)));
         let segment_bytes = self.limit("segment.bytes").max(SEGMENT_BYTES_MIN);
-        let bytes = self.limit("retention.bytes").saturating_add(segment_bytes).min(RETAIN_BYTES_MAX);
+        let bytes = limit("retention.bytes").saturating_add(segment_bytes).min(RETAIN_BYTES_MAX);
         // Kafka counts the time of a tombstone from its first compaction on.
         let tombstone_ms = |lag_ms: u64| lag_ms.saturating_add(self.limit("delete.retention.ms"));
         if !self.is_compacted() {

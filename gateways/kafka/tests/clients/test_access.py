@@ -195,7 +195,7 @@ def test_acls_allow_and_deny_and_read_back_as_they_were_written(nodes, admin, re
 def test_a_topic_is_described_with_the_operations_that_are_allowed(nodes, reader):
     own = AdminClient(reader)
     orders = only(own.describe_topics(TopicCollection(["orders"]), include_authorized_operations=True))
-    assert {one.name for one in orders.authorized_operations} == {"READ", "DESCRIBE", "DESCRIBE_CONFIGS"}
+    assert {one.name for one in orders.authorized_operations} == {"READ", "DESCRIBE"}
 
 
 def test_an_acl_for_one_host_is_refused(nodes, admin):

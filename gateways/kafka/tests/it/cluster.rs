@@ -29,7 +29,7 @@ async fn a_move_succeeds_only_if_nothing_has_to_move() {
     let (_fixture, mut client) = Fixture::start(&[]).await;
     let partitions = [Some(vec![1]), Some(vec![2]), None].map(|brokers| WantedReplicas { index: 0, brokers });
     let topics = vec![WantedTopicReplicas { name: "t".into(), partitions: partitions.into() }];
-    let moved = client.call(AlterReassignmentsRequest { topics, timeout_ms: 0 }).await;
+    let moved = client.call(AlterReassignmentsRequest { topics, ..Default::default() }).await;
     assert_eq!(
         errors(&moved.topics),
         [ErrorCode::None, ErrorCode::InvalidReplicaAssignment, ErrorCode::NoReassignmentInProgress]
@@ -62,4 +62,40 @@ async fn the_description_of_the_cluster_agrees_with_the_metadata() {
     assert_eq!(described.controller, metadata.controller);
     assert_eq!(described.brokers.len(), 1);
     assert_eq!(described.brokers[0].port, metadata.brokers[0].port);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_node_has_one_replica_and_needs_no_more() {
+    let (_fixture, mut client) = Fixture::start(&[]).await;
+    let topics = vec![NewTopic { name: "u".into(), replicas: 3, ..Default::default() }];
+    let created = client.call(CreateTopicsRequest { topics, ..Default::default() }).await.topics.remove(0);
+    assert_eq!(created.replicas, 1);
+    let least = created.configs.iter().find(|config| config.name == "min.insync.replicas").unwrap();
+    assert_eq!(least.value.as_deref(), Some("1"));
+    assert_eq!(client.metadata("u", 0).await.partitions[0].in_sync_replicas, [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn features_follow_the_feature_level_and_no_client_changes_them() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let level = fixture.native.admin().status().await.unwrap().feature_level;
+    for (version, supported_count) in [(3, 1), (4, 4)] {
+        let response = client.call_in(version, ApiVersionsRequest::default()).await;
+        assert_eq!(response.supported_features.len(), supported_count);
+        assert_eq!(response.finalized_features_epoch, i64::from(level));
+        assert_eq!(response.finalized_features[2].name, "share.version");
+    }
+    for (level, error) in [(1, ErrorCode::None), (0, ErrorCode::InvalidUpdateVersion)] {
+        let updates = vec![FeatureUpdate { name: "share.version".into(), level, ..Default::default() }];
+        assert_eq!(client.call(UpdateFeaturesRequest { updates, ..Default::default() }).await.error, error);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn resources_with_settings_are_listed_and_version_0_asks_only_for_client_metrics() {
+    let (_fixture, mut client) = Fixture::start(&[]).await;
+    let all = ListConfigResourcesRequest { kinds: Vec::new() };
+    assert_eq!(client.call_in(0, all.clone()).await.resources, []);
+    let listed = client.call(all).await.resources;
+    assert!(listed.iter().map(|one| (one.kind, one.name.as_str())).eq([(2, "t"), (4, "1")]));
 }

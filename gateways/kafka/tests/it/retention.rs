@@ -81,6 +81,25 @@ async fn with_both_policies_keys_expire_and_can_be_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_record_outlasts_its_retention_by_the_interval_of_checks() {
+    let (fixture, _) = Fixture::start(&[]).await;
+    let mut client = fixture.configured(r#"{"retention_check_interval_ms": 10000}"#).connect();
+    client.set("retention.ms", "1000").await;
+    client.produce(batch(&["a"])).await.unwrap();
+    assert_eq!(start_after(&mut client, 10).await, 0);
+    assert_eq!(start_after(&mut client, 4).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_policy_nothing_expires() {
+    let (_fixture, mut client) = Fixture::start(&[("cleanup.policy", ""), ("retention.ms", "1000")]).await;
+    client.produce(batch(&["a"])).await.unwrap();
+    assert_eq!(start_after(&mut client, 5).await, 0);
+    client.set("cleanup.policy", "delete").await;
+    assert_eq!(start_after(&mut client, 2).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_partition_keeps_its_retention_bytes_and_a_segment() {
     let (_fixture, mut client) = Fixture::start(&[("retention.bytes", "1000")]).await;
     let large = batch(&[&"x".repeat(500_000)]);

@@ -69,7 +69,10 @@ async fn a_topic_keeps_the_defaults_that_it_was_created_with() {
 
     client.recreate().await;
     let settings = fixture.native.admin().topic_info("t~1").await.unwrap().topic.settings;
-    assert_eq!((settings.retain, settings.retain_bytes), (Some(Duration::from_secs(5)), Some(7 + (1 << 30))));
+    assert_eq!(
+        (settings.retain, settings.retain_bytes),
+        (Some(Duration::from_secs(305)), Some(7 + (1 << 30)))
+    );
     assert_eq!(client.produce(batch(&[&"x".repeat(100)])).await, Err(ErrorCode::MessageTooLarge));
 
     let mut client = fixture.configured(r#"{"retention_ms": -1}"#).connect();
@@ -111,4 +114,67 @@ async fn a_value_that_an_earlier_release_took_can_be_sent_back() {
     let resources = vec![ReplacedConfigs { kind: 2, name: "u".into(), configs }];
     let response = client.call(AlterConfigsRequest { resources, only_validates: false }).await;
     assert_eq!(response.resources[0].error, ErrorCode::None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_new_topic_refuses_timestamps_more_than_an_hour_ahead() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let ahead = |by_ms| {
+        batch_with(&Record { time_ms: unix_ms(SystemTime::now()) as i64 + by_ms, ..Record::default() })
+    };
+    assert_eq!(client.produce(ahead(HOUR_MS)).await, Ok(0));
+    assert_eq!(client.produce(ahead(2 * HOUR_MS)).await, Err(ErrorCode::InvalidTimestamp));
+    let row = r#"{"id":7,"partitions":1,"changing":true}"#;
+    fixture.native.records().put("~gateway.kafka.topic", "t", row, None).await.unwrap();
+    assert_eq!(client.set("retention.ms", "-1").await, ErrorCode::None);
+    assert_eq!(client.produce(ahead(2 * HOUR_MS)).await, Ok(0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_is_checked_as_kafka_checks_it() {
+    let (_fixture, mut client) = Fixture::start(&[("max.compaction.lag.ms", "5")]).await;
+    for (name, good, bad) in [
+        ("min.compaction.lag.ms", "5", "6"),
+        ("cleanup.policy", "", "delete,"),
+        ("compression.gzip.level", "-1", "0"),
+        ("errors.deadletterqueue.group.enable", "true", "1"),
+        ("leader.replication.throttled.replicas", "0:1,1:1", "0"),
+        ("remote.copy.lag.ms", "-1", "-2"),
+        ("segment.bytes", "2147483647", "2147483648"),
+    ] {
+        assert_eq!(client.set(name, good).await, ErrorCode::None, "{name}");
+        assert_eq!(client.set(name, bad).await, ErrorCode::InvalidConfig, "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_is_ambiguous_is_refused() {
+    let (_fixture, mut client) = Fixture::start(&[]).await;
+    let set = |values: &[Option<&str>]| {
+        let change = |value: &Option<&str>| ConfigChange {
+            name: "retention.ms".into(),
+            operation: 0,
+            value: value.map(str::to_owned),
+        };
+        ChangedConfigs { kind: 2, name: "t".into(), configs: values.iter().map(change).collect() }
+    };
+    for resources in [vec![set(&[None])], vec![set(&[Some("1"), Some("2")])], vec![set(&[Some("1")]); 2]] {
+        let response = client.call(IncrementalAlterConfigsRequest { resources, only_validates: false }).await;
+        assert_eq!(response.resources[0].error, ErrorCode::InvalidRequest);
+    }
+    assert_eq!(retention(&mut client).await, (604_800_000, 5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_operator_sets_the_policy_forbids_deletions_and_closes_idle_connections() {
+    let (fixture, _) = Fixture::start(&[]).await;
+    let keys = r#"{"cleanup_policy": "compact", "delete_topics": false, "idle_timeout_ms": 2000}"#;
+    let mut client = fixture.configured(keys).connect();
+    client.create("u", 1, &[]).await;
+    assert!(fixture.native.admin().topic_info("u~0").await.unwrap().topic.settings.compact);
+    for (version, error) in [(2, ErrorCode::InvalidRequest), (3, ErrorCode::TopicDeletionDisabled)] {
+        let request = DeleteTopicsRequest { names: vec!["u".into()], ..Default::default() };
+        assert_eq!(client.call_in(version, request).await.topics[0].error, error);
+    }
+    assert_eq!(client.frame().await, None);
 }

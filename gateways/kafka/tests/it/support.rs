@@ -53,6 +53,7 @@ pub fn alone() -> Settings {
     let mut settings: Settings = serde_json::from_str(NO_DELAYS).unwrap();
     settings.is_alone = true;
     settings.request_bytes_max = phalanx_gateway_testkit::REQUEST_BYTES_MAX;
+    settings.retention_check_interval_ms = 0;
     settings
 }
 

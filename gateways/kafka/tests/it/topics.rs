@@ -58,3 +58,53 @@ async fn settings_reach_all_partitions() {
         assert_eq!(settings.retain, Some(Duration::from_secs(5)));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_name_collides_with_one_that_differs_in_dots_and_underscores_until_that_is_deleted() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    fixture.successor().create("a.b", 1, &[]).await;
+    assert_eq!(client.create("a_b", 1, &[]).await, ErrorCode::InvalidTopic);
+    assert_eq!(partitions(&mut client, "a_b", true).await, Err(ErrorCode::InvalidTopic));
+    client.call(DeleteTopicsRequest { names: vec!["a.b".into()], ..Default::default() }).await;
+    assert_eq!(client.create("a_b", 1, &[]).await, ErrorCode::None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_is_named_twice_is_neither_created_nor_grown_nor_deleted() {
+    let (_fixture, mut client) = Fixture::start(&[]).await;
+    let topics = vec![NewTopic { name: "u".into(), ..Default::default() }; 2];
+    let created = client.call(CreateTopicsRequest { topics, ..Default::default() }).await.topics;
+    let topics = vec![NewPartitions { name: "t".into(), count: 3, assignments: None }; 2];
+    let grown = client.call(CreatePartitionsRequest { topics, ..Default::default() }).await.topics;
+    let deleted =
+        client.call(DeleteTopicsRequest { names: vec!["t".into(); 2], ..Default::default() }).await.topics;
+    assert_eq!([created[0].error, grown[0].error, deleted[0].error], [ErrorCode::InvalidRequest; 3]);
+    assert_eq!(partitions(&mut client, "t", false).await, Ok(2));
+    assert_eq!(partitions(&mut client, "u", false).await, Err(ErrorCode::UnknownTopicOrPartition));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_assignment_names_each_partition_and_only_brokers_that_exist() {
+    let (_fixture, mut client) = Fixture::start(&[]).await;
+    let invalid = ErrorCode::InvalidReplicaAssignment;
+    for (index, brokers, error) in [
+        (0, vec![7], invalid),
+        (0, vec![1, 1], invalid),
+        (0, vec![], invalid),
+        (1, vec![1], invalid),
+        (0, vec![1], ErrorCode::None),
+    ] {
+        let assignments = vec![ReplicaAssignment { index, brokers: brokers.clone() }];
+        let topics = vec![NewTopic { name: "u".into(), assignments, ..Default::default() }];
+        assert_eq!(
+            client.call(CreateTopicsRequest { topics, ..Default::default() }).await.topics[0].error,
+            error
+        );
+        let assignments = Some(vec![BrokerList { brokers }]);
+        let topics = vec![NewPartitions { name: "t".into(), count: 3 + index, assignments }];
+        assert_eq!(
+            client.call(CreatePartitionsRequest { topics, ..Default::default() }).await.topics[0].error,
+            error
+        );
+    }
+}

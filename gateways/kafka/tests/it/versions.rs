@@ -62,12 +62,13 @@ async fn an_id_names_one_topic_and_no_later_one_of_its_name() {
         |id| DeleteTopicsRequest { topics: vec![TopicToDelete { name: None, id }], ..Default::default() };
     for id in [old, 1 << 100] {
         assert_eq!(client.metadata("", id).await.error, ErrorCode::UnknownTopicId);
+        assert_eq!(client.metadata("", id).await.name, None);
         assert_eq!(fetch_in(&mut client, 13, id, 0).await.error, ErrorCode::UnknownTopicId);
         assert_eq!(client.call_in(6, delete(id)).await.topics[0].error, ErrorCode::UnknownTopicId);
     }
     for name in ["t", "native"] {
         let id = client.metadata(name, 0).await.id;
-        assert_eq!(fixture.successor().metadata("", id).await.name, name);
+        assert_eq!(fixture.successor().metadata("", id).await.name.unwrap(), name);
         assert_eq!(client.call_in(6, delete(id)).await.topics[0].error, ErrorCode::None);
         assert_eq!(client.metadata(name, 0).await.error, ErrorCode::UnknownTopicOrPartition);
     }

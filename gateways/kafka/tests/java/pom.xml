@@ -12,6 +12,8 @@
 
   <properties>
     <kafka.version>4.4.0</kafka.version>
+    <!-- The tools bring Log4j, whose annotation processor makes javac warn. -->
+    <maven.compiler.proc>none</maven.compiler.proc>
   </properties>
 
   <dependencies>
@@ -27,5 +29,35 @@
       <version>${kafka.version}</version>
       <scope>test</scope>
     </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-tools</artifactId>
+      <version>${kafka.version}</version>
+      <scope>test</scope>
+    </dependency>
   </dependencies>
+
+  <profiles>
+    <!-- The tools' classes move between releases, so a run with -Dkafka.version leaves their tests out. -->
+    <profile>
+      <id>other-release</id>
+      <activation>
+        <property>
+          <name>kafka.version</name>
+        </property>
+      </activation>
+      <build>
+        <plugins>
+          <plugin>
+            <artifactId>maven-compiler-plugin</artifactId>
+            <configuration>
+              <testExcludes>
+                <testExclude>**/*Tool*.java</testExclude>
+              </testExcludes>
+            </configuration>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+  </profiles>
 </project>

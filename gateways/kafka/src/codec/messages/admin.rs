@@ -23,7 +23,7 @@ messages! {
         partitions: i32 [5..] = -1,
         replicas: i16 [5..] = -1,
         configs: Vec<CreatedConfig> [5..],
-    }
+    } + { 0 => config_error: ErrorCode }
     CreatedConfig { name: String, value: Option<String>, is_read_only: bool, source: i8, is_sensitive: bool }
 
     DeleteTopicsRequest { topics: Vec<TopicToDelete> [6..], names: Vec<String> [..6], timeout_ms: i32 }
@@ -63,6 +63,10 @@ messages! {
         documentation: Option<String> [3..],
     }
     ConfigSynonym { name: String, value: Option<String>, source: i8 }
+
+    ListConfigResourcesRequest { kinds: Vec<i8> [1..] = vec![16] }
+    ListConfigResourcesResponse { throttle_ms: i32, error: ErrorCode, resources: Vec<ConfigResource> }
+    ConfigResource { name: String, kind: i8 [1..] = 16 }
 
     AlterConfigsRequest { resources: Vec<ReplacedConfigs>, only_validates: bool }
     ReplacedConfigs { kind: i8, name: String, configs: Vec<ConfigValue> }

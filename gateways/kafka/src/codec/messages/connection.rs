@@ -7,7 +7,13 @@ use crate::codec::{ErrorCode, Uuid};
 
 messages! {
     ApiVersionsRequest { software_name: String [3..], software_version: String [3..] }
-    ApiVersionsResponse { error: ErrorCode, apis: Vec<ApiRange>, throttle_ms: i32 [1..] }
+    ApiVersionsResponse { error: ErrorCode, apis: Vec<ApiRange>, throttle_ms: i32 [1..] } + {
+        0 => supported_features: Vec<SupportedFeature>,
+        1 => finalized_features_epoch: i64 = -1,
+        2 => finalized_features: Vec<FinalizedFeature>,
+    }
+    SupportedFeature { name: String, min_version: i16, max_version: i16 }
+    FinalizedFeature { name: String, max_version_level: i16, min_version_level: i16 }
     ApiRange { key: i16, version_min: i16, version_max: i16 }
 
     SaslHandshakeRequest { mechanism: String }
@@ -38,7 +44,7 @@ messages! {
     BrokerMetadata { id: i32, host: String, port: i32, rack: Option<String> [1..] }
     TopicMetadata {
         error: ErrorCode,
-        name: String,
+        name: Option<String>,
         id: Uuid [10..],
         is_internal: bool [1..],
         partitions: Vec<PartitionMetadata>,

@@ -30,6 +30,12 @@ public final class Cluster implements BeforeAllCallback, AfterAllCallback, TestW
         command.addAll(List.of(keys));
     }
 
+    /** Enables access rules. Commands then run as the administrator. */
+    public Cluster secured() {
+        command.add("--secured");
+        return this;
+    }
+
     /** {@code HOST:PORT} of each node's gateway. */
     public List<String> addresses() {
         return addresses;

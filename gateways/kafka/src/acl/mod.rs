@@ -3,6 +3,8 @@
 //! Nothing but the rules is stored. An ACL is refused if its rules would allow or deny more of Kafka's calls
 //! than it says, or would read back as another ACL.
 
+pub(crate) mod operations;
+
 use phalanx_client::AccessAction::{Browse, Manage, Observe, Receive, Send};
 use phalanx_client::{AccessAction, AccessNames, AccessRule};
 
@@ -32,16 +34,16 @@ const ALLOW: i8 = 3;
 const ALL: i8 = 2;
 const READ: i8 = 3;
 const WRITE: i8 = 4;
-pub(crate) const CREATE: i8 = 5;
+const CREATE: i8 = 5;
 const DELETE: i8 = 6;
 pub(crate) const ALTER: i8 = 7;
 pub(crate) const DESCRIBE: i8 = 8;
-pub(crate) const DESCRIBE_CONFIGS: i8 = 10;
+const DESCRIBE_CONFIGS: i8 = 10;
 const ALTER_CONFIGS: i8 = 11;
-pub(crate) const IDEMPOTENT_WRITE: i8 = 12;
+const IDEMPOTENT_WRITE: i8 = 12;
 
 pub(crate) struct ResourceKind {
-    code: i8,
+    pub(crate) code: i8,
     prefix: &'static str,
     /// The operations that each action allows.
     actions: &'static [(AccessAction, &'static [i8])],
@@ -58,13 +60,13 @@ pub(crate) const TOPIC: ResourceKind = ResourceKind {
         (Manage, &[CREATE, DELETE, ALTER, ALTER_CONFIGS]),
         (Observe, &[DESCRIBE]),
     ],
-    advice: "a topic takes Read, Write, Describe (which includes DescribeConfigs) and All",
+    advice: "a topic does not have this operation",
 };
 pub(crate) const GROUP: ResourceKind = ResourceKind {
     code: 3,
     prefix: GROUP_PREFIX,
     actions: &[(Receive, &[READ]), (Manage, &[DELETE]), (Observe, &[DESCRIBE])],
-    advice: "a group takes Read, Delete, Describe and All",
+    advice: "a group does not have this operation",
 };
 const TRANSACTIONAL_ID: ResourceKind = ResourceKind {
     code: 5,
@@ -107,31 +109,63 @@ impl ResourceKind {
             LITERAL if is_topic && name == WILDCARD => {
                 Err("a rule for all topics also covers groups and transactional ids: use `phalanx access`")
             }
-            _ if name.is_empty() || is_topic && check_name(name).is_err() => Err("the name is not valid"),
+            _ if is_topic && check_name(name).is_err() => Err("the name is not valid"),
             LITERAL if name == WILDCARD => Ok(vec![AccessNames::Beginning(self.prefix.to_owned())]),
             // Its partitions, and itself in case another program has created it.
             LITERAL if is_topic => {
                 Ok(vec![AccessNames::Beginning(format!("{name}~")), AccessNames::Exactly(full)])
             }
             LITERAL => Ok(vec![AccessNames::Exactly(full)]),
-            PREFIXED => Ok(vec![AccessNames::Beginning(full)]),
-            _ => Err("the pattern must be literal or prefixed"),
+            _ => Ok(vec![AccessNames::Beginning(full)]),
         }
     }
 }
 
 /// The access entry that an ACL belongs to, and its rules there.
 pub(crate) fn to_rules(acl: &Acl, namespace: &str) -> Result<(String, Vec<AccessRule>), &'static str> {
-    let kind = KINDS
-        .iter()
-        .find(|kind| kind.code == acl.kind)
-        .ok_or("only topics, groups and transactional ids have ACLs; idempotence needs none")?;
+    check_form(acl)?;
     if acl.host != WILDCARD {
         return Err("access rules hold for all hosts: the host must be *");
     }
-    if ![ALLOW, DENY].contains(&acl.permission) {
-        return Err("an ACL must allow or deny");
+    let (actions, names) = match operations::of(acl) {
+        Some(operation) => (vec![operation.action], vec![operation.names_of(acl.pattern, &acl.name)]),
+        None => actions_and_names(acl)?,
+    };
+    let rule = |names| AccessRule {
+        deny: acl.permission == DENY,
+        actions: actions.clone(),
+        namespace: Some(namespace.to_owned()),
+        names,
+    };
+    let entry = entry_of(&acl.principal).ok_or("the principal must be User:NAME, User:* or Role:NAME")?;
+    Ok((entry, names.into_iter().map(rule).collect()))
+}
+
+/// Refuses what Kafka refuses, too.
+pub(crate) fn check_form(acl: &Acl) -> Result<(), &'static str> {
+    if acl.name.is_empty() || acl.kind == operations::CLUSTER && acl.name != operations::CLUSTER_NAME {
+        Err("the name is not valid")
+    } else if ![LITERAL, PREFIXED].contains(&acl.pattern) {
+        Err("the pattern must be literal or prefixed")
+    } else if ![ALLOW, DENY].contains(&acl.permission) {
+        Err("an ACL must allow or deny")
+    } else if !acl.principal.contains(':') {
+        Err("the principal must have a type, as in User:NAME")
+    } else {
+        Ok(())
     }
+}
+
+fn actions_and_names(acl: &Acl) -> Result<(Vec<AccessAction>, Vec<AccessNames>), &'static str> {
+    if acl.kind == operations::CLUSTER {
+        return Err(
+            "the right to administer the cluster also covers nodes and backups: use `phalanx access`",
+        );
+    }
+    let kind = KINDS
+        .iter()
+        .find(|kind| kind.code == acl.kind)
+        .ok_or("only topics, groups, transactional ids and the cluster have ACLs")?;
     let matching =
         kind.actions.iter().filter(|(_, operations)| acl.operation == ALL || *operations == [acl.operation]);
     let actions: Vec<AccessAction> = if (acl.permission, acl.operation) == (DENY, ALL) {
@@ -142,14 +176,7 @@ pub(crate) fn to_rules(acl: &Acl, namespace: &str) -> Result<(String, Vec<Access
     if actions.is_empty() {
         return Err(kind.advice);
     }
-    let rule = |names| AccessRule {
-        deny: acl.permission == DENY,
-        actions: actions.clone(),
-        namespace: Some(namespace.to_owned()),
-        names,
-    };
-    let entry = entry_of(&acl.principal).ok_or("the principal must be User:NAME, User:* or Role:NAME")?;
-    Ok((entry, kind.names_of(acl.pattern, &acl.name)?.into_iter().map(rule).collect()))
+    Ok((actions, kind.names_of(acl.pattern, &acl.name)?))
 }
 
 /// What a rule of this access entry means for Kafka's clients.
@@ -157,6 +184,19 @@ pub(crate) fn from_rule(entry: &str, rule: &AccessRule, namespace: &str) -> Vec<
     let mut acls = Vec::new();
     if rule.namespace.as_ref().is_some_and(|only| only != namespace) {
         return acls;
+    }
+    let acl = |kind, pattern, name: &str, operation| Acl {
+        kind,
+        name: name.to_owned(),
+        pattern,
+        principal: principal_of(entry),
+        host: WILDCARD.to_owned(),
+        operation,
+        permission: if rule.deny { DENY } else { ALLOW },
+    };
+    for operation in operations::ALL.iter().filter(|operation| rule.actions.contains(&operation.action)) {
+        let found = operation.pattern_of(&rule.names);
+        acls.extend(found.map(|(pattern, name)| acl(operation.kind, pattern, name, operation.code)));
     }
     for kind in &KINDS {
         let Some((pattern, name)) = kind.pattern_of(&rule.names) else { continue };
@@ -166,15 +206,7 @@ pub(crate) fn from_rule(entry: &str, rule: &AccessRule, namespace: &str) -> Vec<
         } else {
             kind.operations(has)
         };
-        acls.extend(operations.into_iter().map(|operation| Acl {
-            kind: kind.code,
-            name: name.to_owned(),
-            pattern,
-            principal: principal_of(entry),
-            host: WILDCARD.to_owned(),
-            operation,
-            permission: if rule.deny { DENY } else { ALLOW },
-        }));
+        acls.extend(operations.into_iter().map(|operation| acl(kind.code, pattern, name, operation)));
     }
     acls
 }
@@ -252,6 +284,16 @@ mod tests {
     }
 
     #[test]
+    fn the_rule_of_an_operation_stays_the_same() {
+        let (_, rules) = to_rules(&Acl { operation: CREATE, ..all_of_a_topic(ALLOW).0 }, "n").unwrap();
+        let names = AccessNames::Exactly("~kafka-acl.topic.create.t".into());
+        assert_eq!(
+            rules,
+            [AccessRule { deny: false, actions: vec![Manage], namespace: Some("n".into()), names }]
+        );
+    }
+
+    #[test]
     fn a_denial_is_listed_only_if_it_covers_the_partitions() {
         let (acl, rules) = all_of_a_topic(DENY);
         assert_eq!(listed("user:a", &rules[0], "n"), [acl]);
@@ -289,7 +331,7 @@ mod tests {
                 }
             }
         }
-        // Principals, then operations and names of each kind.
-        assert_eq!(accepted_count, 4 * (4 * 2 + 4 * 4 + 3 * 4));
+        // Principals, then operations and names of each kind, and of those with rules of their own.
+        assert_eq!(accepted_count, 4 * (4 * 2 + 4 * 4 + 3 * 4 + 7 * 4));
     }
 }

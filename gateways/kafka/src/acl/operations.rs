@@ -1,0 +1,122 @@
+//! Operations of Kafka that are only a part of an action. `manage` on a topic would also allow deleting it,
+//! so `Create` is a rule about a name of its own, `~kafka-acl.topic.create.NAME`. These names are stored.
+
+use phalanx_client::AccessAction::{Manage, Observe};
+use phalanx_client::{AccessAction, AccessNames};
+
+use super::{
+    ALTER, ALTER_CONFIGS, CREATE, DELETE, DESCRIBE, DESCRIBE_CONFIGS, GROUP, IDEMPOTENT_WRITE, LITERAL,
+    PREFIXED, TOPIC, WILDCARD,
+};
+use crate::codec::ErrorCode;
+use crate::codec::messages::Acl;
+
+const PREFIX: &str = "~kafka-acl.";
+/// The kind of resource.
+pub(crate) const CLUSTER: i8 = 4;
+/// The only resource of that kind.
+pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
+
+pub(crate) struct Operation {
+    pub(crate) kind: i8,
+    pub(crate) code: i8,
+    /// What a rule about its name has.
+    pub(crate) action: AccessAction,
+    infix: &'static str,
+}
+
+pub(crate) const CREATE_TOPIC: Operation = new(TOPIC.code, CREATE, "topic.create.");
+pub(crate) const DELETE_TOPIC: Operation = new(TOPIC.code, DELETE, "topic.delete.");
+pub(crate) const ALTER_TOPIC: Operation = new(TOPIC.code, ALTER, "topic.alter.");
+pub(crate) const READ_TOPIC_CONFIGS: Operation = new(TOPIC.code, DESCRIBE_CONFIGS, "topic.describe-configs.");
+pub(crate) const ALTER_TOPIC_CONFIGS: Operation = new(TOPIC.code, ALTER_CONFIGS, "topic.alter-configs.");
+pub(crate) const READ_GROUP_CONFIGS: Operation = new(GROUP.code, DESCRIBE_CONFIGS, "group.describe-configs.");
+pub(crate) const ALTER_GROUP_CONFIGS: Operation = new(GROUP.code, ALTER_CONFIGS, "group.alter-configs.");
+pub(crate) const CREATE_ANY_TOPIC: Operation = new(CLUSTER, CREATE, "cluster.create.");
+pub(crate) const DESCRIBE_CLUSTER: Operation = new(CLUSTER, DESCRIBE, "cluster.describe.");
+pub(crate) const READ_BROKER_CONFIGS: Operation = new(CLUSTER, DESCRIBE_CONFIGS, "cluster.describe-configs.");
+pub(crate) const ALTER_BROKER_CONFIGS: Operation = new(CLUSTER, ALTER_CONFIGS, "cluster.alter-configs.");
+/// As in Kafka since 2.8, whoever may write to a topic does not need it.
+const WRITE_IDEMPOTENTLY: Operation = new(CLUSTER, IDEMPOTENT_WRITE, "cluster.idempotent-write.");
+
+pub(crate) const ALL: &[Operation] = &[
+    CREATE_TOPIC,
+    DELETE_TOPIC,
+    ALTER_TOPIC,
+    READ_TOPIC_CONFIGS,
+    ALTER_TOPIC_CONFIGS,
+    READ_GROUP_CONFIGS,
+    ALTER_GROUP_CONFIGS,
+    CREATE_ANY_TOPIC,
+    DESCRIBE_CLUSTER,
+    READ_BROKER_CONFIGS,
+    ALTER_BROKER_CONFIGS,
+    WRITE_IDEMPOTENTLY,
+];
+
+impl Operation {
+    /// The name by which rules allow or deny this operation on a resource.
+    pub(crate) fn rule_name(&self, resource: &str) -> String {
+        format!("{PREFIX}{}{resource}", self.infix)
+    }
+
+    /// The name on which `manage` is another ACL that includes this one.
+    pub(crate) fn including_name(&self, resource: &str) -> Option<String> {
+        match self.code {
+            CREATE => Some(CREATE_ANY_TOPIC.rule_name(CLUSTER_NAME)),
+            DESCRIBE_CONFIGS => Some(find(self.kind, ALTER_CONFIGS)?.rule_name(resource)),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn denial(&self) -> ErrorCode {
+        match self.kind {
+            CLUSTER => ErrorCode::ClusterAuthorizationFailed,
+            kind if kind == GROUP.code => ErrorCode::GroupAuthorizationFailed,
+            _ => ErrorCode::TopicAuthorizationFailed,
+        }
+    }
+
+    pub(super) fn names_of(&self, pattern: i8, name: &str) -> AccessNames {
+        match (pattern, name) {
+            (LITERAL, WILDCARD) => AccessNames::Beginning(self.rule_name("")),
+            (LITERAL, _) => AccessNames::Exactly(self.rule_name(name)),
+            _ => AccessNames::Beginning(self.rule_name(name)),
+        }
+    }
+
+    pub(super) fn pattern_of<'a>(&self, names: &'a AccessNames) -> Option<(i8, &'a str)> {
+        let (AccessNames::Exactly(full) | AccessNames::Beginning(full)) = names;
+        match (names, full.strip_prefix(PREFIX)?.strip_prefix(self.infix)?) {
+            (AccessNames::Beginning(_), "") => Some((LITERAL, WILDCARD)),
+            (AccessNames::Beginning(_), name) => Some((PREFIXED, name)),
+            (AccessNames::Exactly(_), "" | WILDCARD) => None,
+            (AccessNames::Exactly(_), name) => Some((LITERAL, name)),
+        }
+    }
+}
+
+/// `None`: the ACL is an action on its resource itself, or has no rule at all.
+pub(crate) fn of(acl: &Acl) -> Option<&'static Operation> {
+    find(acl.kind, acl.operation)
+}
+
+fn find(kind: i8, code: i8) -> Option<&'static Operation> {
+    ALL.iter().find(|operation| operation.kind == kind && operation.code == code)
+}
+
+const fn new(kind: i8, code: i8, infix: &'static str) -> Operation {
+    let action = if matches!(code, CREATE | DELETE | ALTER | ALTER_CONFIGS) { Manage } else { Observe };
+    Operation { kind, code, action, infix }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_names_of_operations_stay_the_same() {
+        let stored = "topic.create. topic.delete. topic.alter. topic.describe-configs. topic.alter-configs. \
+                      group.describe-configs. group.alter-configs. cluster.create. cluster.describe. \
+                      cluster.describe-configs. cluster.alter-configs. cluster.idempotent-write.";
+        assert!(super::ALL.iter().map(|operation| operation.infix).eq(stored.split(' ')));
+    }
+}

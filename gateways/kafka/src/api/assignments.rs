@@ -1,0 +1,76 @@
+//! The replicas that a client asks for. They are checked as in Kafka, but the cluster places them itself.
+
+use phalanx_gateway::LogLimit;
+
+use super::repeated;
+use crate::codec::ErrorCode;
+use crate::codec::messages::NewTopic;
+use crate::connection::Session;
+use crate::error::Refusal;
+
+/// So many may be asked for in any cluster, so that the settings of production work on a developer's node.
+pub(super) const USUAL_REPLICAS: usize = 3;
+
+/// A node that does not know its cluster yet knows only of itself.
+pub(super) async fn replication_factor(session: &Session) -> usize {
+    session.gateway.health.current().await.replication_factor().unwrap_or(1)
+}
+
+pub(super) async fn check_new_topic(session: &Session, topic: &NewTopic) -> Result<(), Refusal> {
+    if topic.assignments.is_empty() {
+        return match topic.replicas {
+            -1 => Ok(()),
+            1.. => check_factor(session, topic.replicas as usize).await,
+            _ => Err(Refusal::new(
+                ErrorCode::InvalidReplicationFactor,
+                "the replication factor must be positive or -1",
+            )),
+        };
+    }
+    if topic.partitions != -1 || topic.replicas != -1 {
+        let message = "with an assignment, the partition count and the replication factor must be -1";
+        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    }
+    let mut indexes: Vec<i32> = topic.assignments.iter().map(|one| one.index).collect();
+    indexes.sort_unstable();
+    if !indexes.into_iter().eq(0..topic.assignments.len() as i32) {
+        return Err(invalid("the partitions must be numbered from 0 on, each once"));
+    }
+    let lists: Vec<&[i32]> = topic.assignments.iter().map(|one| &one.brokers[..]).collect();
+    check_lists(session, &topic.name, &lists).await
+}
+
+/// `lists` has the brokers of each new partition.
+pub(super) async fn check_lists(session: &Session, topic: &str, lists: &[&[i32]]) -> Result<(), Refusal> {
+    static LOG_LIMIT: LogLimit = LogLimit::new();
+    let Some(first) = lists.first() else { return Ok(()) };
+    let health = session.gateway.health.current().await;
+    for brokers in lists {
+        if brokers.is_empty() || brokers.len() != first.len() {
+            return Err(invalid("all partitions must have the same number of replicas, and at least one"));
+        }
+        if let Some(id) = brokers.iter().find(|id| health.node(**id).is_none()) {
+            return Err(invalid(format!("the assignment has broker {id}, and there is no such node")));
+        }
+        if let Some(id) = repeated(brokers.iter()).first() {
+            return Err(invalid(format!("the assignment has broker {id} twice for one partition")));
+        }
+    }
+    check_factor(session, first.len()).await?;
+    if let Some(silent) = LOG_LIMIT.admit() {
+        tracing::warn!(topic, silent, "a Kafka client assigns replicas, but the cluster places them itself");
+    }
+    Ok(())
+}
+
+pub(super) fn invalid(why: impl Into<String>) -> Refusal {
+    Refusal::new(ErrorCode::InvalidReplicaAssignment, why)
+}
+
+async fn check_factor(session: &Session, wanted: usize) -> Result<(), Refusal> {
+    if wanted > USUAL_REPLICAS && wanted > replication_factor(session).await {
+        let message = "the cluster keeps fewer replicas than this replication factor";
+        return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
+    }
+    Ok(())
+}

@@ -1,0 +1,63 @@
+//! Requests for what is administered in another way here. They are announced so that tools can show what to
+//! use instead. Their error is the one that a client raises by itself for a request that is not announced.
+
+use std::collections::BTreeSet;
+
+use crate::codec::ErrorCode::{DelegationTokenAuthDisabled, InvalidRequest, UnsupportedVersion};
+use crate::codec::messages::*;
+
+const QUOTAS: &str = "Phalanx has quotas of its own: use `phalanx access limit`";
+const SCRAM_USERS: &str = "Phalanx has no SCRAM users: log in with a key from `phalanx access key`";
+const BROKERS: &str = "each broker is a node of Phalanx: use `phalanx cluster remove`";
+const VOTERS: &str = "Phalanx chooses its voters itself: add a node, or use `phalanx cluster drain`";
+
+pub(crate) fn describe_quotas() -> DeclinedListResponse {
+    DeclinedListResponse { error: UnsupportedVersion, message: Some(QUOTAS.to_owned()), ..Default::default() }
+}
+
+pub(crate) fn alter_quotas(request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
+    let decline = |QuotaChanges { entity, .. }| AlteredQuota {
+        error: UnsupportedVersion,
+        message: Some(QUOTAS.to_owned()),
+        entity,
+    };
+    AlterClientQuotasResponse { entries: request.entries.into_iter().map(decline).collect(), throttle_ms: 0 }
+}
+
+pub(crate) fn describe_scram_users() -> DeclinedListResponse {
+    DeclinedListResponse {
+        error: UnsupportedVersion,
+        message: Some(SCRAM_USERS.to_owned()),
+        ..Default::default()
+    }
+}
+
+pub(crate) fn alter_scram_users(request: AlterScramUsersRequest) -> AlterScramUsersResponse {
+    let mut users: BTreeSet<String> = request.deletions.into_iter().map(|user| user.name).collect();
+    users.extend(request.upsertions.into_iter().map(|user| user.name));
+    let decline =
+        |name| NamedOutcome { name, error: UnsupportedVersion, message: Some(SCRAM_USERS.to_owned()) };
+    AlterScramUsersResponse { results: users.into_iter().map(decline).collect(), throttle_ms: 0 }
+}
+
+/// Responses about tokens have no room for a text, so they have the error of a Kafka without tokens.
+pub(crate) fn create_token() -> CreateDelegationTokenResponse {
+    CreateDelegationTokenResponse { error: DelegationTokenAuthDisabled, ..Default::default() }
+}
+
+pub(crate) fn change_token() -> TokenExpiryResponse {
+    TokenExpiryResponse { error: DelegationTokenAuthDisabled, ..Default::default() }
+}
+
+pub(crate) fn describe_tokens() -> DescribeDelegationTokenResponse {
+    DescribeDelegationTokenResponse { error: DelegationTokenAuthDisabled, ..Default::default() }
+}
+
+/// `kafka-cluster` hides the text of the usual error, and exits with success.
+pub(crate) fn unregister() -> DeclinedResponse {
+    DeclinedResponse { error: InvalidRequest, message: Some(BROKERS.to_owned()), throttle_ms: 0 }
+}
+
+pub(crate) fn change_voters() -> DeclinedResponse {
+    DeclinedResponse { error: UnsupportedVersion, message: Some(VOTERS.to_owned()), throttle_ms: 0 }
+}

@@ -1,0 +1,104 @@
+//! Kafka's features (KIP-584) in `ApiVersions`, and `UpdateFeatures`. They follow from the feature level.
+
+use phalanx_client::AccessAction;
+
+use crate::codec::ErrorCode;
+use crate::codec::messages::*;
+use crate::connection::Session;
+use crate::error::Refusal;
+use crate::feature_level::{CONSUMER_PROTOCOL_LEVEL, KAFKA_4_FEATURES_LEVEL};
+use crate::gateway::GatewayState;
+
+/// The level of `transaction.version`. With 2, producers use the transactions of KIP-890.
+const TRANSACTION_VERSION: i16 = 0;
+/// The newest release of which each announced request has all versions. UIs show it, and choose by it.
+pub(super) const RELEASE: &str = "3.9-IV0";
+/// The level of `metadata.version` that stands for [`RELEASE`].
+const METADATA_VERSION: i16 = 21;
+
+struct Feature {
+    name: &'static str,
+    /// Its version below `level`; 0: it is off.
+    lowest: i16,
+    highest: i16,
+    /// The feature level of the cluster from which on it has its highest version.
+    level: u32,
+}
+
+const FEATURES: [Feature; 4] = [
+    Feature { name: "group.version", lowest: 0, highest: 1, level: CONSUMER_PROTOCOL_LEVEL },
+    Feature { name: "metadata.version", lowest: METADATA_VERSION, highest: METADATA_VERSION, level: 0 },
+    Feature { name: "share.version", lowest: 0, highest: 1, level: KAFKA_4_FEATURES_LEVEL },
+    Feature {
+        name: "transaction.version",
+        lowest: 0,
+        highest: TRANSACTION_VERSION,
+        level: KAFKA_4_FEATURES_LEVEL,
+    },
+];
+
+pub(crate) async fn announce(gateway: &GatewayState, version: i16, response: &mut ApiVersionsResponse) {
+    // Clients from before version 4 fail on a range that begins at 0 (KAFKA-17011).
+    let readable = FEATURES.iter().filter(|feature| version >= 4 || feature.lowest > 0);
+    response.supported_features.extend(readable.map(|feature| SupportedFeature {
+        name: feature.name.to_owned(),
+        min_version: feature.lowest,
+        max_version: feature.highest,
+    }));
+    if let Some(level) = gateway.health.feature_level().await {
+        // The client's next request may rely on the level.
+        gateway.level.note(level);
+        response.finalized_features_epoch = level.into();
+        response.finalized_features = finalized(level);
+    }
+}
+
+/// Succeeds only if nothing has to change.
+pub(crate) async fn update(session: &Session, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+    let checked = async {
+        if !session.allows_for_cluster(AccessAction::Cluster) {
+            return Err(ErrorCode::ClusterAuthorizationFailed.into());
+        }
+        let current =
+            finalized(session.gateway.health.feature_level().await.ok_or(ErrorCode::RequestTimedOut)?);
+        let is_current = |update: &FeatureUpdate| {
+            let feature = current.iter().find(|feature| feature.name == update.name);
+            feature.map_or(0, |feature| feature.max_version_level) == update.level
+        };
+        if request.updates.iter().all(is_current) {
+            return Ok(());
+        }
+        let advice = "features follow the feature level of Phalanx, which `phalanx cluster upgrade` raises";
+        Err(Refusal::new(ErrorCode::InvalidUpdateVersion, advice))
+    };
+    let (error, message) = Refusal::split(checked.await);
+    let outcome = |FeatureUpdate { name, .. }| NamedOutcome { name, error, message: message.clone() };
+    let results = request.updates.into_iter().map(outcome).collect();
+    UpdateFeaturesResponse { throttle_ms: 0, error, message, results }
+}
+
+/// As in Kafka, a feature that is off is left out.
+fn finalized(level: u32) -> Vec<FinalizedFeature> {
+    let finalize = |feature: &Feature| {
+        let version = if level >= feature.level { feature.highest } else { feature.lowest };
+        FinalizedFeature {
+            name: feature.name.to_owned(),
+            max_version_level: version,
+            min_version_level: version,
+        }
+    };
+    FEATURES.iter().map(finalize).filter(|feature| feature.max_version_level > 0).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_feature_is_off_until_all_nodes_have_it() {
+        let names = |level| finalized(level).into_iter().map(|feature| feature.name).collect::<Vec<_>>();
+        assert_eq!(names(8), ["metadata.version"]);
+        assert_eq!(names(9), ["group.version", "metadata.version"]);
+        assert_eq!(names(10)[2], "share.version");
+    }
+}

@@ -1,0 +1,84 @@
+//! `DescribeQuorum`. The Raft group of the catalog stands for Kafka's metadata quorum.
+
+use std::time::SystemTime;
+
+use phalanx_client::{NodeStatus, unix_ms};
+use phalanx_gateway::config::split_address;
+use phalanx_values::cluster::ClusterView;
+
+use crate::acl::operations::DESCRIBE_CLUSTER;
+use crate::codec::ErrorCode;
+use crate::codec::messages::*;
+use crate::connection::Session;
+use crate::error::Refusal;
+use crate::health::{CATALOG, keeps_up};
+
+const METADATA_TOPIC: &str = "__cluster_metadata";
+
+pub(crate) async fn describe(session: &Session, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+    let read = async {
+        session.check_cluster_operation(&DESCRIBE_CLUSTER).await?;
+        // Lags are differences between nodes, so all are asked now.
+        Ok(ClusterView::take(&session.gateway.own.admin()).await?)
+    };
+    let view = match read.await {
+        Ok(view) => view,
+        Err(Refusal { code, message }) => {
+            return DescribeQuorumResponse { error: code, message, ..Default::default() };
+        }
+    };
+    let leaderless = Quorum {
+        error: ErrorCode::NotLeaderOrFollower,
+        message: Some("the catalog has no leader: see `phalanx check`".to_owned()),
+        ..Default::default()
+    };
+    let mut catalog = Some(quorum(&view).unwrap_or(leaderless));
+    let mut response = DescribeQuorumResponse::default();
+    for WantedQuorums { name, partitions } in request.topics {
+        let answer = |WantedQuorum { index }| {
+            let unknown = Quorum { index, error: ErrorCode::UnknownTopicOrPartition, ..Default::default() };
+            catalog.take_if(|_| name == METADATA_TOPIC && index == 0).unwrap_or(unknown)
+        };
+        response.topics.push(TopicQuorums { partitions: partitions.into_iter().map(answer).collect(), name });
+    }
+    response.nodes = view.status.nodes.iter().filter_map(endpoint).collect();
+    response
+}
+
+/// `None`: the catalog has no leader.
+fn quorum(view: &ClusterView) -> Option<Quorum> {
+    let row_of = |node| view.reports.get(&node)?.status.groups.iter().find(|row| row.group == CATALOG);
+    let leader = view.groups().into_iter().find(|group| group.group == CATALOG)?.leader_node?;
+    let led = row_of(leader)?;
+    let now = SystemTime::now();
+    let replica = |node: &NodeStatus| {
+        let report = view.reports.get(&node.node);
+        let heard_at = if report.is_some() { Some(now) } else { view.silent_since(node.node) };
+        let last_fetch_ms = heard_at.map_or(-1, |time| unix_ms(time) as i64);
+        let is_behind = report.is_some_and(|report| !keeps_up(report, CATALOG, true));
+        QuorumReplica {
+            id: node.node as i32,
+            directory_id: node.disk.map_or(0, |disk| disk.to_u128()),
+            // A follower may have answered later than the leader.
+            log_end_offset: row_of(node.node).map_or(-1, |row| row.last_index.min(led.last_index) as i64 + 1),
+            last_fetch_ms,
+            last_caught_up_ms: if is_behind { -1 } else { last_fetch_ms },
+        }
+    };
+    let votes = |replica: &QuorumReplica| led.voter_nodes.contains(&(replica.id as u64));
+    let (voters, observers) = view.status.nodes.iter().map(replica).partition(votes);
+    Some(Quorum {
+        leader: leader as i32,
+        leader_epoch: led.term as i32,
+        high_watermark: led.applied_index as i64 + 1,
+        voters,
+        observers,
+        ..Default::default()
+    })
+}
+
+fn endpoint(node: &NodeStatus) -> Option<QuorumNode> {
+    let (host, port) = split_address(&node.peer_address)?;
+    let listener = QuorumListener { name: "PEER".to_owned(), host: host.to_owned(), port };
+    Some(QuorumNode { id: node.node as i32, listeners: vec![listener] })
+}

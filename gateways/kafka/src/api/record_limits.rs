@@ -1,0 +1,75 @@
+//! The limits that a topic's settings put on each record. A batch is opened a second time only if its summary
+//! leaves a doubt, which it does not with the default settings.
+
+use std::ops::RangeInclusive;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use phalanx_client::{Message, unix_ms};
+use phalanx_kafka_records::{BatchSummary, CONTENT_TYPE, RecordBatch, unpack_records};
+
+use crate::codec::ErrorCode;
+use crate::error::Refusal;
+use crate::feature_level::TIMESTAMP_LIMITS_LEVEL;
+use crate::gateway::GatewayState;
+use crate::topics::configs::TopicConfigs;
+
+pub(super) async fn check(
+    gateway: &GatewayState,
+    configs: &TopicConfigs,
+    batch: &RecordBatch,
+    summary: &BatchSummary,
+) -> Result<(), Refusal> {
+    if let Some(skew_ms) = configs.allowed_skew_ms()
+        && !configs.has_append_time()
+        && gateway.level.is_at_least(TIMESTAMP_LIMITS_LEVEL).await
+    {
+        check_times(gateway, batch, summary, skew_ms).await?;
+    }
+    let bytes_max = configs.opened_record_bytes_max();
+    if batch.is_compressed() && summary.opened_bytes > bytes_max {
+        let bytes = gateway.opener.run(batch, |batch| Ok(largest_record_bytes(batch))).await?;
+        if bytes > bytes_max {
+            let message =
+                format!("a record has {bytes} bytes, and max.decompressed.message.bytes is {bytes_max}");
+            return Err(Refusal::new(ErrorCode::InvalidRecord, message));
+        }
+    }
+    Ok(())
+}
+
+async fn check_times(
+    gateway: &GatewayState,
+    batch: &RecordBatch,
+    summary: &BatchSummary,
+    skew_ms: RangeInclusive<i64>,
+) -> Result<(), Refusal> {
+    let now_ms = unix_ms(SystemTime::now()) as i64;
+    let first_ms = now_ms.saturating_add(*skew_ms.start());
+    let last_ms = now_ms.saturating_add(*skew_ms.end());
+    if *skew_ms.start() == -i64::MAX && summary.highest_time_ms <= last_ms {
+        return Ok(());
+    }
+    let find = move |batch: &RecordBatch| batch.find_time_outside(&(first_ms..=last_ms));
+    let Some(time_ms) = gateway.opener.run(batch, find).await? else { return Ok(()) };
+    let message =
+        format!("a record has the timestamp {time_ms}, and the topic takes {first_ms} to {last_ms}");
+    Err(Refusal::new(ErrorCode::InvalidTimestamp, message))
+}
+
+/// A record counts as it is encoded, without the length in front of it.
+fn largest_record_bytes(batch: &RecordBatch) -> usize {
+    let varint = |value: i64| (((value << 1) ^ (value >> 63)) as u64 | 1).ilog2() as usize / 7 + 1;
+    let field = |bytes: Option<&Bytes>| bytes.map_or(1, |bytes| varint(bytes.len() as i64) + bytes.len());
+    let packed = Message::new(batch.bytes().clone()).content_type(CONTENT_TYPE);
+    let mut first_time_ms = None;
+    let sizes = unpack_records(&packed).into_iter().flatten().map(|(offset_delta, record)| {
+        let time_delta_ms = record.time_ms.wrapping_sub(*first_time_ms.get_or_insert(record.time_ms));
+        let numbers = [time_delta_ms, offset_delta as i64, record.headers.len() as i64].map(varint);
+        let headers = record.headers.iter().flat_map(|(name, value)| [Some(name), value.as_ref()]);
+        let fields = headers.chain([record.key.as_ref(), record.value.as_ref()]).map(field);
+        // One byte is for the attributes.
+        1 + fields.chain(numbers).sum::<usize>()
+    });
+    sizes.max().unwrap_or(0)
+}
