@@ -115,6 +115,11 @@ pub struct Settings {
     /// The other numbers that concern groups.
     #[serde(flatten)]
     pub(crate) groups: GroupSettings,
+    /// What the name of a share group's dead-letter topic must begin with.
+    pub dead_letter_topic_prefix: String,
+    /// Whether such a topic is created for its first dead letter.
+    #[serde(rename = "auto_create_dead_letter_topics")]
+    pub creates_dead_letter_topics: bool,
     /// Transactional ids that are kept. Each has a topic. Beyond it, the one that is idle longest goes.
     #[serde(rename = "transactional_ids")]
     pub transactional_ids_max: usize,
@@ -160,6 +165,8 @@ impl Default for Settings {
             consumer_assignors: vec!["uniform".to_owned(), "range".to_owned()],
             consumer_migration_policy: MigrationPolicy::Bidirectional,
             groups: GroupSettings::default(),
+            dead_letter_topic_prefix: "dlq.".to_owned(),
+            creates_dead_letter_topics: false,
             transactional_ids_max: 10_000,
             connections_max: 16_384,
             memory_bytes: 256 * MIB,

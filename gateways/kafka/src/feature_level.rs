@@ -22,5 +22,7 @@ pub(crate) const MIXED_GROUPS_LEVEL: u32 = 10;
 pub(crate) const LONG_IDS_LEVEL: u32 = 10;
 /// Groups have settings of their own, which an older coordinator would ignore.
 pub(crate) const GROUP_CONFIGS_LEVEL: u32 = 10;
+/// The journal has share groups, and they have stores.
+pub(crate) const SHARE_GROUPS_LEVEL: u32 = 10;
 /// A topic's limits for timestamps hold. Older nodes only store them.
 pub(crate) const TIMESTAMP_LIMITS_LEVEL: u32 = 9;

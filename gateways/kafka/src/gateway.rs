@@ -23,6 +23,8 @@ use crate::limits::CONVERSIONS_MAX;
 use crate::metrics::KafkaMetrics;
 use crate::objects::KafkaObjects;
 use crate::partitions::{BatchOpener, LogEnds};
+use crate::share::ShareSessions;
+use crate::share::lifecycle::GroupLocks;
 use crate::topics::Topics;
 
 /// Serves clients of Apache Kafka.
@@ -39,6 +41,8 @@ pub(crate) struct GatewayState {
     pub(crate) connections: Connections,
     pub(crate) topics: Topics,
     pub(crate) group_configs: GroupConfigs,
+    pub(crate) share_sessions: ShareSessions,
+    pub(crate) share_locks: GroupLocks,
     pub(crate) log_ends: LogEnds,
     pub(crate) opener: BatchOpener,
     pub(crate) coordinator: CoordinatorSlot,
@@ -69,6 +73,8 @@ impl KafkaGateway {
             connections: Connections::new(Self::NAME, settings.broker_id as u64, callers.clone()),
             group_configs: GroupConfigs::new(&settings, &own),
             topics: Topics::new(own.clone(), Arc::clone(&level), settings.retention_check_interval_ms),
+            share_sessions: ShareSessions::new(own.clone(), settings.groups.share_sessions as usize),
+            share_locks: GroupLocks::default(),
             level,
             closing: PendingTransactions::closing(),
             open: PendingTransactions::open(),

@@ -10,6 +10,7 @@
 //! | `topics/` | which topics exist, with which partitions and settings |
 //! | `coordinator/` | consumer groups, their offsets, and transactions |
 //! | `group_configs/` | settings of groups, with their defaults and bounds |
+//! | `share/` | share groups: their calls, and the locks of single records |
 //! | `objects/` | topics and groups for the console, the command line, `export` and `apply` |
 //!
 //! Partition `P` of the topic `NAME` is the topic `NAME~P` of Phalanx. Any gateway serves any partition. One
@@ -36,6 +37,7 @@ mod limits;
 mod metrics;
 mod objects;
 mod partitions;
+mod share;
 mod start;
 mod topics;
 

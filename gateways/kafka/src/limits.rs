@@ -44,6 +44,12 @@ pub(crate) const MEMBER_BYTES_MAX: usize = 8 * MIB;
 pub(crate) const SUBSCRIBED_TOPICS_MAX: usize = 4096;
 /// Most partitions of these topics.
 pub(crate) const SUBSCRIBED_PARTITIONS_MAX: i32 = 65_536;
+/// Most partitions that all share groups read. Each takes a topic and a subscription.
+pub(crate) const SHARE_PARTITIONS_MAX: i32 = 100_000;
+/// Most partitions in all share sessions of one gateway.
+pub(crate) const SHARE_SESSION_PARTITIONS_MAX: usize = 250_000;
+/// Most dead letters of share groups that wait for their topics. Beyond it, the oldest are dropped.
+pub(crate) const SHARE_DEAD_LETTERS_MAX: u64 = 10_000_000;
 /// Most offsets that one transaction commits.
 pub(crate) const TRANSACTION_OFFSETS_MAX: usize = 2048;
 /// Most bytes of these offsets, with their metadata and the ids of their groups.

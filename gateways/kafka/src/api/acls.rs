@@ -221,7 +221,7 @@ pub(super) async fn topic_operations(session: &Session, topic: &KafkaTopic, is_a
 }
 
 /// Asks no node, so it can name an operation on settings that one rule allows and another denies.
-pub(super) fn group_operations(session: &Session, group: &str, is_asked: bool) -> i32 {
+pub(crate) fn group_operations(session: &Session, group: &str, is_asked: bool) -> i32 {
     if !is_asked {
         return NOT_ASKED;
     }

@@ -113,6 +113,8 @@ fn describe_broker(settings: &Settings, factor: usize) -> Vec<DescribedConfig> {
         ("connections.max.idle.ms", settings.idle_timeout.as_millis().to_string()),
         ("default.replication.factor", factor.to_string()),
         ("delete.topic.enable", settings.deletes_topics.to_string()),
+        ("errors.deadletterqueue.auto.create.topics.enable", settings.creates_dead_letter_topics.to_string()),
+        ("errors.deadletterqueue.topic.name.prefix", settings.dead_letter_topic_prefix.clone()),
         (
             "group.consumer.heartbeat.interval.ms",
             settings.consumer_heartbeat_interval.as_millis().to_string(),

@@ -28,7 +28,7 @@ struct Feature {
 const FEATURES: [Feature; 4] = [
     Feature { name: "group.version", lowest: 0, highest: 1, level: CONSUMER_PROTOCOL_LEVEL },
     Feature { name: "metadata.version", lowest: METADATA_VERSION, highest: METADATA_VERSION, level: 0 },
-    Feature { name: "share.version", lowest: 0, highest: 1, level: KAFKA_4_FEATURES_LEVEL },
+    Feature { name: "share.version", lowest: 0, highest: 2, level: KAFKA_4_FEATURES_LEVEL },
     Feature {
         name: "transaction.version",
         lowest: 0,

@@ -9,6 +9,7 @@ use super::code_of;
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
+use crate::share::lifecycle;
 
 pub(crate) async fn describe(
     session: &Session,
@@ -40,7 +41,7 @@ pub(crate) async fn describe(
 /// Clients ask each broker, and add the answers up.
 pub(crate) async fn list(session: &Session, request: ListGroupsRequest) -> ListGroupsResponse {
     let mut groups = match session.gateway.coordinator().await {
-        Ok(coordinator) => coordinator.list(),
+        Ok(coordinator) => [coordinator.list(), coordinator.list_share_groups()].concat(),
         Err(ErrorCode::NotCoordinator) => Vec::new(),
         Err(error) => return ListGroupsResponse { error, ..Default::default() },
     };
@@ -62,6 +63,9 @@ pub(crate) async fn delete(session: &Session, request: DeleteGroupsRequest) -> D
         let deleted = async {
             session.check_group(AccessAction::Manage, &name, Some("kafka/DeleteGroups"))?;
             let coordinator = session.gateway.coordinator().await?;
+            if coordinator.has_share_group(&name) {
+                return lifecycle::delete_group(&session.gateway, &coordinator, &name).await;
+            }
             coordinator.delete_group(&name)?;
             coordinator.flush().await
         };

@@ -118,8 +118,15 @@ api_keys! {
     68 ConsumerGroupHeartbeat 0..=1, 0, ConsumerHeartbeatRequest => ConsumerHeartbeatResponse;
     69 ConsumerGroupDescribe 0..=1, 0, DescribeConsumersRequest => DescribeConsumersResponse;
     74 ListConfigResources 0..=1, 0, ListConfigResourcesRequest => ListConfigResourcesResponse;
+    76 ShareGroupHeartbeat 1..=1, 0, ShareHeartbeatRequest => ConsumerHeartbeatResponse;
+    77 ShareGroupDescribe 1..=1, 0, DescribeSharesRequest => DescribeSharesResponse;
+    78 ShareFetch 1..=2, 0, ShareFetchRequest => ShareFetchResponse;
+    79 ShareAcknowledge 1..=2, 0, ShareAckRequest => ShareAckResponse;
     80 AddRaftVoter 0..=1, 0, AddRaftVoterRequest => DeclinedResponse;
     81 RemoveRaftVoter 0..=0, 0, RemoveRaftVoterRequest => DeclinedResponse;
+    90 DescribeShareGroupOffsets 0..=1, 0, ShareOffsetsRequest => ShareOffsetsResponse;
+    91 AlterShareGroupOffsets 0..=0, 0, AlterShareOffsetsRequest => AlterShareOffsetsResponse;
+    92 DeleteShareGroupOffsets 0..=0, 0, DeleteShareOffsetsRequest => DeleteShareOffsetsResponse;
     94 UnregisterController 0..=0, 0, UnregisterControllerRequest => DeclinedResponse;
 }
 

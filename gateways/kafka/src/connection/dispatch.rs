@@ -14,6 +14,7 @@ use crate::api::{
 use crate::codec::messages::{ApiRange, ApiVersionsRequest, ApiVersionsResponse, ProduceRequest};
 use crate::codec::{ApiKey, ErrorCode, RequestHeader, Wire, encode_response};
 use crate::gateway::GatewayState;
+use crate::share::api as share;
 
 /// Returns when the batches are in line for their partitions.
 pub(super) async fn produce(
@@ -84,6 +85,16 @@ pub(super) async fn answer(
         ApiKey::LeaveGroup => call!(groups::leave, version),
         ApiKey::ConsumerGroupHeartbeat => call!(consumers::heartbeat, header),
         ApiKey::ConsumerGroupDescribe => call!(consumers::describe),
+        ApiKey::ShareGroupHeartbeat => call!(share::members::heartbeat, header),
+        ApiKey::ShareGroupDescribe => call!(share::members::describe),
+        ApiKey::ShareFetch => {
+            let (response, memory) = Box::pin(share::fetch::fetch(session, header.body(body)?)).await;
+            Response { _memory: memory, ..respond(&gateway, header, &response) }
+        }
+        ApiKey::ShareAcknowledge => call!(share::acknowledge::acknowledge),
+        ApiKey::DescribeShareGroupOffsets => call!(share::offsets::describe),
+        ApiKey::AlterShareGroupOffsets => call!(share::offsets::alter),
+        ApiKey::DeleteShareGroupOffsets => call!(share::offsets::delete),
         ApiKey::OffsetCommit => call!(offsets::commit, version),
         ApiKey::OffsetFetch => call!(offsets::fetch, version),
         ApiKey::OffsetDelete => call!(offsets::delete),

@@ -89,6 +89,7 @@ pub(crate) async fn serve(gateway: Arc<GatewayState>, network: Network, accepted
         () = read => {}
         _ = write_responses(output, pending) => {}
     }
+    Box::pin(crate::share::close_sessions_of(&gateway, number)).await;
 }
 
 async fn read_requests<'a>(
@@ -133,7 +134,8 @@ async fn next_response<'a>(
     let login_ended = session.ended();
     let answer = pin!(dispatch::answer(session, login, &header, body, memory));
     // Other requests take little time, and a change must not be left half done.
-    let may_wait = matches!(header.key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
+    let may_wait =
+        matches!(header.key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
     let response = if may_wait { until_login_ends(login_ended, answer).await? } else { answer.await? };
     Ok((Box::pin(async { response }), slots))
 }

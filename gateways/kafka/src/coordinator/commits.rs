@@ -30,7 +30,7 @@ impl CoordinatorState {
         claim: MemberClaim<'_>,
         rows: &[OffsetRow],
     ) -> Result<(), ErrorCode> {
-        if claim.is_outsider() { Ok(()) } else { self.check_member(id, claim, rows) }
+        if claim.is_outsider() && !self.shares.has(id) { Ok(()) } else { self.check_member(id, claim, rows) }
     }
 
     fn check_member(
@@ -44,7 +44,7 @@ impl CoordinatorState {
             Some(group) if claim.generation >= 0 || !group.members.is_empty() => {
                 group.hear(claim, Instant::now()).map(drop)
             }
-            None if claim.generation >= 0 => Err(ErrorCode::GroupIdNotFound),
+            None if claim.generation >= 0 || self.shares.has(id) => Err(ErrorCode::GroupIdNotFound),
             _ => Ok(()),
         }
     }

@@ -28,6 +28,9 @@ impl Coordinator {
         topics: Option<TopicsByName>,
     ) -> Result<oneshot::Receiver<JoinGroupResponse>, ErrorCode> {
         let mut state = self.state.lock();
+        if state.shares.has(&join.group) {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
         let growth = match state.groups.get(&join.group) {
             Some(group) if !group.consumers.is_empty() => {
                 group.consumers.classic_growth(&join, topics.as_ref())
@@ -245,6 +248,7 @@ impl Coordinator {
         });
         let pending = state.transactions.values().flat_map(|transaction| &transaction.row.offsets);
         state.bytes = state.groups.values().map(Group::bytes).chain(pending.map(OffsetRow::bytes)).sum();
+        state.bytes += state.shares.bytes();
     }
 }
 

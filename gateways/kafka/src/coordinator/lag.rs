@@ -10,10 +10,11 @@ use super::Coordinator;
 use super::progress::SAMPLE_INTERVAL;
 use super::snapshot::{Commit, GroupSnapshot};
 use crate::api::in_order;
-use crate::codec::ErrorCode;
+use crate::codec::{ErrorCode, Uuid};
 use crate::gateway::GatewayState;
 use crate::metrics::LagMetrics;
 use crate::partitions::TopicBounds;
+use crate::share::ShareProgress;
 use crate::topics::KafkaTopic;
 
 /// Most groups, and most offsets, that have metrics.
@@ -21,8 +22,13 @@ const SERIES_MAX: usize = 10_000;
 /// Longest time for the reads of one sample.
 const SAMPLE_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// The topics that some groups read, without the deleted ones. `None`: the catalog did not answer.
-pub(crate) struct ConsumedTopics(HashMap<String, Option<TopicBounds>>);
+/// The topics that some groups read, without the deleted ones.
+pub(crate) struct ConsumedTopics {
+    /// `None`: the catalog did not answer.
+    by_name: HashMap<String, Option<TopicBounds>>,
+    /// What could be read of each share group, by topic and partition.
+    shares: HashMap<String, HashMap<(Uuid, i32), Option<ShareProgress>>>,
+}
 
 /// One group in one partition.
 pub(crate) struct PartitionLag<'a> {
@@ -30,17 +36,18 @@ pub(crate) struct PartitionLag<'a> {
     pub(crate) partition: i32,
     pub(crate) bounds: Option<LogBounds>,
     pub(crate) commit: Option<Commit>,
-    /// A position among the members.
-    pub(crate) owner: Option<usize>,
+    /// Positions among the members.
+    pub(crate) owners: Vec<usize>,
+    /// A share group may be done with records behind its offset, so it has a count of its own.
+    share_lag: Option<u64>,
 }
 
 impl PartitionLag<'_> {
     /// Without a commit, the group is not known to have read any record.
     pub(crate) fn lag(&self) -> Option<u64> {
         let bounds = self.bounds?;
-        Some(
-            bounds.end_offset.saturating_sub(self.commit.map_or(bounds.first_offset, |commit| commit.offset)),
-        )
+        let position = self.commit.map_or(bounds.first_offset, |commit| commit.offset);
+        Some(self.share_lag.unwrap_or(bounds.end_offset.saturating_sub(position)))
     }
 }
 
@@ -60,7 +67,8 @@ impl ConsumedTopics {
                 _ => Some((name, None)),
             }
         };
-        Self(in_order(names.into_iter().map(find)).await.into_iter().flatten().collect())
+        let by_name = in_order(names.into_iter().map(find)).await.into_iter().flatten().collect();
+        Self { by_name, shares: HashMap::new() }
     }
 
     /// Reads the bounds that these groups need.
@@ -69,21 +77,40 @@ impl ConsumedTopics {
         let used: HashMap<_, _> = used.map(|one| (&one.topic.name, &one.topic)).collect();
         let topics: Vec<_> = used.into_values().cloned().collect();
         for bounds in TopicBounds::read(&gateway.own, &topics, deadline).await {
-            self.0.insert(bounds.topic.name.clone(), Some(bounds));
+            self.by_name.insert(bounds.topic.name.clone(), Some(bounds));
         }
+        for group in groups {
+            if group.is_share_group {
+                self.read_share_group(gateway, group, deadline).await;
+            }
+        }
+    }
+
+    async fn read_share_group(&mut self, gateway: &GatewayState, group: &GroupSnapshot, deadline: Instant) {
+        let mut reads = Vec::new();
+        for TopicBounds { topic, .. } in self.topics_of(group) {
+            reads.extend((0..topic.partitions).map(|index| async move {
+                let read = Box::pin(ShareProgress::read(&gateway.own, &group.id, topic, index));
+                let read = (Instant::now() < deadline).then_some(read)?;
+                Some(((topic.uuid, index), timeout_at(deadline, read).await.ok()?.ok()?))
+            }));
+        }
+        let progress = in_order(reads).await.into_iter().flatten().collect();
+        self.shares.insert(group.id.clone(), progress);
     }
 
     /// Whether [`Self::topics_of`] has all.
     pub(crate) fn is_complete_for(&self, group: &GroupSnapshot) -> bool {
-        group.topics.keys().all(|name| self.0.get(name).is_none_or(Option::is_some))
+        group.topics.keys().all(|name| self.by_name.get(name).is_none_or(Option::is_some))
     }
 
     pub(crate) fn topics_of(&self, group: &GroupSnapshot) -> Vec<&TopicBounds> {
         let current = group.topics.iter().filter_map(|(name, used)| {
-            let bounds = self.0.get(name)?.as_ref()?;
+            let bounds = self.by_name.get(name)?.as_ref()?;
             // What was committed for an earlier topic of this name says nothing about this one.
             let has_commit = used.commits.values().any(|commit| commit.topic_id == bounds.topic.id);
-            (has_commit || !used.owners.is_empty()).then_some(bounds)
+            (has_commit || used.shared_ids.contains(&bounds.topic.uuid) || !used.owners.is_empty())
+                .then_some(bounds)
         });
         current.collect()
     }
@@ -93,13 +120,24 @@ impl ConsumedTopics {
         let mut lags = Vec::new();
         for TopicBounds { topic, partitions } in self.topics_of(group) {
             let used = &group.topics[&topic.name];
-            lags.extend((0..).zip(partitions).map(|(partition, bounds)| PartitionLag {
-                topic,
-                partition,
-                bounds: *bounds,
-                commit: used.commits.get(&partition).copied().filter(|commit| commit.topic_id == topic.id),
-                owner: used.owners.get(&partition).copied(),
-            }));
+            for (partition, bounds) in (0..).zip(partitions) {
+                let read = self.shares.get(&group.id).and_then(|read| read.get(&(topic.uuid, partition)));
+                let share = read.copied().flatten();
+                let start = share.map(|share| Commit {
+                    topic_id: topic.id,
+                    offset: share.start_offset,
+                    time_ms: None,
+                });
+                let commit = used.commits.get(&partition).filter(|commit| commit.topic_id == topic.id);
+                lags.push(PartitionLag {
+                    topic,
+                    partition,
+                    bounds: bounds.filter(|_| !group.is_share_group || read.is_some()),
+                    commit: commit.copied().or(start),
+                    owners: used.owners.get(&partition).cloned().unwrap_or_default(),
+                    share_lag: share.map(|share| share.lag),
+                });
+            }
         }
         lags
     }

@@ -16,6 +16,7 @@ pub(crate) mod lag;
 mod membership;
 pub(crate) mod progress;
 mod rows;
+pub(crate) mod share;
 pub(crate) mod snapshot;
 pub(crate) mod stage;
 mod transactions;
@@ -72,6 +73,8 @@ pub(crate) struct Coordinator {
 #[derive(Default)]
 struct CoordinatorState {
     groups: HashMap<String, Group>,
+    /// No id is both here and among the other groups.
+    shares: share::ShareGroups,
     transactions: HashMap<String, Transaction>,
     /// At least the memory that groups take. Each sweep makes it exact.
     bytes: usize,
@@ -152,6 +155,7 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
         () = coordinator.keep_time(gateway) => Ok(()),
         () = coordinator.finish_transactions(gateway) => Ok(()),
         () = coordinator.sample_lag(gateway) => Ok(()),
+        () = crate::share::maintain(gateway, &coordinator) => Ok(()),
     }
 }
 
@@ -174,6 +178,11 @@ impl Coordinator {
         self.journal.flush().await
     }
 
+    /// Proves that no other gateway had taken over when it was called.
+    pub(crate) async fn confirm(&self) -> Result<(), ErrorCode> {
+        self.journal.confirm().await
+    }
+
     /// Waits for a response that a group holds back, and until what it tells is stored.
     pub(crate) async fn when_stored<T>(&self, held: oneshot::Receiver<T>) -> Result<T, ErrorCode> {
         let response = tokio::select! {
@@ -189,6 +198,7 @@ impl Coordinator {
             for _ in 0..TICKS_PER_SWEEP {
                 sleep(TICK).await;
                 let now = Instant::now();
+                self.expire_share_members(&gateway.group_configs, now);
                 for group in self.state.lock().groups.values_mut() {
                     group.expire(now);
                     if !group.consumers.is_empty() {
@@ -214,6 +224,9 @@ impl CoordinatorState {
             if let Some(row) = row.consumer {
                 state.group(&row.group.clone()).consumers.restore(row, now);
             }
+            if let Some(row) = row.share {
+                state.shares.restore(row, now);
+            }
             if let Some(row) = row.offset {
                 state.group(&row.group.clone()).offsets.insert((row.topic.clone(), row.partition), row);
             }
@@ -221,7 +234,7 @@ impl CoordinatorState {
                 state.transactions.insert(row.id.clone(), Transaction::new(row));
             }
         }
-        state.bytes = state.groups.values().map(Group::bytes).sum();
+        state.bytes = state.groups.values().map(Group::bytes).sum::<usize>() + state.shares.bytes();
         state
     }
 

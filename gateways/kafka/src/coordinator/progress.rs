@@ -47,7 +47,7 @@ impl LagHistory {
     }
 
     /// A jump that an operator made is neither progress nor growing lag.
-    pub(super) fn forget(&mut self, group: &str) {
+    pub(crate) fn forget(&mut self, group: &str) {
         self.groups.remove(group);
     }
 

@@ -18,6 +18,9 @@ pub(super) struct Row {
     /// From feature level 9 on.
     #[prost(message, optional, tag = "4")]
     pub(super) consumer: Option<ConsumerRow>,
+    /// From feature level 10 on.
+    #[prost(message, optional, tag = "8")]
+    pub(super) share: Option<super::share::ShareRow>,
 }
 
 /// A group after its last rebalance.
@@ -384,8 +387,12 @@ mod tests {
         };
         let keys = [GroupRow::key("g"), offset.key(), TransactionRow::key("x")];
         assert_eq!(keys, ["group/g", "offset/g/t/4", "transaction/x"]);
-        let row =
-            Row { group: Some(group), offset: Some(offset), transaction: Some(transaction), consumer: None };
+        let row = Row {
+            group: Some(group),
+            offset: Some(offset),
+            transaction: Some(transaction),
+            ..Row::default()
+        };
         let stored = b"\x0a\x2d\x0a\x01g\x10\x02\x1a\x01k\x22\x01r\x2a\x01a\
             \x32\x1b\x0a\x01a\x12\x01i\x1a\x01c\x22\x01h\x28\x05\x30\x06\
             \x3a\x06\x0a\x01r\x12\x01x\x42\x01y\x38\x07\

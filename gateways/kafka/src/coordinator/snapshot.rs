@@ -6,6 +6,7 @@ use super::Coordinator;
 use super::consumers::PROTOCOL_TYPE;
 use super::embedded::ClassicAssignment;
 use super::group::Group;
+use crate::codec::Uuid;
 use crate::codec::messages::DescribedGroup;
 
 pub(crate) struct GroupSnapshot {
@@ -13,34 +14,40 @@ pub(crate) struct GroupSnapshot {
     pub(crate) state: &'static str,
     pub(crate) generation: i32,
     pub(crate) has_consumer_protocol: bool,
+    pub(crate) is_share_group: bool,
     pub(crate) described: DescribedGroup,
     /// The topics for which it has an offset or an assignment.
     pub(crate) topics: BTreeMap<String, TopicUse>,
 }
 
-/// Both by partition.
+/// The maps are by partition.
 #[derive(Default)]
 pub(crate) struct TopicUse {
     pub(crate) commits: BTreeMap<i32, Commit>,
     /// Positions among the members.
-    pub(crate) owners: BTreeMap<i32, usize>,
+    pub(crate) owners: BTreeMap<i32, Vec<usize>>,
+    /// The topics of this name for which a share group has stores, in place of commits.
+    pub(crate) shared_ids: Vec<Uuid>,
 }
 
 #[derive(Clone, Copy)]
 pub(crate) struct Commit {
     pub(crate) topic_id: u64,
     pub(crate) offset: u64,
-    pub(crate) time_ms: u64,
+    /// A share group has none.
+    pub(crate) time_ms: Option<u64>,
 }
 
 impl Coordinator {
     pub(crate) fn snapshot(&self, id: &str) -> Option<GroupSnapshot> {
-        self.state.lock().groups.get(id).map(GroupSnapshot::of)
+        let state = self.state.lock();
+        state.groups.get(id).map(GroupSnapshot::of).or_else(|| state.shares.snapshot(id))
     }
 
     /// In the order of their ids. Clients get the lock between two groups.
     pub(crate) fn snapshots(&self) -> impl Iterator<Item = GroupSnapshot> {
         let mut ids: Vec<String> = self.state.lock().groups.keys().cloned().collect();
+        ids.extend(self.state.lock().shares.ids().cloned());
         ids.sort_unstable();
         ids.into_iter().filter_map(|id| self.snapshot(&id))
     }
@@ -52,7 +59,7 @@ impl GroupSnapshot {
         for row in group.offsets.values() {
             // Clients take a negative offset for none.
             let Ok(offset) = u64::try_from(row.offset) else { continue };
-            let commit = Commit { topic_id: row.topic_id, offset, time_ms: row.committed_ms };
+            let commit = Commit { topic_id: row.topic_id, offset, time_ms: Some(row.committed_ms) };
             topics.entry(row.topic.clone()).or_default().commits.insert(row.partition, commit);
         }
         let described = group.describe();
@@ -62,7 +69,7 @@ impl GroupSnapshot {
             for (topic, partitions) in
                 ClassicAssignment::read(&member.assignment).unwrap_or_default().partitions
             {
-                let owned = partitions.into_iter().map(|partition| (partition, position));
+                let owned = partitions.into_iter().map(|partition| (partition, vec![position]));
                 topics.entry(topic).or_default().owners.extend(owned);
             }
         }
@@ -71,6 +78,7 @@ impl GroupSnapshot {
             state: group.state(),
             generation: group.row.generation,
             has_consumer_protocol: group.row.has_consumer_protocol,
+            is_share_group: false,
             described,
             topics,
         }

@@ -70,6 +70,8 @@ group_settings! {
     share_record_locks = 2_000, 100..=10_000, "group.share.partition.max.record.locks";
     share_record_locks_min = 100, 100..=10_000, "group.share.min.partition.max.record.locks";
     share_record_locks_max = 4_000, 100..=10_000, "group.share.max.partition.max.record.locks";
+    share_members = 200, 1..=1_000, "group.share.max.size";
+    share_sessions = 2_000, 1..=1_000_000, "group.share.max.share.sessions";
 }
 
 impl GroupSettings {

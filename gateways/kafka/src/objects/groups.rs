@@ -17,6 +17,7 @@ use crate::connection::Session;
 use crate::coordinator::Coordinator;
 use crate::coordinator::lag::ConsumedTopics;
 use crate::coordinator::snapshot::GroupSnapshot;
+use crate::share::lifecycle;
 use crate::topics::KafkaTopic;
 
 /// Topics that the row of a group names.
@@ -68,8 +69,13 @@ pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail,
     topics.read(&session.gateway, slice::from_ref(&group), deadline).await;
     let history = coordinator.history.lock();
     let lag = GroupLag::new(session, &group, &topics, &history);
+    let protocol = match (group.is_share_group, group.has_consumer_protocol) {
+        (true, _) => "share",
+        (_, true) => "consumer",
+        _ => "classic",
+    };
     let mut detail = Detail::new(object(session, &lag))
-        .with_fact("group_protocol", if group.has_consumer_protocol { "consumer" } else { "classic" })
+        .with_fact("group_protocol", protocol)
         .with_fact("protocol_type", Value::text_or_empty(&group.described.protocol_type))
         .with_fact("assignor", Value::text_or_empty(&group.described.protocol))
         .with_fact("generation", group.generation.max(0) as u64)
@@ -99,8 +105,12 @@ pub(super) async fn delete(
             group.id
         )));
     }
-    coordinator.delete_group(&group.id)?;
-    coordinator.flush().await?;
+    if group.is_share_group {
+        lifecycle::delete_group(&session.gateway, &coordinator, &group.id).await?;
+    } else {
+        coordinator.delete_group(&group.id)?;
+        coordinator.flush().await?;
+    }
     Ok(Outcome::new(format!("Group {} is deleted.", group.id)))
 }
 
@@ -117,6 +127,9 @@ pub(super) async fn find(
 
 pub(super) fn check_inactive(coordinator: &Coordinator, group: &GroupSnapshot) -> Result<(), ObjectError> {
     let members = &group.described.members;
+    if group.is_share_group {
+        return Ok(coordinator.check_share_group_is_empty(&group.id)?);
+    }
     let Some(first) = members.first() else { return Ok(coordinator.check_inactive(&group.id)?) };
     Err(ObjectError::Conflict(format!(
         "group {} has {} ({} at {}{}), whose next commit would undo this: stop its consumers first",
@@ -164,7 +177,11 @@ fn object(session: &Session, lag: &GroupLag<'_>) -> Object {
 
 fn partitions(session: &Session, lag: &GroupLag<'_>) -> Table {
     Table::new("Partitions").with_rows(lag.partitions.iter().map(|one| {
-        let owner = one.owner.map(|position| &lag.group.described.members[position]);
+        let owners: Vec<_> = one
+            .owners
+            .iter()
+            .map(|position| lag.group.described.members[*position].member.as_str())
+            .collect();
         vec![
             Field::new("topic", topic_link(session, one.topic)),
             Field::new("partition", one.partition as u64),
@@ -172,8 +189,11 @@ fn partitions(session: &Session, lag: &GroupLag<'_>) -> Table {
             Field::new("lag_trend", Value::Trend(lag.trend_of(one))),
             Field::new("offset", one.commit.map_or(Value::Empty, |commit| commit.offset.into())),
             Field::new("end_offset", Value::count_or_unknown(one.bounds.map(|bounds| bounds.end_offset))),
-            Field::new("committed", one.commit.map_or(Value::Empty, |commit| Value::Time(commit.time_ms))),
-            Field::new("member", owner.map_or(Value::Empty, |owner| owner.member.as_str().into())),
+            Field::new(
+                "committed",
+                one.commit.and_then(|commit| commit.time_ms).map_or(Value::Empty, Value::Time),
+            ),
+            Field::new("member", Value::text_or_empty(&owners.join(", "))),
         ]
     }))
 }
@@ -182,8 +202,8 @@ fn members(lag: &GroupLag<'_>) -> Table {
     let members = &lag.group.described.members;
     let mut owned = vec![Vec::new(); members.len()];
     for one in &lag.partitions {
-        if let Some(position) = one.owner {
-            owned[position].push(one.lag());
+        for position in &one.owners {
+            owned[*position].push(one.lag());
         }
     }
     Table::new("Members").with_rows(members.iter().zip(owned).map(|(member, lags)| {

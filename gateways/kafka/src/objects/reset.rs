@@ -16,12 +16,14 @@ use tokio::time::Instant;
 use super::groups::{check_inactive, find, topic_link};
 use super::reset_target::{FORMS, Target, Targets, parse_offsets, parse_partitions};
 use super::{FIGURES_WAIT_MAX, check_inputs, counted};
-use crate::api::positions;
+use crate::api::{in_order, positions};
 use crate::connection::Session;
 use crate::coordinator::lag::ConsumedTopics;
 use crate::coordinator::snapshot::GroupSnapshot;
 use crate::coordinator::{Barrier, OffsetRow};
 use crate::limits::CALLS_PER_REQUEST_MAX;
+use crate::share::ShareProgress;
+use crate::share::lifecycle::LockedGroup;
 use crate::topics::KafkaTopic;
 
 /// What a reset does in one partition.
@@ -68,9 +70,23 @@ pub(super) async fn run(
         confirmed.insert("offsets".to_owned(), exact_offsets(&changes));
         return Ok(outcome.with_confirmed_inputs(confirmed));
     }
+    if group.is_share_group {
+        let locked = LockedGroup::if_empty(&session.gateway, &coordinator, &group.id).await?;
+        return reset_share_group(&locked, &changes).await.map(|()| outcome);
+    }
     coordinator.reset(&group.id, changes.iter().map(|change| change.row(&group.id)).collect())?;
     coordinator.flush().await?;
     Ok(outcome)
+}
+
+async fn reset_share_group(locked: &LockedGroup<'_>, changes: &[OffsetChange]) -> Result<(), ObjectError> {
+    let by_topic: Vec<_> = changes.chunk_by(|left, right| left.topic.name == right.topic.name).collect();
+    for changes in by_topic {
+        locked.prepare(&changes[0].topic).await?;
+        let resets = changes.iter().map(|one| locked.reset(&one.topic, one.partition, one.new_offset));
+        in_order(resets).await.into_iter().collect::<Result<(), _>>()?;
+    }
+    Ok(())
 }
 
 async fn plan_all(
@@ -143,7 +159,12 @@ async fn plan(
     let bounds = session.client.log(log).bounds().await?;
     let within = |offset: u64| offset.max(bounds.first_offset).min(bounds.end_offset);
     let commit = group.topics.get(&topic.name).and_then(|used| used.commits.get(&partition));
-    let committed = commit.filter(|commit| commit.topic_id == topic.id).map(|commit| commit.offset);
+    let committed = if group.is_share_group {
+        let progress = ShareProgress::read(&session.gateway.own, &group.id, &topic, partition).await?;
+        progress.map(|progress| progress.start_offset)
+    } else {
+        commit.filter(|commit| commit.topic_id == topic.id).map(|commit| commit.offset)
+    };
     let wanted = match target {
         Target::Earliest => Some(bounds.first_offset),
         Target::Latest => Some(bounds.end_offset),

@@ -85,7 +85,7 @@ async fn features_follow_the_feature_level_and_no_client_changes_them() {
         assert_eq!(response.finalized_features_epoch, i64::from(level));
         assert_eq!(response.finalized_features[2].name, "share.version");
     }
-    for (level, error) in [(1, ErrorCode::None), (0, ErrorCode::InvalidUpdateVersion)] {
+    for (level, error) in [(2, ErrorCode::None), (0, ErrorCode::InvalidUpdateVersion)] {
         let updates = vec![FeatureUpdate { name: "share.version".into(), level, ..Default::default() }];
         assert_eq!(client.call(UpdateFeaturesRequest { updates, ..Default::default() }).await.error, error);
     }

@@ -17,6 +17,7 @@ mod producing;
 mod restoring;
 mod retention;
 mod settings;
+mod share;
 mod support;
 mod topics;
 mod transactions;

@@ -38,7 +38,7 @@
   </dependencies>
 
   <profiles>
-    <!-- The tools' classes move between releases, so a run with -Dkafka.version leaves their tests out. -->
+    <!-- Tools and share consumers differ by release, so a run with -Dkafka.version leaves their tests out. -->
     <profile>
       <id>other-release</id>
       <activation>
@@ -53,6 +53,7 @@
             <configuration>
               <testExcludes>
                 <testExclude>**/*Tool*.java</testExclude>
+                <testExclude>**/ShareGroup*.java</testExclude>
               </testExcludes>
             </configuration>
           </plugin>

@@ -9,6 +9,7 @@ mod consumers;
 mod declined;
 mod groups;
 mod log;
+mod share;
 mod transactions;
 
 pub use acls::*;
@@ -19,4 +20,5 @@ pub use consumers::*;
 pub use declined::*;
 pub use groups::*;
 pub use log::*;
+pub use share::*;
 pub use transactions::*;

@@ -74,6 +74,10 @@ impl Coordinator {
         timing: MemberTiming,
     ) -> Result<ConsumerHeartbeatResponse, Refusal> {
         let (mut state, request) = (self.state.lock(), &heartbeat.request);
+        if state.shares.has(&request.group) {
+            let message = format!("Group {} is not a consumer group.", request.group);
+            return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+        }
         let group = state.groups.get(&request.group);
         if request.epoch != JOIN_EPOCH && group.is_none_or(|group| group.consumers.is_empty()) {
             return Err(ErrorCode::UnknownMemberId.into());

@@ -2,6 +2,7 @@
 
 mod access;
 mod groups;
+mod share;
 mod topics;
 
 use std::sync::Arc;

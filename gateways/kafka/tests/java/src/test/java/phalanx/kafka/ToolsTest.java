@@ -98,7 +98,7 @@ class ToolsTest {
             "FeatureCommand describe",
             "metadata.version .* FinalizedVersionLevel: 3.9-IV0",
             "group.version .* FinalizedVersionLevel: 1",
-            "share.version .* FinalizedVersionLevel: 1");
+            "share.version .* FinalizedVersionLevel: 2");
         tools.succeeds("ClusterTool cluster-id", CLUSTER.ask("cluster_id", "cluster", "status"));
         tools.succeeds("BrokerApiVersionsCommand", "DescribeQuorum\\(55\\): 0 to 2");
         tools.succeeds("MetadataQuorumCommand describe --status", "LeaderId: [123]", "(\"id\".*){3}");

@@ -1,0 +1,83 @@
+//! `ShareAcknowledge`, and the acknowledgements that come with a fetch.
+
+use std::collections::BTreeMap;
+
+use super::{admit, by_topic, named, resolve};
+use crate::api::in_order;
+use crate::codec::ErrorCode;
+use crate::codec::messages::*;
+use crate::connection::Session;
+use crate::error::Refusal;
+use crate::share::sessions::{CLOSING_EPOCH, OPENING_EPOCH, Partitions, SessionKey};
+use crate::share::settle::check_batches;
+use crate::share::{PartitionId, in_time};
+
+pub(crate) async fn acknowledge(session: &Session, request: ShareAckRequest) -> ShareAckResponse {
+    let ShareAckRequest { group, member, session_epoch, is_renew_ack, topics } = request;
+    let answered = async {
+        let key = admit(session, &group, &member)?;
+        if session_epoch == OPENING_EPOCH {
+            return Err(ErrorCode::InvalidShareSessionEpoch.into());
+        }
+        let partitions = named(session, &group, &topics)?;
+        let sessions = &session.gateway.share_sessions;
+        let share = sessions.advance(&key, session_epoch, session.number, &Partitions::new(), &[])?;
+        let outcomes = settle_all(session, &key, &partitions, topics, is_renew_ack).await;
+        if session_epoch == CLOSING_EPOCH {
+            release_all(session, &key, &share.partitions).await;
+        }
+        let acked = outcomes.into_iter().map(|(id, outcome)| {
+            let (error, message) = Refusal::split(outcome);
+            (id, AckedPartition { index: id.1, error, message, ..Default::default() })
+        });
+        Ok(ShareAckResponse {
+            lock_timeout_ms: session.gateway.group_configs.get(&group).lock_duration.as_millis() as i32,
+            topics: by_topic(acked).map(|(id, partitions)| AckedTopic { id, partitions }).collect(),
+            ..Default::default()
+        })
+    };
+    answered.await.unwrap_or_else(|Refusal { code, message }| ShareAckResponse {
+        error: code,
+        message,
+        ..Default::default()
+    })
+}
+
+/// An outcome for each of the `partitions`, which are those of `topics`.
+pub(super) async fn settle_all(
+    session: &Session,
+    key: &SessionKey,
+    partitions: &Partitions,
+    topics: Vec<TopicAcks>,
+    may_renew: bool,
+) -> Vec<(PartitionId, Result<(), Refusal>)> {
+    let mut acks: BTreeMap<PartitionId, Vec<AckBatch>> = BTreeMap::new();
+    for topic in topics {
+        for PartitionAcks { index, batches } in topic.partitions {
+            acks.entry((topic.id, index)).or_default().extend(batches);
+        }
+    }
+    let config = &session.gateway.group_configs.get(&key.group);
+    let settles = resolve(session, partitions).await.into_iter().map(|(id, readable)| {
+        let batches = acks.remove(&id).unwrap_or_default();
+        let settled = async move {
+            if batches.is_empty() {
+                return Ok(());
+            }
+            check_batches(&batches, may_renew)?;
+            in_time(readable?.partition.acknowledge(key.holder, &batches, config)).await
+        };
+        async move { (id, settled.await) }
+    });
+    in_order(settles).await
+}
+
+/// Releases what a member holds when it closes its session. If that fails, its locks expire.
+pub(super) async fn release_all(session: &Session, key: &SessionKey, partitions: &Partitions) {
+    let releases = resolve(session, partitions).await.into_iter().map(|(_, readable)| async move {
+        let partition = readable?.partition;
+        in_time(partition.read_leases()).await?;
+        in_time(partition.release_all(key.holder)).await
+    });
+    in_order(releases).await;
+}

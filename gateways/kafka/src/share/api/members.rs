@@ -1,0 +1,194 @@
+//! `ShareGroupHeartbeat` and `ShareGroupDescribe`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_client::AccessAction;
+use phalanx_gateway::LogLimit;
+use tokio::time::timeout;
+
+use super::admit;
+use crate::api::acls::group_operations;
+use crate::api::in_order;
+use crate::codec::messages::*;
+use crate::codec::{ErrorCode, RequestHeader};
+use crate::connection::Session;
+use crate::coordinator::consumers::JOIN_EPOCH;
+use crate::coordinator::share::ShareHeartbeat;
+use crate::error::Refusal;
+use crate::limits::{SUBSCRIBED_PARTITIONS_MAX, SUBSCRIBED_TOPICS_MAX};
+use crate::share::lifecycle::LockedGroup;
+use crate::topics::KafkaTopic;
+
+const LEAVE_EPOCH: i32 = -1;
+/// Longest wait of a heartbeat for topics, for the group's lock, and for new stores.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+/// Heartbeats create the stores, so they come at least this often until all exist.
+const PREPARING_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(crate) async fn heartbeat(
+    session: &Session,
+    header: &RequestHeader,
+    request: ShareHeartbeatRequest,
+) -> ConsumerHeartbeatResponse {
+    let member = Some(request.member.clone());
+    match answer(session, header, request).await {
+        Ok(response) => ConsumerHeartbeatResponse { member, ..response },
+        Err(Refusal { code, message }) => {
+            ConsumerHeartbeatResponse { error: code, message, ..Default::default() }
+        }
+    }
+}
+
+async fn answer(
+    session: &Session,
+    header: &RequestHeader,
+    request: ShareHeartbeatRequest,
+) -> Result<ConsumerHeartbeatResponse, Refusal> {
+    let gateway = &session.gateway;
+    let group = admit(session, &request.group, &request.member)?.group;
+    check(&request)?;
+    let coordinator = gateway.coordinator().await?;
+    if request.epoch == LEAVE_EPOCH {
+        coordinator.leave_share_group(&group, &request.member)?;
+        coordinator.flush().await?;
+        return Ok(ConsumerHeartbeatResponse { epoch: LEAVE_EPOCH, ..Default::default() });
+    }
+    let is_joining = request.epoch == JOIN_EPOCH;
+    let known =
+        if is_joining { Vec::new() } else { coordinator.share_subscription(&group, &request.member)? };
+    // While the catalog does not answer, the member goes on with the topics that it has.
+    let names = request.topics.as_ref().unwrap_or(&known);
+    let topics = timeout(WAIT_MAX, resolve(session, names)).await.unwrap_or(Ok(None))?;
+    let unprepared = || -> Vec<&KafkaTopic> {
+        let ready_count = |id| coordinator.share_topic(&group, id).map_or(0, |row| row.ready_count);
+        topics
+            .iter()
+            .flatten()
+            .map(Arc::as_ref)
+            .filter(|one| ready_count(one.uuid) < one.partitions)
+            .collect()
+    };
+    let mut locked = None;
+    if is_joining || !unprepared().is_empty() {
+        locked = timeout(WAIT_MAX, LockedGroup::new(gateway, &coordinator, &group)).await.ok();
+    }
+    if is_joining {
+        locked.as_ref().ok_or(ErrorCode::CoordinatorLoadInProgress)?.create().await?;
+    }
+    if let Some(locked) = &locked {
+        timeout(WAIT_MAX, prepare(locked, unprepared())).await.unwrap_or(Ok(()))?;
+    }
+    let timing = gateway.group_configs.get(&group).share;
+    let heartbeat = ShareHeartbeat {
+        request,
+        topics: topics.as_ref().map(|topics| topics.iter().map(|topic| topic.uuid).collect()),
+        timing,
+        client_id: header.client_id.clone(),
+        client_host: session.client_host(),
+    };
+    let outcome = coordinator.share_heartbeat(heartbeat, gateway.settings.groups.share_members as usize);
+    drop(locked);
+    coordinator.flush().await?;
+    let (epoch, assignment) = outcome?;
+    let interval_max = if unprepared().is_empty() { Duration::MAX } else { PREPARING_INTERVAL };
+    let interval_ms = timing.heartbeat_interval.min(interval_max).as_millis() as i32;
+    Ok(ConsumerHeartbeatResponse { epoch, interval_ms, assignment, ..Default::default() })
+}
+
+fn check(request: &ShareHeartbeatRequest) -> Result<(), Refusal> {
+    let rule = if request.epoch < LEAVE_EPOCH {
+        "MemberEpoch is invalid."
+    } else if request.epoch == JOIN_EPOCH && request.topics.as_ref().is_none_or(Vec::is_empty) {
+        "SubscribedTopicNames must be set in first request."
+    } else if request.rack.as_ref().is_some_and(|rack| rack.trim().is_empty()) {
+        "RackId can't be empty."
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::new(ErrorCode::InvalidRequest, rule))
+}
+
+/// The named topics that exist. `None`: they cannot be read.
+async fn resolve(session: &Session, names: &[String]) -> Result<Option<Vec<Arc<KafkaTopic>>>, Refusal> {
+    let too_large = || {
+        let limits = format!("{SUBSCRIBED_TOPICS_MAX} topics and {SUBSCRIBED_PARTITIONS_MAX} partitions");
+        Err(Refusal::new(ErrorCode::InvalidRequest, format!("a member has at most {limits}")))
+    };
+    if names.len() > SUBSCRIBED_TOPICS_MAX {
+        return too_large();
+    }
+    let mut topics = Vec::new();
+    for found in in_order(names.iter().map(|name| session.topic(name))).await {
+        match found.map_err(|refusal| refusal.code) {
+            Ok(topic) => topics.push(topic),
+            Err(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopic) => {}
+            Err(error @ ErrorCode::TopicAuthorizationFailed) => return Err(error.into()),
+            Err(_) => return Ok(None),
+        }
+    }
+    if topics.iter().map(|topic| topic.partitions).sum::<i32>() > SUBSCRIBED_PARTITIONS_MAX {
+        return too_large();
+    }
+    Ok(Some(topics))
+}
+
+/// Only a limit fails the heartbeat. After other errors, the next one tries again.
+async fn prepare(locked: &LockedGroup<'_>, topics: Vec<&KafkaTopic>) -> Result<(), Refusal> {
+    static LOG_LIMIT: LogLimit = LogLimit::new();
+    for topic in topics {
+        let Err(refusal) = locked.prepare(topic).await else { continue };
+        if refusal.code == ErrorCode::GroupMaxSizeReached {
+            return Err(refusal);
+        }
+        if let Some(silent) = LOG_LIMIT.admit() {
+            tracing::warn!(
+                topic = topic.name,
+                ?refusal,
+                silent,
+                "a share group cannot begin with a topic yet"
+            );
+        }
+    }
+    Ok(())
+}
+
+pub(crate) async fn describe(session: &Session, request: DescribeSharesRequest) -> DescribeSharesResponse {
+    let coordinator = session.gateway.coordinator().await;
+    let mut response = DescribeSharesResponse::default();
+    let mut seen = BTreeSet::new();
+    for group in request.groups {
+        if !seen.insert(group.clone()) {
+            continue;
+        }
+        let described = async {
+            session.check_group(AccessAction::Observe, &group, None)?;
+            let described = coordinator.clone()?.describe_share_group(&group)?;
+            for name in assigned_topics(&described) {
+                if session.topic(name).await.is_err_and(|why| why.code == ErrorCode::TopicAuthorizationFailed)
+                {
+                    let why =
+                        "The group has described topic(s) that the client is not authorized to describe.";
+                    return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, why));
+                }
+            }
+            Ok(described)
+        };
+        response.groups.push(match described.await {
+            Ok(described) => DescribedShareGroup {
+                operations: group_operations(session, &group, request.with_operations),
+                group,
+                ..described
+            },
+            Err(Refusal { code, message }) => {
+                DescribedShareGroup { group, error: code, message, ..Default::default() }
+            }
+        });
+    }
+    response
+}
+
+fn assigned_topics(group: &DescribedShareGroup) -> BTreeSet<&str> {
+    group.members.iter().flat_map(|one| &one.assignment.topics).map(|topic| topic.name.as_str()).collect()
+}

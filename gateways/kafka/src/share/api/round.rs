@@ -1,0 +1,178 @@
+//! One pass of a fetch over its partitions, which share its limits of records and bytes.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use phalanx_client::SettleItem;
+use phalanx_gateway::Reservation;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::Readable;
+use crate::codec::ErrorCode;
+use crate::codec::messages::*;
+use crate::connection::Session;
+use crate::error::Refusal;
+use crate::group_configs::GroupConfig;
+use crate::share::acquire::{Offer, Window};
+use crate::share::redelivery::Demand;
+use crate::share::sessions::SessionKey;
+use crate::share::{PartitionId, STEP_WAIT_MAX, in_time};
+
+/// Partitions that are read at a time. Each brings at least one batch, whatever room is left.
+const READS_MAX: usize = 8;
+/// Once a fetch holds locks, it reads further partitions for at most this part of their duration.
+const LOCK_DURATION_DIVISOR: u32 = 20;
+
+pub(super) struct Round<'a> {
+    pub(super) session: &'a Session,
+    pub(super) key: &'a SessionKey,
+    pub(super) ended: &'a CancellationToken,
+    pub(super) config: &'a GroupConfig,
+    pub(super) demand: Demand,
+    pub(super) bytes_max: usize,
+}
+
+/// What a response has so far.
+#[derive(Default)]
+pub(super) struct Answers {
+    pub(super) partitions: BTreeMap<PartitionId, AcquiredPartition>,
+    pub(super) bytes: usize,
+    pub(super) has_errors: bool,
+    pub(super) memory: Option<Reservation>,
+    record_count: usize,
+}
+
+impl Answers {
+    pub(super) fn of(&mut self, id: PartitionId) -> &mut AcquiredPartition {
+        self.partitions.entry(id).or_insert_with(|| AcquiredPartition { index: id.1, ..Default::default() })
+    }
+
+    pub(super) fn fail(&mut self, id: PartitionId, refusal: Refusal) {
+        self.has_errors = true;
+        let answer = self.of(id);
+        answer.message = refusal.message;
+        // Java's consumer throws for a code that it does not expect of a fetch.
+        answer.error = match refusal.code {
+            ErrorCode::RequestTimedOut => ErrorCode::NotLeaderOrFollower,
+            ErrorCode::InvalidRequest => ErrorCode::UnknownServerError,
+            code => code,
+        };
+    }
+}
+
+impl<'a> Round<'a> {
+    /// Whether waiting for `bytes_min` is over. It leases nothing.
+    pub(super) async fn has_at_least(&self, bytes_min: usize, mut sources: &'a [Readable]) -> bool {
+        let mut found = Answers::default();
+        let mut is_full = false;
+        while !sources.is_empty() && !is_full {
+            for (_, offer) in self.next_offers(&mut sources, &mut found).await {
+                found.bytes += offer.batches.len();
+                is_full |= offer.is_full;
+            }
+            is_full |= found.has_errors || found.bytes >= bytes_min.min(self.bytes_max);
+        }
+        is_full
+    }
+
+    pub(super) async fn acquire(&self, mut sources: &'a [Readable], answers: &mut Answers) {
+        let mut until = Instant::now() + STEP_WAIT_MAX;
+        let mut bytes = 0;
+        while !sources.is_empty()
+            && answers.record_count < self.demand.records_max
+            && bytes < self.bytes_max
+            && Instant::now() < until
+        {
+            let mut offers = self.next_offers(&mut sources, answers).await;
+            // The first batch comes however large it is, or the group would stand still for ever (KIP-74).
+            offers.retain(|(_, offer)| {
+                let is_first = bytes == 0;
+                bytes += offer.batches.len();
+                is_first || bytes <= self.bytes_max
+            });
+            let leases = join_all(offers.iter().map(|(window, offer)| self.lease(window, offer))).await;
+            for ((window, offer), acquired) in offers.into_iter().zip(leases) {
+                match acquired {
+                    Err(refusal) => answers.fail(window.source.id, refusal),
+                    Ok(acquired) if acquired.is_empty() => {}
+                    Ok(acquired) => {
+                        let count: i64 =
+                            acquired.iter().map(|one| one.last_offset - one.first_offset + 1).sum();
+                        answers.record_count += count as usize;
+                        answers.bytes += offer.batches.len();
+                        let answer = answers.of(window.source.id);
+                        answer.records = offer.batches.into();
+                        answer.acquired = acquired;
+                        until = until.min(Instant::now() + self.config.lock_duration / LOCK_DURATION_DIVISOR);
+                    }
+                }
+            }
+        }
+        answers.memory = answers.memory.take().filter(|_| answers.bytes > 0);
+        if let Some(memory) = &mut answers.memory {
+            memory.resize(answers.bytes);
+        }
+    }
+
+    /// Reads the next few partitions that may have records, and takes them off `sources`.
+    async fn next_offers(
+        &self,
+        sources: &mut &'a [Readable],
+        answers: &mut Answers,
+    ) -> Vec<(Window<'a>, Offer)> {
+        let gateway = &self.session.gateway;
+        let mut demand =
+            Demand { records_max: self.demand.records_max - answers.record_count, ..self.demand };
+        let mut reads = Vec::new();
+        while reads.len() < READS_MAX
+            && let Some(source) = sources.split_off_first()
+        {
+            if let Some(lock) = source.partition.try_lock(&gateway.log_ends, &source.log) {
+                let read =
+                    in_time(Window::read(self.session, &self.key.group, self.config, (source, lock), demand));
+                reads.push(async move { (source.id, read.await) });
+            }
+        }
+        let mut windows = Vec::new();
+        for (id, window) in join_all(reads).await {
+            match window {
+                Err(refusal) => answers.fail(id, refusal),
+                Ok(window) if window.available_count() == 0 => window.note_idle(),
+                Ok(_) if demand.records_max == 0 => {}
+                Ok(window) => {
+                    let records_max = window.available_count().min(demand.records_max);
+                    demand.records_max -= records_max;
+                    windows.push((window, Demand { records_max, ..demand }));
+                }
+            }
+        }
+        if !windows.is_empty() && answers.memory.is_none() {
+            answers.memory = Some(gateway.response_memory.reserve(self.bytes_max).await);
+        }
+        let bytes_max = self.bytes_max.saturating_sub(answers.bytes) / windows.len().max(1);
+        let reads =
+            windows.iter().map(|(window, demand)| in_time(window.offer(self.session, *demand, bytes_max)));
+        let mut offers = Vec::new();
+        for (offer, (window, _)) in join_all(reads).await.into_iter().zip(windows) {
+            match offer {
+                Ok(offer) => offers.push((window, offer)),
+                Err(refusal) => answers.fail(window.source.id, refusal),
+            }
+        }
+        offers
+    }
+
+    async fn lease(&self, window: &Window<'_>, offer: &Offer) -> Result<Vec<AcquiredRecords>, Refusal> {
+        let acquired = in_time(window.lease(offer, self.key.holder)).await?;
+        if !self.ended.is_cancelled() {
+            return Ok(acquired);
+        }
+        // Another connection has closed the session meanwhile, so nobody waits for these records.
+        let is_acquired = |offset| {
+            acquired.iter().any(|one| (one.first_offset..=one.last_offset).contains(&(offset as i64)))
+        };
+        in_time(window.source.partition.give_back(self.key.holder, is_acquired, SettleItem::release)).await?;
+        Ok(Vec::new())
+    }
+}

@@ -1,0 +1,242 @@
+//! Dead-letter topics (KIP-1191).
+//!
+//! The engine moves references that are rejected or out of deliveries to one queue. The coordinator settles
+//! each in the transaction that writes its record, so a dead-letter topic gets it exactly once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use phalanx_client::headers::dead_letter;
+use phalanx_client::limits::{HEADERS_BYTES_MAX, RECEIVE_MESSAGES_MAX, RECEIVE_WAIT_MAX};
+use phalanx_client::{
+    Backoff, Client, Error, Id, Message, Overflow, QueueSettings, ReceiveOptions, ReceivedMessage, SettleItem,
+};
+use phalanx_gateway::LogLimit;
+use phalanx_kafka_records::{Record, RecordBatch, to_message};
+use tokio::time::sleep;
+
+use super::reader::{Next, RecordReader};
+use super::store::{Reference, ShareStore, decode};
+use super::{PartitionId, in_time};
+use crate::codec::ErrorCode;
+use crate::coordinator::Coordinator;
+use crate::error::Refusal;
+use crate::gateway::GatewayState;
+use crate::limits::SHARE_DEAD_LETTERS_MAX;
+use crate::topics::KafkaTopic;
+use crate::topics::configs::TopicConfigs;
+
+pub(super) const QUEUE: &str = "~gateway.kafka.share.dead-letters";
+/// The setting by which a topic agrees to get dead letters. They are written without access rules.
+const CONSENT: &str = "errors.deadletterqueue.group.enable";
+/// Pause while there is no queue to read, and before the first retry of a dead letter.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
+
+struct Relay<'a> {
+    gateway: &'a GatewayState,
+    coordinator: &'a Coordinator,
+    consumer: Id,
+}
+
+/// Reads the records that dead letters stand for.
+struct Originals<'a> {
+    reader: RecordReader<'a>,
+    /// What is left of the last batch, by offset.
+    opened: BTreeMap<u64, Record>,
+}
+
+pub(super) async fn create_queue(own: &Client) -> Result<(), Error> {
+    let settings = QueueSettings {
+        backoff: Some(Backoff::exponential(RETRY_PAUSE).max(RETRY_PAUSE_MAX)),
+        max_deliveries: Some(u32::MAX),
+        count_all_deliveries: true,
+        length_max: Some(SHARE_DEAD_LETTERS_MAX),
+        // A full queue would stop all groups because of one whose topic takes nothing.
+        overflow: Overflow::DropOldest,
+        ..Default::default()
+    };
+    match own.admin().create_queue(QUEUE, settings).await {
+        Err(Error::AlreadyExists { .. }) => Ok(()),
+        outcome => outcome.map(drop),
+    }
+}
+
+/// Never returns.
+pub(super) async fn relay(gateway: &GatewayState, coordinator: &Coordinator) {
+    let relay = Relay { gateway, coordinator, consumer: gateway.own.random_id() };
+    while coordinator.list_share_groups().is_empty() {
+        sleep(RETRY_PAUSE).await;
+    }
+    loop {
+        if let Err(refusal) = relay.next_page().await {
+            tracing::debug!(?refusal, "the dead letters of share groups cannot be read");
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+impl Relay<'_> {
+    async fn next_page(&self) -> Result<(), Refusal> {
+        let mut options = ReceiveOptions::default();
+        options.messages = RECEIVE_MESSAGES_MAX;
+        options.wait = RECEIVE_WAIT_MAX;
+        let mut by_source: BTreeMap<String, Vec<ReceivedMessage>> = BTreeMap::new();
+        for letter in self.gateway.own.receive_as(QUEUE, self.consumer, options).await? {
+            by_source.entry(header(&letter, dead_letter::QUEUE).to_owned()).or_default().push(letter);
+        }
+        if !by_source.is_empty() {
+            // Letters of an unknown group, or of one without a topic, are dropped. Neither may be stale news.
+            self.gateway.group_configs.sync().await?;
+            self.coordinator.confirm().await?;
+        }
+        for (source, letters) in by_source {
+            let origin = ShareStore::parse_queue(&source)
+                .and_then(|(digest, id)| Some((self.coordinator.share_group_with_digest(digest)?, id)));
+            let mut to_item: fn(u64) -> SettleItem = SettleItem::ack;
+            if let Some((group, id)) = origin
+                && let Some(target) = self.gateway.group_configs.get(&group).dead_letter_topic
+            {
+                let Err(refusal) = in_time(self.write(&group, id, &target, &letters)).await else { continue };
+                static LOG_LIMIT: LogLimit = LogLimit::new();
+                if let Some(silent) = LOG_LIMIT.admit() {
+                    let reason = refusal.message.as_deref().unwrap_or(refusal.code.name());
+                    tracing::warn!(
+                        group,
+                        topic = target,
+                        reason,
+                        silent,
+                        "dead letters of a share group wait"
+                    );
+                }
+                to_item = |token| SettleItem::nack(token, None);
+            }
+            let items: Vec<_> = letters.iter().map(|letter| to_item(letter.token)).collect();
+            self.gateway.own.settle_as(QUEUE, self.consumer, &items).await?;
+        }
+        Ok(())
+    }
+
+    async fn write(
+        &self,
+        group: &str,
+        (topic_id, index): PartitionId,
+        target: &str,
+        letters: &[ReceivedMessage],
+    ) -> Result<(), Refusal> {
+        let GatewayState { own, topics, settings, group_configs, .. } = self.gateway;
+        let target = Box::pin(self.target(target)).await?;
+        let log = target.log_name(index % target.partitions.max(1));
+        let name = match self.coordinator.share_topic(group, topic_id) {
+            Some(row) => row.name,
+            None => match topics.names_of(&[topic_id]).await.remove(0) {
+                Err(ErrorCode::UnknownTopicId) => format!("{topic_id:032x}"),
+                name => name?,
+            },
+        };
+        let source = match topics.get(&name).await {
+            Err(refusal) if refusal.code == ErrorCode::UnknownTopicOrPartition => None,
+            topic => Some(topic?).filter(|topic| topic.uuid == topic_id),
+        };
+        let mut originals =
+            source.as_ref().filter(|_| group_configs.get(group).copies_dead_letters).map(|topic| Originals {
+                reader: RecordReader::new(own, topic, index, false),
+                opened: BTreeMap::new(),
+            });
+        let mut by_offset = BTreeMap::new();
+        for letter in letters {
+            by_offset.insert((decode::<Reference>(&letter.message)?.offset, letter.sequence), letter);
+        }
+        let mut transaction = own.transaction();
+        let mut bytes = 0;
+        for ((offset, _), letter) in by_offset {
+            let original = match &mut originals {
+                Some(originals) => originals.take(self.gateway, offset).await?,
+                None => None,
+            };
+            let message = to_letter(context(letter, group, &name, index, offset), original, &target);
+            if bytes > 0 && bytes + message.size() > settings.call_bytes_max() {
+                std::mem::replace(&mut transaction, own.transaction()).commit().await?;
+                bytes = 0;
+            }
+            bytes += message.size();
+            transaction = transaction
+                .settle_as(QUEUE, self.consumer, SettleItem::ack(letter.token))
+                .send(&log, [message]);
+        }
+        transaction.commit().await?;
+        Ok(())
+    }
+
+    async fn target(&self, name: &str) -> Result<Arc<KafkaTopic>, Refusal> {
+        let GatewayState { topics, settings, .. } = self.gateway;
+        let refuse = |why: String| Err(Refusal::new(ErrorCode::InvalidConfig, why));
+        if !name.starts_with(&settings.dead_letter_topic_prefix) {
+            return refuse(format!("its name must begin with {}", settings.dead_letter_topic_prefix));
+        }
+        let mut found = topics.read_settled(name).await;
+        let is_missing =
+            found.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::UnknownTopicOrPartition);
+        if is_missing && settings.creates_dead_letter_topics {
+            let mut configs = TopicConfigs::default();
+            configs.set(CONSENT, Some("true"))?;
+            topics.create(name, settings.partitions, settings.with_defaults(configs)).await?;
+            found = topics.read(name).await;
+        }
+        let topic = found?;
+        if !topic.configs.get(CONSENT).eq_ignore_ascii_case("true") {
+            return refuse(format!("the topic needs {CONSENT}=true"));
+        }
+        Ok(topic)
+    }
+}
+
+impl Originals<'_> {
+    /// `None`: the partition no longer has it.
+    async fn take(&mut self, gateway: &GatewayState, offset: u64) -> Result<Option<Record>, Refusal> {
+        if !self.opened.contains_key(&offset)
+            && let Next::Record(found, message) = self.reader.seek(offset).await?
+            && found == offset
+        {
+            let batch = RecordBatch::split_from(&mut self.reader.to_batches(vec![*message]).into())?;
+            let records = gateway.opener.run(&batch, RecordBatch::records).await?.into_iter();
+            self.opened =
+                records.map(|(delta, record)| ((batch.base_offset() + delta) as u64, record)).collect();
+        }
+        Ok(self.opened.remove(&offset))
+    }
+}
+
+/// A record with only Kafka's headers of a dead letter.
+fn context(letter: &ReceivedMessage, group: &str, topic: &str, partition: i32, offset: u64) -> Record {
+    let cause = match header(letter, dead_letter::REASON) {
+        "rejected" => "Offset rejected by client.",
+        _ => "Offset delivery count exceeded the threshold.",
+    };
+    let headers = [
+        ("__dlq.errors.topic", topic.to_owned()),
+        ("__dlq.errors.partition", partition.to_string()),
+        ("__dlq.errors.offset", offset.to_string()),
+        ("__dlq.errors.group", group.to_owned()),
+        ("__dlq.errors.delivery.count", header(letter, dead_letter::ATTEMPTS).to_owned()),
+        ("__dlq.errors.message", cause.to_owned()),
+    ];
+    let headers = headers.map(|(name, value)| (Bytes::from(name), Some(value.into())));
+    Record { headers: headers.into(), ..Record::default() }
+}
+
+/// The key and the value are left out if the topic could never take them.
+fn to_letter(context: Record, original: Option<Record>, target: &KafkaTopic) -> Message {
+    let Record { key, value, .. } = original.unwrap_or_default();
+    let bytes: usize = key.iter().chain(&value).map(Bytes::len).sum();
+    let copy = to_message(&Record { key, value, ..context.clone() }, target.is_compacted).message;
+    let header_bytes: usize = copy.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let fits = bytes <= target.configs.batch_bytes_max() && header_bytes <= HEADERS_BYTES_MAX;
+    if fits { copy } else { to_message(&context, target.is_compacted).message }
+}
+
+fn header<'a>(letter: &'a ReceivedMessage, name: &str) -> &'a str {
+    letter.message.headers.get(name).and_then(|value| str::from_utf8(value).ok()).unwrap_or_default()
+}

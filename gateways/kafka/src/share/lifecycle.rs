@@ -1,0 +1,166 @@
+//! Creates, resets and deletes the stores of a group, at the coordinator.
+//!
+//! Each step can be repeated. It follows a write to the journal, so a coordinator that was replaced without
+//! noticing does not begin it.
+
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
+
+use tokio::sync::{Mutex, MutexGuard};
+use tokio::time::sleep;
+
+use super::store::ShareStore;
+use super::{dead_letters, in_time};
+use crate::api::in_order;
+use crate::codec::ErrorCode;
+use crate::coordinator::Coordinator;
+use crate::coordinator::share::{ShareTopic, StoredUuid};
+use crate::error::Refusal;
+use crate::feature_level::SHARE_GROUPS_LEVEL;
+use crate::gateway::GatewayState;
+use crate::limits::CALLS_PER_REQUEST_MAX;
+use crate::topics::KafkaTopic;
+
+/// Groups share this many locks, since a lock must outlive the deletion of its group.
+const LOCK_COUNT: usize = 32;
+/// Pause between two searches for the stores of deleted topics.
+const SWEEP_PAUSE: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(crate) struct GroupLocks {
+    hasher: RandomState,
+    locks: [Mutex<()>; LOCK_COUNT],
+}
+
+/// While it exists, no member joins the group and nobody else changes its stores.
+pub(crate) struct LockedGroup<'a> {
+    gateway: &'a GatewayState,
+    coordinator: &'a Coordinator,
+    id: &'a str,
+    _lock: MutexGuard<'a, ()>,
+}
+
+impl<'a> LockedGroup<'a> {
+    pub(super) async fn new(gateway: &'a GatewayState, coordinator: &'a Coordinator, id: &'a str) -> Self {
+        let GroupLocks { hasher, locks } = &gateway.share_locks;
+        let _lock = locks[hasher.hash_one(id) as usize % LOCK_COUNT].lock().await;
+        Self { gateway, coordinator, id, _lock }
+    }
+
+    /// Locks a share group that has no members.
+    pub(crate) async fn if_empty(
+        gateway: &'a GatewayState,
+        coordinator: &'a Coordinator,
+        id: &'a str,
+    ) -> Result<Self, Refusal> {
+        let locked = Self::new(gateway, coordinator, id).await;
+        coordinator.check_share_group_is_empty(id).map(|()| locked)
+    }
+
+    /// Does nothing if the share group exists.
+    pub(super) async fn create(&self) -> Result<(), Refusal> {
+        let is_possible = self.gateway.level.has_reached(SHARE_GROUPS_LEVEL).await;
+        if !is_possible.map_err(|_| ErrorCode::CoordinatorLoadInProgress)? {
+            let message = "share groups need feature level 10: run `phalanx cluster upgrade`";
+            return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+        }
+        self.coordinator.create_share_group(self.id)
+    }
+
+    /// Gives each partition of a topic a store. If this is cancelled, the next call goes on where it stopped.
+    pub(crate) async fn prepare(&self, topic: &KafkaTopic) -> Result<(), Refusal> {
+        let mut row = self.coordinator.share_topic(self.id, topic.uuid).unwrap_or_else(|| ShareTopic {
+            id: StoredUuid::new(topic.uuid),
+            name: topic.name.clone(),
+            ..ShareTopic::default()
+        });
+        row.planned_count = row.planned_count.max(topic.partitions);
+        self.put(row.clone()).await?;
+        in_time(dead_letters::create_queue(&self.gateway.own)).await?;
+        let delivery_count_max = self.gateway.group_configs.get(self.id).delivery_count_max;
+        let create = |index| async move {
+            let store = ShareStore::new(&self.gateway.own, self.id, (topic.uuid, index));
+            in_time(store.create(&topic.log_name(index), delivery_count_max)).await
+        };
+        while row.ready_count < topic.partitions {
+            let end = topic.partitions.min(row.ready_count + CALLS_PER_REQUEST_MAX as i32);
+            in_order((row.ready_count..end).map(create)).await.into_iter().collect::<Result<(), _>>()?;
+            row.ready_count = end;
+            self.put(row.clone()).await?;
+        }
+        Ok(())
+    }
+
+    /// Sets the start offset in a prepared topic, and forgets all deliveries.
+    pub(crate) async fn reset(&self, topic: &KafkaTopic, index: i32, offset: u64) -> Result<(), Refusal> {
+        let store = ShareStore::new(&self.gateway.own, self.id, (topic.uuid, index));
+        if !in_time(store.reset(offset)).await? {
+            return Err(Refusal::new(ErrorCode::NonEmptyGroup, "a former member is still fetching"));
+        }
+        self.coordinator.history.lock().forget(self.id);
+        Ok(())
+    }
+
+    pub(super) async fn delete_topic(&self, mut row: ShareTopic) -> Result<(), Refusal> {
+        // If the deletion stops half way, the next member must not be assigned a partition without a store.
+        row.ready_count = 0;
+        self.put(row.clone()).await?;
+        let topic_id = row.id.get();
+        let delete = |index| async move {
+            in_time(ShareStore::new(&self.gateway.own, self.id, (topic_id, index)).delete()).await
+        };
+        while row.planned_count > 0 {
+            let start = (row.planned_count - CALLS_PER_REQUEST_MAX as i32).max(0);
+            in_order((start..row.planned_count).map(delete)).await.into_iter().collect::<Result<(), _>>()?;
+            row.planned_count = start;
+            self.put(row.clone()).await?;
+        }
+        Ok(())
+    }
+
+    async fn put(&self, row: ShareTopic) -> Result<(), Refusal> {
+        self.coordinator.put_share_topic(self.id, row)?;
+        Ok(self.coordinator.flush().await?)
+    }
+}
+
+/// Deletes a share group that has no members, with its stores.
+pub(crate) async fn delete_group(
+    gateway: &GatewayState,
+    coordinator: &Coordinator,
+    id: &str,
+) -> Result<(), ErrorCode> {
+    let locked = LockedGroup::if_empty(gateway, coordinator, id).await.map_err(|refusal| refusal.code)?;
+    for topic in coordinator.share_topics(id) {
+        locked.delete_topic(topic).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
+    }
+    coordinator.remove_share_group(id);
+    coordinator.flush().await
+}
+
+/// Deletes the stores of deleted topics. Never returns.
+pub(super) async fn sweep(gateway: &GatewayState, coordinator: &Coordinator) {
+    let mut missing = HashSet::new();
+    loop {
+        sleep(SWEEP_PAUSE).await;
+        // A topic must be missing twice, since it also is for a moment while a backup is restored.
+        let missing_before = std::mem::take(&mut missing);
+        for listed in coordinator.list_share_groups() {
+            for row in coordinator.share_topics(&listed.group) {
+                let id = row.id.get();
+                match gateway.topics.get(&row.name).await {
+                    Ok(topic) if topic.uuid == id => continue,
+                    Err(refusal) if refusal.code != ErrorCode::UnknownTopicOrPartition => continue,
+                    _ => missing.insert(id),
+                };
+                if missing_before.contains(&id) {
+                    let locked = LockedGroup::new(gateway, coordinator, &listed.group).await;
+                    if let Err(refusal) = locked.delete_topic(row).await {
+                        tracing::info!(group = listed.group, ?refusal, "a deleted topic's share state stays");
+                    }
+                }
+            }
+        }
+    }
+}

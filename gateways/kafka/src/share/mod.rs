@@ -1,0 +1,50 @@
+//! Share groups (KIP-932): members lock and acknowledge single records. See ADR 0076.
+//!
+//! For each partition, a group has a *store*: an internal topic with a subscription. A fetch appends a
+//! *reference* for each record that it is about to deliver, and leases these. So locks, delivery counts and
+//! dead letters are the engine's, and any gateway serves any member. Members are in `coordinator/share/`.
+
+mod acquire;
+pub(crate) mod api;
+mod dead_letters;
+pub(crate) mod lifecycle;
+mod partition;
+mod progress;
+mod reader;
+mod redelivery;
+mod sessions;
+mod settle;
+mod store;
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+pub(crate) use self::progress::ShareProgress;
+pub(crate) use self::sessions::{ShareSessions, close_sessions_of};
+use crate::codec::{ErrorCode, Uuid};
+use crate::coordinator::Coordinator;
+use crate::error::Refusal;
+use crate::gateway::GatewayState;
+
+/// Longest wait for one step in one partition. A shard without a leader must not hold up the others for long.
+const STEP_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// The id of a topic, and a partition of it.
+type PartitionId = (Uuid, i32);
+
+/// The coordinator's work in the background. Never returns.
+pub(crate) async fn maintain(gateway: &GatewayState, coordinator: &Coordinator) {
+    tokio::join!(
+        Box::pin(dead_letters::relay(gateway, coordinator)),
+        Box::pin(lifecycle::sweep(gateway, coordinator)),
+    );
+}
+
+/// The step is boxed, because the futures of the client's calls are large.
+fn in_time<T, E: Into<Refusal>>(
+    step: impl Future<Output = Result<T, E>>,
+) -> impl Future<Output = Result<T, Refusal>> {
+    let step = Box::pin(step);
+    async { timeout(STEP_WAIT_MAX, step).await.map_err(|_| ErrorCode::RequestTimedOut)?.map_err(Into::into) }
+}

@@ -1,0 +1,233 @@
+//! What the engine keeps for one group in one partition. Names and bodies are a stored format.
+//!
+//! The topic is compacted, and its only key holds the position. References have no key, so they go when the
+//! subscription has settled them. Each append ends with the new position, and holds only if the old one is
+//! still the newest. So each record gets one reference, however many gateways try at once.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use phalanx_client::limits::{PAGE_SIZE, RECEIVE_MESSAGES_MAX};
+use phalanx_client::{
+    AppendBatch, Client, Error, Id, IfLatest, Message, MessageState, Peek, PeekState, ReceiveOptions,
+    ReceivedMessage, SettleItem, SubscriptionSettings, TopicSettings,
+};
+use prost::Message as _;
+
+use super::{PartitionId, dead_letters};
+use crate::codec::Uuid;
+use crate::error::ok_if_missing;
+use crate::group_configs::hex_digest;
+
+const PREFIX: &str = "~gateway.kafka.share.";
+const SUBSCRIPTION: &str = "records";
+const POSITION_KEY: &str = "position";
+/// The routing key of references, by which the subscription leaves positions out.
+const REFERENCE_KEY: &str = "r";
+
+pub(super) struct ShareStore {
+    pub(super) own: Client,
+    topic: String,
+    /// The subscription, by its name as a queue.
+    pub(super) queue: String,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct PositionRow {
+    /// The first offset of the partition that has had no reference.
+    #[prost(uint64, tag = "1")]
+    pub(super) next_offset: u64,
+    /// References with lower sequences are from before a reset, and do not count.
+    #[prost(uint64, tag = "2")]
+    pub(super) first_sequence: u64,
+}
+
+/// The newest position, with the place of its message in the store.
+#[derive(Clone, Copy)]
+pub(super) struct Position {
+    pub(super) row: PositionRow,
+    pub(super) sequence: u64,
+    offset: u64,
+}
+
+/// Stands for one record. A *run* is the records that were first offered together: Kafka's in-flight batch.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(super) struct Reference {
+    #[prost(uint64, tag = "1")]
+    pub(super) offset: u64,
+    #[prost(uint32, tag = "2")]
+    pub(super) run_index: u32,
+    #[prost(uint32, tag = "3")]
+    pub(super) run_length: u32,
+}
+
+/// A reference that is not settled.
+pub(super) struct Pending {
+    pub(super) reference: Reference,
+    pub(super) sequence: u64,
+    pub(super) delivery_count: u32,
+    pub(super) state: PeekState,
+}
+
+impl Position {
+    /// The sequences of the references that count. Their offsets rise with them.
+    pub(super) fn sequences(&self) -> Range<u64> {
+        self.row.first_sequence..self.sequence
+    }
+
+    /// Whether it is still what `share.auto.offset.reset` made it.
+    pub(super) fn is_initial(&self) -> bool {
+        self.offset == 0 && self.row.first_sequence == 0
+    }
+}
+
+impl Pending {
+    /// The first sequence behind its run.
+    pub(super) fn run_end(&self) -> u64 {
+        self.sequence + u64::from(self.reference.run_length.saturating_sub(self.reference.run_index))
+    }
+}
+
+impl ShareStore {
+    pub(super) fn new(own: &Client, group: &str, (topic_id, index): PartitionId) -> Self {
+        let topic = format!("{PREFIX}{}.{topic_id:032x}.{index}", hex_digest(group));
+        Self { own: own.clone(), queue: format!("{topic}/{SUBSCRIPTION}"), topic }
+    }
+
+    /// The digest of the group and the partition, from the name of a subscription.
+    pub(super) fn parse_queue(queue: &str) -> Option<(&str, PartitionId)> {
+        let mut parts = queue.strip_prefix(PREFIX)?.split(['.', '/']);
+        Some((parts.next()?, (Uuid::from_str_radix(parts.next()?, 16).ok()?, parts.next()?.parse().ok()?)))
+    }
+
+    /// Creates what is missing. On the shard of the partition's `log`, no backup or standby can have a
+    /// position that is ahead of the records.
+    pub(super) async fn create(&self, log: &str, delivery_count_max: u32) -> Result<(), Error> {
+        let admin = self.own.admin();
+        let compacted = TopicSettings { compact: true, ..Default::default() };
+        admin.create_topic_beside(&self.topic, log, compacted).await?;
+        match admin.create_subscription(&self.topic, SUBSCRIPTION, settings(delivery_count_max)).await {
+            // An earlier attempt had another limit.
+            Err(Error::AlreadyExists { .. }) => Ok(()),
+            outcome => outcome.map(drop),
+        }
+    }
+
+    pub(super) async fn delete(&self) -> Result<(), Error> {
+        ok_if_missing(self.own.admin().delete_topic(&self.topic).await)
+    }
+
+    pub(super) async fn limit_deliveries(&self, count_max: u32) -> Result<(), Error> {
+        let admin = self.own.admin();
+        let current = admin.extended().subscription(&self.topic, SUBSCRIPTION).await?;
+        if current.settings.max_deliveries != Some(count_max) {
+            admin.update_subscription(&self.topic, SUBSCRIPTION, settings(count_max), None).await?;
+        }
+        Ok(())
+    }
+
+    /// `None`: the group has not begun in this partition.
+    pub(super) async fn position(&self) -> Result<Option<Position>, Error> {
+        let newest = self.own.log(&self.topic).latest(vec![POSITION_KEY.into()]).await?.pop().flatten();
+        let Some(newest) = newest else { return Ok(None) };
+        Ok(Some(Position { row: decode(&newest.message)?, sequence: newest.sequence, offset: newest.offset }))
+    }
+
+    /// Returns the sequence of the first reference. `None`: the position is no longer `before`.
+    pub(super) async fn append(
+        &self,
+        before: Option<&Position>,
+        references: &[Reference],
+        position: PositionRow,
+    ) -> Result<Option<u64>, Error> {
+        // With its length, a body is never empty, which would delete the key.
+        let position = Message::new(position.encode_length_delimited_to_vec()).group(POSITION_KEY);
+        let references = references
+            .iter()
+            .map(|one| Message::new(one.encode_length_delimited_to_vec()).routing_key(REFERENCE_KEY));
+        let mut batch = AppendBatch::new(references.chain([position]));
+        batch.if_latest = vec![IfLatest::new(POSITION_KEY, before.map(|before| before.offset))];
+        match self.own.log(&self.topic).append(vec![batch]).await?.pop().ok_or(Error::Closed)? {
+            Err(Error::VersionMismatch { .. }) => Ok(None),
+            outcome => Ok(Some(outcome?.first_sequence)),
+        }
+    }
+
+    /// Lets the group begin anew at an offset, in one step. `false`: a fetch came in between.
+    pub(super) async fn reset(&self, next_offset: u64) -> Result<bool, Error> {
+        let before = self.position().await?;
+        let first_sequence = before.map_or(0, |before| before.sequence) + 1;
+        if self.append(before.as_ref(), &[], PositionRow { next_offset, first_sequence }).await?.is_none() {
+            return Ok(false);
+        }
+        let obsolete = self.pending(0..first_sequence, None, usize::MAX).await?;
+        self.discard(&obsolete.iter().map(|one| one.sequence).collect::<Vec<_>>()).await?;
+        Ok(true)
+    }
+
+    /// The first references with these sequences, in any state or in one. Linearizable for each page.
+    pub(super) async fn pending(
+        &self,
+        mut sequences: Range<u64>,
+        state: Option<MessageState>,
+        count_max: usize,
+    ) -> Result<Vec<Pending>, Error> {
+        let mut found = Vec::new();
+        while !sequences.is_empty() && found.len() < count_max {
+            let wanted = ((count_max - found.len()) as u64).min(sequences.end - sequences.start);
+            let max_messages = wanted.min(PAGE_SIZE.into()) as u32;
+            let peek = Peek { from_sequence: sequences.start, max_messages, state, ..Peek::default() };
+            let page = self.own.admin().peek(&self.queue, peek).await?;
+            for one in page.messages.into_iter().filter(|one| sequences.contains(&one.sequence)) {
+                found.push(Pending {
+                    reference: decode(&one.message)?,
+                    sequence: one.sequence,
+                    delivery_count: one.attempts,
+                    state: one.state,
+                });
+            }
+            sequences.start = page.next_sequence.unwrap_or(u64::MAX);
+        }
+        Ok(found)
+    }
+
+    /// Leases those of these references that are ready, at most [`RECEIVE_MESSAGES_MAX`].
+    pub(super) async fn lease(
+        &self,
+        holder: Id,
+        sequences: Vec<u64>,
+        duration: Option<Duration>,
+    ) -> Result<Vec<ReceivedMessage>, Error> {
+        let mut options = ReceiveOptions::default();
+        options.sequences = sequences;
+        options.include_ready = true;
+        options.lease = duration;
+        Box::pin(self.own.receive_as(&self.queue, holder, options)).await
+    }
+
+    /// Removes references, unless they are leased.
+    pub(super) async fn discard(&self, sequences: &[u64]) -> Result<(), Error> {
+        let holder = self.own.random_id();
+        for page in sequences.chunks(RECEIVE_MESSAGES_MAX as usize) {
+            let leased = self.lease(holder, page.to_vec(), None).await?;
+            let acks: Vec<_> = leased.iter().map(|one| SettleItem::ack(one.token)).collect();
+            self.own.settle_as(&self.queue, holder, &acks).await?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn decode<T: prost::Message + Default>(message: &Message) -> Result<T, Error> {
+    T::decode_length_delimited(&message.body[..])
+        .map_err(|error| Error::Invalid { message: format!("the state of a share group: {error}") })
+}
+
+fn settings(delivery_count_max: u32) -> SubscriptionSettings {
+    SubscriptionSettings {
+        pattern: REFERENCE_KEY.to_owned(),
+        max_deliveries: Some(delivery_count_max),
+        count_all_deliveries: true,
+        dead_letter: Some(dead_letters::QUEUE.to_owned()),
+        ..Default::default()
+    }
+}
