@@ -1,9 +1,5 @@
 //! The resource `GROUP` of `DescribeConfigs`, `AlterConfigs` and `IncrementalAlterConfigs`.
 
-use std::collections::BTreeSet;
-
-use phalanx_gateway::config::split_list;
-
 use crate::acl::operations::{ALTER_GROUP_CONFIGS, READ_GROUP_CONFIGS};
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
@@ -12,7 +8,7 @@ use crate::connection::Session;
 use crate::error::Refusal;
 use crate::feature_level::GROUP_CONFIGS_LEVEL;
 use crate::group_configs::GivenConfigs;
-use crate::group_configs::known::{self, Known, ValueType};
+use crate::group_configs::known::{self, Known};
 
 /// The kind of the resource.
 pub(super) const GROUP: i8 = 32;
@@ -23,8 +19,6 @@ const FROM_GROUP: i8 = 8;
 // Operations on a setting.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
-const APPEND: i8 = 2;
-const SUBTRACT: i8 = 3;
 
 pub(super) async fn describe(
     session: &Session,
@@ -39,14 +33,14 @@ pub(super) async fn describe(
         let own = given.get(known.name);
         let configured = Some(&known.default).filter(|value| **value != built_in.default);
         let layers = [
-            (Some(known.name.to_owned()), own, FROM_GROUP),
+            (known.name.to_owned(), own, FROM_GROUP),
             (known.broker_name(), configured, FROM_BROKER),
             (known.broker_name(), Some(&built_in.default), FROM_DEFAULT),
         ];
         let synonyms: Vec<ConfigSynonym> = layers
             .into_iter()
             .filter_map(|(name, value, source)| {
-                Some(ConfigSynonym { name: name?, value: Some(value?.clone()), source })
+                Some(ConfigSynonym { name, value: Some(value?.clone()), source })
             })
             .collect();
         (own.is_some() || !known.is_internal).then(|| DescribedConfig {
@@ -72,7 +66,7 @@ pub(super) async fn replace(
     let changes: Vec<ConfigChange> = values.into_iter().map(set).collect();
     let edit = |given: &mut GivenConfigs| {
         given.clear();
-        apply(session, &changes, given)
+        apply(&changes, given)
     };
     alter(session, group, only_validates, edit).await
 }
@@ -83,7 +77,7 @@ pub(super) async fn change(
     changes: &[ConfigChange],
     only_validates: bool,
 ) -> Result<(), Refusal> {
-    alter(session, group, only_validates, |given| apply(session, changes, given)).await
+    alter(session, group, only_validates, |given| apply(changes, given)).await
 }
 
 async fn alter(
@@ -100,24 +94,12 @@ async fn alter(
     session.gateway.group_configs.change(name, only_validates, edit).await
 }
 
-fn apply(session: &Session, changes: &[ConfigChange], given: &mut GivenConfigs) -> Result<(), Refusal> {
+fn apply(changes: &[ConfigChange], given: &mut GivenConfigs) -> Result<(), Refusal> {
     for ConfigChange { name, operation, value } in changes {
-        let known = session.gateway.group_configs.find(name);
-        let is_list = known.is_some_and(|known| matches!(known.value_type, ValueType::List));
         match (*operation, value) {
             (DELETE, _) => given.remove(name),
             (SET, Some(value)) => given.insert(name.clone(), value.clone()),
-            (APPEND | SUBTRACT, Some(value)) if is_list => {
-                let current = given.remove(name).unwrap_or_default();
-                let mut words: Vec<&str> = split_list(&current).collect();
-                if *operation == APPEND {
-                    let mut present: BTreeSet<&str> = words.iter().copied().collect();
-                    words.extend(split_list(value).filter(|word| present.insert(word)));
-                } else {
-                    words.retain(|word| split_list(value).all(|removed| removed != *word));
-                }
-                given.insert(name.clone(), words.join(","))
-            }
+            // Kafka appends to no setting of a group, and subtracts from none.
             _ => {
                 let message = format!("this operation is not possible on {name}");
                 return Err(Refusal::new(ErrorCode::InvalidConfig, message));

@@ -186,7 +186,7 @@ impl Group {
             client_id: member.row.client_id.clone(),
             client_host: member.row.client_host.clone(),
             metadata: member.metadata(&self.row.protocol).filter(|_| is_stable).cloned().unwrap_or_default(),
-            assignment: if is_stable { member.row.assignment.clone() } else { Bytes::new() },
+            assignment: member.row.assignment.clone(),
         };
         DescribedGroup {
             state: self.state().to_owned(),

@@ -171,12 +171,14 @@ impl Known {
         }
     }
 
-    /// The setting of a broker that gives the default.
-    pub(crate) fn broker_name(&self) -> Option<String> {
-        match self.value_type {
-            _ if self.name == "streams.assignor.name" => Some("group.streams.assignors".to_owned()),
-            ValueType::Int(_) | ValueType::List => Some(format!("group.{}", self.name)),
-            _ => self.is_internal.then(|| format!("group.{}", self.name)),
+    /// The setting of a broker that gives the default. If there is none, Kafka repeats the name.
+    pub(crate) fn broker_name(&self) -> String {
+        if self.name == "streams.assignor.name" {
+            "group.streams.assignors".to_owned()
+        } else if self.is_internal || matches!(self.value_type, ValueType::Int(_) | ValueType::List) {
+            format!("group.{}", self.name)
+        } else {
+            self.name.to_owned()
         }
     }
 

@@ -125,7 +125,7 @@ impl GroupConfigs {
         self.mirror.follow().await;
     }
 
-    pub(crate) fn find(&self, name: &str) -> Option<&Known> {
+    fn find(&self, name: &str) -> Option<&Known> {
         self.known.iter().find(|known| known.name == name)
     }
 

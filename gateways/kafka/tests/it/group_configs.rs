@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use phalanx_client::AccessAction;
+use phalanx_gateway::{AccessKey, Directory, Resource};
 use phalanx_gateway_kafka::codec::ErrorCode;
 use phalanx_gateway_kafka::codec::messages::*;
 use tokio::time::sleep;
@@ -86,4 +88,36 @@ async fn members_go_by_the_times_of_their_group_within_the_current_bounds() {
     assert_eq!(second.beat(client).await, Err(ErrorCode::UnknownMemberId));
     let client = &mut fixture.configured(r#"{"consumer_heartbeat_interval_ms_max": 7000}"#).connect();
     assert_eq!(client.call(TestConsumer::new("c").0).await.interval_ms, 7000);
+}
+
+/// Anybody may look at the group `g`, and nothing else.
+struct OnlyObserving;
+
+impl Directory for OnlyObserving {
+    fn access_key(&self, _: &str) -> Option<AccessKey> {
+        None
+    }
+    fn is_proof_required(&self) -> bool {
+        true
+    }
+    fn allows(&self, _: &str, action: AccessAction, resource: Resource<'_>, _: Option<&'static str>) -> bool {
+        action == AccessAction::Observe && matches!(resource, Resource::Name { name: "~kafka.group.g", .. })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_observer_of_a_group_reads_only_its_settings_and_not_its_topics() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    TestConsumer::new("a").beat(&mut client).await.unwrap();
+    fixture.gateway.shutdown.cancel();
+    let mut settings = alone();
+    settings.allows_anonymous = true;
+    let client = &mut TestGateway::start(&fixture.native, settings, OnlyObserving).connect();
+    assert_eq!(set_for_group(client, SESSION, "50000").await, ErrorCode::GroupAuthorizationFailed);
+    assert_eq!(shown(client, SESSION).await.0, "45000");
+    let resources = vec![ConfigQuery { kind: GROUP, name: "other".into(), keys: None }];
+    let response = client.call(DescribeConfigsRequest { resources, ..Default::default() }).await;
+    assert_eq!(response.resources[0].error, ErrorCode::GroupAuthorizationFailed);
+    let request = DescribeConsumersRequest { groups: vec!["g".into()], ..Default::default() };
+    assert_eq!(client.call(request).await.groups[0].error, ErrorCode::TopicAuthorizationFailed);
 }

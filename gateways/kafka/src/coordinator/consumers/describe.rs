@@ -38,7 +38,7 @@ impl Consumers {
             client_id: row.client_id.clone(),
             client_host: row.client_host.clone(),
             topics: row.names.clone(),
-            pattern: Some(row.pattern.clone()).filter(|pattern| !pattern.is_empty()),
+            pattern: Some(row.pattern.clone()),
             assignment: with_names(assigned),
             target: with_names(target),
             rack: row.rack.clone(),
