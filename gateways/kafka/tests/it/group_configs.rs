@@ -106,7 +106,7 @@ impl Directory for OnlyObserving {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_observer_of_a_group_reads_only_its_settings_and_not_its_topics() {
+async fn an_observer_of_a_group_gets_at_neither_its_settings_nor_its_topics() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     TestConsumer::new("a").beat(&mut client).await.unwrap();
     fixture.gateway.shutdown.cancel();
@@ -114,8 +114,7 @@ async fn an_observer_of_a_group_reads_only_its_settings_and_not_its_topics() {
     settings.allows_anonymous = true;
     let client = &mut TestGateway::start(&fixture.native, settings, OnlyObserving).connect();
     assert_eq!(set_for_group(client, SESSION, "50000").await, ErrorCode::GroupAuthorizationFailed);
-    assert_eq!(shown(client, SESSION).await.0, "45000");
-    let resources = vec![ConfigQuery { kind: GROUP, name: "other".into(), keys: None }];
+    let resources = vec![ConfigQuery { kind: GROUP, name: "g".into(), keys: None }];
     let response = client.call(DescribeConfigsRequest { resources, ..Default::default() }).await;
     assert_eq!(response.resources[0].error, ErrorCode::GroupAuthorizationFailed);
     let request = DescribeConsumersRequest { groups: vec!["g".into()], ..Default::default() };
