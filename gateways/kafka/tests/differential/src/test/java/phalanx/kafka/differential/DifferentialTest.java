@@ -1,0 +1,73 @@
+package phalanx.kafka.differential;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+
+import java.nio.file.Files;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Set;
+import java.util.TreeMap;
+import java.util.function.Function;
+import java.util.stream.LongStream;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.Test;
+
+/** Apache Kafka judges Phalanx: each step of a program must have the same outcome on both. */
+class DifferentialTest {
+    /** Both servers set up their coordinators on first use, which would eat into a short timeout. */
+    private static final String WARM_UP = """
+            topic t 1
+            set-offset t-0 0
+            producer p id=x
+            """;
+
+    private static Servers servers;
+
+    @BeforeAll
+    static void start() throws Exception {
+        servers = new Servers();
+        try (var comparison = new Comparison(servers)) {
+            assertEquals(List.of(), comparison.differences(Step.parseAll(WARM_UP)));
+        }
+    }
+
+    @AfterAll
+    static void stop() throws Exception {
+        if (servers != null) {
+            servers.stop();
+        }
+    }
+
+    @Test
+    void fixedProgramsHaveTheSameOutcomes() throws Exception {
+        var programs = new TreeMap<String, List<Step>>();
+        try (var files = Files.walk(Options.REPLAY)) {
+            for (var file : files.filter(Files::isRegularFile).toList()) {
+                programs.put(file.getFileName().toString(), Step.parseAll(Files.readString(file)));
+            }
+        }
+        check(List.copyOf(programs.keySet()), programs::get);
+    }
+
+    @Test
+    void randomProgramsHaveTheSameOutcomes() throws Exception {
+        var seeds = new ArrayList<String>();
+        for (var range : Options.SEEDS.split(",")) {
+            var ends = Stream.of(range.split("-", 2)).mapToLong(Long::parseLong).toArray();
+            LongStream.rangeClosed(ends[0], ends[ends.length - 1]).forEach(seed -> seeds.add("" + seed));
+        }
+        check(seeds, name -> {
+            long seed = Long.parseLong(name);
+            return Generator.program(seed, Options.THEME.orElse(Theme.of(seed)));
+        });
+    }
+
+    private static void check(List<String> names, Function<String, List<Step>> programs) throws Exception {
+        assertFalse(names.isEmpty(), "no program is selected");
+        var kinds = new Survey(servers).run(names, programs);
+        assertEquals(Set.of(), kinds, "run a printed program again with -Dseeds=SEED or -Dreplay=FILE");
+    }
+}

@@ -1,0 +1,125 @@
+package phalanx.kafka.differential;
+
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.util.Collections;
+import java.util.Comparator;
+import java.util.EnumMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.TreeMap;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.Executors;
+import java.util.function.Function;
+import java.util.stream.Collectors;
+
+/** Compares many programs side by side, and prints the shortest program for each kind of difference. */
+final class Survey {
+    private static final int SHOWN_NAMES_MAX = 8;
+    private static final int PROGRESS_PROGRAMS = 1000;
+
+    private interface Job {
+        void run(String item, Comparison comparison) throws Exception;
+    }
+
+    private final Servers servers;
+    /** For each kind, its first difference in each program that has one, by the program's name. */
+    private final Map<String, Map<String, Difference>> kinds = new TreeMap<>();
+    private final Map<Harmless, Integer> harmlessCounts = new EnumMap<>(Harmless.class);
+    private final Set<String> differing = new HashSet<>();
+    private int programCount;
+
+    Survey(Servers servers) {
+        this.servers = servers;
+    }
+
+    /** Returns the kinds of differences that are not harmless. */
+    Set<String> run(List<String> names, Function<String, List<Step>> programs) throws Exception {
+        var before = servers.cpuMs();
+        inParallel(names, (name, comparison) -> note(name, comparison.differences(programs.apply(name))));
+        var after = servers.cpuMs();
+        printCounts();
+        System.out.printf(
+                "# CPU ms per program: clients %d, Kafka %d, Phalanx %d%n%n",
+                (after[0] - before[0]) / names.size(),
+                (after[1] - before[1]) / names.size(),
+                (after[2] - before[2]) / names.size());
+        var wanted = kinds.keySet().stream().filter(Options.SHRUNK_KINDS.asPredicate());
+        var shrunk = wanted.limit(Options.SHRUNK_KINDS_MAX).toList();
+        for (var kind : kinds.keySet()) {
+            if (!shrunk.contains(kind)) {
+                print(kind, "Not shrunk", shortest(kind).getValue());
+            }
+        }
+        inParallel(shrunk, (kind, comparison) ->
+                print(kind, "Shrunk", Shrinker.shrink(shortest(kind).getValue(), comparison::differences)));
+        assertTrue(servers.areAlive(), "a server has ended");
+        return kinds.keySet();
+    }
+
+    private synchronized void note(String name, List<Difference> differences) {
+        for (var difference : differences) {
+            var harmless = Harmless.of(difference);
+            if (harmless.isPresent()) {
+                harmlessCounts.merge(harmless.get(), 1, Integer::sum);
+            } else {
+                differing.add(name);
+                var found = kinds.computeIfAbsent(difference.kind(), key -> new TreeMap<>());
+                found.putIfAbsent(name, difference);
+            }
+        }
+        if (++programCount % PROGRESS_PROGRAMS == 0) {
+            printCounts();
+        }
+    }
+
+    private void printCounts() {
+        var format = "# %d programs, %d differ. Harmless steps: %s%n";
+        System.out.printf(format, programCount, differing.size(), harmlessCounts);
+    }
+
+    private Map.Entry<String, Difference> shortest(String kind) {
+        var found = kinds.get(kind).entrySet();
+        return Collections.min(found, Comparator.comparing(entry -> entry.getValue().program().size()));
+    }
+
+    private void print(String kind, String form, Difference difference) {
+        var names = kinds.get(kind).keySet();
+        System.out.println("## %s%n# In %d programs, such as %s. %s, from %s:%n%s".formatted(
+                kind,
+                names.size(),
+                names.stream().limit(SHOWN_NAMES_MAX).collect(Collectors.joining(",")),
+                form,
+                shortest(kind).getKey(),
+                difference));
+    }
+
+    private void inParallel(List<String> items, Job job) throws Exception {
+        var waiting = new ConcurrentLinkedQueue<>(items);
+        Callable<Void> worker = () -> {
+            try (var comparison = new Comparison(servers)) {
+                for (var item = waiting.poll(); item != null && servers.areAlive(); item = waiting.poll()) {
+                    try {
+                        job.run(item, comparison);
+                    } catch (RuntimeException error) {
+                        waiting.clear();
+                        throw new AssertionError("cannot run " + item, error);
+                    }
+                }
+            }
+            return null;
+        };
+        var pool = Executors.newFixedThreadPool(Options.JOBS);
+        try {
+            var workers = Collections.nCopies(Math.min(Options.JOBS, items.size()), worker);
+            for (var result : pool.invokeAll(workers)) {
+                result.get();
+            }
+        } finally {
+            pool.shutdownNow();
+        }
+    }
+}
