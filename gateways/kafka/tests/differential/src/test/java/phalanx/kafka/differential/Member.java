@@ -48,6 +48,11 @@ final class Member implements ConsumerRebalanceListener {
         // All that was consumed is committed already.
     }
 
+    @Override
+    public String toString() {
+        return consumer.assignment() + (hasJoined() ? " in" : " joining") + " generation " + generation();
+    }
+
     /** With the consumer protocol, this is the member's epoch. */
     int generation() {
         return consumer.groupMetadata().generationId();

@@ -23,6 +23,8 @@ import org.apache.kafka.common.TopicPartition;
  * assignments, and what the group as a whole has read.
  */
 final class Members {
+    static final String REBALANCED = " in a new generation";
+    static final String DOWNGRADED = " classic again without a rebalance";
     private static final int HEARTBEAT_MS = 500;
     /** The leader of a classic group finds new partitions only when it refreshes its metadata. */
     private static final int METADATA_AGE_MS = 1000;
@@ -71,7 +73,7 @@ final class Members {
         start(name, step.word(1), old.topic, old.instance);
         var outcome = settle();
         var hasRebalanced = old.instance != null && lastMetadata.get(name).generationId() != generation;
-        return hasRebalanced ? outcome + " in a new generation" : outcome;
+        return hasRebalanced ? outcome + REBALANCED : outcome;
     }
 
     /** {@code leave MEMBER}. An administrator removes a static member, which does not leave by itself. */
@@ -142,7 +144,12 @@ final class Members {
             }
             outcome.add(topics.word(member.topic) + "*" + member.consumer.assignment().size());
         });
-        return "members " + outcome.stream().sorted().toList();
+        return "members " + outcome.stream().sorted().toList() + (mayLackLeader() ? DOWNGRADED : "");
+    }
+
+    /** What each member knows, to explain a wait in vain. */
+    String states() {
+        return members.isEmpty() ? "" : " " + topics.word(members);
     }
 
     void close() {

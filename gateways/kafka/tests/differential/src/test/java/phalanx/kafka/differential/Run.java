@@ -44,7 +44,7 @@ final class Run {
         } catch (Step.Skipped skipped) {
             return "skipped";
         } catch (TimeoutException error) {
-            return "TimeoutException while waiting until " + error.getMessage();
+            return "TimeoutException while waiting until " + error.getMessage() + members.states();
         } catch (ExecutionException | KafkaException | IllegalStateException error) {
             return Notation.error(error);
         }
