@@ -2,6 +2,12 @@
 
 /// Compacted partitions keep tombstones for a time of their own, and their keys can expire.
 pub(crate) const KEY_RETENTION_LEVEL: u32 = 9;
+/// Topics have the settings and defaults of Kafka 4, and an interval of retention checks.
+pub(crate) const KAFKA_4_TOPICS_LEVEL: u32 = 10;
+/// Operations of administration have ACLs of their own. Older nodes would ignore one that denies.
+pub(crate) const OPERATION_ACLS_LEVEL: u32 = 10;
+/// `ApiVersions` announces `share.version` and `transaction.version`.
+pub(crate) const KAFKA_4_FEATURES_LEVEL: u32 = 10;
 /// A record that is a message says whether it has `LogAppendTime`.
 pub(crate) const APPEND_TIME_LEVEL: u32 = 9;
 /// Transactions write to their partitions, and end with markers. Below it they are staged.
@@ -20,5 +26,7 @@ pub(crate) const MIXED_GROUPS_LEVEL: u32 = 10;
 pub(crate) const LONG_IDS_LEVEL: u32 = 10;
 /// Groups have settings of their own, which an older coordinator would ignore.
 pub(crate) const GROUP_CONFIGS_LEVEL: u32 = 10;
+/// The journal has share groups, and they have stores.
+pub(crate) const SHARE_GROUPS_LEVEL: u32 = 10;
 /// A topic's limits for timestamps hold. Older nodes only store them.
 pub(crate) const TIMESTAMP_LIMITS_LEVEL: u32 = 9;

@@ -5,10 +5,12 @@
 //! | `codec/` | requests and responses as bytes; pure |
 //! | `connection/` | frames, logins, the order of responses, and which function answers a call |
 //! | `api/` | a file for each call or family of calls |
+//! | `health/` | which nodes have the replicas of a partition, and which of these are in sync |
 //! | `partitions/` | appending to partitions, and waiting at their ends |
 //! | `topics/` | which topics exist, with which partitions and settings |
 //! | `coordinator/` | consumer groups, their offsets, and transactions |
 //! | `group_configs/` | settings of groups, with their defaults and bounds |
+//! | `share/` | share groups: their calls, and the locks of single records |
 //! | `objects/` | topics and groups for the console, the command line, `export` and `apply` |
 //!
 //! Partition `P` of the topic `NAME` is the topic `NAME~P` of Phalanx. Any gateway serves any partition. One
@@ -29,11 +31,13 @@ mod feature_level;
 pub mod fuzzing;
 mod gateway;
 mod group_configs;
+mod health;
 mod inspect;
 mod limits;
 mod metrics;
 mod objects;
 mod partitions;
+mod share;
 mod start;
 mod topics;
 

@@ -14,8 +14,6 @@ pub(crate) const LOGIN_BYTES_MAX: usize = 16 * 1024;
 pub(crate) const REQUESTS_IN_FLIGHT_MAX: usize = 64;
 /// Time to log in, to send a request that has begun, and to take a response.
 pub(crate) const TRANSFER_MAX: Duration = Duration::from_secs(30);
-/// A connection without requests is closed after this time, as by Kafka.
-pub(crate) const IDLE_MAX: Duration = Duration::from_secs(600);
 
 /// Largest batch as it is sent, bytes: the largest body of a message.
 pub(crate) const BATCH_BYTES_MAX: usize = 16 * MIB;
@@ -46,6 +44,12 @@ pub(crate) const MEMBER_BYTES_MAX: usize = 8 * MIB;
 pub(crate) const SUBSCRIBED_TOPICS_MAX: usize = 4096;
 /// Most partitions of these topics.
 pub(crate) const SUBSCRIBED_PARTITIONS_MAX: i32 = 65_536;
+/// Most partitions that all share groups read. Each takes a topic and a subscription.
+pub(crate) const SHARE_PARTITIONS_MAX: i32 = 100_000;
+/// Most partitions in all share sessions of one gateway.
+pub(crate) const SHARE_SESSION_PARTITIONS_MAX: usize = 250_000;
+/// Most dead letters of share groups that wait for their topics. Beyond it, the oldest are dropped.
+pub(crate) const SHARE_DEAD_LETTERS_MAX: u64 = 10_000_000;
 /// Largest row of a transaction, with its offsets and the names of its topics, bytes.
 pub(crate) const TRANSACTION_BYTES_MAX: usize = BATCH_BYTES_MAX - MIB;
 /// The coordinator takes no further groups, members and offsets beyond about this many bytes.

@@ -28,6 +28,9 @@ impl Coordinator {
         topics: Option<TopicsByName>,
     ) -> Result<oneshot::Receiver<JoinGroupResponse>, ErrorCode> {
         let mut state = self.state.lock();
+        if state.shares.has(&join.group) {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
         let growth = match state.groups.get(&join.group) {
             Some(group) if !group.consumers.is_empty() => {
                 group.consumers.classic_growth(&join, topics.as_ref())
@@ -142,17 +145,22 @@ impl Coordinator {
         if !group.is_empty() && group.row.protocol_type != PROTOCOL_TYPE {
             return Err(ErrorCode::NonEmptyGroup);
         }
+        let mut deleted = BTreeSet::new();
         for TopicErrors { name, partitions } in topics {
             let mut valid = partitions.iter_mut().filter(|one| one.error == ErrorCode::None).peekable();
             let is_subscribed = valid.peek().is_some() && group.is_subscribed_to(name);
             for one in valid {
                 if is_subscribed {
                     one.error = ErrorCode::GroupSubscribedToTopic;
-                } else if let Some(row) = group.offsets.remove(&(name.clone(), one.index)) {
-                    self.journal.delete(row.key());
+                } else {
+                    deleted.insert((name.clone(), one.index));
                 }
             }
         }
+        for row in deleted.iter().filter_map(|position| group.offsets.remove(position)) {
+            self.journal.delete(row.key());
+        }
+        self.delete_pending_offsets(&mut state, |row| row.group == id && deleted.contains(&row.position()));
         Ok(())
     }
 
@@ -165,6 +173,7 @@ impl Coordinator {
         group.offsets.values().for_each(|row| self.journal.delete(row.key()));
         self.journal.delete(GroupRow::key(id));
         state.groups.remove(id);
+        self.delete_pending_offsets(&mut state, |row| row.group == id);
         Ok(())
     }
 
@@ -245,6 +254,7 @@ impl Coordinator {
         });
         let pending = state.transactions.values().flat_map(|transaction| &transaction.row.offsets);
         state.bytes = state.groups.values().map(Group::bytes).chain(pending.map(OffsetRow::bytes)).sum();
+        state.bytes += state.shares.bytes();
     }
 }
 

@@ -18,6 +18,7 @@ mod producing;
 mod restoring;
 mod retention;
 mod settings;
+mod share;
 mod staged;
 mod support;
 mod topics;

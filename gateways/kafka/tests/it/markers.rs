@@ -196,3 +196,12 @@ async fn the_longest_timeout_is_a_setting() {
     let mut client = fixture.configured(r#"{"transaction_max_timeout_ms": 3600000}"#).connect();
     assert_eq!(client.call(hour).await.error, ErrorCode::None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_does_not_bring_back_a_deleted_group() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let mut producer = TestProducer::init(fixture.gateway.connect()).await;
+    producer.stage("a", 1).await;
+    client.call(DeleteGroupsRequest { groups: vec!["g".into()] }).await;
+    assert_eq!((producer.end(true).await, client.committed().await), (ErrorCode::None, Ok(-1)));
+}

@@ -217,7 +217,7 @@ async fn a_commit_is_whole_whatever_limit_a_partition_has_by_then() {
     let unlimited = TopicSettings::default;
     for limited in [
         TopicSettings { length_max: Some(2), ..unlimited() },
-        TopicSettings { bytes_max: Some(10), ..unlimited() },
+        TopicSettings { bytes_max: Some(10), body_bytes_max: Some(10), ..unlimited() },
     ] {
         let (fixture, mut client) = Fixture::start(&[]).await;
         let mut producer = TestProducer::init(fixture.gateway.connect()).await;
@@ -229,9 +229,8 @@ async fn a_commit_is_whole_whatever_limit_a_partition_has_by_then() {
         }
         admin.update_topic("t~0", limited, None).await.unwrap();
         assert_eq!(producer.end(true).await, ErrorCode::None);
-        assert_eq!((client.read_committed().await, client.end_of(1).await), (texts(&["credit"; 3]), Ok(2)));
+        assert_eq!((client.offset_at(1, -1).await, client.end_of(1).await), (Ok(4), Ok(2)));
 
-        sleep(Duration::from_secs(2)).await;
         producer.begin().await;
         assert_eq!(producer.produce(0, "more").await, Err(ErrorCode::NotEnoughReplicas), "it is full");
         assert_eq!(producer.end(false).await, ErrorCode::None);

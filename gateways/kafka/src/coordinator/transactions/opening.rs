@@ -105,6 +105,7 @@ impl Coordinator {
         if transaction.row.phase() != TransactionPhase::Open {
             return Err(ErrorCode::InvalidTxnState);
         }
+        let has_offsets = !rows.is_empty();
         let all = transaction.row.offsets.iter().cloned().chain(rows).map(|row| (row.key(), row));
         let newest: BTreeMap<_, _> = all.collect();
         let before = std::mem::replace(&mut transaction.row.offsets, newest.into_values().collect());
@@ -113,7 +114,26 @@ impl Coordinator {
             return Err(ErrorCode::InvalidCommitOffsetSize);
         }
         self.store_transaction(transaction);
+        // As in Kafka, tools see the group from now on, whatever becomes of the transaction.
+        if has_offsets && !state.groups.contains_key(group) {
+            let group = state.group(group);
+            group.is_changed = true;
+            self.settle(group);
+        }
         Ok(())
+    }
+
+    /// Takes deleted offsets out of unfinished transactions, whose commits would bring them back.
+    pub(in crate::coordinator) fn delete_pending_offsets(
+        &self,
+        state: &mut CoordinatorState,
+        is_deleted: impl Fn(&OffsetRow) -> bool,
+    ) {
+        for transaction in state.transactions.values_mut() {
+            if transaction.row.offsets.extract_if(.., |row| is_deleted(row)).count() > 0 {
+                self.store_transaction(transaction);
+            }
+        }
     }
 }
 
