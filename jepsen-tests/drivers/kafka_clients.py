@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
+from functools import partial
 from queue import Empty, SimpleQueue
 from random import Random
 from typing import Any, NamedTuple
@@ -62,6 +63,12 @@ def record_read(message: Message, **facts: Fact) -> None:
     read.end("ok", value=value_in(message.value()), sequence=message.offset())
 
 
+def record_offset(send: Operation, error: KafkaError | None, message: Message) -> None:
+    """Readers must find the record there. Below feature level 10, a transaction learns no offsets."""
+    if not error and (offset := message.offset()) is not None and offset >= 0:
+        send.learned["sequence"] = offset
+
+
 def send_offsets(producer: Producer, offsets: list[TopicPartition], membership: object) -> None:
     """librdkafka ignores the timeout of this call, and hangs if the coordinator was missing from the metadata:
     https://github.com/confluentinc/librdkafka/issues/5511."""
@@ -117,8 +124,12 @@ class TransactionalId:
                 producer.begin_transaction()
                 for topic, partition, facts in records:
                     value, queue = self._driver.number(), queue_of(topic, partition)
-                    transaction.add("enqueue", queue=queue, value=value, producer=self._number, place=value, **facts)
-                    producer.produce(topic, body_of(value), partition=partition)
+                    send = transaction.add(
+                        "enqueue", queue=queue, value=value, producer=self._number, place=value, **facts
+                    )
+                    producer.produce(
+                        topic, body_of(value), partition=partition, on_delivery=partial(record_offset, send)
+                    )
                 if consumed:
                     send_offsets(producer, *consumed)
                 # Otherwise an abort would drop the records in the client.

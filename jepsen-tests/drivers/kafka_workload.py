@@ -127,9 +127,13 @@ def follow(driver: Driver, _: Random) -> None:
 
 
 def has_caught_up(consumer: Consumer) -> bool:
-    for position in consumer.committed([TopicPartition(INPUTS, one) for one in range(PARTITIONS)], CALL_TIMEOUT_S):
-        ends = consumer.get_watermark_offsets(position, CALL_TIMEOUT_S)
-        if ends is None or max(position.offset, 0) < ends[1]:
+    """Markers and aborted records may follow the group's offsets, so only reading on from there can tell."""
+    positions = consumer.committed([TopicPartition(INPUTS, one) for one in range(PARTITIONS)], CALL_TIMEOUT_S)
+    for position in positions:
+        consumer.assign([TopicPartition(INPUTS, position.partition, max(position.offset, 0))])
+        message = consumer.poll(CALL_TIMEOUT_S)
+        consumer.unassign()
+        if message is None or not message.error() or message.error().code() != KafkaError._PARTITION_EOF:
             return False
     return True
 
@@ -163,7 +167,7 @@ def main() -> None:
     # After this no commit of unknown outcome is on its way.
     for writer in writers:
         driver.insist(writer.producer)
-    with closing(new_consumer(driver, GROUP)) as consumer:
+    with closing(new_consumer(driver, GROUP, reports_end=True)) as consumer:
         if not driver.wait_until(partial(has_caught_up, consumer)):
             note("drain", "fail", queue=INPUTS, took_ms=DEADLINE_S * 1000, error="the group has not caught up")
     driver.drain()

@@ -67,10 +67,12 @@ class Operation:
 
     def __init__(self, f: str, **facts: Fact) -> None:
         self._f, self._facts, self._process = f, facts, next(_processes)
+        #: What has become known of its result before its end.
+        self.learned: dict[str, Fact] = {}
         _event("invoke", self._process, f, facts)
 
     def end(self, outcome: Outcome, **facts: Fact) -> None:
-        _event(outcome, self._process, self._f, facts)
+        _event(outcome, self._process, self._f, self.learned | facts)
         if outcome == "ok" and (value := (self._facts | facts).get("value")):
             _done[self._f, self._facts["queue"]].add(value)
 
@@ -84,8 +86,9 @@ class Transaction:
         #: What is known so far. Until a commit is asked for, nothing may take effect.
         self.outcome: Outcome = "fail"
 
-    def add(self, f: str, **facts: Fact) -> None:
+    def add(self, f: str, **facts: Fact) -> Operation:
         self._steps.append(Operation(f, transaction=self._number, **facts))
+        return self._steps[-1]
 
     def begin_commit(self, fenced: bool = False) -> None:
         self.add("commit", fenced=fenced)
