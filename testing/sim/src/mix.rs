@@ -77,6 +77,8 @@ features! {
     SmallDisks = ("small-disks", 30),
     /// The clients go on with a copy of the cluster, if the seed has one.
     FailOver = ("fail-over", 40),
+    /// Transactions in the log of a topic, as the gateway for Kafka writes them.
+    LogTransactions = ("log-transactions", 40),
 }
 
 /// The faults of a seed. Each kind is a feature in tables, too.

@@ -109,7 +109,8 @@ pub fn run(config: RunConfig) -> Report {
     let Run { world, recorder, mut report, mix, .. } = run;
     // The operator's actions count only when they have happened.
     let is_given = |one: &&Feature| {
-        **one < Feature::Moves || matches!(one, Feature::LargeSegments | Feature::SmallDisks)
+        **one < Feature::Moves
+            || matches!(one, Feature::LargeSegments | Feature::SmallDisks | Feature::LogTransactions)
     };
     let given = Feature::ALL.iter().filter(is_given).copied().filter(|one| mix.has(*one));
     let names = given.chain(world.seen_actions()).map(Feature::name).chain([mix.weather.name()]);
@@ -284,6 +285,7 @@ impl Run {
                 (Feature::LargeBodies, Flow::LargeBodies),
                 (Feature::AutoAckStream, Flow::AutoAck),
                 (Feature::RetryLoop, Flow::RetryLoop),
+                (Feature::LogTransactions, Flow::LogTransactions),
             ];
             let present = flows.into_iter().filter(|(feature, _)| self.mix.has(*feature));
             let wanted: Vec<&str> = present.map(|(_, flow)| flow.queues()[0]).collect();

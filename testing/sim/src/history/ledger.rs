@@ -19,10 +19,12 @@ pub enum Flow {
     LargeBodies,
     /// It was sent after the cluster had gone back to a cold copy.
     AfterColdCopy,
+    /// A transaction appends it to a compacted topic, and after the commit a binding takes it to a queue.
+    LogTransactions,
 }
 
 impl Flow {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::RetryLoop,
         Self::Forwarding,
         Self::Binding,
@@ -31,6 +33,7 @@ impl Flow {
         Self::AutoAck,
         Self::LargeBodies,
         Self::AfterColdCopy,
+        Self::LogTransactions,
     ];
 
     /// The queues that it passes. It is sent to the first one.
@@ -44,6 +47,7 @@ impl Flow {
             Self::AutoAck => &["auto-ack"],
             Self::LargeBodies => &["large"],
             Self::AfterColdCopy => &["after-cold-copy"],
+            Self::LogTransactions => &["marked-from", "marked-to"],
         }
     }
 }
@@ -51,7 +55,7 @@ impl Flow {
 /// What has happened to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LedgerEvent {
-    /// Its send begins.
+    /// Its send begins, or the commit of the transaction that has appended it.
     Sent,
     /// The send is confirmed.
     Confirmed,

@@ -1,5 +1,5 @@
 //! Every confirmed message arrives at the end of its way, and once. An auto-acknowledged one may be lost only
-//! by a fault, and is never delivered again.
+//! by a fault, and is never delivered again. One of a transaction in a log arrives only after its commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,12 @@ pub(super) fn check(history: &History, index: &Index) -> Result<(), String> {
                 confirmed.push((flow, message))
             }
             EventKind::Ledger { flow, message, event: LedgerEvent::Arrived { sequence } } => {
-                between_queues.remove(&message);
+                let was_sent = between_queues.remove(&message)
+                    || may_be_doubled.contains(&message)
+                    || arrived.contains_key(&message);
+                if flow == Flow::LogTransactions && !was_sent {
+                    return Err(format!("message {message} has arrived, and was not committed"));
+                }
                 match arrived.insert(message, sequence) {
                     Some(_) if may_be_doubled.contains(&message) => {}
                     Some(_) if flow == Flow::AutoAck => return Err(format!("message {message} came twice")),
@@ -90,6 +95,11 @@ mod tests {
         check(Flow::Forwarding, false, &[1, 1], true);
         check(Flow::Forwarding, false, &[], false);
         check(Flow::Forwarding, false, &[1, 2], false);
+    }
+
+    #[test]
+    fn a_message_does_not_arrive_before_its_commit_has_begun() {
+        check(Flow::LogTransactions, false, &[1], false);
     }
 
     #[test]

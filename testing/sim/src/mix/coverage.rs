@@ -21,6 +21,7 @@ const IN_THE_MIX: &[(Feature, &[&str])] = &[
     (Feature::Holds, &["HoldGroup", "RenewHold", "ReleaseHold"]),
     (Feature::RetryLoop, &["UpdateQueue"]),
     (Feature::Transactions, &["Transact"]),
+    (Feature::LogTransactions, &["Append"]),
     (Feature::Moves, &["MoveQueue"]),
     (Feature::Backup, &["CreateBackup", "RestoreBackup"]),
     (Feature::Shards, &["AddShards"]),
@@ -30,7 +31,6 @@ const IN_THE_MIX: &[(Feature, &[&str])] = &[
 
 /// Calls that change what is stored, and that no seed makes. Give a new one a feature instead.
 const NOT_MIXED: &[&str] = &[
-    "Append",
     "BalanceQueues",
     "CancelScheduled",
     "CreateAccessKey",

@@ -81,8 +81,9 @@ impl Ledger {
         if let Some(name) = queues.get(1) {
             admin.create_queue(name, second.clone()).await?;
         }
-        if self.flow == Flow::Binding {
-            admin.create_topic(queues[0], TopicSettings::default()).await?;
+        if matches!(self.flow, Flow::Binding | Flow::LogTransactions) {
+            let compact = self.flow == Flow::LogTransactions;
+            admin.create_topic(queues[0], TopicSettings { compact, ..TopicSettings::default() }).await?;
             return admin
                 .create_binding(queues[0], "all", queues[1], Conditions::default(), None)
                 .await
@@ -96,7 +97,7 @@ impl Ledger {
         Ok(())
     }
 
-    fn record(&self, message: u64, event: LedgerEvent) {
+    pub(super) fn record(&self, message: u64, event: LedgerEvent) {
         self.recorder.add(EventKind::Ledger { flow: self.flow, message, event });
     }
 
@@ -118,7 +119,11 @@ impl Ledger {
         // The end of a stream must meet messages that are on their way.
         let pause_ms = if self.flow == Flow::AutoAck { 1..12 } else { 40..240 };
         while self.shared.phase() == Phase::Work {
-            self.send(random.within(1..4), random.within(0..200) as usize).await;
+            if self.flow == Flow::LogTransactions {
+                self.interleave_transactions(&mut random).await;
+            } else {
+                self.send(random.within(1..4), random.within(0..200) as usize).await;
+            }
             sleep(Duration::from_millis(random.within(pause_ms.clone()))).await;
         }
         self.shared.sending.fetch_sub(1, Relaxed);

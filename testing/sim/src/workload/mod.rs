@@ -13,6 +13,7 @@ mod fan_out;
 mod holds;
 mod incarnations;
 mod ledger;
+mod log_transactions;
 mod nodes;
 mod outcome;
 mod parts;
@@ -202,6 +203,7 @@ fn clients_of(feature: Feature) -> (u64, &'static [Role]) {
         Feature::Binding => (0, &[Role::Ledger(Flow::Binding)]),
         Feature::Selectors => (0, &[Role::Ledger(Flow::Selectors)]),
         Feature::Transactions => (0, &[Role::Ledger(Flow::Transactions)]),
+        Feature::LogTransactions => (0, &[Role::Ledger(Flow::LogTransactions)]),
         Feature::AutoAckStream => (0, &[Role::Ledger(Flow::AutoAck)]),
         Feature::LargeBodies => (0, &[Role::Ledger(Flow::LargeBodies)]),
         Feature::Backup => (0, &[Role::Backup]),
