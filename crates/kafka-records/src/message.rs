@@ -5,7 +5,7 @@
 //! follows.
 
 use std::collections::BTreeMap;
-use std::mem::take;
+use std::mem::{replace, take};
 
 use bytes::Bytes;
 use phalanx_client::headers::kafka::EXTRAS;
@@ -231,6 +231,7 @@ pub fn append_page(page: FetchPage, offset: u64, is_compacted: bool, output: &mu
         return empty.finish(None, output);
     }
     let mut open: Option<(BatchBuilder, Option<ProducerStamp>)> = None;
+    let mut last_transaction = None;
     for fetched in page.messages {
         let whole = whole_batch(&fetched);
         // A batch has one such time for all its records.
@@ -244,10 +245,11 @@ pub fn append_page(page: FetchPage, offset: u64, is_compacted: bool, output: &mu
             is_transactional: true,
         });
         let marker = fetched.transaction.and_then(|transaction| transaction.marker);
-        let ends = |(builder, open_stamp): &mut (BatchBuilder, _)| {
+        // Compaction may have removed the marker between a committed and an aborted transaction.
+        let is_same_transaction = replace(&mut last_transaction, fetched.transaction) == fetched.transaction;
+        let ends = |(builder, _): &mut (BatchBuilder, _)| {
             whole.is_some()
-                || marker.is_some()
-                || *open_stamp != stamp
+                || !is_same_transaction
                 || !builder.reaches(fetched.offset)
                 || builder.append_time_ms != append_time_ms
         };

@@ -36,7 +36,8 @@ pub struct AppendBatch {
     pub ignores_limits: bool,
     /// The number of the producer's transaction that the batch belongs to; 0: none. Numbers must rise. Until
     /// its [marker](Self::marker()), subscriptions and readers of committed messages get nothing from its
-    /// first batch on. Needs the permission to manage the topic, and feature level 10.
+    /// first batch on. Needs the permission to manage the topic, and feature level 10. Use producer ids from
+    /// 2^63 on: the gateway for Kafka aborts unknown transactions of lower ones.
     pub transaction: u64,
     /// Set if the batch ends `transaction`.
     pub marker: Option<LogMarker>,

@@ -91,7 +91,7 @@ impl Machine {
         let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
         let Some(topic) = self.topics.get_mut(&uid).filter(|topic| topic.has_releasable()) else { return };
         mark_touched(&mut self.touched, topic);
-        let released = topic.release_stable();
+        let released = topic.release_stable(now_ms);
         let uids: Vec<QueueUid> = topic.topic().into_iter().flat_map(|topic| topic.subscriptions()).collect();
         for uid in uids {
             let Some(subscription) = self.queues.get_mut(&uid) else { continue };

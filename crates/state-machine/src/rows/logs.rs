@@ -39,6 +39,12 @@ pub struct RecordLogRow {
     /// The feature level that the topic's messages need, if that is 10 or higher. A restore checks it.
     #[prost(uint32, tag = "11")]
     pub level: u32,
+    /// Compaction comes so much later for the messages before `postponed_end`, since some were withheld.
+    #[prost(uint64, tag = "12")]
+    pub postponed_ms: u64,
+    /// The sequence behind the last message that was withheld for long.
+    #[prost(uint64, tag = "13")]
+    pub postponed_end: Sequence,
 }
 
 /// The records of a message. Without this, a message is one record at the offset `sequence - 1`. Stored.

@@ -42,6 +42,8 @@ pub(super) struct Journal {
     /// Random. Under this id the writes are numbered.
     producer_id: u64,
     owner_offset: u64,
+    /// Its writes pass a full disk, so that groups and transactions can go on draining it.
+    ignores_limits: bool,
     /// Whoever adds rows waits for them, so connections and their requests bound this.
     waiting: Mutex<WaitingRows>,
     has_work: Notify,
@@ -76,7 +78,7 @@ impl Journal {
     }
 
     /// Fences the previous coordinator, and reads all that it has stored.
-    pub(super) async fn take_over(own: &Client) -> Result<(Self, Vec<Row>), Error> {
+    pub(super) async fn take_over(own: &Client, ignores_limits: bool) -> Result<(Self, Vec<Row>), Error> {
         let settings = TopicSettings {
             compact: true,
             body_bytes_max: Some(BATCH_BYTES_MAX as u64),
@@ -90,7 +92,8 @@ impl Journal {
         let owner = Message::new(own.random_id().to_string()).group(OWNER_KEY);
         let producer_id = rand::random();
         let owner_offset =
-            append(&log, ProducerSequence::new(producer_id, 0, 0), vec![owner], Vec::new()).await?;
+            append(&log, ProducerSequence::new(producer_id, 0, 0), vec![owner], Vec::new(), ignores_limits)
+                .await?;
         let (mut bodies, mut offset) = (HashMap::new(), 0);
         while offset < owner_offset {
             let page = log.fetch(offset, 0).await?;
@@ -106,8 +109,17 @@ impl Journal {
                 .ok()
         };
         let (waiting, has_work, stored_count, is_closed) = Default::default();
-        let journal =
-            Self { log, uid, producer_id, owner_offset, waiting, has_work, stored_count, is_closed };
+        let journal = Self {
+            log,
+            uid,
+            producer_id,
+            owner_offset,
+            ignores_limits,
+            waiting,
+            has_work,
+            stored_count,
+            is_closed,
+        };
         Ok((journal, bodies.into_iter().filter_map(decode).collect()))
     }
 
@@ -163,7 +175,8 @@ impl Journal {
             // The message of the owner has the number 0.
             let first = (*self.stored_count.borrow() + 1) % u64::from(SEQUENCE_MODULUS);
             let producer = ProducerSequence::new(self.producer_id, 0, first as u32);
-            if let Err(error) = append(&self.log, producer, messages, vec![fence]).await {
+            if let Err(error) = append(&self.log, producer, messages, vec![fence], self.ignores_limits).await
+            {
                 return error;
             }
             self.stored_count.send_modify(|stored| *stored += count);
@@ -194,9 +207,11 @@ async fn append(
     producer: ProducerSequence,
     messages: Vec<Message>,
     if_latest: Vec<IfLatest>,
+    ignores_limits: bool,
 ) -> Result<u64, Error> {
     let mut batch = AppendBatch::new(messages);
     batch.producer = Some(producer);
     batch.if_latest = if_latest;
+    batch.ignores_limits = ignores_limits;
     Ok(log.append(vec![batch]).await?.pop().ok_or(Error::Closed)??.first_offset)
 }

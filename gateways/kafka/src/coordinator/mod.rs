@@ -43,6 +43,7 @@ pub(crate) use self::transactions::{ProducerClaim, new_producer_id};
 use crate::brokers::Network;
 use crate::codec::ErrorCode;
 use crate::config::Settings;
+use crate::feature_level::WHOLE_COMMITS_LEVEL;
 use crate::gateway::GatewayState;
 use crate::limits::COORDINATOR_BYTES_MAX;
 
@@ -137,7 +138,8 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
     while !gateway.brokers.is_confirmed_coordinator().await? {
         sleep(RETRY_PAUSE).await;
     }
-    let (journal, rows) = Journal::take_over(&gateway.own).await?;
+    let ignores_limits = gateway.level.is_at_least(WHOLE_COMMITS_LEVEL).await;
+    let (journal, rows) = Journal::take_over(&gateway.own, ignores_limits).await?;
     let coordinator = Arc::new(Coordinator {
         state: Mutex::new(CoordinatorState::from_rows(rows)),
         journal,

@@ -116,19 +116,21 @@ pub(crate) async fn append_all(
     }
     let log = client.log(to.stage.clone().unwrap_or_else(|| to.topic.log_name(to.partition)));
     let (mut outcomes, bytes_max) = (Vec::with_capacity(batches.len()), gateway.settings.call_bytes_max());
-    let needs_parts =
-        |one: &CheckedBatch| to.stage.is_none() && one.needs_parts(gateway.settings.batch_bytes_max());
     while outcomes.len() < batches.len() {
         let rest = &batches[outcomes.len()..];
-        // A repetition is recognized only in the form of its first attempt, so such a batch tries both.
-        let tries_whole = needs_parts(&rest[0]) && !to.topic.always_stores_messages();
-        if to.stage.is_none() && to.topic.stores_messages(to.partition) && !tries_whole {
-            let call =
-                first_call(rest, bytes_max, |one| (one.batch.count() as usize, one.bytes_as_messages()));
+        // A repetition is recognized only in the form of its first attempt, so a batch with parts tries both.
+        if to.stage.is_none()
+            && to.topic.stores_messages(to.partition)
+            && (to.topic.always_stores_messages() || !parts::are_needed(gateway, to, &rest[0]).await)
+        {
+            let limits = (parts::records_max(gateway, to, rest).await, bytes_max);
+            let call = first_call(rest, limits, |one| (one.batch.count() as usize, one.bytes_as_messages()));
             outcomes.extend(append_messages(gateway, &log, to, call).await);
             continue;
         }
-        let call = first_call(rest, bytes_max, |one| (1, one.batch.bytes().len() + WHOLE_OVERHEAD_BYTES));
+        let call = first_call(rest, (APPEND_MESSAGES_MAX, bytes_max), |one| {
+            (1, one.batch.bytes().len() + WHOLE_OVERHEAD_BYTES)
+        });
         let appended = append(gateway, &log, call.iter().map(|one| one.as_whole(to)).collect()).await;
         let mut needs_messages = false;
         for (one, outcome) in call.iter().zip(appended) {
@@ -136,7 +138,9 @@ pub(crate) async fn append_all(
                 to.topic.note_subscription(to.partition);
                 needs_messages = true;
             }
-            needs_messages |= matches!(outcome, Err(Error::SequenceGap { .. })) && needs_parts(one);
+            needs_messages |= matches!(outcome, Err(Error::SequenceGap { .. }))
+                && to.stage.is_none()
+                && parts::are_needed(gateway, to, one).await;
             // What an idempotent producer sent behind a refused batch was refused for the gap.
             if needs_messages && outcome.as_ref().is_err_and(|error| !error.is_outcome_unknown()) {
                 outcomes.extend(append_messages(gateway, &log, to, std::slice::from_ref(one)).await);
@@ -165,13 +169,13 @@ async fn conclude(
 /// As many batches as one call takes, at least one. `size` says the messages and the bytes of a batch.
 fn first_call(
     batches: &[CheckedBatch],
-    bytes_max: usize,
+    (messages_max, bytes_max): (usize, usize),
     size: impl Fn(&CheckedBatch) -> (usize, usize),
 ) -> &[CheckedBatch] {
     let (mut messages, mut bytes) = (0, 0);
     let fitting = batches.iter().take(APPEND_BATCHES_MAX).map(size).take_while(|more| {
         (messages, bytes) = (messages + more.0, bytes + more.1);
-        messages <= APPEND_MESSAGES_MAX && bytes <= bytes_max
+        messages <= messages_max && bytes <= bytes_max
     });
     &batches[..fitting.count().max(1)]
 }
@@ -183,7 +187,7 @@ async fn append_messages(
     batches: &[CheckedBatch],
 ) -> Vec<Result<Stored, Refusal>> {
     if let [one] = batches
-        && one.needs_parts(gateway.settings.batch_bytes_max())
+        && parts::are_needed(gateway, to, one).await
     {
         return vec![Box::pin(parts::append_in_parts(gateway, log, to, one)).await];
     }

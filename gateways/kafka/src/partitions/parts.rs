@@ -4,8 +4,11 @@
 //! The parts are numbered batches, and each but the last makes other appends wait, so their offsets follow
 //! each other. If a gateway dies between them, the producer's retry is cut alike and adds the rest.
 
+use std::time::Duration;
+
 use phalanx_client::limits::APPEND_MESSAGES_MAX;
 use phalanx_client::{Error, ProducerSequence, TopicLog};
+use tokio::time::Instant;
 
 use super::append::{OVERHEAD_BYTES, append, refusal};
 use super::{CheckedBatch, Destination, Stored};
@@ -14,6 +17,42 @@ use crate::error::Refusal;
 use crate::feature_level::WHOLE_COMMITS_LEVEL;
 use crate::gateway::GatewayState;
 
+/// One append may match subscriptions this often.
+const MATCHES_MAX: usize = 1 << 20;
+/// So many records fit one append, even with as many subscriptions as a topic can have.
+const RECORDS_MIN: usize = 64;
+/// How long the number of a partition's subscriptions is not read again.
+const FAN_OUT_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// How many records of these batches one call can take as messages.
+pub(super) async fn records_max(gateway: &GatewayState, to: &Destination, batches: &[CheckedBatch]) -> usize {
+    if batches.iter().all(|one| one.batch.count() as usize <= RECORDS_MIN) {
+        return APPEND_MESSAGES_MAX;
+    }
+    let mut known = to.topic.fan_outs.lock().get(&to.partition).copied();
+    if known.is_none_or(|(_, read_at)| read_at.elapsed() >= FAN_OUT_AGE_MAX)
+        && let Ok(count) = Box::pin(read_fan_out(gateway, &to.topic.log_name(to.partition))).await
+    {
+        let read = (count, Instant::now());
+        to.topic.fan_outs.lock().insert(to.partition, read);
+        known = Some(read);
+    }
+    // Rounded, so that a retry is cut alike although a subscription has come or gone.
+    APPEND_MESSAGES_MAX.min(MATCHES_MAX / known.map_or(1, |(count, _)| count.next_power_of_two()))
+}
+
+async fn read_fan_out(gateway: &GatewayState, log: &str) -> Result<usize, Error> {
+    let admin = gateway.own.admin();
+    let (info, bindings) = tokio::try_join!(admin.topic_info(log), admin.list_bindings(log))?;
+    Ok(info.subscriptions as usize + bindings.len())
+}
+
+/// Whether the records of a batch, as messages, take more than one call.
+pub(super) async fn are_needed(gateway: &GatewayState, to: &Destination, one: &CheckedBatch) -> bool {
+    one.needs_parts(gateway.settings.batch_bytes_max())
+        || one.batch.count() as usize > records_max(gateway, to, std::slice::from_ref(one)).await
+}
+
 pub(super) async fn append_in_parts(
     gateway: &GatewayState,
     log: &TopicLog,
@@ -21,6 +60,7 @@ pub(super) async fn append_in_parts(
     one: &CheckedBatch,
 ) -> Result<Stored, Refusal> {
     let bytes_max = gateway.settings.call_bytes_max();
+    let records_max = records_max(gateway, to, std::slice::from_ref(one)).await;
     let _memory = gateway.opened_memory.reserve(one.summary.opened_bytes + 2 * bytes_max).await;
     let mut messages = one.messages(gateway, &to.topic).await?.peekable();
     let mut producer =
@@ -39,7 +79,7 @@ pub(super) async fn append_in_parts(
                 is_first || bytes <= bytes_max
             })
         });
-        let mut part = one.with_messages(fitting.take(APPEND_MESSAGES_MAX));
+        let mut part = one.with_messages(fitting.take(records_max));
         let count = part.messages.len() as u32;
         let is_first = stored_count == 0;
         part.producer = Some(producer);

@@ -74,6 +74,8 @@ pub(crate) struct KafkaTopic {
     subscribed: Mutex<HashSet<i32>>,
     /// When each partition was last seen to have room for a transaction.
     pub(crate) had_room_at: Mutex<HashMap<i32, Instant>>,
+    /// How many subscriptions and bindings each partition had, and when.
+    pub(crate) fan_outs: Mutex<HashMap<i32, (usize, Instant)>>,
 }
 
 pub(crate) struct Topics {
@@ -133,6 +135,7 @@ impl KafkaTopic {
             level: row.level,
             subscribed: Mutex::default(),
             had_room_at: Mutex::default(),
+            fan_outs: Mutex::default(),
         }
     }
 

@@ -64,3 +64,17 @@ async fn a_search_by_time_passes_over_the_deleted_part_of_a_batch() {
         assert_eq!(client.offset_at(0, time_ms).await, Ok(offset), "at {time_ms}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_is_stored_however_many_subscriptions_it_matches() {
+    let (fixture, mut client) = Fixture::start(&[("cleanup.policy", "compact")]).await;
+    for number in 0..70 {
+        fixture
+            .native
+            .admin()
+            .create_subscription("t~0", &format!("s{number}"), Default::default())
+            .await
+            .unwrap();
+    }
+    assert_eq!(client.produce(batch(&vec!["a"; 15_000])).await, Ok(0));
+}

@@ -80,6 +80,19 @@ async fn a_later_tombstone_or_offset_wins_over_an_earlier_write_that_commits_aft
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_aborted_record_stays_apart_from_a_committed_one_whose_marker_is_compacted_away() {
+    let (fixture, mut client) = Fixture::start(&[("cleanup.policy", "compact"), ("segment.ms", "1")]).await;
+    let mut producer = TestProducer::init(fixture.gateway.connect()).await;
+    for (value, commits) in [("a", true), ("aborted", false)] {
+        sleep(Duration::from_secs(30)).await;
+        producer.stage(value, 1).await;
+        producer.end(commits).await;
+    }
+    assert_eq!(fixture.native.log("t~0").uncommitted().fetch(1, 0).await.unwrap().messages[0].offset, 2);
+    assert_eq!(client.read_committed().await, ["a"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_batch_at_any_gateway_begins_a_transaction_and_its_producer_goes_on_after_a_timeout() {
     let (_broker, native) = phalanx_gateway_testkit::start_node().await;
     let start = async |id| {

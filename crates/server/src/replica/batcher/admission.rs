@@ -69,13 +69,19 @@ impl AdmissionClass {
     }
 }
 
+/// Largest append of markers, or of batches that ignore limits, that a full disk still takes, bytes.
+const PROMISED_BYTES_MAX: usize = 256 * 1024;
+
 /// Whether a command adds messages to what the nodes store. Messages that move within a shard, or that a
 /// schedule creates, do not pass through here.
 pub(super) fn adds_messages(command: &Command) -> bool {
     match &command.kind {
         Some(CommandKind::Send(_) | CommandKind::Transfer(_)) => true,
-        // Without its marker, a transaction would keep consumers from draining a full disk.
-        Some(CommandKind::Append(append)) => append.batches.iter().any(|batch| batch.marker == 0),
+        // Without its decision and its markers, a transaction would keep consumers from draining a full disk.
+        Some(CommandKind::Append(append)) => {
+            append.batches.iter().any(|batch| batch.marker == 0 && !batch.ignores_limits)
+                || append.encoded_len() > PROMISED_BYTES_MAX
+        }
         Some(CommandKind::Transaction(transaction)) => !transaction.sends.is_empty(),
         // A restore without rows ends or cancels it.
         Some(CommandKind::Restore(restore)) => !restore.rows.is_empty(),

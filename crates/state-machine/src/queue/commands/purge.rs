@@ -56,9 +56,14 @@ impl Queue {
         if purge.keep_in_flight && some_stay {
             return (self.purge_page(context, purge.before), None);
         }
+        // What is withheld has not reached a subscription yet, so its purge leaves that.
+        let withheld = context.topic.as_deref().and_then(|topic| self.copy_withheld(topic));
         let (reply, deferred) = self.purge_all(context);
         if let Some(topic) = context.topic.as_deref_mut() {
-            self.start_at_withheld(topic);
+            match withheld {
+                Some(withheld) => _ = self.start_with_backlog(topic, &withheld),
+                None => self.start_at_withheld(topic),
+            }
         }
         (reply, Some(deferred))
     }

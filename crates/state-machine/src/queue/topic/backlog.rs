@@ -25,6 +25,10 @@ pub(crate) struct BacklogCopy {
 }
 
 impl BacklogCopy {
+    pub(super) fn of_matches(sequences: impl Iterator<Item = Sequence>) -> Self {
+        Self { masks_by_chunk: chunk_masks(sequences), is_matched: true }
+    }
+
     fn sequences(&self) -> impl Iterator<Item = Sequence> {
         let chunks = self.masks_by_chunk.iter();
         chunks.flat_map(|(chunk, mask)| bits(*mask).map(move |position| first_in_chunk(*chunk) + position))

@@ -60,7 +60,7 @@ impl Queue {
         [self.next_to_expire(), self.next_to_outlast()].into_iter().flatten().map(|next| next.due_ms).min()
     }
 
-    fn tail_from(&self) -> Sequence {
+    pub(super) fn tail_from(&self) -> Sequence {
         self.topic().map_or(0, |topic| topic.retained.from)
     }
 
@@ -107,8 +107,8 @@ impl Queue {
         let tombstone_ms = self.settings().tombstone_ms;
         // Readers know that they are at the end of the log when they have its last message.
         let stays_as_last = tombstone_ms > 0 && sequence + 1 == self.messages.next_sequence();
-        let due_ms = slot.enqueued_ms.checked_add(tombstone_ms)?;
-        (sequence < self.tail_from().min(self.released_end()) && !stays_as_last).then_some(NextMessage {
+        let due_ms = self.compacted_since(sequence, slot.enqueued_ms)?.checked_add(tombstone_ms)?;
+        (sequence < self.tail_from() && !stays_as_last).then_some(NextMessage {
             sequence,
             group: slot.group,
             due_ms,

@@ -463,6 +463,7 @@ impl Queue {
         self.check_retained(topic)?;
         self.check_head(topic)?;
         self.check_copies()?;
+        self.check_transaction_sizes()?;
         match live(&self.messages).into_iter().find(|at| *at < topic.trimmed_to && !topic.is_held(*at)) {
             Some(at) => Err(format!("message {at} is kept for nobody")),
             None => Ok(()),

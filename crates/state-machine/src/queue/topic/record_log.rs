@@ -53,6 +53,8 @@ impl RecordLog {
             transactional_end,
             continued_by,
             level,
+            postponed_ms,
+            postponed_end,
         } = self.row;
         digest::words(102, &[extra_records, start_offset, retain_from, self.producers.hash_sum])
             ^ digest::words_if_used(145, &[keys_from, tombstones_from])
@@ -62,6 +64,7 @@ impl RecordLog {
                 281,
                 &[withheld_from, transactional_end, self.transactions.hash_sum, level.into()],
             )
+            ^ digest::words_if_used(283, &[postponed_ms, postponed_end])
             ^ continued_by.map_or(0, |id| digest::words(282, &[id]))
     }
 

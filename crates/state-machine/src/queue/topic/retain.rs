@@ -64,7 +64,11 @@ impl Queue {
     fn retained_until(&self, sequence: Sequence, slot: &Slot) -> Option<TimestampMs> {
         let retain_ms = self.settings().retain_ms;
         // In a compacted topic this time only delays compaction, and `key_ttl_ms` deletes.
-        let since_ms = if self.is_compact() { slot.enqueued_ms } else { self.retained_since(sequence, slot) };
+        let since_ms = if self.is_compact() {
+            self.compacted_since(sequence, slot.enqueued_ms)?
+        } else {
+            self.retained_since(sequence, slot)
+        };
         (retain_ms > 0).then(|| since_ms.saturating_add(retain_ms))
     }
 

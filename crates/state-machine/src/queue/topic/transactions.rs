@@ -10,7 +10,7 @@ use crate::command::{AppendBatch, Marker};
 use crate::digest;
 use crate::ids::{Offset, Sequence};
 use crate::invariants::ensure;
-use crate::limits::OPEN_TRANSACTIONS_MAX;
+use crate::limits::{COUNTER_END, OPEN_TRANSACTIONS_MAX};
 use crate::machine::LoadError;
 use crate::queue::Queue;
 use crate::queue::persist::rows::RowWriter;
@@ -95,6 +95,13 @@ impl LogTransactions {
         }
     }
 
+    /// Aborts the oldest open transactions without a marker.
+    pub(super) fn abort_open(&mut self, count_max: usize) {
+        for (first, row) in self.open().take(count_max).collect::<Vec<_>>() {
+            self.set(first, Some(LogTransactionRow { is_aborted: true, ..row }));
+        }
+    }
+
     /// A message of this transaction has left the log.
     pub(super) fn remove_message(&mut self, first: Sequence) {
         let Some(mut row) = self.get(first) else { return };
@@ -170,15 +177,22 @@ impl Queue {
         let log = self.topic_mut().and_then(|topic| topic.log.as_mut());
         let log = log.ok_or("a transaction outside of a log")?;
         ensure((1..log.row.transactional_end).contains(&first), "a transaction behind the last one")?;
+        ensure((1..COUNTER_END).contains(&row.message_count), "a transaction beyond all bounds")?;
         log.transactions.insert(first, row);
         Ok(())
     }
 
-    /// Checks the rows against the messages, after a load and for [`crate::invariants::check`].
+    /// Checks the open transactions, after a load and for [`crate::invariants::check`].
     pub(super) fn check_transactions(&self, transactions: &LogTransactions) -> Result<(), String> {
         ensure(self.kept_from() <= self.released_end(), "withheld messages were trimmed")?;
         ensure(self.released_end() <= self.stable_sequence(), "an open transaction was released")?;
-        ensure(transactions.open.len() == transactions.open_by_producer.len(), "two are open at a producer")?;
+        ensure(transactions.open.len() == transactions.open_by_producer.len(), "two are open at a producer")
+    }
+
+    /// See [`crate::invariants::check`]. A load does not ask this: the replacement of a lost page names no
+    /// transactions, and a count that is too high only keeps a row.
+    pub(super) fn check_transaction_sizes(&self) -> Result<(), String> {
+        let Some(transactions) = self.record_log().map(|log| &log.transactions) else { return Ok(()) };
         let Some(oldest) = transactions.rows.keys().next() else { return Ok(()) };
         let mut counts = BTreeMap::<Sequence, u64>::new();
         for (sequence, _) in self.messages.iter_from(*oldest) {

@@ -7,10 +7,14 @@
 
 use std::ops::Range;
 
-use crate::ids::Sequence;
+use super::backlog::BacklogCopy;
+use crate::ids::{Sequence, TimestampMs};
 use crate::limits::{FANOUT_MAX, SEND_MESSAGES_MAX};
 use crate::queue::Queue;
 use crate::queue::collections::seq_map::{bit_of, chunk_of};
+
+/// Compaction ignores that messages were withheld for less than this, ms.
+const WITHHELD_MS_MIN: u64 = 1_000;
 
 impl Queue {
     /// Whether the end of this topic's log is withheld.
@@ -26,12 +30,18 @@ impl Queue {
 
     /// Whether [`Self::release_stable`] has work.
     pub(crate) fn has_releasable(&self) -> bool {
-        self.is_withholding() && self.released_end() < self.stable_sequence()
+        self.is_withholding() && (self.released_end() < self.stable_sequence() || self.is_deleted_topic())
     }
 
     /// Releases the next messages before the first open transaction. Each subscription must then
     /// [take](Self::take_released) them.
-    pub(crate) fn release_stable(&mut self) -> Range<Sequence> {
+    pub(crate) fn release_stable(&mut self, now_ms: TimestampMs) -> Range<Sequence> {
+        // No marker reaches a deleted topic, and its standalone subscriptions still wait for the rest.
+        if self.is_deleted_topic()
+            && let Some(log) = self.record_log_mut()
+        {
+            log.transactions.abort_open(SEND_MESSAGES_MAX);
+        }
         let subscription_count = self.topic().map_or(0, |topic| topic.subscriptions.len());
         let count_max = SEND_MESSAGES_MAX.min(FANOUT_MAX / subscription_count.max(1));
         let start = self.released_end();
@@ -41,9 +51,42 @@ impl Queue {
             log.row.withheld_from = withheld_from;
         }
         if self.is_compact() {
+            self.postpone_compaction(start..end, now_ms);
             (start..end).for_each(|sequence| self.compact_released(sequence));
         }
         start..end
+    }
+
+    /// Readers need their time for replaced messages and tombstones from the release on.
+    fn postpone_compaction(&mut self, released: Range<Sequence>, now_ms: TimestampMs) {
+        let withheld_ms =
+            self.messages.get(released.start).map_or(0, |first| now_ms.saturating_sub(first.enqueued_ms));
+        let oldest_timed =
+            if self.has_kept_tombstones() { self.log_row().tombstones_from } else { self.tail_from() };
+        let earlier_ms = self.postponed_ms(oldest_timed);
+        if let Some(log) = self.record_log_mut().filter(|_| withheld_ms >= WITHHELD_MS_MIN) {
+            log.row.postponed_ms = withheld_ms.max(earlier_ms);
+            log.row.postponed_end = released.end;
+        }
+    }
+
+    fn postponed_ms(&self, sequence: Sequence) -> u64 {
+        self.record_log().filter(|log| sequence < log.row.postponed_end).map_or(0, |log| log.row.postponed_ms)
+    }
+
+    /// The time from which compaction counts for a message; `None` while it is withheld.
+    pub(super) fn compacted_since(
+        &self,
+        sequence: Sequence,
+        enqueued_ms: TimestampMs,
+    ) -> Option<TimestampMs> {
+        (sequence < self.released_end()).then(|| enqueued_ms.saturating_add(self.postponed_ms(sequence)))
+    }
+
+    /// The withheld matches of this subscription; `None` while a replay has yet to find them.
+    pub(in crate::queue) fn copy_withheld(&self, topic: &Self) -> Option<BacklogCopy> {
+        let is_known = self.replaying().is_none_or(|(_, replaying)| replaying.end <= topic.released_end());
+        is_known.then(|| BacklogCopy::of_matches(self.matches_from(topic.released_end())))
     }
 
     /// Lets the committed ones of the released messages wait for this subscription, as far as it matches them.

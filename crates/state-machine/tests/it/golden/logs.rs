@@ -16,7 +16,8 @@ use crate::logs::{batch, put_topic};
 use crate::support::{Driver, Rows};
 
 /// The files of this module, without those of commands.
-pub const NAMES: [&str; 12] = [
+pub const NAMES: [&str; 13] = [
+    "row-topic-postponed",
     "batch-of-transaction",
     "checkpoint-shard-log-transactions",
     "records-keeping-key",
@@ -108,6 +109,8 @@ fn golden_fields_of_level_9() {
 
 #[test]
 fn golden_checkpoint_with_committed_aborted_and_open_transactions_loads() {
+    let record_log = Some(RecordLogRow { postponed_ms: 4, postponed_end: 5, ..RecordLogRow::default() });
+    check("row-topic-postponed", &QueueRow { record_log, ..QueueRow::default() });
     let mut last = AppendBatch { is_continued: true, ..within(7, 3, 2) };
     last.contents[0].deletes_key = true;
     last.contents[0].extra_retention_ms = 6;

@@ -9,7 +9,7 @@ use phalanx_state_machine::reply::{Rejection, Reply};
 use phalanx_state_machine::restore::Translator;
 
 use super::rules::{append, by, command, retained, with_topic};
-use super::{KIND, TOPIC, batch, put_subscription, put_topic};
+use super::{KIND, TOPIC, batch, message, put_subscription, put_topic};
 use crate::support::{Driver, Rows};
 
 pub fn within(producer: u64, transaction: u64, first: u32) -> AppendBatch {
@@ -130,4 +130,30 @@ fn below_their_level_transactions_are_neither_appended_nor_restored() {
     rows.checkpoint(&mut driver.machine, true);
     let mut translator = Translator::new(100).for_level(LOG_TRANSACTIONS_LEVEL - 1);
     assert!(rows.rows.iter().any(|(key, value)| translator.row(key, value).is_err()));
+}
+
+#[test]
+fn deleting_a_topic_lets_its_subscriptions_have_what_an_open_transaction_has_held_up() {
+    let mut driver = with_topic(retained());
+    driver.one(put_subscription(2, TOPIC));
+    driver.one(command(vec![within(7, 1, 0), batch(&[1])]));
+    driver.one(put_topic(2, QueueSettings { topic_deleted: true, ..retained() }));
+    pass(&mut driver, 0);
+    assert_eq!(driver.machine.queue_info(2).unwrap().ready_count, 1);
+    invariants::check(&driver.machine).unwrap();
+}
+
+#[test]
+fn the_times_of_replaced_messages_and_tombstones_count_from_their_release() {
+    let mut driver =
+        with_topic(QueueSettings { compact: true, retain_ms: 10_000, tombstone_ms: 20_000, ..retained() });
+    let mut deleted = batch(&[1, 1]);
+    deleted.send.messages = vec![message("k", 1), message("k", 0)];
+    driver.one(command(vec![within(7, 1, 0), deleted]));
+    pass(&mut driver, 60_000);
+    append(&mut driver, marker(7, 1, Marker::Abort)).unwrap();
+    for kept in [&[1, 2][..], &[2], &[]] {
+        pass(&mut driver, 8_000);
+        assert_eq!(offsets(&driver, Isolation::Committed), kept);
+    }
 }
