@@ -107,7 +107,8 @@ impl ResourceKind {
         let (is_topic, full) = (self.code == TOPIC.code, format!("{}{name}", self.prefix));
         match pattern {
             LITERAL if is_topic && name == WILDCARD => {
-                Err("a rule for all topics also covers groups and transactional ids: use `phalanx access`")
+                Err("a rule for all topics would also cover all queues, groups and transactional ids: \
+                     use a prefixed ACL, or `phalanx access allow` with the name '*'")
             }
             _ if is_topic && check_name(name).is_err() => Err("the name is not valid"),
             LITERAL if name == WILDCARD => Ok(vec![AccessNames::Beginning(self.prefix.to_owned())]),
@@ -286,7 +287,7 @@ mod tests {
     #[test]
     fn the_rule_of_an_operation_stays_the_same() {
         let (_, rules) = to_rules(&Acl { operation: CREATE, ..all_of_a_topic(ALLOW).0 }, "n").unwrap();
-        let names = AccessNames::Exactly("~kafka-acl.topic.create.t".into());
+        let names = AccessNames::Exactly("@kafka-acl.topic.create.t".into());
         assert_eq!(
             rules,
             [AccessRule { deny: false, actions: vec![Manage], namespace: Some("n".into()), names }]

@@ -1,5 +1,5 @@
 //! Operations of Kafka that are only a part of an action. `manage` on a topic would also allow deleting it,
-//! so `Create` is a rule about a name of its own, `~kafka-acl.topic.create.NAME`. These names are stored.
+//! so `Create` is a rule about a name of its own, `@kafka-acl.topic.create.NAME`. These names are stored.
 
 use phalanx_client::AccessAction::{Manage, Observe};
 use phalanx_client::{AccessAction, AccessNames};
@@ -11,7 +11,9 @@ use super::{
 use crate::codec::ErrorCode;
 use crate::codec::messages::Acl;
 
-const PREFIX: &str = "~kafka-acl.";
+/// It does not begin with `~`. An operator's rule for `~*` or `~kafka*` is meant for groups and reply queues,
+/// and would otherwise allow or deny creating and deleting every topic.
+const PREFIX: &str = "@kafka-acl.";
 /// The kind of resource.
 pub(crate) const CLUSTER: i8 = 4;
 /// The only resource of that kind.

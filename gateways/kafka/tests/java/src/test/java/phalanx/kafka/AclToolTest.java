@@ -92,6 +92,18 @@ class AclToolTest {
     }
 
     @Test
+    void aRuleForInternalNamesSaysNothingAboutTopics() throws Exception {
+        CLUSTER.run("access", "allow", "user:kim", "manage", "*");
+        CLUSTER.run("access", "deny", "user:kim", "manage", "~*");
+        CLUSTER.run("access", "allow", "user:lou", "manage", "~kafka*");
+        try (var kim = admin("kim"); var lou = admin("lou")) {
+            kim.createTopics(topic("ledger")).all().get();
+            assertDenied(lou.deleteTopics(List.of("ledger")).all());
+            assertDenied(settings(lou, ConfigResource.Type.TOPIC, "ledger"));
+        }
+    }
+
+    @Test
     void aRequestIsStoredWholeOrNotAtAll() throws Exception {
         var grant = "AclCommand --add --allow-principal User:joe --topic news ";
         tools.fails(grant + "--deny-principal User:joe --deny-host 127.0.0.1", "the host must be");
