@@ -48,7 +48,7 @@ pub(crate) const SUBSCRIBED_PARTITIONS_MAX: i32 = 65_536;
 pub(crate) const SHARE_PARTITIONS_MAX: i32 = 100_000;
 /// Most partitions in all share sessions of one gateway.
 pub(crate) const SHARE_SESSION_PARTITIONS_MAX: usize = 250_000;
-/// Most dead letters of share groups that wait for their topics. Beyond it, the oldest are dropped.
+/// Most dead letters of share groups that wait for their topics. A further one stops its partition.
 pub(crate) const SHARE_DEAD_LETTERS_MAX: u64 = 10_000_000;
 /// Largest row of a transaction, with its offsets and the names of its topics, bytes.
 pub(crate) const TRANSACTION_BYTES_MAX: usize = BATCH_BYTES_MAX - MIB;

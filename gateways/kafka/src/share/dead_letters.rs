@@ -54,8 +54,8 @@ pub(super) async fn create_queue(own: &Client) -> Result<(), Error> {
         max_deliveries: Some(u32::MAX),
         count_all_deliveries: true,
         length_max: Some(SHARE_DEAD_LETTERS_MAX),
-        // A full queue would stop all groups because of one whose topic takes nothing.
-        overflow: Overflow::DropOldest,
+        // Further ones stay in their stores, where they hold the window and so stop their partitions.
+        overflow: Overflow::Reject,
         ..Default::default()
     };
     match own.admin().create_queue(QUEUE, settings).await {

@@ -26,6 +26,8 @@ use crate::topics::KafkaTopic;
 const LOCK_COUNT: usize = 32;
 /// Pause between two searches for the stores of deleted topics.
 const SWEEP_PAUSE: Duration = Duration::from_secs(60);
+/// Pause before stores are looked up again after an error.
+const CHECK_RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(crate) struct GroupLocks {
@@ -73,15 +75,19 @@ impl<'a> LockedGroup<'a> {
         let mut row = self.coordinator.share_topic(self.id, topic.uuid).unwrap_or_else(|| ShareTopic {
             id: StoredUuid::new(topic.uuid),
             name: topic.name.clone(),
+            initial_count: topic.partitions,
             ..ShareTopic::default()
         });
         row.planned_count = row.planned_count.max(topic.partitions);
         self.put(row.clone()).await?;
         in_time(dead_letters::create_queue(&self.gateway.own)).await?;
         let delivery_count_max = self.gateway.group_configs.get(self.id).delivery_count_max;
+        let initial_count = row.initial_count;
         let create = |index| async move {
             let store = ShareStore::new(&self.gateway.own, self.id, (topic.uuid, index));
-            in_time(store.create(&topic.log_name(index), delivery_count_max)).await
+            in_time(store.create(&topic.log_name(index), delivery_count_max)).await?;
+            // As in Kafka, `latest` must not skip what an added partition gets before it is assigned.
+            if index >= initial_count { in_time(store.begin_at_start()).await } else { Ok(()) }
         };
         while row.ready_count < topic.partitions {
             let end = topic.partitions.min(row.ready_count + CALLS_PER_REQUEST_MAX as i32);
@@ -137,6 +143,37 @@ pub(crate) async fn delete_group(
     }
     coordinator.remove_share_group(id);
     coordinator.flush().await
+}
+
+/// Makes heartbeats create the stores that the journal has and the catalog lacks. A standby copies the two
+/// separately, so after its promotion a group could otherwise never read such a partition.
+pub(super) async fn find_lost_stores(gateway: &GatewayState, coordinator: &Coordinator) {
+    for listed in coordinator.list_share_groups() {
+        for row in coordinator.share_topics(&listed.group) {
+            while let Err(refusal) = check_stores(gateway, coordinator, &listed.group, &row).await {
+                tracing::debug!(group = listed.group, ?refusal, "a share group's stores cannot be checked");
+                sleep(CHECK_RETRY_PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn check_stores(
+    gateway: &GatewayState,
+    coordinator: &Coordinator,
+    group: &str,
+    row: &ShareTopic,
+) -> Result<(), Refusal> {
+    let topic_id = row.id.get();
+    for index in 0..row.ready_count {
+        if !in_time(ShareStore::new(&gateway.own, group, (topic_id, index)).exists()).await? {
+            let locked = LockedGroup::new(gateway, coordinator, group).await;
+            // The offsets may have been deleted meanwhile.
+            let Some(current) = coordinator.share_topic(group, topic_id) else { break };
+            return locked.put(ShareTopic { ready_count: current.ready_count.min(index), ..current }).await;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes the stores of deleted topics. Never returns.

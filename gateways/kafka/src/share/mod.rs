@@ -37,6 +37,7 @@ type PartitionId = (Uuid, i32);
 pub(crate) async fn maintain(gateway: &GatewayState, coordinator: &Coordinator) {
     tokio::join!(
         Box::pin(dead_letters::relay(gateway, coordinator)),
+        Box::pin(lifecycle::find_lost_stores(gateway, coordinator)),
         Box::pin(lifecycle::sweep(gateway, coordinator)),
     );
 }

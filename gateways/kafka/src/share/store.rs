@@ -113,6 +113,18 @@ impl ShareStore {
         }
     }
 
+    pub(super) async fn exists(&self) -> Result<bool, Error> {
+        match self.own.admin().extended().subscription(&self.topic, SUBSCRIPTION).await {
+            Err(error) if error.is_queue_missing() => Ok(false),
+            outcome => outcome.map(|_| true),
+        }
+    }
+
+    /// Does nothing if the group has begun in this partition.
+    pub(super) async fn begin_at_start(&self) -> Result<(), Error> {
+        self.append(None, &[], PositionRow { next_offset: 0, first_sequence: 1 }).await.map(drop)
+    }
+
     pub(super) async fn delete(&self) -> Result<(), Error> {
         ok_if_missing(self.own.admin().delete_topic(&self.topic).await)
     }

@@ -63,6 +63,9 @@ pub(crate) struct ShareTopic {
     /// Partitions that have one. Only these are assigned.
     #[prost(int32, tag = "4")]
     pub(crate) ready_count: i32,
+    /// Partitions that the topic had when the group first subscribed to it.
+    #[prost(int32, tag = "5")]
+    pub(crate) initial_count: i32,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -114,12 +117,18 @@ mod tests {
             names: vec!["t".into()],
             topics: vec![AssignedRow { id: StoredUuid::new(1 << 64), partitions: vec![5] }],
         };
-        let topic = ShareTopic { id: StoredUuid::new(2), name: "t".into(), planned_count: 3, ready_count: 4 };
+        let topic = ShareTopic {
+            id: StoredUuid::new(2),
+            name: "t".into(),
+            planned_count: 3,
+            ready_count: 4,
+            initial_count: 1,
+        };
         let share = ShareRow { group: "g".into(), epoch: 2, member: Some(member), topic: Some(topic) };
-        let stored = b"\x42\x3e\x0a\x01g\x10\x02\
+        let stored = b"\x42\x40\x0a\x01g\x10\x02\
             \x1a\x23\x0a\x01m\x10\x02\x18\x03\x22\x01c\x2a\x01h\x32\x01r\x3a\x01t\
             \x42\x0e\x0a\x09\x09\x01\0\0\0\0\0\0\0\x12\x01\x05\
-            \x22\x12\x0a\x09\x11\x02\0\0\0\0\0\0\0\x12\x01t\x18\x03\x20\x04";
+            \x22\x14\x0a\x09\x11\x02\0\0\0\0\0\0\0\x12\x01t\x18\x03\x20\x04\x28\x01";
         assert_eq!(Row { share: Some(share), ..Row::default() }.encode_to_vec(), stored);
         let abc = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         assert_eq!(group_key("abc"), format!("share/{abc}"));

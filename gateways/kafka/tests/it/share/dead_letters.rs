@@ -16,6 +16,7 @@ async fn letters(client: &mut TestClient, topic: &str) -> Vec<String> {
     let mut letters = Vec::new();
     while !rest.is_empty() {
         for (_, record) in RecordBatch::split_from(&mut rest).unwrap().records().unwrap() {
+            assert!(record.time_ms > 1_000_000, "a dead letter has the time at which it was written");
             let values = [record.value].into_iter().chain(record.headers.into_iter().map(|(_, value)| value));
             let values: Vec<_> = values.map(|value| value.unwrap_or("null".into())).collect();
             letters.push(String::from_utf8(values.join(&b' ')).unwrap());
@@ -59,4 +60,22 @@ async fn dead_letters_wait_for_a_topic_that_may_have_them_and_do_not_hold_up_the
     }
     let mut client = fixture.configured(r#"{"auto_create_dead_letter_topics": true}"#).connect();
     assert_eq!(letters(&mut client, "dlq.new").await, ["null t 0 0 g 1 Offset rejected by client."]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn too_many_waiting_dead_letters_stop_their_partition_and_none_is_dropped() {
+    let (fixture, mut client, mut a) = start(200).await;
+    let admin = fixture.native.admin();
+    let mut settings = admin.queue_info(QUEUE).await.unwrap().queue.settings;
+    settings.length_max = Some(80);
+    admin.update_queue(QUEUE, settings, None).await.unwrap();
+    configure(&mut client, "errors.deadletterqueue.topic.name", "dlq.t").await;
+    configure(&mut client, "share.partition.max.record.locks", "100").await;
+    a.fetch().await;
+    assert_eq!(a.ack(0, 199, &[REJECT]).await, ErrorCode::None);
+    client.produce(batch(&["x"])).await.unwrap();
+    assert_eq!(a.fetch().await, []);
+    assert_eq!(client.create("dlq.t", 1, &[CONSENT]).await, ErrorCode::None);
+    assert_eq!(letters(&mut client, "dlq.t").await.len(), 200);
+    assert_eq!(a.fetch().await, [(200, 200, 1)]);
 }

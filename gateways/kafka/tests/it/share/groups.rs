@@ -101,3 +101,32 @@ async fn a_backup_has_the_acknowledgements_and_the_counts() {
     assert_eq!(b.fetch().await, [(0, 0, 2), (2, 2, 2)]);
     assert_eq!(describe(&mut b.client).await.members.len(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_added_partition_is_read_from_its_start_even_by_a_group_that_began_at_the_end() {
+    let (fixture, mut client, _) = start(1).await;
+    configure(&mut client, "share.auto.offset.reset", "latest").await;
+    grow(&mut client, 3).await;
+    produced(&client.call(produce(2, batch(&["x", "y"]))).await).unwrap();
+    let mut a = Worker::new(fixture.configured("{}").connect(), "a").await;
+    assert_eq!(beat(&mut a.client, "a", 0).await.unwrap().1, [0, 1, 2]);
+    a.request.topics[0].partitions.push(PartitionAcks { index: 2, batches: Vec::new() });
+    assert_eq!(a.fetch().await, [(0, 1, 1)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_coordinator_replaces_a_store_that_a_promotion_has_lost() {
+    for has_its_topic in [false, true] {
+        let (fixture, _client, _) = start(2).await;
+        let store = stores(&fixture).await.remove(0);
+        if has_its_topic {
+            fixture.native.admin().delete_subscription(&store, "records").await.unwrap();
+        } else {
+            fixture.native.admin().delete_topic(&store).await.unwrap();
+        }
+        let mut a = Worker::new(fixture.configured("{}").connect(), "a").await;
+        pass_seconds(5).await;
+        assert_eq!(beat(&mut a.client, "a", 0).await.unwrap().1, [0, 1]);
+        assert_eq!(a.fetch().await, [(0, 1, 1)]);
+    }
+}
