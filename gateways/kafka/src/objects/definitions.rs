@@ -50,7 +50,7 @@ pub(super) async fn export(session: &Session) -> Result<Export, ObjectError> {
     }
     if session.gateway.has_journal().await != Some(false) {
         export = export.with_left_out(
-            "consumer groups, their offsets and transactional ids: a backup has them with the records",
+            "consumer groups, their offsets and settings, and transactional ids: a backup has them",
         );
     }
     Ok(export)

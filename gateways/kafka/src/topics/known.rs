@@ -184,7 +184,7 @@ mod tests {
             format!("| `{}` | {} |\n", names.join("`, `"), effect.text("Kafka"))
         };
         let table: String = rows.iter().map(row).collect();
-        let guide = std::fs::read_to_string("../../docs/protocols/kafka.md").unwrap();
+        let guide = std::fs::read_to_string("../../docs/protocols/kafka-settings.md").unwrap();
         assert!(guide.contains(&format!("|---|\n{table}\n")), "the table of settings must be:\n{table}");
     }
 }
