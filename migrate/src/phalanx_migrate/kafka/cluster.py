@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
@@ -9,6 +10,7 @@ from typing import Any
 from confluent_kafka import (
     Consumer,
     IsolationLevel,
+    KafkaError,
     KafkaException,
     Producer,
     TopicCollection,
@@ -17,11 +19,15 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient, ConfigResource, OffsetSpec
 
 from ..model import MigrationError
+from .share_state import ShareState
+from .wire.batches import CODECS, Record
+from .wire.client import RETRY_PAUSE_S, TIMEOUT_S, Client, Partition
+from .wire.errors import failure
+from .wire.messages import METADATA
 
-#: A topic and the number of one of its partitions.
-Partition = tuple[str, int]
-TIMEOUT_S = 60
 CONNECT_TIMEOUT_S = 15
+#: For one attempt. librdkafka waits so long for a dead leader, even if there is a new one.
+OFFSETS_TIMEOUT_S = 15
 #: The most that the gateway takes.
 BATCH_BYTES_MAX = 16 << 20
 
@@ -32,9 +38,20 @@ class Cluster:
         self._config["bootstrap.servers"] = servers
         try:
             self.admin = AdminClient(self._config)
-            self.id: str = self.admin.list_topics(timeout=CONNECT_TIMEOUT_S).cluster_id or servers
+            metadata = self.admin.list_topics(timeout=CONNECT_TIMEOUT_S)
         except KafkaException as error:
             raise MigrationError(f"cannot use {servers}: {reason(error)}") from None
+        self.id: str = metadata.cluster_id or servers
+        codec = self._config.get("compression.codec", self._config.get("compression.type", "")).lower()
+        self.codec = codec if codec in CODECS else "lz4"
+        self.wire = Client([(broker.host, broker.port) for broker in metadata.brokers.values()], self._config)
+        self.share_state = ShareState(self.wire)
+        #: Why `wire` cannot be used, as with a login that only librdkafka has. Empty if it can.
+        self.wire_failure = ""
+        try:
+            self.wire.require(METADATA)
+        except KafkaException as error:
+            self.wire_failure = reason(error)
 
     def topics(self) -> dict[str, int]:
         """The number of partitions of each topic."""
@@ -72,23 +89,35 @@ class Cluster:
         }
         return Consumer({"group.id": "phalanx-migrate", **self._config, **fixed})
 
-    def producer(self, transactional_id: str) -> Any:
+    def fence(self, transactional_id: str) -> None:
         """Returns when any earlier producer with this id is fenced, and its transaction has ended."""
-        fixed = {
-            "transactional.id": transactional_id,
-            "message.max.bytes": BATCH_BYTES_MAX,
-            "delivery.report.only.error": True,
-        }
-        producer = Producer({"compression.type": "lz4", "linger.ms": 100, **self._config, **fixed})
-        producer.init_transactions(TIMEOUT_S)
-        return producer
+        Producer({**self._config, "transactional.id": transactional_id}).init_transactions(TIMEOUT_S)
 
     def _offsets(self, partitions: Iterable[Partition], which: Any, level: Any) -> dict[Partition, int]:
         request = {TopicPartition(*partition): which for partition in partitions}
         if not request:
             return {}
-        futures = self.admin.list_offsets(request, isolation_level=level, request_timeout=TIMEOUT_S)
-        return {(key.topic, key.partition): future.result().offset for key, future in futures.items()}
+        deadline_s = time.monotonic() + TIMEOUT_S
+        while time.monotonic() < deadline_s:
+            futures = self.admin.list_offsets(
+                request, isolation_level=level, request_timeout=OFFSETS_TIMEOUT_S
+            )
+            offsets = {(key.topic, key.partition): future.result().offset for key, future in futures.items()}
+            if min(offsets.values()) >= 0:
+                return offsets
+            # If it cannot reach a leader, librdkafka returns a negative offset without an error.
+            time.sleep(RETRY_PAUSE_S)
+            self.topics()
+        raise failure(KafkaError.LEADER_NOT_AVAILABLE)
+
+
+def record_of(message: Any) -> Record:
+    """Converts a message of librdkafka."""
+    try:
+        headers = [(name.encode(), value) for name, value in message.headers() or []]
+    except (UnicodeDecodeError, SystemError):
+        raise MigrationError(f"the name of a header at offset {message.offset()} is not UTF-8") from None
+    return Record(message.offset(), message.timestamp()[1], message.key(), message.value(), headers)
 
 
 def result(futures: dict[Any, Any]) -> Any:

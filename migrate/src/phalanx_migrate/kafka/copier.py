@@ -1,8 +1,8 @@
-"""Copies the records of all partitions, one transaction at a time. It must be their only writer."""
+"""Copies the records of all partitions. It must be their only writer."""
 
 from __future__ import annotations
 
-import functools
+import itertools
 import time
 from collections.abc import Callable
 from typing import Any
@@ -10,24 +10,19 @@ from typing import Any
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
 
 from ..journal import Journal
-from ..model import Step
+from ..model import MigrationError, Step
 from ..output import explain, note
-from .cluster import TIMEOUT_S, Cluster, Partition, label, reason
+from .cluster import Cluster, label, record_of
 from .offsets import OffsetMap
+from .wire.batches import Record
+from .wire.client import TIMEOUT_S, Partition
+from .writer import Writer, size_of, split
 
-TRANSACTION_RECORDS_MAX = 10_000
-TRANSACTION_BYTES = 8 << 20
+STEP_RECORDS_MAX = 10_000
+STEP_BYTES = 8 << 20
 GATHER_S = 0.25
 #: How often the ends of the source, and its groups, are read.
 REFRESH_INTERVAL_S = 5
-FOREIGN_WRITER = "its end in Phalanx is not that of the copy: somebody else has written to it, or deleted it"
-#: Phalanx would refuse these records again.
-REFUSALS = (
-    KafkaError.MSG_SIZE_TOO_LARGE,
-    KafkaError.RECORD_LIST_TOO_LARGE,
-    KafkaError.INVALID_RECORD,
-    KafkaError.INVALID_TIMESTAMP,
-)
 
 
 class Copier:
@@ -51,7 +46,7 @@ class Copier:
         self._has_final_ends = False
         self._refreshed_s = self._heard_s = time.monotonic()
         self._consumer: Any = None
-        self._producer: Any = None
+        self._writer: Writer
 
     def step(self, is_finishing: bool) -> Step:
         if self._consumer is None or self._maps.keys() != self.partitions - self.failures.keys():
@@ -78,25 +73,23 @@ class Copier:
         return Step.BUSY
 
     def reset(self) -> None:
-        consumer, self._consumer, self._producer = self._consumer, None, None
+        consumer, self._consumer = self._consumer, None
         if consumer is not None:
             consumer.close()
 
     def _open(self) -> None:
         self.reset()
-        # First: after this, nothing of a killed run can arrive any more.
-        self._producer = self._target.producer(f"phalanx-migrate-{self._journal.name}")
         partitions = self.partitions - self.failures.keys()
         starts = self._source.starts(partitions)
         self._ends = self._source.ends(partitions)
-        target_ends = self._target.ends(partitions)
+        maps = {key: OffsetMap(self._journal, key, starts[key]) for key in partitions}
+        self._writer = Writer(self._target, self._journal, maps, self._give_up)
+        self._writer.recover()
         self._maps = {}
         with self._journal.transaction():
-            for partition in partitions:
-                offsets = OffsetMap(self._journal, partition, starts[partition])
-                if not offsets.settle(target_ends[partition]):
-                    self._give_up(partition, FOREIGN_WRITER)
-                elif offsets.position.source > self._ends[partition]:
+            for partition in partitions - self.failures.keys():
+                offsets = maps[partition]
+                if offsets.position.source > self._ends[partition]:
                     self._give_up(partition, "the source was truncated or recreated after it was copied")
                 else:
                     offsets.skip_to(starts[partition], is_missed=True)
@@ -115,80 +108,41 @@ class Copier:
                 note(f"cannot copy the offsets of groups now: {explain(error)}")
         self._refreshed_s = time.monotonic()
 
-    def _gather(self) -> tuple[dict[Partition, list[Any]], dict[Partition, int]]:
+    def _gather(self) -> tuple[dict[Partition, list[Record]], dict[Partition, int]]:
         """The next records, and the ends of partitions that the consumer has reached."""
-        records: dict[Partition, list[Any]] = {}
+        records: dict[Partition, list[Record]] = {}
         ends = {}
         size = 0
         deadline_s = time.monotonic() + GATHER_S
-        for _ in range(TRANSACTION_RECORDS_MAX):
-            record = self._consumer.poll(max(deadline_s - time.monotonic(), 0))
-            if record is None:
+        for _ in range(STEP_RECORDS_MAX):
+            message = self._consumer.poll(max(deadline_s - time.monotonic(), 0))
+            if message is None:
                 break
-            partition = (record.topic(), record.partition())
-            if record.error() is None:
+            partition = (message.topic(), message.partition())
+            if message.error() is None:
+                try:
+                    record = record_of(message)
+                except MigrationError as error:
+                    self._give_up(partition, str(error))
+                    break
                 records.setdefault(partition, []).append(record)
-                size += len(record) + len(record.key() or b"")
-            elif record.error().code() == KafkaError._PARTITION_EOF:
-                ends[partition] = record.offset()
+                size += size_of(record)
+            elif message.error().code() == KafkaError._PARTITION_EOF:
+                ends[partition] = message.offset()
             else:
-                raise KafkaException(record.error())
-            if size >= TRANSACTION_BYTES:
+                raise KafkaException(message.error())
+            if size >= STEP_BYTES:
                 break
         return records, ends
 
-    def _copy(self, records: dict[Partition, list[Any]]) -> bool:
+    def _copy(self, records: dict[Partition, list[Record]]) -> bool:
         """Returns false if a partition was given up."""
-        for partition, end in self._target.ends(records).items():
-            if end != self._maps[partition].position.target:
-                self._give_up(partition, FOREIGN_WRITER)
+        for batches in itertools.zip_longest(*map(split, records.values())):
+            request = {partition: batch for partition, batch in zip(records, batches) if batch}
+            if not self._writer.write(request):
                 return False
-        with self._journal.transaction():
-            for partition, batch in records.items():
-                self._maps[partition].intend([record.offset() for record in batch])
-        try:
-            self._producer.begin_transaction()
-            for partition, batch in records.items():
-                self._produce(partition, batch)
-            self._producer.flush(TIMEOUT_S)
-            self._commit()
-        except KafkaException:
-            self._producer.poll(0)
-            if self.failures.keys().isdisjoint(records):
-                raise
-            return False
-        ends = self._target.ends(records)
-        with self._journal.transaction():
-            for partition, end in ends.items():
-                if end == self._maps[partition].position.target or not self._maps[partition].settle(end):
-                    self._give_up(partition, FOREIGN_WRITER)
-        self.confirmed_count += sum(map(len, records.values()))
-        return self.failures.keys().isdisjoint(records)
-
-    def _commit(self) -> None:
-        self._producer.commit_transaction(TIMEOUT_S)
-
-    def _produce(self, partition: Partition, records: list[Any]) -> None:
-        on_delivery = functools.partial(self._on_delivery, partition)
-        for record in records:
-            try:
-                self._producer.produce(
-                    partition[0],
-                    partition=partition[1],
-                    key=record.key(),
-                    value=record.value(),
-                    headers=record.headers(),
-                    timestamp=max(record.timestamp()[1], 0),
-                    on_delivery=on_delivery,
-                )
-            except KafkaException as error:
-                on_delivery(error.args[0], record)
-                raise
-
-    def _on_delivery(self, partition: Partition, error: Any, _record: Any) -> None:
-        if error is not None and error.code() in REFUSALS and partition not in self.failures:
-            place = f"at or after offset {self._maps[partition].position.source}"
-            self._give_up(partition, f"Phalanx refuses a record {place}: {reason(KafkaException(error))}")
+            self.confirmed_count += sum(map(len, request.values()))
+        return True
 
     def _give_up(self, partition: Partition, why: str) -> None:
         self.failures[partition] = why

@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import argparse
-from collections import Counter
-from collections.abc import Sequence
-from contextlib import closing
-from typing import Any
+from collections.abc import Collection, Sequence
 
 from confluent_kafka import KafkaException
 
 from ..arguments import require_matches, select
 from ..journal import Journal
 from ..model import Job, MigrationError, Report
-from . import comparison, groups, topics
+from . import comparison, groups, inventory, topics
 from .cluster import Cluster, label, reason
 from .copier import Copier
+from .group_comparison import GroupComparison
 from .offsets import SCHEMA, OffsetMap
 from .topics import Topic
+from .wire.client import Partition
 
 INTERNAL_TOPICS = {
     "__consumer_offsets",
@@ -32,6 +31,8 @@ class KafkaMigration:
         self._options = options
         self._source = Cluster(options.source, options.from_config)
         self._target = Cluster(options.to, options.to_config)
+        if self._target.wire_failure:
+            raise MigrationError(f"cannot use {options.to}: {self._target.wire_failure}")
         if self._source.id == self._target.id:
             raise MigrationError("--from and --to are the same cluster")
         identity = ["kafka", self._source.id, self._target.id]
@@ -59,9 +60,9 @@ class KafkaMigration:
                 ),
                 action="configure and continue" if topic.name in existing else "create",
             )
-        for name, commits in groups.read_all(self._source, partitions, report).items():
-            report.add("groups", group=name, partitions=len(commits))
-        report.notes.append("records get new offsets, and their retention starts anew")
+        self._find_hidden_topics(report)
+        groups.plan(self._source, self._target, self._scope(partitions), report)
+        report.notes.append("records get new offsets")
         report.notes.append("ACLs, users, quotas, and offsets that are kept outside of groups are not copied")
         report.notes.append(f"Kafka is only read; the journal is in {self._journal.directory}")
         return report
@@ -88,19 +89,36 @@ class KafkaMigration:
             topics.configure(self._target, topic.name, topic.settings)
         report = self._copy_groups()
         report.problems += [f"{label(key)}: {why}" for key, why in self._copier.failures.items()]
-        with closing(self._source.consumer()) as originals, closing(self._target.consumer()) as copies:
-            for topic in self._survey(report):
-                if topic.name not in self._opened or not self._copier.partitions.issuperset(topic.partitions):
-                    report.problems.append(f"{topic.name}: it is new, or has new partitions")
-                    continue
-                try:
-                    self._compare(topic, originals, copies, report)
-                except (KafkaException, TimeoutError) as error:
-                    report.problems.append(f"{topic.name}: it cannot be compared: {reason(error)}")
+        for topic in self._survey(report):
+            if topic.name not in self._opened or not self._copier.partitions.issuperset(topic.partitions):
+                report.problems.append(f"{topic.name}: it is new, or has new partitions")
+                continue
+            try:
+                comparison.compare_topic(self._source, self._target, self._journal, topic, report)
+            except (KafkaException, MigrationError) as error:
+                report.problems.append(f"{topic.name}: it cannot be compared: {reason(error)}")
+        self._find_hidden_topics(report)
+        scope = self._scope(self._copier.partitions)
+        GroupComparison(self._source, self._target, self._journal, report).run(scope)
+        # The copy and the comparison may have met the same error.
+        report.problems = list(dict.fromkeys(report.problems))
         return report
 
     def _copy_groups(self) -> Report:
-        return groups.copy_all(self._source, self._target, self._journal, self._copier.partitions)
+        scope = self._scope(self._copier.partitions)
+        return groups.copy_all(self._source, self._target, self._journal, scope)
+
+    def _scope(self, partitions: Collection[Partition]) -> groups.Scope:
+        return groups.Scope(partitions, takes_groups_without_offsets=not self._options.only)
+
+    def _find_hidden_topics(self, report: Report) -> None:
+        stored = inventory.topics(self._source, report)
+        listed = self._source.topics()
+        for name in sorted(select(self._options, stored) - INTERNAL_TOPICS):
+            if (count := stored[name]) is None:
+                report.problems.append(f"{name}: this user may not describe it at the source")
+            elif count > listed.get(name, 0):
+                report.problems.append(f"{name}: librdkafka does not list all its partitions")
 
     def _survey(self, report: Report) -> list[Topic]:
         """The topics that can be copied. Reports the others."""
@@ -117,7 +135,7 @@ class KafkaMigration:
             except (KafkaException, MigrationError) as error:
                 report.problems.append(f"{name}: {reason(error)}")
                 continue
-            report.problems += [f"{name}: the setting {text}" for text in topic.refused]
+            report.problems += [f"{name}: the setting {text}" for text in topic.refused.values()]
             found.append(topic)
         return found
 
@@ -125,37 +143,6 @@ class KafkaMigration:
         if existing_count > count:
             raise MigrationError(f"it has {existing_count} partitions in Phalanx, so keys would go to others")
         partitions = [(name, number) for number in range(existing_count)]
-        if not self._journal.get(f"topic {name}") and any(self._target.ends(partitions).values()):
+        is_known = self._journal.get(f"topic {name}")
+        if not is_known and any(self._target.ends(partitions, with_open_transactions=True).values()):
             raise MigrationError("it has records in Phalanx that this journal does not know: see --state")
-
-    def _compare(self, topic: Topic, originals: Any, copies: Any, report: Report) -> None:
-        settings = {key: entry.value for key, entry in self._target.settings(topic.name).items()}
-        for key, value in topic.settings.items():
-            if settings.get(key) != value:
-                report.problems.append(f"{topic.name}: {key} is {settings.get(key)} in Phalanx, not {value}")
-        starts = self._source.starts(topic.partitions)
-        copy_starts = self._target.starts(topic.partitions)
-        copy_ends = self._target.ends(topic.partitions)
-        maps = {key: OffsetMap(self._journal, key, starts[key]) for key in topic.partitions}
-        counts: Counter[str] = Counter()
-        for partition, offsets in maps.items():
-            counts += comparison.compare(
-                comparison.read(originals, partition, starts[partition], offsets.position.source),
-                comparison.read(copies, partition, copy_starts[partition], copy_ends[partition]),
-                offsets,
-                is_compacted="compact" in topic.settings.get("cleanup.policy", ""),
-            )
-            counts.update(copied=offsets.position.target, missed=offsets.position.missed_count)
-        # Last, so that records count that arrived during the comparison.
-        for partition, end in self._source.ends(topic.partitions, with_open_transactions=True).items():
-            counts["left"] += max(0, end - maps[partition].position.source)
-        for key, text in [
-            ("left", "offsets not copied (a producer may still run, or a transaction be open)"),
-            ("missed", "offsets deleted at the source before they were copied"),
-            ("missing", "records missing in Phalanx"),
-            ("different", "records that differ from their copies"),
-        ]:
-            if counts[key]:
-                report.problems.append(f"{topic.name}: {text}: {counts[key]:,}")
-        columns = ("left", "copied", "equal", "different", "missing")
-        report.add("topics", topic=topic.name, **{key: counts[key] for key in columns})

@@ -2,7 +2,7 @@
 
 Retention, compaction and transactions leave gaps at the source, and the copy has none. The journal has a row
 for each run of consecutive offsets. It is written before the records are, and the end of the partition in
-Phalanx then tells whether their transaction has committed.
+Phalanx then tells whether their batch was stored.
 """
 
 from __future__ import annotations
@@ -11,12 +11,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
 
 from ..journal import Journal
-from .cluster import Partition
+from .wire.client import Partition
 
 SCHEMA = """
 CREATE TABLE IF NOT EXISTS runs (
     partition_key TEXT, source INTEGER, target INTEGER, length INTEGER, PRIMARY KEY (partition_key, source)
 ) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS pending_batches (partition_key TEXT PRIMARY KEY, batch BLOB);
 """
 PAGE_RUNS = 1000
 
@@ -26,7 +27,7 @@ class Position:
     #: The next offset to read, and the next to write.
     source: int
     target: int = 0
-    #: Both after the transaction whose outcome is not known.
+    #: Both after the batch whose outcome is not known.
     pending: list[int] | None = None
     #: Offsets that the source deleted before they were read.
     missed_count: int = 0
@@ -41,7 +42,8 @@ class OffsetMap:
         stored = journal.get(self._key)
         self.position = Position(**stored) if stored else Position(start)
 
-    def intend(self, offsets: Sequence[int]) -> None:
+    def intend(self, offsets: Sequence[int], batch: bytes) -> None:
+        self._journal.query("REPLACE INTO pending_batches VALUES (?, ?)", self._key, batch)
         first = 0
         for index, offset in enumerate(offsets, 1):
             if index == len(offsets) or offsets[index] != offset + 1:
@@ -51,8 +53,12 @@ class OffsetMap:
         self.position.pending = [offsets[-1] + 1, self.position.target + len(offsets)]
         self._save()
 
+    def pending_batch(self) -> bytes:
+        rows = self._journal.query("SELECT batch FROM pending_batches WHERE partition_key = ?", self._key)
+        return bytes(rows[0][0]) if rows else b""
+
     def settle(self, target_end: int) -> bool:
-        """Decides the pending transaction. Returns false if neither outcome explains `target_end`."""
+        """Decides the pending batch. Returns false if neither outcome explains `target_end`."""
         position = self.position
         if position.pending is None:
             return True
@@ -64,6 +70,7 @@ class OffsetMap:
         else:
             return False
         position.pending = None
+        self._journal.query("DELETE FROM pending_batches WHERE partition_key = ?", self._key)
         self._save()
         return True
 

@@ -11,13 +11,14 @@ from .cluster import BATCH_BYTES_MAX, Cluster, reason, result
 
 #: Copied even as defaults, because the gateway may have others.
 ALWAYS_COPIED = ("cleanup.policy", "retention.ms", "retention.bytes", "max.message.bytes")
+AHEAD_MAX = "message.timestamp.after.max.ms"
 NO_LIMIT = str(2**63 - 1)
 #: The source's values would refuse or restamp old records, so they are set at the end.
 DURING_COPY = {
     "max.message.bytes": str(BATCH_BYTES_MAX),
     "message.timestamp.type": "CreateTime",
     "message.timestamp.before.max.ms": NO_LIMIT,
-    "message.timestamp.after.max.ms": NO_LIMIT,
+    AHEAD_MAX: NO_LIMIT,
     "message.timestamp.difference.max.ms": NO_LIMIT,
 }
 REFUSALS = (KafkaError.INVALID_CONFIG, KafkaError.POLICY_VIOLATION, KafkaError.INVALID_REQUEST)
@@ -30,7 +31,7 @@ class Topic:
     partition_count: int
     settings: dict[str, str]
     #: Settings that Phalanx does not take, with its reasons.
-    refused: list[str]
+    refused: dict[str, str]
 
     @property
     def partitions(self) -> list[tuple[str, int]]:
@@ -39,11 +40,17 @@ class Topic:
 
 def read(source: Cluster, target: Cluster, name: str, partition_count: int, exists: bool) -> Topic:
     """Asks Phalanx what it would refuse, and changes nothing."""
+    entries = source.settings(name)
     settings = {
         key: entry.value
-        for key, entry in source.settings(name).items()
+        for key, entry in entries.items()
         if entry.value is not None and (key in ALWAYS_COPIED or not entry.is_default)
     }
+    # The default is one hour in Phalanx and Kafka 4. Earlier brokers have none, or one for both directions.
+    ahead_ms = entries[AHEAD_MAX].value if AHEAD_MAX in entries else NO_LIMIT
+    if ahead_ms == NO_LIMIT:
+        ahead_ms = settings.get("message.timestamp.difference.max.ms", NO_LIMIT)
+    settings.setdefault(AHEAD_MAX, ahead_ms)
 
     def refusal(some: dict[str, str]) -> str:
         try:
@@ -58,10 +65,10 @@ def read(source: Cluster, target: Cluster, name: str, partition_count: int, exis
             return reason(error)
         return ""
 
-    refused = []
+    refused = {}
     for key in list(settings) if refusal(settings) else []:
         if why := refusal({key: settings[key]}):
-            refused.append(f"{key}={settings.pop(key)}: {why}")
+            refused[key] = f"{key}={settings.pop(key)}: {why}"
     return Topic(name, source.topic_id(name), partition_count, settings, refused)
 
 
