@@ -172,3 +172,12 @@ def test_the_comparison_finds_a_group_that_the_listing_hides(old, in_process, mo
     monkeypatch.setattr(groups, "list_all", lambda *_: [])
     problems = in_process("--only", name, status=1)["problems"]
     assert f"group {name}: partitions without its offset in Phalanx: 1" in problems
+
+
+def test_the_comparison_finds_an_offset_that_the_copy_has_misread(old, in_process, monkeypatch):
+    old.fill("misread", range(2))
+    old.commit("misread", "misread", 2)
+    wrong = {"misread": {("misread", 0): admin.Commit(1)}}
+    monkeypatch.setattr(groups, "read", lambda _, group: dict(wrong.get(group.name, {})))
+    problems = in_process("--only", "misread", status=1)["problems"]
+    assert problems == ["group misread: it is further at the source, and would read records again"]

@@ -10,7 +10,7 @@ from . import groups, inventory
 from .cluster import Cluster, label, reason
 from .offsets import OffsetMap
 from .wire import admin
-from .wire.admin import Commits, Group
+from .wire.admin import Commit, Commits, Group
 
 
 class GroupComparison:
@@ -21,25 +21,27 @@ class GroupComparison:
         self._report = report
 
     def run(self, scope: groups.Scope) -> None:
-        found = {group.name: group for group in inventory.groups(self._source, self._report)}
+        stored = inventory.groups(self._source, self._report)
+        logged = {group.name: offsets for group, offsets in stored.items()}
+        found = {group.name: group for group in stored}
         for group in groups.list_all(self._source, self._report):
             if group.type != groups.UNUSED or group.name not in found:
                 found[group.name] = group
         for group in sorted(found.values()):
             try:
-                self._compare(group, scope)
+                commits = groups.read(self._source, group)
+                for key, offset in logged.get(group.name, {}).items():
+                    # The log was read first, so a group that still runs may be further by now.
+                    commit = commits.get(key, Commit(-1))
+                    if offset > commit.offset:
+                        commits[key] = commit._replace(offset=offset)
+                if (chosen := scope.select(commits)) is not None:
+                    self._compare(group, chosen)
             except KafkaException as error:
                 self._problem(group, reason(error))
 
-    def _compare(self, group: Group, scope: groups.Scope) -> None:
+    def _compare(self, group: Group, commits: Commits) -> None:
         source = self._source
-        if group.type == "share" or source.wire_failure:
-            # The offsets of a share group are checked against its lag, below.
-            commits = scope.select(groups.read(source, group))
-        else:
-            commits = scope.select(admin.commits(source.wire, group))
-        if commits is None:
-            return
         wanted = groups.translate(self._journal, commits)
         try:
             copies = admin.commits(self._target.wire, group) if commits else {}

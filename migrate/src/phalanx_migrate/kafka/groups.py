@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException
+from confluent_kafka import ConsumerGroupTopicPartitions, KafkaError, KafkaException
 
 from ..journal import Journal
 from ..model import Report
@@ -16,7 +16,7 @@ from .topics import REFUSALS
 from .wire import admin
 from .wire.admin import Commit, Commits, Group
 from .wire.client import TIMEOUT_S, Partition
-from .wire.errors import code_of
+from .wire.errors import code_of, failure
 from .wire.messages import ALTER_SHARE_GROUP_OFFSETS
 
 #: Stands for the type of a group that has settings, but does not exist.
@@ -98,14 +98,14 @@ def read(source: Cluster, group: Group) -> Commits:
     """Waits for offsets that are part of an open transaction."""
     if group.type == "share":
         return source.share_state.commits(group)
+    if not source.wire_failure:
+        return admin.commits(source.wire, group)
+    # This is the last resort: confluent-kafka takes the metadata for a C string, and may read past its end.
     request = [ConsumerGroupTopicPartitions(group.name)]
-    commits = _commits(result(source.admin.list_consumer_group_offsets(request, require_stable=True)))
-    if commits and not source.wire_failure:
-        # confluent-kafka cuts metadata off at a zero byte.
-        for key, exact in admin.commits(source.wire, group).items():
-            if key in commits and commits[key].offset == exact.offset:
-                commits[key] = exact
-    return commits
+    try:
+        return _commits(result(source.admin.list_consumer_group_offsets(request, require_stable=True)))
+    except UnicodeDecodeError:
+        raise failure(KafkaError._BAD_MSG, "librdkafka cannot read the metadata of its offsets") from None
 
 
 def _read_all(source: Cluster, scope: Scope, report: Report) -> Iterator[tuple[Group, Commits]]:

@@ -9,7 +9,7 @@ from .cluster import Cluster, reason
 from .wire import partitions
 from .wire.admin import Group
 from .wire.client import Client, Partition
-from .wire.codec import INT16, Decoder
+from .wire.codec import INT16, INT32, INT64, Decoder
 from .wire.errors import UNSUPPORTED, code_of
 from .wire.messages import DESCRIBE_LOG_DIRS
 
@@ -19,6 +19,8 @@ DESCRIBE = 1 << 8
 OFFSET_LOGS = {"__consumer_offsets": "classic", "__share_group_state": "share"}
 #: In both logs, the key of an offset has one of these types, and then the group's id.
 OFFSET_KEY_TYPES = (0, 1)
+#: How the value of a committed offset begins, in every version.
+OFFSET_VALUE = {"version": INT16, "offset": INT64}
 #: Hosted services keep their storage to themselves.
 NOT_OFFERED = (UNSUPPORTED, KafkaError.TOPIC_AUTHORIZATION_FAILED)
 
@@ -47,9 +49,9 @@ def topics(source: Cluster, report: Report) -> dict[str, int | None]:
     return found
 
 
-def groups(source: Cluster, report: Report) -> set[Group]:
-    """The groups that have offsets in the coordinators' logs."""
-    found: set[Group] = set()
+def groups(source: Cluster, report: Report) -> dict[Group, dict[Partition, int]]:
+    """The groups in the coordinators' logs, with their committed offsets. Share groups have none."""
+    found: dict[Group, dict[Partition, int]] = {}
     if source.wire_failure:
         return found
     for log, group_type in OFFSET_LOGS.items():
@@ -58,7 +60,10 @@ def groups(source: Cluster, report: Report) -> set[Group]:
             if topic["error_code"] == KafkaError.TOPIC_AUTHORIZATION_FAILED:
                 raise KafkaException(KafkaError(topic["error_code"]))
             for number in range(len(topic["partitions"])):
-                found.update(Group(name, group_type) for name in _group_ids(source.wire, (log, number)))
+                for key, value in _live_offsets(source.wire, (log, number)):
+                    offsets = found.setdefault(Group(key.read(str), group_type), {})
+                    if group_type != "share":
+                        offsets[key.read(str), key.read(INT32)] = value.read(OFFSET_VALUE)["offset"]
         except KafkaException as error:
             _report_unchecked(report, f"the list of groups cannot be checked against {log}", error)
         except ValueError:
@@ -66,15 +71,16 @@ def groups(source: Cluster, report: Report) -> set[Group]:
     return found
 
 
-def _group_ids(client: Client, partition: Partition) -> set[str]:
-    live_keys: set[bytes | None] = set()
+def _live_offsets(client: Client, partition: Partition) -> list[tuple[Decoder, Decoder]]:
+    """The newest record of each offset: its key after the type, and its value."""
+    live: dict[bytes | None, bytes] = {}
     for record in partitions.read(client, partition):
         if record.value is None:
-            live_keys.discard(record.key)
+            live.pop(record.key, None)
         else:
-            live_keys.add(record.key)
-    decoders = (Decoder(key) for key in live_keys if key)
-    return {key.read(str) for key in decoders if key.read(INT16) in OFFSET_KEY_TYPES}
+            live[record.key] = record.value
+    records = ((Decoder(key), Decoder(value)) for key, value in live.items() if key)
+    return [(key, value) for key, value in records if key.read(INT16) in OFFSET_KEY_TYPES]
 
 
 def _report_unchecked(report: Report, text: str, error: Exception) -> None:

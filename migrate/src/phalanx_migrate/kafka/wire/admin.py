@@ -127,7 +127,9 @@ def _settings(client: Client, resource_type: int, name: str) -> list[Any]:
 
 
 def _committed_offsets(client: Client, group: str) -> Commits:
-    response = client.ask_coordinator(group, messages.OFFSET_FETCH, group_id=group, topics=None)
+    response = client.ask_coordinator(
+        group, messages.OFFSET_FETCH, group_id=group, topics=None, require_stable=True
+    )
     return {
         (topic["name"], one["partition_index"]): Commit(one["committed_offset"], one["metadata"] or "")
         for topic in response["topics"]

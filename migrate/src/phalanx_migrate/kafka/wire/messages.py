@@ -181,8 +181,12 @@ OFFSET_COMMIT = Api(
 OFFSET_FETCH = Api(
     "OffsetFetch",
     key=9,
-    versions=(3, 3),
-    request={"group_id": str, "topics": [{"name": str, "partition_indexes": [INT32]}]},
+    versions=(3, 7),
+    request={
+        "group_id": str,
+        "topics": [{"name": str, "partition_indexes": [INT32]}],
+        "require_stable": Since(7, BOOLEAN),
+    },
     response={
         "throttle_time_ms": INT32,
         "topics": [
@@ -192,6 +196,7 @@ OFFSET_FETCH = Api(
                     {
                         "partition_index": INT32,
                         "committed_offset": INT64,
+                        "committed_leader_epoch": Since(5, INT32),
                         "metadata": str,
                         "error_code": INT16,
                     }
@@ -200,6 +205,7 @@ OFFSET_FETCH = Api(
         ],
         "error_code": INT16,
     },
+    flexible_since=6,
 )
 FIND_COORDINATOR = Api(
     "FindCoordinator",
