@@ -35,6 +35,8 @@ pub(super) enum GroupPhase {
     Joining {
         not_before: Instant,
         deadline: Instant,
+        /// The group had no members before.
+        is_initial: bool,
     },
     /// Waits for the leader's assignments.
     Syncing {

@@ -155,6 +155,7 @@ impl Group {
     /// Tools remove a static member by its instance alone.
     pub(crate) fn leave(&mut self, id: &str, instance: Option<&str>, now: Instant) -> Result<(), ErrorCode> {
         if self.offered_ids.remove(id).is_some() {
+            self.end_joining_if_due(now);
             return Ok(());
         }
         if !self.consumers.is_empty() {
@@ -237,14 +238,19 @@ impl Group {
                     .send(SyncGroupResponse { error: ErrorCode::RebalanceInProgress, ..Default::default() });
             }
         }
-        self.phase =
-            GroupPhase::Joining { not_before: now + delay, deadline: now + self.rebalance_timeout() };
+        self.phase = GroupPhase::Joining {
+            not_before: now + delay,
+            deadline: now + self.rebalance_timeout(),
+            is_initial: self.phase == GroupPhase::Empty,
+        };
     }
 
     fn end_joining_if_due(&mut self, now: Instant) {
-        let GroupPhase::Joining { not_before, deadline } = self.phase else { return };
+        let GroupPhase::Joining { not_before, deadline, is_initial } = self.phase else { return };
         let have_all_joined = self.members.values().all(|member| member.held_join.is_some());
-        if now < deadline && !(have_all_joined && (now >= not_before || self.members.is_empty())) {
+        // A member that was offered an id is about to join, and would cause another rebalance at once.
+        let expects_more = now < not_before || !is_initial && !self.offered_ids.is_empty();
+        if now < deadline && !(have_all_joined && (!expects_more || self.members.is_empty())) {
             return;
         }
         // A static member that is late keeps its place until its session is over.

@@ -189,3 +189,21 @@ async fn the_operator_sets_the_limits_of_groups() {
     let group = client.call(request).await.groups.remove(0);
     assert_eq!((group.assignor.as_str(), &group.members[0].rack), ("range", &first.0.rack));
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_rebalance_but_the_first_waits_for_a_member_that_was_offered_an_id() {
+    let (fixture, ref mut client) = Fixture::start(&[]).await;
+    let mut other = fixture.gateway.connect();
+    let dynamic = JoinGroupRequest { instance: None, ..join("", &["range"]) };
+    let offer = other.call(dynamic.clone()).await;
+    assert_eq!(offer.error, ErrorCode::MemberIdRequired);
+    // If this waited, the offer would expire first.
+    let patient = JoinGroupRequest { rebalance_timeout_ms: 60_000, ..join("leader", &["range"]) };
+    let first = client.call(patient.clone()).await;
+    assert_eq!(sync(client, &first).await, ErrorCode::None);
+    client.send(JoinGroupRequest { member: first.member, ..patient }).await;
+    sleep(Duration::from_secs(1)).await;
+    other.send(JoinGroupRequest { member: offer.member, ..dynamic }).await;
+    let second = client.receive::<JoinGroupRequest>().await;
+    assert_eq!((second.generation, second.members.len()), (2, 2));
+}

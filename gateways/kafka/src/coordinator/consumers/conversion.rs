@@ -162,6 +162,13 @@ impl Group {
         self.begin_rebalance(Duration::ZERO, now);
     }
 
+    /// Whether it has a member with this instance id, and is classic or about to become so.
+    pub(super) fn is_classic_with(&self, instance: Option<&str>, settings: &Settings) -> bool {
+        let is_downgrading = settings.consumer_migration_policy.allows(MigrationPolicy::Downgrade)
+            && self.consumers.by_id.values().all(|one| one.row.classic.is_some());
+        self.id_of_instance(instance).is_some() || is_downgrading && self.consumers.holder(instance).is_some()
+    }
+
     fn as_consumer(&self, member: &Member, topics: &TopicsByName, now: Instant) -> Result<Consumer, Refusal> {
         let embedded = subscription_of(&member.row).zip(ClassicAssignment::read(&member.row.assignment));
         let (subscription, assignment) =

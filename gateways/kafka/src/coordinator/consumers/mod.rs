@@ -79,6 +79,16 @@ impl Coordinator {
             return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
         }
         let group = state.groups.get(&request.group);
+        // If it joined again, it would fence its own successor.
+        if request.epoch > JOIN_EPOCH
+            && group.is_some_and(|group| group.is_classic_with(request.instance.as_deref(), &self.settings))
+        {
+            let message = format!(
+                "Group {} is not a consumer group. A classic member has this instance id.",
+                request.group
+            );
+            return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
+        }
         if request.epoch != JOIN_EPOCH && group.is_none_or(|group| group.consumers.is_empty()) {
             return Err(ErrorCode::UnknownMemberId.into());
         }

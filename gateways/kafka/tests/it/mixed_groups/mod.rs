@@ -137,6 +137,19 @@ async fn a_static_member_keeps_its_partitions_when_it_restarts_with_the_other_pr
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_static_member_that_a_classic_one_has_replaced_is_not_told_to_join_again() {
+    let mut fleet = Fleet::of_classic(1, false).await;
+    let mut replaced = TestConsumer::new("a");
+    replaced.0.instance = Some("i".into());
+    assert_eq!(replaced.beat(&mut fleet.client).await, Ok(6));
+    fleet.classic[0].instance = Some("i".into());
+    fleet.run(2, Duration::from_millis(50)).await;
+    assert_eq!(replaced.beat(&mut fleet.client).await, Err(ErrorCode::GroupIdNotFound));
+    fleet.expect("classic", &[6]).await;
+    assert_eq!(replaced.beat(&mut fleet.client).await, Err(ErrorCode::GroupIdNotFound));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_classic_member_gets_new_partitions_without_a_leader_and_is_removed_if_it_does_not_join() {
     let mut fleet = Fleet::of_classic(1, true).await;
     fleet.modern.push(TestConsumer::new("a"));
