@@ -36,7 +36,11 @@ record Difference(List<Step> program, String kafka, String phalanx) {
     @Override
     public String toString() {
         var lines = program.stream().map(step -> step + "\n").collect(Collectors.joining());
-        return lines + "#   Kafka:   " + kafka + "\n#   Phalanx: " + phalanx + "\n";
+        return lines + outcomes();
+    }
+
+    String outcomes() {
+        return "#   Kafka:   " + kafka + "\n#   Phalanx: " + phalanx + "\n";
     }
 
     private String symptom() {

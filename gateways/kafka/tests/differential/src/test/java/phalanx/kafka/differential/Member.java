@@ -34,6 +34,9 @@ final class Member implements ConsumerRebalanceListener {
         instance = (String) config.get("group.instance.id");
         isClassic = config.get("group.protocol").equals("classic");
         consumer = clients.consumer(config);
+        if (!isClassic) {
+            Throttle.attach(consumer);
+        }
         consumer.subscribe(List.of(topic), this);
     }
 

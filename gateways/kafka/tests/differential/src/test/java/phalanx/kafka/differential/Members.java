@@ -8,6 +8,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Predicate;
 import org.apache.kafka.clients.consumer.CloseOptions.GroupMembershipOperation;
 import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
@@ -28,6 +29,8 @@ final class Members {
     private static final int HEARTBEAT_MS = 500;
     /** The leader of a classic group finds new partitions only when it refreshes its metadata. */
     private static final int METADATA_AGE_MS = 1000;
+    /** A consumer needs a poll each to ask for metadata, to receive it, and to act on it. One is spare. */
+    private static final int REFRESH_POLLS = 4;
 
     private final Clients clients;
     private final Group group;
@@ -37,6 +40,8 @@ final class Members {
     /** What each member knew after its first rebalance and after its last, also if it has left since. */
     private final Map<String, ConsumerGroupMetadata> firstMetadata = new HashMap<>();
     private final Map<String, ConsumerGroupMetadata> lastMetadata = new HashMap<>();
+    /** The topics that members have had since the group was last stable. */
+    private final Set<String> subscribed = new HashSet<>();
     private Step settings = Step.parse("group uncommitted");
     /** The latest generation that had a member of the consumer protocol. */
     private int consumerGeneration = -1;
@@ -122,6 +127,11 @@ final class Members {
     /** Polls until the rebalance is over. A member that gets an error is closed. */
     String settle() throws Exception {
         var outcome = new ArrayList<String>();
+        // When a topic loses its last member, a classic leader rebalances once more with its next metadata.
+        var abandoned = new HashSet<>(subscribed);
+        members.values().forEach(member -> abandoned.remove(member.topic));
+        subscribed.removeAll(abandoned);
+        var quietPolls = new AtomicInteger();
         Await.untilRebalanced("the group is stable with one owner for each partition", () -> {
             for (var name : List.copyOf(members.keySet())) {
                 try {
@@ -131,7 +141,18 @@ final class Members {
                     members.remove(name).close(GroupMembershipOperation.DEFAULT);
                 }
             }
-            return members.isEmpty() || membersAgree() && serverAgrees();
+            if (members.isEmpty()) {
+                return true;
+            }
+            if (!membersAgree() || !serverAgrees()) {
+                quietPolls.set(0);
+                return false;
+            }
+            if (abandoned.isEmpty() || quietPolls.incrementAndGet() > REFRESH_POLLS) {
+                return true;
+            }
+            Thread.sleep(METADATA_AGE_MS);
+            return false;
         });
         Set<TopicPartition> committed = members.isEmpty() ? Set.of() : group.offsets().keySet();
         members.forEach((name, member) -> {
@@ -176,6 +197,7 @@ final class Members {
             config.put("heartbeat.interval.ms", HEARTBEAT_MS);
             config.put("metadata.max.age.ms", METADATA_AGE_MS);
         }
+        subscribed.add(topic);
         members.put(name, new Member(clients, config, topic));
     }
 

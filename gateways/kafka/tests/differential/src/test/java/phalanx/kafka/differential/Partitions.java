@@ -16,6 +16,7 @@ import org.apache.kafka.common.TopicPartition;
 /** The steps that read, search, trim and compact partitions. */
 final class Partitions {
     static final String DELETED = "a deleted record";
+    static final String BEFORE_START = " (before the start)";
     /** The key of the records that show how far compaction has come. */
     private static final String PROBE = "probe";
     private static final int SEGMENT_MS = 1;
@@ -36,7 +37,8 @@ final class Partitions {
     String read(Step step) throws Exception {
         var partition = topics.partition(step.word(0));
         var read = clients.reader(step.isolation()).read(partition, step.option("from", start));
-        return notation.records(read.records()) + " position#" + read.position() + " end#" + read.end();
+        var end = showEnd(partition, read.end());
+        return notation.records(read.records()) + " position#" + read.position() + " end" + end;
     }
 
     /** {@code offset PARTITION committed|uncommitted earliest|latest|max-timestamp|TIME} */
@@ -49,6 +51,9 @@ final class Partitions {
         };
         var partition = topics.partition(step.word(0));
         var found = find(partition, spec, step.isolation());
+        if (spec instanceof OffsetSpec.LatestSpec) {
+            return notation.time(found.timestamp()) + showEnd(partition, found.offset());
+        }
         if (start == Reader.FROM_START
                 && found.timestamp() >= 0
                 && found.offset() < find(partition, OffsetSpec.earliest(), step.isolation()).offset()) {
@@ -111,6 +116,15 @@ final class Partitions {
             long rollMs = sent.get().timestamp() + SEGMENT_MS;
             Await.until("the segment is old enough", () -> System.currentTimeMillis() > rollMs);
         }
+    }
+
+    /** An end among the deleted records is shown as the start, with a remark. */
+    private String showEnd(TopicPartition partition, long end) throws Exception {
+        long first = start;
+        if (start == Reader.FROM_START) {
+            first = find(partition, OffsetSpec.earliest(), IsolationLevel.READ_UNCOMMITTED).offset();
+        }
+        return end < first ? "#" + first + BEFORE_START : "#" + end;
     }
 
     private ListOffsetsResultInfo find(TopicPartition partition, OffsetSpec spec, IsolationLevel isolation)

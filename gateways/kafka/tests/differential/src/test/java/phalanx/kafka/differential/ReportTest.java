@@ -37,5 +37,6 @@ class ReportTest {
         var kafka = "Ongoing [__consumer_offsets-0, t-0]";
         assertTrue(Harmless.of(new Difference(program, kafka, "Ongoing [t-0]")).isPresent());
         assertFalse(Harmless.of(new Difference(program, kafka, "Ongoing []")).isPresent());
+        assertFalse(Harmless.of(new Difference(program, "TimeoutException", "TimeoutException")).isPresent());
     }
 }

@@ -19,7 +19,7 @@ import java.util.stream.Collectors;
 /** Compares many programs side by side, and prints the shortest program for each kind of difference. */
 final class Survey {
     private static final int SHOWN_NAMES_MAX = 8;
-    private static final int PROGRESS_PROGRAMS = 1000;
+    private static final int PROGRESS_PROGRAMS = 250;
 
     private interface Job {
         void run(String item, Comparison comparison) throws Exception;
@@ -68,7 +68,10 @@ final class Survey {
             } else {
                 differing.add(name);
                 var found = kinds.computeIfAbsent(difference.kind(), key -> new TreeMap<>());
-                found.putIfAbsent(name, difference);
+                if (found.putIfAbsent(name, difference) == null) {
+                    // A long run shows what it finds without waiting for its end.
+                    System.out.printf("# %s at %s%n%s", name, difference.step(), difference.outcomes());
+                }
             }
         }
         if (++programCount % PROGRESS_PROGRAMS == 0) {
