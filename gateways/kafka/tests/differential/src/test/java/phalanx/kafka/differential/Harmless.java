@@ -41,6 +41,7 @@ enum Harmless {
     }
 
     private static List<String> withoutStaticClients(String group) {
-        return Stream.of(group.replaceAll("group-\\w+ (?=instance=)", "").split("\\[|, |]")).sorted().toList();
+        var parts = group.replaceAll("group-\\w+ (?=instance=)", "").split("\\[|, |]");
+        return Stream.of(parts).sorted().toList();
     }
 }
