@@ -157,7 +157,7 @@ async fn conclude(
 ) -> Result<Stored, Refusal> {
     let appended = outcome.map_err(refusal)?;
     if appended.repeated && (one.transaction != 0 || to.stage.is_some()) {
-        Box::pin(transactional::confirm_repetition(gateway, log, one, appended)).await?;
+        Box::pin(transactional::confirm_repetition(gateway, log, one, appended.first_offset)).await?;
     }
     Ok(Stored { offset: Some(appended.first_offset), start_offset: appended.log_start_offset })
 }

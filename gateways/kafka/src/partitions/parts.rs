@@ -8,7 +8,9 @@ use phalanx_client::limits::APPEND_MESSAGES_MAX;
 use phalanx_client::{Error, ProducerSequence, TopicLog};
 
 use super::append::{OVERHEAD_BYTES, append, refusal};
+use super::transactional::confirm_repetition;
 use super::{CheckedBatch, Destination, Stored};
+use crate::codec::ErrorCode;
 use crate::coordinator::stage::{CARRIER_BIT, SEQUENCE_MODULUS};
 use crate::error::Refusal;
 use crate::feature_level::WHOLE_COMMITS_LEVEL;
@@ -30,6 +32,8 @@ pub(super) async fn append_in_parts(
     let own_log = gateway.own.log(to.topic.log_name(to.partition));
     let mut stored = Stored::default();
     let mut stored_count = 0;
+    // Records at the start of a retry whose parts the partition has, but no longer knows the offsets of.
+    let mut forgotten_count = 0;
     while messages.peek().is_some() {
         let mut bytes = 0;
         let fitting = std::iter::from_fn(|| {
@@ -47,19 +51,44 @@ pub(super) async fn append_in_parts(
         part.ignores_limits |= passes_limits && !is_first;
         part.is_continued = messages.peek().is_some();
         match append(gateway, if is_first { log } else { &own_log }, vec![part]).await.remove(0) {
-            Ok(appended) if is_first => {
-                stored =
-                    Stored { offset: Some(appended.first_offset), start_offset: appended.log_start_offset };
+            Ok(appended) if stored_count == forgotten_count => {
+                stored = Stored {
+                    offset: appended.first_offset.checked_sub(forgotten_count),
+                    start_offset: appended.log_start_offset,
+                };
             }
             Ok(appended) => {
                 stored.offset = stored.offset.filter(|first| first + stored_count == appended.first_offset)
             }
-            // In a transaction, these numbers may be those of an aborted batch.
-            Err(Error::Duplicate { .. }) if one.transaction == 0 => stored.offset = None,
+            Err(Error::Duplicate { .. }) => forgotten_count += u64::from(count),
             Err(error) => return Err(refusal(error)),
         }
         stored_count += u64::from(count);
         producer.first = (producer.first + count) % SEQUENCE_MODULUS;
     }
-    Ok(stored)
+    if forgotten_count == 0 {
+        return Ok(stored);
+    }
+    // The check decompresses the batch again, in the memory that is reserved for this copy.
+    drop(messages);
+    confirm_position(gateway, &own_log, one, stored).await
+}
+
+/// Checks in the log that a retried batch is where its later parts suggest.
+async fn confirm_position(
+    gateway: &GatewayState,
+    log: &TopicLog,
+    one: &CheckedBatch,
+    stored: Stored,
+) -> Result<Stored, Refusal> {
+    let confirmed = match stored.offset {
+        Some(offset) => Box::pin(confirm_repetition(gateway, log, one, offset)).await,
+        None => Err(ErrorCode::DuplicateSequenceNumber.into()),
+    };
+    match confirmed {
+        Ok(()) => Ok(stored),
+        // In a transaction, these numbers may be those of an aborted batch.
+        Err(refusal) if one.transaction != 0 => Err(refusal),
+        Err(_) => Ok(Stored { offset: None, ..stored }),
+    }
 }

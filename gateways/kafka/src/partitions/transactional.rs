@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Appended, TopicLog};
+use phalanx_client::TopicLog;
 use phalanx_kafka_records::{Record, RecordBatch, append_page};
 use tokio::time::Instant;
 
@@ -38,13 +38,13 @@ pub(super) async fn confirm_repetition(
     gateway: &GatewayState,
     log: &TopicLog,
     one: &CheckedBatch,
-    appended: Appended,
+    first_offset: u64,
 ) -> Result<(), Refusal> {
     let log = log.clone().uncommitted();
     // The gateway, and some clients, give a repetition another time.
     let timeless = |(_, record): (i64, Record)| Record { time_ms: 0, ..record };
     let mut repeated = gateway.opener.run(&one.batch, RecordBatch::iter_records).await?.map(timeless);
-    let mut offset = appended.first_offset;
+    let mut offset = first_offset;
     let end = offset + u64::from(one.batch.count());
     while offset < end {
         let mut page = log.fetch(offset, 0).await?;

@@ -1,10 +1,13 @@
 //! Batches that Kafka takes, and that do not fit one call or whose records do not fit a message.
 
 use bytes::Bytes;
+use phalanx_gateway::OpenDirectory;
+use phalanx_gateway_kafka::codec::ErrorCode;
 use phalanx_gateway_kafka::codec::messages::*;
 use phalanx_kafka_records::{BatchBuilder, ProducerStamp, Record, RecordBatch};
 
 use crate::support::*;
+use crate::transactions::TestProducer;
 
 #[tokio::test(start_paused = true)]
 async fn the_parts_of_a_batch_stay_together_and_a_retry_stores_nothing() {
@@ -19,6 +22,38 @@ async fn the_parts_of_a_batch_stay_together_and_a_retry_stores_nothing() {
     let last = a.unwrap() + COUNT - 1;
     assert_eq!(first.read(last).await[0], (last, "a".into()));
     assert_eq!((first.produce(numbered).await, first.end_of(0).await), (a, Ok(2 * COUNT)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_with_more_parts_than_a_partition_remembers_gets_its_offset() {
+    // With such small calls, these are about 16 parts.
+    const COUNT: usize = 2000;
+    let mut settings = alone();
+    settings.request_bytes_max = 32 * 1024;
+    let (fixture, _) = Fixture::start(&[("cleanup.policy", "compact")]).await;
+    fixture.gateway.shutdown.cancel();
+    let gateway = TestGateway::start(&fixture.native, settings, OpenDirectory);
+    let mut client = gateway.connect();
+    let mut producer = TestProducer::init(gateway.connect()).await;
+    let plain = ProducerStamp { id: 7, epoch: 0, sequence: 0, is_transactional: false };
+    let transactional =
+        ProducerStamp { id: producer.producer_id, epoch: producer.epoch, is_transactional: true, ..plain };
+    let mut send = async |stamp: ProducerStamp, value| {
+        let request = produce(0, batch_of(&[value; COUNT], Some(stamp)));
+        let transactional_id = stamp.is_transactional.then(|| "x".into());
+        produced(&client.call_in(11, ProduceRequest { transactional_id, ..request }).await)
+    };
+    producer.begin().await;
+    for _ in 0..2 {
+        assert_eq!(send(plain, "a").await, Ok(0));
+        assert_eq!(send(transactional, "b").await, Ok(COUNT as i64));
+    }
+    assert_eq!(send(transactional, "c").await, Err(ErrorCode::UnknownProducerId), "it is another batch");
+    assert_eq!(producer.client.end_of(0).await, Ok(2 * COUNT as i64));
+
+    assert_eq!(producer.end(false).await, ErrorCode::None);
+    producer.begin().await;
+    assert_eq!(send(transactional, "b").await, Err(ErrorCode::UnknownProducerId), "its twin is aborted");
 }
 
 #[tokio::test(start_paused = true)]
