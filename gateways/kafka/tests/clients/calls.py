@@ -41,6 +41,28 @@ def at_coordinator(call):
     return wait_until("the brokers name the coordinator", attempt)[0]
 
 
+def retry(call, *arguments):
+    """The result of a transaction's call, which librdkafka leaves to the application to retry."""
+
+    def attempt():
+        try:
+            return [call(*arguments)]
+        except KafkaException as error:
+            if not error.args[0].retriable() and error.args[0].code() not in COORDINATOR_MOVES:
+                raise
+        return None
+
+    return wait_until(f"{call.__name__} succeeds", attempt)[0]
+
+
+def begin(config, transactional_id):
+    """A new producer that has begun a transaction."""
+    producer = Producer(config | {"transactional.id": transactional_id, "transaction.timeout.ms": 900_000})
+    producer.init_transactions(TIMEOUT_S)
+    producer.begin_transaction()
+    return producer
+
+
 def produce(config, topic, records):
     """`records` has the arguments of each `produce`. Returns their offsets."""
     producer, outcomes = Producer(config), []

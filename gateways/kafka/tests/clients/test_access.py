@@ -8,10 +8,10 @@ import time
 import kafka
 import pytest
 from brokers import Brokers
-from calls import consume, error_of, only, produce, sasl
+from calls import begin, consume, error_of, only, produce, retry, sasl
 from confluent_kafka import Consumer, KafkaError, Producer, TopicCollection, TopicPartition
 from confluent_kafka.admin import AclBinding, AclBindingFilter, AdminClient, NewTopic, OffsetSpec
-from phalanx_harness import PASSWORD, TIMEOUT_S, SecuredCluster, wait_until
+from phalanx_harness import NODES, PASSWORD, TIMEOUT_S, SecuredCluster, wait_until
 
 RULES = {
     "writer": [("allow", "send", "orders~*")],
@@ -21,6 +21,7 @@ RULES = {
         ("allow", "observe", "~kafka.group.another"),
     ],
 }
+PRODUCED = "phalanx_kafka_produced_records_total"
 TOPIC_DENIED = KafkaError.TOPIC_AUTHORIZATION_FAILED
 GROUP_DENIED = KafkaError.GROUP_AUTHORIZATION_FAILED
 
@@ -49,7 +50,7 @@ class SecuredBrokers(Brokers, SecuredCluster):
 
 @pytest.fixture(scope="module")
 def nodes(phalanx, openssl):
-    with SecuredBrokers(phalanx, keys="allow_anonymous = true") as cluster:
+    with SecuredBrokers(phalanx, shards=len(NODES), keys="allow_anonymous = true") as cluster:
         yield cluster
 
 
@@ -154,6 +155,51 @@ def test_a_transactional_id_needs_a_rule(nodes, writer):
     assert error_of(producer.init_transactions) == KafkaError.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
 
 
+def test_a_transaction_writes_through_each_broker_and_only_to_its_own_topics(nodes, admin):
+    """Two of the brokers must ask the coordinator about each batch, which the user has no right to do."""
+    rules = [
+        ("allow", "send,browse", "ledger~*"),
+        ("allow", "browse", "archive~*"),
+        ("allow", "send", "~kafka.transaction.clerk"),
+        ("allow", "receive", "~kafka.group.clerk"),
+    ]
+    clerk = nodes.config | sasl("PLAIN", *nodes.create_user("clerk", rules))
+    for topic in ["ledger", "archive"]:
+        only(admin.create_topics([NewTopic(topic, len(NODES))]))
+    for node in NODES:
+        nodes.ask("cluster", "transfer-leader", str(node), str(node))
+    producer = begin(clerk, "clerk")
+
+    def leaders():
+        return {one.leader for one in producer.list_topics("ledger", TIMEOUT_S).topics["ledger"].partitions.values()}
+
+    def write(value):
+        for partition in range(len(NODES)):
+            producer.produce("ledger", value, partition=partition)
+        assert producer.flush(TIMEOUT_S) == 0
+
+    wait_until("each broker leads a partition", lambda: leaders() == set(NODES))
+    before = {node: nodes.metric(node, PRODUCED) for node in NODES}
+    write("aborted")
+    producer.abort_transaction(TIMEOUT_S)
+    producer.begin_transaction()
+    write("committed")
+    with Consumer(clerk | {"group.id": "clerk", "enable.auto.commit": False}) as consumer:
+        producer.send_offsets_to_transaction([TopicPartition("archive", 0, 7)], consumer.consumer_group_metadata())
+        producer.commit_transaction(TIMEOUT_S)
+        assert retry(consumer.committed, [TopicPartition("archive", 0)], TIMEOUT_S)[0].offset == 7
+        consumer.assign([TopicPartition("ledger", partition, 0) for partition in range(len(NODES))])
+        read = [(record.offset(), record.value()) for record in consumer.consume(len(NODES), TIMEOUT_S)]
+    assert read == [(2, b"committed")] * len(NODES)
+    assert all(nodes.metric(node, PRODUCED) > before[node] for node in NODES)
+
+    producer.begin_transaction()
+    write("aborted")
+    producer.produce("archive", "no")
+    assert error_of(lambda: producer.commit_transaction(TIMEOUT_S)) == TOPIC_DENIED
+    producer.abort_transaction(TIMEOUT_S)
+
+
 def test_oauthbearer_goes_on_with_one_token_after_another(nodes):
     nodes.ask("access", "allow", "token:shop", "send", "orders~*")
     expiries, outcomes = [], []
@@ -163,7 +209,8 @@ def test_oauthbearer_goes_on_with_one_token_after_another(nodes):
         return nodes.sign("shop", expiries[-1]), expiries[-1]
 
     login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", "oauth_cb": next_token}
-    producer = Producer(nodes.config | login)
+    # librdkafka may renew such a short token too late, and would then back off for longer than the next ones last.
+    producer = Producer(nodes.config | login | {"reconnect.backoff.max.ms": 200})
 
     def send():
         is_late = time.time() > expiries[0]

@@ -29,7 +29,7 @@ PARTITIONS = 3
 PROGRESS = 100
 
 
-def check_log(name, confirmed, received):
+def check_log(name, confirmed, received, has_markers=False):
     """`received` has (number, partition, offset). A group may deliver an offset twice, but a log has a record once."""
     log = sorted(set(received), key=lambda record: record[1:])
     numbers = [number for number, _, _ in log]
@@ -38,7 +38,8 @@ def check_log(name, confirmed, received):
     for partition in range(PARTITIONS):
         records = [(number, offset) for number, where, offset in log if where == partition]
         assert records == sorted(records), f"{name} has partition {partition} out of order"
-        assert [offset for _, offset in records] == list(range(len(records))), f"{name} has gaps in its offsets"
+        has_gaps = [offset for _, offset in records] != list(range(len(records)))
+        assert has_gaps == has_markers, f"{name}: only markers and aborted records leave gaps in the offsets"
 
 
 def read_all(nodes, topic):
@@ -149,4 +150,4 @@ def test_each_line_of_kcat_is_stored_once_and_in_order(nodes, outcome):
 
 def test_transactions_copy_each_record_once_and_in_order(nodes, outcome):
     wait_until("the worker has copied all", lambda: committed(nodes, "worker", "input") == len(outcome.fed))
-    check_log("transactions", outcome.fed, read_all(nodes, "output"))
+    check_log("transactions", outcome.fed, read_all(nodes, "output"), has_markers=True)

@@ -5,7 +5,7 @@ import sys
 import time
 
 from brokers import QUIET
-from calls import COORDINATOR_MOVES
+from calls import retry
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer
 
 config = {"bootstrap.servers": sys.argv[1], **QUIET}
@@ -14,23 +14,14 @@ member = {"group.id": "worker", "group.instance.id": "worker", "auto.offset.rese
 consumer = Consumer({**config, **member, "enable.auto.commit": False})
 
 
-def repeat(call, *arguments):
-    while True:
-        try:
-            return call(*arguments)
-        except KafkaException as error:
-            if not error.args[0].retriable() and error.args[0].code() not in COORDINATOR_MOVES:
-                raise
-
-
 def abort():
-    repeat(producer.abort_transaction)
-    for position in repeat(consumer.committed, consumer.assignment()):
+    retry(producer.abort_transaction)
+    for position in retry(consumer.committed, consumer.assignment()):
         position.offset = position.offset if position.offset >= 0 else OFFSET_BEGINNING
         consumer.seek(position)
 
 
-repeat(producer.init_transactions)
+retry(producer.init_transactions)
 consumer.subscribe(["input"])
 for number in itertools.count():
     records = [record for record in consumer.consume(100, 0.1) if not record.error()]
@@ -41,7 +32,7 @@ for number in itertools.count():
         for record in records:
             producer.produce("output", record.value(), partition=record.partition())
         positions = consumer.position(consumer.assignment())
-        repeat(producer.send_offsets_to_transaction, positions, consumer.consumer_group_metadata())
+        retry(producer.send_offsets_to_transaction, positions, consumer.consumer_group_metadata())
         producer.flush()
         # A kill is most likely to come here, where records and offsets are uncommitted.
         print("open", number)
@@ -49,7 +40,7 @@ for number in itertools.count():
         if number % 5 == 4:
             abort()
         else:
-            repeat(producer.commit_transaction)
+            retry(producer.commit_transaction)
     except KafkaException as error:
         if not error.args[0].txn_requires_abort():
             raise

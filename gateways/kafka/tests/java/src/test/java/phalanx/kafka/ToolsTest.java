@@ -8,10 +8,12 @@ import static phalanx.harness.Waiting.waitUntil;
 
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ExecutionException;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.InvalidRecordException;
+import org.apache.kafka.common.KafkaException;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
@@ -77,6 +79,42 @@ class ToolsTest {
         var group = "consumer.group.ConsumerGroupCommand --group trim ";
         tools.succeeds(group + "--reset-offsets --topic trim --to-earliest --execute");
         tools.succeeds(group + "--describe", "trim trim 0 2 5 3");
+    }
+
+    @Test
+    void anOpenTransactionIsFoundAndAbortedInAllItsPartitions() throws Exception {
+        tools.succeeds("TopicCommand --create --topic held --partitions 2");
+        var describe = "TransactionsCommand describe --transactional-id stuck";
+        var producers = "TransactionsCommand describe-producers --topic held --partition ";
+        var abort = "TransactionsCommand abort --topic held --partition 0 --start-offset ";
+        tools.fails(describe, "could not be found");
+        Map<String, Object> settings = Map.of("transactional.id", "stuck", "transaction.timeout.ms", 900_000);
+        try (var producer = Brokers.producer(CLUSTER, settings)) {
+            producer.initTransactions();
+            producer.beginTransaction();
+            producer.send(new ProducerRecord<>("held", 0, null, "committed"));
+            producer.commitTransaction();
+            producer.beginTransaction();
+            producer.send(new ProducerRecord<>("held", 0, null, "open")).get();
+            producer.send(new ProducerRecord<>("held", 1, null, "open")).get();
+
+            tools.succeeds("TransactionsCommand list", "^stuck [123] \\d+ Ongoing");
+            tools.succeeds(describe, "stuck \\d+ 1 Ongoing 900000 \\d+ \\d+ held-[01],held-[01]");
+            // The columns end with the last sequence, its time, and the start of the open transaction.
+            tools.succeeds(producers + 0, " 0 \\d+ 2$");
+            var hanging = "TransactionsCommand find-hanging --max-transaction-timeout 0 ";
+            for (var scope : List.of("--topic held", "--broker-id 2")) {
+                var found = tools.succeeds(hanging + scope, "StartOffset");
+                assertFalse(found.contains("held"), "what its coordinator knows does not hang: " + found);
+            }
+
+            tools.fails(abort + 0, "Could not find any open transactions");
+            tools.succeeds(abort + 2);
+            tools.succeeds(describe, "CompleteAbort");
+            tools.succeeds(producers + 0, " None$");
+            tools.succeeds(producers + 1, " None$");
+            assertThrows(KafkaException.class, producer::commitTransaction);
+        }
     }
 
     @Test
