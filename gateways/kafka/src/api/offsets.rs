@@ -41,9 +41,11 @@ pub(crate) async fn commit(
         coordinator
             .commit(&group, claim, rows)
             .map_err(|error| if version < 9 { as_classic_error(error) } else { error })?;
+        coordinator.note_refused(&group, &topics);
         coordinator.flush().await
     };
-    set_error(&mut topics, committed.await);
+    let outcome = committed.await;
+    set_error(&mut topics, outcome);
     let with_id =
         |(id, topic): (Uuid, &TopicErrors)| TopicErrorsById { id, partitions: topic.partitions.clone() };
     OffsetCommitResponse {

@@ -113,6 +113,12 @@ async fn enqueue(
 ) -> Result<Enqueued, BatchRefusal> {
     let gateway = &session.gateway;
     let (topic, log) = session.led_log_of(topic, partition.index, AccessAction::Send)?;
+    // A fenced producer must learn that, whatever else is wrong with its batch.
+    if let Err(refusal) = transaction
+        && matches!(refusal.code, ErrorCode::InvalidProducerEpoch | ErrorCode::InvalidProducerIdMapping)
+    {
+        return Err(refusal.clone().into());
+    }
     let (bytes, bytes_max) = (partition.records.len(), topic.configs.batch_bytes_max());
     if bytes > bytes_max {
         let message = format!("the batch has {bytes} bytes, and max.message.bytes is {bytes_max}");

@@ -188,9 +188,11 @@ pub(crate) async fn commit_offsets(
             begin(session, producer, &[]).await?;
         }
         coordinator.confirm_fatal(coordinator.add_offsets(producer, &group, member, rows)).await?;
+        coordinator.note_refused(&group, &topics);
         coordinator.flush().await
     };
-    set_error(&mut topics, added.await.map_err(|error| tell_abortable(error, version >= 4)));
+    let outcome = added.await.map_err(|error| tell_abortable(error, version >= 4));
+    set_error(&mut topics, outcome);
     TxnOffsetCommitResponse { topics, ..Default::default() }
 }
 

@@ -101,6 +101,21 @@ impl Coordinator {
         Ok(())
     }
 
+    /// As in Kafka, a commit creates its group even if all its offsets have too much metadata.
+    pub(crate) fn note_refused(&self, id: &str, topics: &[TopicErrors]) {
+        let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        if !partitions.any(|one| one.error == ErrorCode::OffsetMetadataTooLarge) {
+            return;
+        }
+        let mut state = self.state.lock();
+        let is_missing = !state.groups.contains_key(id) && !state.shares.has(id);
+        if is_missing && state.grow(size_of::<Group>() + 2 * id.len()) {
+            let group = state.group(id);
+            group.is_changed = true;
+            self.settle(group);
+        }
+    }
+
     /// Checks that nothing is about to commit for this group.
     pub(crate) fn check_inactive(&self, id: &str) -> Result<(), ErrorCode> {
         self.state.lock().check_inactive(id)
@@ -160,6 +175,9 @@ impl Coordinator {
         for row in deleted.iter().filter_map(|position| group.offsets.remove(position)) {
             self.journal.delete(row.key());
         }
+        // Tools can see a group for a while after its last offset is gone, also if it never had a member.
+        group.is_changed |= group.is_empty() && group.offsets.is_empty();
+        self.settle(group);
         self.delete_pending_offsets(&mut state, |row| row.group == id && deleted.contains(&row.position()));
         Ok(())
     }

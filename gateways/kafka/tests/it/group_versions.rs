@@ -207,3 +207,22 @@ async fn each_rebalance_but_the_first_waits_for_a_member_that_was_offered_an_id(
     let second = client.receive::<JoinGroupRequest>().await;
     assert_eq!((second.generation, second.members.len()), (2, 2));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_never_had_members_outlasts_its_last_offset() {
+    let (_fixture, ref mut client) = Fixture::start(&[]).await;
+    client.call(commit("g", "")).await;
+    let topics = vec![TopicPartitions { name: "t".into(), partitions: vec![0] }];
+    client.call(OffsetDeleteRequest { group: "g".into(), topics }).await;
+    sleep(Duration::from_secs(70)).await;
+    assert_eq!(client.committed().await, Ok(-1));
+    assert_eq!(client.call(ListGroupsRequest::default()).await.groups.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_with_too_much_metadata_creates_its_group() {
+    let (_fixture, ref mut client) = Fixture::start(&[]).await;
+    let response = client.call(commit("g", &"x".repeat(4097))).await;
+    assert_eq!(response.topics[0].partitions[0].error, ErrorCode::OffsetMetadataTooLarge);
+    assert_eq!(client.call(ListGroupsRequest::default()).await.groups.len(), 1);
+}

@@ -319,3 +319,13 @@ async fn a_partition_can_be_verified_without_being_added() {
     let errors: Vec<_> = response.transactions.iter().map(|one| one.topics[0].partitions[0].error).collect();
     assert_eq!(errors, [[ErrorCode::TransactionAbortable; 2], [ErrorCode::None; 2]].concat());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_fenced_producer_is_told_so_even_if_its_batch_is_invalid() {
+    let (fixture, client) = Fixture::start(&[("max.message.bytes", "200")]).await;
+    let mut fenced = TestProducer::init(client).await;
+    let mut current = TestProducer::init(fixture.gateway.connect()).await;
+    let large = "x".repeat(300);
+    assert_eq!(fenced.produce_in(12, 0, &large).await, Err(ErrorCode::InvalidProducerEpoch));
+    assert_eq!(current.produce_in(12, 0, &large).await, Err(ErrorCode::MessageTooLarge));
+}
