@@ -71,6 +71,14 @@ final class Member implements ConsumerRebalanceListener {
                 && described.memberEpoch().orElse(generation()) == generation();
     }
 
+    /**
+     * Makes a round trip to the coordinator, so that the next poll ends a rebalance that is over there. Until
+     * then, a cooperative member shows its earlier generation.
+     */
+    void awaitResponses() {
+        consumer.committed(Set.of(new TopicPartition(topic, 0)));
+    }
+
     /** Commits the position of each partition but these. */
     void commitExcept(Set<TopicPartition> committed) {
         var offsets = new HashMap<TopicPartition, OffsetAndMetadata>();

@@ -148,10 +148,13 @@ final class Members {
                 quietPolls.set(0);
                 return false;
             }
-            if (abandoned.isEmpty() || quietPolls.incrementAndGet() > REFRESH_POLLS) {
+            var classic = members.values().stream().filter(member -> member.isClassic).toList();
+            int wantedPolls = abandoned.isEmpty() ? 1 : REFRESH_POLLS;
+            if (classic.isEmpty() || quietPolls.incrementAndGet() > wantedPolls) {
                 return true;
             }
-            Thread.sleep(METADATA_AGE_MS);
+            classic.forEach(Member::awaitResponses);
+            Thread.sleep(abandoned.isEmpty() ? 0 : METADATA_AGE_MS);
             return false;
         });
         Set<TopicPartition> committed = members.isEmpty() ? Set.of() : group.offsets().keySet();
