@@ -25,7 +25,7 @@ const PARTITIONS_MAX: i128 = 10_000;
 /// Longest `initial_rebalance_delay_ms`.
 const INITIAL_REBALANCE_DELAY_MS_MAX: i128 = 300_000;
 /// Of `consumer_session_timeout_ms`.
-const SESSION_TIMEOUT_MS: RangeInclusive<i128> = 1_000..=1_800_000;
+const SESSION_TIMEOUT_MS: RangeInclusive<i128> = 100..=1_800_000;
 /// Least `consumer_heartbeat_interval_ms`.
 const HEARTBEAT_INTERVAL_MS_MIN: i128 = 50;
 /// The range of `idle_timeout_ms`: a second to a year.
@@ -331,7 +331,7 @@ mod tests {
             ("retention_bytes", json!(-2), "gateway.kafka.retention_bytes"),
             ("message_bytes", json!(17 * MIB), "gateway.kafka.message_bytes"),
             ("offsets_retention_ms", json!(0), "gateway.kafka.offsets_retention_ms"),
-            ("consumer_session_timeout_ms", json!(999), "gateway.kafka.consumer_session_timeout_ms"),
+            ("consumer_session_timeout_ms", json!(99), "gateway.kafka.consumer_session_timeout_ms"),
             ("consumer_heartbeat_interval_ms", json!(30_000), "gateway.kafka.consumer_heartbeat_interval_ms"),
             ("consumer_assignors", json!("sticky"), "gateway.kafka.consumer_assignors"),
             ("classic_session_timeout_ms_max", json!(999), "gateway.kafka.classic_session_timeout_ms_max"),

@@ -97,8 +97,10 @@ fn check(request: &ConsumerHeartbeatRequest, settings: &Settings) -> Result<(), 
     if request.epoch < PAUSE_EPOCH || request.epoch == JOIN_EPOCH && !is_whole {
         return invalid("a member begins with the epoch 0, a rebalance timeout and a subscription");
     }
-    if request.assignor.as_ref().is_some_and(|name| !settings.consumer_assignors.contains(name)) {
-        let message = format!("the assignors are: {}", settings.consumer_assignors.join(", "));
+    if let Some(name) = request.assignor.as_ref().filter(|name| !settings.consumer_assignors.contains(name)) {
+        let known = settings.consumer_assignors.join(", ");
+        // These are Kafka's words. The name is cut, since clients cannot decode a very long message.
+        let message = format!("ServerAssignor {name:.255} is not supported. Supported assignors: {known}.");
         return Err(Refusal::new(ErrorCode::UnsupportedAssignor, message));
     }
     Ok(())

@@ -185,6 +185,10 @@ async fn the_operator_sets_the_limits_of_groups() {
     );
     first.0.assignor = Some("uniform".into());
     assert_eq!(first.beat(client).await, Err(ErrorCode::UnsupportedAssignor));
+    assert_eq!(
+        client.call(first.0.clone()).await.message.unwrap(),
+        "ServerAssignor uniform is not supported. Supported assignors: range."
+    );
     let request = DescribeConsumersRequest { groups: vec!["g".into()], ..Default::default() };
     let group = client.call(request).await.groups.remove(0);
     assert_eq!((group.assignor.as_str(), &group.members[0].rack), ("range", &first.0.rack));
