@@ -76,7 +76,7 @@ final class Member implements ConsumerRebalanceListener {
      * then, a cooperative member shows its earlier generation.
      */
     void awaitResponses() {
-        consumer.committed(Set.of(new TopicPartition(topic, 0)));
+        committed(Set.of(new TopicPartition(topic, 0)));
     }
 
     /** Commits the position of each partition but these. */
@@ -93,7 +93,7 @@ final class Member implements ConsumerRebalanceListener {
     /** Reads its partitions from the committed offsets to their ends, and commits. */
     List<ConsumerRecord<String, String>> consume() throws Exception {
         var partitions = consumer.assignment();
-        consumer.committed(partitions).forEach((partition, offset) -> {
+        committed(partitions).forEach((partition, offset) -> {
             if (offset != null) {
                 consumer.seek(partition, offset.offset());
             }
@@ -121,5 +121,13 @@ final class Member implements ConsumerRebalanceListener {
         } catch (KafkaException error) {
             return false;
         }
+    }
+
+    /** A classic consumer first returns the response to an equal request that an earlier poll has left. */
+    private Map<TopicPartition, OffsetAndMetadata> committed(Set<TopicPartition> partitions) {
+        if (isClassic) {
+            consumer.committed(partitions);
+        }
+        return consumer.committed(partitions);
     }
 }
