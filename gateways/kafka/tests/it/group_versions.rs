@@ -185,7 +185,48 @@ async fn the_operator_sets_the_limits_of_groups() {
     );
     first.0.assignor = Some("uniform".into());
     assert_eq!(first.beat(client).await, Err(ErrorCode::UnsupportedAssignor));
+    assert_eq!(
+        client.call(first.0.clone()).await.message.unwrap(),
+        "ServerAssignor uniform is not supported. Supported assignors: range."
+    );
     let request = DescribeConsumersRequest { groups: vec!["g".into()], ..Default::default() };
     let group = client.call(request).await.groups.remove(0);
     assert_eq!((group.assignor.as_str(), &group.members[0].rack), ("range", &first.0.rack));
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_rebalance_but_the_first_waits_for_a_member_that_was_offered_an_id() {
+    let (fixture, ref mut client) = Fixture::start(&[]).await;
+    let mut other = fixture.gateway.connect();
+    let dynamic = JoinGroupRequest { instance: None, ..join("", &["range"]) };
+    let offer = other.call(dynamic.clone()).await;
+    assert_eq!(offer.error, ErrorCode::MemberIdRequired);
+    // If this waited, the offer would expire first.
+    let patient = JoinGroupRequest { rebalance_timeout_ms: 60_000, ..join("leader", &["range"]) };
+    let first = client.call(patient.clone()).await;
+    assert_eq!(sync(client, &first).await, ErrorCode::None);
+    client.send(JoinGroupRequest { member: first.member, ..patient }).await;
+    sleep(Duration::from_secs(1)).await;
+    other.send(JoinGroupRequest { member: offer.member, ..dynamic }).await;
+    let second = client.receive::<JoinGroupRequest>().await;
+    assert_eq!((second.generation, second.members.len()), (2, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_never_had_members_outlasts_its_last_offset() {
+    let (_fixture, ref mut client) = Fixture::start(&[]).await;
+    client.call(commit("g", "")).await;
+    let topics = vec![TopicPartitions { name: "t".into(), partitions: vec![0] }];
+    client.call(OffsetDeleteRequest { group: "g".into(), topics }).await;
+    sleep(Duration::from_secs(70)).await;
+    assert_eq!(client.committed().await, Ok(-1));
+    assert_eq!(client.call(ListGroupsRequest::default()).await.groups.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_with_too_much_metadata_creates_its_group() {
+    let (_fixture, ref mut client) = Fixture::start(&[]).await;
+    let response = client.call(commit("g", &"x".repeat(4097))).await;
+    assert_eq!(response.topics[0].partitions[0].error, ErrorCode::OffsetMetadataTooLarge);
+    assert_eq!(client.call(ListGroupsRequest::default()).await.groups.len(), 1);
 }

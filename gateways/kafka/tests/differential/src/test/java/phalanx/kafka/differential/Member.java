@@ -34,6 +34,9 @@ final class Member implements ConsumerRebalanceListener {
         instance = (String) config.get("group.instance.id");
         isClassic = config.get("group.protocol").equals("classic");
         consumer = clients.consumer(config);
+        if (!isClassic) {
+            Throttle.attach(consumer);
+        }
         consumer.subscribe(List.of(topic), this);
     }
 
@@ -68,6 +71,14 @@ final class Member implements ConsumerRebalanceListener {
                 && described.memberEpoch().orElse(generation()) == generation();
     }
 
+    /**
+     * Makes a round trip to the coordinator, so that the next poll ends a rebalance that is over there. Until
+     * then, a cooperative member shows its earlier generation.
+     */
+    void awaitResponses() {
+        committed(Set.of(new TopicPartition(topic, 0)));
+    }
+
     /** Commits the position of each partition but these. */
     void commitExcept(Set<TopicPartition> committed) {
         var offsets = new HashMap<TopicPartition, OffsetAndMetadata>();
@@ -82,7 +93,7 @@ final class Member implements ConsumerRebalanceListener {
     /** Reads its partitions from the committed offsets to their ends, and commits. */
     List<ConsumerRecord<String, String>> consume() throws Exception {
         var partitions = consumer.assignment();
-        consumer.committed(partitions).forEach((partition, offset) -> {
+        committed(partitions).forEach((partition, offset) -> {
             if (offset != null) {
                 consumer.seek(partition, offset.offset());
             }
@@ -110,5 +121,13 @@ final class Member implements ConsumerRebalanceListener {
         } catch (KafkaException error) {
             return false;
         }
+    }
+
+    /** A classic consumer first returns the response to an equal request that an earlier poll has left. */
+    private Map<TopicPartition, OffsetAndMetadata> committed(Set<TopicPartition> partitions) {
+        if (isClassic) {
+            consumer.committed(partitions);
+        }
+        return consumer.committed(partitions);
     }
 }
