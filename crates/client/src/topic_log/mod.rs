@@ -129,7 +129,8 @@ impl TopicLog {
                 match failure.map(|failure| Failure::from_stream(&failure).error) {
                     None => Ok(Appended { first_offset, first_sequence, repeated, log_start_offset }),
                     Some(error @ Error::Duplicate { .. }) => Err(error),
-                    // Refusals are not remembered, so the attempt that got no answer may still append the batch.
+                    // Refusals are not remembered, so the attempt that got no answer may still append the
+                    // batch.
                     Some(error) if was_unanswered.load(Ordering::Relaxed) => Err(error.into_unknown()),
                     Some(error) => Err(error),
                 }

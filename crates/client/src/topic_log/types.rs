@@ -32,7 +32,8 @@ pub struct AppendBatch {
     /// the oldest batch that was refused with [`Error::ProducerForgotten`].
     pub resumes_producer: bool,
     /// The topic's limits of length, bytes and bodies do not refuse the batch. For one that was promised,
-    /// such as a part of a commit that is decided. Needs the permission to manage the topic, and feature level 9.
+    /// such as a part of a commit that is decided. Needs the permission to manage the topic, and feature
+    /// level 9.
     pub ignores_limits: bool,
     /// The number of the producer's transaction that the batch belongs to; 0: none. Numbers must rise. Until
     /// its [marker](Self::marker()), subscriptions and readers of committed messages get nothing from its

@@ -237,7 +237,8 @@ impl Machine {
         }
     }
 
-    /// A page of a topic's committed log, and the sequences that can be read; `None` if no topic has that uid.
+    /// A page of a topic's committed log, and the sequences that can be read; `None` if no topic has that
+    /// uid.
     #[must_use]
     pub fn log_page(&self, uid: QueueUid, query: &PeekQuery<'_>) -> Option<(MessagePage, Range<Sequence>)> {
         let topic = self.topics.get(&uid)?;

@@ -242,8 +242,8 @@ async fn in_time<T>(read: impl Future<Output = Result<T, Error>>) -> Result<T, E
     }
 }
 
-/// The aborted transactions of a page. A consumer leaves out a producer's records until it meets the marker, so
-/// the page is cut where compaction or damage has removed one: each response starts afresh.
+/// The aborted transactions of a page. A consumer leaves out a producer's records until it meets the marker,
+/// so the page is cut where compaction or damage has removed one: each response starts afresh.
 fn find_aborted(page: &mut FetchPage) -> Vec<AbortedTransaction> {
     let mut aborted = Vec::new();
     let mut unmarked: HashMap<u64, u64> = HashMap::new();

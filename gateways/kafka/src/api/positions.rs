@@ -83,8 +83,8 @@ pub(crate) async fn find(
 
 /// The first record with at least this time, or without one the first with the highest time.
 ///
-/// The cluster finds a batch by the highest time that it ever had. That record may have been deleted, and then
-/// the search goes on behind the batch.
+/// The cluster finds a batch by the highest time that it ever had. That record may have been deleted, and
+/// then the search goes on behind the batch.
 async fn search(
     session: &Session,
     log: &TopicLog,

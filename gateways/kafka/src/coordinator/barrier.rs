@@ -1,4 +1,5 @@
-//! Makes the end of a partition a barrier against staged transactions (ADR 0054). Those with markers need none.
+//! Makes the end of a partition a barrier against staged transactions (ADR 0054). Those with markers need
+//! none.
 //!
 //! A transaction is *closing* once it has offsets of a group, or is committing. From then on it can commit
 //! although its member has lost its partitions. Their next owner restores its state up to the end of a

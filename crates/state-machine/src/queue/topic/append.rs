@@ -138,7 +138,8 @@ impl Queue {
         }
     }
 
-    /// The first answer, if the batch is a repetition. That of a marker is not remembered, and has no position.
+    /// The first answer, if the batch is a repetition. That of a marker is not remembered, and has no
+    /// position.
     fn earlier_append(
         &self,
         batch: &AppendBatch,

@@ -144,8 +144,9 @@ impl RecordProducers {
         self.dirty.insert(batch.id);
     }
 
-    /// Remembers that a transaction has ended, so that its late batches are refused. Its batches are forgotten:
-    /// librdkafka gives the numbers of aborted records to new ones, which must not count as repetitions.
+    /// Remembers that a transaction has ended, so that its late batches are refused. Its batches are
+    /// forgotten: librdkafka gives the numbers of aborted records to new ones, which must not count as
+    /// repetitions.
     pub(super) fn record_marker(&mut self, marker: ProducerSequence, transaction: u64, now_ms: TimestampMs) {
         if !self.has_room(marker.id, now_ms) {
             return;

@@ -39,8 +39,8 @@ impl Queue {
         Some((sequence, slot.payload_bytes, is_old || self.is_too_much(retained)))
     }
 
-    /// The first retained message, unless it is a marker at the end of a compacted log. Readers know that they
-    /// are at the end when they have the last message, so that stays for as long as a key would.
+    /// The first retained message, unless it is a marker at the end of a compacted log. Readers know that
+    /// they are at the end when they have the last message, so that stays for as long as a key would.
     fn next_to_leave(&self, retained: &RetainedTail) -> Option<(Sequence, Slot)> {
         let (sequence, slot) = self.messages.iter_from(retained.from).next()?;
         let is_last_marker = retained.count == 1 && self.has_kept_tombstones() && self.is_void(sequence);

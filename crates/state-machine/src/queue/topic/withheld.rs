@@ -89,8 +89,8 @@ impl Queue {
         is_known.then(|| BacklogCopy::of_matches(self.matches_from(topic.released_end())))
     }
 
-    /// Lets the committed ones of the released messages wait for this subscription, as far as it matches them.
-    /// Returns whether it has changed.
+    /// Lets the committed ones of the released messages wait for this subscription, as far as it matches
+    /// them. Returns whether it has changed.
     pub(crate) fn take_released(&mut self, topic: &mut Self, released: &Range<Sequence>) -> bool {
         let matched: Vec<Sequence> =
             self.matches_from(released.start).take_while(|sequence| *sequence < released.end).collect();

@@ -1,5 +1,5 @@
-//! Random histories of transactions beside plain sends, subscriptions, seeks, compaction and retention. Readers,
-//! keys and subscriptions must show exactly what is committed, in the order of the log.
+//! Random histories of transactions beside plain sends, subscriptions, seeks, compaction and retention.
+//! Readers, keys and subscriptions must show exactly what is committed, in the order of the log.
 
 use std::collections::BTreeMap;
 

@@ -34,9 +34,9 @@ pub(crate) struct Ending {
 }
 
 impl Coordinator {
-    /// Returns when all partitions have the outcome, with the producer's next id and epoch, or -1 if they stay.
-    /// `None`: nothing was done, because the call came by an older connection than the transaction. Its epoch
-    /// does not tell the transaction, so it may be meant for an earlier one.
+    /// Returns when all partitions have the outcome, with the producer's next id and epoch, or -1 if they
+    /// stay. `None`: nothing was done, because the call came by an older connection than the transaction. Its
+    /// epoch does not tell the transaction, so it may be meant for an earlier one.
     pub(crate) async fn end_transaction(
         &self,
         gateway: &GatewayState,
@@ -114,8 +114,8 @@ impl Coordinator {
         Box::pin(self.finish(gateway, id)).await
     }
 
-    /// Finishes what no call does: decisions of an earlier coordinator, timeouts, stages that are not needed any
-    /// more, and ids that are not used any more. Never returns.
+    /// Finishes what no call does: decisions of an earlier coordinator, timeouts, stages that are not needed
+    /// any more, and ids that are not used any more. Never returns.
     pub(in crate::coordinator) async fn finish_transactions(&self, gateway: &GatewayState) {
         let finish = |(id, turn): (String, OwnedMutexGuard<()>)| async move {
             let _turn = turn;

@@ -48,8 +48,8 @@ async fn write(gateway: &GatewayState, log: String, marker: &AppendBatch) -> Res
 }
 
 impl Coordinator {
-    /// Ends the transactions that are open in a partition, and not in the journal. A promoted standby or a forced
-    /// recovery can have such *orphans*, which would hold up readers for ever. Never returns.
+    /// Ends the transactions that are open in a partition, and not in the journal. A promoted standby or a
+    /// forced recovery can have such *orphans*, which would hold up readers for ever. Never returns.
     pub(in crate::coordinator) async fn end_orphans(&self, gateway: &GatewayState) {
         loop {
             let is_done =
@@ -72,8 +72,8 @@ impl Coordinator {
         !in_order(logs.into_iter().map(search)).await.contains(&false)
     }
 
-    /// Ends the orphans of a partition. The transaction of `aborted`, a producer id with its epoch, is aborted
-    /// even if it is no orphan, and then in all its partitions.
+    /// Ends the orphans of a partition. The transaction of `aborted`, a producer id with its epoch, is
+    /// aborted even if it is no orphan, and then in all its partitions.
     pub(super) async fn end_open(
         &self,
         gateway: &GatewayState,
@@ -116,7 +116,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// The transactional id and the phase of a partition's open transaction, if it is the last one of that id.
+    /// The transactional id and the phase of a partition's open transaction, if it is the last one of that
+    /// id.
     fn find_transaction(&self, open: &LogProducer) -> Option<(String, TransactionPhase)> {
         let state = self.state.lock();
         let mut rows = state.transactions.values().map(|transaction| &transaction.row);

@@ -1,8 +1,8 @@
 //! Transactional producers (ADR 0075).
 //!
-//! A partition is in the stored row of a transaction before it takes a batch of it. The end is decided when the
-//! row says `Committing` or `Aborting`. Then each partition gets a marker, and last the offsets of a commit
-//! become those of their groups. Whoever coordinates finishes that.
+//! A partition is in the stored row of a transaction before it takes a batch of it. The end is decided when
+//! the row says `Committing` or `Aborting`. Then each partition gets a marker, and last the offsets of a
+//! commit become those of their groups. Whoever coordinates finishes that.
 
 mod describe;
 mod ending;

@@ -144,7 +144,8 @@ impl CoordinatorState {
         current.map_or(0, |current| current.committed_ms)
     }
 
-    /// At a commit, the offset that was written last wins. An earlier coordinator's clock may have been ahead.
+    /// At a commit, the offset that was written last wins. An earlier coordinator's clock may have been
+    /// ahead.
     fn date_after_known(&self, group: &str, rows: &mut [OffsetRow]) {
         let pending = self.transactions.values().flat_map(|transaction| &transaction.row.offsets);
         let pending_ms =

@@ -1,7 +1,7 @@
 //! What any gateway asks the coordinator: whether a transaction may write to partitions, and to abort one.
 //!
-//! The nodes relay these questions as they do those of operators (ADR 0066). Gateways of two versions exchange
-//! them, so fields are only added.
+//! The nodes relay these questions as they do those of operators (ADR 0066). Gateways of two versions
+//! exchange them, so fields are only added.
 
 use std::time::Duration;
 

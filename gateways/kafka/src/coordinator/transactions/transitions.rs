@@ -122,8 +122,8 @@ impl TransactionRow {
         self.commit_count = 0;
     }
 
-    /// Lets the next transactions write to their partitions. Deleting the stage turns away the gateways that do
-    /// not know this yet.
+    /// Lets the next transactions write to their partitions. Deleting the stage turns away the gateways that
+    /// do not know this yet.
     pub(super) fn end_staging(&mut self) {
         if self.epoch >= 0 {
             self.old_stages.push(self.stage());
