@@ -19,6 +19,10 @@ enum Harmless {
     /** A classic group in Kafka keeps the client id of a static member that another has replaced. */
     CLIENT_ID_OF_REPLACED_MEMBER(difference -> difference.step().verb().equals("describe-group")
             && withoutStaticClients(difference.kafka()).equals(withoutStaticClients(difference.phalanx()))),
+    /** A refused commit creates its group on both servers. Kafka describes that group only in some runs. */
+    GROUP_OF_REFUSED_COMMIT(difference -> difference.kafka().equals("GroupIdNotFoundException")
+            && difference.phalanx().startsWith("Classic Empty simple=true")
+            && difference.program().stream().anyMatch(step -> "*4097".equals(step.options().get("note")))),
     /** If a part of an open transaction's batch is deleted, Kafka's stable offset stays at that batch. */
     STABLE_OFFSET_BEFORE_START(difference -> difference.kafka().equals(
             difference.phalanx() + Partitions.BEFORE_START)),
