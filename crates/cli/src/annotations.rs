@@ -3,9 +3,9 @@
 
 use clap::Args;
 use phalanx_client::Annotations;
-pub use phalanx_values::annotations::DeclaredAnnotations;
-use phalanx_values::escape::escape_line;
-use phalanx_values::parse::header;
+pub use phalanx_formats::annotations::DeclaredAnnotations;
+use phalanx_formats::escape::escape_line;
+use phalanx_formats::parse::header;
 
 use crate::terminal::output::thousands;
 

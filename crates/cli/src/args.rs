@@ -25,7 +25,7 @@ use std::path::PathBuf;
 
 pub use crate::terminal::output::OutputFormat;
 use clap::{Args, Parser, Subcommand};
-use phalanx_values::parse;
+use phalanx_formats::parse;
 
 pub use access::{
     AccessApplyArgs, AccessCheckArgs, AccessCommand, ActionArg, AuditArgs, LimitArgs, RuleArgs, parse_actions,

@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use phalanx_values::document::{self, Format};
+use phalanx_formats::document::{self, Format};
 use serde::{Deserialize, Serialize};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
@@ -46,7 +46,7 @@ pub struct Context {
     pub namespace: Option<String>,
     /// Time limit of one request, seconds; `None`: 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(deserialize_with = "phalanx_values::units::optional_seconds")]
+    #[serde(deserialize_with = "phalanx_formats::units::optional_seconds")]
     pub timeout: Option<u64>,
     /// Certificates and key for TLS.
     #[serde(default, skip_serializing_if = "TlsFiles::is_empty")]

@@ -5,7 +5,7 @@ use std::io::{self, Read, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use phalanx_values::document;
+use phalanx_formats::document;
 
 use crate::terminal::output::{Failure, thousands};
 

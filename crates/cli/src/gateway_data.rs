@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use phalanx_client::{Admin, Annotations, Error};
+use phalanx_formats::escape::escape_line;
 use phalanx_gateway::objects::{Owner, Role, Stored};
 use phalanx_gateway::{PART_MARK, RESERVED_PREFIX};
 use phalanx_host::PROTOCOLS;
-use phalanx_values::escape::escape_line;
 use serde::Serialize;
 
 use crate::resources::{DELETED_PREFIX, Resource, kind_path};

@@ -2,12 +2,12 @@
 
 use futures::stream::{self, StreamExt as _};
 use phalanx_client::Client;
+use phalanx_formats::format::listed;
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{
     Detail, Kind, Object, ObjectError, ObjectId, Objects, PAGE_OBJECTS_MAX, Query, Section,
 };
 use phalanx_host::PROTOCOLS;
-use phalanx_values::format::listed;
 
 use crate::resources::kind_path;
 use crate::terminal::output::{EXIT_FAILED, EXIT_UNKNOWN, Failure};

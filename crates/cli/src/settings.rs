@@ -1,7 +1,7 @@
 //! How commands show the settings of queues, subscriptions and topics.
 
 use phalanx_client::Extended;
-use phalanx_values::settings::{SettingValues, SettingsType, Value, settings_of};
+use phalanx_formats::settings::{SettingValues, SettingsType, Value, settings_of};
 use serde::{Serialize, Serializer};
 
 /// Settings as `--output json` shows them.

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{Arg, CommandFactory as _};
-use phalanx_values::parse;
+use phalanx_formats::parse;
 
 use crate::args::Cli;
 use crate::command::cluster::check::EXIT_CHECK_UNKNOWN;

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use phalanx_client::Error;
-use phalanx_messages::{Job, JobProgress};
+use phalanx_operator::messages::{Job, JobProgress};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

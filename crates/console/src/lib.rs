@@ -32,7 +32,7 @@ use futures::future::BoxFuture;
 use http::{Request, Response};
 use phalanx_gateway::http::{Guard, HttpLimits, ResponseBody};
 use phalanx_gateway::{IncomingClients, Protocols};
-use phalanx_messages::MessageReader;
+use phalanx_operator::messages::MessageReader;
 use tokio_util::sync::CancellationToken;
 
 use crate::jobs::Jobs;

@@ -211,7 +211,7 @@ pub async fn mark_dead_letter_queues(request: &PageRequest, queues: &mut [QueueS
     if queues.iter().all(|queue| queue.waiting == 0 || queue.consumers > 0) {
         return;
     }
-    let read = phalanx_messages::dead_letter_queues(&request.client, request.protocols());
+    let read = phalanx_operator::messages::dead_letter_queues(&request.client, request.protocols());
     if let Ok(known) = part(async { PageResult::Ok(read.await) }).await {
         queues.iter_mut().for_each(|queue| known.mark(queue));
     }

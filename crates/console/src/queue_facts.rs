@@ -1,7 +1,7 @@
 //! What follows from the name and the counts of a queue.
 
 use phalanx_client::{Error, MessageState, QueueInfo, ResourceKind};
-use phalanx_messages::InspectedQueue;
+use phalanx_operator::messages::InspectedQueue;
 
 use crate::web::request::PageRequest;
 

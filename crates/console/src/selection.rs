@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
 use phalanx_client::{MessageState, Peek, Selection};
-use phalanx_values::parse;
+use phalanx_formats::parse;
 
 use crate::html::command::ShellCommand;
 use crate::html::text::{Visible, minute};

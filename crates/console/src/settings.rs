@@ -1,7 +1,7 @@
 //! The settings of a queue as text, for pages and forms. A text is empty where the setting is not set.
 
 use phalanx_client::{AppliedPolicy, Extended, QueueSettings, SubscriptionSettings};
-use phalanx_values::settings::{self, Kind, Setting, SettingValues};
+use phalanx_formats::settings::{self, Kind, Setting, SettingValues};
 
 /// The settings that people need most. A form shows them without being unfolded.
 const COMMON: [&str; 6] = ["lease", "max_deliveries", "dead_letter", "ttl", "length_max", "bytes_max"];

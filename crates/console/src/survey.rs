@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream};
 use phalanx_client::{Error, QueueStatsPage};
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Kind, PAGE_OBJECTS_MAX, Query, Section};
-use phalanx_values::harm::{Survey, queues_in_trouble};
+use phalanx_operator::harm::{Survey, queues_in_trouble};
 
 use crate::html::object_table::gap_texts;
 use crate::html::text::{counted, thousands};
@@ -94,7 +94,7 @@ async fn read_queues(
         let mut page = queues_in_trouble(&there.viewer.stats, &there.admin, &there.queue_query()).await;
         if let Ok(page) = &mut page {
             objects::mark_dead_letter_queues(&there, &mut page.queues).await;
-            phalanx_messages::keep_troubled(page);
+            phalanx_operator::messages::keep_troubled(page);
         }
         (name, page)
     });

@@ -5,10 +5,10 @@ mod numbers;
 
 use std::sync::LazyLock;
 
+use phalanx_formats::document;
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::{ListenerSpec, Protocol, Starter};
 use phalanx_server::config::{self, ConfigError, Key, NodeConfig, ValueKind, split_address};
-use phalanx_values::document;
 use toml::Value;
 
 use crate::PROTOCOLS;

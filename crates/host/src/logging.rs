@@ -6,9 +6,9 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use phalanx_formats::escape::escape_as_json;
 use phalanx_server::auth::audit;
 use phalanx_server::config::AuditSection;
-use phalanx_values::escape::escape_as_json;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriter};
 use tracing_subscriber::layer::{Layer as _, SubscriberExt as _};

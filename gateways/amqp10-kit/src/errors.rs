@@ -1,6 +1,6 @@
 //! The one error of these gateways. Each gateway names the conditions as its clients expect.
 
-use phalanx_amqp10::condition;
+use phalanx_amqp10_wire::condition;
 use phalanx_client::Error as ClientError;
 use phalanx_gateway::objects::ObjectError;
 
@@ -151,8 +151,8 @@ impl From<ClientError> for Error {
     }
 }
 
-impl From<phalanx_amqp10::DecodeError> for Error {
-    fn from(error: phalanx_amqp10::DecodeError) -> Self {
+impl From<phalanx_amqp10_wire::DecodeError> for Error {
+    fn from(error: phalanx_amqp10_wire::DecodeError) -> Self {
         Self::new(Condition::DecodeError, error.to_string())
     }
 }

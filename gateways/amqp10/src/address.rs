@@ -1,6 +1,6 @@
 //! Whether an address names a queue or a topic string.
 
-use phalanx_amqp10::Symbol;
+use phalanx_amqp10_wire::Symbol;
 use phalanx_gateway_amqp10_kit::names::{TEMPORARY_PREFIX, TEMPORARY_TOPIC_PREFIX};
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Error as AmqpError, Value, condition};
+use phalanx_amqp10_wire::{Error as AmqpError, Value, condition};
 use phalanx_client::{Client, Error, HoldOptions, Id, Message, QueueSettings, ReceiveOptions};
 use phalanx_gateway::metrics::IntCounter;
 use phalanx_gateway_amqp10_kit::port::forced;

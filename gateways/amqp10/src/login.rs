@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use phalanx_amqp10::{Error, Open, condition};
+use phalanx_amqp10_wire::{Error, Open, condition};
 use phalanx_client::AccessAction;
 use phalanx_gateway::config::require_namespace;
 use phalanx_gateway::{Caller, Credentials, Gateway as _, LoginError, LoginOrigin, Peer, Resource};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Message as AmqpMessage, Value};
+use phalanx_amqp10_wire::{Message as AmqpMessage, Value};
 use phalanx_client::headers::{dead_letter, sqs};
 use phalanx_client::{Message, ReturnReason};
 use phalanx_gateway::message_ids::{MessageIds, dead_letter_header};

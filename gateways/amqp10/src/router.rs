@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use phalanx_amqp10::{Error as AmqpError, Role};
+use phalanx_amqp10_wire::{Error as AmqpError, Role};
 use phalanx_gateway::metrics::GaugeGuard;
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::port::{OpenClient, Service, forced, stopping};

@@ -1,7 +1,7 @@
 //! The filters of a source. Clients do not check which of them the answer confirms, so an unknown one is
 //! refused.
 
-use phalanx_amqp10::{Map, Source, Value};
+use phalanx_amqp10_wire::{Map, Source, Value};
 use phalanx_gateway_amqp10_kit::sql::jms;
 
 use crate::{Condition, Error};

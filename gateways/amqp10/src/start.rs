@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use phalanx_amqp10::{AMQP_HEADER, SASL_HEADER, Symbol, Value};
+use phalanx_amqp10_wire::{AMQP_HEADER, SASL_HEADER, Symbol, Value};
 use phalanx_client::Annotations;
 use phalanx_gateway::catalog_objects::CatalogObjects;
 use phalanx_gateway::config::{ConfigError, NodeSettings};

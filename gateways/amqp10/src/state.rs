@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use phalanx_amqp10::Open;
+use phalanx_amqp10_wire::Open;
 use phalanx_client::{AccessAction, Client};
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::message_ids::MessageIdCache;

@@ -1,6 +1,6 @@
 //! The readers of what strangers send, for the fuzz targets.
 
-use phalanx_amqp10::Map;
+use phalanx_amqp10_wire::Map;
 
 use crate::Definitions;
 use crate::message::properties;

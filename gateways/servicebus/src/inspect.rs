@@ -1,6 +1,6 @@
 //! The broker properties of a message, and the reasons of dead letters, in the words of Service Bus.
 
-use phalanx_amqp10::{Message as AmqpMessage, Value};
+use phalanx_amqp10_wire::{Message as AmqpMessage, Value};
 use phalanx_client::headers::{amqp10, amqp091, servicebus, sqs};
 use phalanx_gateway::inspect::{DeadLetter, InspectedMessage, MessageInspector, MessageProperties, Relation};
 use phalanx_gateway_amqp10_kit::message::id_text;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use phalanx_amqp10::{Attach, Open, Settings};
+use phalanx_amqp10_wire::{Attach, Open, Settings};
 use phalanx_gateway::http::{HttpLimits, HttpServer, Login, ResponseBody};
 use phalanx_gateway_amqp10_kit::hosts;
 use phalanx_gateway_amqp10_kit::port::{self, CONNECTIONS_MAX, Claim, Endpoint};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_amqp10::Delivery;
+use phalanx_amqp10_wire::Delivery;
 use phalanx_client::Message;
 pub(crate) use phalanx_gateway_amqp10_kit::transactions::Step;
 use phalanx_gateway_amqp10_kit::transactions::{self, LoginCheck, SettleStep, TransactionSettings};

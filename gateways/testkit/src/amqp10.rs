@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use bytes::{Bytes, BytesMut};
-use phalanx_amqp10::{
+use phalanx_amqp10_wire::{
     AMQP_HEADER, Attach, AttachTarget, Begin, Body, DeliveryState, Detach, Disposition, Error, Flow, Frame,
     Map, Message, Open, Performative, ReceiverSettleMode, Role, SASL_HEADER, SaslCode, SaslInit,
     SenderSettleMode, Source, Target, Transfer, Value,

@@ -253,11 +253,11 @@ pub fn pubsub_request() -> Vec<Vec<u8>> {
 }
 
 pub fn amqp10_connection() -> Vec<Vec<u8>> {
-    golden("crates/amqp10/tests/golden", "client-")
+    golden("gateways/amqp10-wire/tests/golden", "client-")
 }
 
 pub fn amqp10_message() -> Vec<Vec<u8>> {
-    use phalanx_amqp10::{Body, Header, Map, Message, Properties, Type, Value};
+    use phalanx_amqp10_wire::{Body, Header, Map, Message, Properties, Type, Value};
     let nested = Value::described(7, vec![Value::array(Type::Int, vec![1.into()]), 'c'.into()]);
     let message = |body| Message {
         header: Some(Header { ttl: Some(60_000), ..Header::default() }),

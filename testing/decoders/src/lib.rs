@@ -112,12 +112,12 @@ pub const TARGETS: &[FuzzTarget] = &[
     },
     FuzzTarget {
         name: "amqp10_connection",
-        run: phalanx_amqp10::fuzzing::connection,
+        run: phalanx_amqp10_wire::fuzzing::connection,
         corpus: corpus::amqp10_connection,
     },
     FuzzTarget {
         name: "amqp10_message",
-        run: phalanx_amqp10::fuzzing::message,
+        run: phalanx_amqp10_wire::fuzzing::message,
         corpus: corpus::amqp10_message,
     },
     FuzzTarget {

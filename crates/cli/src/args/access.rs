@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use phalanx_values::parse::{bytes, bytes_per_second};
+use phalanx_formats::parse::{bytes, bytes_per_second};
 
 /// Actions that a rule allows or denies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

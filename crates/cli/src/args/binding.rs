@@ -1,7 +1,7 @@
 //! Arguments of `phalanx binding ...`.
 
 use clap::{Args, Subcommand};
-use phalanx_values::parse::place;
+use phalanx_formats::parse::place;
 
 use phalanx_client::Place;
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use phalanx_values::parse::duration_ms;
+use phalanx_formats::parse::duration_ms;
 
 /// Commands of `phalanx cluster`.
 #[derive(Debug, Subcommand)]

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::{Command, CommandFactory as _};
-use phalanx_values::settings::SETTINGS;
+use phalanx_formats::settings::SETTINGS;
 
 use super::Cli;
 

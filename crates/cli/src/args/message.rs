@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use clap::{ArgGroup, Args};
-use phalanx_values::parse::{duration_ms, header, place, unix_time};
+use phalanx_formats::parse::{duration_ms, header, place, unix_time};
 
 use phalanx_client::Place;
 

@@ -1,7 +1,7 @@
 //! Arguments of the commands for what the clients of gateways made.
 
 use clap::{Args, Subcommand};
-use phalanx_values::parse::header;
+use phalanx_formats::parse::header;
 
 /// Which objects to list.
 #[derive(Debug, Args)]

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 use phalanx_client::QueueSettings;
-use phalanx_values::parse::duration_ms;
+use phalanx_formats::parse::duration_ms;
 
 use super::settings::SettingsArgs;
 use super::stats::QueueStatsArgs;

@@ -1,7 +1,7 @@
 //! Arguments of `phalanx schedule ...`.
 
 use clap::{Args, Subcommand};
-use phalanx_values::parse::header;
+use phalanx_formats::parse::header;
 
 /// Arguments of `schedule create`.
 #[derive(Debug, Args)]

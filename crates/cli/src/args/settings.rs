@@ -5,9 +5,9 @@ use std::marker::PhantomData;
 use clap::builder::{EnumValueParser, TypedValueParser as _, ValueParser};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use phalanx_client::{Extended, QueueSettings, SubscriptionSettings, TopicSettings};
-use phalanx_values::overflow::WhenFull;
-use phalanx_values::parse;
-use phalanx_values::settings::{Kind, Setting, SettingsType, Value, settings_of};
+use phalanx_formats::overflow::WhenFull;
+use phalanx_formats::parse;
+use phalanx_formats::settings::{Kind, Setting, SettingsType, Value, settings_of};
 
 /// The flags that were given for settings of type `S`. `None` switches a setting off.
 #[derive(Clone, Debug)]

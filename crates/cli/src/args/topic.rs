@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use phalanx_client::{Place, SubscriptionSettings, TopicSettings};
-use phalanx_values::parse::{count, past_time_ms, place};
+use phalanx_formats::parse::{count, past_time_ms, place};
 
 use super::settings::SettingsArgs;
 use crate::annotations::AnnotationArgs;

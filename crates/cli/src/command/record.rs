@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use phalanx_client::{Record, RecordChange, Records, limits};
-use phalanx_values::escape::escape_body;
+use phalanx_formats::escape::escape_body;
 use serde_json::{Map, Value, json};
 
 use crate::args::{

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use phalanx_client::{Delivery, Message, Nack};
-use phalanx_values::escape::escape_body;
+use phalanx_formats::escape::escape_body;
 use serde_json::Map;
 use tokio::sync::{Mutex, Notify};
 

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::LazyLock;
 
 use phalanx_client::{QueueSettings, SubscriptionSettings, TopicSettings};
-use phalanx_values::settings::{SETTINGS, SettingValues, Value, settings_of};
+use phalanx_formats::settings::{SETTINGS, SettingValues, Value, settings_of};
 use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

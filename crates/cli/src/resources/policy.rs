@@ -1,9 +1,9 @@
 //! Policies in the files of `phalanx apply`.
 
 use phalanx_client::{Admin, Error, Extended, Policy, Queue, QueueSettings};
+use phalanx_formats::settings::{SETTINGS, SettingValues};
 use phalanx_proto::queue_stats::QueueSelector;
 use phalanx_proto::v1::ListQueueStatsRequest;
-use phalanx_values::settings::{SETTINGS, SettingValues};
 
 use super::DeclaredQueue;
 use super::file_form::{PATTERN, PRECEDENCE};

@@ -1,7 +1,7 @@
 //! Queues and subscriptions in the files of `phalanx apply`.
 
 use phalanx_client::{Extended, Queue, StandaloneSubscription, Subscription};
-use phalanx_values::settings::{SettingValues, Value};
+use phalanx_formats::settings::{SettingValues, Value};
 
 use crate::annotations::DeclaredAnnotations;
 

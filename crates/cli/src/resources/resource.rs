@@ -1,8 +1,8 @@
 //! One native thing of a file, whatever its kind.
 
 use phalanx_client::{Annotations, QueueSettings, SubscriptionSettings};
+use phalanx_formats::settings::{SETTINGS, Setting};
 use phalanx_gateway::objects::Stored;
-use phalanx_values::settings::{SETTINGS, Setting};
 
 use super::file_form::{COLOCATE_WITH, TOPIC, TOPIC_NAMESPACE};
 use super::queue::dead_letter_of;

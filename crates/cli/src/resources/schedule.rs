@@ -4,7 +4,7 @@ use phalanx_client::{
     Admin, Error, Message, QueueFilter, QueueStatsQuery, QueueStatsReader, Schedule, ScheduleInfo,
 };
 use phalanx_gateway::objects::ObjectError;
-use phalanx_values::cluster::group_names;
+use phalanx_operator::cluster::group_names;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value, json};

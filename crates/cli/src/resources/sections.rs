@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::LazyLock;
 
+use phalanx_formats::format::listed;
 use phalanx_gateway::Protocol;
 use phalanx_host::PROTOCOLS;
-use phalanx_values::format::listed;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 

@@ -1,7 +1,7 @@
 //! Topics and bindings in the files of `phalanx apply`.
 
 use phalanx_client::{Binding, Conditions, Extended, Topic};
-use phalanx_values::settings::SettingValues;
+use phalanx_formats::settings::SettingValues;
 use serde::{Deserialize, Serialize};
 
 use super::queue::DeclaredQueue;

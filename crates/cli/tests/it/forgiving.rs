@@ -3,7 +3,7 @@
 use std::fs;
 
 use phalanx_client::{Client, Message};
-use phalanx_values::escape::is_hidden;
+use phalanx_formats::escape::is_hidden;
 
 use crate::commands::{Shell, start};
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use phalanx_values::settings::SETTINGS;
+use phalanx_formats::settings::SETTINGS;
 use serde_json::Value;
 
 use crate::commands::{Shell, start};

@@ -3,7 +3,7 @@
 
 use maud::{Markup, html};
 use phalanx_client::{Access, AccessAction, AccessNames, AccessRule, Quota};
-use phalanx_values::parse;
+use phalanx_formats::parse;
 
 use super::{Confirmation, Done, check_name_field, name_field, seen_field, text_field};
 use crate::html::command::ShellCommand;

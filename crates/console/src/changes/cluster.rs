@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, NodeChange};
-use phalanx_values::cluster::group_name;
+use phalanx_operator::cluster::group_name;
 
 use super::{Confirmation, Done, check_name_field, name_field};
 use crate::html::command::ShellCommand;

@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, Error, MessageState, QueueInfo, Selection, SelectionAction};
-use phalanx_messages::{InspectedQueue, JobOptions, JobProgress};
-use phalanx_values::parse;
+use phalanx_formats::parse;
+use phalanx_operator::messages::{InspectedQueue, JobOptions, JobProgress};
 use tokio::time::Instant;
 
 use super::{Confirmation, Done, check_name_field, name_field, seen_field, text_field};

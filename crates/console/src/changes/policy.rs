@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, Extended, Policy};
-use phalanx_values::parse;
+use phalanx_formats::parse;
 
 use super::settings_form::SettingsForm;
 use super::{Confirmation, Done, seen_field, text_field};

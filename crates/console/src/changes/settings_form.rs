@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use phalanx_client::{AppliedPolicy, Extended, QueueSettings};
-use phalanx_values::settings::Setting;
+use phalanx_formats::settings::Setting;
 
 use crate::html::command::ShellCommand;
 use crate::html::text::escape;

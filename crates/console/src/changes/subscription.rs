@@ -2,7 +2,7 @@
 
 use maud::html;
 use phalanx_client::AccessAction;
-use phalanx_values::parse;
+use phalanx_formats::parse;
 
 use super::{Confirmation, Done, check_name_field, name_field, text_field};
 use crate::html::text::{Visible, messages, thousands};

@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 use phalanx_client::Message;
 use phalanx_gateway::Protocols;
-use phalanx_messages::MessageView;
-use phalanx_messages::body::decompress;
+use phalanx_operator::messages::MessageView;
+use phalanx_operator::messages::body::decompress;
 
 use super::text::{counted, excerpt, thousands};
 use super::widgets::{columns, empty, offset_links, pager, table};

@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use maud::{Markup, Render, html};
 pub use phalanx_client::unix_ms;
-pub use phalanx_values::escape::{escape, is_hidden};
-pub use phalanx_values::format::{listed, messages, millis, thousands};
+pub use phalanx_formats::escape::{escape, is_hidden};
+pub use phalanx_formats::format::{listed, messages, millis, thousands};
 
 /// What stands in a cell that has no value.
 pub const NO_VALUE: &str = "–";

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, NodeResources, NodeStatus, Placement};
-use phalanx_values::cluster::{ClusterView, GroupView};
+use phalanx_operator::cluster::{ClusterView, GroupView};
 
 use super::diagnosis;
 use crate::html::text::{NO_VALUE, Visible, counted, percent, size, span_or_none, thousands};

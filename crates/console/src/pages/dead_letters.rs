@@ -9,8 +9,8 @@ use maud::{Markup, html};
 use phalanx_client::{
     AccessAction, Peek, QueueFilter, QueueOrder, QueueStats, QueueStatsPage, QueueStatsQuery,
 };
-use phalanx_messages::filter::{REASON, SOURCE, and_equals};
-use phalanx_messages::{DeadLetter, DeadLetterQueues, InspectedQueue, dead_letter_queues};
+use phalanx_operator::messages::filter::{REASON, SOURCE, and_equals};
+use phalanx_operator::messages::{DeadLetter, DeadLetterQueues, InspectedQueue, dead_letter_queues};
 use tokio::time::Instant;
 
 use super::message::read_message;

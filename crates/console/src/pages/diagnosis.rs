@@ -5,8 +5,8 @@ use std::time::Duration;
 use maud::{Markup, html};
 use phalanx_client::{ConditionKind, QueueCondition, QueueStats};
 use phalanx_gateway::objects::{Harm, Object};
-use phalanx_values::cluster::{ClusterTrouble, ClusterView, group_names};
-use phalanx_values::harm::{Problem, Rank, Subject};
+use phalanx_operator::cluster::{ClusterTrouble, ClusterView, group_names};
+use phalanx_operator::harm::{Problem, Rank, Subject};
 
 use crate::html::queue_table::tone;
 use crate::html::text::{Visible, counted, messages, messages_wait, minute, percent, rate, span};

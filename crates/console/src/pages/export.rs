@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use phalanx_client::Peek;
-use phalanx_messages::export::{ExportFormat, ExportRow};
+use phalanx_operator::messages::export::{ExportFormat, ExportRow};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 

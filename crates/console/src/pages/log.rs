@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use phalanx_messages::{InspectedTopic, LogEntry, LogSearch, LogSearchPage};
+use phalanx_operator::messages::{InspectedTopic, LogEntry, LogSearch, LogSearchPage};
 use tokio::time::Instant;
 
 use super::export;

@@ -7,8 +7,8 @@ use phalanx_client::headers::dead_letter::{ATTEMPTS, CONSUMER, HISTORY};
 use phalanx_client::{
     AccessAction, Message, ParkedReason, PastDelivery, Peek, PeekState, Peeked, QueueInfo, ReturnReason,
 };
-use phalanx_messages::body::{DECOMPRESSED_BYTES_MAX, decompress};
-use phalanx_messages::{InspectedQueue, MessageView};
+use phalanx_operator::messages::body::{DECOMPRESSED_BYTES_MAX, decompress};
+use phalanx_operator::messages::{InspectedQueue, MessageView};
 
 use super::groups::holder_text;
 use super::log;

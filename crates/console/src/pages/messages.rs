@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, MessageState, Peek, PeekState, Peeked, QueueInfo};
-use phalanx_messages::{InspectedQueue, MessageView};
+use phalanx_operator::messages::{InspectedQueue, MessageView};
 use tokio::time::Instant;
 
 use super::export;

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, ConditionKind, NodeResources, NodeStatus};
-use phalanx_values::cluster::{ClusterTrouble, ClusterView};
+use phalanx_operator::cluster::{ClusterTrouble, ClusterView};
 
 use super::cluster::{log_share, node_buttons, node_state, resources};
 use super::diagnosis;

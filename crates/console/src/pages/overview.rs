@@ -6,8 +6,8 @@ use maud::{Markup, html};
 use phalanx_client::{QueueOrder, QueueStats, QueueStatsPage, QueueTotals};
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Kind, PAGE_OBJECTS_MAX, Section, Value};
-use phalanx_values::cluster::ClusterView;
-use phalanx_values::harm::Rank;
+use phalanx_operator::cluster::ClusterView;
+use phalanx_operator::harm::Rank;
 
 use super::diagnosis::{self, Finding};
 use crate::html::object_table::{self, RowExtras};

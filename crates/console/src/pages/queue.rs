@@ -4,8 +4,8 @@ use maud::{Markup, html};
 use phalanx_client::{
     AccessAction, AuditEntry, AuditQuery, ConsumerInfo, Extended, QueueCondition, QueueInfo, QueueStats,
 };
+use phalanx_formats::settings::{NO_LIMIT, Setting};
 use phalanx_gateway::objects::Role;
-use phalanx_values::settings::{NO_LIMIT, Setting};
 
 use super::diagnosis;
 use super::groups::{self, GroupRow, who};

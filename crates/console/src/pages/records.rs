@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use futures::{StreamExt as _, stream};
 use maud::{Markup, html};
-use phalanx_messages::LogSearch;
+use phalanx_operator::messages::LogSearch;
 use tokio::time::Instant;
 
 use super::log::{self, ROWS_PER_PAGE, SEARCH_TIME_MAX};

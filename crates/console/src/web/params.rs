@@ -1,6 +1,6 @@
 //! The parameters of a request: its query, and the fields of its form.
 
-use phalanx_values::parse;
+use phalanx_formats::parse;
 
 use super::error::PageError;
 

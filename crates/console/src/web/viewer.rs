@@ -6,7 +6,7 @@ use std::time::Duration;
 use phalanx_client::{Client, QueueStatsReader};
 use phalanx_gateway::Caller;
 use phalanx_gateway::objects::Served;
-use phalanx_values::cluster::ClusterView;
+use phalanx_operator::cluster::ClusterView;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

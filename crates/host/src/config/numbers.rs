@@ -1,7 +1,7 @@
 //! Numbers of the configuration that are written with a unit: `512MiB`, `10m`.
 
+use phalanx_formats::parse;
 use phalanx_server::config::{ConfigError, Key, ValueKind, environment_names};
-use phalanx_values::parse;
 
 /// Converts a text to the unit that the name of its key states. A bare number has that unit already.
 pub(super) fn parse(key: &str, text: &str) -> Result<i64, String> {

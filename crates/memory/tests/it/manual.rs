@@ -1,4 +1,4 @@
-//! The Rust examples of the manual. `.ci/checks/manual.py` requires each one to be an excerpt of a test.
+//! The Rust examples of the manual. `testing/checks/manual.py` requires each one to be an excerpt of a test.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -6,7 +6,7 @@ mod session;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use phalanx_amqp10::{Map, Value};
+use phalanx_amqp10_wire::{Map, Value};
 use phalanx_gateway::{Credentials, LoginError, LoginOrigin};
 use phalanx_gateway_amqp10_kit::rabbitmq::{Broker, Login, Response, Session};
 use phalanx_gateway_amqp10_kit::{Condition, Error};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use phalanx_amqp10::Message as Amqp10Message;
+use phalanx_amqp10_wire::Message as Amqp10Message;
 use phalanx_client::{Client, Message};
 use phalanx_gateway_amqp10_kit::Error;
 use phalanx_gateway_amqp10_kit::rabbitmq::{self, Address, Response};

@@ -2,7 +2,7 @@
 //! `to` the path. Its paths, defaults and statuses differ from those under `/api`.
 
 use http::StatusCode;
-use phalanx_amqp10::{Body, Map, Message, Properties, Type, Value};
+use phalanx_amqp10_wire::{Body, Map, Message, Properties, Type, Value};
 use phalanx_gateway_amqp10_kit::rabbitmq::{decode_segment, encode_segment};
 
 use super::fields::Fields;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use phalanx_amqp10::{Attach, DeliveryState, Error, Event, LinkId, condition};
+use phalanx_amqp10_wire::{Attach, DeliveryState, Error, Event, LinkId, condition};
 use tokio_util::sync::CancellationToken;
 
 use super::inbox::Inbox;

@@ -2,7 +2,7 @@
 
 use std::task::{Context, Poll, Waker};
 
-use phalanx_amqp10::{DeliveryState, Error};
+use phalanx_amqp10_wire::{DeliveryState, Error};
 use phalanx_gateway::Reservation;
 use tokio_util::sync::CancellationToken;
 

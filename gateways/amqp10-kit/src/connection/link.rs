@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Attach, Delivery, DeliveryState, Error, LinkId, SendError, condition};
+use phalanx_amqp10_wire::{Attach, Delivery, DeliveryState, Error, LinkId, SendError, condition};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::InputMemory;

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use phalanx_amqp10::{Error, Open, SaslCode, SaslInit, Settings, condition};
+use phalanx_amqp10_wire::{Error, Open, SaslCode, SaslInit, Settings, condition};
 use phalanx_gateway::{Reservation, Socket};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep, sleep, timeout};
@@ -79,7 +79,7 @@ impl Connection {
         Self {
             track_work: Box::new(Bytes::clone),
             symbol_of: Condition::standard_symbol,
-            shared: Arc::new(Shared::new(phalanx_amqp10::Connection::new(settings), &budgets.output)),
+            shared: Arc::new(Shared::new(phalanx_amqp10_wire::Connection::new(settings), &budgets.output)),
             transport: Transport::new(socket),
             handlers: JoinSet::new(),
             input: InputBudget::new(&budgets.input),

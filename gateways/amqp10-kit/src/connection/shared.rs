@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use phalanx_amqp10::{Connection as Engine, LinkId, SendError};
+use phalanx_amqp10_wire::{Connection as Engine, LinkId, SendError};
 use phalanx_gateway::{MemoryPool, Reservation};
 use tokio::sync::Notify;
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use phalanx_amqp10::{Map, Value};
+use phalanx_amqp10_wire::{Map, Value};
 use phalanx_client::headers::{stored_name, types, user_headers};
 use phalanx_client::limits::HEADER_NAME_BYTES_MAX;
 use phalanx_client::{Message, TraceParent};

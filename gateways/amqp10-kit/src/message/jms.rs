@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use phalanx_amqp10::{Body, Message as AmqpMessage, Value};
+use phalanx_amqp10_wire::{Body, Message as AmqpMessage, Value};
 use phalanx_client::headers::amqp10::{
     ANNOTATIONS, CREATION_TIME, DELIVERY_MODE, GROUP_ID, GROUP_SEQUENCE, USER_ID,
 };

@@ -15,7 +15,7 @@ mod typed_text;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Body, Header, Map, Message as AmqpMessage, Properties, Value};
+use phalanx_amqp10_wire::{Body, Header, Map, Message as AmqpMessage, Properties, Value};
 use phalanx_client::Message;
 use phalanx_client::headers::amqp10::{BODY, SECTIONS};
 use phalanx_client::limits::HEADERS_BYTES_MAX;

@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use phalanx_amqp10::{Properties, Value};
+use phalanx_amqp10_wire::{Properties, Value};
 use phalanx_client::Message;
 use phalanx_client::headers::amqp10::{GROUP_ID, MESSAGE_ID, REPLY_TO_GROUP_ID, SUBJECT, TO};
 

@@ -1,4 +1,4 @@
-use phalanx_amqp10::{Described, Map};
+use phalanx_amqp10_wire::{Described, Map};
 use phalanx_client::headers::{amqp10, types};
 use phalanx_client::limits::HEADERS_MAX;
 

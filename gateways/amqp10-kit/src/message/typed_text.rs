@@ -1,7 +1,7 @@
 //! A value as the name of its type and a text. Both are stored formats, which filters read too.
 
 use bytes::Bytes;
-use phalanx_amqp10::{Described, Value};
+use phalanx_amqp10_wire::{Described, Value};
 
 use super::decimal;
 use super::properties::hex;

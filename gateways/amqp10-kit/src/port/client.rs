@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_amqp10::{Error, Open, Settings};
+use phalanx_amqp10_wire::{Error, Open, Settings};
 use phalanx_gateway::metrics::GaugeGuard;
 use phalanx_gateway::{Accepted, Caller, LogLimit, Peer};
 use tokio::time::timeout;

@@ -1,6 +1,6 @@
 //! From the first header to the client's open frame.
 
-use phalanx_amqp10::{Error, Open, SaslCode, SaslInit, Symbol};
+use phalanx_amqp10_wire::{Error, Open, SaslCode, SaslInit, Symbol};
 use phalanx_gateway::{Caller, Credentials, LoginError, LoginOrigin, Peer};
 
 use super::Port;

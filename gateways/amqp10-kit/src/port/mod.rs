@@ -12,7 +12,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
-use phalanx_amqp10::{Attach, Error, Map, Open, Settings, Value, condition};
+use phalanx_amqp10_wire::{Attach, Error, Map, Open, Settings, Value, condition};
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::http::Login;
 use phalanx_gateway::metrics::IntGauge;

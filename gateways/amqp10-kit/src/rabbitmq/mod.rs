@@ -8,7 +8,7 @@ mod address;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use phalanx_amqp10::{Map, Message as AmqpMessage};
+use phalanx_amqp10_wire::{Map, Message as AmqpMessage};
 use phalanx_client::{Client, Message};
 use phalanx_gateway::{Caller, Credentials, LoginError, LoginOrigin};
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::OptionFuture;
-use phalanx_amqp10::{SendError, SenderSettleMode};
+use phalanx_amqp10_wire::{SendError, SenderSettleMode};
 use phalanx_client::{
     Client, CreditEvent, CreditStream, Error as ClientError, ReceivedMessage, SettleItem, SettleOutcome,
 };

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use phalanx_amqp10::SendError;
+use phalanx_amqp10_wire::SendError;
 use phalanx_client::{Error as ClientError, ReceivedMessage};
 
 use crate::connection::Link;

@@ -1,6 +1,6 @@
 //! What a client asks for a message that it has got.
 
-use phalanx_amqp10::{DeliveryState, Map};
+use phalanx_amqp10_wire::{DeliveryState, Map};
 use phalanx_client::{
     Client, Error, HeaderChanges, Id, RejectDetails, SettleItem, SettleOutcome, Transaction,
 };

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use phalanx_amqp10::{Delivery, DeliveryState};
+use phalanx_amqp10_wire::{Delivery, DeliveryState};
 use tokio::time::{Instant, sleep_until};
 
 use super::Settlement;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::future::join_all;
-use phalanx_amqp10::DeliveryState;
+use phalanx_amqp10_wire::DeliveryState;
 use phalanx_client::limits::SEND_MESSAGES_MAX;
 use phalanx_client::{Error as ClientError, Message};
 use phalanx_gateway::{KeyedBatcher, MemoryPool, Reservation};

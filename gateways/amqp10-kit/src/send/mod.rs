@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use phalanx_amqp10::DeliveryState;
+use phalanx_amqp10_wire::DeliveryState;
 use phalanx_client::{Client, Message};
 use phalanx_gateway::metrics::IntCounter;
 use phalanx_gateway::{Caller, MemoryPool};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use phalanx_amqp10::DeliveryState;
+use phalanx_amqp10_wire::DeliveryState;
 
 use super::Pipeline;
 use crate::connection::Incoming;

@@ -1,6 +1,6 @@
 //! Message selectors, as in section 3.8.1 of Jakarta Messaging.
 
-use phalanx_amqp10::Value;
+use phalanx_amqp10_wire::Value;
 use phalanx_client::headers::{amqp10, stored_name};
 
 use super::{Condition, Dialect, Operand, Translated, Translator, fraction, operand, whole_condition};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt as _, StreamExt as _};
-use phalanx_amqp10::{AttachTarget, Delivery, DeliveryState, Message, Symbol, TransactionRequest};
+use phalanx_amqp10_wire::{AttachTarget, Delivery, DeliveryState, Message, Symbol, TransactionRequest};
 use tokio::time::MissedTickBehavior;
 
 use super::open::unknown_id;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use phalanx_amqp10::Delivery;
+use phalanx_amqp10_wire::Delivery;
 use phalanx_client::{AccessAction, Client, Id, Message, SettleItem};
 use phalanx_gateway::{Caller, MemoryPool, Reservation};
 

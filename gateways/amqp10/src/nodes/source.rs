@@ -1,6 +1,6 @@
 //! What a receiver reads.
 
-use phalanx_amqp10::{Attach, Map, Source as Terminus};
+use phalanx_amqp10_wire::{Attach, Map, Source as Terminus};
 use phalanx_client::AccessAction;
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::names::{Node, TEMPORARY_PREFIX, can_be_native};

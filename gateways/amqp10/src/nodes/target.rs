@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use phalanx_amqp10::{Attach, AttachTarget, Map};
+use phalanx_amqp10_wire::{Attach, AttachTarget, Map};
 use phalanx_client::headers::amqp10::PUBLISHER;
 use phalanx_client::{AccessAction, Message};
 use phalanx_gateway_amqp10_kit::connection::Link;

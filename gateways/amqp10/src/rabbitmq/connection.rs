@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_amqp10::{Error as AmqpError, condition};
+use phalanx_amqp10_wire::{Error as AmqpError, condition};
 use phalanx_gateway_amqp10_kit::port::forced;
 use phalanx_gateway_amqp10_kit::rabbitmq::{Login, Session};
 use tokio::sync::{Notify, OnceCell};

@@ -1,7 +1,7 @@
 //! The link pair to `/management`: two links of one name, for requests and for responses.
 
 use parking_lot::Mutex;
-use phalanx_amqp10::{Attach, DeliveryState, Message, Role, SenderSettleMode, Value};
+use phalanx_amqp10_wire::{Attach, DeliveryState, Message, Role, SenderSettleMode, Value};
 use phalanx_gateway_amqp10_kit::connection::{Incoming, Link, LinkEvent, LinkHandle};
 use phalanx_gateway_amqp10_kit::rabbitmq::Session;
 use phalanx_gateway_amqp10_kit::send::refuse;

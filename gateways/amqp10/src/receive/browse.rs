@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Attach, DeliveryState, SenderSettleMode};
+use phalanx_amqp10_wire::{Attach, DeliveryState, SenderSettleMode};
 use phalanx_client::{AccessAction, MessageState, Peek, PeekPage, Peeked, unix_ms};
 use phalanx_gateway_amqp10_kit::connection::{Link, LinkEvent};
 use phalanx_gateway_amqp10_kit::receive::check_refusal;

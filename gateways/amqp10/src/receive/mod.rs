@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use phalanx_amqp10::{Attach, DeliveryState};
+use phalanx_amqp10_wire::{Attach, DeliveryState};
 use phalanx_client::limits::{CLOSE_DEADLINE, CONSUMER_WINDOW_MESSAGES_MAX};
 use phalanx_client::{AccessAction, CreditStream, Error as ClientError, ReceivedMessage, ResourceKind};
 use phalanx_gateway::objects::Stored;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use phalanx_amqp10::{DeliveryState, Map, ReceiverSettleMode, Value};
+use phalanx_amqp10_wire::{DeliveryState, Map, ReceiverSettleMode, Value};
 use phalanx_client::headers::amqp10::ANNOTATIONS;
 use phalanx_client::{HeaderChanges, Peek, RejectDetails, SettleOutcome};
 use phalanx_gateway_amqp10_kit::connection::{Disposition, Link};

@@ -5,7 +5,7 @@ mod relay;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Attach, AttachTarget, DeliveryState};
+use phalanx_amqp10_wire::{Attach, AttachTarget, DeliveryState};
 use phalanx_client::{AccessAction, Message};
 use phalanx_gateway_amqp10_kit::connection::{Incoming, Link, LinkEvent};
 use phalanx_gateway_amqp10_kit::send::{
@@ -22,7 +22,7 @@ pub(crate) async fn serve(scope: &Scope, link: &mut Link) -> Result<(), Error> {
     let mut reply = link.reply();
     let target = if is_anonymous(link.attach()) {
         // An answer without a target would be a refusal.
-        reply.target.get_or_insert_with(|| phalanx_amqp10::Target::default().into());
+        reply.target.get_or_insert_with(|| phalanx_amqp10_wire::Target::default().into());
         None
     } else {
         Some(Box::pin(nodes::target(scope, link, &mut reply)).await?)

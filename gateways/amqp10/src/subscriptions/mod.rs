@@ -11,7 +11,7 @@ mod stored;
 
 use std::time::Duration;
 
-use phalanx_amqp10::{Attach, Source, Symbol};
+use phalanx_amqp10_wire::{Attach, Source, Symbol};
 use phalanx_client::{
     AccessAction, Error as ClientError, Peek, StandaloneSubscription, SubscriptionStart, TopicName,
 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_amqp10::Source;
+use phalanx_amqp10_wire::Source;
 use phalanx_client::SubscriptionSettings;
 use phalanx_gateway_amqp10_kit::names::{SUBSCRIPTION_PREFIX, TEMPORARY_TOPIC_PREFIX, TEMPORARY_TREE};
 use phalanx_gateway_amqp10_kit::topics::{self, TREE};

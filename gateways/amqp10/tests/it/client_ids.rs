@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_amqp10::{Open, Value, condition};
+use phalanx_amqp10_wire::{Open, Value, condition};
 use phalanx_gateway::{OpenDirectory, Peer};
 use phalanx_gateway_amqp10::{Amqp10Gateway, Settings};
 use phalanx_gateway_testkit::GatewayHandle;

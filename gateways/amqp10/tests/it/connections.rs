@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use phalanx_amqp10::{AMQP_HEADER, DeliveryState, Frame, Open, Performative, SaslCode, Value, condition};
+use phalanx_amqp10_wire::{
+    AMQP_HEADER, DeliveryState, Frame, Open, Performative, SaslCode, Value, condition,
+};
 use phalanx_client::{AccessAction, QueueSettings};
 use phalanx_gateway::{AccessKey, Directory, OpenDirectory, Peer, Resource};
 use phalanx_gateway_amqp10::Settings;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_amqp10::{
+use phalanx_amqp10_wire::{
     Attach, Body, DeliveryState, Disposition, Error, Frame, Map, Message, Role, SenderSettleMode, Source,
     Value,
 };

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use phalanx_amqp10::{Attach, Body, DeliveryState, Header, Map, Message, Open, Properties, Transfer, Value};
+use phalanx_amqp10_wire::{
+    Attach, Body, DeliveryState, Header, Map, Message, Open, Properties, Transfer, Value,
+};
 use phalanx_client::{Message as NativeMessage, QueueSettings};
 use phalanx_gateway::Peer;
 use tokio::time::sleep;

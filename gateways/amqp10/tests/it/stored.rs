@@ -1,6 +1,6 @@
 //! What this gateway stores, later versions must read: the headers of messages, and the holds of client ids.
 
-use phalanx_amqp10::{Attach, Body, DeliveryState, Header, Map, Message, Open, Properties, Value};
+use phalanx_amqp10_wire::{Attach, Body, DeliveryState, Header, Map, Message, Open, Properties, Value};
 use phalanx_client::{Peek, TopicSettings};
 use phalanx_gateway::Peer;
 

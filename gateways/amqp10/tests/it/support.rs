@@ -1,6 +1,6 @@
 //! A gateway on a node in memory.
 
-use phalanx_amqp10::Open;
+use phalanx_amqp10_wire::Open;
 use phalanx_client::Client;
 use phalanx_gateway::{Directory, OpenDirectory, Peer};
 use phalanx_gateway_amqp10::{Amqp10Gateway, Settings};

@@ -1,6 +1,6 @@
 //! `rejected` says that nothing was stored, so it is never the answer while the gateway cannot know.
 
-use phalanx_amqp10::{
+use phalanx_amqp10_wire::{
     Attach, AttachTarget, Coordinator, DeliveryState, Performative, TransactionRequest, Transfer,
 };
 use phalanx_client::QueueSettings;

@@ -5,7 +5,7 @@
 //! repeats one reaches its requester.
 
 use bytes::Buf as _;
-use phalanx_amqp10::Value;
+use phalanx_amqp10_wire::Value;
 use phalanx_gateway::message_ids::MessageIds;
 use phalanx_gateway_amqp10_kit::message::id_text;
 

@@ -5,7 +5,7 @@
 
 use std::fmt::Write as _;
 
-use phalanx_amqp10::{Map, Value};
+use phalanx_amqp10_wire::{Map, Value};
 use phalanx_client::limits::HEADERS_MAX;
 use phalanx_gateway_amqp10_kit::message::id_text;
 

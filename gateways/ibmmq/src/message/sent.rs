@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderValue, Request};
-use phalanx_amqp10::{Body, Header, Map, Message as AmqpMessage, Properties, Value};
+use phalanx_amqp10_wire::{Body, Header, Map, Message as AmqpMessage, Properties, Value};
 use phalanx_client::Message;
 use phalanx_gateway_amqp10_kit::message::jms;
 

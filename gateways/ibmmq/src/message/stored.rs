@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::Response;
 use http::header::CONTENT_TYPE;
-use phalanx_amqp10::{Body, Map, Properties, Value};
+use phalanx_amqp10_wire::{Body, Map, Properties, Value};
 use phalanx_client::Message;
 use phalanx_gateway::inspect::MessageProperties;
 use phalanx_gateway_amqp10_kit::message::jms;
@@ -115,7 +115,7 @@ impl StoredMessage {
 
 fn text_of(body: Body, may_be_text: bool) -> Option<Bytes> {
     let body = match body {
-        Body::Encoded(sections) if may_be_text => phalanx_amqp10::Message::decode(&sections).ok()?.body,
+        Body::Encoded(sections) if may_be_text => phalanx_amqp10_wire::Message::decode(&sections).ok()?.body,
         body => body,
     };
     match body {

@@ -7,7 +7,7 @@ mod syntax;
 
 use std::collections::BTreeMap;
 
-use phalanx_values::document;
+use phalanx_formats::document;
 
 use crate::limits::{COMMANDS_MAX, NAME_BYTES_MAX};
 use crate::{ImportReport, Problem};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_amqp10::Value;
+use phalanx_amqp10_wire::Value;
 use phalanx_client::headers::amqp10::MESSAGE_ID;
 use phalanx_gateway::message_ids::MessageIds;
 use phalanx_gateway_amqp10_kit::sql::quoted;

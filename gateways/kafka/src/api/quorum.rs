@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use phalanx_client::{NodeStatus, unix_ms};
 use phalanx_gateway::config::split_address;
-use phalanx_values::cluster::ClusterView;
+use phalanx_operator::cluster::ClusterView;
 
 use crate::acl::operations::DESCRIBE_CLUSTER;
 use crate::codec::ErrorCode;

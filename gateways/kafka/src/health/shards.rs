@@ -132,7 +132,7 @@ fn replica_in(report: &NodeReport, group: u64) -> Option<&GroupStatus> {
 
 #[cfg(test)]
 mod tests {
-    use phalanx_values::cluster::samples::{group, view};
+    use phalanx_operator::cluster::samples::{group, view};
 
     use super::*;
 

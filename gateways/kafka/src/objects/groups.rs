@@ -5,10 +5,10 @@ use std::slice;
 use std::sync::Arc;
 
 use phalanx_client::AccessAction;
+use phalanx_formats::format::listed;
 use phalanx_gateway::objects::{
     Action, Detail, Field, Object, ObjectError, ObjectId, Outcome, Page, Query, Stored, Table, Value,
 };
-use phalanx_values::format::listed;
 use tokio::time::Instant;
 
 use super::group_lag::GroupLag;

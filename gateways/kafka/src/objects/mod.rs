@@ -12,11 +12,11 @@ mod topics;
 use std::sync::Arc;
 use std::time::Duration;
 
+use phalanx_formats::format::thousands;
 use phalanx_gateway::objects::{
     Change, Definition, Detail, Export, Inputs, Kind, ObjectError, ObjectId, Outcome, Page, Query, Section,
 };
 use phalanx_gateway::{Answer, Caller, Connections, Gateway as _, ObjectSource};
-use phalanx_values::format::thousands;
 
 use self::rates::ProduceRates;
 use crate::KafkaGateway;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::DateTime;
 use phalanx_client::unix_ms;
-use phalanx_values::parse::{count, duration_ms, unix_time};
+use phalanx_formats::parse::{count, duration_ms, unix_time};
 
 pub(super) const FORMS: &str = "earliest, latest, how long ago (1h), a time (2026-03-01 14:30, in UTC), \
                                 an offset, or a shift (-100, +100)";

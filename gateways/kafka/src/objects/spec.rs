@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use phalanx_client::TopicSettings;
+use phalanx_formats::settings::Setting;
 use phalanx_gateway::catalog_objects::{OVERLAY_KEY, Overlay};
 use phalanx_gateway::objects::{ObjectError, Spec};
-use phalanx_values::settings::Setting;
 use serde_json::Value as Json;
 
 use crate::api::topics::check_count;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use phalanx_client::{AccessAction, LogBounds, TopicInfo};
+use phalanx_formats::format::millis;
 use phalanx_gateway::objects::{
     Action, Detail, Field, Inputs, Object, ObjectError, ObjectId, Outcome, Page, Query, Stored, Table, Value,
 };
-use phalanx_values::format::millis;
 use tokio::time::{Instant, sleep};
 
 use super::rates::{ProduceRates, SPAN_MIN};

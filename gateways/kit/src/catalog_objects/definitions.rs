@@ -3,8 +3,8 @@
 
 use futures::future::try_join_all;
 use phalanx_client::{Annotations, QueueSettings, SubscriptionSettings, TopicSettings};
+use phalanx_formats::settings::{Setting, SettingValues};
 use phalanx_objects::{Change, Definition, Export, ObjectError, Section, Spec, Stored};
-use phalanx_values::settings::{Setting, SettingValues};
 
 use super::{
     CONCURRENT_READS_MAX, CatalogObjects, Entry, FileForm, OVERLAY_KEY, Overlay, Selection, Viewer,

@@ -10,11 +10,11 @@ mod viewer;
 
 use std::sync::Arc;
 
+pub use phalanx_formats::settings::SettingValues;
 use phalanx_objects::{
     Change, Definition, Detail, Edge, Export, Field, Inputs, Kind, Object, ObjectError, ObjectId, Outcome,
     Page, Query, Spec,
 };
-pub use phalanx_values::settings::SettingValues;
 
 use crate::{Answer, Caller, Callers, Gateway, ObjectSource};
 pub use definitions::{changed_keys, check_keys};

@@ -1,9 +1,9 @@
 //! What operators have set natively on an object, and its protocol cannot say.
 
 use phalanx_client::Annotations;
+use phalanx_formats::annotations::DeclaredAnnotations;
+use phalanx_formats::settings::{SETTINGS, Setting, SettingValues, Value};
 use phalanx_objects::{ObjectError, Spec};
-use phalanx_values::annotations::DeclaredAnnotations;
-use phalanx_values::settings::{SETTINGS, Setting, SettingValues, Value};
 use serde::Deserialize as _;
 use serde::de::DeserializeSeed as _;
 use serde_json::{Value as Json, json};

@@ -6,8 +6,8 @@ use chrono::{DateTime, SecondsFormat};
 use http::header::{CONTENT_TYPE, HOST};
 use http::{HeaderValue, Response, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use phalanx_formats::document;
 use phalanx_gateway::http::ResponseBody;
-use phalanx_values::document;
 
 use super::Call;
 use super::route::Paging;

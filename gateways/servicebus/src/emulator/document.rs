@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
-use phalanx_values::document;
+use phalanx_formats::document;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! What a client of Service Bus asks for a locked message.
 
-use phalanx_amqp10::{DeliveryState, Map, Value};
+use phalanx_amqp10_wire::{DeliveryState, Map, Value};
 use phalanx_client::{HeaderChanges, RejectDetails};
 
 use super::{Action, Settlement};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use phalanx_amqp10::{Map, Value};
+use phalanx_amqp10_wire::{Map, Value};
 use phalanx_client::{ReceiveOptions, ReceivedMessage, SettleItem};
 
 use super::{Call, Response, respond};

@@ -1,6 +1,6 @@
 //! Renews and settles by lock token, on any connection to any node.
 
-use phalanx_amqp10::{Type, Value};
+use phalanx_amqp10_wire::{Type, Value};
 
 use super::{Arguments, Call, Response, done, respond};
 use crate::Error;

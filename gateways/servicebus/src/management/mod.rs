@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use phalanx_amqp10::{DeliveryState, Map, Value};
+use phalanx_amqp10_wire::{DeliveryState, Map, Value};
 use phalanx_client::AccessAction::{self, Browse, Observe, Receive, Send};
 
 use crate::address::Address;

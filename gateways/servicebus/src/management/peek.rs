@@ -1,6 +1,6 @@
 //! Shows messages without locking them: also locked, deferred and scheduled ones.
 
-use phalanx_amqp10::{Map, Value};
+use phalanx_amqp10_wire::{Map, Value};
 use phalanx_client::{MessageState, Peek, PeekState, Peeked};
 
 use super::{Arguments, Call, Response, respond};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use phalanx_amqp10::{Type, Value};
+use phalanx_amqp10_wire::{Type, Value};
 use phalanx_client::headers::servicebus::SCHEDULE_TICKET;
 use phalanx_client::{Message, MessageState, Peek};
 

@@ -1,7 +1,7 @@
 //! The lock and state of a session, and the list of sessions.
 
 use bytes::Bytes;
-use phalanx_amqp10::{Map, Type, Value};
+use phalanx_amqp10_wire::{Map, Type, Value};
 
 use super::{Arguments, Call, Response, done, respond};
 use crate::transactions::{self, Step};

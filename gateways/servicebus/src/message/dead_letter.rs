@@ -1,6 +1,6 @@
 //! What nodes say about a dead letter, in the words of Service Bus.
 
-use phalanx_amqp10::{Message as AmqpMessage, Value};
+use phalanx_amqp10_wire::{Message as AmqpMessage, Value};
 use phalanx_client::Message;
 use phalanx_client::headers::dead_letter::{ATTEMPTS, CAUSE, QUEUE, REASON};
 use phalanx_gateway::message_ids::{Origin, dead_letter_header};

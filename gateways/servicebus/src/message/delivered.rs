@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::{Bytes, BytesMut};
-use phalanx_amqp10::{Body, Map, Message as AmqpMessage, Value};
+use phalanx_amqp10_wire::{Body, Map, Message as AmqpMessage, Value};
 use phalanx_client::headers::{servicebus, sqs};
 use phalanx_client::{Message, ParkedReason, PeekState, Peeked, ReceivedMessage, unix_ms};
 use phalanx_gateway::message_ids::MessageIds;

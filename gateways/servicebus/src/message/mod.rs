@@ -6,7 +6,7 @@ mod delivered;
 mod sent;
 mod ttl;
 
-use phalanx_amqp10::Message as AmqpMessage;
+use phalanx_amqp10_wire::Message as AmqpMessage;
 use phalanx_gateway_amqp10_kit::message as amqp;
 
 pub(crate) use amqp::{changed_headers, store_and_restore};

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use phalanx_amqp10::{Message as AmqpMessage, Value};
+use phalanx_amqp10_wire::{Message as AmqpMessage, Value};
 use phalanx_client::headers::{amqp10, servicebus};
 use phalanx_client::{Message, unix_ms};
 use ring::digest::{SHA256, digest};

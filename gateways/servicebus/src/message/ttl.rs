@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use phalanx_amqp10::Message as AmqpMessage;
+use phalanx_amqp10_wire::Message as AmqpMessage;
 
 /// The end of the year 9999, ms since 1970. The SDKs cannot show a later time.
 const TIME_MS_MAX: u64 = 253_402_300_799_999;

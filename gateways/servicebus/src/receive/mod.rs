@@ -6,7 +6,7 @@ mod outcomes;
 
 use std::sync::Arc;
 
-use phalanx_amqp10::SenderSettleMode;
+use phalanx_amqp10_wire::SenderSettleMode;
 use phalanx_client::AccessAction;
 use phalanx_client::limits::CONSUMER_WINDOW_MESSAGES_MAX;
 use phalanx_gateway_amqp10_kit::receive::{self, Encoder as _, Feed, FeedSource, consumer_name};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use phalanx_amqp10::DeliveryState;
+use phalanx_amqp10_wire::DeliveryState;
 use phalanx_gateway_amqp10_kit::receive::Outcomes;
 use phalanx_gateway_amqp10_kit::send::provisional;
 

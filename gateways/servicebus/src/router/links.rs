@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use phalanx_amqp10::{Attach, Role, Value};
+use phalanx_amqp10_wire::{Attach, Role, Value};
 use phalanx_gateway::metrics::GaugeGuard;
 
 use super::requests::Node;

@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use phalanx_amqp10::Error as AmqpError;
+use phalanx_amqp10_wire::Error as AmqpError;
 use phalanx_gateway::{Caller, LoginOrigin};
 use phalanx_gateway_amqp10_kit::port::{OpenClient, Service, forced};
 use tokio::sync::Semaphore;

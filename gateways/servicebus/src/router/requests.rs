@@ -3,7 +3,7 @@
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use http::StatusCode;
-use phalanx_amqp10::{Body, DeliveryState, Map, Message, Role, Value};
+use phalanx_amqp10_wire::{Body, DeliveryState, Map, Message, Role, Value};
 
 use super::Router;
 use super::responses::Response;

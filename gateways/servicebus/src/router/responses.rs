@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::StatusCode;
 use parking_lot::Mutex;
-use phalanx_amqp10::{Body, Map, Message, Properties, SenderSettleMode, Value};
+use phalanx_amqp10_wire::{Body, Map, Message, Properties, SenderSettleMode, Value};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 

@@ -1,6 +1,6 @@
 //! The operations of `$management` on rules.
 
-use phalanx_amqp10::{Map, Value};
+use phalanx_amqp10_wire::{Map, Value};
 use phalanx_client::AccessAction;
 
 use super::change::RuleChange;

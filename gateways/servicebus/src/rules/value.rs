@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chrono::{DateTime, NaiveDate, NaiveDateTime, SecondsFormat, Utc};
-use phalanx_amqp10::{Described, Value};
+use phalanx_amqp10_wire::{Described, Value};
 use phalanx_gateway_amqp10_kit::sql::{fraction, quoted};
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Body, Message as AmqpMessage};
+use phalanx_amqp10_wire::{Body, Message as AmqpMessage};
 use phalanx_client::limits::SEND_MESSAGES_MAX;
 use phalanx_client::{AccessAction, Message};
 use phalanx_gateway_amqp10_kit::send::Decoder;

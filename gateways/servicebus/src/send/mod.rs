@@ -5,7 +5,7 @@ mod destination;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use phalanx_amqp10::{DeliveryState, Value};
+use phalanx_amqp10_wire::{DeliveryState, Value};
 use phalanx_gateway_amqp10_kit::send::{Pipeline, UnknownOutcome, provisional, refuse, renew_credit};
 
 use crate::address::Address;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Attach, SenderSettleMode, Value};
+use phalanx_amqp10_wire::{Attach, SenderSettleMode, Value};
 use phalanx_client::{GroupHold, HoldOptions};
 
 use crate::address::Address;

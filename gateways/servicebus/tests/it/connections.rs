@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_amqp10::{
+use phalanx_amqp10_wire::{
     AMQP_HEADER, Body, DeliveryState, Frame, Map, Message, Open, Properties, Transfer, condition,
 };
 use phalanx_gateway::{OpenDirectory, Peer};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_amqp10::{DeliveryState, Properties};
+use phalanx_amqp10_wire::{DeliveryState, Properties};
 use phalanx_client::{Message, Peek};
 use tokio::time::sleep;
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use phalanx_amqp10::{Body, DeliveryState, Map, Message, Value};
+use phalanx_amqp10_wire::{Body, DeliveryState, Map, Message, Value};
 use phalanx_client::unix_ms;
 use phalanx_gateway_testkit::amqp10::Response;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Attach, condition};
+use phalanx_amqp10_wire::{Attach, condition};
 use phalanx_client::{Message, Queue, QueueSettings};
 use phalanx_gateway::Gateway as _;
 use phalanx_gateway::objects::{Change, Field, ObjectError, Owner, Query, Role, Stored, Value};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use phalanx_amqp10::DeliveryState::{self, Accepted, Rejected, Released};
-use phalanx_amqp10::{
+use phalanx_amqp10_wire::DeliveryState::{self, Accepted, Rejected, Released};
+use phalanx_amqp10_wire::{
     Attach, Body, Disposition, Error, Frame, Header, Map, Message, Role, SenderSettleMode, Value,
 };
 use phalanx_client::QueueSettings;

@@ -1,7 +1,7 @@
 //! Rules and their actions, through `$management`.
 
 use futures::future::join_all;
-use phalanx_amqp10::{DeliveryState, Map, Message, Value};
+use phalanx_amqp10_wire::{DeliveryState, Map, Message, Value};
 use phalanx_gateway::{OpenDirectory, Peer};
 use phalanx_gateway_servicebus::{ServiceBusGateway, Settings};
 use phalanx_gateway_testkit::GatewayHandle;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Body, DeliveryState, Header, Map, Message, Properties, Transfer, Value};
+use phalanx_amqp10_wire::{Body, DeliveryState, Header, Map, Message, Properties, Transfer, Value};
 use phalanx_client::QueueSettings;
 use tokio::time::sleep;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Attach, DeliveryState, Map, Message, Properties, SenderSettleMode, Value};
+use phalanx_amqp10_wire::{Attach, DeliveryState, Map, Message, Properties, SenderSettleMode, Value};
 
 use crate::management::{numbers, text_of};
 use crate::support::{Fixture, RawClient, message, receiver, sender};

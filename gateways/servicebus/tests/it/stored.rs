@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Body, DeliveryState, Map, Message, Properties, Value};
+use phalanx_amqp10_wire::{Body, DeliveryState, Map, Message, Properties, Value};
 use phalanx_client::{Message as NativeMessage, Peek};
 
 use crate::management::{numbers, peek};

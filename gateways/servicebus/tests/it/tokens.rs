@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
-use phalanx_amqp10::{
+use phalanx_amqp10_wire::{
     Attach, AttachTarget, Coordinator, DeliveryState, Map, SaslCode, TransactionRequest, Transfer, condition,
 };
 use phalanx_client::{AccessAction, QueueSettings};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx_amqp10::{
+use phalanx_amqp10_wire::{
     Attach, AttachTarget, Coordinator, DeliveryState, Map, TransactionRequest, Transfer, Value,
 };
 use phalanx_gateway_testkit::amqp10::{Received, Response};

@@ -2,7 +2,7 @@
 
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
-use phalanx_amqp10::{Body, DeliveryState, Message, Properties, Value};
+use phalanx_amqp10_wire::{Body, DeliveryState, Message, Properties, Value};
 use phalanx_client::headers::amqp10::{SECTIONS, USER_ID};
 use phalanx_client::headers::dead_letter::{ATTEMPTS, HISTORY, ORIGIN, QUEUE, REASON};
 use phalanx_client::{Client, QueueSettings};

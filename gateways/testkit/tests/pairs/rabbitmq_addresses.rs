@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx_amqp10::{
+use phalanx_amqp10_wire::{
     Attach, AttachTarget, Body, Coordinator, DeliveryState, Disposition, Frame, Map, Message, Properties,
     Role, TransactionRequest, Transfer, Value, condition,
 };

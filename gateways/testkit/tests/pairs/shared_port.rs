@@ -1,6 +1,6 @@
 //! Which gateway on AMQP 1.0 serves a client of the port that they share.
 
-use phalanx_amqp10::{Map, Open, Value};
+use phalanx_amqp10_wire::{Map, Open, Value};
 use phalanx_client::{Client, Id};
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::{Gateway, GatewayContext, Listener, OpenDirectory, Peer, PortState};

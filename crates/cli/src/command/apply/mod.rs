@@ -10,9 +10,9 @@ use std::path::Path;
 
 use indicatif::ProgressBar;
 use phalanx_client::Client;
+use phalanx_formats::document;
+use phalanx_formats::escape::escape_line;
 use phalanx_gateway::objects::Objects;
-use phalanx_values::document;
-use phalanx_values::escape::escape_line;
 
 use crate::args::{ApplyArgs, CommonArgs};
 use crate::command::connect;

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
+use phalanx_formats::escape::escape_line;
 use phalanx_gateway::objects::Change;
-use phalanx_values::escape::escape_line;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use phalanx_client::{Access, AccessRule, Quota};
-use phalanx_values::document;
-use phalanx_values::units::SizeArg;
+use phalanx_formats::document;
+use phalanx_formats::units::SizeArg;
 use serde::Deserialize;
 
 use super::access::{role_name, rules_for};

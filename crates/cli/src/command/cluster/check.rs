@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Error, QueueInfo};
-use phalanx_values::cluster::{ClusterView, group_name};
+use phalanx_operator::cluster::{ClusterView, group_name};
 use serde::Serialize;
 
 use super::verdict::{Severity, Verdict};
@@ -175,7 +175,7 @@ mod tests {
     use phalanx_client::{ClockStatus, NodeResources};
 
     use super::*;
-    use phalanx_values::cluster::samples::{cluster_view, group, view};
+    use phalanx_operator::cluster::samples::{cluster_view, group, view};
 
     #[test]
     fn a_sound_cluster_is_ok_in_one_line() {

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use phalanx_formats::escape::escape_line;
 use phalanx_server::config::split_address;
-use phalanx_values::escape::escape_line;
 use reqwest::redirect::Policy;
 
 use super::check::Finding;

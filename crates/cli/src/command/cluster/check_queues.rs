@@ -1,13 +1,13 @@
 //! `phalanx check queues`: warns of the queues and consumer groups of a namespace that are in trouble.
 
 use phalanx_client::{Client, Error, QueueStatsReader};
+use phalanx_formats::escape::escape_line;
 use phalanx_gateway::objects::{Object, Query, Section, Value};
 use phalanx_host::PROTOCOLS;
-use phalanx_messages::{dead_letter_queues, keep_troubled};
+use phalanx_operator::harm::{Subject, Survey, queues_in_trouble};
+use phalanx_operator::messages::{dead_letter_queues, keep_troubled};
 use phalanx_proto::queue_stats::QueueSelector;
 use phalanx_proto::v1::ListQueueStatsRequest;
-use phalanx_values::escape::escape_line;
-use phalanx_values::harm::{Subject, Survey, queues_in_trouble};
 
 use super::check::Finding;
 use super::verdict::Severity;

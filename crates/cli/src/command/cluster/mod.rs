@@ -20,7 +20,7 @@ pub mod verdict;
 use std::time::Duration;
 
 use phalanx_client::{Admin, NodeChange, Upgrade};
-use phalanx_values::cluster::ClusterView;
+use phalanx_operator::cluster::ClusterView;
 use serde::Serialize;
 
 use crate::absence::WhenAbsent;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{ClusterStatus, NodeResources, NodeStatus};
-use phalanx_values::cluster::ClusterView;
+use phalanx_operator::cluster::ClusterView;
 use serde::Serialize;
 
 use crate::terminal::messages::print::unix_ms;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use phalanx_client::{Admin, ConditionKind, NodeReport, ScrubStatus};
-use phalanx_values::cluster::ClusterView;
+use phalanx_operator::cluster::ClusterView;
 use serde::Serialize;
 
 use super::{POLL_PAUSE, group_name, report_progress};

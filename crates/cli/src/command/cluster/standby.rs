@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use phalanx_client::{Admin, PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
+use phalanx_formats::escape::escape_line;
 use phalanx_proto::health::STANDBY_LAG_MS_MAX;
-use phalanx_values::escape::escape_line;
 use serde_json::{Value, json};
 
 use super::check::Finding;

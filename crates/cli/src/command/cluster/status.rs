@@ -3,8 +3,8 @@
 use phalanx_client::{
     Admin, ClusterStatus, ConditionKind, CriticalDomain, GroupStatus, NodeStatus, Placement,
 };
+use phalanx_operator::cluster::{ClusterTrouble, ClusterView};
 use phalanx_proto::health::HEALTHY;
-use phalanx_values::cluster::{ClusterTrouble, ClusterView};
 use serde::Serialize;
 
 use super::resources::{self, ResourcesJson};

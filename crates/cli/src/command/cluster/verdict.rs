@@ -1,6 +1,6 @@
 //! A verdict with its problems, as `check`, `cluster status` and `top` print it.
 
-use phalanx_values::cluster::{ClusterTrouble, ClusterView};
+use phalanx_operator::cluster::{ClusterTrouble, ClusterView};
 use serde::Serialize;
 
 /// Severity. Its number is the exit status of `check`.

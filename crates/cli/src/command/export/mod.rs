@@ -6,9 +6,9 @@ mod native;
 use std::collections::{BTreeMap, BTreeSet};
 
 use phalanx_client::Client;
+use phalanx_formats::escape::escape_line;
+use phalanx_formats::format::listed;
 use phalanx_gateway::objects::{Query, Section};
-use phalanx_values::escape::escape_line;
-use phalanx_values::format::listed;
 
 use crate::args::{CommonArgs, ExportArgs, OutputFormat};
 use crate::command::connect;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use phalanx_formats::escape::{escape, escape_line};
 use phalanx_gateway::objects::{Action, Detail, Edge, Field, Object, Outcome, Table, Value};
-use phalanx_values::escape::{escape, escape_line};
 use time::OffsetDateTime;
 
 use crate::command::queue::stats::rate;

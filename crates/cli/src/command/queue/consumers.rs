@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use phalanx_client::{Admin, ConsumerInfo, QueueInfo};
-use phalanx_values::escape::escape_line;
+use phalanx_formats::escape::escape_line;
 use serde::Serialize;
 use serde_json::json;
 

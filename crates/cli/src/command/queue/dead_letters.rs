@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use phalanx_client::{Client, Peek};
-use phalanx_values::escape::escape_line;
+use phalanx_formats::escape::escape_line;
 use serde_json::{Value, json};
 
 use super::selection_job::{for_each, inspect, to_selection};

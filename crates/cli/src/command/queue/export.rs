@@ -1,7 +1,7 @@
 //! `phalanx queue export`: prints a selection as JSON lines or CSV.
 
 use phalanx_client::Client;
-use phalanx_messages::export::ExportFormat;
+use phalanx_operator::messages::export::ExportFormat;
 
 use super::selection_job::{for_each, inspect, to_selection};
 use crate::args::{MessageExportArgs, MessageFormatArg};

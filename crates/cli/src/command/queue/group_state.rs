@@ -1,7 +1,7 @@
 //! `phalanx queue group-keys` and `group-state`.
 
 use phalanx_client::Admin;
-use phalanx_values::escape::escape;
+use phalanx_formats::escape::escape;
 use serde_json::{Value, json};
 
 use crate::args::CommonArgs;

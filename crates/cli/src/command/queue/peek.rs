@@ -6,8 +6,8 @@ use phalanx_client::{
     Admin, Client, Holder, Message, OrderingGroup, ParkedReason, PastDelivery, Peek, PeekState, Peeked,
     ReturnReason,
 };
-use phalanx_messages::{InspectedQueue, MessageView, export};
-use phalanx_values::escape::{escape, escape_line};
+use phalanx_formats::escape::{escape, escape_line};
+use phalanx_operator::messages::{InspectedQueue, MessageView, export};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 

@@ -1,7 +1,7 @@
 //! `phalanx policy`: settings for all queues whose names match a pattern.
 
 use phalanx_client::{AppliedPolicy, Extended, Policy, QueueSettings};
-use phalanx_values::settings::SettingValues;
+use phalanx_formats::settings::SettingValues;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 

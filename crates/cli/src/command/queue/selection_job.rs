@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Client, MessageState, Peek, Peeked, Selection, SelectionAction};
-use phalanx_messages::{InspectedQueue, JobOptions, JobProgress, MessageReader, filter};
-use phalanx_values::escape::escape_line;
+use phalanx_formats::escape::escape_line;
+use phalanx_operator::messages::{InspectedQueue, JobOptions, JobProgress, MessageReader, filter};
 use serde_json::json;
 
 use crate::args::{OutputFormat, SelectionArgs, SelectionJobArgs, StateArg};

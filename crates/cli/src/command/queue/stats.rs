@@ -7,7 +7,7 @@ use phalanx_client::{
     QueueStatsReader,
 };
 use phalanx_host::PROTOCOLS;
-use phalanx_messages::dead_letter_queues;
+use phalanx_operator::messages::dead_letter_queues;
 use serde_json::{Value, json};
 
 use crate::args::{OutputFormat, QueueStatsArgs};

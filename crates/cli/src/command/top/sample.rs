@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use phalanx_client::{Admin, Error, QueueOrder, QueueStats, QueueStatsQuery, QueueStatsReader, QueueTotals};
-use phalanx_values::cluster::ClusterView;
+use phalanx_operator::cluster::ClusterView;
 
 use crate::args::TopOrder;
 use crate::gateway_data::hidden_prefix;

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 
 use phalanx_client::QueueStats;
+use phalanx_formats::escape::escape_line;
 use phalanx_proto::health::HEALTHY;
-use phalanx_values::escape::escape_line;
 use ratatui::Frame;
 use ratatui::backend::TestBackend;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -239,7 +239,7 @@ impl Screen {
 }
 
 impl GroupRow {
-    fn of(view: phalanx_values::cluster::GroupView) -> Self {
+    fn of(view: phalanx_operator::cluster::GroupView) -> Self {
         let silent = view.silent.iter().map(|node| format!("node {node} is silent"));
         let unsound = view.unhealthy.iter().map(|(node, state)| format!("node {node} {state}"));
         let stopped = view.leader_node.is_none().then(|| "not served".to_owned());
@@ -316,7 +316,7 @@ mod tests {
     use phalanx_client::QueueTotals;
 
     use super::*;
-    use phalanx_values::cluster::samples::{cluster_view, group, view};
+    use phalanx_operator::cluster::samples::{cluster_view, group, view};
 
     /// A queue that had 7 messages a second in the last minute.
     fn info(name: &str, uid: u64, waiting: u64, sent_total: u64) -> QueueStats {

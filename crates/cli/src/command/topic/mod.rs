@@ -10,8 +10,8 @@ pub mod subscribe;
 mod subscription;
 
 use phalanx_client::{Client, Extended, QueueSettings, Topic, TopicInfo, TopicSettings};
+use phalanx_formats::settings::settings_of;
 use phalanx_gateway::objects::{Section, Stored};
-use phalanx_values::settings::settings_of;
 use serde::Serialize;
 
 use crate::annotations::{self, DeclaredAnnotations};

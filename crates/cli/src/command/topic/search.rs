@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use phalanx_client::Client;
 use phalanx_host::PROTOCOLS;
-use phalanx_messages::export::ExportFormat;
-use phalanx_messages::{LogSearch, MessageReader};
+use phalanx_operator::messages::export::ExportFormat;
+use phalanx_operator::messages::{LogSearch, MessageReader};
 use tokio::time::Instant;
 
 use crate::args::{LogSearchArgs, OutputFormat};

@@ -4,8 +4,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use futures::{StreamExt as _, stream};
 use phalanx_client::{Consumer, FetchedMessage, Message, TopicLog, unix_ms};
+use phalanx_formats::escape::{escape, escape_body};
 use phalanx_host::PROTOCOLS;
-use phalanx_values::escape::{escape, escape_body};
 use serde_json::{Map, json};
 
 use crate::terminal::messages::print;

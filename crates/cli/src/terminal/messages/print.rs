@@ -2,11 +2,11 @@
 
 pub use phalanx_client::unix_ms;
 use phalanx_client::{Delivery, Message};
-use phalanx_messages::body::{DECOMPRESSED_BYTES_MAX, decompress};
-use phalanx_messages::json::{attributes, text_or_null};
-pub use phalanx_messages::json::{message, text_or_base64};
-use phalanx_messages::{MessageView, Property};
-use phalanx_values::escape::{escape, escape_body, escape_line};
+use phalanx_formats::escape::{escape, escape_body, escape_line};
+use phalanx_operator::messages::body::{DECOMPRESSED_BYTES_MAX, decompress};
+use phalanx_operator::messages::json::{attributes, text_or_null};
+pub use phalanx_operator::messages::json::{message, text_or_base64};
+use phalanx_operator::messages::{MessageView, Property};
 use serde_json::{Map, Value, json};
 
 use crate::terminal::output::{Failure, OutputFormat};

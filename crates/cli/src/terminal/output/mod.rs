@@ -9,8 +9,8 @@ use std::io;
 use clap::ValueEnum;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{ContentArrangement, Table, TableComponent};
-use phalanx_values::escape::escape_line;
-pub use phalanx_values::format::{duration, messages, millis, thousands};
+use phalanx_formats::escape::escape_line;
+pub use phalanx_formats::format::{duration, messages, millis, thousands};
 use serde::Serialize;
 
 pub(crate) use streams::for_stdout;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use phalanx_values::escape::escape_line;
+use phalanx_formats::escape::escape_line;
 
 /// Redraws of the bar per second.
 const DRAWS_PER_SECOND: u8 = 8;

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::LazyLock;
 
-use phalanx_values::escape::{escape, escape_as_json};
+use phalanx_formats::escape::{escape, escape_as_json};
 
 use super::EXIT_FAILED;
 

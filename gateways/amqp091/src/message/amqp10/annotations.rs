@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use phalanx_amqp10::{Map, Type, Value};
+use phalanx_amqp10_wire::{Map, Type, Value};
 use phalanx_gateway_amqp10_kit::message::merge_annotations;
 
 use super::values::{from_field, name_of, symbol, to_field};

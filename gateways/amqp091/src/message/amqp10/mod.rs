@@ -8,7 +8,7 @@ mod properties;
 pub(crate) mod values;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Body, Map, Message as Amqp10Message, Value};
+use phalanx_amqp10_wire::{Body, Map, Message as Amqp10Message, Value};
 use phalanx_client::Message;
 use phalanx_client::headers::amqp10::ANNOTATIONS;
 use phalanx_client::headers::dead_letter;

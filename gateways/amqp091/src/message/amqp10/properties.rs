@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use phalanx_amqp10::{Header, Message as Amqp10Message, Properties as Amqp10Properties, Value};
+use phalanx_amqp10_wire::{Header, Message as Amqp10Message, Properties as Amqp10Properties, Value};
 use phalanx_gateway_amqp10_kit::message::id_text;
 use phalanx_gateway_amqp10_kit::rabbitmq::{Address, encode_segment};
 

@@ -1,7 +1,7 @@
 //! The types of AMQP 1.0 and those of tables. The decoders of both limit the depth.
 
 use bytes::Bytes;
-use phalanx_amqp10::{Map, Value};
+use phalanx_amqp10_wire::{Map, Value};
 use phalanx_gateway_amqp10_kit::message::id_text;
 
 use crate::codec::{FieldTable, FieldValue, SHORT_STRING_BYTES_MAX};

@@ -1,6 +1,6 @@
 //! The rights that the gateway checks by itself.
 
-use phalanx_amqp10::{Open, condition};
+use phalanx_amqp10_wire::{Open, condition};
 use phalanx_client::{AccessAction, TopicSettings};
 use phalanx_gateway::{AccessKey, Directory, Peer, Resource};
 use phalanx_gateway_amqp10::Settings;

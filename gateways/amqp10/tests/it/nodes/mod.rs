@@ -5,7 +5,9 @@ mod objects;
 mod queues;
 mod subscriptions;
 
-use phalanx_amqp10::{Attach, AttachTarget, Body, DeliveryState, Detach, Frame, Map, Source, Target, Value};
+use phalanx_amqp10_wire::{
+    Attach, AttachTarget, Body, DeliveryState, Detach, Frame, Map, Source, Target, Value,
+};
 
 use crate::support::{Fixture, RawClient, message, receiver, sender};
 

@@ -1,6 +1,6 @@
 //! What operators see of subscriptions and connections.
 
-use phalanx_amqp10::condition;
+use phalanx_amqp10_wire::condition;
 use phalanx_gateway::Gateway as _;
 use phalanx_gateway::objects::{ObjectError, Query, Role, Stored, Value};
 use phalanx_gateway_amqp10::{Amqp10Gateway, Settings};

@@ -1,6 +1,6 @@
 //! Queues, aliases, selectors and temporary nodes.
 
-use phalanx_amqp10::condition;
+use phalanx_amqp10_wire::condition;
 use phalanx_client::QueueSettings;
 use phalanx_gateway::OpenDirectory;
 use phalanx_gateway_amqp10::{NodeKind, Settings};

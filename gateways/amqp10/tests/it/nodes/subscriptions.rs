@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_amqp10::condition;
+use phalanx_amqp10_wire::condition;
 use phalanx_client::{Message, TopicSettings};
 use tokio::time::sleep;
 

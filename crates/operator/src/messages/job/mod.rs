@@ -1,0 +1,241 @@
+//! Moves, sends back, redrives or deletes a selection.
+//!
+//! The job reads a page without bodies, decides about each message, and gives the nodes the sequences. A dry
+//! run leaves out only the last step. Where there is nothing to decide, the nodes do it all.
+
+mod steps;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use phalanx_client::{Error, Peek, ResourceKind, Selection, SelectionAction, SelectionJob};
+use tokio::time::Instant;
+
+use crate::messages::progress::NAMED_MAX;
+use crate::messages::room::TargetRoom;
+use crate::messages::{InspectedQueue, JobProgress};
+
+/// How a job runs.
+#[derive(Clone, Copy, Default)]
+pub struct JobOptions {
+    /// Nothing is changed.
+    pub is_dry_run: bool,
+    /// Most messages per second.
+    pub rate: Option<u32>,
+    /// Messages from this sequence on are left alone. Default: those that arrive after the start.
+    pub end_sequence: Option<u64>,
+    /// The job fails unless the queue has this uid. Default: the one that it had when it was opened.
+    pub uid: Option<u64>,
+}
+
+/// A job on selected messages. It may be dropped at any time: each message is then in one place.
+pub struct Job {
+    queue: InspectedQueue,
+    which: Selection,
+    action: SelectionAction,
+    options: JobOptions,
+    end_sequence: u64,
+    /// Why messages that are not parked stay, if they do.
+    unparked_refusal: Option<&'static str>,
+    at_nodes: Option<SelectionJob>,
+    /// Where the next page begins; `None`: all were read.
+    next_sequence: Option<u64>,
+    /// What was decided about the last page, and is not done yet.
+    steps: VecDeque<(SelectionAction, Vec<u64>)>,
+    /// Why a source takes nothing back; `None`: it does.
+    checked_sources: BTreeMap<String, Option<String>>,
+    rooms: BTreeMap<String, TargetRoom>,
+    next_due: Instant,
+    progress: JobProgress,
+}
+
+impl InspectedQueue {
+    /// Prepares a job. Nothing changes until [`Job::step`].
+    ///
+    /// # Errors
+    /// Whatever refuses the whole job, such as a missing right, a wrong filter or a wrong target.
+    pub async fn job(
+        &self,
+        mut which: Selection,
+        action: SelectionAction,
+        options: JobOptions,
+    ) -> Result<Job, Error> {
+        let name = &self.location.name;
+        which.parked |= action == SelectionAction::Redrive;
+        let action =
+            if action == SelectionAction::Move(String::new()) { SelectionAction::MoveBack } else { action };
+        self.check_end(&which, &action, options)?;
+        let has_local_filter = self.local_filter(&which.filter)?.is_some();
+        if let SelectionAction::Move(target) = &action {
+            match self.admin.check_move(name, target).await {
+                // The nodes refuse the first message. A run that finds none needs no right on the target.
+                Err(Error::Denied { .. }) if !options.is_dry_run => {}
+                checked => checked?,
+            }
+        }
+        let is_subscription = match self.admin.kind_of(name).await? {
+            ResourceKind::Topic | ResourceKind::Binding => {
+                return Err(Error::Invalid { message: format!("{name} is no queue or subscription") });
+            }
+            kind => kind == ResourceKind::Subscription,
+        };
+        // As the nodes do it.
+        which.parked |= is_subscription
+            && action != SelectionAction::MoveBack
+            && which.state.is_none()
+            && which.sequences.is_empty();
+        let unparked_refusal = if !is_subscription || which.parked {
+            None
+        } else if action == SelectionAction::Delete {
+            Some("of a subscription, only parked messages can be deleted")
+        } else {
+            let can_move = self.admin.can_move_from_subscription(name).await?;
+            (!can_move).then_some("below feature level 9, only parked messages can leave a subscription")
+        };
+        let mut job = Job {
+            queue: self.clone(),
+            end_sequence: match options.end_sequence {
+                Some(end) => end,
+                None => self.end_sequence().await?,
+            },
+            which,
+            action,
+            options,
+            unparked_refusal,
+            at_nodes: None,
+            next_sequence: Some(0),
+            steps: VecDeque::new(),
+            checked_sources: BTreeMap::new(),
+            rooms: BTreeMap::new(),
+            next_due: Instant::now(),
+            progress: JobProgress::default(),
+        };
+        Box::pin(job.prepare(has_local_filter)).await?;
+        Ok(job)
+    }
+
+    /// The end of a partitioned queue shows that messages have arrived since, but not which.
+    fn check_end(
+        &self,
+        which: &Selection,
+        action: &SelectionAction,
+        options: JobOptions,
+    ) -> Result<(), Error> {
+        let has_grown =
+            !self.parts.is_empty() && options.end_sequence.is_some_and(|end| end != self.info.next_sequence);
+        let is_harmless =
+            options.is_dry_run || *action == SelectionAction::Redrive || !which.sequences.is_empty();
+        if !has_grown || is_harmless {
+            return Ok(());
+        }
+        let message = "the partitioned queue has got messages since these were counted: count again, \
+                       or work on one part at a time";
+        Err(Error::Invalid { message: message.to_owned() })
+    }
+
+    async fn may_browse(&self) -> bool {
+        let nothing = Peek { sequences: vec![0], ..Peek::default() };
+        !matches!(self.peek(nothing).await, Err(Error::Denied { .. }))
+    }
+}
+
+impl Job {
+    /// What has happened so far.
+    #[must_use]
+    pub fn progress(&self) -> &JobProgress {
+        &self.progress
+    }
+
+    /// Does a bounded part of the work, and returns whether more may follow.
+    ///
+    /// # Errors
+    /// Those of the calls. It can be called again, and continues.
+    pub async fn step(&mut self) -> Result<bool, Error> {
+        if self.at_nodes.is_some() {
+            return Box::pin(self.step_at_nodes()).await;
+        }
+        if self.steps.is_empty() {
+            Box::pin(self.plan_page()).await?;
+        } else {
+            Box::pin(self.run_step()).await?;
+        }
+        Ok(self.next_sequence.is_some() || !self.steps.is_empty())
+    }
+
+    /// Whether it leaves out all messages that are not parked.
+    #[must_use]
+    pub fn takes_only_parked(&self) -> bool {
+        self.which.parked
+    }
+
+    /// A sentence for each target that had no room for all that it got, or for what a dry run cannot know.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        if self.at_nodes.is_some() && self.options.is_dry_run && self.action == SelectionAction::MoveBack {
+            return vec![
+                "without the right to browse, this is only a count: some may not go back".to_owned(),
+            ];
+        }
+        let moved_to = |target| match self.action {
+            SelectionAction::MoveBack => self.progress.targets.get(target).copied(),
+            _ => Some(self.progress.done),
+        };
+        self.rooms.iter().filter_map(|(target, room)| room.warning(target, moved_to(target)?)).collect()
+    }
+
+    /// Checks the caller's right, and leaves the job to the nodes if they can do it alone.
+    async fn prepare(&mut self, has_local_filter: bool) -> Result<(), Error> {
+        if let SelectionAction::Move(target) = self.action.clone() {
+            self.note_room(&target).await;
+        }
+        // A count of nothing needs the same right and feature level as the job.
+        let nothing = Selection { sequences: vec![0], ..self.which.clone() };
+        self.start_at_nodes(nothing, SelectionAction::Count).await?.finish().await?;
+        let has_decisions = self.options.is_dry_run
+            || self.action == SelectionAction::MoveBack
+            || self.unparked_refusal.is_some();
+        if !(has_local_filter || (has_decisions && self.queue.may_browse().await)) {
+            let action = if self.options.is_dry_run { SelectionAction::Count } else { self.action.clone() };
+            let at_nodes = self.start_at_nodes(self.which.clone(), action).await?;
+            self.at_nodes = Some(if let Some(rate) = self.rate() { at_nodes.rate(rate) } else { at_nodes });
+        }
+        Ok(())
+    }
+
+    async fn note_room(&mut self, target: &str) {
+        if self.rooms.len() < NAMED_MAX
+            && let Some(room) = TargetRoom::read(&self.queue.admin, target).await
+        {
+            self.rooms.insert(target.to_owned(), room);
+        }
+    }
+
+    fn rate(&self) -> Option<u32> {
+        self.options.rate.filter(|rate| *rate > 0 && !self.options.is_dry_run)
+    }
+
+    async fn start_at_nodes(&self, which: Selection, action: SelectionAction) -> Result<SelectionJob, Error> {
+        let admin = self.queue.admin.only_uid(self.options.uid.unwrap_or(self.queue.location.uid));
+        let job = Box::pin(admin.run_on_selection(&self.queue.location.name, which, action)).await?;
+        Ok(job.before_sequence(self.end_sequence))
+    }
+
+    async fn step_at_nodes(&mut self) -> Result<bool, Error> {
+        let Some(job) = &mut self.at_nodes else { return Ok(false) };
+        let Some(so_far) = job.next().await? else { return Ok(false) };
+        let done = if self.options.is_dry_run { so_far.chosen } else { so_far.done };
+        self.progress = JobProgress {
+            looked_at: so_far.looked_at,
+            chosen: so_far.chosen,
+            done,
+            leased: so_far.leased,
+            ..JobProgress::default()
+        };
+        let rest = so_far.chosen.saturating_sub(done + so_far.leased + so_far.homeless);
+        match self.unparked_refusal {
+            Some(why) => self.progress.refuse(why, rest),
+            None => self.progress.leaving = rest,
+        }
+        self.progress.refuse("their source is gone, or unknown without the right to browse", so_far.homeless);
+        Ok(true)
+    }
+}

@@ -1,0 +1,261 @@
+//! Searches the log of a topic. A partition is read by offset, record by record; other topics by sequence.
+
+use std::ops::Range;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use memchr::memmem;
+use phalanx_client::{Client, Error, Message, unix_ms};
+use phalanx_gateway::PART_MARK;
+use phalanx_gateway::objects::{ObjectError, ObjectId, Objects, Role, Section, Stored};
+use tokio::time::Instant;
+
+use crate::messages::body::{DECOMPRESSED_BYTES_MAX, decompress};
+use crate::messages::export::ExportRow;
+use crate::messages::filter::PropertyFilter;
+use crate::messages::queue::PAGE_MESSAGES_MAX;
+use crate::messages::view::{Location, inspectors};
+use crate::messages::{MessageReader, MessageView};
+
+/// A page ends once its messages have this size, bytes.
+const PAGE_BYTES_MAX: usize = 8 << 20;
+
+/// A topic whose log is looked at.
+pub struct InspectedTopic {
+    /// Whether positions are offsets. Otherwise they are sequences.
+    pub has_offsets: bool,
+    /// Of its messages, when it was opened.
+    pub positions: Range<u64>,
+    client: Client,
+    location: Location,
+}
+
+/// A message of a log, or a record of a partition.
+pub struct LogEntry {
+    /// Its offset or sequence.
+    pub position: u64,
+    /// Of the message that holds it.
+    pub sequence: u64,
+    /// That of a record's sender, or else when it was published.
+    pub time: SystemTime,
+    /// With its whole body.
+    pub message: Message,
+}
+
+/// Conditions that all must hold. An empty one always does.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct LogSearch {
+    /// May [name properties](crate::messages::filter), and for a record `offset`, `timestamp` and `key`.
+    pub filter: String,
+    /// A part of the body, or of its decompressed content.
+    pub body_contains: String,
+    /// The ordering key, which is the key of a record.
+    pub key: String,
+}
+
+/// What a search has found.
+#[derive(Default)]
+pub struct LogSearchPage {
+    /// By rising position.
+    pub entries: Vec<LogEntry>,
+    /// Entries that were compared with the conditions.
+    pub looked_at: u64,
+    /// Where it goes on; `None`: it has reached the end.
+    pub next: Option<u64>,
+}
+
+type Entries = Box<dyn Iterator<Item = LogEntry> + Send>;
+
+impl MessageReader {
+    /// The topics that store what people call the topic `name`: itself, or else the parts of a gateway's
+    /// topic. `protocol` chooses among several of that name, and may be empty.
+    ///
+    /// # Errors
+    /// [`Error::QueueNotFound`]; [`Error::Unavailable`] if a gateway that may know it does not answer.
+    pub async fn stored_topics(
+        &self,
+        viewer: &Client,
+        protocol: &str,
+        name: &str,
+    ) -> Result<Vec<String>, Error> {
+        let mut failure = Error::QueueNotFound { message: format!("there is no topic {name:?}") };
+        if protocol.is_empty() {
+            match viewer.admin().topic_info(name).await {
+                Ok(_) => return Ok(vec![name.to_owned()]),
+                Err(error) if error.is_retryable() => return Err(error),
+                Err(error) => failure = error,
+            }
+        }
+        let ids: Vec<ObjectId> = self
+            .protocols
+            .kinds()
+            .filter(|(owner, kind)| kind.section == Section::Topics && ["", owner.name].contains(&protocol))
+            .map(|(owner, kind)| ObjectId::new(owner.name, kind.name, viewer.namespace(), name))
+            .collect();
+        for id in ids {
+            match Objects::new(viewer.clone()).describe(&id).await {
+                Ok(detail) => {
+                    let topic = |stored| if let Stored::Topic(name) = stored { Some(name) } else { None };
+                    return Ok(detail.object.stored.into_iter().filter_map(topic).collect());
+                }
+                Err(ObjectError::Unavailable(message)) => failure = Error::Unavailable { message },
+                Err(_) => {}
+            }
+        }
+        Err(failure)
+    }
+
+    /// Opens a topic in the name and the namespace of `viewer`.
+    ///
+    /// # Errors
+    /// [`Error::QueueNotFound`].
+    pub async fn topic(&self, viewer: &Client, name: &str) -> Result<InspectedTopic, Error> {
+        let info = viewer.admin().topic_info(name).await?;
+        let owner = self.protocols.owner_of(&Stored::Topic(name.to_owned()), &info.topic.annotations);
+        let has_offsets = owner.is_some_and(|(_, owner)| matches!(owner.role, Role::Part(_)));
+        let positions = if has_offsets {
+            let bounds = viewer.log(name).bounds().await?;
+            bounds.first_offset..bounds.end_offset
+        } else {
+            viewer.admin().read_log(name, info.next_sequence, 1).await?.first_sequence..info.next_sequence
+        };
+        let location = Location {
+            protocols: self.protocols,
+            name: name.to_owned(),
+            is_topic: true,
+            annotations: info.topic.annotations,
+            uid: info.topic.uid,
+            topic_uid: info.topic.uid,
+            ids: self.ids(info.topic.uid).await,
+        };
+        Ok(InspectedTopic { has_offsets, positions, client: viewer.clone(), location })
+    }
+}
+
+impl InspectedTopic {
+    /// What the protocols say about one of its entries.
+    #[must_use]
+    pub fn view(&self, entry: &LogEntry) -> MessageView {
+        self.location.view(&self.location.locate(&entry.message, entry.sequence, entry.time))
+    }
+
+    /// Which partition it is, if it is one.
+    #[must_use]
+    pub fn partition(&self) -> Option<&str> {
+        Some(self.location.name.rsplit_once(PART_MARK).filter(|_| self.has_offsets)?.1)
+    }
+
+    /// One of its entries for an export.
+    #[must_use]
+    pub fn export_row<'a>(&'a self, entry: &'a LogEntry) -> ExportRow<'a> {
+        ExportRow {
+            sequence: entry.sequence,
+            record: self.partition().map(|partition| (partition, entry.position)),
+            time: entry.time,
+            message: &entry.message,
+            view: self.view(entry),
+        }
+    }
+
+    /// Finds at most `count_max` entries from the position `from` on. It stops soon after `deadline`, but
+    /// always gets further.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for a wrong filter; those of reading a log.
+    pub async fn search(
+        &self,
+        search: &LogSearch,
+        from: u64,
+        count_max: usize,
+        deadline: Instant,
+    ) -> Result<LogSearchPage, Error> {
+        let filter = PropertyFilter::parse(&search.filter, &self.location)?;
+        let read_max = if *search == LogSearch::default() { count_max } else { usize::MAX };
+        let mut page = LogSearchPage::default();
+        let mut bytes = 0;
+        let mut from = from.max(self.positions.start);
+        while from < self.positions.end {
+            let (entries, next) = Box::pin(self.read(from, read_max.min(PAGE_MESSAGES_MAX as usize))).await?;
+            for mut entry in entries {
+                if !(from..self.positions.end).contains(&entry.position) {
+                    continue;
+                }
+                let after = entry.position + 1;
+                page.looked_at += 1;
+                if self.matches(&entry, search, filter.as_ref()) {
+                    detach(&mut entry.message);
+                    bytes += entry.message.size();
+                    page.entries.push(entry);
+                }
+                if page.entries.len() >= count_max || bytes >= PAGE_BYTES_MAX || Instant::now() >= deadline {
+                    page.next = (after < self.positions.end).then_some(after);
+                    return Ok(page);
+                }
+                // A console shares its threads with a node.
+                tokio::task::consume_budget().await;
+            }
+            from = if next > from { next } else { self.positions.end };
+        }
+        Ok(page)
+    }
+
+    fn matches(&self, entry: &LogEntry, search: &LogSearch, filter: Option<&PropertyFilter>) -> bool {
+        let message = &entry.message;
+        let passes = |filter: &PropertyFilter| {
+            let of_record = [
+                ("offset", entry.position.to_string().into()),
+                ("timestamp", unix_ms(entry.time).to_string().into()),
+                ("key", message.group.clone()),
+            ];
+            let more = if self.has_offsets { &of_record[..] } else { &[] };
+            let stored = self.location.locate(message, entry.sequence, entry.time);
+            filter.matches(&self.location, &stored, message.body.len() as u64, more)
+        };
+        let has_part = |body: &[u8]| memmem::find(body, search.body_contains.as_bytes()).is_some();
+        let content = || decompress(&message.body, &self.view(entry), DECOMPRESSED_BYTES_MAX);
+        (search.key.is_empty() || message.group == search.key)
+            && filter.is_none_or(passes)
+            && (has_part(&message.body) || content().is_some_and(|content| has_part(&content.bytes)))
+    }
+
+    /// Some entries, which may begin before `from`, and the position behind them.
+    async fn read(&self, from: u64, count_max: usize) -> Result<(Entries, u64), Error> {
+        let name = &self.location.name;
+        if !self.has_offsets {
+            let page = self.client.admin().read_log(name, from, count_max as u32).await?;
+            let entries = page.messages.into_iter().map(|logged| LogEntry {
+                position: logged.sequence,
+                sequence: logged.sequence,
+                time: logged.published,
+                message: logged.message,
+            });
+            return Ok((Box::new(entries), page.next_sequence));
+        }
+        let page = self.client.log(name).fetch(from, 0).await?;
+        let protocols = self.location.protocols;
+        let entries = page.messages.into_iter().flat_map(move |fetched| -> Entries {
+            let entry = move |offset_delta: u64, time_ms: Option<u64>, message| LogEntry {
+                position: fetched.offset + offset_delta,
+                sequence: fetched.sequence,
+                time: time_ms
+                    .and_then(|ms| SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(ms)))
+                    .unwrap_or(fetched.published),
+                message,
+            };
+            match inspectors(protocols).find_map(|(_, inspector)| inspector.records(&fetched.message)) {
+                Some(records) => {
+                    Box::new(records.map(move |one| entry(one.offset_delta, one.time_ms, one.message)))
+                }
+                None => Box::new(std::iter::once(entry(0, fetched.time_ms, fetched.message))),
+            }
+        });
+        Ok((Box::new(entries), page.next_offset))
+    }
+}
+
+/// The parts of a message are slices of all that was read or decompressed with it, and would keep that.
+fn detach(message: &mut Message) {
+    for part in [&mut message.body, &mut message.group].into_iter().chain(message.headers.values_mut()) {
+        *part = Bytes::copy_from_slice(part);
+    }
+}
