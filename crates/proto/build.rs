@@ -21,6 +21,18 @@ const ENCODED: [(&str, &str); 4] = [
 /// The end of a method's arm in the `match` of a server that tonic has generated.
 const ROUTE_END: &str = "\n                }\n";
 
+/// `Messages.Send` is routed to this method, so that nodes need not decode messages. Servers that implement
+/// only `send` keep working.
+const SEND_ENCODED: &str = "
+        /// Like `send`, with the messages as they came.
+        async fn send_encoded(
+            &self,
+            request: tonic::Request<crate::encoded::EncodedSendRequest>,
+        ) -> std::result::Result<tonic::Response<super::SendResponse>, tonic::Status> {
+            let (metadata, extensions, request) = request.into_parts();
+            self.send(tonic::Request::from_parts(metadata, extensions, request.try_into()?)).await
+        }";
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = proto_root();
     let mut files = Vec::new();
@@ -83,6 +95,11 @@ fn adapt_servers(
     ] {
         assert!(text.contains(generated), "{}: the servers lack `{generated}`", path.display());
         text = text.replace(generated, own);
+    }
+    if let Some(start) = text.find("pub trait Messages:") {
+        let length = text[start..].find('\n').ok_or("the trait `Messages` has no body")?;
+        text.insert_str(start + length, SEND_ENCODED);
+        text = text.replace("T::send(", "T::send_encoded(");
     }
     std::fs::write(path, text)?;
     Ok(())

@@ -15,19 +15,20 @@ use phalanx_proto::v1::messages_client::MessagesClient;
 use phalanx_proto::v1::queues_client::QueuesClient;
 use phalanx_proto::v1::topics_client::TopicsClient;
 use tokio::time::Instant;
-use tracing::Instrument as _;
+use tracing::{Instrument as _, Span};
 
 use crate::admin::Admin;
 use crate::backoff::Entropy;
 use crate::builder::{ClientBuilder, Settings};
 use crate::call::{Call, Idempotency};
 use crate::consumer::ConsumerBuilder;
+use crate::encoded_message::EncodedMessage;
 use crate::error::Error;
 use crate::id::Id;
 use crate::limits;
 use crate::message::{Message, SendReceipt, Sent, sent_results};
 use crate::metrics::{Metrics, QueueMetrics};
-use crate::parts::KnownParts;
+use crate::parts::{KnownParts, SendBatch};
 use crate::producer::ProducerBuilder;
 use crate::receiver::Receiver;
 use crate::request::SharedRequester;
@@ -206,6 +207,21 @@ impl Client {
         self.send_once(queue, messages, request_id, false).await
     }
 
+    /// Like [`send_with_receipt`](Self::send_with_receipt), for messages that are encoded already. They get
+    /// no trace context from this client.
+    ///
+    /// # Errors
+    /// As [`send`](Self::send).
+    pub async fn send_encoded(
+        &self,
+        queue: &str,
+        messages: &[EncodedMessage],
+        request_id: Id,
+    ) -> Result<SendReceipt, Error> {
+        let batch = SendBatch { messages, request_id, mandatory: false };
+        self.send_batch(&self.key(queue), batch, Span::none()).await
+    }
+
     async fn send_once<I>(
         &self,
         queue: impl AsRef<str>,
@@ -218,24 +234,27 @@ impl Client {
         I::Item: Into<Message>,
     {
         let key = self.key(queue);
-        let mut messages: Vec<Message> = messages.into_iter().map(Into::into).collect();
-        let count = messages.len();
-        let span = trace::send_span(&key, count, messages.iter().map(|message| message.body.len()).sum());
-        for message in &mut messages {
-            trace::inject_context(self.shared.traceparent.as_ref(), &span, message);
+        let messages: Vec<Message> = messages.into_iter().map(Into::into).collect();
+        let body_bytes = messages.iter().map(|message| message.body.len()).sum();
+        let span = trace::send_span(&key, messages.len(), body_bytes);
+        let mut encoded = Vec::with_capacity(messages.len());
+        for mut message in messages {
+            trace::inject_context(self.shared.traceparent.as_ref(), &span, &mut message);
+            encoded.push(EncodedMessage::from(&message));
         }
-        let checksum_for = self.shared.settings.checksums.then_some(&key);
-        let messages = messages.into_iter().map(|message| message.into_wire_for(checksum_for)).collect();
-        let request = v1::SendRequest {
-            namespace: key.namespace.to_string(),
-            queue: key.name.to_string(),
-            messages,
-            request_id: request_id.to_bytes(),
-            mandatory,
-        };
+        self.send_batch(&key, SendBatch { messages: &encoded, request_id, mandatory }, span).await
+    }
+
+    async fn send_batch(
+        &self,
+        key: &QueueKey,
+        batch: SendBatch<'_>,
+        span: Span,
+    ) -> Result<SendReceipt, Error> {
+        let count = batch.messages.len();
         let since = Instant::now();
-        let result = self.shared.send(&key, &request).instrument(span.clone()).await;
-        self.shared.queue_metrics(&key).report_send(count, since, &result);
+        let result = self.shared.send(key, batch).instrument(span.clone()).await;
+        self.shared.queue_metrics(key).report_send(count, since, &result);
         match &result {
             Ok(response) => drop(span.record("messaging.message.id", response.first_sequence)),
             Err(error) => trace::record_error(&span, error),

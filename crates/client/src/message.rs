@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
+use phalanx_proto::encoded::{MessageFields, MessageView};
 use phalanx_proto::{checksum, v1};
 use prost::Message as _;
 
+use crate::encoded_message::EncodedMessage;
 use crate::router::QueueKey;
 
 /// A message: a body, headers and fields.
@@ -202,16 +204,66 @@ impl Message {
         message
     }
 
+    /// All but the headers, for [`EncodedMessage::new`](crate::EncodedMessage::new).
+    #[must_use]
+    pub fn fields(&self) -> MessageFields<'_> {
+        let mut fields = MessageFields::default();
+        fields.body = &self.body;
+        fields.content_type = &self.content_type;
+        fields.group = &self.group;
+        fields.deduplication_id = &self.deduplication_id;
+        fields.correlation_id = &self.correlation_id;
+        fields.reply_to = &self.reply_to;
+        fields.traceparent = &self.traceparent;
+        fields.routing_key = &self.routing_key;
+        fields.delay_ms = self.delay.map(to_millis);
+        fields.deliver_at_ms = self.deliver_at.map_or(0, nonzero_unix_ms);
+        fields.ttl_ms = millis_or_default(self.ttl);
+        fields.priority = self.priority;
+        fields
+    }
+
+    /// The headers, for [`EncodedMessage::new`](crate::EncodedMessage::new).
+    pub fn header_pairs(&self) -> impl Iterator<Item = (&str, &[u8])> + Clone {
+        self.headers.iter().map(|(name, value)| (name.as_str(), &value[..]))
+    }
+
     /// The encoded form that a producer's batch carries.
     pub(crate) fn encode(self, checksum_for: Option<&QueueKey>) -> Bytes {
-        WireMessage::new(self, checksum_for).encode()
+        EncodedMessage::from(&self).into_wire_for(checksum_for)
     }
 
     /// Decodes the message of a delivery. `None`: it does not match its checksum.
     pub(crate) fn decode(encoded: Bytes) -> Result<Option<Self>, prost::DecodeError> {
+        if let Some(view) = MessageView::parse(&encoded) {
+            return Ok(view.fields.is_intact().then(|| Self::from_view(&view, &encoded)));
+        }
         let message = v1::Message::decode(encoded)?;
-        let fits = |sum: u32| sum == checksum::of(&message.sent_to, &message.body);
-        Ok(message.checksum.is_none_or(fits).then(|| Self::from_wire(message)))
+        Ok(MessageFields::from(&message).is_intact().then(|| Self::from_wire(message)))
+    }
+
+    /// Like [`from_wire`](Self::from_wire), for a view of `encoded`.
+    pub(crate) fn from_view(view: &MessageView<'_>, encoded: &Bytes) -> Self {
+        let fields = &view.fields;
+        let mut headers = BTreeMap::new();
+        for (name, value) in view.headers() {
+            headers.insert(String::from_utf8_lossy(name).into_owned(), encoded.slice_ref(value));
+        }
+        Self {
+            body: encoded.slice_ref(fields.body),
+            headers,
+            content_type: fields.content_type.to_owned(),
+            group: encoded.slice_ref(fields.group),
+            deduplication_id: fields.deduplication_id.to_owned(),
+            correlation_id: fields.correlation_id.to_owned(),
+            reply_to: fields.reply_to.to_owned(),
+            traceparent: fields.traceparent.to_owned(),
+            routing_key: fields.routing_key.to_owned(),
+            delay: None,
+            deliver_at: None,
+            ttl: None,
+            priority: fields.priority,
+        }
     }
 
     pub(crate) fn from_wire(message: v1::Message) -> Self {
@@ -230,46 +282,6 @@ impl Message {
             ttl: None,
             priority: message.priority,
         }
-    }
-}
-
-/// A message that is about to be encoded. The body is written apart from the other fields, because prost
-/// would clone it first, which costs most bodies an allocation.
-pub(crate) struct WireMessage {
-    body: Bytes,
-    fields: v1::Message,
-    encoded_len: usize,
-}
-
-impl WireMessage {
-    /// The key of the body in protobuf: field 1, with a length.
-    const BODY_KEY: u8 = 1 << 3 | 2;
-
-    #[inline]
-    pub(crate) fn new(message: Message, checksum_for: Option<&QueueKey>) -> Self {
-        let mut fields = message.into_wire_for(checksum_for);
-        let encoded_len = fields.encoded_len();
-        Self { body: std::mem::take(&mut fields.body), fields, encoded_len }
-    }
-
-    pub(crate) fn encoded_len(&self) -> usize {
-        self.encoded_len
-    }
-
-    pub(crate) fn write_to(&self, buffer: &mut BytesMut) {
-        if !self.body.is_empty() {
-            buffer.put_u8(Self::BODY_KEY);
-            prost::encoding::encode_varint(self.body.len() as u64, buffer);
-            buffer.put_slice(&self.body);
-        }
-        self.fields.encode_raw(buffer);
-    }
-
-    /// Encodes it into an allocation of its own.
-    pub(crate) fn encode(&self) -> Bytes {
-        let mut buffer = BytesMut::with_capacity(self.encoded_len);
-        self.write_to(&mut buffer);
-        buffer.freeze()
     }
 }
 

@@ -39,6 +39,12 @@ impl AnyMessage {
     pub(crate) fn new(message: impl Message + 'static) -> Self {
         Self(Box::new(message))
     }
+
+    /// The encoded message, unless it has more than `bytes_max`.
+    #[must_use]
+    pub fn encode_up_to(&self, bytes_max: usize) -> Option<Bytes> {
+        (*self.0).encode_up_to(bytes_max)
+    }
 }
 
 pub(crate) fn decode<M: Message + Default>(data: Bytes) -> Result<M, Status> {
@@ -48,11 +54,17 @@ pub(crate) fn decode<M: Message + Default>(data: Bytes) -> Result<M, Status> {
 /// A message that can be written into a frame.
 trait EncodeMessage: Send + Sync {
     fn write(&self, frame: &mut EncodeBuf<'_>);
+
+    fn encode_up_to(&self, bytes_max: usize) -> Option<Bytes>;
 }
 
 impl<M: Message> EncodeMessage for M {
     fn write(&self, frame: &mut EncodeBuf<'_>) {
         encode_presized(self, frame);
+    }
+
+    fn encode_up_to(&self, bytes_max: usize) -> Option<Bytes> {
+        (self.encoded_len() <= bytes_max).then(|| self.encode_to_vec().into())
     }
 }
 

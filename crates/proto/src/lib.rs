@@ -9,6 +9,7 @@ pub mod call;
 pub mod channel;
 pub mod checksum;
 pub mod codec;
+pub mod encoded;
 pub mod encoder;
 pub mod framing;
 pub mod health;

@@ -5,6 +5,7 @@
 //! for use in products.
 
 use bytes::Bytes;
+use phalanx_proto::encoded::EncodedSendRequest;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::NewMessage;
 use phalanx_state_machine::ids::Id128;
@@ -12,7 +13,9 @@ use phalanx_state_machine::limits::BODY_BYTES_MAX;
 use phalanx_state_machine::machine::Conditions;
 use prost::Message as _;
 
-use crate::api::{accept_encoded, check_messages, items_from_proto, new_messages};
+use crate::api::{
+    accept_encoded, check_encoded, check_messages, items_from_proto, new_messages, store_checked,
+};
 use crate::identity::{self, ClusterPlan, IdentityRecord, PlanGroup, PlanNode, ReplicaRecord};
 use crate::leader_tasks::cron::CronSchedule;
 
@@ -25,10 +28,7 @@ pub fn client_request(data: &[u8]) -> bool {
         messages.iter().all(|message| v1::Message::decode(message.payload.clone()).is_ok())
     };
     match kind % 4 {
-        0 => v1::SendRequest::decode(body).is_ok_and(|request| {
-            check_messages(&request.messages).is_ok()
-                && new_messages(&request.messages, BODY_BYTES_MAX).is_ok_and(can_be_decoded)
-        }),
+        0 => send_request(body),
         1 => v1::SendStreamRequest::decode(body).is_ok_and(|frame| {
             let mut batches = frame.batches.into_iter();
             batches.all(|batch| {
@@ -38,6 +38,22 @@ pub fn client_request(data: &[u8]) -> bool {
         2 => v1::SettleRequest::decode(body).is_ok_and(|request| items_from_proto(&request.items).is_ok()),
         _ => subscription_and_schedule(rest),
     }
+}
+
+/// The scan of encoded messages accepts only what the decoder accepts, and stores the same.
+fn send_request(body: Bytes) -> bool {
+    let Ok(mut request) = EncodedSendRequest::decode(body) else { return false };
+    let decoded: Result<Vec<_>, _> = request.messages.iter().cloned().map(v1::Message::decode).collect();
+    let scanned = check_encoded(&mut request.messages, "default/q")
+        .and_then(|()| store_checked(&request.messages, BODY_BYTES_MAX));
+    let Ok(scanned) = scanned else { return false };
+    let decoded = decoded.expect("the scan has accepted the messages");
+    let expected = check_messages(&decoded).and_then(|()| new_messages(&decoded, BODY_BYTES_MAX));
+    let content =
+        |mut message: NewMessage| (v1::Message::decode(std::mem::take(&mut message.payload)), message);
+    let expected = expected.expect("the scan has checked the limits").into_iter().map(content);
+    assert!(expected.eq(scanned.into_iter().map(content)), "the scan and the decoder disagree");
+    true
 }
 
 /// Pattern, filter, cron expression and time zone, a line each.

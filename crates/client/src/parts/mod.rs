@@ -8,6 +8,8 @@ mod receive;
 mod send;
 mod transaction;
 
+pub(crate) use send::SendBatch;
+
 use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;

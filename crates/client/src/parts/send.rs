@@ -1,15 +1,29 @@
 //! Unary sends, to an ordinary queue or to the right part.
 
 use futures::future::join_all;
-use phalanx_proto::{checksum, parts, v1};
+use phalanx_proto::encoded::EncodedSendRequest;
+use phalanx_proto::{call, parts, v1};
+use tonic::Request;
+use tonic::client::Grpc;
 
 use super::{all_changed, in_order, only_part, positions_by_part};
 use crate::call::Idempotency;
-use crate::client::{Client, Shared, messages_client};
+use crate::client::{Client, Shared};
+use crate::encoded_message::EncodedMessage;
 use crate::error::Error;
 use crate::id::Id;
 use crate::message::{Message, SendReceipt};
 use crate::router::QueueKey;
+
+const SEND_PATH: &str = "/phalanx.v1.Messages/Send";
+
+/// What one call appends, as a whole or not at all.
+#[derive(Clone, Copy)]
+pub(crate) struct SendBatch<'a> {
+    pub(crate) messages: &'a [EncodedMessage],
+    pub(crate) request_id: Id,
+    pub(crate) mandatory: bool,
+}
 
 impl Client {
     /// Like [`send_with_receipt`](Self::send_with_receipt), for a batch that may belong to several parts of a
@@ -83,12 +97,12 @@ impl Shared {
     pub(crate) async fn send(
         &self,
         queue: &QueueKey,
-        request: &v1::SendRequest,
+        batch: SendBatch<'_>,
     ) -> Result<v1::SendResponse, Error> {
         self.with_parts(queue, |count| async move {
             match count {
-                0 => self.send_to(queue, request).await,
-                _ => Box::pin(self.send_to_part(queue, count, request.clone())).await,
+                0 => self.send_to(queue, batch).await,
+                _ => Box::pin(self.send_to_part(queue, count, batch)).await,
             }
         })
         .await
@@ -98,38 +112,31 @@ impl Shared {
         &self,
         queue: &QueueKey,
         count: u32,
-        mut request: v1::SendRequest,
+        batch: SendBatch<'_>,
     ) -> Result<v1::SendResponse, Error> {
         let number = only_part(
-            request.messages.iter().filter_map(|message| part_of(message, count)),
+            batch.messages.iter().filter_map(|message| message.part(count)),
             "the messages of the batch",
         )?;
         // A repetition must come to the part that remembers it.
-        let number = number.unwrap_or_else(|| parts::of_key(&request.request_id, count));
-        let part = queue.part(number, count);
-        request.queue = part.name.to_string();
-        request.messages.iter_mut().for_each(|message| readdress(message, &part));
-        let response = self.send_to(&part, &request).await?;
+        let number = number.unwrap_or_else(|| parts::of_key(&batch.request_id.to_bytes(), count));
+        let response = self.send_to(&queue.part(number, count), batch).await?;
         Ok(v1::SendResponse { queue_uid: response.queue_uid.saturating_sub(number.into()), ..response })
     }
 
-    async fn send_to(&self, queue: &QueueKey, request: &v1::SendRequest) -> Result<v1::SendResponse, Error> {
+    async fn send_to(&self, queue: &QueueKey, batch: SendBatch<'_>) -> Result<v1::SendResponse, Error> {
+        let checksum_for = self.settings.checksums.then_some(queue);
         self.call(self.to_queue(queue, Idempotency::Idempotent), |target, _| {
-            let request = request.clone();
-            async move { messages_client(&target).send(request).await }
+            let mut request = EncodedSendRequest::default();
+            request.namespace = queue.namespace.to_string();
+            request.queue = queue.name.to_string();
+            request.messages =
+                batch.messages.iter().map(|one| one.clone().into_wire_for(checksum_for)).collect();
+            request.request_id = batch.request_id.to_bytes();
+            request.mandatory = batch.mandatory;
+            let mut grpc = Grpc::new(target.channel).max_decoding_message_size(target.decode_bytes_max);
+            async move { call::unary(&mut grpc, SEND_PATH, Request::new(request)).await }
         })
         .await
-    }
-}
-
-pub(super) fn part_of(message: &v1::Message, count: u32) -> Option<u32> {
-    parts::of_message(&message.group, &message.deduplication_id, count)
-}
-
-/// A checksum covers the name of the queue that gets the message.
-pub(super) fn readdress(message: &mut v1::Message, part: &QueueKey) {
-    if message.checksum.is_some() {
-        message.sent_to = format!("{}/{}", part.namespace, part.name);
-        message.checksum = Some(checksum::of(&message.sent_to, &message.body));
     }
 }

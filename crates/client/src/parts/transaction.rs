@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use phalanx_proto::{parts, v1};
+use phalanx_proto::{checksum, parts, v1};
 
-use super::send::{part_of, readdress};
 use super::{in_order, may_have_other_parts, only_part, positions_by_part};
 use crate::call::Idempotency;
 use crate::client::{Client, messages_client};
 use crate::error::Error;
 use crate::message::{Sent, sent_results};
+use crate::router::QueueKey;
 
 /// The number of parts of each partitioned queue that a transaction names.
 type PartCounts<'a> = BTreeMap<&'a str, u32>;
@@ -132,4 +132,16 @@ fn name_settled_parts(request: &mut v1::TransactRequest, counts: &PartCounts<'_>
         }
     }
     Ok(())
+}
+
+fn part_of(message: &v1::Message, count: u32) -> Option<u32> {
+    parts::of_message(&message.group, &message.deduplication_id, count)
+}
+
+/// A checksum covers the name of the queue that gets the message.
+fn readdress(message: &mut v1::Message, part: &QueueKey) {
+    if message.checksum.is_some() {
+        message.sent_to = format!("{}/{}", part.namespace, part.name);
+        message.checksum = Some(checksum::of(&message.sent_to, &message.body));
+    }
 }

@@ -6,7 +6,7 @@
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 
-use crate::message::{Message, WireMessage};
+use crate::message::Message;
 use crate::router::QueueKey;
 
 /// Size of a shared allocation, bytes. A producer without messages keeps one.
@@ -22,15 +22,16 @@ pub(super) struct MessageEncoder {
 impl MessageEncoder {
     /// If the queue that the message goes to is given, the message gets a checksum.
     pub(super) fn encode(&self, message: Message, checksum_for: Option<&QueueKey>) -> Bytes {
-        let wire = WireMessage::new(message, checksum_for);
-        if wire.encoded_len() > SHARING_BYTES_MAX {
-            return wire.encode();
+        let fields = message.fields();
+        let bytes = fields.encoded_len(message.header_pairs());
+        if bytes > SHARING_BYTES_MAX || checksum_for.is_some() {
+            return message.encode(checksum_for);
         }
         let mut buffer = self.buffer.lock();
-        if buffer.capacity() < wire.encoded_len() {
+        if buffer.capacity() < bytes {
             *buffer = BytesMut::with_capacity(BUFFER_BYTES);
         }
-        wire.write_to(&mut buffer);
+        fields.encode(message.header_pairs(), &mut *buffer);
         buffer.split().freeze()
     }
 }

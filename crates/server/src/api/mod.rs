@@ -11,6 +11,7 @@ pub mod records;
 pub mod topics;
 
 mod admin_call;
+mod forwarding;
 mod gateways;
 mod holds;
 mod logs;
@@ -20,10 +21,11 @@ mod retry;
 mod stats;
 
 pub(crate) use messages::settle::items_from_proto;
-pub(crate) use messages::{accept_encoded, check_messages, new_messages};
+pub(crate) use messages::{accept_encoded, check_encoded, check_messages, new_messages, store_checked};
 
 use std::sync::Arc;
 
+use phalanx_proto::raft::v1::forwarding_server::ForwardingServer;
 use phalanx_proto::raft::v1::region_server::RegionServer;
 use phalanx_proto::raft::v1::shard_stats_server::ShardStatsServer;
 use phalanx_proto::v1::access_control_server::AccessControlServer;
@@ -57,9 +59,11 @@ pub fn routes(state: &Arc<NodeState>, listener: Listener) -> Routes {
     let messages = messages::MessagesApi::new(Arc::clone(state), listener);
     let records = records::RecordsApi::new(admin.clone(), listener);
     let stats = stats::StatsApi::new(Arc::clone(state), listener);
+    let forwarding = forwarding::ForwardingApi { messages: messages.clone(), logs: admin.clone() };
     let for_nodes = match listener {
         Listener::Client => Routes::default(),
         Listener::Peer => Routes::new(ShardStatsServer::new(stats.clone()))
+            .add_service(ForwardingServer::new(forwarding).max_decoding_message_size(request_bytes_max))
             .add_service(RegionServer::new(cluster::standby::RegionApi(Arc::clone(state)))),
     };
     for_nodes

@@ -73,26 +73,25 @@ impl Caller {
             let revoked = extensions.get().map(|Revocation(token)| token.clone());
             return Ok(Self { principal, revoked, address: None, is_forwarded: false, timeout, audit });
         }
-        let forwarded = match metadata.get(HOP_HEADER).map(|hop| hop.as_bytes()) {
-            Some(b"1") => true,
-            _ => {
-                return Err(status::unauthenticated(
-                    "a call on the peer listener without a valid phalanx-hop",
-                ));
-            }
-        };
-        let principal = metadata
-            .get(PRINCIPAL_HEADER)
-            .and_then(|text| Principal::from_header(text.to_str().ok()?))
+        // A call that came on a shared stream has no metadata of its own.
+        if let Some(caller) = extensions.get::<Self>() {
+            return Ok(caller.clone());
+        }
+        if metadata.get(HOP_HEADER).is_none_or(|hop| hop != "1") {
+            return Err(status::unauthenticated("a call on the peer listener without a valid phalanx-hop"));
+        }
+        let principal = metadata.get(PRINCIPAL_HEADER).and_then(|text| text.to_str().ok());
+        Self::forwarded(principal.unwrap_or_default(), timeout)
+    }
+
+    /// The caller whom a peer has named.
+    ///
+    /// # Errors
+    /// `UNAUTHENTICATED` when `principal` is malformed.
+    pub fn forwarded(principal: &str, timeout: Option<Duration>) -> Result<Self, Status> {
+        let principal = Principal::from_header(principal)
             .ok_or_else(|| status::unauthenticated("a forwarded call without a valid phalanx-principal"))?;
-        Ok(Self {
-            principal,
-            revoked: None,
-            address: None,
-            is_forwarded: forwarded,
-            timeout,
-            audit: AuditContext::default(),
-        })
+        Ok(Self { principal, is_forwarded: true, timeout, ..Self::default() })
     }
 
     /// The time a unary call may take.

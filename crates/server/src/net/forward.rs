@@ -6,6 +6,7 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
@@ -28,6 +29,7 @@ use crate::auth::caller::{Caller, HOP_HEADER, PRINCIPAL_HEADER};
 use crate::config::GRPC_MESSAGE_BYTES_MAX;
 use crate::net::any_call::{self, AnyAnswer, AnyRequest};
 use crate::net::listener::connection::ClientConnection;
+use crate::net::shared_calls::SharedCalls;
 use crate::status::{self, Reason};
 
 /// Metadata: the address of the client whose stream is forwarded. Older nodes send none.
@@ -40,6 +42,8 @@ pub struct RemoteLeader {
     pub node: NodeId,
     /// Connection to its peer listener.
     pub channel: Channel,
+    /// The streams that small calls share on this connection.
+    pub shared_calls: Arc<SharedCalls>,
     /// Who leads the group, as this node's replica knows it. `None`: there is no such replica.
     pub leadership: Option<watch::Receiver<Leadership>>,
 }
@@ -102,12 +106,20 @@ pub async fn any_unary(
     kind: CallKind,
     deadline: Duration,
 ) -> Result<Response<AnyAnswer>, Status> {
-    let mut request = request(caller, asked.message.to_any())?;
-    request.set_timeout(deadline);
-    let mut grpc = client(remote);
+    let message = asked.message.to_any();
     let call = async {
-        grpc.ready().await.map_err(|error| unreachable_error(remote, &error))?;
-        let response = call::unary_bytes(&mut grpc, rule.path, request).await.and_then(|response| {
+        let response = if !caller.is_forwarded
+            && let Some(pending) = remote.shared_calls.begin(caller, rule, &message, deadline)
+        {
+            pending.answer().await.map(Response::new)
+        } else {
+            let mut request = request(caller, message)?;
+            request.set_timeout(deadline);
+            let mut grpc = client(remote);
+            grpc.ready().await.map_err(|error| unreachable_error(remote, &error))?;
+            call::unary_bytes(&mut grpc, rule.path, request).await
+        };
+        let response = response.and_then(|response| {
             let (metadata, data, extensions) = response.into_parts();
             Ok(Response::from_parts(metadata, (asked.decode_answer)(data)?, extensions))
         });

@@ -12,6 +12,7 @@ pub mod link;
 pub mod listener;
 pub mod peers;
 pub mod presence;
+pub mod shared_calls;
 pub mod tcp;
 pub mod tls;
 pub mod transport;

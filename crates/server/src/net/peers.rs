@@ -27,6 +27,7 @@ use crate::net::contact::Contact;
 use crate::net::forward::{self, RemoteLeader};
 use crate::net::link::Link;
 use crate::net::presence::Presence;
+use crate::net::shared_calls::SharedCalls;
 use crate::status;
 
 /// Time that a node has to answer a question.
@@ -43,7 +44,7 @@ pub struct Peers {
     own_node: NodeId,
     own_presence: Arc<Mutex<Presence>>,
     membership: RwLock<Membership>,
-    channels: Mutex<BTreeMap<NodeId, (String, Channel)>>,
+    channels: Mutex<BTreeMap<NodeId, (String, RemoteLeader)>>,
     has_probed: AtomicBool,
     probe_wanted: Notify,
 }
@@ -338,16 +339,24 @@ impl Peers {
     /// The connection to a node's peer listener.
     #[must_use]
     pub fn channel(&self, node: NodeId) -> Option<Channel> {
-        let address = self.get(node)?.peer_address.clone();
+        self.remote(node).map(|remote| remote.channel)
+    }
+
+    /// A node, for calls that are forwarded to it.
+    #[must_use]
+    pub fn remote(&self, node: NodeId) -> Option<RemoteLeader> {
+        let address = &self.get(node)?.peer_address;
         let mut channels = self.channels.lock();
-        if let Some((known, channel)) = channels.get(&node)
-            && *known == address
+        if let Some((known, remote)) = channels.get(&node)
+            && known == address
         {
-            return Some(channel.clone());
+            return Some(remote.clone());
         }
-        let channel = self.dialer.channel(&address, ConnectionPurpose::Bulk);
-        channels.insert(node, (address, channel.clone()));
-        Some(channel)
+        let channel = self.dialer.channel(address, ConnectionPurpose::Bulk);
+        let shared_calls = Arc::new(SharedCalls::new(channel.clone()));
+        let remote = RemoteLeader { node, channel, shared_calls, leadership: None };
+        channels.insert(node, (address.clone(), remote.clone()));
+        Some(remote)
     }
 
     /// The leader of a group without a replica here: asks the nodes that have one, one after the other.

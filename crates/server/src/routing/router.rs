@@ -219,12 +219,11 @@ async fn ask_peers_for_leader(
 /// # Errors
 /// `PEER_UNREACHABLE` when the node is not a member of this cluster.
 pub fn connect_to(state: &NodeState, node: NodeId) -> Result<RemoteLeader, Status> {
-    let channel = state.peers.channel(node).ok_or_else(|| {
+    state.peers.remote(node).ok_or_else(|| {
         status::retry(
             Reason::PeerUnreachable,
             format!("node {node} has no known address"),
             status::RETRY_LEADER,
         )
-    })?;
-    Ok(RemoteLeader { node, channel, leadership: None })
+    })
 }

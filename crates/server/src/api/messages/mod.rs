@@ -22,6 +22,7 @@ pub mod transact;
 
 use std::sync::Arc;
 
+use phalanx_proto::encoded::EncodedSendRequest;
 use phalanx_proto::v1;
 use phalanx_proto::v1::messages_server::Messages;
 use tonic::{Request, Response, Status, Streaming};
@@ -36,7 +37,8 @@ use crate::routing::node_state::NodeState;
 pub(super) use at_leader::{QueueCall, serve_at_leader};
 pub(super) use payload::{accept_each, at_most};
 pub(crate) use payload::{
-    accept_encoded, check_messages, deliveries_to_proto, new_messages, verify_checksums,
+    accept_encoded, check_encoded, check_messages, deliveries_to_proto, new_messages, store_checked,
+    verify_checksums,
 };
 pub(super) use pipeline::Pipeline;
 pub(super) use pull::pull_waiting;
@@ -77,6 +79,13 @@ impl MessagesApi {
 #[tonic::async_trait]
 impl Messages for MessagesApi {
     async fn send(&self, request: Request<v1::SendRequest>) -> Result<Response<v1::SendResponse>, Status> {
+        self.send_encoded(request.map(Into::into)).await
+    }
+
+    async fn send_encoded(
+        &self,
+        request: Request<EncodedSendRequest>,
+    ) -> Result<Response<v1::SendResponse>, Status> {
         send::send(self, request).await
     }
 

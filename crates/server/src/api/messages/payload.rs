@@ -1,14 +1,16 @@
 //! Checks messages on their way in and out, and makes the payloads that the state machine stores without
 //! looking into them.
 //!
-//! A payload is an encoded `phalanx.v1.Message`, as the sender gave it. On a stream, the bytes that arrived
+//! A payload is an encoded `phalanx.v1.Message`, as the sender gave it. The bytes that arrived
 //! are stored and delivered as they are. The messages of a batch share one allocation, which is not that of
 //! the frame, so the frame can be freed.
 
 use std::fmt;
 
 use bytes::{Bytes, BytesMut};
-use phalanx_proto::{checksum, v1};
+use phalanx_proto::codec::{self, Shaped as _};
+use phalanx_proto::encoded::{MessageFields, MessageView};
+use phalanx_proto::v1;
 use phalanx_state_machine::command::{DeliveryOptions, NewMessage};
 use phalanx_state_machine::ids::TimestampMs;
 use phalanx_state_machine::reply::Delivery;
@@ -34,9 +36,80 @@ use crate::status;
 pub fn check_messages(messages: &[v1::Message]) -> Result<(), Status> {
     check_batch(messages.len(), SEND_MESSAGES_MAX, messages.iter().map(v1::Message::encoded_len).sum())?;
     for (position, message) in messages.iter().enumerate() {
-        check_message(position, message)?;
+        let headers = message.headers.iter().map(|(name, value)| (name.as_bytes(), &value[..]));
+        check_message(position, &message.into(), headers)?;
     }
     Ok(())
+}
+
+/// Checks the encoded batch of a unary send to `queue_path` against all limits that do not depend on its
+/// queue, and prepares it for [`store_checked`].
+///
+/// # Errors
+/// `INVALID_ARGUMENT`, naming the limit and what was given.
+pub fn check_encoded(messages: &mut [Bytes], queue_path: &str) -> Result<(), Status> {
+    check_batch(messages.len(), SEND_MESSAGES_MAX, messages.iter().map(Bytes::len).sum())?;
+    for (position, encoded) in messages.iter_mut().enumerate() {
+        let mut rewritten = None;
+        checked_fields(position, encoded, queue_path, &mut rewritten)?;
+        if let Some(rewritten) = rewritten {
+            *encoded = rewritten;
+        }
+    }
+    Ok(())
+}
+
+/// Checks the bodies of a batch that has passed [`check_encoded`] against the queue's limit, and copies the
+/// messages for the machine.
+///
+/// # Errors
+/// `INVALID_ARGUMENT`.
+pub fn store_checked(messages: &[Bytes], body_bytes_max: u64) -> Result<Vec<NewMessage>, Status> {
+    let mut buffer = BytesMut::with_capacity(messages.iter().map(Bytes::len).sum());
+    let mut stored = Vec::with_capacity(messages.len());
+    for (position, encoded) in messages.iter().enumerate() {
+        let fields = view_of(encoded)?.fields;
+        check_body(position, fields.body.len(), body_bytes_max)?;
+        buffer.extend_from_slice(encoded);
+        stored.push(new_message(&fields, buffer.split().freeze()));
+    }
+    Ok(stored)
+}
+
+/// Checks one encoded message. If it has more in it than was checked, such as unknown fields or a header that
+/// comes twice, `rewritten` gets what is stored in its place.
+fn checked_fields<'a>(
+    position: usize,
+    encoded: &'a Bytes,
+    queue_path: &str,
+    rewritten: &'a mut Option<Bytes>,
+) -> Result<(MessageFields<'a>, &'a Bytes), Status> {
+    let (view, encoded) = match MessageView::parse(encoded) {
+        Some(view) if view.has_distinct_headers(HEADERS_MAX) => (view, encoded),
+        _ => {
+            codec::check(encoded, v1::Message::SHAPE)?;
+            let message = v1::Message::decode(encoded.clone())
+                .map_err(|error| status::invalid(&format!("messages[{position}]"), error))?;
+            let rewritten = &*rewritten.insert(message.encode_to_vec().into());
+            (view_of(rewritten)?, rewritten)
+        }
+    };
+    check_message(position, &view.fields, view.headers())?;
+    verify_checksum(position, &view.fields, queue_path)?;
+    Ok((view.fields, encoded))
+}
+
+fn view_of(checked: &[u8]) -> Result<MessageView<'_>, Status> {
+    MessageView::parse(checked).ok_or_else(|| status::internal("a checked message cannot be read"))
+}
+
+fn check_body(position: usize, bytes: usize, bytes_max: u64) -> Result<(), Status> {
+    at_most(
+        Field { position, name: "body" },
+        "bytes",
+        bytes,
+        usize::try_from(bytes_max).unwrap_or(usize::MAX),
+    )
 }
 
 fn check_batch(count: usize, count_max: usize, bytes: usize) -> Result<(), Status> {
@@ -60,17 +133,22 @@ pub fn verify_checksums(messages: &[v1::Message], queue_path: impl FnOnce() -> S
         return Ok(());
     }
     let to = queue_path();
-    messages.iter().enumerate().try_for_each(|(position, message)| verify_checksum(position, message, &to))
+    messages
+        .iter()
+        .enumerate()
+        .try_for_each(|(position, message)| verify_checksum(position, &message.into(), &to))
 }
 
-fn verify_checksum(position: usize, message: &v1::Message, queue_path: &str) -> Result<(), Status> {
-    let Some(checksum) = message.checksum else { return Ok(()) };
+fn verify_checksum(position: usize, message: &MessageFields<'_>, queue_path: &str) -> Result<(), Status> {
+    if message.checksum.is_none() {
+        return Ok(());
+    }
     let refused =
         |name, why: fmt::Arguments<'_>| Err(status::invalid(&Field { position, name }.to_string(), why));
     if message.sent_to != queue_path {
         return refused("sent_to", format_args!("{:?}, but it came to {queue_path:?}", message.sent_to));
     }
-    if checksum != checksum::of(&message.sent_to, &message.body) {
+    if !message.is_intact() {
         return refused("checksum", format_args!("does not fit the message: it was changed on its way"));
     }
     Ok(())
@@ -90,17 +168,23 @@ impl fmt::Display for Field {
     }
 }
 
-fn check_message(position: usize, message: &v1::Message) -> Result<(), Status> {
+fn check_message<'a>(
+    position: usize,
+    message: &MessageFields<'_>,
+    headers: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+) -> Result<(), Status> {
     let field = |name| Field { position, name };
-    at_most(field("headers"), "count", message.headers.len(), HEADERS_MAX)?;
+    let mut count = 0;
     let mut bytes = 0;
-    for (name, value) in &message.headers {
+    for (name, value) in headers {
         if name.is_empty() {
             return Err(status::invalid(&field("headers").to_string(), "a name must not be empty"));
         }
         at_most(field("headers"), "bytes of one name", name.len(), HEADER_NAME_BYTES_MAX)?;
         bytes += name.len() + value.len();
+        count += 1;
     }
+    at_most(field("headers"), "count", count, HEADERS_MAX)?;
     at_most(field("headers"), "bytes together", bytes, HEADERS_BYTES_MAX)?;
     for (name, bytes, bytes_max) in [
         ("group", message.group.len(), GROUP_BYTES_MAX),
@@ -139,10 +223,7 @@ pub fn accept_encoded(
     body_bytes_max: u64,
 ) -> Result<Vec<NewMessage>, Status> {
     check_batch(messages.len(), BATCH_MESSAGES_MAX, messages.iter().map(Bytes::len).sum())?;
-    let body_bytes_max = usize::try_from(body_bytes_max).unwrap_or(usize::MAX);
-    accept_each(messages, queue_path, |position, body_bytes| {
-        at_most(Field { position, name: "body" }, "bytes", body_bytes, body_bytes_max)
-    })
+    accept_each(messages, queue_path, |position, body_bytes| check_body(position, body_bytes, body_bytes_max))
 }
 
 /// As [`accept_encoded`], without the limits of a batch. `check_body` gets the position of each message and
@@ -158,23 +239,11 @@ pub fn accept_each(
     let mut buffer = BytesMut::with_capacity(messages.iter().map(Bytes::len).sum());
     let mut accepted = Vec::with_capacity(messages.len());
     for (position, encoded) in messages.into_iter().enumerate() {
-        let message = v1::Message::decode(encoded.clone())
-            .map_err(|error| status::invalid(&format!("messages[{position}]"), error))?;
-        check_message(position, &message)?;
-        verify_checksum(position, &message, queue_path)?;
-        check_body(position, message.body.len())?;
-        // Fields that this version does not know were not checked, so they are not stored.
-        if encoded.len() == message.encoded_len() {
-            buffer.extend_from_slice(&encoded);
-        } else {
-            message.encode_raw(&mut buffer);
-        }
-        accepted.push(NewMessage {
-            payload: buffer.split().freeze(),
-            group: Bytes::copy_from_slice(&message.group),
-            dedup_hash: dedup_hash(&message.deduplication_id),
-            options: delivery_options(&message),
-        });
+        let mut rewritten = None;
+        let (fields, encoded) = checked_fields(position, &encoded, queue_path, &mut rewritten)?;
+        check_body(position, fields.body.len())?;
+        buffer.extend_from_slice(encoded);
+        accepted.push(new_message(&fields, buffer.split().freeze()));
     }
     Ok(accepted)
 }
@@ -184,26 +253,29 @@ pub fn accept_each(
 /// # Errors
 /// `INVALID_ARGUMENT`.
 pub fn new_messages(messages: &[v1::Message], body_bytes_max: u64) -> Result<Vec<NewMessage>, Status> {
-    let body_bytes_max = usize::try_from(body_bytes_max).unwrap_or(usize::MAX);
     for (position, message) in messages.iter().enumerate() {
-        at_most(Field { position, name: "body" }, "bytes", message.body.len(), body_bytes_max)?;
+        check_body(position, message.body.len(), body_bytes_max)?;
     }
     let mut buffer = BytesMut::with_capacity(messages.iter().map(v1::Message::encoded_len).sum());
     let encoded = messages.iter().map(|message| {
         message.encode_raw(&mut buffer);
-        NewMessage {
-            payload: buffer.split().freeze(),
-            group: message.group.clone(),
-            dedup_hash: dedup_hash(&message.deduplication_id),
-            options: delivery_options(message),
-        }
+        new_message(&message.into(), buffer.split().freeze())
     });
     Ok(encoded.collect())
 }
 
+fn new_message(fields: &MessageFields<'_>, payload: Bytes) -> NewMessage {
+    NewMessage {
+        payload,
+        group: Bytes::copy_from_slice(fields.group),
+        dedup_hash: dedup_hash(fields.deduplication_id),
+        options: delivery_options(fields),
+    }
+}
+
 /// Delay, expiry and priority of a message. Most messages set none of them.
-fn delivery_options(message: &v1::Message) -> Option<Box<DeliveryOptions>> {
-    let v1::Message { delay_ms, deliver_at_ms, ttl_ms, priority, .. } = *message;
+fn delivery_options(message: &MessageFields<'_>) -> Option<Box<DeliveryOptions>> {
+    let MessageFields { delay_ms, deliver_at_ms, ttl_ms, priority, .. } = *message;
     let options = DeliveryOptions { delay_ms, deliver_at_ms, ttl_ms, expires_ms: 0, priority };
     (options != DeliveryOptions::default()).then(|| Box::new(options))
 }
@@ -268,6 +340,7 @@ fn delivery_to_proto(
 
 #[cfg(test)]
 mod tests {
+    use phalanx_proto::checksum;
     use phalanx_state_machine::reply::Payload;
 
     use super::*;
@@ -359,6 +432,13 @@ mod tests {
         // Field 100 of varint type is none of ours.
         let more = Bytes::from([&encoded[..], &[0xa0, 0x06, 1]].concat());
         assert_eq!(take(&more).unwrap(), encoded);
+        let with = |value: &'static str| {
+            v1::Message { headers: [("a".into(), value.into())].into(), ..Default::default() }.encode_to_vec()
+        };
+        assert_eq!(take(&[with("1"), with("2")].concat().into()).unwrap(), with("2"));
+        let mut unary = [more];
+        check_encoded(&mut unary, "default/q").unwrap();
+        assert_eq!(store_checked(&unary, 4).unwrap()[0].payload, encoded);
         assert!(take(&encoded.slice(..3)).unwrap_err().message().starts_with("messages[0]: "));
         let long = v1::Message { body: vec![0; 5].into(), ..v1::Message::default() };
         let refusal = take(&long.encode_to_vec().into()).unwrap_err();

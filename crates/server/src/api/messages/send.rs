@@ -1,5 +1,6 @@
 //! `Messages.Send`: one batch, answered when it is on disk on a majority and applied.
 
+use phalanx_proto::encoded::EncodedSendRequest;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{Command, CommandKind, Send};
 use phalanx_state_machine::ids::Id128;
@@ -8,8 +9,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::{
-    MessagesApi, QueueCall, check_messages, new_messages, queue_target, serve_at_leader, stored_reply,
-    verify_checksums,
+    MessagesApi, QueueCall, check_encoded, queue_target, serve_at_leader, store_checked, stored_reply,
 };
 use crate::auth::authorize;
 use crate::convert;
@@ -19,16 +19,15 @@ use crate::status;
 
 pub(in crate::api) async fn send(
     api: &MessagesApi,
-    request: Request<v1::SendRequest>,
+    request: Request<EncodedSendRequest>,
 ) -> Result<Response<v1::SendResponse>, Status> {
     let caller = api.caller(&request)?;
-    let request = request.into_inner();
+    let mut request = request.into_inner();
     api.state.admit(&caller, &authorize::SEND, &queue_target(&request.namespace, &request.queue))?;
     let namespace = convert::namespace(&request.namespace)?;
     let queue = convert::queue_name("queue", &request.queue)?;
     let id = convert::optional_id("request_id", &request.request_id)?;
-    check_messages(&request.messages)?;
-    verify_checksums(&request.messages, || format!("{namespace}/{queue}"))?;
+    check_encoded(&mut request.messages, &format!("{namespace}/{queue}"))?;
     let deadline = Instant::now() + caller.unary_deadline();
     let rule = &authorize::SEND;
     let call = QueueCall {
@@ -45,12 +44,12 @@ pub(in crate::api) async fn send(
 
 async fn serve(
     local: LocalQueue,
-    request: &v1::SendRequest,
+    request: &EncodedSendRequest,
     id: Option<Id128>,
     deadline: Instant,
 ) -> Result<v1::SendResponse, Status> {
     let send = Send { uid: local.uid, request: id, mandatory: request.mandatory, ..Send::default() };
-    let messages = new_messages(&request.messages, local.settings.body_bytes_max)
+    let messages = store_checked(&request.messages, local.settings.body_bytes_max)
         .and_then(|messages| super::parts::accept(&request.queue, &local.settings, messages));
     let reply = match messages {
         Ok(messages) => {

@@ -300,7 +300,7 @@ impl Service<http::Request<Body>> for ClientRoutes {
 pub struct LateRoutes {
     /// Raft, once the cluster is known.
     pub raft: Arc<OnceLock<Routes>>,
-    /// The public API for forwarded calls, `ShardStats` and `Region`, once the catalog is open.
+    /// The public API for forwarded calls, `Forwarding`, `ShardStats` and `Region`, once the catalog is open.
     pub api: Arc<OnceLock<Routes>>,
 }
 
