@@ -150,7 +150,7 @@ mod tests {
 
     use super::*;
     use crate::platform::clock::{MachineClock, SystemClock};
-    use crate::replica::batcher::{Log, Proposal};
+    use crate::replica::batcher::{Backlog, Log, Proposal};
 
     /// Takes every entry and never answers.
     struct UnresponsiveLog;
@@ -161,6 +161,10 @@ mod tests {
         }
 
         fn leader(&self) -> Option<NodeId> {
+            None
+        }
+
+        fn backlog(&self, _: u64) -> Option<Backlog> {
             None
         }
 

@@ -48,6 +48,13 @@ pub const LINGER: Duration = Duration::from_millis(2);
 /// Longest time that a command waits for the entries of other groups, under load. See [`super::Pacer`].
 pub const PACE_INTERVAL_MAX: Duration = Duration::from_millis(8);
 
+/// How often it is decided which queues have starving consumers.
+pub const STARVATION_PERIOD: Duration = Duration::from_millis(100);
+/// Longest time that a send yields to them. It is well below the time after which clients try another node.
+pub const YIELD_TIME_MAX: Duration = Duration::from_millis(500);
+/// Most bytes of sends that yield, so that they leave room for the sends to other queues.
+pub const YIELDING_BYTES_MAX: usize = WAITING_BYTES_MAX / 2;
+
 /// Deadline of a command whose submitter sets none.
 pub const COMMAND_DEADLINE: Duration = Duration::from_secs(10);
 

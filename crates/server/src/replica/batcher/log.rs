@@ -6,13 +6,24 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use phalanx_raft::{Group, ProposeError};
 use phalanx_state_machine::command::Batch;
-use phalanx_state_machine::ids::{NodeId, RaftGroupId};
+use phalanx_state_machine::ids::{NodeId, QueueUid, RaftGroupId};
 use phalanx_state_machine::reply::Reply;
 
 use super::WriteError;
 
 /// A proposed entry. Resolves with its replies when it has been applied.
 pub type Proposal = BoxFuture<'static, Result<Vec<Reply>, WriteError>>;
+
+/// What a queue has for its consumers.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Backlog {
+    /// Messages that wait for a consumer.
+    pub ready: u64,
+    /// Messages that consumers hold.
+    pub leased: u64,
+    /// The size of both together.
+    pub bytes: u64,
+}
 
 /// Takes entries, in order.
 pub trait Log: Send + Sync + 'static {
@@ -31,6 +42,9 @@ pub trait Log: Send + Sync + 'static {
     /// How long the next messages should be held back after messages of so many bytes, so that checkpoints
     /// keep up.
     fn wait_after(&self, bytes: usize) -> Duration;
+
+    /// The backlog of a queue, as of the last applied entry.
+    fn backlog(&self, uid: QueueUid) -> Option<Backlog>;
 }
 
 impl Log for Group {
@@ -44,6 +58,16 @@ impl Log for Group {
 
     fn wait_after(&self, bytes: usize) -> Duration {
         Group::wait_after(self, bytes)
+    }
+
+    fn backlog(&self, uid: QueueUid) -> Option<Backlog> {
+        self.read(|machine| {
+            let queue = machine.queue_numbers(uid.checked_sub(1)?).next().filter(|queue| queue.uid == uid)?;
+            let offered = queue.ready_count + queue.leased_count;
+            let all = offered + queue.delayed_count + queue.parked_count + queue.leaving_count;
+            let bytes = queue.bytes.checked_div(all)? * offered;
+            Some(Backlog { ready: queue.ready_count, leased: queue.leased_count, bytes })
+        })
     }
 
     fn propose(&self, batch: Batch, term: u64) -> BoxFuture<'_, Result<Proposal, WriteError>> {
@@ -74,6 +98,10 @@ impl<L: Log> Log for Arc<L> {
 
     fn wait_after(&self, bytes: usize) -> Duration {
         (**self).wait_after(bytes)
+    }
+
+    fn backlog(&self, uid: QueueUid) -> Option<Backlog> {
+        (**self).backlog(uid)
     }
 }
 

@@ -3,8 +3,8 @@
 //! Each group that this node may lead has a batcher. Commands gather while earlier entries are being written.
 //! As soon as the log has room, the next entry takes them, without any delay of its own: an idle log gets a
 //! command at once, unless the command may linger (see [`Urgency`]) or the node is so busy that its
-//! groups cut small entries together (see [`Pacer`]). Small commands go before sends. Commands of one client
-//! stream keep their order.
+//! groups cut small entries together (see [`Pacer`]). Small commands go before sends, and sends yield to
+//! consumers that starve. Commands of one client stream keep their order.
 //!
 //! Invariants:
 //! - Nothing is proposed outside the term that [`Batcher::open`] named.
@@ -23,7 +23,9 @@ mod open_receives;
 mod pacer;
 mod queue;
 mod run;
+mod starvation;
 mod traffic;
+mod yielding;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -49,7 +51,7 @@ use open_receives::OpenReceives;
 use queue::{CommandResult, QueuedCommand, SubmitQueues, SubmitState};
 
 pub use error::WriteError;
-pub use log::{Log, Proposal};
+pub use log::{Backlog, Log, Proposal};
 pub use pacer::Pacer;
 pub use traffic::Traffic;
 
@@ -268,13 +270,15 @@ impl Shared {
         }
         let (answer, receiver) = oneshot::channel();
         let submit_state = Arc::new(SubmitState::default());
-        let linger_until = (urgency == Urgency::Linger).then(|| Instant::now() + limits::LINGER);
+        let queued_at = Instant::now();
+        let linger_until = (urgency == Urgency::Linger).then(|| queued_at + limits::LINGER);
         let fate_here = Arc::clone(&submit_state);
         let item = QueuedCommand {
             open_receive: self.open_receives.open(&command),
             command,
             class,
             bytes,
+            queued_at,
             linger_until,
             answer,
             submit_state: fate_here,

@@ -80,6 +80,10 @@ impl GroupPace {
         Self { group, base_time: None, round: None }
     }
 
+    pub(super) fn base_time(&self) -> Duration {
+        self.base_time.unwrap_or_default()
+    }
+
     /// An entry was cut. The next one joins the round that is current then.
     pub(super) fn leave_round(&mut self) {
         self.round = None;

@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use phalanx_state_machine::command::Command;
+use phalanx_state_machine::command::{Command, CommandKind};
+use phalanx_state_machine::ids::QueueUid;
 use phalanx_state_machine::reply::Reply;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -20,6 +21,7 @@ use super::limits::{
     IN_FLIGHT_BYTES_MAX, IN_FLIGHT_ENTRIES_MAX, IN_FLIGHT_SMALL_ENTRIES_MAX,
 };
 use super::open_receives::OpenReceive;
+use super::yielding::YieldingSends;
 
 const WAITING: u8 = 0;
 const PROPOSED: u8 = 1;
@@ -49,6 +51,7 @@ pub(super) struct QueuedCommand {
     pub(super) command: Command,
     pub(super) class: AdmissionClass,
     pub(super) bytes: usize,
+    pub(super) queued_at: Instant,
     /// Until when it waits for others to share an entry with; `None`: it does not wait.
     pub(super) linger_until: Option<Instant>,
     pub(super) answer: oneshot::Sender<CommandResult>,
@@ -57,12 +60,20 @@ pub(super) struct QueuedCommand {
     pub(super) _permit: AdmissionPermit,
 }
 
+/// A settle among the commands of an entry.
+pub(super) struct ProposedSettle {
+    pub(super) position: usize,
+    pub(super) uid: QueueUid,
+    pub(super) queued_at: Instant,
+}
+
 /// The content of one entry.
 #[derive(Default)]
 pub(super) struct EntryBatch {
     pub(super) commands: Vec<Command>,
     pub(super) answers: Vec<oneshot::Sender<CommandResult>>,
     pub(super) open_receives: Vec<OpenReceive>,
+    pub(super) settles: Vec<ProposedSettle>,
     pub(super) bytes: usize,
     /// The part of `bytes` in commands that append messages.
     pub(super) bulk_bytes: usize,
@@ -96,6 +107,7 @@ struct SubmitQueue {
 pub(super) struct SubmitQueues {
     small: SubmitQueue,
     bulk: SubmitQueue,
+    pub(super) yielding: YieldingSends,
     /// Commands that append messages are held back for now.
     pub(super) is_bulk_held: bool,
     /// When the first lingering command has waited long enough. Too early if that one has left already.
@@ -106,22 +118,28 @@ pub(super) struct SubmitQueues {
 
 impl SubmitQueues {
     pub(super) fn push(&mut self, item: QueuedCommand) {
+        let Some(item) = self.yielding.intercept(item) else { return };
         self.new_operations += operation_count(&item.command);
         if let Some(until) = item.linger_until {
             self.linger_until = Some(self.linger_until.map_or(until, |first| first.min(until)));
         }
-        let queue = match item.class {
-            AdmissionClass::Reclaiming | AdmissionClass::Small => &mut self.small,
-            AdmissionClass::Bulk => &mut self.bulk,
-        };
-        queue.bytes += item.bytes;
-        queue.urgent_count += usize::from(item.linger_until.is_none());
-        queue.items.push_back(item);
+        match item.class {
+            AdmissionClass::Reclaiming | AdmissionClass::Small => self.small.push(item),
+            AdmissionClass::Bulk => self.bulk.push(item),
+        }
+    }
+
+    /// Lets the sends that have yielded enough join the others.
+    pub(super) fn release_yielding(&mut self, now: Instant) {
+        self.yielding.release(now, |item| {
+            self.new_operations += operation_count(&item.command);
+            self.bulk.push(item);
+        });
     }
 
     /// Bytes of all commands that wait.
     pub(super) fn bytes(&self) -> usize {
-        self.small.bytes + self.bulk.bytes
+        self.small.bytes + self.bulk.bytes + self.yielding.bytes
     }
 
     /// The queues whose commands may be proposed now.
@@ -149,8 +167,8 @@ impl SubmitQueues {
 
     /// Takes out all commands, to answer them without the log.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = QueuedCommand> + use<> {
-        let Self { small, bulk, .. } = std::mem::take(self);
-        small.items.into_iter().chain(bulk.items)
+        let Self { small, bulk, yielding, .. } = std::mem::take(self);
+        small.items.into_iter().chain(bulk.items).chain(yielding.into_commands())
     }
 
     /// If all available commands may linger: until when they do.
@@ -216,6 +234,12 @@ impl SubmitQueues {
 }
 
 impl SubmitQueue {
+    fn push(&mut self, item: QueuedCommand) {
+        self.bytes += item.bytes;
+        self.urgent_count += usize::from(item.linger_until.is_none());
+        self.items.push_back(item);
+    }
+
     /// Moves commands from the front until the entry holds `target` bytes.
     fn fill(&mut self, entry: &mut EntryBatch, target: usize, bytes_max: usize) {
         let target = target.min(bytes_max);
@@ -230,6 +254,14 @@ impl SubmitQueue {
             self.bytes -= item.bytes;
             self.urgent_count -= usize::from(item.linger_until.is_none());
             if item.submit_state.propose() {
+                if let Some(CommandKind::Settle(settle)) = &item.command.kind {
+                    let position = entry.commands.len();
+                    entry.settles.push(ProposedSettle {
+                        position,
+                        uid: settle.uid,
+                        queued_at: item.queued_at,
+                    });
+                }
                 entry.bytes += item.bytes;
                 entry.commands.push(item.command);
                 entry.answers.push(item.answer);

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use phalanx_state_machine::reply::Reply;
+use phalanx_state_machine::reply::{Reply, SettleResult};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::pacer::GroupPace;
-use super::queue::{CommandResult, EntryBatch, InFlight};
+use super::queue::{CommandResult, EntryBatch, InFlight, ProposedSettle};
+use super::starvation::Period;
 use super::{Shared, State, WriteError};
 use crate::platform::clock::MachineClock;
 use crate::platform::slow_log::SlowLog;
@@ -22,6 +23,7 @@ const HOLD_MIN: Duration = Duration::from_millis(1);
 /// An entry that was applied, or failed.
 struct CompletedEntry {
     answers: Vec<oneshot::Sender<CommandResult>>,
+    settles: Vec<ProposedSettle>,
     bytes: usize,
     operations: usize,
     /// Time since it was proposed.
@@ -37,6 +39,7 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
     let mut waits = WakeTimes::default();
     let (mut pace, mut round_ends) = (GroupPace::new(shared.group()), shared.pacer.round_ends());
     let slow = SlowLog::default();
+    let mut period = Period::new(Instant::now());
     loop {
         tokio::select! {
             biased;
@@ -44,8 +47,11 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
             Some(completed) = proposals.next(), if !proposals.is_empty() => {
                 in_flight.entries -= 1;
                 in_flight.bytes -= completed.bytes;
-                if completed.outcome.is_ok() {
+                if let Ok(replies) = &completed.outcome {
                     shared.pacer.record(&mut pace, completed.operations, completed.took);
+                    period.record_entry(completed.took, pace.base_time());
+                    count_acks(&shared, &mut period, &completed.settles, replies);
+                    end_period_if_due(&shared, &mut period);
                 }
                 if let Some(silent) = slow.record(completed.took) {
                     let (group_id, commands, bytes) = (shared.group(), completed.answers.len(), completed.bytes);
@@ -57,6 +63,10 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
             () = shared.wake.notified() => {}
             Ok(()) = round_ends.changed(), if waits.retry_at.is_some() => {}
             Some(()) = OptionFuture::from(waits.retry_at.map(tokio::time::sleep_until)) => {}
+            // If the consumers stop, no entry ends the period.
+            () = tokio::time::sleep_until(period.ends_at()), if waits.is_yielding && in_flight.entries == 0 => {
+                end_period_if_due(&shared, &mut period);
+            }
         }
         while let Some((term, entry)) = next_entry(&shared, in_flight, &mut waits, &mut pace) {
             let (bytes, operations) = (entry.bytes, entry.paced_operations());
@@ -72,12 +82,11 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
                 Ok(proposal) => {
                     in_flight.entries += 1;
                     in_flight.bytes += bytes;
-                    let answers = entry.answers;
-                    let open_receives = entry.open_receives;
+                    let EntryBatch { answers, settles, open_receives, .. } = entry;
                     proposals.push(Box::pin(async move {
                         let outcome = proposal.await;
                         drop(open_receives);
-                        CompletedEntry { answers, bytes, operations, took: since.elapsed(), outcome }
+                        CompletedEntry { answers, settles, bytes, operations, took: since.elapsed(), outcome }
                     }));
                 }
                 Err(error) => fail_all(entry.answers, &error),
@@ -87,6 +96,28 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
     shared.close(State::Stopped);
 }
 
+/// Only acks count: a consumer that returns its messages would not catch up, however fast the log were.
+fn count_acks(shared: &Shared, period: &mut Period, settles: &[ProposedSettle], replies: &[Reply]) {
+    let now = Instant::now();
+    for settle in settles {
+        let Some(Reply::Settled { outcomes }) = replies.get(settle.position) else { continue };
+        let count = outcomes.iter().filter(|outcome| outcome.result == SettleResult::Acked).count();
+        period.record_acks(settle.uid, count, now - settle.queued_at);
+        shared.inbox.lock().queues.yielding.credit(settle.uid, count);
+    }
+}
+
+fn end_period_if_due(shared: &Shared, period: &mut Period) {
+    let now = Instant::now();
+    if now < period.ends_at() {
+        return;
+    }
+    // Submitters must not wait for the machine's lock, so the inbox is free in between.
+    let before = shared.inbox.lock().queues.yielding.starved();
+    let starved = std::mem::replace(period, Period::new(now)).starved(&*shared.log, &before, now);
+    shared.inbox.lock().queues.yielding.set_starved(starved);
+}
+
 /// What the next entry waits for, besides the log.
 #[derive(Default)]
 struct WakeTimes {
@@ -94,6 +125,8 @@ struct WakeTimes {
     retry_at: Option<Instant>,
     /// Commands that append messages are held back until then.
     bulk_until: Option<Instant>,
+    /// Sends wait for acks.
+    is_yielding: bool,
 }
 
 /// Takes the next entry. If there is none because commands linger, are held back or wait for the node's pace,
@@ -107,6 +140,8 @@ fn next_entry(
     let now = Instant::now();
     let mut inbox = shared.inbox.lock();
     waits.retry_at = None;
+    inbox.queues.release_yielding(now);
+    waits.is_yielding = inbox.queues.yielding.bytes > 0;
     let State::Open { term } = inbox.state else { return None };
     waits.bulk_until = waits.bulk_until.filter(|until| *until > now);
     inbox.queues.is_bulk_held = waits.bulk_until.is_some();

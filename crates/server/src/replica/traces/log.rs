@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use phalanx_state_machine::command::Batch;
-use phalanx_state_machine::ids::{NodeId, RaftGroupId};
+use phalanx_state_machine::ids::{NodeId, QueueUid, RaftGroupId};
 
 use super::Traces;
-use crate::replica::batcher::{Log, Proposal, WriteError};
+use crate::replica::batcher::{Backlog, Log, Proposal, WriteError};
 
 /// Wraps a log: see the module.
 pub struct TracedLog<L> {
@@ -47,6 +47,10 @@ impl<L: Log> Log for TracedLog<L> {
             });
             Ok(traced)
         })
+    }
+
+    fn backlog(&self, uid: QueueUid) -> Option<Backlog> {
+        self.log.backlog(uid)
     }
 
     fn wait_after(&self, bytes: usize) -> Duration {

@@ -1,6 +1,7 @@
 //! The batcher, with a log whose answers are given by the test.
 
 mod pacing;
+mod starvation;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,9 @@ use phalanx_server::replica::batcher::limits::{
     ENTRY_BYTES_TARGET, IN_FLIGHT_BYTES_MAX, IN_FLIGHT_ENTRIES_MAX, IN_FLIGHT_SMALL_ENTRIES_MAX, LINGER,
     WAITING_BYTES_MAX,
 };
-use phalanx_server::replica::batcher::{Batcher, Log, Pacer, PendingReply, Proposal, Urgency, WriteError};
+use phalanx_server::replica::batcher::{
+    Backlog, Batcher, Log, Pacer, PendingReply, Proposal, Urgency, WriteError,
+};
 use phalanx_server::status::{self, Reason};
 use phalanx_state_machine::command::{
     Batch, Command, CommandKind, NewMessage, Receive, Send, Settle, Transaction,
@@ -59,6 +62,7 @@ struct FakeLog {
     arrived: Notify,
     refuse: Mutex<Option<WriteError>>,
     wait: Mutex<Duration>,
+    backlog: Mutex<Backlog>,
 }
 
 impl Log for FakeLog {
@@ -68,6 +72,10 @@ impl Log for FakeLog {
 
     fn leader(&self) -> Option<NodeId> {
         Some(2)
+    }
+
+    fn backlog(&self, _: u64) -> Option<Backlog> {
+        Some(*self.backlog.lock())
     }
 
     fn wait_after(&self, bytes: usize) -> Duration {
