@@ -19,7 +19,7 @@ use phalanx_server::{Node, RunningNode};
 use phalanx_storage::checkpoint::MemoryEngine;
 use phalanx_storage::disk::SimDisk;
 
-use crate::network::{CLIENT_ADDRESS, MemoryNetwork};
+use crate::network::{BROKER_HOST, CLIENT_PORT, MemoryNetwork};
 
 /// Size of the log, bytes. It limits the memory for messages that are not in a checkpoint yet.
 const LOG_BYTES: u64 = 20 * 1024 * 1024;
@@ -43,10 +43,11 @@ pub struct StartError(#[from] phalanx_server::StartError);
 /// Must be used inside a tokio runtime with time enabled; the runtime that it was started in must keep
 /// running.
 pub struct MemoryBroker {
-    network: MemoryNetwork,
+    config: NodeConfig,
+    pub(crate) network: MemoryNetwork,
     disk: Arc<SimDisk>,
     engine: Arc<MemoryEngine>,
-    node: Option<RunningNode>,
+    pub(crate) node: Option<RunningNode>,
     /// Why the node stopped by itself.
     fatal_error: Arc<Mutex<Option<String>>>,
 }
@@ -57,21 +58,27 @@ impl MemoryBroker {
     /// # Errors
     /// When the node does not start, which is a bug in this crate.
     pub async fn start() -> Result<Self, StartError> {
-        let disk = SimDisk::new(0);
-        let mut broker = Self {
-            network: MemoryNetwork::default(),
-            engine: Arc::new(MemoryEngine::on_machine_of(disk.clone())),
-            disk: Arc::new(disk),
-            node: None,
-            fatal_error: Arc::default(),
-        };
+        let mut broker = Self::stopped(0, &[MemoryNetwork::default().at(BROKER_HOST)]);
         broker.restart().await?;
         Ok(broker)
     }
 
+    /// The node on the host at `index`, in a cluster of all `hosts`. It does not run yet.
+    pub(crate) fn stopped(index: usize, hosts: &[MemoryNetwork]) -> Self {
+        let disk = SimDisk::new(0);
+        Self {
+            config: config(index, hosts),
+            network: hosts[index].clone(),
+            engine: Arc::new(MemoryEngine::on_machine_of(disk.clone())),
+            disk: Arc::new(disk),
+            node: None,
+            fatal_error: Arc::default(),
+        }
+    }
+
     /// A builder for a client of this broker with your own settings. Addresses and connector are already set.
     pub fn client_builder(&self) -> ClientBuilder {
-        Client::builder().addresses([CLIENT_ADDRESS]).connector(self.network.clone())
+        Client::builder().addresses([&self.config.client.listen]).connector(self.network.clone())
     }
 
     /// A client of this broker.
@@ -98,7 +105,7 @@ impl MemoryBroker {
     /// When the node does not start, which is a bug in this crate.
     pub async fn restart(&mut self) -> Result<(), StartError> {
         if self.node.is_none() {
-            self.node = Some(Node::start(config(), self.platform()).await?);
+            self.node = Some(Node::start(self.config.clone(), self.platform()).await?);
         }
         Ok(())
     }
@@ -113,7 +120,9 @@ impl MemoryBroker {
     fn platform(&self) -> Platform {
         let fatal = self.fatal_error.clone();
         let mut raft = RaftOptions::default();
-        (raft.heartbeat, raft.election_min, raft.election_max) = (HEARTBEAT, ELECTION_MIN, ELECTION_MAX);
+        if self.config.peers.len() == 1 {
+            (raft.heartbeat, raft.election_min, raft.election_max) = (HEARTBEAT, ELECTION_MIN, ELECTION_MAX);
+        }
         let executor: Arc<dyn Executor> = Arc::new(TaskExecutor { job_time: Duration::ZERO });
         Platform {
             clock: Arc::new(TokioClock::default()),
@@ -144,21 +153,24 @@ impl fmt::Debug for MemoryBroker {
     }
 }
 
-fn config() -> NodeConfig {
-    let peer = PeerConfig {
-        id: 1,
-        peer: "memory:7520".to_owned(),
-        client: CLIENT_ADDRESS.to_owned(),
+fn config(index: usize, hosts: &[MemoryNetwork]) -> NodeConfig {
+    let peers = hosts.iter().zip(1..).map(|(host, id)| PeerConfig {
+        id,
+        peer: host.address(7520),
+        client: host.address(CLIENT_PORT),
         zone: String::new(),
-    };
-    let mut config = NodeConfig { insecure: true, peers: vec![peer], ..NodeConfig::default() };
-    config.node.id = 1;
+    });
+    let mut config = NodeConfig { insecure: true, peers: peers.collect(), ..NodeConfig::default() };
+    let own = config.peers[index].clone();
+    config.node.id = own.id;
     config.node.data_dir = PathBuf::from("/memory");
-    config.client.listen = CLIENT_ADDRESS.to_owned();
-    config.peer.listen = "memory:7520".to_owned();
-    config.admin.listen = "memory:7620".to_owned();
+    config.client.listen = own.client;
+    config.peer.listen = own.peer;
+    config.admin.listen = hosts[index].address(7620);
     config.cluster.shards = 1;
-    config.cluster.replicas = 1;
+    config.cluster.replicas = hosts.len() as u64;
+    // A leader stays where a test has put it.
+    config.cluster.auto_balance = hosts.len() == 1;
     config.wal.segment_bytes = SEGMENT_BYTES;
     config.wal.budget_bytes = LOG_BYTES;
     config.limits.request_bytes = REQUEST_BYTES;

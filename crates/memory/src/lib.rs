@@ -58,9 +58,12 @@
 #![deny(missing_docs)]
 
 mod broker;
+mod cluster;
 mod network;
 
 pub use broker::{MemoryBroker, StartError};
+#[doc(hidden)]
+pub use cluster::MemoryCluster;
 
 /// Runs an example of the documentation against a broker that has a queue `orders` with one message.
 ///

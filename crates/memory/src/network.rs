@@ -1,5 +1,6 @@
-//! Connections in memory: pipes between clients and the node that carry real gRPC.
+//! Connections in memory: pipes between clients and nodes that carry real gRPC.
 
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
@@ -13,57 +14,104 @@ use phalanx_proto::channel::Channel;
 use phalanx_raft::{ConnectionPurpose, Dialer};
 use phalanx_server::net::transport::{AcceptedConnection, BoundListener, Listen};
 use tokio::io::DuplexStream;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Endpoint, Uri};
 use tower::service_fn;
 
-/// The address where the node listens for clients.
-pub(crate) const CLIENT_ADDRESS: &str = "memory:7420";
+/// The host of a broker that is a single node.
+pub(crate) const BROKER_HOST: &str = "memory";
+/// The port where a node listens for clients.
+pub(crate) const CLIENT_PORT: u16 = 7420;
 /// Buffer of one direction of a connection, bytes.
 const PIPE_BYTES: usize = 256 * 1024;
 /// Connections that may wait to be accepted.
 const BACKLOG_MAX: usize = 64;
 
-/// The network of one node. Clones share it.
+/// The network as one host sees it. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct MemoryNetwork {
-    /// New connections for the node that listens now; `None` while it is down.
-    incoming_sender: Arc<Mutex<Option<mpsc::Sender<DuplexStream>>>>,
+    host: String,
+    /// Where new connections go, by the `host:port` of their listener.
+    listeners: Arc<Mutex<HashMap<String, mpsc::Sender<DuplexStream>>>>,
+    /// The hosts that are cut off from all others.
+    isolated: watch::Sender<HashSet<String>>,
 }
 
 impl MemoryNetwork {
-    /// Stops accepting connections.
-    pub(crate) fn close(&self) {
-        *self.incoming_sender.lock() = None;
+    /// The same network, as `host` sees it.
+    pub(crate) fn at(&self, host: &str) -> Self {
+        Self { host: host.to_owned(), ..self.clone() }
     }
 
-    async fn connect(self) -> io::Result<TokioIo<DuplexStream>> {
+    /// This host's address with a port.
+    pub(crate) fn address(&self, port: u16) -> String {
+        format!("{}:{port}", self.host)
+    }
+
+    /// Stops accepting connections on this host.
+    pub(crate) fn close(&self) {
+        self.listeners.lock().retain(|address, _| host_of(address) != self.host);
+    }
+
+    /// Breaks and refuses the connections between this host and others, or allows them again.
+    pub(crate) fn set_isolated(&self, is_isolated: bool) {
+        self.isolated.send_if_modified(|hosts| {
+            if is_isolated { hosts.insert(self.host.clone()) } else { hosts.remove(&self.host) }
+        });
+    }
+
+    async fn connect(self, uri: Uri) -> io::Result<TokioIo<DuplexStream>> {
         let refused = || io::Error::new(io::ErrorKind::ConnectionRefused, "the broker is not running");
-        let accept = self.incoming_sender.lock().clone().ok_or_else(refused)?;
-        let (ours, theirs) = tokio::io::duplex(PIPE_BYTES);
+        let address = uri.authority().ok_or_else(refused)?.as_str();
+        // A client of a single broker reaches it under any address.
+        let address = if self.host == BROKER_HOST { &self.address(CLIENT_PORT) } else { address };
+        let accept = self.listeners.lock().get(address).cloned().ok_or_else(refused)?;
+        let (mut ours, theirs) = tokio::io::duplex(PIPE_BYTES);
+        if host_of(address) != self.host {
+            ours = self.link_to(host_of(address), ours).ok_or_else(refused)?;
+        }
         accept.send(theirs).await.map_err(|_| refused())?;
         Ok(TokioIo::new(ours))
     }
+
+    /// Extends a pipe by a link that breaks when either host is isolated. `None` if one is now.
+    fn link_to(&self, other: &str, mut pipe: DuplexStream) -> Option<DuplexStream> {
+        let ends = [self.host.clone(), other.to_owned()];
+        let is_cut = move |hosts: &HashSet<String>| ends.iter().any(|end| hosts.contains(end));
+        let mut isolated = self.isolated.subscribe();
+        if is_cut(&isolated.borrow()) {
+            return None;
+        }
+        let (ours, mut link) = tokio::io::duplex(PIPE_BYTES);
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                _ = isolated.wait_for(is_cut) => {}
+                _ = tokio::io::copy_bidirectional(&mut link, &mut pipe) => {}
+            }
+        });
+        Some(ours)
+    }
+}
+
+fn host_of(address: &str) -> &str {
+    address.split_once(':').map_or(address, |(host, _)| host)
 }
 
 impl Connector for MemoryNetwork {
     fn channel(&self, endpoint: Endpoint) -> Channel {
-        let door = self.clone();
-        endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| door.clone().connect())).into()
+        let network = self.clone();
+        endpoint.connect_with_connector_lazy(service_fn(move |uri| network.clone().connect(uri))).into()
     }
 }
 
 impl Listen for MemoryNetwork {
     fn listen<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<BoundListener>> {
-        let incoming = if address == CLIENT_ADDRESS {
-            let (accept, incoming) = mpsc::channel(BACKLOG_MAX);
-            *self.incoming_sender.lock() = Some(accept);
-            ReceiverStream::new(incoming).map(|socket| Ok(AcceptedConnection::new(socket))).boxed()
-        } else {
-            // A single node has no peers, and nobody asks for its health over HTTP.
-            stream::pending().boxed()
-        };
+        let (accept, incoming) = mpsc::channel(BACKLOG_MAX);
+        self.listeners.lock().insert(address.to_owned(), accept);
+        let incoming = ReceiverStream::new(incoming).map(|socket| Ok(AcceptedConnection::new(socket)));
+        let incoming = incoming.chain(stream::pending()).boxed();
         let bound = BoundListener { address: address.to_owned(), incoming, calls: None };
         async move { Ok(bound) }.boxed()
     }
@@ -71,14 +119,7 @@ impl Listen for MemoryNetwork {
 
 impl Dialer for MemoryNetwork {
     fn channel(&self, address: &str, _: ConnectionPurpose) -> Channel {
-        // A cluster of one node never uses this. If it did, the call would fail with this error.
-        let nobody = service_fn(|_: Uri| async {
-            Err::<TokioIo<DuplexStream>, _>(io::Error::other("a broker in memory has no peers"))
-        });
         let endpoint = Endpoint::from_shared(format!("http://{address}"));
-        endpoint
-            .unwrap_or_else(|_| Endpoint::from_static("http://memory"))
-            .connect_with_connector_lazy(nobody)
-            .into()
+        Connector::channel(self, endpoint.unwrap_or_else(|_| Endpoint::from_static("http://nowhere")))
     }
 }

@@ -12,6 +12,7 @@
 //! - [`secret`] keeps the keys with which gateways sign.
 //! - [`sasl`] logs clients in with PLAIN, OAUTHBEARER or SCRAM.
 //! - A [`MemoryPool`] bounds what all connections hold together.
+//! - [`is_transient`] says which errors to wait out, and a [`Backoff`] for how long.
 //! - [`message_ids`] gives each message an id that all protocols agree on.
 //! - [`named_properties`] shows the properties of a message as attributes.
 //! - [`inspect`] shows operators the properties of a message, and why it is a dead letter.
@@ -57,6 +58,7 @@ mod properties;
 mod protocol;
 pub mod push;
 mod record_mirror;
+mod retry;
 pub mod sasl;
 pub mod secret;
 mod setting_effect;
@@ -81,4 +83,5 @@ pub use phalanx_objects as objects;
 pub use properties::named_properties;
 pub use protocol::{Protocol, Protocols, Starter};
 pub use record_mirror::{RecordMirror, RecordTable, SyncTimeout};
+pub use retry::{Backoff, is_transient};
 pub use setting_effect::SettingEffect;

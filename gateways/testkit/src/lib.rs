@@ -22,7 +22,7 @@ use phalanx_gateway::{
     Accepted, Callers, Directory, Gateway, GatewayContext, IncomingClients, Listener, ObjectServer,
     ObjectSlot, ObjectSource, Peer, PortState, Protocol,
 };
-pub use phalanx_memory::MemoryBroker;
+pub use phalanx_memory::{MemoryBroker, MemoryCluster};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, timeout};
