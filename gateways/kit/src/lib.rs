@@ -56,6 +56,7 @@ pub mod metrics;
 mod object_source;
 mod properties;
 mod protocol;
+pub mod publish;
 pub mod push;
 mod record_mirror;
 mod retry;
