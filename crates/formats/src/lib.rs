@@ -11,5 +11,6 @@ pub mod escape;
 pub mod format;
 pub mod overflow;
 pub mod parse;
+pub mod quote;
 pub mod settings;
 pub mod units;

@@ -2,6 +2,7 @@
 
 use phalanx_amqp10_wire::condition;
 use phalanx_client::Error as ClientError;
+use phalanx_gateway::AccessDenied;
 use phalanx_gateway::objects::ObjectError;
 
 /// Longest description, bytes. It may repeat a part of the request, and must fit into a frame.
@@ -148,6 +149,12 @@ impl From<ClientError> for Error {
             ClientError::Duplicate { .. } | ClientError::SequenceGap { .. } => Condition::InternalError,
         };
         Self::new(condition, error.to_string())
+    }
+}
+
+impl From<AccessDenied> for Error {
+    fn from(denied: AccessDenied) -> Self {
+        Self::unauthorized(format!("Unauthorized access: {denied}."))
     }
 }
 

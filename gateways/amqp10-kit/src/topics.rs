@@ -2,9 +2,9 @@
 //! of one topic, so that a wildcard can stand at any level. The keys are a stored format.
 
 use phalanx_client::SubscriptionSettings;
+use phalanx_gateway::quote::filter_string;
 
 use crate::Error;
-use crate::sql::quoted;
 
 /// The topic that carries the topic strings of a namespace.
 pub const TREE: &str = "amqp.topics";
@@ -70,8 +70,9 @@ fn has_dotted_wildcards(topic: &str) -> bool {
 /// Such words are all in one level, which a pattern cannot look into.
 fn dotted_filter(topic: &str) -> Result<String, Error> {
     let literal = |text: &str| escape(text).replace('!', "!!").replace('%', "!%").replace('_', "!_");
-    let like =
-        |words: &[String]| format!("@routing_key like {} escape '!'", quoted(&words.join(&literal("."))));
+    let like = |words: &[String]| {
+        format!("@routing_key like {} escape '!'", filter_string(&words.join(&literal("."))))
+    };
     let any = || "%".to_owned();
     let words: Vec<&str> = topic.split('.').collect();
     if !words.contains(&"#") {

@@ -1,12 +1,12 @@
 //! What all connections of one gateway share, and in whose name a link acts.
 
+use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
 
 use phalanx_amqp10_wire::Open;
-use phalanx_client::{AccessAction, Client};
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::message_ids::MessageIdCache;
-use phalanx_gateway::{Caller, Callers, FeatureLevel, Gateway as _, GatewayContext, MemoryPool, Resource};
+use phalanx_gateway::{Callers, FeatureLevel, Gateway as _, GatewayContext, MemoryPool};
 use phalanx_gateway_amqp10_kit::clients::{Clients, ListedClient};
 use phalanx_gateway_amqp10_kit::names::Names;
 use phalanx_gateway_amqp10_kit::rabbitmq::{Broker, Login};
@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::metrics::GatewayMetrics;
 use crate::nodes::ConnectionNodes;
 use crate::rabbitmq::HostConnection;
-use crate::{Amqp10Gateway, Error, Settings};
+use crate::{Amqp10Gateway, Settings};
 
 /// Messages on their way to all receivers together, bytes.
 const DELIVERY_MEMORY_BYTES: usize = 256 * 1024 * 1024;
@@ -54,14 +54,11 @@ pub(crate) struct ConnectionState {
     pub(crate) listed: OnceLock<Weak<ListedClient>>,
 }
 
-/// A caller in a namespace.
+/// A caller in a namespace, with its gateway and its connection.
 #[derive(Clone)]
 pub(crate) struct Scope {
     pub(crate) state: Arc<State>,
-    pub(crate) namespace: Arc<str>,
-    pub(crate) caller: Caller,
-    /// Acts in the caller's name, in that namespace.
-    pub(crate) client: Client,
+    access: phalanx_gateway::Scope,
     pub(crate) connection: Arc<ConnectionState>,
 }
 
@@ -93,9 +90,7 @@ impl Scope {
         let rabbitmq = HostConnection::new(is_imported);
         Self {
             state: Arc::clone(state),
-            namespace: namespace.into(),
-            client: state.callers.client_of(&caller).in_namespace(namespace),
-            caller,
+            access: phalanx_gateway::Scope::new(&state.callers, namespace, caller),
             connection: Arc::new(ConnectionState { open, rabbitmq, ..ConnectionState::default() }),
         }
     }
@@ -107,32 +102,12 @@ impl Scope {
     pub(crate) fn listed(&self) -> Option<Arc<ListedClient>> {
         self.connection.listed.get()?.upgrade()
     }
+}
 
-    /// Acts in the gateway's name, in the namespace. [`Self::require`] comes first.
-    pub(crate) fn own_client(&self) -> Client {
-        self.state.callers.own().in_namespace(&*self.namespace)
-    }
+impl Deref for Scope {
+    type Target = phalanx_gateway::Scope;
 
-    /// Whether the access rules allow the caller an action on the object of Phalanx with this name.
-    pub(crate) fn allows(&self, action: AccessAction, name: &str) -> bool {
-        let resource = Resource::Name { namespace: &self.namespace, name };
-        self.state.callers.allows(&self.caller, action, resource, None)
-    }
-
-    /// As [`Self::allows`], and the audit log records it as `operation`.
-    pub(crate) fn require(
-        &self,
-        action: AccessAction,
-        name: &str,
-        operation: &'static str,
-    ) -> Result<(), Error> {
-        let resource = Resource::Name { namespace: &self.namespace, name };
-        if self.state.callers.allows(&self.caller, action, resource, Some(operation)) {
-            return Ok(());
-        }
-        let user = &self.caller.user;
-        Err(Error::unauthorized(format!(
-            "Unauthorized access: {user} lacks the right {action:?} on '{name}'."
-        )))
+    fn deref(&self) -> &Self::Target {
+        &self.access
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! - A protocol implements [`Gateway`], and checks its keys with [`config`]. [`Protocols`] are all of them.
 //! - [`Callers`] has a client for each caller, and asks a [`Directory`] who a caller is. A [`Caller`] tells
-//!   when its login has ended.
+//!   when its login has ended. A [`Scope`] is a caller in a namespace.
 //! - [`accept`] runs a task for each connection, up to a limit.
 //! - [`Accepted::peek`] and [`Listener::split_off`] serve several protocols on one port.
 //! - [`Interfaces`] lets a gateway use another one of its process.
@@ -14,6 +14,7 @@
 //! - A [`MemoryPool`] bounds what all connections hold together.
 //! - [`is_transient`] says which errors to wait out, and a [`Backoff`] for how long.
 //! - [`message_ids`] gives each message an id that all protocols agree on.
+//! - [`QueueRoom`] tells whether a queue is full, and [`quote`] writes strings into filters and XML.
 //! - [`named_properties`] shows the properties of a message as attributes.
 //! - [`inspect`] shows operators the properties of a message, and why it is a dead letter.
 //! - A [`SettingEffect`] says what a setting of the original system does here.
@@ -58,9 +59,11 @@ mod properties;
 mod protocol;
 pub mod publish;
 pub mod push;
+mod queue_room;
 mod record_mirror;
 mod retry;
 pub mod sasl;
+mod scope;
 pub mod secret;
 mod setting_effect;
 
@@ -80,9 +83,12 @@ pub use log_limit::LogLimit;
 pub use lookup_cache::{LookupCache, Retention};
 pub use memory::{MemoryPool, Reservation};
 pub use object_source::{Answer, ObjectServer, ObjectSlot, ObjectSource};
+pub use phalanx_formats::quote;
 pub use phalanx_objects as objects;
 pub use properties::named_properties;
 pub use protocol::{Protocol, Protocols, Starter};
+pub use queue_room::QueueRoom;
 pub use record_mirror::{RecordMirror, RecordTable, SyncTimeout};
 pub use retry::{Backoff, is_transient};
+pub use scope::{AccessDenied, Scope};
 pub use setting_effect::SettingEffect;

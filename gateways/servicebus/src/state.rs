@@ -1,18 +1,18 @@
 //! What all connections of one gateway share, and in whose name a link or a request acts.
 
+use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
 
-use phalanx_client::{AccessAction, Client};
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::message_ids::MessageIdCache;
-use phalanx_gateway::{Caller, Callers, FeatureLevel, Gateway as _, GatewayContext, MemoryPool, Resource};
+use phalanx_gateway::{Caller, Callers, FeatureLevel, Gateway as _, GatewayContext, MemoryPool};
 use phalanx_gateway_amqp10_kit::clients::{Clients, ListedClient};
 use phalanx_gateway_amqp10_kit::send::Batcher;
 use phalanx_gateway_amqp10_kit::transactions::{self, Transactions};
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::GatewayMetrics;
-use crate::{Error, ServiceBusGateway, Settings};
+use crate::{ServiceBusGateway, Settings};
 
 /// Messages on their way to all receivers together, bytes.
 const DELIVERY_MEMORY_BYTES: usize = 256 * 1024 * 1024;
@@ -43,14 +43,11 @@ pub(crate) struct ConnectionState {
     pub(crate) listed: OnceLock<Weak<ListedClient>>,
 }
 
-/// A caller in a namespace.
+/// A caller in a namespace, with its gateway and its connection.
 #[derive(Clone)]
 pub(crate) struct Scope {
     pub(crate) state: Arc<State>,
-    pub(crate) namespace: Arc<str>,
-    pub(crate) caller: Caller,
-    /// Acts in the caller's name, in that namespace.
-    pub(crate) client: Client,
+    access: phalanx_gateway::Scope,
     /// An HTTP request has an empty one of its own.
     pub(crate) connection: Arc<ConnectionState>,
 }
@@ -81,53 +78,25 @@ impl Scope {
     pub(crate) fn new(state: &Arc<State>, namespace: &str, caller: Caller) -> Self {
         Self {
             state: Arc::clone(state),
-            namespace: namespace.into(),
-            client: state.callers.client_of(&caller).in_namespace(namespace),
-            caller,
+            access: phalanx_gateway::Scope::new(&state.callers, namespace, caller),
             connection: Arc::default(),
         }
     }
 
     /// Another caller on the same connection.
     pub(crate) fn with_caller(&self, caller: Caller) -> Self {
-        Self {
-            state: Arc::clone(&self.state),
-            namespace: Arc::clone(&self.namespace),
-            client: self.state.callers.client_of(&caller).in_namespace(&*self.namespace),
-            caller,
-            connection: Arc::clone(&self.connection),
-        }
+        Self { connection: Arc::clone(&self.connection), ..Self::new(&self.state, &self.namespace, caller) }
     }
 
     pub(crate) fn listed(&self) -> Option<Arc<ListedClient>> {
         self.connection.listed.get()?.upgrade()
     }
+}
 
-    /// Acts in the gateway's name, in the namespace. [`Self::require`] comes first.
-    pub(crate) fn own_client(&self) -> Client {
-        self.state.callers.own().in_namespace(&*self.namespace)
-    }
+impl Deref for Scope {
+    type Target = phalanx_gateway::Scope;
 
-    /// Whether the access rules allow the caller an action on the object of Phalanx with this name.
-    pub(crate) fn allows(&self, action: AccessAction, name: &str) -> bool {
-        let resource = Resource::Name { namespace: &self.namespace, name };
-        self.state.callers.allows(&self.caller, action, resource, None)
-    }
-
-    /// As [`Self::allows`], and the audit log records it as `operation`.
-    pub(crate) fn require(
-        &self,
-        action: AccessAction,
-        name: &str,
-        operation: &'static str,
-    ) -> Result<(), Error> {
-        let resource = Resource::Name { namespace: &self.namespace, name };
-        if self.state.callers.allows(&self.caller, action, resource, Some(operation)) {
-            return Ok(());
-        }
-        let user = &self.caller.user;
-        Err(Error::unauthorized(format!(
-            "Unauthorized access: {user} lacks the right {action:?} on '{name}'."
-        )))
+    fn deref(&self) -> &Self::Target {
+        &self.access
     }
 }

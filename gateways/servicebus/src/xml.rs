@@ -2,6 +2,7 @@
 //!
 //! Prefixes are dropped and never resolved, because the Python SDK sends some that it does not declare.
 
+use phalanx_gateway::quote::write_xml_text;
 use quick_xml::Reader;
 use quick_xml::escape::{resolve_xml_entity, unescape};
 use quick_xml::events::{BytesRef, BytesStart, Event};
@@ -89,11 +90,11 @@ impl Element {
         output.extend(["<", &self.name]);
         for (name, value) in &self.attributes {
             output.extend([" ", name, "=\""]);
-            escape(value, output);
+            write_xml_text(value, output);
             output.push('"');
         }
         output.push('>');
-        escape(&self.text, output);
+        write_xml_text(&self.text, output);
         for child in &self.children {
             child.write(output);
         }
@@ -175,22 +176,6 @@ impl TreeBuilder {
 
 fn local_name(name: &str) -> &str {
     name.rsplit_once(':').map_or(name, |(_, local)| local)
-}
-
-fn escape(text: &str, output: &mut String) {
-    for character in text.chars() {
-        match character {
-            '<' => output.push_str("&lt;"),
-            '>' => output.push_str("&gt;"),
-            '&' => output.push_str("&amp;"),
-            '"' => output.push_str("&quot;"),
-            '\r' => output.push_str("&#13;"),
-            '\n' | '\t' => output.push(character),
-            // XML cannot express these, and one of them would make a whole list unreadable.
-            '\0'..' ' | '\u{FFFE}' | '\u{FFFF}' => output.push(char::REPLACEMENT_CHARACTER),
-            _ => output.push(character),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use phalanx_client::{Error, unix_ms};
 use phalanx_filter::{Attributes, Fields, Filter};
+use phalanx_formats::quote::filter_string;
 use phalanx_gateway::inspect::{InspectedMessage, Relation};
 
 use crate::messages::view::{Location, inspectors};
@@ -20,7 +21,7 @@ pub const CAUSE: &str = "dead_letter.cause";
 /// `filter`, which may be empty, with the further condition that `name` has this text.
 #[must_use]
 pub fn and_equals(filter: &str, name: &str, text: &str) -> String {
-    let test = format!("{name} = '{}'", text.replace('\'', "''"));
+    let test = format!("{name} = {}", filter_string(text));
     match filter.trim() {
         "" => test,
         _ if words(filter).any(|word| word == "or") => format!("({filter}) and {test}"),

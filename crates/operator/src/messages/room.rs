@@ -1,6 +1,7 @@
 //! Whether a target has room. A full one refuses no move, so people are told what happens instead.
 
-use phalanx_client::{Admin, Overflow};
+use phalanx_client::Admin;
+use phalanx_gateway::QueueRoom;
 
 /// The messages that a queue took without reaching a limit of its length, when a job began.
 pub(crate) struct TargetRoom {
@@ -12,14 +13,8 @@ impl TargetRoom {
     /// `None`: it has no limit, or the caller cannot see it.
     pub(crate) async fn read(admin: &Admin, target: &str) -> Option<Self> {
         let info = Box::pin(admin.extended().queue_info(target)).await.ok()?;
-        let settings = &info.queue.settings;
-        let usage = [
-            (info.ready + info.leased + info.parked, settings.length_max),
-            (info.ready.saturating_sub(info.delayed), info.extra.ready_max),
-        ];
-        let messages =
-            usage.into_iter().filter_map(|(used, limit)| Some(limit?.saturating_sub(used))).min()?;
-        Some(Self { messages, evicts_oldest: settings.overflow != Overflow::Reject })
+        let room = QueueRoom::of(&info.base, &info.extra);
+        Some(Self { messages: room.messages?, evicts_oldest: room.evicts_oldest })
     }
 
     pub(crate) fn warning(&self, target: &str, moved: u64) -> Option<String> {

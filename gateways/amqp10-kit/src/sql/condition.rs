@@ -3,8 +3,10 @@
 //! Each becomes two filters: one matches if it is true, the other if it is false, and neither if it is
 //! unknown. `NOT` swaps them. So the translation is linear in size.
 
+use phalanx_gateway::quote::filter_string;
+
 use super::operand::Operand;
-use super::{Part, Translated, Translator, jms, quoted};
+use super::{Part, Translated, Translator, jms};
 
 /// A sign in SQL, in Phalanx, and its opposite.
 const COMPARISONS: [(&str, &str, &str); 7] = [
@@ -183,6 +185,6 @@ impl Translator<'_> {
         {
             return Err("the pattern ends with its escape character".to_owned());
         }
-        Ok(format!("{} escape {}", pattern.into_filter(), quoted(&escape)))
+        Ok(format!("{} escape {}", pattern.into_filter(), filter_string(&escape)))
     }
 }

@@ -2,6 +2,7 @@
 
 use phalanx_amqp10_wire::Value;
 use phalanx_client::headers::{amqp10, stored_name};
+use phalanx_gateway::quote::filter_name;
 
 use super::{Condition, Dialect, Operand, Translated, Translator, fraction, operand, whole_condition};
 use crate::message::id_text;
@@ -30,7 +31,7 @@ pub fn translate(selector: &str) -> Translated<String> {
 impl Dialect for Jms {
     fn variable(&self, translator: &mut Translator<'_>) -> Translated<Operand> {
         translator.refuse_keyword()?;
-        let header = |name: &str| format!("$$\"{}\"", name.replace('"', "\"\""));
+        let header = |name: &str| format!("$${}", filter_name(name));
         let name = translator.name()?;
         Ok(match name.as_str() {
             "JMSMessageID" => Operand::Id(header(amqp10::MESSAGE_ID)),

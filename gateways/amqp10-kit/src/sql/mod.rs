@@ -8,7 +8,7 @@ mod tests;
 mod tokens;
 
 pub use condition::Condition;
-pub use operand::{Operand, fraction, quoted};
+pub use operand::{Operand, fraction};
 pub use tokens::Token;
 use tokens::split_token;
 

@@ -1,5 +1,7 @@
 //! Constants, names and arithmetic. Operators bind alike in both languages.
 
+use phalanx_gateway::quote::filter_string;
+
 use super::tokens::Token;
 use super::{Part, Translated, Translator, jms};
 
@@ -24,7 +26,7 @@ pub enum Operand {
 impl Operand {
     pub fn into_filter(self) -> String {
         match self {
-            Self::Text(text) => quoted(&text),
+            Self::Text(text) => filter_string(&text),
             Self::Number(text)
             | Self::Single(text)
             | Self::Calculation(text)
@@ -41,10 +43,6 @@ impl Part {
             Self::Condition(_) => Err("a condition cannot be used as a value".to_owned()),
         }
     }
-}
-
-pub fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
 }
 
 /// A number with a decimal point, and without an exponent.

@@ -54,7 +54,7 @@ pub(crate) fn client_for<'a>(
 
 /// Only a refusal goes into the audit log.
 pub(crate) fn require(scope: &Scope, action: AccessAction, name: &str) -> Result<(), Error> {
-    if scope.allows(action, name) { Ok(()) } else { scope.require(action, name, OPERATION) }
+    if scope.allows(action, name) { Ok(()) } else { Ok(scope.require(action, name, OPERATION)?) }
 }
 
 /// As [`require`], and ends the link when the right is lost. The cluster does that only for its own checks.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use phalanx_amqp10_wire::Value;
 use phalanx_client::headers::amqp10::MESSAGE_ID;
 use phalanx_gateway::message_ids::MessageIds;
-use phalanx_gateway_amqp10_kit::sql::quoted;
+use phalanx_gateway::quote::filter_string;
 
 use super::route::{Operation, Route};
 use crate::errors::{Error, Reason};
@@ -63,6 +63,6 @@ impl Query {
 }
 
 fn is_id(operand: &str, id: &Value) -> String {
-    let forms: Vec<String> = ids::stored_forms(id).iter().map(|text| quoted(text)).collect();
+    let forms: Vec<String> = ids::stored_forms(id).iter().map(|text| filter_string(text)).collect();
     format!("{operand} in ({})", forms.join(", "))
 }

@@ -5,6 +5,7 @@ mod parser;
 mod tests;
 
 use phalanx_client::headers::{self, dead_letter};
+use phalanx_gateway::quote::filter_string;
 use tonic::Status;
 
 use self::parser::{Expression, Test};
@@ -73,7 +74,7 @@ fn dead_letter_test(key: &str, test: &Test, topic_project: &str) -> Result<Optio
 fn header_test(name: &str, test: &Test) -> String {
     match test {
         Test::Exists => format!("exists(\"{name}\")"),
-        Test::Equals(value) => format!("\"{name}\" = '{}'", value.replace('\'', "''")),
-        Test::HasPrefix(prefix) => format!("\"{name}\" prefix '{}'", prefix.replace('\'', "''")),
+        Test::Equals(value) => format!("\"{name}\" = {}", filter_string(value)),
+        Test::HasPrefix(prefix) => format!("\"{name}\" prefix {}", filter_string(prefix)),
     }
 }

@@ -107,5 +107,5 @@ async fn authorize_target(call: &Call, header: &str, target: Option<String>) -> 
     }
     let found = entity::find(&scope, &EntityPath::new(&target)).await?;
     let name = found.map_or_else(|| target.to_lowercase(), |found| found.name);
-    scope.require(AccessAction::Send, &name, "servicebus.ForwardTo")
+    Ok(scope.require(AccessAction::Send, &name, "servicebus.ForwardTo")?)
 }

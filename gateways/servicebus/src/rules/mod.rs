@@ -17,7 +17,7 @@ mod xml;
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use phalanx_gateway_amqp10_kit::sql::quoted;
+use phalanx_gateway::quote::filter_string;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use change::{RuleLocks, add, remove, update};
@@ -126,7 +126,7 @@ impl Rule {
     fn actions(&self) -> Result<Option<String>, Error> {
         let Some(action) = &self.action else { return Ok(None) };
         let actions = sql::translate_action(action).map_err(|why| self.invalid("action", &why))?;
-        Ok(Some(format!("set $RuleName = {} {actions}", quoted(&self.name))))
+        Ok(Some(format!("set $RuleName = {} {actions}", filter_string(&self.name))))
     }
 
     fn invalid(&self, part: &str, why: &str) -> Error {
@@ -140,7 +140,7 @@ fn translate_correlation(
 ) -> Result<String, String> {
     let mut tests = Vec::new();
     for (name, text) in fields {
-        tests.push(format!("{} = {}", Property::system(name)?.operand(), quoted(text)));
+        tests.push(format!("{} = {}", Property::system(name)?.operand(), filter_string(text)));
     }
     for (name, value) in properties {
         let constant = value.constant()?;

@@ -1,6 +1,7 @@
 //! Where Phalanx keeps the properties that rules name.
 
 use phalanx_client::headers::{self, amqp10, dead_letter, servicebus};
+use phalanx_gateway::quote::filter_name;
 
 pub(super) enum Property {
     /// With the name of its header.
@@ -17,7 +18,7 @@ pub(super) enum Property {
 
 /// The operand for a header in any case, with its type.
 fn typed_header(name: &str) -> String {
-    format!("$\"{}\"", name.replace('"', "\"\""))
+    format!("${}", filter_name(name))
 }
 
 impl Property {

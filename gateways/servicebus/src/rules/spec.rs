@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use phalanx_gateway_amqp10_kit::sql::quoted;
+use phalanx_gateway::quote::filter_string;
 use serde_json::{Map, Value, json};
 
 use super::value::TypedValue;
@@ -59,7 +59,7 @@ fn filter_text(filter: &RuleFilter) -> String {
         RuleFilter::Sql(sql) => sql_text(sql),
         RuleFilter::Native(filter) => filter.clone(),
         RuleFilter::Correlation { fields, properties } => {
-            let system = fields.iter().map(|(name, text)| format!("sys.{name} = {}", quoted(text)));
+            let system = fields.iter().map(|(name, text)| format!("sys.{name} = {}", filter_string(text)));
             Vec::from_iter(system.chain(properties.iter().map(equation))).join(" AND ")
         }
     }
@@ -70,7 +70,10 @@ fn sql_text(sql: &Sql) -> String {
 }
 
 fn equation((name, value): &(String, TypedValue)) -> String {
-    format!("{name} = {}", if value.type_name == "string" { quoted(&value.text) } else { value.text.clone() })
+    format!(
+        "{name} = {}",
+        if value.type_name == "string" { filter_string(&value.text) } else { value.text.clone() }
+    )
 }
 
 fn write_filter(filter: &RuleFilter) -> Value {

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use chrono::{DateTime, NaiveDate, NaiveDateTime, SecondsFormat, Utc};
 use phalanx_amqp10_wire::{Described, Value};
-use phalanx_gateway_amqp10_kit::sql::{fraction, quoted};
+use phalanx_gateway::quote::filter_string;
+use phalanx_gateway_amqp10_kit::sql::fraction;
 use serde::{Deserialize, Serialize};
 
 use crate::entity::duration;
@@ -133,9 +134,9 @@ impl TypedValue {
         let constant = self.to_amqp().and_then(|value| match value {
             Value::Null => Some("null".to_owned()),
             Value::Bool(value) => Some(value.to_string()),
-            Value::String(text) => Some(quoted(&text)),
-            Value::Char(character) => Some(quoted(&character.to_string())),
-            Value::Uuid(bytes) => Some(quoted(&uuid_text(bytes))),
+            Value::String(text) => Some(filter_string(&text)),
+            Value::Char(character) => Some(filter_string(&character.to_string())),
+            Value::Uuid(bytes) => Some(filter_string(&uuid_text(bytes))),
             Value::Float(_) | Value::Double(_) => fraction(self.text.trim()),
             Value::Ulong(number) => Some(number.to_string()),
             Value::Timestamp(ms) => Some(format!("timestamp({ms})")),

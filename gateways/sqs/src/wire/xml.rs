@@ -1,5 +1,6 @@
 //! Responses of the Query protocol.
 
+use phalanx_gateway::quote::write_xml_text;
 use serde_json::{Map, Value};
 
 use super::errors::ApiError;
@@ -45,7 +46,7 @@ pub fn error(dialect: Dialect, error: &ApiError, request_id: &str) -> String {
     let fault = if error.error.is_sender_fault() { "Sender" } else { "Receiver" };
     let detail = if dialect == Dialect::Sqs { "<Detail/>" } else { "" };
     let mut text = String::new();
-    escape(&error.message, &mut text);
+    write_xml_text(&error.message, &mut text);
     format!(
         "<?xml version=\"1.0\"?><ErrorResponse xmlns=\"{}\"><Error><Type>{fault}</Type><Code>{}</Code>\
          <Message>{text}</Message>{detail}</Error><RequestId>{request_id}</RequestId></ErrorResponse>",
@@ -70,7 +71,7 @@ impl Writer<'_> {
         match content {
             Value::Object(members) => self.structure(members),
             Value::Array(items) => items.iter().for_each(|item| self.element("member", item)),
-            Value::String(text) => escape(text, &mut self.xml),
+            Value::String(text) => write_xml_text(text, &mut self.xml),
             Value::Null | Value::Bool(_) | Value::Number(_) => self.xml.push_str(&content.to_string()),
         }
         self.xml.push_str(&format!("</{name}>"));
@@ -107,26 +108,10 @@ impl Writer<'_> {
     fn entries(&mut self, item: &str, entries: &Map<String, Value>, (key_name, value_name): (&str, &str)) {
         for (key, value) in entries {
             self.xml.push_str(&format!("<{item}><{key_name}>"));
-            escape(key, &mut self.xml);
+            write_xml_text(key, &mut self.xml);
             self.xml.push_str(&format!("</{key_name}>"));
             self.element(value_name, value);
             self.xml.push_str(&format!("</{item}>"));
-        }
-    }
-}
-
-/// Writes a text. A carriage return must be a reference: parsers turn it into a line feed, and then the
-/// digest of the body is wrong. Characters that XML 1.0 cannot have are replaced.
-fn escape(text: &str, xml: &mut String) {
-    for c in text.chars() {
-        match c {
-            '&' => xml.push_str("&amp;"),
-            '<' => xml.push_str("&lt;"),
-            '>' => xml.push_str("&gt;"),
-            '"' => xml.push_str("&quot;"),
-            '\r' => xml.push_str("&#xD;"),
-            '\t' | '\n' | '\u{20}'..='\u{FFFD}' | '\u{10000}'.. => xml.push(c),
-            _ => xml.push('\u{FFFD}'),
         }
     }
 }

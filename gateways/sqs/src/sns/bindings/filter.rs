@@ -4,6 +4,7 @@
 //! Phalanx has no test for are refused, since a subscription must not get other messages than it asks for.
 
 use phalanx_client::headers::stored_name;
+use phalanx_gateway::quote::filter_string;
 use serde_json::{Map, Value};
 
 /// The filter for a policy. An empty policy, or none, gives an empty filter: every message.
@@ -34,7 +35,7 @@ pub(crate) fn to_filter(policy: &str) -> Result<String, String> {
 
 fn test(name: &str, condition: &Value) -> Result<String, String> {
     let (kind, operand) = match condition {
-        Value::String(text) => return Ok(format!("{name} = {}", quote(text))),
+        Value::String(text) => return Ok(format!("{name} = {}", filter_string(text))),
         Value::Number(_) => return Ok(format!("{name} = {}", number(condition)?)),
         Value::Object(condition) if condition.len() == 1 => {
             condition.iter().next().expect("it has one member")
@@ -42,12 +43,12 @@ fn test(name: &str, condition: &Value) -> Result<String, String> {
         other => return Err(format!("the condition {other} is not supported")),
     };
     match (kind.as_str(), operand) {
-        ("prefix", Value::String(text)) => Ok(format!("{name} prefix {}", quote(text))),
+        ("prefix", Value::String(text)) => Ok(format!("{name} prefix {}", filter_string(text))),
         ("exists", Value::Bool(true)) => Ok(format!("exists({name})")),
         ("exists", Value::Bool(false)) => Ok(format!("not exists({name})")),
         ("anything-but", Value::Object(inner)) => match inner.get("prefix") {
             Some(Value::String(text)) if inner.len() == 1 => {
-                Ok(format!("(exists({name}) and not {name} prefix {})", quote(text)))
+                Ok(format!("(exists({name}) and not {name} prefix {})", filter_string(text)))
             }
             _ => Err(format!("the condition anything-but {operand} is not supported")),
         },
@@ -76,7 +77,7 @@ fn test(name: &str, condition: &Value) -> Result<String, String> {
 
 fn differs(name: &str, value: &Value) -> Result<String, String> {
     match value {
-        Value::String(text) => Ok(format!("{name} != {}", quote(text))),
+        Value::String(text) => Ok(format!("{name} != {}", filter_string(text))),
         other => Ok(format!("{name} != {}", number(other)?)),
     }
 }
@@ -87,10 +88,6 @@ fn number(value: &Value) -> Result<String, String> {
     Ok(number
         .as_i64()
         .map_or_else(|| number.as_f64().unwrap_or_default().to_string(), |whole| whole.to_string()))
-}
-
-pub(in crate::sns) fn quote(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
 }
 
 #[cfg(test)]

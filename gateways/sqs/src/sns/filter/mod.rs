@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use phalanx_client::Message;
 use phalanx_client::headers::stored_name;
+use phalanx_gateway::quote::filter_string;
 use serde_json::Value;
 
-use super::bindings::filter::quote;
 use crate::message::{AttributeValue, attributes, headers};
 use condition::{Condition, Scalar};
 
@@ -113,7 +113,7 @@ impl Field {
             return None;
         }
         let texts = self.conditions.iter().map(|condition| match condition {
-            Condition::Text(text) if is_plain(text) => Some(quote(text)),
+            Condition::Text(text) if is_plain(text) => Some(filter_string(text)),
             _ => None,
         });
         let texts = texts.collect::<Option<Vec<_>>>().filter(|texts| texts.len() <= PREFILTER_VALUES_MAX)?;

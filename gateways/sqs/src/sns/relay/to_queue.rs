@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use futures::{FutureExt as _, StreamExt as _};
 use phalanx_client::{Client, Consumer, Delivery, Error, Message, Overflow};
+use phalanx_gateway::QueueRoom;
 use tokio::time::{Instant, timeout_at};
 
 use super::route::{Notification, Route};
@@ -227,19 +228,8 @@ impl Target {
 
     /// By counts that may be some seconds old. What was relayed since then waits in the outbox.
     fn was_full(&self) -> bool {
-        let info = &self.queue.info;
-        let settings = &info.queue.settings;
-        let usage = [
-            (info.ready + info.leased + info.parked, settings.length_max),
-            (info.bytes, settings.bytes_max),
-            (info.ready.saturating_sub(info.delayed), self.queue.extra.ready_max),
-        ];
-        // A limit of bytes is seldom reached exactly.
-        let is_reached =
-            |(used, limit): (u64, Option<u64>)| limit.is_some_and(|limit| used >= limit - limit / 1_000);
-        self.queue.extra.parts.is_none()
-            && settings.overflow == Overflow::Reject
-            && usage.into_iter().any(is_reached)
+        let room = QueueRoom::of(&self.queue.info, &self.queue.extra);
+        self.queue.extra.parts.is_none() && room.is_full && !room.evicts_oldest
     }
 
     fn name(&self) -> &str {
