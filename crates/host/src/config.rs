@@ -36,6 +36,7 @@ impl Config {
     /// What could not be read, or the rule that failed.
     pub fn load(text: &str, environment: Vec<(String, String)>) -> Result<Self, ConfigError> {
         let mut node = read_keys(text, environment)?;
+        node.limits.detect_memory();
         node.host.gateway_listeners = listener_count();
         let mut gateways = Vec::new();
         for protocol in PROTOCOLS.0 {

@@ -15,6 +15,7 @@ pub mod descriptors;
 mod huge_page;
 #[cfg(target_os = "linux")]
 mod linux;
+mod memory_limit;
 mod portable;
 pub mod process;
 #[cfg(test)]
@@ -26,6 +27,7 @@ use std::path::Path;
 use std::time::Duration;
 
 pub use huge_page::HugePage;
+pub use memory_limit::memory_limit_bytes;
 
 /// Set to `1`, this variable makes a process on Linux take the portable path. It is meant for tests.
 pub const PORTABLE_VARIABLE: &str = "PHALANX_TEST_PORTABLE";

@@ -78,6 +78,7 @@ pub const KEYS: &[Key<'static>] = &[
     key("checkpoint.engine", ValueKind::Text),
     key("scrub.bytes_per_second", ValueKind::Number),
     key("scrub.interval_seconds", ValueKind::Number),
+    key("limits.memory_bytes", ValueKind::Number),
     key("limits.request_bytes", ValueKind::Number),
     key("limits.request_memory_bytes", ValueKind::Number),
     key("limits.payload_memory_bytes", ValueKind::Number),

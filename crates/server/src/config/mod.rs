@@ -7,6 +7,7 @@
 mod console;
 mod keys;
 mod kubernetes;
+mod memory;
 mod rules;
 mod scrub;
 
@@ -326,6 +327,8 @@ pub struct AuditSection {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
+    /// `limits.memory_bytes`: the memory of the whole node. 0: see [`Self::detect_memory`].
+    pub memory_bytes: u64,
     /// `limits.request_bytes`: largest request or stream frame of a client.
     pub request_bytes: u64,
     /// `limits.request_memory_bytes`: memory for the large requests of all clients together, from their
@@ -349,6 +352,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
+            memory_bytes: 0,
             request_bytes: REQUEST_BYTES_DEFAULT,
             request_memory_bytes: 64 * 1024 * 1024,
             payload_memory_bytes: 64 * 1024 * 1024,

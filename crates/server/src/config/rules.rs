@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::IpAddr;
 
+use super::memory::BUDGET_BYTES_MIN;
 use super::{GRPC_MESSAGE_BYTES_MAX, NODES_MAX, NodeConfig, SHARDS_MAX, console};
 
 /// Largest `node.id`.
@@ -299,6 +300,10 @@ fn check_sizes(config: &NodeConfig) -> Result<(), ConfigError> {
             "wal.segment_bytes is {segment}: its half must hold limits.request_bytes ({}) and {ENTRY_MARGIN_BYTES} more",
             limits.request_bytes
         )
+    })?;
+    let total = limits.memory_bytes;
+    require(total == 0 || total >= BUDGET_BYTES_MIN, "limits.memory_bytes", || {
+        format!("limits.memory_bytes is {total}, must be 0 or at least {BUDGET_BYTES_MIN}")
     })?;
     let payload = limits.payload_memory_bytes;
     require(payload >= PAYLOAD_MEMORY_BYTES_MIN, "limits.payload_memory_bytes", || {

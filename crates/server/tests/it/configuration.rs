@@ -114,6 +114,7 @@ fn each_rule_refuses_what_it_is_for() {
     refused(&[("PHALANX_WAL_SEGMENT_BYTES", "1048576")], "wal.segment_bytes");
     refused(&[("PHALANX_WAL_BUDGET_BYTES", "67108864")], "wal.budget_bytes");
     refused(&[("PHALANX_LIMITS_REQUEST_BYTES", "1")], "limits.request_bytes");
+    refused(&[("PHALANX_LIMITS_MEMORY_BYTES", "1000000")], "limits.memory_bytes");
     refused(&[("PHALANX_LIMITS_REQUEST_MEMORY_BYTES", "1000000")], "limits.request_memory_bytes");
     refused(&[("PHALANX_LIMITS_CONNECTIONS", "0")], "limits.connections");
     refused(&[("PHALANX_LIMITS_STREAMS", "0")], "limits.streams");

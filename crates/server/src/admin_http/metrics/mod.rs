@@ -17,6 +17,7 @@ use phalanx_proto::v1::StandbyNode;
 use phalanx_raft::GroupStatus;
 
 use crate::admin_http::Health;
+use crate::config::Limits;
 use crate::health;
 use crate::net::descriptors::DescriptorBudget;
 use crate::platform::histogram::{Histogram, HistogramTotals};
@@ -109,6 +110,17 @@ fn node(page: &mut MetricsPage, state: &NodeState) {
         .add(&[], state.disk_monitor.checkpoint_bytes());
     page.gauge("phalanx_payload_memory_limit_bytes", "limits.payload_memory_bytes.")
         .add(&[], state.config.limits.payload_memory_bytes);
+    memory_budget(page, &state.config.limits);
+}
+
+fn memory_budget(page: &mut MetricsPage, limits: &Limits) {
+    page.gauge("phalanx_memory_budget_bytes", "limits.memory_bytes, or the limit of the container.")
+        .add(&[], limits.memory_budget_bytes());
+    let mut shares = page.gauge("phalanx_memory_share_bytes", "What each part of the node may take.");
+    for (part, bytes) in limits.engine_memory_parts() {
+        shares.add(&[("part", part)], bytes);
+    }
+    shares.add(&[("part", "gateways")], limits.gateway_memory_bytes());
 }
 
 /// Adds a sample for every kind, so that an alert on it can be tested on a healthy cluster.

@@ -1,0 +1,83 @@
+//! Divides `limits.memory_bytes` among the parts of a node (docs/adr/0079).
+
+use super::Limits;
+
+const MIB: u64 = 1024 * 1024;
+/// Least `limits.memory_bytes`. A smaller container counts as this, so that its node still starts.
+pub(super) const BUDGET_BYTES_MIN: u64 = 128 * MIB;
+/// The budget if nobody has asked the system, as in the simulation, or if the system does not tell.
+const BUDGET_BYTES_ASSUMED: u64 = 4096 * MIB;
+/// The program, the caches of log and checkpoint store, and changes that no checkpoint has yet.
+const BASE_BYTES: u64 = 192 * MIB;
+
+impl Limits {
+    /// Takes the limit of the container or the machine, unless `limits.memory_bytes` is set.
+    pub fn detect_memory(&mut self) {
+        if self.memory_bytes == 0 {
+            self.memory_bytes =
+                phalanx_os::memory_limit_bytes().map_or(0, |bytes| bytes.max(BUDGET_BYTES_MIN));
+        }
+    }
+
+    /// The memory of the whole node, bytes.
+    #[must_use]
+    pub fn memory_budget_bytes(&self) -> u64 {
+        if self.memory_bytes == 0 { BUDGET_BYTES_ASSUMED } else { self.memory_bytes }
+    }
+
+    /// The memory for remembered ids and group states of all replicas of the node, bytes.
+    #[must_use]
+    pub fn id_memory_bytes(&self) -> u64 {
+        self.memory_budget_bytes() / 8
+    }
+
+    /// The memory for responses that native clients have not read, bytes.
+    #[must_use]
+    pub fn response_memory_bytes(&self) -> u64 {
+        self.memory_budget_bytes() / 16
+    }
+
+    /// The memory for all gateways and the console, bytes. A third of what the engine leaves stays free for
+    /// the indexes of backlogs, short-lived copies, and the allocator.
+    #[must_use]
+    pub fn gateway_memory_bytes(&self) -> u64 {
+        let budget = self.memory_budget_bytes();
+        (budget.saturating_sub(self.engine_memory_bytes()) / 3 * 2).max(budget / 4)
+    }
+
+    /// What the node may take without its gateways, bytes. In a small container it exceeds the budget.
+    #[must_use]
+    pub fn engine_memory_bytes(&self) -> u64 {
+        self.engine_memory_parts().iter().fold(0, |sum, (_, bytes)| sum.saturating_add(*bytes))
+    }
+
+    /// The parts of [`Self::engine_memory_bytes`], with their names in metrics.
+    pub(crate) fn engine_memory_parts(&self) -> [(&'static str, u64); 5] {
+        [
+            ("base", BASE_BYTES),
+            ("payloads", self.payload_memory_bytes),
+            ("requests", self.request_memory_bytes),
+            ("responses", self.response_memory_bytes()),
+            ("ids", self.id_memory_bytes()),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gateways_get_less_when_the_engine_gets_more_but_never_nothing() {
+        for (budget_mib, payload_mib, gateway_mib) in
+            [(0, 64, 2005), (1024, 64, 341), (3072, 64, 1450), (3072, 1024, 810), (128, 1024, 32)]
+        {
+            let limits = Limits {
+                memory_bytes: budget_mib * MIB,
+                payload_memory_bytes: payload_mib * MIB,
+                ..Limits::default()
+            };
+            assert_eq!(limits.gateway_memory_bytes() / MIB, gateway_mib);
+        }
+    }
+}
