@@ -1,52 +1,16 @@
-//! Errors of a comparison, and what they mean for it.
+//! The error of a load.
 
-use std::path::{Path, PathBuf};
-
-/// Why a run could not start, or ended early.
+/// A system did not do what a load needs. The results of the load are discarded.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// This system cannot run on this machine. `message` names what to install or build.
-    #[error("{system} cannot be run here: {message}")]
-    CannotRun {
-        /// Name of the system.
-        system: String,
-        /// What is missing.
-        message: String,
-    },
-    /// A system did not do what a run needs. The results of the run are discarded.
-    #[error("{message}")]
-    Failed {
-        /// The request, and its error.
-        message: String,
-    },
-    /// A file cannot be read or written.
-    #[error("{path}: {source}")]
-    File {
-        /// Path of the file.
-        path: PathBuf,
-        /// The cause.
-        source: std::io::Error,
-    },
-    /// The run was interrupted, and its processes have been ended.
-    #[error("interrupted")]
-    Interrupted,
+#[error("{message}")]
+pub struct Error {
+    message: String,
 }
 
 impl Error {
     /// A request to a system failed.
     pub fn failed(what: &str, why: impl std::fmt::Display) -> Self {
-        Self::Failed { message: format!("{what}: {why}") }
-    }
-
-    /// Something is missing that a system needs.
-    pub fn cannot_run(system: &str, message: impl Into<String>) -> Self {
-        Self::CannotRun { system: system.to_owned(), message: message.into() }
-    }
-
-    /// Adds the path to an I/O error, for `map_err`.
-    pub fn file(path: &Path) -> impl FnOnce(std::io::Error) -> Self + use<> {
-        let path = path.to_owned();
-        move |source| Self::File { path, source }
+        Self { message: format!("{what}: {why}") }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use serde::{Deserialize, Serialize};
 
 use crate::limits;
 
@@ -42,5 +43,30 @@ impl Latencies {
     /// Longest latency, ms.
     pub fn ms_max(&self) -> Option<f64> {
         (!self.0.is_empty()).then(|| self.0.max() as f64 / 1000.0)
+    }
+}
+
+/// Latencies of a run, ms.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Quantiles {
+    /// The median.
+    pub p50: f64,
+    /// The 99th percentile.
+    pub p99: f64,
+    /// The 99.9th percentile.
+    pub p999: f64,
+    /// The longest latency.
+    pub max: f64,
+}
+
+impl Quantiles {
+    /// Reads a histogram; `None` when it is empty.
+    pub fn of(latencies: &Latencies) -> Option<Self> {
+        Some(Self {
+            p50: latencies.ms(0.5)?,
+            p99: latencies.ms(0.99)?,
+            p999: latencies.ms(0.999)?,
+            max: latencies.ms_max()?,
+        })
     }
 }

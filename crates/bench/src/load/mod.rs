@@ -8,7 +8,7 @@ mod produce;
 pub mod stamp;
 
 pub use gap_meter::GapMeter;
-pub use latency::Latencies;
+pub use latency::{Latencies, Quantiles};
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -5,21 +5,7 @@
 
 mod phalanx;
 
-#[cfg(feature = "peers")]
-mod amqp10;
-#[cfg(feature = "peers")]
-mod nats;
-#[cfg(feature = "peers")]
-mod pubsub;
-#[cfg(feature = "peers")]
-mod rabbitmq;
-#[cfg(feature = "peers")]
-mod redis;
-
 pub use phalanx::Phalanx;
-
-#[cfg(feature = "peers")]
-pub use {amqp10::Amqp10, nats::Nats, pubsub::PubSub, rabbitmq::RabbitMq, redis::Redis};
 
 use std::time::Duration;
 

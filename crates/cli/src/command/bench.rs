@@ -4,9 +4,8 @@
 use std::time::Duration;
 
 use phalanx_bench::load::check::Violations;
-use phalanx_bench::load::{Load, LoadPlan, LoadResult as Loaded, StopAfter};
+use phalanx_bench::load::{Load, LoadPlan, LoadResult as Loaded, Quantiles, StopAfter};
 use phalanx_bench::machine::{ResourceMonitor, ResourceUsage};
-use phalanx_bench::report::Quantiles;
 use phalanx_bench::target::{Phalanx, Target as _};
 use phalanx_client::{Annotations, Client, Extended, QueueSettings};
 use phalanx_local_cluster::DataDir;
