@@ -16,7 +16,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 import backup
 import capacity
@@ -27,12 +27,14 @@ import moves
 import paired
 import partitioned
 import programs
+import ratios
 import restart
+import sqs_forwarded
 import standby
 import workloads
 from phalanx_harness import ROOT
 from programs import Setup, build, output
-from samples import Sample, tables
+from samples import BASELINE, Sample, tables
 
 #: Time limit of a part, seconds. It grows with `--scale`.
 PART_S_MAX = 400
@@ -43,13 +45,18 @@ class Part(NamedTuple):
     measure: Callable[[Setup], Iterator[Sample]]
     #: Otherwise it runs only in the first round, to keep the run short, unless it is named.
     is_repeated: bool = True
-    #: Otherwise `phalanx-bench` and `jepsen` are not built for it.
-    needs_tools: bool = True
+    #: The tool that is built for it, unless it is given.
+    tool: Literal["bench", "jepsen", None] = None
+    #: With `--baseline`, it runs on that binary too.
+    is_compared: bool = False
 
 
 def side_by_side(workload: str, *systems: str, is_repeated: bool = True) -> list[Part]:
     measure = partial(workloads.bench, workload)
-    return [Part(f"{workload}/{system}", partial(measure, system), is_repeated) for system in systems]
+    return [
+        Part(f"{workload}/{system}", partial(measure, system), is_repeated, "bench", system.startswith("phalanx"))
+        for system in systems
+    ]
 
 
 BESIDE_RABBITMQ = ["phalanx", "phalanx-amqp", "rabbitmq"]
@@ -60,23 +67,26 @@ PARTS = [
     *side_by_side("w2", *OTHER_SYSTEMS, is_repeated=False),
     *side_by_side("w1", *workloads.SYSTEMS, is_repeated=False),
     *side_by_side("w3", *BESIDE_RABBITMQ),
+    *side_by_side("w2-headers", "phalanx-amqp", "rabbitmq"),
+    *side_by_side("w3-headers", "phalanx-amqp", "rabbitmq"),
+    *side_by_side("w4", "phalanx", is_repeated=False),
     *side_by_side("w5", *BESIDE_RABBITMQ, is_repeated=False),
-    Part("busy-queues", workloads.busy_queues),
+    Part("busy-queues", workloads.busy_queues, is_compared=True),
     Part("baseline", paired.measure, is_repeated=False),
-    Part("kafka/baseline", partial(workloads.on_baseline, workloads.kafka)),
-    Part("kafka", workloads.kafka),
-    Part("sqs", workloads.sqs),
-    Part("pubsub", workloads.pubsub, is_repeated=False),
-    Part("partition", workloads.partition, is_repeated=False),
-    Part("w7", partial(workloads.bench, "w7", "phalanx"), is_repeated=False),
-    Part("w7-pubsub", partial(workloads.bench, "w7", "phalanx-pubsub"), is_repeated=False),
-    Part("w6", partial(workloads.bench, "w6", "phalanx"), is_repeated=False),
+    Part("kafka", workloads.kafka, is_compared=True),
+    Part("sqs/phalanx", workloads.sqs, is_compared=True),
+    Part("sqs/moto", workloads.moto),
+    Part("sqs/forwarded", sqs_forwarded.measure),
+    Part("pubsub", workloads.pubsub, is_repeated=False, is_compared=True),
+    Part("partition", workloads.partition, is_repeated=False, tool="jepsen"),
+    *side_by_side("w7", "phalanx", "phalanx-pubsub", is_repeated=False),
+    *side_by_side("w6", "phalanx", "phalanx-amqp", is_repeated=False),
     Part("backlog", capacity.backlog, is_repeated=False),
     Part("restart", restart.measure, is_repeated=False),
     Part("queues", capacity.queues, is_repeated=False),
-    Part("parts", partitioned.measure),
-    Part("standby", standby.measure),
-    Part("backup", backup.measure, is_repeated=False, needs_tools=False),
+    Part("parts", partitioned.measure, is_compared=True),
+    Part("standby", standby.measure, tool="jepsen"),
+    Part("backup", backup.measure, is_repeated=False),
     Part("growth", growth.measure, is_repeated=False),
     Part("moves/pause", moves.pause, is_repeated=False),
     Part("moves/balance", moves.balance, is_repeated=False),
@@ -88,8 +98,8 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser("testing/figures/run", description=__doc__)
     parser.add_argument("parts", nargs="*", help="such as footprint or w2/rabbitmq; default: all")
     parser.add_argument("--phalanx", type=Path, help="the binary to measure")
-    parser.add_argument("--baseline", type=Path, help="an older release build, for W1, W2 and Kafka")
-    parser.add_argument("--bench", type=Path, help="a release build of phalanx-bench with the feature peers")
+    parser.add_argument("--baseline", type=Path, help="an older release build, to run the same loads on")
+    parser.add_argument("--bench", type=Path, help="a release build of phalanx-bench with the feature clients")
     parser.add_argument("--jepsen", type=Path, help="the binary of jepsen-tests")
     parser.add_argument("--rounds", type=int, default=3, help="default: 3")
     parser.add_argument("--scale", type=float, default=1, help="factor for sizes and durations; default: 1")
@@ -106,6 +116,15 @@ def parse_options() -> argparse.Namespace:
 
 def parts_named(names: list[str]) -> list[Part]:
     return [part for part in PARTS if not names or part.name in names or part.name.split("/")[0] in names]
+
+
+def with_baseline(parts: list[Part], round_number: int) -> Iterator[Part]:
+    """Adds the runs of the baseline. The two binaries take turns to go first."""
+    for part in parts:
+        pair = [part]
+        if part.is_compared:
+            pair.append(part._replace(name=part.name + BASELINE, measure=partial(workloads.on_baseline, part.measure)))
+        yield from pair if round_number % 2 else reversed(pair)
 
 
 def machine() -> str:
@@ -133,14 +152,21 @@ def run_part(part: Part, setup: Setup, samples: list[Sample]) -> bool:
         return False
     finally:
         signal.alarm(0)
-        (setup.out / "samples.json").write_text(json.dumps(samples))
     return True
+
+
+def save(setup: Setup, heading: str, samples: list[Sample], failures: str) -> None:
+    (setup.out / "samples.json").write_text(json.dumps(samples))
+    (setup.out / "figures.md").write_text(heading + tables(samples) + failures)
 
 
 def main() -> int:
     options = parse_options()
-    if any(part.needs_tools for part in parts_named(options.parts)):
-        options.bench = options.bench or build("phalanx-bench", "phalanx-bench", "--features=peers")
+    parts = parts_named(options.parts)
+    tools = {part.tool for part in parts}
+    if "bench" in tools:
+        options.bench = options.bench or build("phalanx-bench", "phalanx-peers", "--features=clients")
+    if "jepsen" in tools:
         options.jepsen = options.jepsen or build("jepsen", "phalanx-jepsen")
     setup = Setup(
         phalanx=(options.phalanx or build("phalanx", "phalanx-cli")).resolve(),
@@ -151,7 +177,8 @@ def main() -> int:
         baseline=options.baseline and options.baseline.resolve(),
     )
     setup.out.mkdir(parents=True, exist_ok=True)
-    (setup.out / "runs.jsonl").unlink(missing_ok=True)
+    for folder in [setup.out, setup.out / workloads.BASELINE_FOLDER]:
+        (folder / "runs.jsonl").unlink(missing_ok=True)
     signal.signal(signal.SIGALRM, time_out)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     heading = f"{output(setup.phalanx, '--version').strip()}; {', '.join(programs.PEERS)}\n{machine()}\n"
@@ -160,7 +187,8 @@ def main() -> int:
     start = time.monotonic()
     # Each round has all systems, so that a slow spell of the machine does not hit only one of them.
     for number in range(1, options.rounds + 1):
-        for part in parts_named(options.parts):
+        first_sample = len(samples)
+        for part in with_baseline(parts, number) if setup.baseline else parts:
             if number > 1 and not part.is_repeated and not options.parts:
                 continue
             if number > 1 and time.monotonic() - start > 60 * options.minutes:
@@ -169,7 +197,9 @@ def main() -> int:
             print(f"{time.monotonic() - start:4.0f} s: round {number}, {part.name}", file=sys.stderr)
             if not run_part(part, setup, samples):
                 failures += f"\nFailed: {part.name} in round {number}"
-            (setup.out / "figures.md").write_text(heading + tables(samples) + failures)
+            save(setup, heading, samples, failures)
+        samples += ratios.of_round(samples[first_sample:])
+    save(setup, heading, samples, failures)
     print(heading + tables(samples) + failures)
     return 1 if failures else 0
 

@@ -4,6 +4,9 @@ import statistics
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+#: The end of the name of a row that measures the binary of `--baseline`.
+BASELINE = ", baseline"
+
 
 class Sample(NamedTuple):
     """One measurement of one cell."""

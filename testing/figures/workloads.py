@@ -13,7 +13,7 @@ import programs
 from phalanx_harness import ROOT, rabbitmq
 from phalanx_harness.cluster import clean_environment
 from programs import Setup, output
-from samples import Sample
+from samples import BASELINE, Sample
 
 SYSTEMS = {
     "phalanx": "Phalanx",
@@ -30,6 +30,7 @@ SYSTEMS = {
 LOAD_S = 3
 OVERLOAD_S = 5
 SQS_S = 2
+FILL_MESSAGES = 500_000
 IDLE_CONNECTIONS = 5_000
 KAFKA_RECORDS = 1_000_000
 PUBSUB_MESSAGES = 20_000
@@ -42,16 +43,21 @@ KAFKA_TOPICS = {
 }
 BUSY_QUEUES = [16, 1_000]
 BUSY_QUEUES_S = 8
+BASELINE_FOLDER = "baseline"
+CHECKS_TABLE = "All workloads"
 
 #: The columns of each workload: the field of `phalanx-bench`'s record, and its title.
 RATES = {"sent_per_second": "Sent/s", "consumed_per_second": "Consumed/s"}
 SEND_P99 = {"send_ms.p99": "Confirmed, p99 ms"}
-CPU = {"cpu_seconds_per_million": "CPU s per million"}
+CPU = {"cpu_seconds_per_million": "CPU s per million", "client_cpu": "Client's CPU s per million"}
 MEMORY = {"peak_mb": "Peak MiB"}
 COLUMNS = {
     "w1": {"send_ms.p50": "Confirmed, p50 ms"} | SEND_P99 | {"end_to_end_ms.p50": "Delivered, p50 ms"},
     "w2": RATES | SEND_P99 | CPU | MEMORY,
     "w3": RATES | SEND_P99 | CPU | MEMORY,
+    "w2-headers": RATES | SEND_P99 | CPU | MEMORY,
+    "w3-headers": RATES | SEND_P99 | CPU | MEMORY,
+    "w4": RATES | CPU | MEMORY,
     "w5": {"gap_seconds": "Longest pause, s", "lost": "Not delivered", "duplicated": "Delivered twice"},
     "w6": {"offered_per_second": "Offered/s"} | RATES | SEND_P99 | MEMORY,
     "w7": RATES | SEND_P99 | {"kib_per_connection": "KiB per connection"},
@@ -74,6 +80,7 @@ def bench(workload: str, system: str, setup: Setup) -> Iterator[Sample]:
         "workloads": workload,
         "phalanx": setup.phalanx,
         "seconds": setup.scaled(OVERLOAD_S if workload == "w6" else LOAD_S),
+        "messages": setup.scaled(FILL_MESSAGES),
         "connections": setup.scaled(IDLE_CONNECTIONS),
     }
     if system.startswith("rabbitmq"):
@@ -89,19 +96,22 @@ def bench(workload: str, system: str, setup: Setup) -> Iterator[Sample]:
         line = Path(out, "runs.jsonl").read_text()
     with open(setup.out / "runs.jsonl", "a") as runs:
         runs.write(line)
-    for table, columns in [(workload.upper(), COLUMNS[workload]), ("All workloads", CHECKS)]:
+    record = json.loads(line)
+    record["client_cpu"] = 1e6 * record["generator_cpu_seconds"] / record["confirmed"]
+    for table, columns in [(workload.capitalize().replace("-", " with "), COLUMNS[workload]), (CHECKS_TABLE, CHECKS)]:
         for path, title in columns.items():
-            record = json.loads(line)
             # A system that delivers nothing while it is measured has no latency of deliveries.
             if not path.startswith("end_to_end_ms") or record["end_to_end_ms"]:
                 yield Sample(table, SYSTEMS[system], title, _field(record, path))
 
 
 def on_baseline(measure: Callable[[Setup], Iterator[Sample]], setup: Setup) -> Iterator[Sample]:
-    """The same part for the binary of `--baseline`, if there is one."""
-    if setup.baseline:
-        for sample in measure(replace(setup, phalanx=setup.baseline)):
-            yield sample._replace(row=f"{sample.row}, baseline")
+    """The same part for the binary of `--baseline`. Its records have a folder of their own."""
+    assert setup.baseline
+    out = setup.out / BASELINE_FOLDER
+    out.mkdir(exist_ok=True)
+    for sample in measure(replace(setup, phalanx=setup.baseline, out=out)):
+        yield sample._replace(row=sample.row + BASELINE)
 
 
 def busy_queues(setup: Setup) -> Iterator[Sample]:
@@ -132,10 +142,13 @@ def kafka(setup: Setup) -> Iterator[Sample]:
         yield Sample("Steady load", "confluent-kafka", f"Confirmed, {quantile} ms", float(ms))
 
 
-def sqs(setup: Setup) -> Iterator[Sample]:
-    with footprint.running("moto", setup) as (moto, _):
-        options = ["--client=plain", f"--seconds={setup.scaled(SQS_S)}"]
-        text = _speed("sqs", setup.phalanx, f"moto={moto.port}", *options)
+def moto(setup: Setup) -> Iterator[Sample]:
+    with footprint.running("moto", setup) as (server, _):
+        yield from sqs(setup, f"moto={server.port}", "--only-others")
+
+
+def sqs(setup: Setup, *options: str) -> Iterator[Sample]:
+    text = _speed("sqs", setup.phalanx, *options, "--client=plain", f"--seconds={setup.scaled(SQS_S)}")
     for name, batch, step, rate, p99 in _matches(r"(\w+) +plain x(\d+) +(\w+) +(\S+) .*p99 +(\S+)", text):
         system = SYSTEMS.get(name, name)
         yield Sample("SQS call", f"{step} {batch}", f"{system}, messages/s", float(rate.replace(",", "")))

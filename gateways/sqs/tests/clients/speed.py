@@ -76,10 +76,12 @@ def main():
     parser.add_argument("others", nargs="*", metavar="NAME=PORT", help="another server, which listens on 127.0.0.1")
     parser.add_argument("--seconds", type=float, default=3)
     parser.add_argument("--client", choices=["boto3", "plain"], help="default: both")
+    parser.add_argument("--only-others", action="store_true", help="do not measure Phalanx")
     options = parser.parse_args()
     loads = [(kind, batch) for kind, batch in LOADS if options.client in (None, kind)]
-    with Cluster(options.phalanx, gateway="sqs") as nodes:
-        run("phalanx", list(nodes.gateway_ports.values()), nodes.pids(), loads, options.seconds)
+    if not options.only_others:
+        with Cluster(options.phalanx, gateway="sqs") as nodes:
+            run("phalanx", list(nodes.gateway_ports.values()), nodes.pids(), loads, options.seconds)
     for other in options.others:
         name, port = other.split("=")
         run(name, [int(port)], [], loads, options.seconds)
