@@ -1,8 +1,6 @@
 # One node, little of everything.   helm install phalanx deploy/helm/phalanx -f deploy/helm/values-dev.yaml
 replicaCount: 1
 config:
-  limits:
-    payload_memory_bytes: 268435456
   metrics:
     queues_max: 100
 persistence:

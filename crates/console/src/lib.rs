@@ -31,7 +31,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use phalanx_gateway::http::{Guard, HttpLimits, ResponseBody};
-use phalanx_gateway::{IncomingClients, Protocols};
+use phalanx_gateway::{IncomingClients, MemoryShare, Protocols};
 use phalanx_operator::messages::MessageReader;
 use tokio_util::sync::CancellationToken;
 
@@ -41,7 +41,7 @@ use crate::web::session::Sessions;
 pub use crate::web::session::{KeyAnnouncer, SignIn};
 
 /// A browser opens six connections. A form has at most one message body, which takes three times its size.
-const LIMITS: HttpLimits = HttpLimits { connections: 512, body_bytes: 4 << 20, memory_bytes: 64 << 20 };
+const LIMITS: HttpLimits = HttpLimits { connections: 512, body_bytes: 4 << 20, body_copies: 3 };
 
 /// How a console presents itself.
 #[derive(Clone, Debug, Default)]
@@ -60,6 +60,8 @@ pub struct ConsoleOptions {
     pub server: String,
     /// The gateways, which say how their objects are shown.
     pub protocols: Protocols,
+    /// Where requests and pages count.
+    pub memory: MemoryShare,
 }
 
 /// The console of one cluster. Clones share sessions and jobs.
@@ -101,11 +103,12 @@ impl Console {
     pub fn serve(self, incoming: IncomingClients) -> BoxFuture<'static, ()> {
         let shutdown = self.0.shutdown.clone();
         let guard = self.guard();
+        let memory = self.0.options.memory.clone();
         let service = move |request| {
             let console = self.clone();
             async move { web::respond(&console.0, request).await.map(ResponseBody::from) }
         };
-        Box::pin(phalanx_gateway::http::serve(incoming, service, guard, LIMITS, shutdown))
+        Box::pin(phalanx_gateway::http::serve(incoming, service, guard, LIMITS, memory, shutdown))
     }
 
     /// Answers one request as [`Self::serve`] does.

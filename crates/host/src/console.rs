@@ -18,10 +18,12 @@ impl Services {
     pub fn serve_console(&self, mut options: ConsoleOptions, sign_in: SignIn, listener: Listener) {
         options.is_tls = listener.is_tls;
         options.protocols = PROTOCOLS;
+        options.memory = self.memory.share("console");
+        let clients = options.memory.admit_connections(listener.clients);
         if let Ok(address) = listener.address.parse() {
             self.console.get_or_init(|| (address, listener.is_tls));
         }
-        self.tasks.spawn(Console::new(options, sign_in, self.shutdown.clone()).serve(listener.clients));
+        self.tasks.spawn(Console::new(options, sign_in, self.shutdown.clone()).serve(clients));
     }
 
     /// Serves the console of a node, unless it is off. `is_supervised`: another program has started the node

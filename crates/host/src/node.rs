@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use phalanx_client::{Channel, Client, Id};
 use phalanx_gateway::{Callers, Listener, ListenerSpec, Transport};
+use phalanx_server::config::Limits;
 use phalanx_server::node::departure::clear_after_departure;
 use phalanx_server::node::platform::Platform;
 use phalanx_server::replica::traces::SpanSink;
@@ -50,6 +51,7 @@ async fn run_until_stopped(config: Config, options: ProcessOptions) -> Result<()
     let Config { node: mut config, gateways } = config;
     options.version.clone_into(&mut config.host.version);
     logging::init(BoxMakeWriter::new(std::io::stderr), options.is_log_json, &config.audit)?;
+    log_memory(&config.limits, !gateways.is_empty());
     let mut stop = StopRequests::listen(options.is_supervised)?;
     kubernetes::read_zone(&mut config).await;
     clear_after_departure(&config.node.data_dir).map_err(|error| Error::of("node.data_dir", error))?;
@@ -70,7 +72,7 @@ async fn run_until_stopped(config: Config, options: ProcessOptions) -> Result<()
         started = Node::start(config, platform) => started.map_err(|error| Error::with_causes(&error))?,
         () = given_up => return Ok(()),
     };
-    let services = Services::default();
+    let services = Services::within(&node.state().config.limits);
     services.serve_console_of(&node, options.is_supervised).await?;
     start_gateways(&services, &node, gateways).await?;
 
@@ -101,6 +103,19 @@ async fn run_until_stopped(config: Config, options: ProcessOptions) -> Result<()
     }
     tracing::info!("stopped");
     Ok(())
+}
+
+fn log_memory(limits: &Limits, has_gateways: bool) {
+    let budget_bytes = limits.memory_budget_bytes();
+    let engine_bytes = limits.engine_memory_bytes();
+    let gateway_bytes = if has_gateways { limits.gateway_memory_bytes() } else { 0 };
+    tracing::info!(budget_bytes, engine_bytes, gateway_bytes, "the memory of this node");
+    if engine_bytes.saturating_add(gateway_bytes) > budget_bytes {
+        tracing::warn!(
+            "under full load this node needs more memory than it has: give it more, or lower \
+             limits.payload_memory_bytes and limits.request_memory_bytes"
+        );
+    }
 }
 
 async fn start_gateways(

@@ -10,9 +10,10 @@ use phalanx_client::{ChannelSettings, Id};
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::{
-    Accepted, Callers, GatewayContext, Interfaces, Listener, ListenerSpec, ObjectServer, ObjectSlot, Peer,
-    PortState, Protocol, Starter, Transport,
+    Accepted, Callers, GatewayContext, Interfaces, Listener, ListenerSpec, MemoryBudget, ObjectServer,
+    ObjectSlot, Peer, PortState, Protocol, Starter, Transport,
 };
+use phalanx_server::config::Limits;
 use phalanx_server::net::descriptors::{DescriptorBudget, Share};
 use phalanx_server::net::tcp;
 use phalanx_server::net::transport::BoundListener;
@@ -25,13 +26,13 @@ use crate::Error;
 const CALLS_MAX: usize = 16_384;
 
 /// The gateways and the console of this process.
-#[derive(Default)]
 pub struct Services {
     pub(crate) shutdown: CancellationToken,
     /// See [`NodeSettings::retiring`].
     pub(crate) retiring: CancellationToken,
     pub(crate) tasks: TaskTracker,
     pub(crate) metrics: Metrics,
+    pub(crate) memory: MemoryBudget,
     /// Where the console listens, and whether with TLS.
     pub(crate) console: OnceLock<(SocketAddr, bool)>,
 }
@@ -58,7 +59,30 @@ pub(crate) struct OpenListener {
     pub(crate) listener: Listener,
 }
 
+impl Default for Services {
+    /// For a process without a configuration, whose memory is that of its container or machine.
+    fn default() -> Self {
+        let mut limits = Limits::default();
+        limits.detect_memory();
+        Self::within(&limits)
+    }
+}
+
 impl Services {
+    pub(crate) fn within(limits: &Limits) -> Self {
+        let metrics = Metrics::default();
+        let memory = MemoryBudget::new(limits.gateway_memory_bytes() as usize);
+        memory.show_in(&metrics);
+        Self {
+            shutdown: CancellationToken::new(),
+            retiring: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+            metrics,
+            memory,
+            console: OnceLock::new(),
+        }
+    }
+
     /// Accepts no new connections, and waits for open requests.
     pub async fn stop(self) {
         self.shutdown.cancel();
@@ -96,8 +120,12 @@ impl Services {
         let started = gateways.into_iter().map(|(gateway, callers)| {
             let objects = ObjectSlot::default();
             slots.push((gateway.protocol, objects.clone()));
+            node.memory = self.memory.share(gateway.protocol.name);
+            let admit = |OpenListener { spec, listener, .. }| {
+                (spec.key, Listener { clients: node.memory.admit_connections(listener.clients), ..listener })
+            };
             (gateway.start)(GatewayContext {
-                listeners: gateway.listeners.into_iter().map(|open| (open.spec.key, open.listener)).collect(),
+                listeners: gateway.listeners.into_iter().map(admit).collect(),
                 callers,
                 metrics: self.metrics.clone(),
                 shutdown: self.shutdown.clone(),

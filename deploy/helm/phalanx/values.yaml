@@ -114,7 +114,7 @@ persistence:
   # The cluster's default unless given. Every send waits for this disk.
   storageClass: ""
 
-# Memory: limits.payload_memory_bytes, and about 1 GiB beside it.
+# A node divides its memory limit between engine and gateways. Without one, set config.limits.memory_bytes.
 resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 3Gi}

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use phalanx_gateway::MemoryShare;
 use phalanx_gateway::config::{ConfigError, comma_separated, require, require_namespace, require_within};
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +29,9 @@ pub struct Settings {
     /// Makes the ids of messages differ between clusters.
     #[serde(skip)]
     pub id_salt: u64,
+    /// Where the gateway takes its pools.
+    #[serde(skip)]
+    pub memory: MemoryShare,
     /// `node.id`.
     #[serde(skip)]
     pub node_id: u64,
@@ -64,6 +68,7 @@ impl Default for Settings {
             version: "3.13.7".to_owned(),
             cluster_name: "phalanx".to_owned(),
             id_salt: 0,
+            memory: MemoryShare::default(),
             node_id: 1,
             console: None,
             node_name: node_name(1),

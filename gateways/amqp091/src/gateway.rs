@@ -49,6 +49,7 @@ impl AmqpGateway {
     #[must_use]
     pub fn new(settings: Settings, callers: Callers, metrics: &Metrics, shutdown: CancellationToken) -> Self {
         let metrics = AmqpMetrics::register(metrics);
+        let pool = |name, bytes_max, gauge| settings.memory.pool_up_to(name, bytes_max, Some(gauge));
         Self(Arc::new(GatewayState {
             topology: Topology::start(callers.clone(), settings.virtual_hosts.clone(), shutdown.clone()),
             logins: Logins::start(callers.clone(), shutdown.clone()),
@@ -57,10 +58,10 @@ impl AmqpGateway {
             connections: Connections::new(Self::NAME, settings.node_id, callers.clone()),
             batcher: Arc::new(Batcher::new(shutdown.clone())),
             replies: DirectReplies::new(callers.own(), shutdown.clone()),
-            arriving_memory: MemoryPool::new(settings.memory_bytes / 2, Some(metrics.arriving_bytes.clone())),
-            publish_memory: MemoryPool::new(settings.memory_bytes, Some(metrics.publish_bytes.clone())),
-            retained_memory: MemoryPool::new(settings.memory_bytes / 2, Some(metrics.retained_bytes.clone())),
-            delivery_memory: MemoryPool::new(settings.memory_bytes, Some(metrics.delivery_bytes.clone())),
+            arriving_memory: pool("arriving", settings.memory_bytes / 2, &metrics.arriving_bytes),
+            publish_memory: pool("publish", settings.memory_bytes, &metrics.publish_bytes),
+            retained_memory: pool("retained", settings.memory_bytes / 2, &metrics.retained_bytes),
+            delivery_memory: pool("delivery", settings.memory_bytes, &metrics.delivery_bytes),
             settings,
             callers,
             metrics,

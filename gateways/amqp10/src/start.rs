@@ -78,7 +78,7 @@ fn endpoint(state: Arc<State>) -> Endpoint {
         settings,
         allows_anonymous: state.settings.allow_anonymous,
         symbol_of: Condition::standard_symbol,
-        budgets: Budgets::new(&state.metrics.send_bytes, &state.memory),
+        budgets: Budgets::new(&state.node.memory, &state.metrics.send_bytes, &state.memory),
         connections: state.metrics.connections.clone(),
         service: state,
         claim: None,

@@ -11,16 +11,13 @@ use phalanx_gateway_amqp10_kit::clients::{Clients, ListedClient};
 use phalanx_gateway_amqp10_kit::names::Names;
 use phalanx_gateway_amqp10_kit::rabbitmq::{Broker, Login};
 use phalanx_gateway_amqp10_kit::send::Batcher;
-use phalanx_gateway_amqp10_kit::transactions::{self, Transactions};
+use phalanx_gateway_amqp10_kit::transactions::Transactions;
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::GatewayMetrics;
 use crate::nodes::ConnectionNodes;
 use crate::rabbitmq::HostConnection;
 use crate::{Amqp10Gateway, Settings};
-
-/// Messages on their way to all receivers together, bytes.
-const DELIVERY_MEMORY_BYTES: usize = 256 * 1024 * 1024;
 
 pub(crate) struct State {
     pub(crate) settings: Settings,
@@ -76,8 +73,8 @@ impl State {
             message_ids: MessageIdCache::new(&callers.own(), context.cluster_id.to_u128() as u64),
             names: Names::new(callers.own()),
             shutdown: context.shutdown.clone(),
-            memory: MemoryPool::new(DELIVERY_MEMORY_BYTES, Some(metrics.delivery_bytes.clone())),
-            transaction_memory: MemoryPool::new(transactions::MEMORY_BYTES, None),
+            memory: context.node.memory.pool("delivery", Some(&metrics.delivery_bytes)),
+            transaction_memory: context.node.memory.pool("transactions", None),
             batcher: Batcher::default(),
             metrics,
         }

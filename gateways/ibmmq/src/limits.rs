@@ -8,8 +8,6 @@ pub(crate) const CONNECTIONS_MAX: usize = 10_000;
 pub(crate) const GETS_MAX: usize = 2 * CONNECTIONS_MAX;
 /// The largest body that a queue can allow.
 pub(crate) const BODY_BYTES_MAX: usize = 16 << 20;
-/// The bodies of all requests and responses.
-pub(crate) const MEMORY_BYTES_MAX: usize = 256 << 20;
 /// The body of a login.
 pub(crate) const LOGIN_BYTES_MAX: usize = 16 << 10;
 /// Entries of one message list.

@@ -13,7 +13,7 @@ use phalanx_gateway_amqp10_kit::names::{ALIAS_KIND, TOPIC_OBJECT_KIND};
 use tokio::sync::Semaphore;
 
 use crate::errors::Error;
-use crate::limits::{BODY_BYTES_MAX, CONNECTIONS_MAX, MEMORY_BYTES_MAX};
+use crate::limits::{BODY_BYTES_MAX, CONNECTIONS_MAX};
 use crate::{Settings, objects, rest};
 
 const LISTENER: ListenerSpec = ListenerSpec {
@@ -54,18 +54,14 @@ impl Gateway for IbmMqGateway {
     fn start(settings: Settings, mut context: GatewayContext) -> BoxFuture<'static, ()> {
         let listener = context.take_listener(LISTENER.key).expect("a gateway is started with a listener");
         context.objects.serve(Arc::new(objects::source(context.callers.clone(), settings.clone())));
-        let state = Arc::new(rest::State::new(settings, &context, listener.is_tls));
         let guard = Guard::new(Surface::RestApi, Login::of(&context.callers), |refusal| {
             Error::of_guard(refusal).response()
         });
-        let limits = HttpLimits {
-            connections: CONNECTIONS_MAX,
-            body_bytes: BODY_BYTES_MAX,
-            memory_bytes: MEMORY_BYTES_MAX,
-        };
-        let shutdown = context.shutdown;
-        let server = HttpServer::new(guard, limits, shutdown.clone())
+        let limits = HttpLimits { connections: CONNECTIONS_MAX, body_bytes: BODY_BYTES_MAX, body_copies: 3 };
+        let shutdown = context.shutdown.clone();
+        let server = HttpServer::new(guard, limits, &context.node.memory, shutdown.clone())
             .with_refusals(|status| Error::of_body(status).response());
+        let state = Arc::new(rest::State::new(settings, &context, server.response_memory(), listener.is_tls));
         Box::pin(async move {
             let gets = state.gets.clone();
             let service = move |request| Box::pin(rest::respond(Arc::clone(&state), request));

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use phalanx_gateway::MemoryShare;
 use phalanx_gateway::config::{
     ConfigError, NodeSettings, comma_separated, is_unspecified, milliseconds, require, require_namespace,
     require_within, split_address,
@@ -136,6 +137,9 @@ pub struct Settings {
     /// The largest request that the nodes take, bytes.
     #[serde(skip)]
     pub request_bytes_max: usize,
+    /// Where the gateway takes its pools.
+    #[serde(skip)]
+    pub memory: MemoryShare,
 }
 
 impl Default for Settings {
@@ -177,6 +181,7 @@ impl Default for Settings {
             connections_max: 16_384,
             memory_bytes: 256 * MIB,
             request_bytes_max: 21 * MIB,
+            memory: MemoryShare::default(),
         }
     }
 }

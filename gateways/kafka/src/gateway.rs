@@ -62,8 +62,9 @@ impl KafkaGateway {
     pub fn new(settings: Settings, callers: Callers, metrics: &Metrics, shutdown: CancellationToken) -> Self {
         let metrics = KafkaMetrics::register(metrics);
         let own = callers.own().in_namespace(&settings.namespace);
-        let pool =
-            |name, bytes| MemoryPool::new(bytes, Some(metrics.memory_bytes.with_label_values(&[name])));
+        let pool = |name, bytes| {
+            settings.memory.pool_up_to(name, bytes, Some(&metrics.memory_bytes.with_label_values(&[name])))
+        };
         let level = Arc::new(FeatureLevel::new(own.clone()));
         Self(Arc::new(GatewayState {
             brokers: Brokers::new(&settings, own.clone()),
@@ -77,7 +78,7 @@ impl KafkaGateway {
             staged: StagedTransactions::default(),
             conversions: Semaphore::new(CONVERSIONS_MAX),
             log_ends: LogEnds::new(own.clone(), shutdown.clone()),
-            opener: BatchOpener::default(),
+            opener: BatchOpener::new(&settings.memory),
             coordinator: CoordinatorSlot::default(),
             request_memory: pool("requests", settings.memory_bytes),
             response_memory: pool("responses", settings.memory_bytes / 2),

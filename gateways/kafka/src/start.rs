@@ -71,6 +71,7 @@ impl Gateway for KafkaGateway {
         let node = &context.node;
         settings.cluster_id = context.cluster_id.to_string();
         settings.request_bytes_max = node.request_bytes_max;
+        settings.memory = node.memory.clone();
         if node.is_dev {
             settings.is_alone = true;
             // A developer's group mostly has one member, which should not wait for others.

@@ -18,6 +18,8 @@ pub struct NodeSettings {
     pub client_host: String,
     /// The largest request that the nodes take, bytes.
     pub request_bytes_max: usize,
+    /// Where the gateway takes its pools. Not known to `Gateway::check`.
+    pub memory: crate::MemoryShare,
     /// Whether callers must prove who they are.
     pub is_access_enabled: bool,
     /// Whether the cluster has access keys.

@@ -11,7 +11,7 @@
 //! - [`push`] delivers to the HTTP endpoints of clients.
 //! - [`secret`] keeps the keys with which gateways sign.
 //! - [`sasl`] logs clients in with PLAIN, OAUTHBEARER or SCRAM.
-//! - A [`MemoryPool`] bounds what all connections hold together.
+//! - A [`MemoryPool`] from the gateway's [`MemoryShare`] bounds what all connections hold together.
 //! - [`is_transient`] says which errors to wait out, and a [`Backoff`] for how long.
 //! - [`message_ids`] gives each message an id that all protocols agree on.
 //! - [`QueueRoom`] tells whether a queue is full, and [`quote`] writes strings into filters and XML.
@@ -81,7 +81,7 @@ pub use keyed_batcher::{KeyedBatcher, Lane};
 pub use listener::{Accepted, IncomingClients, Peer, Socket, accept};
 pub use log_limit::LogLimit;
 pub use lookup_cache::{LookupCache, Retention};
-pub use memory::{MemoryPool, Reservation};
+pub use memory::{MemoryBudget, MemoryPool, MemoryShare, Pace, Reservation, paced_socket};
 pub use object_source::{Answer, ObjectServer, ObjectSlot, ObjectSource};
 pub use phalanx_formats::quote;
 pub use phalanx_objects as objects;

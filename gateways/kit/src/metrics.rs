@@ -17,13 +17,16 @@ const BUCKET_BOUNDS_SECONDS: [f64; 13] =
 /// A set of metrics. Clones share it.
 ///
 /// The functions that add a metric panic if its name is malformed or taken.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Metrics {
     registry: Registry,
     /// The last collection of objects, as text.
     collected: Arc<Mutex<String>>,
     scraped: Arc<Notify>,
+    refreshers: Arc<Mutex<Vec<Refresher>>>,
 }
+
+type Refresher = Box<dyn Fn() + Send>;
 
 impl Metrics {
     /// Adds a number that only rises.
@@ -61,6 +64,7 @@ impl Metrics {
     #[must_use]
     pub fn text(&self) -> String {
         self.scraped.notify_one();
+        self.refreshers.lock().iter().for_each(|refresh| refresh());
         // Encoding fails only for a metric without samples, and `gather` leaves those out.
         TextEncoder::new().encode_to_string(&self.registry.gather()).unwrap_or_default()
             + &self.collected.lock()
@@ -69,6 +73,11 @@ impl Metrics {
     /// Resolves if [`Self::text`] was called since the last time.
     pub(crate) async fn scraped(&self) {
         self.scraped.notified().await;
+    }
+
+    /// Sets gauges before each scrape, where that is cheaper than keeping them current.
+    pub(crate) fn refresh_with(&self, refresh: impl Fn() + Send + 'static) {
+        self.refreshers.lock().push(Box::new(refresh));
     }
 
     pub(crate) fn set_collected(&self, text: String) {

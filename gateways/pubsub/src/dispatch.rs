@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::request::Parts;
+use phalanx_gateway::Reservation;
 use phalanx_gateway::http::{Guard, HttpLimits, HttpServer, Login, Surface};
 use phalanx_gateway::metrics::Metrics;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -21,8 +22,6 @@ pub(crate) const CONNECTIONS_MAX: usize = 8192;
 pub(crate) const CALLS_MAX: usize = 14_000;
 /// The streams and pulls among them. The rest is left for the publishes and acks that these wait for.
 const WAITING_CALLS_MAX: usize = 10_000;
-/// All requests together, from their arrival until they are answered, bytes.
-const REQUEST_MEMORY_BYTES: usize = 256 * 1024 * 1024;
 /// Threads that parse large JSON bodies. Each holds a few copies of its body.
 const JSON_THREADS_MAX: usize = 2;
 
@@ -53,14 +52,16 @@ impl Dispatcher {
         let limits = HttpLimits {
             connections: CONNECTIONS_MAX,
             body_bytes: body::JSON_BYTES_MAX,
-            memory_bytes: REQUEST_MEMORY_BYTES,
+            // The decoded request is counted when its shape is checked.
+            body_copies: 1,
         };
+        let http = HttpServer::new(guard, limits, &state.node.memory, state.shutdown.clone())
+            .with_refusals(|status| rest::error_response(body::refusal(status)));
         Self {
             metrics: CallMetrics::new(metrics),
             guard,
-            http: HttpServer::new(guard, limits, state.shutdown.clone())
-                .with_refusals(|status| rest::error_response(body::refusal(status))),
-            response_memory: ResponseMemory::new(),
+            response_memory: ResponseMemory::new(&state.node.memory, http.response_memory()),
+            http,
             json_threads: Arc::new(Semaphore::new(JSON_THREADS_MAX)),
             calls: Arc::new(Semaphore::new(CALLS_MAX)),
             waiting_calls: Arc::new(Semaphore::new(WAITING_CALLS_MAX)),
@@ -73,10 +74,13 @@ impl Dispatcher {
         slot.map_err(|_| Status::unavailable(format!("This node has {CALLS_MAX} open calls. Try again.")))
     }
 
-    pub(crate) fn waiting_slot(&self) -> Result<OwnedSemaphorePermit, Status> {
-        Arc::clone(&self.waiting_calls).try_acquire_owned().map_err(|_| {
+    pub(crate) fn waiting_slot(&self) -> Result<(OwnedSemaphorePermit, Reservation), Status> {
+        let slot = Arc::clone(&self.waiting_calls).try_acquire_owned().map_err(|_| {
             Status::unavailable(format!("This node has {WAITING_CALLS_MAX} streams and pulls. Try again."))
-        })
+        })?;
+        let no_memory =
+            || Status::unavailable("This node has no memory for more streams and pulls. Try again.");
+        Ok((slot, self.state.node.memory.admit_stream().ok_or_else(no_memory)?))
     }
 
     pub(crate) async fn admit(&self, method: &Method, head: &Parts) -> Result<Call, Status> {

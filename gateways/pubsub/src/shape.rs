@@ -66,7 +66,8 @@ impl Shape {
         if bytes.len() > REQUEST_BYTES_MAX {
             return Err(too_large());
         }
-        let decoded_bytes = bytes.len() + self.count_elements(&bytes)? * ELEMENT_BYTES;
+        // A publish is also encoded for the node.
+        let decoded_bytes = 2 * bytes.len() + self.count_elements(&bytes)? * ELEMENT_BYTES;
         Ok(CheckedRequest { bytes, memory: server.reserve(decoded_bytes).map_err(refusal)? })
     }
 

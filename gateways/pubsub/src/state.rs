@@ -18,8 +18,6 @@ use crate::schemas::Schemas;
 
 /// The level from which subscriptions have names of their own.
 const FEATURE_LEVEL: u32 = 9;
-/// Messages on their way to all subscribers together, bytes.
-const DELIVERY_MEMORY_BYTES: usize = 256 * 1024 * 1024;
 
 pub(crate) struct State {
     pub(crate) settings: Settings,
@@ -54,7 +52,7 @@ impl State {
             receipts: Receipts::default(),
             shutdown: context.shutdown.clone(),
             tasks: TaskTracker::new(),
-            memory: MemoryPool::new(DELIVERY_MEMORY_BYTES, Some(delivery_bytes)),
+            memory: context.node.memory.pool("delivery", Some(&delivery_bytes)),
             push: Push::new(allowed_hosts, context),
             schemas: Schemas::default(),
             settings,

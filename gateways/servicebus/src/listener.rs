@@ -17,14 +17,19 @@ use crate::{State, admin, auth, errors};
 /// The SDK for Python sends no heartbeat while its program works.
 const IDLE_TIMEOUT_MS: u32 = 240_000;
 const HTTP_LIMITS: HttpLimits =
-    HttpLimits { connections: CONNECTIONS_MAX, body_bytes: 256 * 1024, memory_bytes: 64 * 1024 * 1024 };
+    HttpLimits { connections: CONNECTIONS_MAX, body_bytes: 256 * 1024, body_copies: 3 };
 /// The mechanism of SASL with which the SDKs for .NET say that tokens follow.
 const CBS_MECHANISM: &str = "MSSBCBS";
 /// Parts of the `product` or `user-agent` of Microsoft's clients, in lower case.
 const SDK_MARKS: [&str; 5] = ["azsdk-", "servicebus", "msjsclient", "msjavaclient", "msgolangclient"];
 
 pub(crate) fn endpoint(state: Arc<State>) -> Endpoint {
-    let http = HttpServer::new(port::guard(Login::of(&state.callers)), HTTP_LIMITS, state.shutdown.clone());
+    let http = HttpServer::new(
+        port::guard(Login::of(&state.callers)),
+        HTTP_LIMITS,
+        &state.node.memory,
+        state.shutdown.clone(),
+    );
     Endpoint {
         protocol: auth::PROTOCOL,
         settings: Settings {
@@ -36,7 +41,7 @@ pub(crate) fn endpoint(state: Arc<State>) -> Endpoint {
         },
         allows_anonymous: false,
         symbol_of: errors::symbol,
-        budgets: Budgets::new(&state.metrics.send_bytes, &state.memory),
+        budgets: Budgets::new(&state.node.memory, &state.metrics.send_bytes, &state.memory),
         connections: state.metrics.connections.clone(),
         service: state.clone(),
         claim: Some(state.clone()),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use phalanx_gateway::MemoryShare;
 use phalanx_gateway::config::{
     ConfigError, NodeSettings, require, require_namespace, require_origin, split_pairs,
 };
@@ -41,6 +42,9 @@ pub struct Settings {
     /// Makes the message ids of this cluster differ from those of others. Each cluster has its own, forever.
     #[serde(skip)]
     pub id_salt: u64,
+    /// Where the gateway takes its pools.
+    #[serde(skip)]
+    pub memory: MemoryShare,
 }
 
 impl Default for Settings {
@@ -55,6 +59,7 @@ impl Default for Settings {
             is_dev: false,
             is_tls: false,
             id_salt: 0,
+            memory: MemoryShare::default(),
         }
     }
 }

@@ -89,10 +89,11 @@ impl SqsGateway {
         let http_limits = HttpLimits {
             connections: limits::CONNECTIONS_MAX,
             body_bytes: limits::BODY_BYTES_MAX,
-            memory_bytes: limits::REQUEST_MEMORY_BYTES,
+            body_copies: 3,
         };
         let guard = Guard::new(Surface::SignedApi, Login::of(&self.0.callers), refuse);
         let shutdown = self.0.shutdown.clone();
+        let memory = self.0.settings.memory.clone();
         let adopting = move_runner::adopt_abandoned(Arc::clone(&self.0));
         let creating_key = sender::create_key(Arc::clone(&self.0));
         let relaying = sns::relay::run_all(Arc::clone(&self.0));
@@ -100,7 +101,8 @@ impl SqsGateway {
             let gateway = self.clone();
             async move { gateway.answer(request).await }
         };
-        let serving = phalanx_gateway::http::serve(incoming, service, guard, http_limits, shutdown.clone());
+        let serving =
+            phalanx_gateway::http::serve(incoming, service, guard, http_limits, memory, shutdown.clone());
         tokio::join!(
             serving,
             relaying,

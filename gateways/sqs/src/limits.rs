@@ -7,8 +7,6 @@ pub const LONG_POLLS_MAX: usize = 10_000;
 const _: () = assert!(LONG_POLLS_MAX < CONNECTIONS_MAX);
 /// Body of one request, bytes: a batch of 1 MiB, of which each byte may be written with several characters.
 pub const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Bodies of all requests together, bytes.
-pub const REQUEST_MEMORY_BYTES: usize = 128 * 1024 * 1024;
 /// Move tasks that one node runs at the same time.
 pub const MOVE_TASKS_MAX: usize = 100;
 /// Subscriptions of SNS in all accounts. Each has a relay, with a consumer, on every node.

@@ -58,6 +58,7 @@ impl Gateway for SqsGateway {
     fn start(mut settings: Settings, mut context: GatewayContext) -> BoxFuture<'static, ()> {
         let listener = context.take_listener(LISTENER.key).expect("a gateway is started with a listener");
         settings.is_tls = listener.is_tls;
+        settings.memory = context.node.memory.clone();
         settings.is_dev = context.node.is_dev;
         // The default of `dev` would let other machines call what listens only on this one's loopback.
         let mut node = context.node;

@@ -202,7 +202,7 @@ impl NodeRuntime {
         let routes = ClientRoutes::new(self.client_routes(state).await, &limits, calls, access)
             .of_cluster(state.cluster(), Arc::clone(&state.succession.predecessor));
         let (ending, done) = (self.clients.clone(), self.clients_done.clone());
-        let local_calls = LocalCalls::new(routes.clone(), ending.clone());
+        let local_calls = LocalCalls::new(routes.for_gateways(&limits), ending.clone());
         let draining = Arc::clone(&local_calls);
         // The rules must be there before the first client is accepted.
         let loaded_digest = state.access.load_rules(&state.catalog().group);

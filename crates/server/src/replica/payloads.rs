@@ -12,6 +12,7 @@ use phalanx_state_machine::reply::Payload;
 use prost::Message as _;
 use tonic::Status;
 
+use crate::net::listener::response_budget::reserve_response;
 use crate::status;
 
 /// The header of the message that stands in for one whose body no replica can read.
@@ -65,6 +66,7 @@ pub async fn read_payloads<T>(
     wanted: Vec<(Sequence, Payload, T)>,
     purpose: ReadPurpose,
 ) -> Result<Vec<(Sequence, Option<Bytes>, T)>, Status> {
+    reserve_response(wanted.iter().map(|(_, payload, _)| payload.len()).sum()).await;
     let spilled =
         wanted.iter().filter_map(|(sequence, payload, _)| payload.is_spilled().then_some(*sequence));
     let mut read = SpilledPayloads::read(group, uid, spilled.collect()).await;

@@ -18,7 +18,7 @@ pub struct ResourceMonitor {
     /// The node's monotonic time at its start.
     started: Duration,
     log_writes: Arc<Histogram>,
-    resident_bytes: fn() -> Option<u64>,
+    pub(crate) resident_bytes: fn() -> Option<u64>,
     /// The last two samples, the older one first.
     samples: Mutex<[LatencySample; 2]>,
 }

@@ -4,9 +4,10 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use http::{Request, StatusCode};
+use parking_lot::Mutex;
 use phalanx_client::{AccessAction, Admin};
 use phalanx_gateway::http::credentials;
-use phalanx_gateway::{Caller, LoginError, LoginOrigin, Resource};
+use phalanx_gateway::{Caller, LoginError, LoginOrigin, Reservation, Resource};
 
 use super::ManagementApi;
 use super::fields::{Fields, count_values};
@@ -19,6 +20,8 @@ use crate::users::LoggedIn;
 
 /// JSON values in the body of an ordinary request.
 const JSON_VALUES_MAX: usize = 10_000;
+/// What a parsed JSON value takes, about, bytes.
+const JSON_VALUE_BYTES: usize = 256;
 
 pub(super) struct Call<'a> {
     pub(super) gateway: &'a AmqpGateway,
@@ -30,6 +33,7 @@ pub(super) struct Call<'a> {
     pub(super) method: &'a str,
     pub(super) request: &'a Request<Bytes>,
     query: HashMap<String, String>,
+    memory: Mutex<Reservation>,
 }
 
 impl<'a> Call<'a> {
@@ -56,6 +60,7 @@ impl<'a> Call<'a> {
             method,
             request,
             query: query.into_owned().collect(),
+            memory: Mutex::new(api.memory.empty_reservation()),
         })
     }
 
@@ -74,12 +79,20 @@ impl<'a> Call<'a> {
     /// A parsed value takes hundreds of times the bytes of its text, so values are counted first.
     pub(super) fn fields_within(&self, values_max: usize) -> Result<Fields> {
         let document = super::form::document(self.request)?;
-        if count_values(document) > values_max {
+        let value_count = count_values(document);
+        if value_count > values_max {
             return Err(ApiError::bad_request(format!(
                 "the body has more than {values_max} JSON values; `phalanx import` takes larger definitions"
             )));
         }
+        self.reserve(value_count * JSON_VALUE_BYTES)?;
         Fields::parse(document)
+    }
+
+    /// Counts `bytes` until the call has its response.
+    pub(super) fn reserve(&self, bytes: usize) -> Result<()> {
+        let no_memory = || ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "the node is short of memory");
+        self.memory.lock().try_grow(bytes).then_some(()).ok_or_else(no_memory)
     }
 
     pub(super) async fn session(&self, host: &str) -> Result<Session> {

@@ -20,6 +20,8 @@ use crate::topology::{Session, arguments};
 
 /// Messages of one answer.
 const GET_MESSAGES_MAX: u32 = 1_024;
+/// A message is in memory as it came, as a JSON value, and in the response.
+const GET_COPIES: usize = 3;
 /// If the request is abandoned, its messages are back after this time.
 const GET_LEASE: Duration = Duration::from_secs(30);
 
@@ -36,7 +38,7 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
             let is_routed = publish(&call.session(host).await?, message).await?;
             Ok(Reply::Json(json!({ "routed": is_routed })))
         }
-        ("POST", ["queues", host, name, _]) => get(&call.session(host).await?, name, &call.fields()?).await,
+        ("POST", ["queues", host, name, _]) => get(call, &call.session(host).await?, name).await,
         _ => Err(ApiError::unsupported()),
     }
 }
@@ -65,7 +67,8 @@ async fn publish(session: &Session, mut message: AmqpMessage) -> Result<bool> {
     Ok(is_routed)
 }
 
-async fn get(session: &Session, queue: &str, fields: &Fields) -> Result<Reply> {
+async fn get(call: &Call<'_>, session: &Session, queue: &str) -> Result<Reply> {
+    let fields = call.fields()?;
     let settle: Option<fn(Delivery) -> Settlement> = match (fields.text("ackmode")?, fields.flag("requeue")?)
     {
         (Some("ack_requeue_true" | "reject_requeue_true"), _) | (None, Some(true)) => None,
@@ -100,6 +103,11 @@ async fn get(session: &Session, queue: &str, fields: &Fields) -> Result<Reply> {
         }
         Some(error) => return Err(error.into()),
     };
+    if let Err(error) = call.reserve(found.iter().map(|(message, _)| GET_COPIES * message.size()).sum()) {
+        drop(found);
+        futures::future::join_all(deliveries.into_iter().map(Delivery::release)).await;
+        return Err(error);
+    }
     let reply = Reply::list(found.into_iter().zip(1..).map(|((message, is_redelivered), taken)| {
         let message = AmqpMessage::from_message(message, queue);
         let body = &message.body[..truncate.min(message.body.len())];

@@ -34,8 +34,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Request, Response};
 use percent_encoding::percent_decode_str;
-use phalanx_gateway::IncomingClients;
-use phalanx_gateway::http::{Guard, HttpLimits, Login, ResponseBody, Surface};
+use phalanx_gateway::http::{Guard, HttpLimits, HttpServer, Login, ResponseBody, Surface};
+use phalanx_gateway::{IncomingClients, MemoryPool};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::AmqpGateway;
@@ -45,24 +46,30 @@ use rates::Rates;
 use reply::{ApiError, Reply, Result};
 
 /// A body has room for the largest message in Base64.
-const LIMITS: HttpLimits = HttpLimits { connections: 1_024, body_bytes: 24 << 20, memory_bytes: 48 << 20 };
+const LIMITS: HttpLimits = HttpLimits { connections: 1_024, body_bytes: 24 << 20, body_copies: 4 };
 
 /// What the requests to one listener share.
 struct ManagementApi {
     gateway: AmqpGateway,
     rates: Rates,
+    /// For parsed requests, and for responses.
+    memory: MemoryPool,
 }
 
 impl AmqpGateway {
     /// Serves the management API until `shutdown`, and then finishes the open requests.
     pub async fn serve_management(self, incoming: IncomingClients, shutdown: CancellationToken) {
         let guard = self.management_guard();
-        let api = Arc::new(ManagementApi { gateway: self, rates: Rates::default() });
+        let server = HttpServer::new(guard, LIMITS, &self.settings().memory, shutdown.clone());
+        let memory = server.response_memory().clone();
+        let api = Arc::new(ManagementApi { gateway: self, rates: Rates::default(), memory });
         let service = move |request| {
             let api = Arc::clone(&api);
-            async move { api.respond(request).await.map(ResponseBody::from) }
+            async move { api.serve(request).await }
         };
-        phalanx_gateway::http::serve(incoming, service, guard, LIMITS, shutdown).await;
+        let serve = move |accepted| server.clone().serve(accepted, service.clone());
+        phalanx_gateway::accept(incoming, Arc::new(Semaphore::new(LIMITS.connections)), &shutdown, serve)
+            .await;
     }
 
     fn management_guard(&self) -> Guard {
@@ -80,6 +87,18 @@ impl AmqpGateway {
 }
 
 impl ManagementApi {
+    async fn serve(&self, request: Request<Bytes>) -> Response<ResponseBody> {
+        if request.method() != "POST" {
+            return self.respond(request).await.map(ResponseBody::from);
+        }
+        // A `get` has reserved memory before it removed messages. Refusing its response would lose them.
+        self.respond(request).await.map(|bytes| {
+            let mut memory = self.memory.empty_reservation();
+            memory.grow(bytes.len());
+            ResponseBody::counted(bytes, memory)
+        })
+    }
+
     async fn respond(&self, request: Request<Bytes>) -> Response<Bytes> {
         if let Some(response) = console::lead_there(&request, self.gateway.settings().console) {
             return response;

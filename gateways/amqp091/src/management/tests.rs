@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use phalanx_gateway::metrics::Metrics;
-use phalanx_gateway::{Callers, OpenDirectory};
+use phalanx_gateway::{Callers, MemoryPool, OpenDirectory};
 use phalanx_memory::MemoryBroker;
 use serde_json::{Value, json};
 
@@ -22,7 +22,8 @@ impl Fixture {
         let settings =
             Settings { listeners: vec![("amqp", ([127, 0, 0, 1], 5672).into())], ..Settings::default() };
         let gateway = AmqpGateway::new(settings, callers, &Metrics::default(), CancellationToken::new());
-        Self { api: ManagementApi { gateway, rates: Rates::default() }, _broker: broker }
+        let memory = MemoryPool::new(64 << 20, None);
+        Self { api: ManagementApi { gateway, rates: Rates::default(), memory }, _broker: broker }
     }
 
     /// `line` is the expected status, the method, the path, and the body if there is one.
@@ -459,4 +460,17 @@ async fn blind_keys_route_a_dead_letter_and_stay_hidden() {
         assert!(got[0].is_object() && !got.to_string().contains("blind"), "{queue}: {got}");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_get_without_memory_for_its_response_leaves_the_message() {
+    let fixture = Fixture::start().await;
+    fixture.call(r#"201 PUT queues/%2F/q {"durable":true}"#).await;
+    let message = json!({"routing_key": "q", "payload": "x".repeat(20_000)});
+    fixture.call(&format!("200 POST exchanges/%2F/amq.default/publish {message}")).await;
+    let get = r#"POST queues/%2F/q/get {"ackmode":"ack_requeue_false"}"#;
+    let held = fixture.api.memory.reserve(fixture.api.memory.bytes_max() - 10_000).await;
+    fixture.call(&format!("503 {get}")).await;
+    drop(held);
+    assert_eq!(fixture.call(&format!("200 {get}")).await[0]["payload_bytes"], 20_000);
 }

@@ -1,10 +1,8 @@
 //! The memory that connections may hold.
 
 use phalanx_gateway::metrics::IntGauge;
-use phalanx_gateway::{MemoryPool, Reservation};
+use phalanx_gateway::{MemoryPool, MemoryShare, Reservation};
 
-/// Messages on their way from all senders together, bytes. Unfinished ones have as much again.
-const SEND_MEMORY_BYTES: usize = 256 * 1024 * 1024;
 /// What the handlers of one connection may hold of its input before it stops reading, bytes.
 const CONNECTION_INPUT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
@@ -33,9 +31,9 @@ pub(super) struct InputBudget {
 }
 
 impl Budgets {
-    pub fn new(send_bytes: &IntGauge, output: &MemoryPool) -> Self {
-        let send_pool = || MemoryPool::new(SEND_MEMORY_BYTES, Some(send_bytes.clone()));
-        Self { input: send_pool(), unfinished: send_pool(), output: output.clone() }
+    pub fn new(memory: &MemoryShare, send_bytes: &IntGauge, output: &MemoryPool) -> Self {
+        let send_pool = |name| memory.pool(name, Some(send_bytes));
+        Self { input: send_pool("input"), unfinished: send_pool("arriving"), output: output.clone() }
     }
 }
 

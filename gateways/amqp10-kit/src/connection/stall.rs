@@ -7,7 +7,7 @@ use phalanx_gateway::MemoryPool;
 use tokio::time::Instant;
 
 const STALL_MAX: Duration = Duration::from_secs(300);
-/// While half of the pool is used.
+/// While the pool is contended.
 const STALL_UNDER_PRESSURE_MAX: Duration = Duration::from_secs(5);
 /// Less does not count, so that a trickle cannot keep memory for ever.
 const PROGRESS_BYTES_MIN: usize = 16 * 1024;
@@ -36,7 +36,7 @@ impl StallWatch {
     }
 
     pub(super) fn is_overdue(&mut self, now: Instant) -> bool {
-        let stall_max = if self.pool.is_half_full() { STALL_UNDER_PRESSURE_MAX } else { STALL_MAX };
+        let stall_max = if self.pool.is_contended() { STALL_UNDER_PRESSURE_MAX } else { STALL_MAX };
         self.held_bytes > 0 && now - *self.stalled_at.get_or_insert(now) >= stall_max
     }
 }

@@ -19,8 +19,6 @@ pub use coordinator::serve;
 pub use open::Transactions;
 pub use work::{SettleStep, Step};
 
-/// What the open transactions of all connections hold together, bytes.
-pub const MEMORY_BYTES: usize = 128 * 1024 * 1024;
 /// The same for one connection.
 pub const CONNECTION_BYTES_MAX: usize = 32 * 1024 * 1024;
 

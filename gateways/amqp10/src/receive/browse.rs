@@ -16,8 +16,6 @@ use crate::terminus::SourceQueue;
 use crate::{Error, Scope, transactions};
 
 const PAGE_MESSAGES_MAX: u32 = 1_000;
-/// What a node puts into one page, unless a single message is larger.
-const PAGE_BYTES: usize = 3 * 1024 * 1024;
 /// How often a link at the end of its queue looks for new messages.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -90,9 +88,10 @@ impl Browser<'_> {
     /// Sends until the credit or the queue is at its end.
     async fn pass(&mut self, link: &Link) -> Result<(), Error> {
         let end_sequence = self.end_sequence().await?;
+        let mut page_bytes = 0;
         while self.next_sequence < end_sequence && link.credit() > 0 {
             link.writable().await;
-            let _page_memory = self.scope.state.memory.reserve(PAGE_BYTES).await;
+            let mut memory = self.scope.state.memory.reserve(page_bytes).await;
             let peek = Peek {
                 from_sequence: self.next_sequence,
                 max_messages: link.credit().clamp(1, PAGE_MESSAGES_MAX),
@@ -101,6 +100,11 @@ impl Browser<'_> {
                 ..Peek::default()
             };
             let page = self.peek(peek).await?;
+            page_bytes = page.messages.iter().map(|peeked| peeked.message.size()).sum();
+            if !memory.try_grow_to(page_bytes) {
+                // The page is read again when there is memory for it.
+                continue;
+            }
             let is_settled = link.attach().snd_settle_mode == SenderSettleMode::Settled;
             for peeked in &page.messages {
                 let tag = Bytes::copy_from_slice(&peeked.sequence.to_be_bytes());

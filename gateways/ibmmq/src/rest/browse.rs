@@ -4,17 +4,23 @@ use http::StatusCode;
 use phalanx_client::{AccessAction, MessageState, Peek, QueueInfo, unix_ms};
 use serde_json::json;
 
-use super::{Call, Outcome, destination, empty_response};
+use super::{Call, Outcome, destination, empty_response, no_memory};
 use crate::errors::{Error, Reason, json_response};
 use crate::limits::LIST_COUNT_MAX;
 use crate::message::StoredMessage;
 use crate::message::ids::Position;
 
 const PAGE_COUNT_MAX: usize = 1_000;
+/// What an entry of a list takes as a JSON value, about, bytes.
+const SUMMARY_BYTES: usize = 1024;
 
 pub(super) async fn first(call: Call) -> Outcome {
     let mut first = None;
-    browse(&call, 1, &mut |message| first = Some(message)).await?;
+    browse(&call, 1, &mut |message| {
+        first = Some(message);
+        Ok(())
+    })
+    .await?;
     match first {
         Some(message) => Ok(message.response(call.route.version, &call.route.queue_manager)?.map(Into::into)),
         None => Ok(empty_response(StatusCode::NO_CONTENT)),
@@ -25,7 +31,14 @@ pub(super) async fn list(call: Call) -> Outcome {
     let mut messages = Vec::new();
     // Programs give a huge limit to mean "all", which is fine while the queue is short.
     let limit = call.query.limit.min(LIST_COUNT_MAX + 1);
-    browse(&call, limit, &mut |message| messages.push(message.summary(call.route.version))).await?;
+    let mut memory = call.state.response_memory.empty_reservation();
+    let mut add = |message: StoredMessage| {
+        memory
+            .try_grow(SUMMARY_BYTES)
+            .then(|| messages.push(message.summary(call.route.version)))
+            .ok_or_else(no_memory)
+    };
+    browse(&call, limit, &mut add).await?;
     if messages.len() > LIST_COUNT_MAX {
         let why = format!("A list has at most {LIST_COUNT_MAX} messages: lower 'limit'.");
         return Err(Reason::Invalid.because(why));
@@ -36,7 +49,7 @@ pub(super) async fn list(call: Call) -> Outcome {
 async fn browse(
     call: &Call,
     mut remaining: usize,
-    visit: &mut (dyn FnMut(StoredMessage) + Send),
+    visit: &mut (dyn FnMut(StoredMessage) -> Result<(), Error> + Send),
 ) -> Result<(), Error> {
     let queue = destination::queue(call, AccessAction::Browse).await?.name;
     let admin = call.client.admin();
@@ -58,7 +71,7 @@ async fn browse(
             remaining = remaining.saturating_sub(page.messages.len());
             for peeked in page.messages {
                 let position = Position::new(&ids, info.queue.uid, peeked.sequence);
-                visit(StoredMessage::new(&peeked.message, position, unix_ms(peeked.enqueued)));
+                visit(StoredMessage::new(&peeked.message, position, unix_ms(peeked.enqueued)))?;
             }
         }
     }

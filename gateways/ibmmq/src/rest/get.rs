@@ -9,12 +9,13 @@ use std::time::Duration;
 use http::StatusCode;
 use phalanx_client::limits::RECEIVE_WAIT_MAX;
 use phalanx_client::{AccessAction, Id, Message, ReceiveOptions, ReceivedMessage, SettleItem, SettleOutcome};
+use phalanx_gateway::Reservation;
 use phalanx_gateway::http::ResponseBody;
 use phalanx_gateway::message_ids::MessageIds;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{Call, Outcome, destination, empty_response};
+use super::{Call, Outcome, destination, empty_response, no_memory};
 use crate::errors::{Error, Reason};
 use crate::limits::GETS_MAX;
 use crate::message::StoredMessage;
@@ -35,6 +36,7 @@ struct Get {
     ids: Arc<MessageIds>,
     consumer: Id,
     deadline: Instant,
+    _memory: Reservation,
 }
 
 pub(super) async fn get(call: Call) -> Outcome {
@@ -50,6 +52,7 @@ pub(super) async fn get(call: Call) -> Outcome {
         queue: queue.name,
         consumer: call.client.random_id(),
         deadline: Instant::now() + call.query.wait,
+        _memory: call.state.memory.admit_stream().ok_or_else(no_memory)?,
         call,
     };
     let (responder, response) = oneshot::channel();
@@ -106,6 +109,12 @@ impl Get {
     }
 
     async fn deliver(&self, received: ReceivedMessage, responder: Responder) {
+        // For the message and its response. After the acknowledgement, a refusal would cost it its place.
+        let Some(memory) = self.call.state.response_memory.try_reserve(2 * received.message.size()) else {
+            drop(received.message);
+            self.release(received.token).await;
+            return drop(responder.send(Err(no_memory())));
+        };
         let position = Position::new(&self.ids, received.queue_uid.unwrap_or_default(), received.sequence);
         let stored = StoredMessage::new(&received.message, position, received.enqueued_ms);
         let response = match stored.response(self.call.route.version, &self.call.route.queue_manager) {
@@ -124,7 +133,8 @@ impl Get {
         let response = response.map(|body| match body.is_empty() {
             // An empty body is never written, so it would always count as unsent.
             true => ResponseBody::default(),
-            false => ResponseBody::from(body).if_unsent(move || report_unsent.send(()).unwrap_or_default()),
+            false => ResponseBody::counted(body, memory)
+                .if_unsent(move || report_unsent.send(()).unwrap_or_default()),
         });
         if responder.send(Ok(response)).is_err() || unsent.await.is_ok() {
             let ttl = stored.expiry_ms().map(Duration::from_millis);

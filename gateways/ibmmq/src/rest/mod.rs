@@ -19,7 +19,7 @@ use phalanx_client::Client;
 use phalanx_gateway::http::ResponseBody;
 use phalanx_gateway::message_ids::MessageIdCache;
 use phalanx_gateway::metrics::IntCounterVec;
-use phalanx_gateway::{Caller, Callers, FeatureLevel, GatewayContext};
+use phalanx_gateway::{Caller, Callers, FeatureLevel, GatewayContext, MemoryPool, MemoryShare};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -43,6 +43,8 @@ pub(crate) struct State {
     cookies: Cookies,
     destinations: Destinations,
     message_ids: MessageIdCache,
+    memory: MemoryShare,
+    response_memory: MemoryPool,
     requests: IntCounterVec,
     shutdown: CancellationToken,
     /// A get outlives its request, to return what the client did not take.
@@ -60,8 +62,15 @@ struct Call {
 }
 
 impl State {
-    pub(crate) fn new(settings: Settings, context: &GatewayContext, is_tls: bool) -> Self {
+    pub(crate) fn new(
+        settings: Settings,
+        context: &GatewayContext,
+        response_memory: &MemoryPool,
+        is_tls: bool,
+    ) -> Self {
         Self {
+            memory: context.node.memory.clone(),
+            response_memory: response_memory.clone(),
             callers: context.callers.clone(),
             level: FeatureLevel::new(context.callers.own()),
             cookies: Cookies::new(context.callers.own(), settings.login_lifetime_ms, is_tls),
@@ -142,4 +151,8 @@ fn empty_response(status: StatusCode) -> Response<ResponseBody> {
     let mut response = Response::default();
     *response.status_mut() = status;
     response
+}
+
+fn no_memory() -> Error {
+    Reason::Unavailable.because("This node has no memory for the request now. Try again.")
 }

@@ -14,6 +14,7 @@ use phalanx_gateway::metrics::GaugeGuard;
 use phalanx_kafka_records::{MessageFormat, MessageSetWriter, append_page, mark_empty_value};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
+use super::fetch_memory::FetchMemory;
 use super::positions::READ_COMMITTED;
 use crate::codec::messages::*;
 use crate::codec::{ErrorCode, Uuid};
@@ -62,6 +63,8 @@ struct Round {
     is_final: bool,
     /// Records were read that did not fit.
     is_full: bool,
+    /// The size of a page for which there was no memory, or 0.
+    refused_bytes: usize,
     memory: Option<Reservation>,
 }
 
@@ -91,8 +94,13 @@ pub(crate) async fn fetch(
         reader.slot(&mut response).error = ErrorCode::NotLeaderOrFollower;
         has_errors = true;
     }
+    let mut needed_bytes = 0;
     loop {
-        let round = read_all(session, &mut readers, bytes_max, &mut response).await;
+        let round = read_all(session, &mut readers, needed_bytes, bytes_max, &mut response).await;
+        if round.bytes == 0 && round.refused_bytes > needed_bytes {
+            needed_bytes = round.refused_bytes;
+            continue;
+        }
         let is_enough = round.bytes >= request.bytes_min.max(0) as usize;
         if is_enough || round.is_final || has_errors || Instant::now() >= deadline {
             session.gateway.metrics.fetched_bytes.inc_by(round.bytes as u64);
@@ -169,6 +177,7 @@ async fn resolve(
 async fn read_all(
     session: &Session,
     readers: &mut [Reader],
+    needed_bytes: usize,
     bytes_max: usize,
     response: &mut FetchResponse,
 ) -> Round {
@@ -188,8 +197,9 @@ async fn read_all(
     // A small batch may grow to the largest size without its compression, so these are read one at a time.
     let converts = behind[0].format.is_some();
     let _slot = if converts { session.gateway.conversions.acquire().await.ok() } else { None };
-    let growth_bytes = if converts { BATCH_BYTES_MAX } else { 0 };
-    let mut memory = session.gateway.response_memory.reserve(bytes_max + growth_bytes).await;
+    let bytes_min = if converts { bytes_max + BATCH_BYTES_MAX } else { needed_bytes };
+    let memory = FetchMemory::reserve(&session.gateway.response_memory, bytes_min, bytes_max).await;
+    let bytes_max = bytes_max.min(memory.bytes());
     let (mut round, mut end_reads, until) = (Round::default(), 0, Instant::now() + READ_WAIT_MAX);
     for wave in behind.chunks_mut(if converts { 1 } else { READS_MAX }) {
         if end_reads >= END_READS_MAX || Instant::now() >= until {
@@ -211,14 +221,12 @@ async fn read_all(
             continue;
         }
         let share = (bytes_max - round.bytes).div_ceil(wave.len());
-        let pages = join_all(wave.iter().map(|reader| reader.read(session, share))).await;
+        let pages = join_all(wave.iter().map(|reader| reader.read(session, share, &memory))).await;
         for (reader, page) in wave.iter_mut().zip(pages) {
             reader.take(page, bytes_max, &mut round, response);
         }
     }
-    // The first batch may be larger than what was asked for.
-    memory.resize(round.bytes);
-    Round { memory: Some(memory), ..round }
+    Round { refused_bytes: memory.refused_bytes(), memory: Some(memory.into_reservation()), ..round }
 }
 
 /// Returns when a partition has more than it had when it was read, or cannot be read.
@@ -280,7 +288,7 @@ impl Reader {
         if self.is_committed { bounds.stable_offset } else { bounds.end_offset }
     }
 
-    async fn read(&self, session: &Session, share: usize) -> Result<Page, ErrorCode> {
+    async fn read(&self, session: &Session, share: usize, memory: &FetchMemory) -> Result<Page, ErrorCode> {
         let mut page = self.read_messages(session, share).await?;
         if self.topic.configs.is_compacted_late() {
             page.messages.iter_mut().for_each(mark_empty_value);
@@ -298,6 +306,9 @@ impl Reader {
             if records.len() > BATCH_BYTES_MAX {
                 return Err(ErrorCode::MessageTooLarge);
             }
+        }
+        if !memory.claim(records.len()) {
+            return Ok(Page { records: Vec::new(), aborted: Vec::new(), bounds, has_more: true });
         }
         Ok(Page { records, aborted, bounds, has_more })
     }

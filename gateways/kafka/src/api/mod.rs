@@ -10,6 +10,7 @@ pub(crate) mod declined;
 mod enlist;
 pub(crate) mod features;
 pub(crate) mod fetch;
+pub(crate) mod fetch_memory;
 pub(crate) mod group_admin;
 mod group_configs;
 pub(crate) mod groups;

@@ -70,7 +70,7 @@ pub(super) async fn answer(
         }
         ApiKey::Fetch => {
             let (response, memory) = Box::pin(fetch::fetch(session, version, header.body(body)?)).await;
-            Response { _memory: memory, ..respond(&gateway, header, &response) }
+            Response { memory, ..respond(&gateway, header, &response) }
         }
         ApiKey::Metadata => {
             let response = Box::pin(metadata::metadata(session, version, header.body(body)?)).await;
@@ -89,7 +89,7 @@ pub(super) async fn answer(
         ApiKey::ShareGroupDescribe => call!(share::members::describe),
         ApiKey::ShareFetch => {
             let (response, memory) = Box::pin(share::fetch::fetch(session, header.body(body)?)).await;
-            Response { _memory: memory, ..respond(&gateway, header, &response) }
+            Response { memory, ..respond(&gateway, header, &response) }
         }
         ApiKey::ShareAcknowledge => call!(share::acknowledge::acknowledge),
         ApiKey::DescribeShareGroupOffsets => call!(share::offsets::describe),

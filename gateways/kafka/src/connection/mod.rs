@@ -15,10 +15,10 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{BufMut as _, Bytes};
 use futures::future::BoxFuture;
 use phalanx_gateway::metrics::GaugeGuard;
-use phalanx_gateway::{Accepted, LogLimit, Reservation};
+use phalanx_gateway::{Accepted, LogLimit, MemoryPool, Pace, Reservation, paced_socket};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::timeout;
@@ -37,6 +37,8 @@ use crate::limits::{
 const SMALL_REQUEST_BYTES: usize = 4096;
 /// What a request other than `Produce` takes once it is decoded, for each of its bytes, about.
 const DECODED_FACTOR: usize = 8;
+/// A batch is in memory as it came, and in its call to the node.
+const PRODUCE_COPIES: usize = 2;
 
 /// Why the gateway closes a connection.
 #[derive(Debug, thiserror::Error)]
@@ -55,7 +57,7 @@ enum CloseReason {
 struct Response {
     /// Empty for `acks=0`.
     frame: Bytes,
-    _memory: Option<Reservation>,
+    memory: Option<Reservation>,
     is_last: bool,
 }
 
@@ -65,7 +67,7 @@ type PendingResponse = BoxFuture<'static, Response>;
 pub(crate) async fn serve(gateway: Arc<GatewayState>, network: Network, accepted: Accepted, number: u64) {
     let _open = GaugeGuard::new(&gateway.metrics.connections);
     let address = accepted.peer.address;
-    let (input, output) = tokio::io::split(accepted.socket);
+    let (input, output) = tokio::io::split(paced_socket(accepted.socket, &gateway.response_memory));
     let in_flight = Semaphore::new(REQUESTS_IN_FLIGHT_MAX);
     let (responses, pending) = mpsc::channel(REQUESTS_IN_FLIGHT_MAX);
     let mut session = Session::new(Arc::clone(&gateway), network, accepted.peer, number);
@@ -87,7 +89,7 @@ pub(crate) async fn serve(gateway: Arc<GatewayState>, network: Network, accepted
     };
     tokio::select! {
         () = read => {}
-        _ = write_responses(output, pending) => {}
+        _ = write_responses(output, pending, &gateway.response_memory) => {}
     }
     Box::pin(crate::share::close_sessions_of(&gateway, number)).await;
 }
@@ -168,7 +170,7 @@ async fn read_frame(
     let memory = if needs_login {
         None
     } else if key == ApiKey::Produce as i16 {
-        Some(gateway.request_memory.reserve(length + SMALL_REQUEST_BYTES).await)
+        Some(gateway.request_memory.reserve(length * PRODUCE_COPIES + SMALL_REQUEST_BYTES).await)
     } else if length > REQUEST_BYTES_MAX {
         return Err(wrong_length);
     } else if length > SMALL_REQUEST_BYTES {
@@ -176,18 +178,33 @@ async fn read_frame(
     } else {
         None
     };
-    let mut frame = vec![0; length];
-    frame[..2].copy_from_slice(&key.to_be_bytes());
-    timeout(TRANSFER_MAX, input.read_exact(&mut frame[2..])).await??;
+    let mut frame = Vec::with_capacity(length);
+    frame.put_i16(key);
+    let read = async {
+        let mut pace = Pace::new(&gateway.request_memory);
+        let mut rest = (&mut frame).limit(length - size_of_val(&key));
+        while rest.has_remaining_mut() {
+            match pace.wait(input.read_buf(&mut rest)).await.ok_or(io::ErrorKind::TimedOut)?? {
+                0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
+                bytes => pace.advance(bytes),
+            }
+        }
+        Ok(())
+    };
+    timeout(TRANSFER_MAX, read).await??;
     Ok((frame.into(), memory.map(Arc::new)))
 }
 
 async fn write_responses(
     mut output: impl AsyncWrite + Unpin,
     mut pending: mpsc::Receiver<(PendingResponse, SemaphorePermit<'_>)>,
+    pool: &MemoryPool,
 ) -> Result<(), CloseReason> {
     while let Some((response, _slot)) = pending.recv().await {
         let response = response.await;
+        // Only fetches have reserved memory before. The metadata of many topics can be large, too.
+        let mut memory = response.memory.unwrap_or_else(|| pool.empty_reservation());
+        memory.resize(response.frame.len());
         if !response.frame.is_empty() {
             timeout(TRANSFER_MAX, output.write_all(&response.frame)).await??;
             timeout(TRANSFER_MAX, output.flush()).await??;

@@ -1,27 +1,23 @@
 //! Decompresses large batches beside the runtime's threads, and only a few of these at a time.
 
-use std::sync::Arc;
-
-use phalanx_kafka_records::{BatchError, BatchSummary, RecordBatch};
-use tokio::sync::Semaphore;
+use phalanx_gateway::{MemoryPool, MemoryShare};
+use phalanx_kafka_records::{BatchError, BatchSummary, OPENED_BYTES_MAX, RecordBatch};
 
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
 
-/// Each may take [`phalanx_kafka_records::OPENED_BYTES_MAX`], and the window of its codec.
+/// A batch does not tell its size, so each reserves [`OPENED_BYTES_MAX`]. A small node runs fewer at a time.
 const DECOMPRESSIONS_MAX: usize = 4;
 /// Up to this size, decompressing takes less time than handing the batch to another thread and back.
 const IN_PLACE_BYTES_MAX: usize = 64 * 1024;
 
-pub(crate) struct BatchOpener(Arc<Semaphore>);
-
-impl Default for BatchOpener {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(DECOMPRESSIONS_MAX)))
-    }
-}
+pub(crate) struct BatchOpener(MemoryPool);
 
 impl BatchOpener {
+    pub(crate) fn new(memory: &MemoryShare) -> Self {
+        Self(memory.pool_up_to("decompression", DECOMPRESSIONS_MAX * OPENED_BYTES_MAX, None))
+    }
+
     pub(crate) async fn summarize(&self, batch: &RecordBatch) -> Result<BatchSummary, Refusal> {
         // A request may have thousands of batches.
         tokio::task::coop::consume_budget().await;
@@ -48,9 +44,9 @@ impl BatchOpener {
         &self,
         work: impl FnOnce() -> Result<T, BatchError> + Send + 'static,
     ) -> Result<T, Refusal> {
-        let slot = Arc::clone(&self.0).acquire_owned().await;
+        let memory = self.0.reserve(OPENED_BYTES_MAX).await;
         let task = tokio::task::spawn_blocking(move || {
-            let _slot = slot;
+            let _memory = memory;
             Ok(work()?)
         });
         task.await

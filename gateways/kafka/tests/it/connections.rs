@@ -116,3 +116,23 @@ async fn an_anonymous_client_without_rights_cannot_find_a_topic_by_half_its_id()
         assert_eq!(client.metadata("", guess).await.error, ErrorCode::UnknownTopicId);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn clients_that_do_not_read_hold_one_large_batch_at_a_time_and_make_way_for_one_that_does() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    client.produce(batch(&[&"x".repeat(500_000)])).await.unwrap();
+    let mut settings = alone();
+    settings.memory = phalanx_gateway::MemoryBudget::new(1 << 20).share("kafka");
+    let gateway = TestGateway::start(&fixture.native, settings, phalanx_gateway::OpenDirectory);
+    let mut request = fetch(&[(0, 0)], 0);
+    request.bytes_max = 1;
+    let mut stalled = [(); 3].map(|()| gateway.connect());
+    for client in &mut stalled {
+        client.send(request.clone()).await;
+    }
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(gateway.metric("phalanx_kafka_memory_bytes{pool=\"responses\"}") / 500_000, 1);
+    let response =
+        tokio::time::timeout(Duration::from_secs(20), gateway.connect().call(request)).await.unwrap();
+    assert!(response.topics[0].partitions[0].records.len() > 500_000);
+}

@@ -11,26 +11,27 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 
 use super::{BODY_TIMEOUT, HttpLimits};
-use crate::{MemoryPool, Reservation};
+use crate::{MemoryPool, MemoryShare, Pace, Reservation};
 
 /// Part of each body and answer that is not counted, bytes: the number of connections bounds it. So small
 /// calls are served while slow clients hold all the counted memory.
 pub(super) const UNCOUNTED_BYTES: usize = 16 * 1024;
 
-/// Memory for the bodies of all requests of a listener, and as much for answers that clients have not read.
+/// Memory for the bodies of all requests of a listener, and for answers that clients have not read.
 #[derive(Clone)]
 pub(super) struct RequestMemory {
-    requests: MemoryPool,
-    responses: MemoryPool,
+    pub(super) requests: MemoryPool,
+    pub(super) responses: MemoryPool,
+    body_copies: usize,
     body_bytes_max: usize,
 }
 
 impl RequestMemory {
-    pub(super) fn new(limits: HttpLimits) -> Self {
-        let bytes_max = limits.memory_bytes.max(limits.body_bytes);
+    pub(super) fn new(limits: HttpLimits, memory: &MemoryShare) -> Self {
         Self {
-            requests: MemoryPool::new(bytes_max, None),
-            responses: MemoryPool::new(bytes_max, None),
+            requests: memory.pool("http_requests", None),
+            responses: memory.pool("http_responses", None),
+            body_copies: limits.body_copies,
             body_bytes_max: limits.body_bytes,
         }
     }
@@ -40,8 +41,7 @@ impl RequestMemory {
     }
 
     pub(super) fn reserve(&self, bytes: usize) -> Option<Reservation> {
-        let mut memory = self.requests.empty_reservation();
-        memory.try_grow(counted_bytes(bytes)).then_some(memory)
+        self.requests.try_reserve(counted_bytes(bytes))
     }
 
     /// Reads a body. Its memory is in use until the reservation is dropped.
@@ -52,11 +52,15 @@ impl RequestMemory {
         }
         let read = async {
             let mut buffer = self.buffer(size_max);
-            while let Some(frame) = body.frame().await {
+            let mut pace = Pace::new(&self.requests);
+            while let Some(frame) = pace.wait(body.frame()).await.ok_or(StatusCode::REQUEST_TIMEOUT)? {
                 let Ok(data) = frame.map_err(|_| StatusCode::BAD_REQUEST)?.into_data() else { continue };
+                pace.advance(data.len());
                 buffer.push(&data)?;
             }
-            Ok(buffer.finish())
+            let (bytes, mut memory) = buffer.finish();
+            let has_room = memory.try_grow_to(counted_bytes(bytes.len()) * self.body_copies);
+            has_room.then_some((bytes, memory)).ok_or(StatusCode::SERVICE_UNAVAILABLE)
         };
         tokio::time::timeout(BODY_TIMEOUT, read).await.unwrap_or(Err(StatusCode::REQUEST_TIMEOUT))
     }
@@ -65,11 +69,8 @@ impl RequestMemory {
     /// clients do not read.
     pub(super) fn hold(&self, mut response: Response<ResponseBody>) -> Option<Response<ResponseBody>> {
         let counted = counted_bytes(response.body().bytes.len());
-        if counted > 0 {
-            let mut memory = self.responses.empty_reservation();
-            if !memory.try_grow(counted) {
-                return None;
-            }
+        if counted > 0 && !response.body().is_counted {
+            let memory = self.responses.try_reserve(counted)?;
             let body = response.body_mut();
             body.bytes = memory.attach_to(std::mem::take(&mut body.bytes));
         }
@@ -128,10 +129,17 @@ impl BodyBuffer {
 #[derive(Default)]
 pub struct ResponseBody {
     bytes: Bytes,
+    is_counted: bool,
     if_unsent: Option<Box<dyn FnOnce() + Send>>,
 }
 
 impl ResponseBody {
+    /// A body whose memory the gateway has reserved already, so that it cannot be refused any more.
+    #[must_use]
+    pub fn counted(bytes: Bytes, memory: Reservation) -> Self {
+        Self { bytes: memory.attach_to(bytes), is_counted: true, if_unsent: None }
+    }
+
     /// Called if the connection ends before the response is written to it.
     #[must_use]
     pub fn if_unsent(mut self, undo: impl FnOnce() + Send + 'static) -> Self {
@@ -142,7 +150,7 @@ impl ResponseBody {
 
 impl<T: Into<Bytes>> From<T> for ResponseBody {
     fn from(bytes: T) -> Self {
-        Self { bytes: bytes.into(), if_unsent: None }
+        Self { bytes: bytes.into(), is_counted: false, if_unsent: None }
     }
 }
 

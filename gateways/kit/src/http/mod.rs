@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::listener::IncomingClients;
 pub use crate::listener::{DRAIN_MAX, Socket};
-use crate::{Accepted, Reservation};
+use crate::{Accepted, MemoryPool, MemoryShare, Reservation};
 use body::RequestMemory;
 pub use body::{BodyBuffer, ResponseBody};
 pub use credentials::{HttpCredentials, credentials};
@@ -43,8 +43,8 @@ pub struct HttpLimits {
     pub connections: usize,
     /// Body of one request, bytes.
     pub body_bytes: usize,
-    /// Bodies of all requests together, from their arrival until they are answered, bytes.
-    pub memory_bytes: usize,
+    /// How many times a body is in memory while it is served: as it came, decoded, and on its way to the node.
+    pub body_copies: usize,
 }
 
 /// What the connections of a listener share. A gateway that also has another protocol on its port accepts
@@ -64,13 +64,14 @@ pub async fn serve<S, F>(
     service: S,
     guard: Guard,
     limits: HttpLimits,
+    memory: MemoryShare,
     shutdown: CancellationToken,
 ) where
     S: Fn(Request<Bytes>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Response<ResponseBody>> + Send + 'static,
 {
     let slots = Arc::new(Semaphore::new(limits.connections));
-    let server = HttpServer::new(guard, limits, shutdown.clone());
+    let server = HttpServer::new(guard, limits, &memory, shutdown.clone());
     let serve = move |accepted| server.clone().serve(accepted, service.clone());
     crate::listener::accept(incoming, slots, &shutdown, serve).await;
 }
@@ -78,8 +79,8 @@ pub async fn serve<S, F>(
 impl HttpServer {
     /// After `drain`, each connection finishes its open request and accepts no other.
     #[must_use]
-    pub fn new(guard: Guard, limits: HttpLimits, drain: CancellationToken) -> Self {
-        Self { guard, memory: RequestMemory::new(limits), refuse: connection::plain_refusal, drain }
+    pub fn new(guard: Guard, limits: HttpLimits, memory: &MemoryShare, drain: CancellationToken) -> Self {
+        Self { guard, memory: RequestMemory::new(limits, memory), refuse: connection::plain_refusal, drain }
     }
 
     /// Words the refusals of bodies in the listener's protocol, instead of plain text.
@@ -95,6 +96,18 @@ impl HttpServer {
         F: Future<Output = Response<ResponseBody>> + Send + 'static,
     {
         connection::serve(accepted, service, self)
+    }
+
+    /// Counts requests from their arrival until they are answered.
+    #[must_use]
+    pub fn request_memory(&self) -> &MemoryPool {
+        &self.memory.requests
+    }
+
+    /// Counts responses until their clients have read them.
+    #[must_use]
+    pub fn response_memory(&self) -> &MemoryPool {
+        &self.memory.responses
     }
 
     /// For a body that the gateway reads by itself. It counts with those of all other requests.
@@ -123,7 +136,7 @@ mod tests {
     use tokio::task::JoinHandle;
 
     use super::*;
-    use crate::Peer;
+    use crate::{MemoryBudget, Peer};
 
     /// A request is slow if its path is `/slow`. Counts those that are being answered.
     struct Server {
@@ -143,7 +156,7 @@ mod tests {
 
     impl Server {
         fn start() -> Self {
-            Self::with(HttpLimits { connections: 2, body_bytes: 8, memory_bytes: 8 })
+            Self::with(HttpLimits { connections: 2, body_bytes: 8, body_copies: 1 })
         }
 
         fn with(limits: HttpLimits) -> Self {
@@ -162,7 +175,9 @@ mod tests {
                 }
             };
             let guard = Guard::new(Surface::RestApi, Login::None, |_| Response::default());
-            let ended = tokio::spawn(serve(incoming.boxed(), service, guard, limits, shutdown.clone()));
+            let memory = MemoryBudget::new(2 * limits.body_bytes).share("test");
+            let ended =
+                tokio::spawn(serve(incoming.boxed(), service, guard, limits, memory, shutdown.clone()));
             Self { connect, active, shutdown, ended }
         }
 
@@ -205,15 +220,18 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn slow_clients_hold_only_what_they_have_sent_and_never_keep_small_calls_out() {
         let size = 8 * body::UNCOUNTED_BYTES;
-        let server = Server::with(HttpLimits { connections: 9, body_bytes: size, memory_bytes: size });
+        let server = Server::with(HttpLimits { connections: 9, body_bytes: size, body_copies: 1 });
         let (large, started) = ("x".repeat(size), tokio::time::Instant::now());
         let _announced = server.send_part("/", "x", size).await;
         assert!(read(server.send("/", &large).await).await.ends_with(&large));
         let unfinished = server.send_part("/", &large[1..], size).await;
         assert!(read(server.send("/", &large).await).await.starts_with("HTTP/1.1 503"));
         assert!(read(server.send("/", "small").await).await.ends_with("small"));
-        assert!(started.elapsed() < BODY_TIMEOUT);
         assert!(read(unfinished).await.starts_with("HTTP/1.1 408"));
+        assert!(started.elapsed() < BODY_TIMEOUT);
+        let _unread = server.send("/", &large).await;
+        assert!(read(server.send("/", &large).await).await.starts_with("HTTP/1.1 503"));
+        tokio::time::sleep(WRITE_STALL_MAX / 3).await;
         assert!(read(server.send("/", &large).await).await.ends_with(&large));
     }
 

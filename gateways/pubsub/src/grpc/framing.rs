@@ -51,8 +51,7 @@ impl MessageReader {
     /// `None` at the end of the body. Cancel-safe.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         if self.deadline.is_none() {
-            let Some(start) = self.body.read(PREFIX_BYTES).await? else { return Ok(None) };
-            self.prefix.extend_from_slice(&start);
+            self.body.wait_for_request().await?;
         }
         let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + BODY_TIMEOUT);
         timeout_at(deadline, self.read_rest()).await.map_err(|_| timed_out())?

@@ -37,7 +37,7 @@ pub(super) async fn serve(
     mut writer: ResponseWriter,
 ) -> Code {
     let admission = async move {
-        let slots = [dispatcher.call_slot()?, dispatcher.waiting_slot()?];
+        let slots = (dispatcher.call_slot()?, dispatcher.waiting_slot()?);
         let mut call = dispatcher.admit(method, &head).await?;
         call.deadline = super::deadline(&head.headers);
         Ok::<_, Status>((call, slots))

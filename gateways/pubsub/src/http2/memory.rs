@@ -1,29 +1,24 @@
 //! Counts responses until the connection has written their last byte.
 
 use bytes::Bytes;
-use phalanx_gateway::{MemoryPool, Reservation};
+use phalanx_gateway::{MemoryPool, MemoryShare, Reservation};
 use tonic::Status;
 
-/// Small responses have a pool of their own, so that clients that do not read their messages keep nobody
-/// from publishing.
+/// Small responses of unary calls have a pool of their own, so that clients that do not read their messages
+/// keep nobody from publishing.
 const SMALL_BYTES_MAX: usize = 32 * 1024;
-const SMALL_POOL_BYTES: usize = 64 * 1024 * 1024;
-const LARGE_POOL_BYTES: usize = 256 * 1024 * 1024;
 /// What a queued frame takes beside its data, bytes.
 const FRAME_OVERHEAD_BYTES: usize = 512;
 
 #[derive(Clone)]
 pub(crate) struct ResponseMemory {
     small: MemoryPool,
-    large: MemoryPool,
+    pub(super) large: MemoryPool,
 }
 
 impl ResponseMemory {
-    pub(crate) fn new() -> Self {
-        Self {
-            small: MemoryPool::new(SMALL_POOL_BYTES, None),
-            large: MemoryPool::new(LARGE_POOL_BYTES, None),
-        }
+    pub(crate) fn new(memory: &MemoryShare, large: &MemoryPool) -> Self {
+        Self { small: memory.pool("replies", None), large: large.clone() }
     }
 
     /// For a response that exists already, and so cannot wait.
@@ -36,10 +31,10 @@ impl ResponseMemory {
     }
 
     pub(crate) async fn reserve(&self, bytes: usize) -> Reservation {
-        self.pool(bytes).reserve(bytes + FRAME_OVERHEAD_BYTES).await
+        self.large.reserve(bytes + FRAME_OVERHEAD_BYTES).await
     }
 
-    fn pool(&self, bytes: usize) -> &MemoryPool {
+    pub(super) fn pool(&self, bytes: usize) -> &MemoryPool {
         if bytes <= SMALL_BYTES_MAX { &self.small } else { &self.large }
     }
 }

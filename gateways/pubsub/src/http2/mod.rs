@@ -11,8 +11,8 @@ use std::time::Duration;
 use h2::{Ping, PingPong, RecvStream};
 use http::header::{CONTENT_TYPE, HOST};
 use http::{HeaderValue, Request};
-use phalanx_gateway::Accepted;
 use phalanx_gateway::http::{HEAD_TIMEOUT, WRITE_STALL_MAX};
+use phalanx_gateway::{Accepted, paced_socket};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::TaskTracker;
 
@@ -41,7 +41,7 @@ pub(crate) async fn serve(dispatcher: Arc<Dispatcher>, Accepted { socket, peer }
         // Clients queue calls beyond this without an error, so open streams would hold up their own acks.
         .max_concurrent_streams(CALLS_MAX as u32)
         .max_pending_accept_reset_streams(EARLY_RESETS_MAX)
-        .handshake(socket);
+        .handshake(paced_socket(socket, dispatcher.http.response_memory()));
     let handshake = shutdown.run_until_cancelled(timeout(HEAD_TIMEOUT, handshake));
     let Some(Ok(Ok(mut connection))) = handshake.await else { return };
     let mut silent = pin!(ping_until_silent(connection.ping_pong().expect("it is taken once")));
@@ -56,7 +56,8 @@ pub(crate) async fn serve(dispatcher: Arc<Dispatcher>, Accepted { socket, peer }
             accepted = connection.accept() => match accepted {
                 Some(Ok((mut request, respond))) => {
                     request.extensions_mut().insert(peer.clone());
-                    let call = serve_call(Arc::clone(&dispatcher), request, ResponseWriter::new(respond));
+                    let writer = ResponseWriter::new(respond, &dispatcher.response_memory);
+                    let call = serve_call(Arc::clone(&dispatcher), request, writer);
                     dispatcher.state.tasks.spawn(calls.track_future(call));
                 }
                 Some(Err(error)) => return tracing::debug!(%error, "a connection ended"),
@@ -90,7 +91,7 @@ async fn serve_call(dispatcher: Arc<Dispatcher>, mut request: Request<RecvStream
         return;
     }
     let (head, body) = request.into_parts();
-    let reader = BodyReader::new(body);
+    let reader = BodyReader::new(body, dispatcher.http.request_memory());
     let content_type = head.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let media_type = content_type.and_then(|text| text.split(';').next());
     if matches!(media_type, Some(grpc::CONTENT_TYPE | "application/grpc+proto")) {

@@ -7,13 +7,22 @@ use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
 use http::{HeaderMap, Response};
 use phalanx_gateway::http::BODY_TIMEOUT;
+use phalanx_gateway::{MemoryPool, Pace, Reservation};
 use tokio::time::timeout;
 use tonic::Status;
+
+use super::ResponseMemory;
+
+/// What a call takes while its request arrives, beside the counted part of its body, bytes.
+const ARRIVING_CALL_BYTES: usize = 16 * 1024;
 
 pub(crate) struct BodyReader {
     stream: RecvStream,
     /// The rest of the last frame.
     unread: Bytes,
+    pace: Pace,
+    /// Held while a request is incomplete, so that many idle calls make the pool contended.
+    memory: Reservation,
 }
 
 pub(crate) struct ResponseWriter {
@@ -22,27 +31,35 @@ pub(crate) struct ResponseWriter {
     body: Option<SendStream<Bytes>>,
     /// A write has not ended, so nothing valid can follow it.
     is_torn: bool,
+    memory: ResponseMemory,
+    pace: Pace,
 }
 
 impl BodyReader {
-    pub(super) fn new(stream: RecvStream) -> Self {
-        Self { stream, unread: Bytes::new() }
+    pub(super) fn new(stream: RecvStream, pool: &MemoryPool) -> Self {
+        Self { stream, unread: Bytes::new(), pace: Pace::new(pool), memory: pool.empty_reservation() }
+    }
+
+    /// Waits for the next request of a stream, which may take any time. Cancel-safe.
+    pub(crate) async fn wait_for_request(&mut self) -> Result<(), Status> {
+        self.pace.finish();
+        fill(&mut self.stream, &mut self.unread).await
     }
 
     /// The next bytes; `None` at the end of the body. Cancel-safe.
     pub(crate) async fn read(&mut self, bytes_max: usize) -> Result<Option<Bytes>, Status> {
-        while self.unread.is_empty() {
-            let Some(frame) = self.stream.data().await else { return Ok(None) };
-            self.unread = frame.map_err(|_| gone())?;
-            self.stream.flow_control().release_capacity(self.unread.len()).map_err(|_| gone())?;
-        }
-        Ok(Some(self.unread.split_to(bytes_max.min(self.unread.len()))))
+        self.memory.resize(ARRIVING_CALL_BYTES);
+        self.pace.wait(fill(&mut self.stream, &mut self.unread)).await.ok_or_else(too_slow)??;
+        self.memory.shrink_to(0);
+        let part = self.unread.split_to(bytes_max.min(self.unread.len()));
+        self.pace.advance(part.len());
+        Ok((!part.is_empty()).then_some(part))
     }
 }
 
 impl ResponseWriter {
-    pub(super) fn new(respond: SendResponse<Bytes>) -> Self {
-        Self { respond, body: None, is_torn: false }
+    pub(super) fn new(respond: SendResponse<Bytes>, memory: &ResponseMemory) -> Self {
+        Self { respond, body: None, is_torn: false, memory: memory.clone(), pace: Pace::new(&memory.large) }
     }
 
     /// Resolves when the client cancels the call, or its connection ends. Only before the head is sent.
@@ -59,6 +76,7 @@ impl ResponseWriter {
             return self.respond.send_response(head, true).is_ok();
         }
         self.send_head(head);
+        self.pace = Pace::new(self.memory.pool(body.len()));
         let _ = timeout(BODY_TIMEOUT, self.write(body)).await;
         self.finish(trailers)
     }
@@ -76,11 +94,17 @@ impl ResponseWriter {
         while !bytes.is_empty() {
             let mut room = body.capacity();
             while room == 0 {
-                let granted = poll_fn(|context| body.poll_capacity(context)).await;
+                let granted = self
+                    .pace
+                    .wait(poll_fn(|context| body.poll_capacity(context)))
+                    .await
+                    .ok_or_else(too_slow)?;
                 room = granted.and_then(Result::ok).ok_or_else(gone)?;
             }
+            self.pace.advance(room);
             body.send_data(bytes.split_to(room.min(bytes.len())), false).map_err(|_| gone())?;
         }
+        self.pace.finish();
         self.is_torn = false;
         Ok(())
     }
@@ -98,6 +122,22 @@ impl ResponseWriter {
             None => body.send_data(Bytes::new(), true).is_ok(),
         }
     }
+}
+
+/// Waits until `unread` has bytes, or the body has ended.
+async fn fill(stream: &mut RecvStream, unread: &mut Bytes) -> Result<(), Status> {
+    while unread.is_empty() {
+        // Even an empty slice would keep the read buffer of the connection.
+        *unread = Bytes::new();
+        let Some(frame) = stream.data().await else { break };
+        *unread = frame.map_err(|_| gone())?;
+        stream.flow_control().release_capacity(unread.len()).map_err(|_| gone())?;
+    }
+    Ok(())
+}
+
+fn too_slow() -> Status {
+    Status::unavailable("The client is too slow, and others need the memory. Try again.")
 }
 
 fn gone() -> Status {

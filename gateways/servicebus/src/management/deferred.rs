@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use phalanx_amqp10_wire::{Map, Value};
 use phalanx_client::{ReceiveOptions, ReceivedMessage, SettleItem};
+use phalanx_gateway::Reservation;
 
-use super::{Call, Response, respond};
+use super::{Call, Response, count_messages, respond};
 use crate::locks::{LockOwner, LockToken};
 use crate::message::DeliveryForm;
 use crate::{Condition, Error};
@@ -29,8 +30,10 @@ pub(super) async fn receive(call: &Call<'_>) -> Response {
     let form = DeliveryForm::of(scope, entity).await?;
     // Those to be deleted are locked first, too, because a later one may be missing.
     let mut locked = Locked::new();
-    if let Err(error) = lock_all(call, owner, &sequences, &mut locked).await {
-        let releases: Vec<_> = locked.values().map(|message| SettleItem::release(message.token)).collect();
+    let mut memory = scope.state.memory.empty_reservation();
+    if let Err(error) = lock_all(call, owner, &sequences, &mut locked, &mut memory).await {
+        let releases: Vec<_> =
+            locked.into_values().map(|message| SettleItem::release(message.token)).collect();
         // If this fails, their locks expire.
         let _ = scope.client.settle_as(&entity.name, owner.id(), &releases).await;
         return Err(error);
@@ -61,6 +64,7 @@ async fn lock_all(
     owner: LockOwner,
     sequences: &[u64],
     locked: &mut Locked,
+    memory: &mut Reservation,
 ) -> Result<(), Error> {
     let mut options = ReceiveOptions::default();
     options.sequences = sequences.to_vec();
@@ -79,6 +83,7 @@ async fn lock_all(
             let reason = format!("These messages have more than {RESPONSE_BYTES_MAX} bytes. Ask for fewer.");
             return Err(Error::new(Condition::MessageSizeExceeded, reason));
         }
+        count_messages(memory, bytes)?;
         options.sequences.retain(|sequence| !locked.contains_key(sequence));
     }
     Ok(())

@@ -14,6 +14,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::{DeliveryState, Map, Value};
 use phalanx_client::AccessAction::{self, Browse, Observe, Receive, Send};
+use phalanx_gateway::Reservation;
 
 use crate::address::Address;
 use crate::entity::{self, Entity};
@@ -115,4 +116,10 @@ fn respond(key: &str, value: impl Into<Value>) -> Response {
 
 fn done() -> Response {
     Ok(Some(Map::new().into()))
+}
+
+/// Counts `bytes` of messages until they are in the connection's output. SDKs retry after a refusal.
+fn count_messages(memory: &mut Reservation, bytes: usize) -> Result<(), Error> {
+    let no_memory = || Error::new(Condition::ServerBusy, "The node has no memory for these messages now.");
+    memory.try_grow_to(bytes).then_some(()).ok_or_else(no_memory)
 }

@@ -3,7 +3,7 @@
 use phalanx_amqp10_wire::{Map, Value};
 use phalanx_client::{MessageState, Peek, PeekState, Peeked};
 
-use super::{Arguments, Call, Response, respond};
+use super::{Arguments, Call, Response, count_messages, respond};
 use crate::entity::EntityKind;
 use crate::message::DeliveryForm;
 use crate::sessions;
@@ -32,6 +32,7 @@ pub(super) async fn peek(call: &Call<'_>) -> Response {
     let form = DeliveryForm::of(scope, entity).await?;
     let mut messages: Vec<Value> = Vec::new();
     let mut bytes = 0;
+    let mut memory = scope.state.memory.empty_reservation();
     // A page may be empty although more follow, but an empty response tells the client that it has seen all.
     while let Some(from_sequence) = next.filter(|_| messages.len() < count) {
         let page = scope.client.admin().peek(&entity.name, Peek { from_sequence, ..query.clone() }).await?;
@@ -42,6 +43,7 @@ pub(super) async fn peek(call: &Call<'_>) -> Response {
             if bytes > RESPONSE_BYTES_MAX && !messages.is_empty() {
                 return respond("messages", messages);
             }
+            count_messages(&mut memory, bytes)?;
             messages.push(Map::new().with("message", encoded).into());
         }
         next = page.next_sequence;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Id, ReceiveOptions, ReceivedMessage, SettleItem};
+use phalanx_gateway::Reservation;
 use phalanx_gateway::message_ids::Origin;
 use phalanx_gateway::metrics::GaugeGuard;
 use serde_json::{Value, json};
@@ -32,6 +33,8 @@ const CONSUMERS: u128 = 1_024;
 const LEASE_MIN: Duration = Duration::from_millis(1);
 /// How long SQS recognises a `ReceiveRequestAttemptId`.
 const ATTEMPT_ID_WINDOW: Duration = Duration::from_secs(300);
+
+type LongPollPermit = (OwnedSemaphorePermit, Reservation);
 
 /// What a caller wants to see of each message.
 struct Wanted {
@@ -61,6 +64,8 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
     let lease = input.integer("VisibilityTimeout", 0..=43_200)?;
     let wanted = Wanted::read(call, &mut input).await?;
     let attempt_id = input.text("ReceiveRequestAttemptId")?.filter(|_| queue.is_fifo());
+    // Unknown members would stay in memory during the wait.
+    drop(input);
     let request_id = match &attempt_id {
         Some(attempt) => hashed_id(&["attempt", attempt, &address.account, &address.name]),
         None => call.request_id("ReceiveMessage", &address),
@@ -124,12 +129,15 @@ fn group_together(received: &mut [ReceivedMessage]) {
 }
 
 /// A receive that waits is one of a limited number. SDKs repeat a call that is refused here.
-fn long_poll_permit(call: &Call, wait: Duration) -> Result<Option<OwnedSemaphorePermit>, ApiError> {
+fn long_poll_permit(call: &Call, wait: Duration) -> Result<Option<LongPollPermit>, ApiError> {
     if wait.is_zero() {
         return Ok(None);
     }
-    let permit = Arc::clone(&call.state.long_polls).try_acquire_owned();
-    permit.map(Some).map_err(|_| REQUEST_THROTTLED.with("Too many receives wait for messages at this node."))
+    let permit = Arc::clone(&call.state.long_polls).try_acquire_owned().ok();
+    let permit = permit.zip(call.state.settings.memory.admit_stream());
+    permit
+        .map(Some)
+        .ok_or_else(|| REQUEST_THROTTLED.with("Too many receives wait for messages at this node."))
 }
 
 fn consumer(queue: &StoredQueue, request_id: Id) -> Id {
@@ -146,7 +154,7 @@ struct PendingReceive {
     options: ReceiveOptions,
     /// Whether dropping this returns what was leased.
     returns_messages: bool,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<LongPollPermit>,
 }
 
 impl PendingReceive {

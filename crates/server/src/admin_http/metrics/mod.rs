@@ -110,6 +110,9 @@ fn node(page: &mut MetricsPage, state: &NodeState) {
         .add(&[], state.disk_monitor.checkpoint_bytes());
     page.gauge("phalanx_payload_memory_limit_bytes", "limits.payload_memory_bytes.")
         .add(&[], state.config.limits.payload_memory_bytes);
+    if let Some(bytes) = (state.resources.resident_bytes)() {
+        page.gauge("phalanx_memory_resident_bytes", "Resident memory of the process.").add(&[], bytes);
+    }
     memory_budget(page, &state.config.limits);
 }
 

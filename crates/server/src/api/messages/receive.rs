@@ -34,6 +34,7 @@ use crate::auth::authorize;
 use crate::auth::caller::Caller;
 use crate::convert;
 use crate::net::forward::CallKind;
+use crate::net::listener::response_budget::reserve_response;
 use crate::replica::batcher::limits::COMMAND_DEADLINE;
 use crate::replica::dispatch::{Dispatcher, ReceiveWaiter, RegisterError, WaitKind, Wake};
 use crate::routing::catalog_reader::check_supported;
@@ -248,6 +249,7 @@ async fn hand_over(
     reserved: InFlightReservation,
     deliveries: Vec<Delivery>,
 ) -> Result<v1::ReceiveResponse, Status> {
+    reserve_response(deliveries.iter().map(|one| one.payload.len()).sum()).await;
     let mut deliveries = deliveries_to_proto(local, Recipient::Receive(params.consumer), deliveries).await?;
     let wall = local.replica.clock.wall_clock();
     deliveries.iter_mut().for_each(|one| one.deadline_ms = wall.wall_ms(one.deadline_ms));

@@ -13,18 +13,36 @@ use tokio::time::Sleep;
 use tonic::Status;
 use tonic::body::Body;
 
+use super::RouteResult;
 use super::connection::{ClientConnection, Connection};
 use super::request_budget::{HeldMemory, RequestBudget};
+use super::response_budget::{ResponseBudget, ResponseMemory};
 use crate::auth::access::{Account, AuthenticatedCall};
 use crate::auth::authorize::{
     APPEND, ASK_GATEWAY, ATTACH_GATEWAY, CONSUME, CREATE_BACKUP, FETCH, LIST_RECORDS, PEEK, READ_LATEST,
     READ_LOG, RECEIVE, RESTORE_BACKUP, Rule, SEND, SEND_STREAM, TRANSACT, WATCH_RECORDS,
 };
+use crate::config::Limits;
 use crate::status;
 
 /// Longest pause between two answers to a caller that sends faster than its quota allows. A client that hears
 /// nothing for longer looks for another node.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// The memory that the calls of one listener share.
+pub(super) struct Budgets {
+    requests: RequestBudget,
+    responses: Arc<ResponseBudget>,
+}
+
+impl Budgets {
+    pub(super) fn new(limits: &Limits) -> Arc<Self> {
+        Arc::new(Self {
+            requests: RequestBudget::new(limits.request_memory_bytes as usize, limits.request_bytes as usize),
+            responses: ResponseBudget::new(limits.response_memory_bytes()),
+        })
+    }
+}
 
 /// Properties of a call, by the path of its RPC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +89,7 @@ pub(super) struct ActiveCall {
     connection: Arc<Connection>,
     /// Memory that the request holds.
     held: Arc<HeldMemory>,
+    response_memory: Option<Arc<ResponseMemory>>,
     authenticated: AuthenticatedCall,
     peek_permit: Option<OwnedSemaphorePermit>,
 }
@@ -83,7 +102,7 @@ impl ActiveCall {
     pub(super) fn begin(
         request: http::Request<Body>,
         client: &ClientConnection,
-        budget: &RequestBudget,
+        budget: &Budgets,
         authenticated: AuthenticatedCall,
     ) -> Result<(http::Request<Body>, Self), Status> {
         let traits = CallTraits::of_path(request.uri().path());
@@ -92,21 +111,28 @@ impl ActiveCall {
             account.check_rate()?;
         }
         let (connection, held) = (Arc::clone(&client.connection), Arc::new(HeldMemory::default()));
-        let request = request.map(|body| budget.guard(body, &connection, &held, (traits.is_stream, account)));
-        Ok((request, Self { traits, connection, held, authenticated, peek_permit: None }))
+        let request =
+            request.map(|body| budget.requests.guard(body, &connection, &held, (traits.is_stream, account)));
+        // A gateway reserves for its streams by itself, and cannot be cut off.
+        let is_counted = traits.returns_messages && !(traits.is_endless && client.stated_caller.is_some());
+        let response_memory = is_counted.then(|| ResponseMemory::new(&budget.responses, &connection));
+        Ok((request, Self { traits, connection, held, response_memory, authenticated, peek_permit: None }))
     }
 
-    /// If the call peeks at messages, waits until the connection may do so: each answer has some megabytes.
-    pub(super) async fn wait_peek_permit(&mut self) {
+    /// Runs the handler. A call that peeks first waits until the connection may do so: each answer has some
+    /// megabytes.
+    pub(super) async fn run(mut self, handler: impl Future<Output = RouteResult>) -> RouteResult {
         if self.traits.peeks {
             // The semaphore is never closed.
             self.peek_permit = Arc::clone(&self.connection.peeks).acquire_owned().await.ok();
         }
+        let answer = ResponseMemory::scope(self.response_memory.clone(), handler).await?;
+        Ok(self.limit_answer(answer))
     }
 
     /// Limits the answer: it ends when the caller's token expires, and waits while the client does not read.
-    pub(super) fn limit_answer(self, answer: http::Response<Body>) -> http::Response<Body> {
-        let Self { traits, connection, held, authenticated, peek_permit } = self;
+    fn limit_answer(self, answer: http::Response<Body>) -> http::Response<Body> {
+        let Self { traits, connection, held, response_memory, authenticated, peek_permit } = self;
         drop(held);
         if answer.body().is_end_stream() {
             return answer;
@@ -119,6 +145,7 @@ impl ActiveCall {
         let limited = |body| LimitedAnswer {
             body,
             connection,
+            response_memory,
             returns_messages: traits.returns_messages,
             token_expiry,
             account,
@@ -135,6 +162,7 @@ impl ActiveCall {
 struct LimitedAnswer {
     body: Body,
     connection: Arc<Connection>,
+    response_memory: Option<Arc<ResponseMemory>>,
     returns_messages: bool,
     /// The answer ends when the caller's token expires.
     token_expiry: Option<Pin<Box<Sleep>>>,
@@ -178,7 +206,10 @@ impl http_body::Body for LimitedAnswer {
         };
         let debt = this.account.as_ref().map_or(Duration::ZERO, |payer| payer.rate_delay());
         this.pause = (!debt.is_zero()).then(|| Box::pin(tokio::time::sleep(debt.min(PAUSE_MAX))));
-        Poll::Ready(Some(Ok(frame.map_data(|data| this.connection.count_unread(data)))))
+        Poll::Ready(Some(Ok(frame.map_data(|data| {
+            let grants = this.response_memory.as_ref().map(|memory| memory.take(data.len()));
+            this.connection.count_unread(data, grants.unwrap_or_default())
+        }))))
     }
 
     fn is_end_stream(&self) -> bool {

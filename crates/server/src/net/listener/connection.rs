@@ -2,8 +2,8 @@
 //! client has not read.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::response_budget::{Grant, ResponseBudget};
 use crate::auth::access::{CallOrigin, ConnectionLogin};
 use crate::auth::authorize::Principal;
 
@@ -35,6 +36,9 @@ const UNREAD_BYTES_MAX: usize = 64 * 1024 * 1024;
 const UNREAD_BYTES_FAIR: usize = 1024 * 1024;
 /// See [`UNREAD_BYTES_FAIR`].
 const STALL_MAX: Duration = Duration::from_secs(30);
+/// While others wait for its memory, a client has this time to send or read [`PROGRESS_BYTES_MIN`].
+pub(super) const STALL_UNDER_PRESSURE_MAX: Duration = Duration::from_secs(5);
+pub(super) const PROGRESS_BYTES_MIN: usize = 256 * 1024;
 /// Smallest part of an answer that is counted, bytes. The number of calls limits the others.
 const COUNTED_BYTES_MIN: usize = 8 * 1024;
 
@@ -74,6 +78,11 @@ pub struct Connection {
     pub(super) waiting_requests: Arc<Semaphore>,
     /// Calls that may still peek at messages.
     pub(super) peeks: Arc<Semaphore>,
+    /// While the budget for responses is short, a connection has one reservation at a time.
+    pub(super) response_turn: Arc<Semaphore>,
+    /// The budget in which it has `grant_count` reservations.
+    response_budget: OnceLock<Arc<ResponseBudget>>,
+    grant_count: AtomicUsize,
     login: ConnectionLogin,
     unread_bytes: AtomicUsize,
     read_progress: Mutex<ReadProgress>,
@@ -83,6 +92,8 @@ pub struct Connection {
 struct ReadProgress {
     /// When the client last read something, or got something after it had read everything.
     progressed_at: Option<Instant>,
+    /// Written to the socket since then. A large answer takes long on a slow link.
+    written_bytes: usize,
     /// Answers that wait until the client has read others.
     wakers: Vec<Waker>,
 }
@@ -94,6 +105,9 @@ impl Default for Connection {
             large_bytes: Arc::new(Semaphore::new(LARGE_BYTES_PER_CONNECTION)),
             waiting_requests: Arc::new(Semaphore::new(WAITING_REQUESTS_MAX)),
             peeks: Arc::new(Semaphore::new(PEEKS_MAX)),
+            response_turn: Arc::new(Semaphore::new(1)),
+            response_budget: OnceLock::new(),
+            grant_count: AtomicUsize::new(0),
             login: ConnectionLogin::default(),
             unread_bytes: AtomicUsize::new(0),
             read_progress: Mutex::default(),
@@ -105,18 +119,51 @@ impl Connection {
     /// Whether the connection may stay open. A client that does not read holds memory that others need.
     #[must_use]
     pub fn may_stay(&self) -> bool {
-        if UNREAD_BYTES.load(Ordering::Relaxed) < UNREAD_BYTES_MAX
-            || self.unread_bytes.load(Ordering::Relaxed) < UNREAD_BYTES_FAIR
-        {
-            return true;
+        let is_unfair = UNREAD_BYTES.load(Ordering::Relaxed) >= UNREAD_BYTES_MAX
+            && self.unread_bytes.load(Ordering::Relaxed) >= UNREAD_BYTES_FAIR;
+        let stall_max = match self.response_budget.get().filter(|_| self.has_grants()) {
+            Some(budget) if budget.is_used_up() => STALL_UNDER_PRESSURE_MAX,
+            Some(budget) if budget.is_half_used() => STALL_MAX,
+            _ if is_unfair => STALL_MAX,
+            _ => return true,
+        };
+        self.read_progress.lock().progressed_at.is_none_or(|moved_at| moved_at.elapsed() < stall_max)
+    }
+
+    pub(super) fn has_grants(&self) -> bool {
+        self.grant_count.load(Ordering::Relaxed) > 0
+    }
+
+    pub(super) fn add_grant(&self, budget: &Arc<ResponseBudget>) {
+        self.response_budget.get_or_init(|| Arc::clone(budget));
+        let mut reader = self.read_progress.lock();
+        if self.grant_count.fetch_add(1, Ordering::Relaxed) == 0 {
+            reader.progressed_at = Some(Instant::now());
         }
-        self.read_progress.lock().progressed_at.is_none_or(|moved_at| moved_at.elapsed() < STALL_MAX)
+    }
+
+    pub(super) fn remove_grant(&self) {
+        self.grant_count.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn note_written(&self, bytes: usize) {
+        if self.has_grants() {
+            let mut reader = self.read_progress.lock();
+            reader.written_bytes += bytes;
+            if reader.written_bytes >= PROGRESS_BYTES_MIN {
+                reader.written_bytes = 0;
+                reader.progressed_at = Some(Instant::now());
+            }
+        }
     }
 
     /// Whether the connection may get more messages now. If not, the task of `cx` is woken when that may have
     /// changed.
     pub(super) fn takes_more(&self, cx: &Context<'_>) -> bool {
-        let has_room = || self.unread_bytes.load(Ordering::SeqCst) < UNREAD_BYTES_PER_CONNECTION;
+        // Answers that another node has made come without a reservation.
+        let is_short = UNREAD_BYTES.load(Ordering::Relaxed) >= UNREAD_BYTES_MAX;
+        let bytes_max = if is_short { UNREAD_BYTES_FAIR } else { UNREAD_BYTES_PER_CONNECTION };
+        let has_room = || self.unread_bytes.load(Ordering::SeqCst) < bytes_max;
         if has_room() {
             return true;
         }
@@ -132,7 +179,7 @@ impl Connection {
     }
 
     /// The same bytes, counted as unread until the connection has written them.
-    pub(super) fn count_unread(self: &Arc<Self>, data: Bytes) -> Bytes {
+    pub(super) fn count_unread(self: &Arc<Self>, data: Bytes, grants: Vec<Grant>) -> Bytes {
         if data.len() < COUNTED_BYTES_MIN {
             return data;
         }
@@ -140,7 +187,7 @@ impl Connection {
         if self.unread_bytes.fetch_add(data.len(), Ordering::SeqCst) == 0 {
             self.read_progress.lock().progressed_at = Some(Instant::now());
         }
-        Bytes::from_owner(UnreadPart { data, connection: Arc::clone(self) })
+        Bytes::from_owner(UnreadPart { data, connection: Arc::clone(self), _grants: grants })
     }
 
     fn mark_read(&self, bytes: usize) {
@@ -157,6 +204,7 @@ impl Connection {
 /// A part of an answer that is being written.
 struct UnreadPart {
     data: Bytes,
+    _grants: Vec<Grant>,
     connection: Arc<Connection>,
 }
 
@@ -182,7 +230,7 @@ mod tests {
         let cx = Context::from_waker(Waker::noop());
         let mut unread = Vec::new();
         while connection.takes_more(&cx) {
-            unread.push(connection.count_unread(Bytes::from(vec![0; PART_BYTES])));
+            unread.push(connection.count_unread(Bytes::from(vec![0; PART_BYTES]), Vec::new()));
         }
         unread
     }
@@ -199,8 +247,10 @@ mod tests {
         assert!(!one.may_stay() && other.may_stay(), "who has just been given something has time to read");
         drop(unread.pop());
         assert!(one.may_stay(), "it reads");
+        assert_eq!(others[1].len(), 1, "the last one found the memory used up");
+        drop(others);
         assert!(one.takes_more(&Context::from_waker(Waker::noop())));
-        drop((unread, others));
+        drop(unread);
         assert_eq!(one.unread_bytes.load(Ordering::Relaxed), 0);
     }
 }

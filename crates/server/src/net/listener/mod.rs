@@ -4,6 +4,7 @@ pub mod call_guard;
 pub mod connection;
 mod local;
 pub mod request_budget;
+pub mod response_budget;
 mod socket;
 
 use std::convert::Infallible;
@@ -34,10 +35,9 @@ use crate::net::transport::{BoundListener, CallService};
 use crate::status;
 use connection::ClientConnection;
 
-use call_guard::ActiveCall;
+use call_guard::{ActiveCall, Budgets};
 pub use local::LocalApi;
 pub(crate) use local::LocalCalls;
-use request_budget::RequestBudget;
 use socket::limit_connections;
 
 /// A silent connection is pinged after this time.
@@ -183,7 +183,7 @@ pub struct ClientRoutes {
     routes: Routes,
     calls: Arc<ClientCalls>,
     access: Arc<AccessControl>,
-    budget: RequestBudget,
+    budget: Arc<Budgets>,
     /// The id of this cluster, and of the one that it has replaced.
     clusters: Option<(Arc<str>, Arc<OnceLock<http::HeaderValue>>)>,
 }
@@ -192,8 +192,14 @@ impl ClientRoutes {
     /// Answers calls with `routes`. Clones share the memory for requests.
     #[must_use]
     pub fn new(routes: Routes, limits: &Limits, calls: Arc<ClientCalls>, access: Arc<AccessControl>) -> Self {
-        let budget = RequestBudget::new(limits.request_memory_bytes as usize, limits.request_bytes as usize);
+        let budget = Budgets::new(limits);
         Self { routes: routes.prepare(), calls, access, budget, clusters: None }
+    }
+
+    /// The same routes with memory of their own, so that slow native clients do not hold up the gateways.
+    #[must_use]
+    pub(crate) fn for_gateways(&self, limits: &Limits) -> Self {
+        Self { budget: Budgets::new(limits), ..self.clone() }
     }
 
     /// Tells clients which cluster this one has replaced, and refuses those that know it to be replaced
@@ -235,19 +241,15 @@ impl ClientRoutes {
         if !self.access.is_enabled() {
             // Without a connection there is nothing to limit: the simulation delivers whole calls.
             let Some(client) = client else { return Box::pin(Service::call(&mut self.routes, request)) };
-            let (request, mut call) =
+            let (request, call) =
                 match ActiveCall::begin(request, &client, &self.budget, AuthenticatedCall::default()) {
                     Ok(begun) => begun,
                     Err(refusal) => return Box::pin(std::future::ready(Ok(refusal.into_http()))),
                 };
-            let answer = Service::call(&mut self.routes, request);
-            return Box::pin(async move {
-                call.wait_peek_permit().await;
-                Ok(call.limit_answer(answer.await?))
-            });
+            return Box::pin(call.run(Service::call(&mut self.routes, request)));
         }
         let (mut routes, access, budget) =
-            (self.routes.clone(), Arc::clone(&self.access), self.budget.clone());
+            (self.routes.clone(), Arc::clone(&self.access), Arc::clone(&self.budget));
         Box::pin(async move {
             let client = client.unwrap_or_default();
             let authenticated = match access.authenticate(request.headers(), client.origin()).await {
@@ -258,12 +260,11 @@ impl ClientRoutes {
             if let Some(revoked) = &authenticated.revoked {
                 request.extensions_mut().insert(Revocation(revoked.clone()));
             }
-            let (request, mut call) = match ActiveCall::begin(request, &client, &budget, authenticated) {
+            let (request, call) = match ActiveCall::begin(request, &client, &budget, authenticated) {
                 Ok(begun) => begun,
                 Err(refusal) => return Ok(refusal.into_http()),
             };
-            call.wait_peek_permit().await;
-            Ok(call.limit_answer(Service::call(&mut routes, request).await?))
+            call.run(Service::call(&mut routes, request)).await
         })
     }
 }

@@ -19,7 +19,7 @@ use tokio::time::{Instant, Sleep};
 use tonic::Status;
 use tonic::body::Body;
 
-use super::connection::{Connection, SMALL_BYTES_MAX};
+use super::connection::{Connection, PROGRESS_BYTES_MIN, SMALL_BYTES_MAX, STALL_UNDER_PRESSURE_MAX};
 use crate::auth::access::Account;
 use crate::status::{self, Reason};
 
@@ -71,6 +71,8 @@ impl RequestBudget {
             waiting: None,
             arrival_max: ARRIVAL_MAX,
             deadline: None,
+            stall_timeout: None,
+            arrived_bytes: 0,
         })
     }
 
@@ -150,6 +152,9 @@ struct BudgetedBody {
     arrival_max: Duration,
     /// End of that time.
     deadline: Option<Pin<Box<Sleep>>>,
+    /// Runs while a large message arrives, until `arrived_bytes` count as progress.
+    stall_timeout: Option<Pin<Box<Sleep>>>,
+    arrived_bytes: usize,
 }
 
 impl BudgetedBody {
@@ -159,6 +164,11 @@ impl BudgetedBody {
             account.record_sent(data.len());
         }
         let (begun, largest) = self.prefix.read(data);
+        self.arrived_bytes += data.len();
+        if begun > 0 || self.arrived_bytes >= PROGRESS_BYTES_MIN {
+            self.arrived_bytes = 0;
+            self.stall_timeout = None;
+        }
         if begun == 0 {
             return None;
         }
@@ -181,10 +191,31 @@ impl BudgetedBody {
         }))
     }
 
+    /// Whether the request holds memory for which another one waits, and makes no progress.
+    fn is_in_the_way(&mut self, cx: &mut Context<'_>) -> bool {
+        let free_bytes = &self.budget.free_bytes;
+        if !self.held.0.lock().iter().any(|permit| Arc::ptr_eq(permit.semaphore(), free_bytes)) {
+            return false;
+        }
+        let timeout =
+            self.stall_timeout.get_or_insert_with(|| Box::pin(tokio::time::sleep(STALL_UNDER_PRESSURE_MAX)));
+        while timeout.as_mut().poll(cx).is_ready() {
+            // A request that waits takes all that is free.
+            if free_bytes.available_permits() == 0 && timeout.deadline().elapsed() < READER_AWAY_MIN {
+                return true;
+            }
+            timeout.as_mut().reset(Instant::now() + READER_AWAY_MIN);
+        }
+        false
+    }
+
     /// Called when no data is there. A client must not keep memory, or a call, by sending half a request.
     fn check_deadline(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if self.is_stream && !self.prefix.is_inside() {
             return Poll::Pending;
+        }
+        if self.is_in_the_way(cx) {
+            return Poll::Ready(Some(Err(overloaded())));
         }
         let arrival_max = self.arrival_max;
         let deadline = self.deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep(arrival_max)));
@@ -346,6 +377,17 @@ mod tests {
         let mut call = BodyStream::new(call);
         assert_eq!(next(&mut call).await.unwrap(), 10);
         assert!(next(&mut call).await.is_err(), "and nobody waits for its end for ever");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn s11_a_stalled_message_makes_way_for_one_that_waits() {
+        let budget = RequestBudget::new(1_000_000, 1_000_000);
+        let (stalled, _) = guarded(&budget, &Arc::default(), vec![message(900_000)[..9].to_vec()], false);
+        let stalled = tokio::spawn(stalled.collect());
+        tokio::time::sleep(2 * STALL_UNDER_PRESSURE_MAX).await;
+        assert!(!stalled.is_finished());
+        let (other, _held) = guarded(&budget, &Arc::default(), vec![message(200_000)], false);
+        assert_eq!(next(&mut BodyStream::new(other)).await.unwrap(), 200_005);
     }
 
     #[tokio::test]

@@ -20,6 +20,8 @@ use crate::platform::log_limit::LogLimit;
 
 /// A connection that accepts no byte for this long is cut: it could not even be told that it ends.
 const WRITE_STALL_MAX: Duration = Duration::from_secs(20);
+/// How often a connection that holds memory checks whether it may stay.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Accepts connections while no more than `max` are open, and counts them in `open_count`.
 pub(super) fn limit_connections(
@@ -62,6 +64,7 @@ pub(super) struct GuardedSocket {
     /// Runs out when a write has made no progress for too long.
     stall_timeout: Option<Pin<Box<Sleep>>>,
     is_stalled: bool,
+    recheck: Option<Pin<Box<Sleep>>>,
 }
 
 impl GuardedSocket {
@@ -79,6 +82,7 @@ impl GuardedSocket {
             open_count: Arc::clone(open_count),
             stall_timeout: None,
             is_stalled: false,
+            recheck: None,
         };
         (guarded.open_count.fetch_add(1, Ordering::Relaxed) < max).then_some(guarded)
     }
@@ -88,10 +92,27 @@ impl GuardedSocket {
             tracing::warn!("a client was cut off: it does not read its answers");
             return Err(std::io::ErrorKind::TimedOut.into());
         }
+        if self.socket.client.connection.has_grants() {
+            let recheck = self.recheck.get_or_insert_with(|| Box::pin(tokio::time::sleep(RECHECK_INTERVAL)));
+            while recheck.as_mut().poll(cx).is_ready() {
+                recheck.as_mut().reset(Instant::now() + RECHECK_INTERVAL);
+            }
+        }
         match self.abort.as_mut().poll(cx) {
             Poll::Ready(()) => Err(std::io::ErrorKind::ConnectionReset.into()),
             Poll::Pending => Ok(()),
         }
+    }
+
+    fn check_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        outcome: Poll<std::io::Result<usize>>,
+    ) -> Poll<std::io::Result<usize>> {
+        if let Poll::Ready(Ok(bytes)) = outcome {
+            self.socket.client.connection.note_written(bytes);
+        }
+        self.check_progress(cx, outcome)
     }
 
     /// The outcome of a write, unless the other side has accepted nothing for too long.
@@ -147,7 +168,7 @@ impl AsyncWrite for GuardedSocket {
     ) -> Poll<std::io::Result<usize>> {
         self.check_open(cx)?;
         let outcome = Pin::new(&mut self.socket).poll_write(cx, buf);
-        self.check_progress(cx, outcome)
+        self.check_write(cx, outcome)
     }
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
         let outcome = Pin::new(&mut self.socket).poll_flush(cx);
@@ -163,7 +184,7 @@ impl AsyncWrite for GuardedSocket {
         bufs: &[std::io::IoSlice<'_>],
     ) -> Poll<std::io::Result<usize>> {
         let outcome = Pin::new(&mut self.socket).poll_write_vectored(cx, bufs);
-        self.check_progress(cx, outcome)
+        self.check_write(cx, outcome)
     }
     fn is_write_vectored(&self) -> bool {
         self.socket.is_write_vectored()

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep_until};
 use super::acknowledge::{release_all, settle_all};
 use super::round::{Answers, Round};
 use super::{Readable, admit, by_topic, named, resolve};
+use crate::api::fetch_memory::FetchMemory;
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
@@ -81,7 +82,7 @@ async fn answer(
             .collect(),
         ..Default::default()
     };
-    Ok((response, answers.memory))
+    Ok((response, answers.memory.map(FetchMemory::into_reservation)))
 }
 
 fn check(request: &ShareFetchRequest) -> Result<(), Refusal> {

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use phalanx_client::SettleItem;
-use phalanx_gateway::Reservation;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Readable;
+use crate::api::fetch_memory::FetchMemory;
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
@@ -39,7 +39,7 @@ pub(super) struct Answers {
     pub(super) partitions: BTreeMap<PartitionId, AcquiredPartition>,
     pub(super) bytes: usize,
     pub(super) has_errors: bool,
-    pub(super) memory: Option<Reservation>,
+    pub(super) memory: Option<FetchMemory>,
     record_count: usize,
 }
 
@@ -110,9 +110,6 @@ impl<'a> Round<'a> {
             }
         }
         answers.memory = answers.memory.take().filter(|_| answers.bytes > 0);
-        if let Some(memory) = &mut answers.memory {
-            memory.resize(answers.bytes);
-        }
     }
 
     /// Reads the next few partitions that may have records, and takes them off `sources`.
@@ -147,12 +144,21 @@ impl<'a> Round<'a> {
                 }
             }
         }
-        if !windows.is_empty() && answers.memory.is_none() {
-            answers.memory = Some(gateway.response_memory.reserve(self.bytes_max).await);
+        if windows.is_empty() {
+            return Vec::new();
         }
-        let bytes_max = self.bytes_max.saturating_sub(answers.bytes) / windows.len().max(1);
-        let reads =
-            windows.iter().map(|(window, demand)| in_time(window.offer(self.session, *demand, bytes_max)));
+        let memory = match answers.memory.take() {
+            Some(memory) => memory,
+            None => FetchMemory::reserve(&gateway.response_memory, 0, self.bytes_max).await,
+        };
+        let memory = &*answers.memory.insert(memory);
+        let bytes_max = self.bytes_max.min(memory.bytes()).saturating_sub(answers.bytes) / windows.len();
+        let reads = windows.iter().map(|(window, demand)| async move {
+            let offer = in_time(window.offer(self.session, *demand, bytes_max)).await?;
+            // Nothing is leased yet, and consumers retry after this error.
+            let no_memory = || Refusal::new(ErrorCode::NotLeaderOrFollower, "the node is short of memory");
+            memory.claim(offer.batches.len()).then_some(offer).ok_or_else(no_memory)
+        });
         let mut offers = Vec::new();
         for (offer, (window, _)) in join_all(reads).await.into_iter().zip(windows) {
             match offer {

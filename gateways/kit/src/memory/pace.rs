@@ -1,0 +1,68 @@
+//! Finds clients that hold memory and make no progress. They are left alone until others need that memory:
+//! a client with one thread does not read while its program works.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::time::{Instant, Sleep, sleep};
+
+use crate::MemoryPool;
+
+/// How far a transfer may fall behind the slowest rate.
+const GRACE: Duration = Duration::from_secs(5);
+/// The slowest rate, so that a trickle cannot keep memory for ever.
+const BYTES_PER_SECOND_MIN: u64 = 64 * 1024;
+/// How often a transfer that is behind looks at its pool.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The deadline of a transfer to or from a client. It counts only while the pool is
+/// [contended](MemoryPool::is_contended).
+pub struct Pace {
+    pool: MemoryPool,
+    /// `None` until the transfer waits for the first time.
+    deadline: Option<Pin<Box<Sleep>>>,
+}
+
+impl Pace {
+    /// For a transfer that holds memory of `pool`.
+    #[must_use]
+    pub fn new(pool: &MemoryPool) -> Self {
+        Self { pool: pool.clone(), deadline: None }
+    }
+
+    /// Waits for a step of the client. `None`: the transfer is overdue.
+    pub async fn wait<T>(&mut self, step: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            outcome = step => Some(outcome),
+            () = poll_fn(|context| self.poll_overdue(context)) => None,
+        }
+    }
+
+    /// The client has sent or read so many bytes.
+    pub fn advance(&mut self, bytes: usize) {
+        if let Some(timer) = &mut self.deadline {
+            let earned = Duration::from_micros(bytes as u64 * 1_000_000 / BYTES_PER_SECOND_MIN);
+            let deadline = (timer.deadline() + earned).min(Instant::now() + GRACE);
+            timer.as_mut().reset(deadline);
+        }
+    }
+
+    /// The transfer is complete. The next one gets the full time.
+    pub fn finish(&mut self) {
+        self.deadline = None;
+    }
+
+    pub(super) fn poll_overdue(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let timer = self.deadline.get_or_insert_with(|| Box::pin(sleep(GRACE)));
+        loop {
+            ready!(timer.as_mut().poll(context));
+            if self.pool.is_contended() {
+                return Poll::Ready(());
+            }
+            timer.as_mut().reset(Instant::now() + CHECK_INTERVAL);
+        }
+    }
+}
