@@ -23,6 +23,7 @@ mod tests;
 
 use std::fs::File;
 use std::io;
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::time::Duration;
 
@@ -63,6 +64,10 @@ pub trait System: Sync {
 
     /// The lowest port that the system gives to outgoing connections, if it tells.
     fn first_outgoing_port(&self) -> Option<u16>;
+
+    /// Limits what the kernel keeps for a TCP peer that does not read, where the system can. Bytes in flight
+    /// do not count, so a distant peer is not slowed down. Accepted sockets inherit it from their listener.
+    fn limit_unsent(&self, socket: BorrowedFd<'_>, bytes: u32) -> io::Result<()>;
 
     /// Looks at the writing end of a pipe after `pause`, or earlier if its reader ends.
     fn pipe_state(&self, pipe: &File, pause: Duration) -> io::Result<PipeState>;

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::os::fd::BorrowedFd;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::Duration;
@@ -73,6 +74,10 @@ impl System for Portable {
 
     fn first_outgoing_port(&self) -> Option<u16> {
         None
+    }
+
+    fn limit_unsent(&self, _: BorrowedFd<'_>, _: u32) -> io::Result<()> {
+        Ok(())
     }
 
     fn pipe_state(&self, pipe: &File, pause: Duration) -> io::Result<PipeState> {

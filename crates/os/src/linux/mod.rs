@@ -4,6 +4,7 @@ mod sled_barrier;
 
 use std::fs::File;
 use std::io;
+use std::os::fd::BorrowedFd;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::LazyLock;
@@ -69,6 +70,10 @@ impl System for Linux {
     fn first_outgoing_port(&self) -> Option<u16> {
         let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok()?;
         range.split_whitespace().next()?.parse().ok()
+    }
+
+    fn limit_unsent(&self, socket: BorrowedFd<'_>, bytes: u32) -> io::Result<()> {
+        socket2::SockRef::from(&socket).set_tcp_notsent_lowat(bytes)
     }
 
     fn pipe_state(&self, pipe: &File, pause: Duration) -> io::Result<PipeState> {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -22,6 +23,9 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(1000);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(1000);
 /// Connections that wait to be accepted, as after a restart. The kernel lowers it to `net.core.somaxconn`.
 const BACKLOG: u32 = 65_535;
+/// What the kernel keeps for a client that does not read, bytes. Its default is megabytes, which count
+/// against the limit of the container.
+const UNSENT_BYTES_MAX: u32 = 128 * 1024;
 /// Pause after a failed accept. Without a free file descriptor, the next one would fail at once, too.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 
@@ -54,6 +58,9 @@ fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     // A node that restarts must not wait for the connections of its predecessor to time out.
     socket.set_reuseaddr(true)?;
+    if let Err(error) = phalanx_os::system().limit_unsent(socket.as_fd(), UNSENT_BYTES_MAX) {
+        tracing::debug!(%error, "sockets keep the default send buffer");
+    }
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }

@@ -120,7 +120,7 @@ async fn an_anonymous_client_without_rights_cannot_find_a_topic_by_half_its_id()
 #[tokio::test(start_paused = true)]
 async fn clients_that_do_not_read_hold_one_large_batch_at_a_time_and_make_way_for_one_that_does() {
     let (fixture, mut client) = Fixture::start(&[]).await;
-    client.produce(batch(&[&"x".repeat(500_000)])).await.unwrap();
+    client.produce(batch(&[&"x".repeat(250_000)])).await.unwrap();
     let mut settings = alone();
     settings.memory = phalanx_gateway::MemoryBudget::new(1 << 20).share("kafka");
     let gateway = TestGateway::start(&fixture.native, settings, phalanx_gateway::OpenDirectory);

@@ -110,9 +110,8 @@ fn node(page: &mut MetricsPage, state: &NodeState) {
         .add(&[], state.disk_monitor.checkpoint_bytes());
     page.gauge("phalanx_payload_memory_limit_bytes", "limits.payload_memory_bytes.")
         .add(&[], state.config.limits.payload_memory_bytes);
-    if let Some(bytes) = (state.resources.resident_bytes)() {
-        page.gauge("phalanx_memory_resident_bytes", "Resident memory of the process.").add(&[], bytes);
-    }
+    page.gauge("phalanx_memory_resident_bytes", "Resident memory of the process.")
+        .add(&[], (state.resources.resident_bytes)().unwrap_or(0));
     memory_budget(page, &state.config.limits);
 }
 
