@@ -33,6 +33,15 @@ const SEND_ENCODED: &str = "
             self.send(tonic::Request::from_parts(metadata, extensions, request.try_into()?)).await
         }";
 
+/// Makes `Messages.Consume` respond through `src/unbuffered.rs`.
+const UNBUFFERED: [(&str, &str); 2] = [
+    (
+        "let codec = crate::codec::BoundedCodec::default();",
+        "let bypass = crate::unbuffered::Bypass::default(); let codec = bypass.server_codec();",
+    ),
+    ("Ok(res)", "Ok(res.map(|body| bypass.insert_into(body)))"),
+];
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = proto_root();
     let mut files = Vec::new();
@@ -95,6 +104,13 @@ fn adapt_servers(
     ] {
         assert!(text.contains(generated), "{}: the servers lack `{generated}`", path.display());
         text = text.replace(generated, own);
+    }
+    if let Some(start) = text.find("let method = ConsumeSvc(inner);") {
+        for (generated, own) in UNBUFFERED {
+            let at = start
+                + text[start..].find(generated).ok_or_else(|| format!("`Consume` lacks `{generated}`"))?;
+            text.replace_range(at..at + generated.len(), own);
+        }
     }
     if let Some(start) = text.find("pub trait Messages:") {
         let length = text[start..].find('\n').ok_or("the trait `Messages` has no body")?;

@@ -5,6 +5,7 @@
 //! them, one after the other, who leads. Only a leader of a later term ends the wait: a leader that is merely
 //! slow is not left.
 
+use std::borrow::Cow;
 use std::future::Future;
 use std::pin::Pin;
 
@@ -14,20 +15,39 @@ use crate::stall::Stall;
 
 /// Watches one node while it owes the client a reply about one queue.
 pub(crate) struct LeaderProbe<'a> {
-    router: &'a Router,
-    queue: &'a QueueKey,
-    target: &'a Target,
+    router: Cow<'a, Router>,
+    queue: Cow<'a, QueueKey>,
+    target: Cow<'a, Target>,
     /// Whether the node was called as the queue's leader. A node that only forwards is not probed.
     leads: bool,
     silence: Stall,
     /// The question that is under way.
-    probe: Option<Pin<Box<dyn Future<Output = bool> + Send + 'a>>>,
+    probe: Option<Pin<Box<dyn Future<Output = bool> + Send>>>,
 }
 
 impl<'a> LeaderProbe<'a> {
     pub(crate) fn new(router: &'a Router, queue: &'a QueueKey, target: &'a Target) -> Self {
         let (leads, silence) = (router.is_known_leader(queue, target), Stall::new(limits::DOUBT_AFTER));
-        Self { router, queue, target, leads, silence, probe: None }
+        Self {
+            router: Cow::Borrowed(router),
+            queue: Cow::Borrowed(queue),
+            target: Cow::Borrowed(target),
+            leads,
+            silence,
+            probe: None,
+        }
+    }
+
+    /// For a stream that keeps its probe.
+    pub(crate) fn into_owned(self) -> LeaderProbe<'static> {
+        LeaderProbe {
+            router: Cow::Owned(self.router.into_owned()),
+            queue: Cow::Owned(self.queue.into_owned()),
+            target: Cow::Owned(self.target.into_owned()),
+            leads: self.leads,
+            silence: self.silence,
+            probe: self.probe,
+        }
     }
 
     /// Sets whether a reply is outstanding now.
@@ -50,8 +70,12 @@ impl<'a> LeaderProbe<'a> {
             if self.probe.is_none() {
                 self.silence.elapsed().await;
             }
-            let (router, queue, target) = (self.router, self.queue, self.target);
-            let probe = self.probe.get_or_insert_with(|| Box::pin(router.leader_has_moved(queue, target)));
+            let probe = self.probe.get_or_insert_with(|| {
+                let router = Router::clone(&self.router);
+                let queue = QueueKey::clone(&self.queue);
+                let target = Target::clone(&self.target);
+                Box::pin(async move { router.leader_has_moved(&queue, &target).await })
+            });
             let has_moved = probe.await;
             self.probe = None;
             if has_moved {

@@ -132,7 +132,7 @@ pub use channel::ChannelSettings;
 pub use client::Client;
 pub use connector::{Connector, TcpConnector};
 pub use consumer::{Consumer, ConsumerBuilder, Delivery, DeliveryStream, Nack, ReturnReason, Settlement};
-pub use consumer::{CreditEvent, CreditStream};
+pub use consumer::{CreditEvent, CreditStream, DeliveryMemory, EncodedDelivery, EncodedStream, StreamEvent};
 pub use encoded_message::EncodedMessage;
 pub use error::Error;
 pub use header_changes::HeaderChanges;

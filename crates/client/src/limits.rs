@@ -102,6 +102,8 @@ pub const CONSUMER_WINDOW_MESSAGES: u32 = 256;
 pub const CONSUMER_WINDOW_MESSAGES_MAX: u32 = 65_536;
 /// Payload bytes that a consumer may have in flight, including those that wait in the client.
 pub const CONSUMER_WINDOW_BYTES: u64 = 8 * 1024 * 1024;
+/// How long deliveries wait for a consumer's [memory](crate::ConsumerBuilder::memory) by default.
+pub const MEMORY_WAIT: Duration = Duration::from_secs(2);
 /// How long the client extends a lease automatically.
 pub const MAX_PROCESSING: Duration = Duration::from_secs(60 * 60);
 /// Delay before a message is delivered again after its handler returned an error or panicked.

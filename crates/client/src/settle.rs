@@ -46,7 +46,7 @@ impl Action {
         }
     }
 
-    fn is_late(self) -> bool {
+    pub(crate) fn is_late(self) -> bool {
         matches!(self, Self::LateAck { .. } | Self::LateNack { .. })
     }
 
@@ -111,7 +111,7 @@ impl Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SettleItem {
     token: u64,
-    action: Action,
+    pub(crate) action: Action,
 }
 
 impl SettleItem {

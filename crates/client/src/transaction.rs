@@ -95,7 +95,8 @@ impl Transaction {
     }
 
     /// Settles a delivery by its token, as [`Client::settle_as`] does: ack, nack, release, defer or reject.
-    /// If the transaction fails, the delivery stays in flight. Needs feature level 9, like the next five.
+    /// If the transaction fails, the delivery stays in flight. All but ack and reject need feature level 9,
+    /// like the next five methods.
     pub fn settle_as(self, queue: impl AsRef<str>, consumer: Id, item: SettleItem) -> Self {
         self.with_item(queue.as_ref(), consumer, item.into_wire())
     }
@@ -155,11 +156,13 @@ impl Transaction {
 
     fn with_item(mut self, queue: &str, consumer: Id, item: v1::SettleItem) -> Self {
         let settle = settle_of(&mut self.by_holder, &self.client.key(queue), consumer);
-        // A transaction may have more plain acks than items.
-        if item.action() == v1::SettleAction::Ack && item.late.is_none() && item.headers.is_none() {
-            settle.acked.extend(item.tokens.iter().map(|range| range.first));
-        } else {
-            settle.items.push(item);
+        // A transaction may have more plain acks than items. Plain rejects are applied before all items.
+        let is_plain = item.late.is_none() && item.headers.is_none() && item.details.is_none();
+        let tokens = item.tokens.iter().map(|range| range.first);
+        match item.action() {
+            v1::SettleAction::Ack if is_plain => settle.acked.extend(tokens),
+            v1::SettleAction::Reject if is_plain && settle.items.is_empty() => settle.rejected.extend(tokens),
+            _ => settle.items.push(item),
         }
         self
     }
@@ -232,7 +235,9 @@ async fn execute(
     sends: Vec<v1::TransactSend>,
     cancels: Vec<v1::TransactCancel>,
 ) -> Result<Vec<Sent>, Error> {
-    if let Some((queue, _)) = by_holder.keys().next() {
+    let is_newer =
+        |settle: &v1::TransactSettle| !settle.items.is_empty() || settle.held_group_state.is_some();
+    if let Some(((queue, _), _)) = by_holder.iter().find(|(_, settle)| is_newer(settle)) {
         client.shared.require_level(queue, HOLDS_LEVEL, "a transaction by consumer id").await?;
     }
     if let Some(cancel) = cancels.first() {

@@ -95,6 +95,6 @@ where
     })
 }
 
-fn not_ready(error: CallError) -> Status {
+pub(crate) fn not_ready(error: CallError) -> Status {
     Status::unknown(format!("the channel is not ready: {error}"))
 }

@@ -12,11 +12,13 @@ pub mod codec;
 pub mod encoded;
 pub mod encoder;
 pub mod framing;
+pub mod grant;
 pub mod health;
 pub mod lineage;
 pub mod parts;
 pub mod queue_stats;
 mod serve;
+pub mod unbuffered;
 
 /// The API for users: `phalanx.v1`.
 pub mod v1 {

@@ -90,6 +90,8 @@ pub const STANDBY_LEVEL: u32 = 9;
 pub const RESTORED_RULES_LEVEL: u32 = 10;
 /// A consumer that attaches again gets the auto-acknowledged messages that never reached it.
 pub const CONSUMER_PROGRESS_LEVEL: u32 = 10;
+/// From this level on, a stream can limit its deliveries of each group, and can expect receipts.
+pub const GROUP_WINDOW_LEVEL: u32 = 10;
 /// A shard records which entries of other shards a standby needs first.
 pub const DEPENDENCIES_LEVEL: u32 = 10;
 /// A topic's log has transactions, batches that come in parts, and messages that are retained for longer.

@@ -41,6 +41,8 @@ pub const RESUME_DEFAULT_MS: u64 = 10_000;
 pub const RESUME_SINGLE_DEFAULT_MS: u64 = 1_000;
 /// Longest resume time, ms.
 pub const RESUME_MAX_MS: u64 = 600_000;
+/// How long after the end of a stream the receipts for its deliveries may take, through another node, ms.
+pub const RECEIPT_WAIT_MS: u64 = 5_000;
 /// Deduplication window when the settings say nothing, ms.
 pub const DEDUP_WINDOW_DEFAULT_MS: u64 = 300_000;
 /// Longest deduplication window, ms.

@@ -93,6 +93,8 @@ fn translate_consumer(mut row: ConsumerRow) -> ConsumerRow {
         keep_leases: false,
         prioritized: false,
         selective: false,
+        group_window: 0,
+        confirmed_through: None,
         credit: None,
         ..row
     }

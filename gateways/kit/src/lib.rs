@@ -8,6 +8,7 @@
 //! - [`Accepted::peek`] and [`Listener::split_off`] serve several protocols on one port.
 //! - [`Interfaces`] lets a gateway use another one of its process.
 //! - [`http`] serves protocols that use HTTP/1.1, within limits, and keeps other web sites out.
+//! - [`deliver`] feeds the consumers of clients, and carries their settles back.
 //! - [`push`] delivers to the HTTP endpoints of clients.
 //! - [`secret`] keeps the keys with which gateways sign.
 //! - [`sasl`] logs clients in with PLAIN, OAUTHBEARER or SCRAM.
@@ -40,6 +41,7 @@ mod caller;
 pub mod catalog_objects;
 pub mod config;
 mod connections;
+pub mod deliver;
 mod election;
 mod feature_level;
 mod first_bytes;

@@ -1,7 +1,6 @@
 //! A consumer's task and deliveries for one queue, or for one part of a partitioned queue.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
 use futures::future::try_join_all;
@@ -11,6 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::in_flight::InFlight;
 use super::settle_queue::SettleQueue;
 use super::shared_window::SharedWindow;
+use super::stream_core::{Reconnect, StreamCore};
 use super::worker::ConsumerWorker;
 use super::{ConsumerBuilder, Delivery};
 use crate::error::Error;
@@ -43,30 +43,22 @@ impl ConsumerBuilder {
         in_flight.shared_window = shared_window;
         in_flight.is_auto_ack = self.auto_ack;
         let in_flight = Arc::new(in_flight);
-        let first_incarnation = self.first_incarnation();
         let holder = (self.queue.clone(), consumer_id);
-        let settle_queue = Arc::new(SettleQueue::new(holder, self.settle_deadline, metrics.clone()));
+        let settle_queue = Arc::new(SettleQueue::new(holder, self.settle_deadline, metrics));
+        let auto_ack = self.auto_ack;
         let worker = ConsumerWorker {
-            shared: self.shared,
-            queue: self.queue,
+            shared: self.shared.clone(),
+            queue: self.queue.clone(),
             consumer_id,
-            first_incarnation,
-            incarnation: AtomicU64::new(first_incarnation),
-            name: self.name,
-            client_address: self.client_address,
-            selector: self.selector,
-            lease_ms: self.lease_ms,
-            priority: self.priority,
-            exclusive: self.exclusive,
-            keep_leases: self.keep_leases,
-            auto_ack: self.auto_ack,
+            first_incarnation: OnceLock::new(),
             in_flight: in_flight.clone(),
             settle_queue: settle_queue.clone(),
-            metrics,
         };
-        let first = worker.open(self.open_deadline).await?;
-        let task = AbortOnDropHandle::new(tokio::spawn(worker.run(first)));
-        Ok(Attachment { in_flight, settle_queue, task, auto_ack: self.auto_ack })
+        let core =
+            StreamCore::open(self, consumer_id, Reconnect::Always, None, |attach| worker.complete(attach))
+                .await?;
+        let task = AbortOnDropHandle::new(tokio::spawn(worker.run(core)));
+        Ok(Attachment { in_flight, settle_queue, task, auto_ack })
     }
 }
 

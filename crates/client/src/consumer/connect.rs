@@ -1,63 +1,144 @@
-//! Opens one stream of a consumer.
+//! One stream of a consumer, from its attach until it breaks: frames, grants, and the watch on its node.
 
-use phalanx_proto::v1;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::OptionFuture;
+use parking_lot::Mutex;
+use phalanx_proto::{unbuffered, v1};
 use tokio::sync::mpsc;
-use tonic::Streaming;
+use tonic::{Request, Streaming};
 
-use crate::client::{Shared, messages_client};
-use crate::limits;
-use crate::router::{QueueKey, Target};
-use crate::settle::Action;
+use super::ConsumerBuilder;
+use super::grants::Grants;
+use crate::leader_probe::LeaderProbe;
+use crate::router::Target;
+use crate::stall::Stall;
 use crate::status::Failure;
 use crate::stream::frames_from;
 
-/// An attached stream and its first frame.
+const CONSUME_PATH: &str = "/phalanx.v1.Messages/Consume";
+
+/// Room for one request.
+pub(super) type Permit = mpsc::OwnedPermit<v1::ConsumeRequest>;
+
 pub(super) struct AttachedStream {
     pub(super) target: Target,
     pub(super) frames: mpsc::Sender<v1::ConsumeRequest>,
-    pub(super) responses: Streaming<v1::ConsumeResponse>,
-    pub(super) first: v1::ConsumeResponse,
+    pub(super) grants: Option<Grants>,
+    /// 0 from an older node.
+    pub(super) queue_uid: u64,
+    responses: Streaming<v1::ConsumeResponse>,
+    first: Option<v1::ConsumeResponse>,
+    is_close_sent: bool,
+    stall: Stall,
+    stall_timeout: Duration,
+    /// Never locked: the mutex only makes the public streams `Sync`.
+    leader_probe: Mutex<LeaderProbe<'static>>,
+}
+
+/// What the owner of a stream waits for, in addition to frames.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Interest {
+    pub(super) has_request: bool,
+    /// The node owes a reply, so its silence breaks the stream.
+    pub(super) awaits_reply: bool,
+}
+
+pub(super) enum Step {
+    Frame(v1::ConsumeResponse),
+    /// A request must be sent with it, if only an empty one: it may have to carry a grant.
+    Writable(Permit),
+    /// The server has ended the stream after a close.
+    Closed,
+    /// The stream broke, and another one will be attached.
+    Broken,
 }
 
 impl AttachedStream {
-    /// Detaches cleanly, and ignores what still arrives.
-    pub(super) async fn close(&mut self) -> Result<(), Failure> {
-        // This fails if the call has ended. The responses say why.
-        let _ = self.frames.send(v1::ConsumeRequest { close: true, ..v1::ConsumeRequest::default() }).await;
-        while self.responses.message().await.map_err(|status| Failure::from_status(&status))?.is_some() {}
-        Ok(())
+    /// Makes one attempt, on the best node.
+    pub(super) async fn connect(
+        options: &ConsumerBuilder,
+        first: v1::ConsumeRequest,
+    ) -> Result<Box<Self>, Failure> {
+        options.shared.open_stream(&options.queue, |target| Self::open(options, target, first)).await
     }
 
-    /// Returns a message that the application must not see.
-    pub(super) fn nack_damaged(&self, queue: &QueueKey, token: u64) {
-        tracing::error!(queue = %queue.name, token, "a damaged message is returned to the queue");
-        let tokens = vec![v1::TokenRange { first: token, last: token }];
-        let settle = vec![Action::nack(limits::DAMAGED_NACK_DELAY).into_wire(tokens)];
-        // If this fails, it returns when its lease ends.
-        let _ = self.frames.try_send(v1::ConsumeRequest { settle, ..v1::ConsumeRequest::default() });
+    async fn open(
+        options: &ConsumerBuilder,
+        target: Target,
+        first: v1::ConsumeRequest,
+    ) -> Result<Box<Self>, Failure> {
+        let failure = |status| Failure::from_status(&status);
+        let (frames, outgoing) = frames_from(first);
+        let requests = Request::new(outgoing.boxed());
+        let call =
+            unbuffered::streaming(target.channel.clone(), CONSUME_PATH, requests, target.decode_bytes_max);
+        let mut responses: Streaming<v1::ConsumeResponse> = call.await.map_err(failure)?.into_inner();
+        let first = responses.message().await.map_err(failure)?;
+        let first = first.ok_or_else(|| Failure::stream_ended(&target.address))?;
+        let Some(attached) = &first.attached else {
+            return Err(Failure::broken_protocol(&target.address, "the first frame is not `attached`"));
+        };
+        let stall_timeout = options.shared.settings.stall_timeout;
+        let leader_probe = LeaderProbe::new(&options.shared.router, &options.queue, &target).into_owned();
+        Ok(Box::new(Self {
+            target,
+            frames,
+            grants: options.memory.clone().map(|memory| Grants::new(memory, attached.grants)),
+            queue_uid: attached.queue_uid,
+            responses,
+            first: Some(first),
+            is_close_sent: false,
+            stall: Stall::new(stall_timeout),
+            stall_timeout,
+            leader_probe: Mutex::new(leader_probe),
+        }))
     }
-}
 
-/// Attaches on the best node.
-pub(super) async fn connect(
-    shared: &Shared,
-    queue: &QueueKey,
-    attach: v1::ConsumerAttach,
-) -> Result<AttachedStream, Failure> {
-    shared.open_stream(queue, |target| open(target, attach)).await
-}
-
-async fn open(target: Target, attach: v1::ConsumerAttach) -> Result<AttachedStream, Failure> {
-    let (frames, outgoing) =
-        frames_from(v1::ConsumeRequest { attach: Some(attach), ..v1::ConsumeRequest::default() });
-    let response = messages_client(&target).consume(outgoing).await;
-    let mut responses = response.map_err(|status| Failure::from_status(&status))?.into_inner();
-    match responses.message().await {
-        Ok(Some(first)) if first.attached.is_some() => {
-            Ok(AttachedStream { target, frames, responses, first })
+    /// Cancel safe.
+    pub(super) async fn next(&mut self, interest: Interest) -> Result<Step, Failure> {
+        let awaits_reply = interest.awaits_reply || self.is_close_sent;
+        let leader_probe = self.leader_probe.get_mut();
+        let address = &self.target.address;
+        self.stall.set_waiting(awaits_reply);
+        leader_probe.set_waiting(awaits_reply);
+        let mut frame = loop {
+            if let Some(first) = self.first.take() {
+                break first;
+            }
+            let has_request = interest.has_request || self.grants.as_ref().is_some_and(Grants::has_request);
+            let room = async { self.frames.clone().reserve_owned().await };
+            tokio::select! {
+                biased;
+                response = self.responses.message() => match response {
+                    Ok(Some(frame)) => break frame,
+                    Ok(None) if self.is_close_sent => return Ok(Step::Closed),
+                    Ok(None) => return Err(Failure::stream_ended(address)),
+                    Err(status) => return Err(Failure::from_status(&status)),
+                },
+                () = self.stall.elapsed(), if awaits_reply => {
+                    return Err(Failure::stalled(address, self.stall_timeout));
+                }
+                () = leader_probe.leader_changed(), if awaits_reply => {
+                    return Err(Failure::leader_changed(address));
+                }
+                // This fails if the call has ended. The responses say why.
+                Ok(permit) = room, if has_request && !self.is_close_sent => return Ok(Step::Writable(permit)),
+                Some(()) = OptionFuture::from(self.grants.as_mut().map(Grants::work)) => {}
+            }
+        };
+        self.stall.progress();
+        leader_probe.progress();
+        if let Some(grants) = &mut self.grants {
+            grants.count(&mut frame);
         }
-        Ok(Some(_)) => Err(Failure::broken_protocol(&target.address, "the first frame is not `attached`")),
-        Ok(None) => Err(Failure::stream_ended(&target.address)),
-        Err(status) => Err(Failure::from_status(&status)),
+        Ok(Step::Frame(frame))
+    }
+
+    pub(super) fn send(&mut self, permit: Permit, mut request: v1::ConsumeRequest) {
+        self.is_close_sent |= request.close;
+        request.grant = self.grants.as_mut().and_then(Grants::take_request);
+        permit.send(request);
     }
 }

@@ -5,10 +5,13 @@
 
 use phalanx_proto::v1;
 
+/// Credit that no stream uses up.
+const UNLIMITED: u64 = u64::MAX / 2;
+
 #[derive(Default)]
 pub(super) struct CreditState {
     /// Messages that the application may still be given.
-    left: usize,
+    left: u64,
     drain: DrainState,
     /// Deliveries that the stream has carried.
     received: u64,
@@ -30,8 +33,9 @@ enum DrainState {
 }
 
 impl CreditState {
+    /// `u32::MAX` is no limit.
     pub(super) fn set(&mut self, messages: u32) {
-        self.left = messages as usize;
+        self.left = if messages == u32::MAX { UNLIMITED } else { messages.into() };
         self.drain = DrainState::None;
     }
 
@@ -41,9 +45,9 @@ impl CreditState {
 
     /// Uses credit for up to `buffered` messages, and returns for how many.
     pub(super) fn take(&mut self, buffered: usize) -> usize {
-        let count = self.left.min(buffered);
+        let count = self.left.min(buffered as u64);
         self.left -= count;
-        count
+        count as usize
     }
 
     /// Completes the application's drain if it is due. Call it when no buffered message can be taken.
@@ -57,7 +61,7 @@ impl CreditState {
 
     /// The credit to send now. `must_stop`: none, with a drain that shows when no more is on its way.
     pub(super) fn to_send(&self, must_stop: bool) -> Option<v1::Credit> {
-        let until = self.received + if must_stop { 0 } else { self.left as u64 };
+        let until = self.received + if must_stop { 0 } else { self.left };
         let drain = self.drain == DrainState::Wanted || must_stop;
         let is_news = drain || until != self.until.max(self.received);
         (is_news && !self.awaits_drained).then_some(v1::Credit { until, drain })
@@ -83,7 +87,7 @@ impl CreditState {
         self.awaits_drained = false;
         self.is_flowing = false;
         if self.drain == DrainState::Sent {
-            self.drain = DrainState::Answered;
+            self.drain = if frame.drain_incomplete { DrainState::Wanted } else { DrainState::Answered };
         }
     }
 
@@ -91,6 +95,11 @@ impl CreditState {
     pub(super) fn restart(&mut self) {
         let drain = if self.drain == DrainState::None { DrainState::None } else { DrainState::Wanted };
         *self = Self { left: self.left, drain, is_flowing: true, ..Self::default() };
+    }
+
+    /// Whether the server may deliver more.
+    pub(super) fn is_open(&self) -> bool {
+        self.until > self.received
     }
 
     pub(super) fn awaits_drained(&self) -> bool {

@@ -6,11 +6,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use futures::future::{OptionFuture, join_all, select_all};
+use futures::future::{OptionFuture, select_all};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use super::CreditEvent;
+use super::StreamEvent;
 use super::credit_queue::QueueStream;
 use super::shared_window::PULL_WAIT;
 use crate::error::Error;
@@ -19,7 +19,7 @@ use crate::parts::Pace;
 /// A part that was too slow gets twice the time for its next turn, up to this.
 const PULL_WAIT_MAX: Duration = Duration::from_secs(8);
 
-/// Its methods are those of [`CreditStream`](super::CreditStream).
+/// Its methods are those of [`EncodedStream`](super::EncodedStream).
 pub(super) struct PartStreams {
     parts: Vec<PartStream>,
     /// Indexes of the parts that wait for credit.
@@ -48,7 +48,7 @@ struct Pull {
 }
 
 enum Event {
-    Stream(usize, CreditEvent),
+    Stream(usize, StreamEvent),
     Offer(usize, Pace),
     Overdue,
 }
@@ -95,26 +95,29 @@ impl PartStreams {
         }
     }
 
-    pub(super) async fn next(&mut self) -> Result<CreditEvent, Error> {
+    pub(super) async fn next(&mut self) -> Result<StreamEvent, Error> {
         loop {
             self.lend_credit();
             if self.is_draining && self.parts.iter().all(|part| part.pull.is_none()) {
                 self.set_credit(0);
-                return Ok(CreditEvent::Drained);
+                return Ok(StreamEvent::Drained);
             }
             match self.next_event().await? {
-                Event::Stream(index, CreditEvent::Deliveries(mut messages)) => {
+                Event::Stream(index, StreamEvent::Deliveries(mut messages)) => {
                     let count = messages.len() as u32;
-                    self.credit -= count;
+                    if self.credit != u32::MAX {
+                        self.credit -= count;
+                    }
                     if let Some(pull) = &mut self.parts[index].pull {
                         pull.got += count;
                     }
                     for message in &mut messages {
-                        message.queue_uid = message.queue_uid.map(|uid| uid.saturating_sub(index as u64 + 1));
+                        message.queue_uid = message.queue_uid.saturating_sub(index as u64 + 1);
                     }
-                    return Ok(CreditEvent::Deliveries(messages));
+                    return Ok(StreamEvent::Deliveries(messages));
                 }
-                Event::Stream(index, CreditEvent::Drained) => self.end_pull(index),
+                Event::Stream(index, StreamEvent::Drained) => self.end_pull(index),
+                Event::Stream(_, event) => return Ok(event),
                 Event::Offer(index, pace) => {
                     self.parts[index].pace = pace;
                     self.parts[index].is_probed = false;
@@ -125,19 +128,26 @@ impl PartStreams {
         }
     }
 
-    pub(super) async fn stop(&mut self) -> Result<(), Error> {
+    pub(super) fn stop(&mut self) {
         self.set_credit(0);
         for index in 0..self.parts.len() {
             self.parts[index].take_credit_back();
+            self.parts[index].stream.stop();
             self.join_line(index);
         }
-        let stops: Vec<_> = self.parts.iter_mut().map(|part| part.stream.stop()).collect();
-        join_all(stops).await.into_iter().collect()
     }
 
-    pub(super) async fn detach(self) -> Result<(), Error> {
-        let detaches: Vec<_> = self.parts.into_iter().map(|part| part.stream.detach()).collect();
-        join_all(detaches).await.into_iter().collect()
+    pub(super) fn streams(&mut self) -> impl Iterator<Item = &mut QueueStream> {
+        self.parts.iter_mut().map(|part| &mut part.stream)
+    }
+
+    pub(super) fn stream_of(&mut self, token: u64) -> &mut QueueStream {
+        let number = phalanx_proto::parts::of_token(token, self.parts.len() as u32);
+        &mut self.parts[number as usize - 1].stream
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.parts.iter().all(|part| part.stream.is_settled())
     }
 
     /// Cancel safe.
@@ -185,7 +195,10 @@ impl PartStreams {
     fn pass_over_slow_parts(&mut self) {
         for index in 0..self.parts.len() {
             let part = &mut self.parts[index];
-            if part.pull.is_some_and(|pull| pull.overdue_at <= Instant::now()) {
+            if let Some(pull) = part.pull.as_mut().filter(|_| part.stream.core.lacks_memory()) {
+                // The part has answered, and another one would wait for the same memory.
+                pull.overdue_at = Instant::now() + part.pull_wait;
+            } else if part.pull.is_some_and(|pull| pull.overdue_at <= Instant::now()) {
                 part.take_credit_back();
                 part.pull_wait = PULL_WAIT_MAX.min(2 * part.pull_wait);
                 // A drain says that no part has more, so it must hear from this one.

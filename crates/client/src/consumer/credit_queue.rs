@@ -1,89 +1,81 @@
 //! Deliveries of one queue or part by credit, over reconnects and leader changes.
 //!
 //! Invariant: the application gets rising tokens. So the last of them tells a new stream which leases to
-//! deliver again, and the surplus of a broken stream can be forgotten.
+//! deliver again, and what a broken stream has brought behind it can be forgotten.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
-use futures::future::BoxFuture;
 use phalanx_proto::v1;
-use tokio_util::task::AbortOnDropHandle;
 
-use super::connect::{AttachedStream, connect};
+use super::connect::{Interest, Permit, Step};
 use super::credit::CreditState;
-use super::{ConsumerBuilder, CreditEvent, ReturnReason};
-use crate::backoff::Backoff;
+use super::stream_core::{Reconnect, StreamCore};
+use super::token_settles::TokenSettles;
+use super::{ConsumerBuilder, EncodedDelivery, StreamEvent};
 use crate::error::Error;
 use crate::id::Id;
-use crate::limits;
-use crate::metrics::{QueueMetrics, StreamKind};
 use crate::parts::Pace;
-use crate::receive::ReceivedMessage;
-use crate::settle::Action;
-use crate::stall::Stall;
-use crate::status::{ErrorClass, Failure};
+use crate::settle::{Action, SettleItem};
 
-/// Its methods are those of [`CreditStream`](super::CreditStream).
+/// Its methods are those of [`EncodedStream`](super::EncodedStream).
 pub(super) struct QueueStream {
-    source: Arc<StreamSource>,
-    queue_uid: u64,
-    connection: Connection,
-    backoff: Backoff,
-    stall: Stall,
+    pub(super) core: StreamCore,
+    pub(super) settles: TokenSettles,
     credit: CreditState,
-    /// Deliveries of the last frame that the application has not got, by token.
-    buffered: BTreeMap<u64, ReceivedMessage>,
+    knows_credit: bool,
+    /// Deliveries of the last frame that the application has not got.
+    buffered: Vec<EncodedDelivery>,
     /// Tokens to release: those that came beyond the credit, and all behind them, to keep the order.
     surplus: BTreeSet<u64>,
-    /// Of the last delivery that the application has got.
+    /// All that is on its way is surplus.
+    is_stopping: bool,
+    /// Of the last delivery that the application has got, or that was released.
     last_token: u64,
+    is_window_changed: bool,
+    must_extend: bool,
+    is_closing: bool,
 }
 
-/// All that an attach needs.
-struct StreamSource {
-    options: ConsumerBuilder,
-    consumer_id: Id,
-    incarnation: AtomicU64,
-    metrics: QueueMetrics,
-}
-
-enum Connection {
-    Attached(Box<AttachedStream>),
-    /// A task, so that the attempt goes on when the future of `next` is dropped.
-    Attaching(AbortOnDropHandle<Result<AttachedStream, Error>>),
-    Ended(Error),
-}
-
-impl ConsumerBuilder {
-    pub(super) async fn open_queue_stream(self, consumer_id: Id) -> Result<QueueStream, Error> {
-        let stall = Stall::new(self.shared.settings.stall_timeout);
-        let source = Arc::new(StreamSource {
-            consumer_id,
-            incarnation: AtomicU64::new(self.first_incarnation()),
-            metrics: self.shared.queue_metrics(&self.queue),
-            options: self.keep_leases(true),
-        });
-        let stream = Box::pin(source.attach(0, false)).await?;
-        Ok(QueueStream {
-            source,
-            queue_uid: queue_uid(&stream),
-            connection: Connection::Attached(Box::new(stream)),
-            backoff: Backoff::default(),
-            stall,
-            credit: CreditState::default(),
-            buffered: BTreeMap::new(),
-            surplus: BTreeSet::new(),
-            last_token: 0,
-        })
-    }
+/// How the streams of a consumer begin.
+#[derive(Clone, Copy)]
+pub(super) struct StreamMode {
+    pub(super) reconnect: Reconnect,
+    pub(super) first_credit: u32,
+    /// Below feature level 9 nodes do not, and the window stands in for it.
+    pub(super) knows_credit: bool,
 }
 
 impl QueueStream {
+    pub(super) async fn open(
+        options: ConsumerBuilder,
+        consumer_id: Id,
+        mode: StreamMode,
+    ) -> Result<Self, Error> {
+        let StreamMode { reconnect, first_credit, knows_credit } = mode;
+        let mut credit = CreditState::default();
+        credit.set(first_credit);
+        let first = credit.to_send(false).inspect(|first| credit.sent(*first)).filter(|_| knows_credit);
+        let core = StreamCore::open(options, consumer_id, reconnect, first, |attach| {
+            attach.with_credit = knows_credit
+        });
+        Ok(Self {
+            core: core.await?,
+            settles: TokenSettles::default(),
+            credit,
+            knows_credit,
+            buffered: Vec::new(),
+            surplus: BTreeSet::new(),
+            is_stopping: false,
+            last_token: 0,
+            is_window_changed: false,
+            must_extend: false,
+            is_closing: false,
+        })
+    }
+
     pub(super) fn wait_for_offer(&self, pace: Pace) -> impl Future<Output = Pace> + Send + use<> {
-        let StreamSource { options, consumer_id, .. } = &*self.source;
+        let StreamCore { options, consumer_id, .. } = &self.core;
         Arc::clone(&options.shared).wait_for_offer(options.queue.clone(), *consumer_id, pace)
     }
 
@@ -95,195 +87,184 @@ impl QueueStream {
         self.credit.drain();
     }
 
-    pub(super) async fn next(&mut self) -> Result<CreditEvent, Error> {
-        loop {
-            let count = self.credit.take(self.buffered.len());
-            let taken = (0..count).filter_map(|_| self.buffered.pop_first());
-            let messages: Vec<ReceivedMessage> = taken.map(|(_, message)| message).collect();
-            if let Some(last) = messages.last() {
-                self.last_token = last.token;
-                return Ok(CreditEvent::Deliveries(messages));
-            }
-            if self.credit.finish_drain() {
-                return Ok(CreditEvent::Drained);
-            }
-            self.give_up_buffered();
-            self.step(!self.surplus.is_empty()).await?;
-        }
+    pub(super) fn set_window(&mut self, window: v1::Window) {
+        Arc::make_mut(&mut self.core.options).window = window;
+        self.is_window_changed = true;
     }
 
-    pub(super) async fn stop(&mut self) -> Result<(), Error> {
+    pub(super) fn set_lease(&mut self, lease_ms: u64) {
+        Arc::make_mut(&mut self.core.options).lease_ms = lease_ms;
+        self.core.restart();
+        self.restart();
+    }
+
+    pub(super) fn extend_leases(&mut self) {
+        self.must_extend = self.last_token > 0;
+    }
+
+    pub(super) fn stop(&mut self) {
         self.credit.set(0);
         self.give_up_buffered();
-        let release = async {
-            while self.credit.is_flowing() {
-                self.step(true).await?;
-                self.give_up_buffered();
-            }
-            let StreamSource { options, consumer_id, .. } = &*self.source;
-            while !self.surplus.is_empty() {
-                let items = release_last(&mut self.surplus);
-                options.shared.settle(&options.queue, *consumer_id, items, &AtomicBool::new(false)).await?;
-            }
-            Ok(())
-        };
-        close_in_time(Box::pin(release)).await
+        self.is_stopping |= self.credit.is_flowing() || self.core.lacks_memory();
     }
 
-    pub(super) async fn detach(mut self) -> Result<(), Error> {
-        let detach = async {
-            loop {
-                let Connection::Attached(stream) = &mut self.connection else {
-                    self.step(true).await?;
-                    continue;
-                };
-                match stream.close().await {
-                    Ok(()) => return Ok(()),
-                    Err(failure) => self.reconnect(failure),
-                }
-            }
-        };
-        close_in_time(Box::pin(detach)).await
+    pub(super) fn give_back(&mut self, token: u64) {
+        self.surplus.insert(token);
+        self.is_stopping = true;
     }
 
-    fn give_up_buffered(&mut self) {
-        self.surplus.extend(std::mem::take(&mut self.buffered).into_keys());
+    pub(super) fn is_settled(&self) -> bool {
+        !self.is_stopping && self.settles.is_empty()
     }
 
-    /// Writes or reads one frame, or completes a reconnect. Cancel safe.
-    async fn step(&mut self, must_stop: bool) -> Result<(), Error> {
-        let stream = match &mut self.connection {
-            Connection::Ended(error) => return Err(error.clone()),
-            Connection::Attached(stream) => &mut **stream,
-            Connection::Attaching(task) => {
-                self.connection = match task.await.unwrap_or(Err(Error::Closed)) {
-                    Ok(stream) if queue_uid(&stream) == self.queue_uid => {
-                        Connection::Attached(Box::new(stream))
-                    }
-                    Ok(_) => Connection::Ended(Error::QueueGone { message: "it was created again".into() }),
-                    Err(error) => Connection::Ended(error),
-                };
-                return Ok(());
+    pub(super) async fn next(&mut self) -> Result<StreamEvent, Error> {
+        loop {
+            let count = self.credit.take(self.buffered.len());
+            if count > 0 {
+                self.last_token = self.buffered[count - 1].token();
+                let rest = self.buffered.split_off(count);
+                return Ok(StreamEvent::Deliveries(std::mem::replace(&mut self.buffered, rest)));
             }
-        };
-        if stream.first.attached.is_some() {
-            let first = std::mem::take(&mut stream.first);
-            self.read(first);
-            return Ok(());
+            if self.credit.finish_drain() {
+                return Ok(StreamEvent::Drained);
+            }
+            self.give_up_buffered();
+            if let Some(event) = self.step().await? {
+                return Ok(event);
+            }
         }
-        // Only when nothing is on its way: a later delivery of the same group would overtake the released.
-        let releases = !self.surplus.is_empty() && !self.credit.is_flowing();
-        // The drain behind a release shows `close` that it was applied.
-        let credit = self.credit.to_send(must_stop);
-        self.stall.set_waiting(self.credit.awaits_drained());
-        let frame = tokio::select! {
-            biased;
-            // This fails if the call has ended. The responses say why.
-            Ok(permit) = stream.frames.reserve(), if credit.is_some() => {
-                let settle = if releases { release_last(&mut self.surplus) } else { Vec::new() };
-                permit.send(v1::ConsumeRequest { settle, credit, ..v1::ConsumeRequest::default() });
-                if let Some(credit) = credit {
-                    self.credit.sent(credit);
-                }
-                return Ok(());
-            }
-            frame = stream.responses.message() => match frame {
-                Ok(frame) => frame.ok_or_else(|| Failure::stream_ended(&stream.target.address)),
-                Err(status) => Err(Failure::from_status(&status)),
-            },
-            () = self.stall.elapsed(), if self.credit.awaits_drained() => {
-                Err(Failure::stalled(&stream.target.address, self.source.stall_timeout()))
-            }
-        };
-        self.stall.progress();
-        match frame {
-            Ok(frame) => {
-                self.backoff.reset();
-                self.read(frame);
-            }
-            Err(failure) => self.reconnect(failure),
+    }
+
+    pub(super) async fn detach(&mut self) -> Result<(), Error> {
+        self.is_closing = true;
+        while self.is_closing {
+            self.buffered.clear();
+            self.step().await?;
         }
         Ok(())
     }
 
-    fn read(&mut self, frame: v1::ConsumeResponse) {
-        self.credit.received(&frame);
-        for delivery in frame.deliveries.into_iter().filter(|one| one.token > self.last_token) {
-            let token = delivery.token;
-            let redelivery = ReturnReason::of_redelivery(delivery.redelivery);
-            self.source.metrics.report(|metrics, queue| metrics.delivered(queue, redelivery));
-            match (ReceivedMessage::read(delivery), &self.connection) {
-                (Ok(received), _) if !received.is_damaged => {
-                    let queue_uid = Some(self.queue_uid);
-                    self.buffered.insert(token, ReceivedMessage { queue_uid, ..received });
+    fn give_up_buffered(&mut self) {
+        std::mem::take(&mut self.buffered).iter().for_each(|delivery| self.give_back(delivery.token()));
+    }
+
+    /// Writes or reads one frame. Cancel safe.
+    async fn step(&mut self) -> Result<Option<StreamEvent>, Error> {
+        let was_settled = self.is_settled();
+        self.continue_stop();
+        if was_settled || !self.is_settled() {
+            let has_change = self.is_window_changed || self.must_extend || self.credit_to_send().is_some();
+            let awaits_drained = self.credit.awaits_drained() && !self.core.lacks_memory();
+            let interest = Interest {
+                has_request: has_change || self.settles.has_unsent() || self.is_closing,
+                awaits_reply: awaits_drained || self.settles.awaits_reply(),
+            };
+            let resume = |attach: &mut v1::ConsumerAttach| {
+                attach.with_credit = self.knows_credit;
+                attach.received_up_to = if self.knows_credit { self.last_token } else { 0 };
+            };
+            match self.core.next(interest, resume).await? {
+                Step::Writable(permit) => self.send(permit),
+                Step::Closed => self.is_closing = false,
+                Step::Broken => {
+                    self.restart();
+                    return Ok(Some(StreamEvent::Interrupted));
                 }
-                (_, Connection::Attached(stream)) => stream.nack_damaged(&self.source.options.queue, token),
-                _ => {}
+                Step::Frame(frame) => {
+                    let ended = self.read(frame);
+                    if !ended.is_empty() {
+                        return Ok(Some(StreamEvent::LeasesEnded(ended)));
+                    }
+                }
             }
         }
-        for ended in frame.ended {
-            self.buffered.remove(&ended.token);
-        }
-        if !self.surplus.is_empty() {
-            self.give_up_buffered();
-        }
+        Ok((!was_settled && self.is_settled()).then_some(StreamEvent::Settled))
     }
 
-    fn reconnect(&mut self, failure: Failure) {
-        let ConsumerBuilder { shared, queue, .. } = &self.source.options;
-        if let Connection::Attached(stream) = &self.connection {
-            shared.update_router(Some(queue), &stream.target, &failure);
-        }
-        self.source.metrics.report_stream_failure(StreamKind::Consumer, &failure.error);
-        self.surplus.clear();
-        self.credit.restart();
-        if failure.class == ErrorClass::Refused {
-            self.connection = Connection::Ended(failure.error);
+    fn continue_stop(&mut self) {
+        if !self.is_stopping {
             return;
         }
-        let pause = self.backoff.next(&shared.entropy, failure.retry_after);
-        let (source, last_token) = (Arc::clone(&self.source), self.last_token);
-        self.connection = Connection::Attaching(AbortOnDropHandle::new(tokio::spawn(async move {
-            tokio::time::sleep(pause).await;
-            source.attach(last_token, true).await
-        })));
-    }
-}
-
-impl StreamSource {
-    async fn attach(&self, received_up_to: u64, is_reconnect: bool) -> Result<AttachedStream, Error> {
-        let ConsumerBuilder { shared, queue, open_deadline, .. } = &self.options;
-        let attach = || v1::ConsumerAttach {
-            incarnation: self.incarnation.fetch_add(1, Ordering::Relaxed),
-            with_credit: true,
-            received_up_to,
-            ..self.options.attach_as(self.consumer_id)
-        };
-        let kind = StreamKind::Consumer;
-        let attempt = || connect(shared, queue, attach());
-        let stream = shared.open_first_stream((kind, &self.metrics), *open_deadline, attempt).await?;
-        self.metrics.report(|metrics, queue| metrics.stream_opened(queue, kind, is_reconnect));
-        Ok(stream)
+        if let Some(grants) = self.core.stream().and_then(|stream| stream.grants.as_mut()) {
+            grants.release_waiting();
+        }
+        // Only when nothing is on its way: a later delivery of the same group would overtake the released.
+        if !self.credit.is_flowing() {
+            self.is_stopping = false;
+            // The later ones of a group go first, because a return also ends the leases behind it.
+            while let Some(token) = self.surplus.pop_last() {
+                self.last_token = self.last_token.max(token);
+                self.settles.push(SettleItem::release(token));
+            }
+        }
     }
 
-    fn stall_timeout(&self) -> Duration {
-        self.options.shared.settings.stall_timeout
+    /// A drain waits for memory, or it would be incomplete again.
+    fn credit_to_send(&self) -> Option<v1::Credit> {
+        self.credit.to_send(self.is_stopping).filter(|credit| !(credit.drain && self.core.lacks_memory()))
     }
-}
 
-async fn close_in_time(work: BoxFuture<'_, Result<(), Error>>) -> Result<(), Error> {
-    let late = |_| Error::OutcomeUnknown { message: String::from("no reply to the close in time") };
-    tokio::time::timeout(limits::CLOSE_DEADLINE, work).await.map_err(late)?
-}
+    fn send(&mut self, permit: Permit) {
+        let mut request =
+            v1::ConsumeRequest { credit: self.credit_to_send(), ..v1::ConsumeRequest::default() };
+        // A stop goes ahead of the settles, so that what they return does not come here again. New credit
+        // goes behind them, so that what they return comes first.
+        if !(self.is_stopping && request.credit.is_some()) {
+            request.settle = self.settles.next_frame();
+            request.credit = request.credit.filter(|_| !self.settles.has_unsent() && !self.is_closing);
+        }
+        if request.settle.is_empty() && std::mem::take(&mut self.must_extend) {
+            let extension = Action::Extend { lease_ms: 0 }.into_wire(Vec::new());
+            request.settle.push(v1::SettleItem { up_to: self.last_token, ..extension });
+        }
+        request.window = std::mem::take(&mut self.is_window_changed).then_some(self.core.options.window);
+        if let Some(credit) = request.credit {
+            self.credit.sent(credit);
+        }
+        if !self.knows_credit {
+            self.replace_credit(&mut request);
+        }
+        request.close = self.is_closing && !self.settles.has_unsent();
+        self.core.send(permit, request);
+    }
 
-fn queue_uid(stream: &AttachedStream) -> u64 {
-    stream.first.attached.as_ref().map_or(0, |attached| attached.queue_uid)
-}
+    /// Opens or closes the window instead. The answer to the next settle stands for that to a drain.
+    fn replace_credit(&mut self, request: &mut v1::ConsumeRequest) {
+        if request.credit.is_some() || request.window.is_some() {
+            let window = self.core.options.window;
+            request.window =
+                Some(if self.credit.is_open() { window } else { v1::Window { messages: 0, ..window } });
+        }
+        if request.credit.take().is_some_and(|credit| credit.drain) {
+            self.settles.push_frame();
+        }
+    }
 
-/// Takes out as many deliveries as one frame can release. The later ones of a group must go first, because a
-/// return also ends the leases behind it.
-fn release_last(surplus: &mut BTreeSet<u64>) -> Vec<v1::SettleItem> {
-    let last = std::iter::from_fn(|| surplus.pop_last()).take(limits::SETTLES_PER_FRAME);
-    let tokens = last.map(|token| v1::TokenRange { first: token, last: token }).collect();
-    vec![Action::Release.into_wire(tokens)]
+    /// Returns the tokens that the application has got, and whose leases have ended.
+    fn read(&mut self, mut frame: v1::ConsumeResponse) -> Vec<u64> {
+        let uids = [self.core.queue_uid, frame.attached.as_ref().map_or(0, |attached| attached.queue_uid)];
+        if uids[0] != uids[1] && !uids.contains(&0) {
+            self.core.end(Error::QueueGone { message: "it was created again".into() });
+            return Vec::new();
+        }
+        self.settles.apply_outcomes(&frame.settled);
+        frame.drained |= !self.knows_credit && self.credit.awaits_drained() && self.settles.is_empty();
+        self.credit.received(&frame);
+        let ended: BTreeSet<u64> = frame.ended.iter().map(|ended| ended.token).collect();
+        self.buffered.reserve(frame.deliveries.len());
+        let is_new = |one: &v1::Delivery| one.token > self.last_token && !ended.contains(&one.token);
+        let new = frame.deliveries.into_iter().filter(is_new);
+        self.buffered.extend(self.core.screen(new, |nack| self.settles.push(nack)));
+        if self.is_stopping {
+            self.give_up_buffered();
+        }
+        ended.range(..=self.last_token).copied().collect()
+    }
+
+    fn restart(&mut self) {
+        self.buffered.clear();
+        self.surplus.retain(|token| *token <= self.last_token);
+        self.credit.restart();
+        self.settles.restart();
+    }
 }

@@ -2,14 +2,13 @@
 
 use std::fmt;
 
-use futures::future::try_join_all;
+use futures::future::BoxFuture;
 
-use super::ConsumerBuilder;
-use super::credit_parts::PartStreams;
-use super::credit_queue::QueueStream;
+use super::stream_core::Reconnect;
+use super::{ConsumerBuilder, EncodedDelivery, EncodedStream, StreamEvent};
 use crate::error::Error;
-use crate::feature_level::HOLDS_LEVEL;
 use crate::id::Id;
+use crate::limits;
 use crate::receive::ReceivedMessage;
 
 /// A stream that brings as many messages as it has credit for, however many are settled. From
@@ -34,13 +33,7 @@ use crate::receive::ReceivedMessage;
 /// # });
 /// ```
 pub struct CreditStream {
-    consumer_id: Id,
-    streams: Streams,
-}
-
-enum Streams {
-    Queue(Box<QueueStream>),
-    Parts(Box<PartStreams>),
+    stream: EncodedStream,
 }
 
 /// What [`CreditStream::next`] returns.
@@ -63,21 +56,7 @@ impl ConsumerBuilder {
         if self.auto_ack {
             return Err(Error::Invalid { message: String::from("auto_ack: is not for open_with_credit") });
         }
-        self.shared.require_level(&self.queue, HOLDS_LEVEL, "credit").await?;
-        let consumer_id = self.consumer_id.unwrap_or_else(|| self.shared.entropy.id());
-        let streams =
-            self.shared.with_parts(&self.queue, |count| self.open_streams(count, consumer_id)).await?;
-        Ok(CreditStream { consumer_id, streams })
-    }
-
-    async fn open_streams(&self, count: u32, consumer_id: Id) -> Result<Streams, Error> {
-        let opens: Vec<_> =
-            self.for_parts(count)?.into_iter().map(|part| part.open_queue_stream(consumer_id)).collect();
-        let mut streams = try_join_all(opens).await?;
-        Ok(match count {
-            0 => Streams::Queue(Box::new(streams.remove(0))),
-            _ => Streams::Parts(Box::new(PartStreams::new(streams, self.shared.random_part(count)))),
-        })
+        Ok(CreditStream { stream: self.keep_leases(true).open_streams(Reconnect::WithinDeadline, 0).await? })
     }
 }
 
@@ -85,25 +64,19 @@ impl CreditStream {
     /// The id of the consumer.
     #[must_use]
     pub fn id(&self) -> Id {
-        self.consumer_id
+        self.stream.id()
     }
 
     /// Allows `messages` more than [`next`](Self::next) has returned so far, in place of the credit that is
     /// left. Calls off a drain. What arrives beyond a lowered credit is released, and is no attempt.
     pub fn set_credit(&mut self, messages: u32) {
-        match &mut self.streams {
-            Streams::Queue(stream) => stream.set_credit(messages),
-            Streams::Parts(parts) => parts.set_credit(messages),
-        }
+        self.stream.set_credit(messages);
     }
 
     /// Uses the credit for the messages that are ready, and gives up the rest. [`CreditEvent::Drained`]
     /// follows the last of them.
     pub fn drain(&mut self) {
-        match &mut self.streams {
-            Streams::Queue(stream) => stream.drain(),
-            Streams::Parts(parts) => parts.drain(),
-        }
+        self.stream.drain();
     }
 
     /// The next event. Dropping the future loses nothing.
@@ -112,9 +85,14 @@ impl CreditStream {
     /// Why the stream has ended for good: a refusal such as [`Error::is_hold_lost`], or no node has served it
     /// for the [`open_deadline`](ConsumerBuilder::open_deadline).
     pub async fn next(&mut self) -> Result<CreditEvent, Error> {
-        match &mut self.streams {
-            Streams::Queue(stream) => stream.next().await,
-            Streams::Parts(parts) => parts.next().await,
+        loop {
+            match self.stream.next().await? {
+                StreamEvent::Deliveries(run) => {
+                    return Ok(CreditEvent::Deliveries(run.iter().map(EncodedDelivery::decode).collect()));
+                }
+                StreamEvent::Drained => return Ok(CreditEvent::Drained),
+                StreamEvent::LeasesEnded(_) | StreamEvent::Interrupted | StreamEvent::Settled => {}
+            }
         }
     }
 
@@ -131,10 +109,14 @@ impl CreditStream {
     /// # Errors
     /// As `close`.
     pub async fn stop(&mut self) -> Result<(), Error> {
-        match &mut self.streams {
-            Streams::Queue(stream) => stream.stop().await,
-            Streams::Parts(parts) => parts.stop().await,
-        }
+        self.stream.stop([]);
+        let release = async {
+            while !self.stream.is_settled() {
+                self.stream.next().await?;
+            }
+            Ok(())
+        };
+        close_in_time(Box::pin(release)).await
     }
 
     /// Ends the consumer: all its unsettled deliveries are released, and the queue does not wait for it to
@@ -143,11 +125,13 @@ impl CreditStream {
     /// # Errors
     /// As [`close`](Self::close).
     pub async fn detach(self) -> Result<(), Error> {
-        match self.streams {
-            Streams::Queue(stream) => stream.detach().await,
-            Streams::Parts(parts) => parts.detach().await,
-        }
+        close_in_time(Box::pin(self.stream.detach())).await
     }
+}
+
+async fn close_in_time(work: BoxFuture<'_, Result<(), Error>>) -> Result<(), Error> {
+    let late = |_| Error::OutcomeUnknown { message: String::from("no reply to the close in time") };
+    tokio::time::timeout(limits::CLOSE_DEADLINE, work).await.map_err(late)?
 }
 
 impl fmt::Debug for CreditStream {

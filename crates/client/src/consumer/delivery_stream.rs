@@ -1,26 +1,21 @@
 //! One stream of deliveries without handles, for programs that pass messages on to others.
 
 use std::fmt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::AtomicBool;
 
 use phalanx_proto::v1;
 
-use super::connect::{AttachedStream, connect};
-use super::{ConsumerBuilder, ReturnReason};
-use crate::client::Shared;
+use super::ConsumerBuilder;
+use super::connect::{Interest, Step};
+use super::stream_core::{Reconnect, StreamCore};
+use super::token_settles::END;
 use crate::error::Error;
 use crate::feature_level::HOLDS_LEVEL;
 use crate::id::Id;
 use crate::limits;
-use crate::metrics::{QueueMetrics, StreamKind};
 use crate::receive::ReceivedMessage;
-use crate::router::QueueKey;
 use crate::settle::Action;
 use crate::status::Failure;
-
-/// No delivery has this token. A single token always gets an outcome, so it marks the end of a response.
-const END_TOKEN: u64 = u64::MAX;
 
 /// The deliveries of one stream, from [`ConsumerBuilder::open_stream`].
 ///
@@ -28,13 +23,7 @@ const END_TOKEN: u64 = u64::MAX;
 /// [`settle_as`](crate::Client::settle_as), from any process. Keep reading, or [`pause`](Self::pause): what
 /// is not read takes room on a connection that other calls share.
 pub struct DeliveryStream {
-    shared: Arc<Shared>,
-    queue: QueueKey,
-    consumer_id: Id,
-    queue_uid: Option<u64>,
-    metrics: QueueMetrics,
-    /// The error once it has ended.
-    stream: Result<AttachedStream, Error>,
+    core: StreamCore,
     /// Deliveries up to this token that still arrive were released.
     released_token: u64,
 }
@@ -54,26 +43,8 @@ impl ConsumerBuilder {
             self.shared.require_level(&self.queue, HOLDS_LEVEL, "held_group").await?;
         }
         let consumer_id = self.consumer_id.unwrap_or_else(|| self.shared.entropy.id());
-        let incarnation = AtomicU64::new(self.first_incarnation());
-        let attach = || v1::ConsumerAttach {
-            incarnation: incarnation.fetch_add(1, Ordering::Relaxed),
-            ..self.attach_as(consumer_id)
-        };
-        let metrics = self.shared.queue_metrics(&self.queue);
-        let attempt = || connect(&self.shared, &self.queue, attach());
-        let kind = StreamKind::Consumer;
-        let stream = self.shared.open_first_stream((kind, &metrics), self.open_deadline, attempt).await?;
-        metrics.report(|metrics, queue| metrics.stream_opened(queue, kind, false));
-        let queue_uid = stream.first.attached.as_ref().map(|attached| attached.queue_uid);
-        Ok(DeliveryStream {
-            shared: self.shared,
-            queue: self.queue,
-            consumer_id,
-            queue_uid: queue_uid.filter(|uid| *uid != 0),
-            metrics,
-            stream: Ok(stream),
-            released_token: 0,
-        })
+        let core = StreamCore::open(self, consumer_id, Reconnect::Never, None, |_| {}).await?;
+        Ok(DeliveryStream { core, released_token: 0 })
     }
 }
 
@@ -81,13 +52,13 @@ impl DeliveryStream {
     /// The id of the consumer.
     #[must_use]
     pub fn id(&self) -> Id {
-        self.consumer_id
+        self.core.consumer_id
     }
 
     /// Uid of the queue that had the name; `None` from an older node.
     #[must_use]
     pub fn queue_uid(&self) -> Option<u64> {
-        self.queue_uid
+        Some(self.core.queue_uid).filter(|uid| *uid != 0)
     }
 
     /// The next deliveries, at least one, with rising tokens. Dropping the future loses none.
@@ -97,17 +68,14 @@ impl DeliveryStream {
     pub async fn next(&mut self) -> Result<Vec<ReceivedMessage>, Error> {
         loop {
             let deliveries = self.next_frame().await?.deliveries;
-            let mut messages = Vec::with_capacity(deliveries.len());
-            for delivery in deliveries.into_iter().filter(|one| one.token > self.released_token) {
-                let token = delivery.token;
-                let redelivery = ReturnReason::of_redelivery(delivery.redelivery);
-                self.metrics.report(|metrics, queue| metrics.delivered(queue, redelivery));
-                match ReceivedMessage::read(delivery) {
-                    Ok(received) if !received.is_damaged => {
-                        messages.push(ReceivedMessage { queue_uid: self.queue_uid, ..received });
-                    }
-                    _ => self.nack_damaged(token),
-                }
+            let live = deliveries.into_iter().filter(|one| one.token > self.released_token);
+            let mut settle = Vec::new();
+            let intact = self.core.screen(live, |nack| settle.push(nack.into_wire()));
+            let messages: Vec<_> = intact.map(|delivery| delivery.decode()).collect();
+            if let Some(stream) = self.core.stream().filter(|_| !settle.is_empty()) {
+                // If this fails, they return when their leases end.
+                let _ =
+                    stream.frames.try_send(v1::ConsumeRequest { settle, ..v1::ConsumeRequest::default() });
             }
             if !messages.is_empty() {
                 return Ok(messages);
@@ -127,15 +95,15 @@ impl DeliveryStream {
     /// # Errors
     /// As [`settle_as`](crate::Client::settle_as). The stream has then ended, and the leases run out.
     pub async fn pause(&mut self, kept_token: u64) -> Result<(), Error> {
-        let later = v1::TokenRange { first: kept_token.saturating_add(1), last: END_TOKEN };
-        let end = v1::TokenRange { first: END_TOKEN, last: END_TOKEN };
-        let release = vec![Action::Release.into_wire(vec![later, end])];
-        let limit = self.shared.settings.stall_timeout;
+        let later = v1::TokenRange { first: kept_token.saturating_add(1), last: END.last };
+        let release = vec![Action::Release.into_wire(vec![later, END])];
+        let limit = self.core.options.shared.settings.stall_timeout;
         if tokio::time::timeout(limit, self.release_in_stream(release.clone())).await == Ok(Ok(())) {
             return Ok(());
         }
-        self.end(|address| Failure::stalled(address, limit));
-        self.shared.settle(&self.queue, self.consumer_id, release, &AtomicBool::new(false)).await.map(drop)
+        self.core.fail(|address| Failure::stalled(address, limit));
+        let ConsumerBuilder { shared, queue, .. } = &*self.core.options;
+        shared.settle(queue, self.id(), release, &AtomicBool::new(false)).await.map(drop)
     }
 
     async fn release_in_stream(&mut self, release: Vec<v1::SettleItem>) -> Result<(), Error> {
@@ -143,7 +111,7 @@ impl DeliveryStream {
         self.send(v1::Window { messages: 0, bytes: 1 }, release).await;
         loop {
             for tokens in self.next_frame().await?.settled.iter().filter_map(|outcome| outcome.tokens) {
-                if tokens.last == END_TOKEN {
+                if tokens.last == END.last {
                     return Ok(());
                 }
                 self.released_token = self.released_token.max(tokens.last);
@@ -152,45 +120,26 @@ impl DeliveryStream {
     }
 
     async fn send(&mut self, window: v1::Window, settle: Vec<v1::SettleItem>) {
-        if let Ok(AttachedStream { frames, .. }) = &mut self.stream {
+        if let Some(stream) = self.core.stream() {
             let frame = v1::ConsumeRequest { window: Some(window), settle, ..v1::ConsumeRequest::default() };
             // This fails if the call has ended. The responses say why.
-            let _ = frames.send(frame).await;
-        }
-    }
-
-    fn nack_damaged(&self, token: u64) {
-        if let Ok(stream) = &self.stream {
-            stream.nack_damaged(&self.queue, token);
+            let _ = stream.frames.send(frame).await;
         }
     }
 
     async fn next_frame(&mut self) -> Result<v1::ConsumeResponse, Error> {
         loop {
-            let stream = self.stream.as_mut().map_err(|error| error.clone())?;
-            if !stream.first.deliveries.is_empty() {
-                return Ok(std::mem::take(&mut stream.first));
-            }
-            match stream.responses.message().await {
-                Ok(Some(frame)) => return Ok(frame),
-                Ok(None) => self.end(Failure::stream_ended),
-                Err(status) => self.end(|_| Failure::from_status(&status)),
+            match self.core.next(Interest::default(), |_| {}).await? {
+                Step::Frame(frame) => return Ok(frame),
+                Step::Writable(permit) => self.core.send(permit, v1::ConsumeRequest::default()),
+                Step::Closed | Step::Broken => {}
             }
         }
-    }
-
-    /// `failure_at` gets the address of the node.
-    fn end(&mut self, failure_at: impl FnOnce(&str) -> Failure) {
-        let Ok(stream) = &self.stream else { return };
-        let failure = failure_at(&stream.target.address);
-        self.shared.update_router(Some(&self.queue), &stream.target, &failure);
-        self.metrics.report_stream_failure(StreamKind::Consumer, &failure.error);
-        self.stream = Err(failure.error);
     }
 }
 
 impl fmt::Debug for DeliveryStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DeliveryStream").field("id", &self.consumer_id).finish_non_exhaustive()
+        f.debug_struct("DeliveryStream").field("id", &self.id()).finish_non_exhaustive()
     }
 }

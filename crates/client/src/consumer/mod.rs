@@ -8,7 +8,10 @@ mod credit_queue;
 mod credit_stream;
 mod delivery;
 mod delivery_stream;
+mod encoded_delivery;
+mod encoded_stream;
 mod for_each;
+mod grants;
 mod group_queues;
 mod handlers;
 mod in_flight;
@@ -16,11 +19,16 @@ pub(crate) mod lease;
 mod nack;
 pub(crate) mod settle_queue;
 mod shared_window;
+mod stream_core;
+mod token_settles;
 mod worker;
 
 pub use credit_stream::{CreditEvent, CreditStream};
 pub use delivery::{Delivery, ReturnReason, Settlement};
 pub use delivery_stream::DeliveryStream;
+pub use encoded_delivery::EncodedDelivery;
+pub use encoded_stream::{EncodedStream, StreamEvent};
+pub use grants::DeliveryMemory;
 pub use nack::Nack;
 
 use std::fmt;
@@ -74,6 +82,10 @@ pub struct ConsumerBuilder {
     held_group: bool,
     selector: String,
     auto_ack: bool,
+    group_window: u32,
+    receipts: bool,
+    memory: Option<Arc<dyn DeliveryMemory>>,
+    memory_wait: Duration,
 }
 
 impl ConsumerBuilder {
@@ -97,6 +109,10 @@ impl ConsumerBuilder {
             held_group: false,
             selector: String::new(),
             auto_ack: false,
+            group_window: 0,
+            receipts: false,
+            memory: None,
+            memory_wait: limits::MEMORY_WAIT,
         }
     }
 
@@ -110,6 +126,37 @@ impl ConsumerBuilder {
     /// Most payload bytes in flight. One delivery is always allowed, whatever its size. Default 8 MiB.
     pub fn window_bytes(mut self, bytes: u64) -> Self {
         self.window.bytes = bytes.max(1);
+        self
+    }
+
+    /// Most messages in flight of one ordering group. With a limit, the last quarter of the window is also
+    /// kept for groups that have none in flight, so that busy groups hold up no other. Default 0: no limit.
+    /// It has no effect below feature level 10.
+    pub fn group_window(mut self, messages: u32) -> Self {
+        self.group_window = messages;
+        self
+    }
+
+    /// A hard limit in bytes: a delivery is sent only when `memory` has room for it. Not with
+    /// [`auto_ack`](Self::auto_ack). Default: only the window limits deliveries.
+    pub fn memory(mut self, memory: Arc<dyn DeliveryMemory>) -> Self {
+        self.memory = Some(memory);
+        self
+    }
+
+    /// How long deliveries wait for [memory](Self::memory), at most half of their lease. They are then
+    /// released, which is no attempt, and nothing is leased until there is room. Default 2 s.
+    pub fn memory_wait(mut self, wait: Duration) -> Self {
+        self.memory_wait = wait;
+        self
+    }
+
+    /// With [`keep_leases`](Self::keep_leases), for a receiver that extends each lease as its message
+    /// arrives. Once it has extended one, the deliveries behind the last that it has extended or settled are
+    /// released 5 s after the stream has ended. Extending the token `u64::MAX` confirms all. Default: off.
+    /// It has no effect below feature level 10.
+    pub fn receipts(mut self, receipts: bool) -> Self {
+        self.receipts = receipts;
         self
     }
 
@@ -246,7 +293,7 @@ impl ConsumerBuilder {
         Ok(self.queue.all_parts(count).into_iter().map(|queue| Self { queue, ..self.clone() }).collect())
     }
 
-    /// The attach of a stream whose deliveries have no handles, without its incarnation.
+    /// The attach of a first stream, without its incarnation.
     fn attach_as(&self, consumer_id: Id) -> v1::ConsumerAttach {
         v1::ConsumerAttach {
             namespace: self.queue.namespace.to_string(),
@@ -261,6 +308,9 @@ impl ConsumerBuilder {
             keep_leases: self.keep_leases,
             held_group: self.held_group,
             selector: self.selector.clone(),
+            group_window: self.group_window,
+            receipts: self.receipts,
+            grant_wait_ms: millis_or_default(self.memory.as_ref().map(|_| self.memory_wait)),
             ..v1::ConsumerAttach::default()
         }
     }

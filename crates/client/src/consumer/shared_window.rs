@@ -109,7 +109,7 @@ impl SharedWindow {
     pub(super) async fn pull(
         self: &Arc<Self>,
         worker: &ConsumerWorker,
-        frames: &mpsc::Sender<v1::ConsumeRequest>,
+        frames: mpsc::Sender<v1::ConsumeRequest>,
         mut progress: watch::Receiver<StreamProgress>,
     ) {
         let mut pace = Pace::default();

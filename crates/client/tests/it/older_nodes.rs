@@ -87,7 +87,7 @@ async fn holds_credit_and_changed_headers_are_refused_where_they_would_be_ignore
         assert!(refusal.is_some_and(|error| error.is_unsupported()), "{position}");
     }
     for transaction in [
-        sending().settle_as("q", id, SettleItem::ack(1)),
+        sending().settle_as("q", id, SettleItem::release(1)),
         sending().set_group_state("q", id, "state"),
         sending().cancel_scheduled("q", &[1]),
     ] {

@@ -9,12 +9,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::Stream;
-use http::uri::PathAndQuery;
+use futures::{Stream, StreamExt as _};
 use phalanx_proto::any_message::UnaryMessage;
-use phalanx_proto::call;
 use phalanx_proto::channel::{CallError, Channel};
 use phalanx_proto::raft::v1::node_client::NodeClient;
+use phalanx_proto::{call, unbuffered};
 use phalanx_raft::Leadership;
 use phalanx_state_machine::ids::NodeId;
 use prost::Message;
@@ -22,7 +21,6 @@ use tokio::sync::watch;
 use tonic::client::Grpc;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, ConnectError, Request, Response, Status, Streaming};
-use tonic_prost::ProstCodec;
 
 use crate::auth::authorize::Rule;
 use crate::auth::caller::{Caller, HOP_HEADER, PRINCIPAL_HEADER};
@@ -167,14 +165,11 @@ where
     A: Message + Default + Send + Sync + 'static,
     S: Stream<Item = Q> + Send + 'static,
 {
-    let mut request = request(caller, frames)?;
+    let mut request = request(caller, frames.boxed())?;
     if let Some(address) = caller.address.and_then(|address| address.to_string().parse().ok()) {
         request.metadata_mut().insert(ADDRESS_HEADER, address);
     }
-    let mut grpc = client(remote);
-    grpc.ready().await.map_err(|error| unreachable_error(remote, &error))?;
-    let codec = ProstCodec::<Q, A>::default();
-    grpc.streaming(request, PathAndQuery::from_static(rule.path), codec)
+    unbuffered::streaming(remote.channel.clone(), rule.path, request, GRPC_MESSAGE_BYTES_MAX)
         .await
         .map_err(|error| stream_error(remote, error))
 }

@@ -114,6 +114,12 @@ pub struct Attach {
     /// What the consumer's process has received, if it says so.
     #[prost(message, optional, boxed, tag = "17")]
     pub progress: Option<Box<ConsumerProgress>>,
+    /// Most messages in flight of one ordering group; 0 = no limit.
+    #[prost(uint32, tag = "18")]
+    pub group_window: u32,
+    /// With `keep_leases`: deliveries that have no receipt are released soon after the stream breaks.
+    #[prost(bool, tag = "19")]
+    pub receipts: bool,
 }
 
 /// Proves that an auto-acknowledged message has not reached its consumer, so that it may be sent again.

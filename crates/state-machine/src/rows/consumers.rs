@@ -74,6 +74,12 @@ pub struct ConsumerRow {
     /// Its last stream had a selector.
     #[prost(bool, tag = "28")]
     pub selective: bool,
+    /// Most messages in flight of one ordering group; 0 = no limit.
+    #[prost(uint32, tag = "29")]
+    pub group_window: u32,
+    /// The last token that is known to have arrived; 0 = none yet. Absent unless it expects receipts.
+    #[prost(uint64, optional, tag = "30")]
+    pub confirmed_through: Option<u64>,
 }
 
 /// The hold of a consumer on an ordering group. Stored.

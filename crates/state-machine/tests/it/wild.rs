@@ -253,6 +253,8 @@ fn attach(rng: &mut Rng) -> CommandKind {
         keep_leases: rng.chance(20),
         held: rng.chance(5),
         credit: rng.chance(30).then(|| credit(rng)),
+        group_window: if rng.chance(60) { 0 } else { number(rng) as u32 },
+        receipts: rng.chance(50),
         selective: rng.chance(20),
         progress: rng
             .chance(20)

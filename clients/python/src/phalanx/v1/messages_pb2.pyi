@@ -263,18 +263,40 @@ class Delivery(_message.Message):
     def __init__(self, token: _Optional[int] = ..., sequence: _Optional[int] = ..., attempt: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., enqueued_ms: _Optional[int] = ..., redelivery: _Optional[_Union[ReturnReason, str]] = ..., message: _Optional[_Union[Message, _Mapping]] = ..., lease_left_ms: _Optional[int] = ..., group_state: _Optional[bytes] = ...) -> None: ...
 
 class ConsumeRequest(_message.Message):
-    __slots__ = ("attach", "settle", "window", "close", "credit")
+    __slots__ = ("attach", "settle", "window", "close", "credit", "grant")
     ATTACH_FIELD_NUMBER: _ClassVar[int]
     SETTLE_FIELD_NUMBER: _ClassVar[int]
     WINDOW_FIELD_NUMBER: _ClassVar[int]
     CLOSE_FIELD_NUMBER: _ClassVar[int]
     CREDIT_FIELD_NUMBER: _ClassVar[int]
+    GRANT_FIELD_NUMBER: _ClassVar[int]
     attach: ConsumerAttach
     settle: _containers.RepeatedCompositeFieldContainer[SettleItem]
     window: Window
     close: bool
     credit: Credit
-    def __init__(self, attach: _Optional[_Union[ConsumerAttach, _Mapping]] = ..., settle: _Optional[_Iterable[_Union[SettleItem, _Mapping]]] = ..., window: _Optional[_Union[Window, _Mapping]] = ..., close: bool = ..., credit: _Optional[_Union[Credit, _Mapping]] = ...) -> None: ...
+    grant: Grant
+    def __init__(self, attach: _Optional[_Union[ConsumerAttach, _Mapping]] = ..., settle: _Optional[_Iterable[_Union[SettleItem, _Mapping]]] = ..., window: _Optional[_Union[Window, _Mapping]] = ..., close: bool = ..., credit: _Optional[_Union[Credit, _Mapping]] = ..., grant: _Optional[_Union[Grant, _Mapping]] = ...) -> None: ...
+
+class Grant(_message.Message):
+    __slots__ = ("bytes", "revoke", "release")
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    REVOKE_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
+    bytes: int
+    revoke: bool
+    release: bool
+    def __init__(self, bytes: _Optional[int] = ..., revoke: bool = ..., release: bool = ...) -> None: ...
+
+class GrantStatus(_message.Message):
+    __slots__ = ("returned_bytes", "next_bytes", "waiting_bytes")
+    RETURNED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    NEXT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    WAITING_BYTES_FIELD_NUMBER: _ClassVar[int]
+    returned_bytes: int
+    next_bytes: int
+    waiting_bytes: int
+    def __init__(self, returned_bytes: _Optional[int] = ..., next_bytes: _Optional[int] = ..., waiting_bytes: _Optional[int] = ...) -> None: ...
 
 class Credit(_message.Message):
     __slots__ = ("until", "drain")
@@ -285,7 +307,7 @@ class Credit(_message.Message):
     def __init__(self, until: _Optional[int] = ..., drain: bool = ...) -> None: ...
 
 class ConsumerAttach(_message.Message):
-    __slots__ = ("namespace", "queue", "consumer_id", "incarnation", "name", "window", "lease_ms", "held", "priority", "auto_ack", "exclusive", "keep_leases", "held_group", "with_credit", "received_up_to", "selector", "client_address", "progress")
+    __slots__ = ("namespace", "queue", "consumer_id", "incarnation", "name", "window", "lease_ms", "held", "priority", "auto_ack", "exclusive", "keep_leases", "held_group", "with_credit", "received_up_to", "selector", "client_address", "progress", "grant_wait_ms", "group_window", "receipts")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -304,6 +326,9 @@ class ConsumerAttach(_message.Message):
     SELECTOR_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    GRANT_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    GROUP_WINDOW_FIELD_NUMBER: _ClassVar[int]
+    RECEIPTS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     queue: str
     consumer_id: bytes
@@ -322,7 +347,10 @@ class ConsumerAttach(_message.Message):
     selector: str
     client_address: str
     progress: ConsumerProgress
-    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., name: _Optional[str] = ..., window: _Optional[_Union[Window, _Mapping]] = ..., lease_ms: _Optional[int] = ..., held: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., priority: _Optional[int] = ..., auto_ack: bool = ..., exclusive: bool = ..., keep_leases: bool = ..., held_group: bool = ..., with_credit: bool = ..., received_up_to: _Optional[int] = ..., selector: _Optional[str] = ..., client_address: _Optional[str] = ..., progress: _Optional[_Union[ConsumerProgress, _Mapping]] = ...) -> None: ...
+    grant_wait_ms: int
+    group_window: int
+    receipts: bool
+    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., name: _Optional[str] = ..., window: _Optional[_Union[Window, _Mapping]] = ..., lease_ms: _Optional[int] = ..., held: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., priority: _Optional[int] = ..., auto_ack: bool = ..., exclusive: bool = ..., keep_leases: bool = ..., held_group: bool = ..., with_credit: bool = ..., received_up_to: _Optional[int] = ..., selector: _Optional[str] = ..., client_address: _Optional[str] = ..., progress: _Optional[_Union[ConsumerProgress, _Mapping]] = ..., grant_wait_ms: _Optional[int] = ..., group_window: _Optional[int] = ..., receipts: bool = ...) -> None: ...
 
 class ConsumerProgress(_message.Message):
     __slots__ = ("first_incarnation", "last_token")
@@ -341,30 +369,36 @@ class Window(_message.Message):
     def __init__(self, messages: _Optional[int] = ..., bytes: _Optional[int] = ...) -> None: ...
 
 class ConsumeResponse(_message.Message):
-    __slots__ = ("attached", "deliveries", "settled", "ended", "drained")
+    __slots__ = ("attached", "deliveries", "settled", "ended", "drained", "grant", "drain_incomplete")
     ATTACHED_FIELD_NUMBER: _ClassVar[int]
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     SETTLED_FIELD_NUMBER: _ClassVar[int]
     ENDED_FIELD_NUMBER: _ClassVar[int]
     DRAINED_FIELD_NUMBER: _ClassVar[int]
+    GRANT_FIELD_NUMBER: _ClassVar[int]
+    DRAIN_INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
     attached: ConsumerAttached
     deliveries: _containers.RepeatedCompositeFieldContainer[Delivery]
     settled: _containers.RepeatedCompositeFieldContainer[SettleOutcome]
     ended: _containers.RepeatedCompositeFieldContainer[LeaseEnded]
     drained: bool
-    def __init__(self, attached: _Optional[_Union[ConsumerAttached, _Mapping]] = ..., deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettleOutcome, _Mapping]]] = ..., ended: _Optional[_Iterable[_Union[LeaseEnded, _Mapping]]] = ..., drained: bool = ...) -> None: ...
+    grant: GrantStatus
+    drain_incomplete: bool
+    def __init__(self, attached: _Optional[_Union[ConsumerAttached, _Mapping]] = ..., deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., settled: _Optional[_Iterable[_Union[SettleOutcome, _Mapping]]] = ..., ended: _Optional[_Iterable[_Union[LeaseEnded, _Mapping]]] = ..., drained: bool = ..., grant: _Optional[_Union[GrantStatus, _Mapping]] = ..., drain_incomplete: bool = ...) -> None: ...
 
 class ConsumerAttached(_message.Message):
-    __slots__ = ("lost", "lease_ms", "strict", "queue_uid")
+    __slots__ = ("lost", "lease_ms", "strict", "queue_uid", "grants")
     LOST_FIELD_NUMBER: _ClassVar[int]
     LEASE_MS_FIELD_NUMBER: _ClassVar[int]
     STRICT_FIELD_NUMBER: _ClassVar[int]
     QUEUE_UID_FIELD_NUMBER: _ClassVar[int]
+    GRANTS_FIELD_NUMBER: _ClassVar[int]
     lost: _containers.RepeatedScalarFieldContainer[int]
     lease_ms: int
     strict: bool
     queue_uid: int
-    def __init__(self, lost: _Optional[_Iterable[int]] = ..., lease_ms: _Optional[int] = ..., strict: bool = ..., queue_uid: _Optional[int] = ...) -> None: ...
+    grants: bool
+    def __init__(self, lost: _Optional[_Iterable[int]] = ..., lease_ms: _Optional[int] = ..., strict: bool = ..., queue_uid: _Optional[int] = ..., grants: bool = ...) -> None: ...
 
 class LeaseEnded(_message.Message):
     __slots__ = ("token", "reason")

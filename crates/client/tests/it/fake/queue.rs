@@ -165,6 +165,7 @@ impl Queue {
             lease_ms: lease.as_millis() as u64,
             strict: self.strict,
             queue_uid: 0,
+            grants: false,
         };
         let deliveries = again.into_iter().map(|token| self.delivery(token)).collect();
         let first =

@@ -1,7 +1,9 @@
 //! Consumers' streams: attach, detach, change the window, and the first entry of a leader's term.
 
 use crate::command::{Attach, Detach, SetWindow, TokenRange};
-use crate::feature_level::{CONSUMER_PROGRESS_LEVEL, GATEWAY_OPTIONS_LEVEL, RECEIVER_OPTIONS_LEVEL};
+use crate::feature_level::{
+    CONSUMER_PROGRESS_LEVEL, GATEWAY_OPTIONS_LEVEL, GROUP_WINDOW_LEVEL, RECEIVER_OPTIONS_LEVEL,
+};
 use crate::ids::{Id128, TimestampMs, Token};
 use crate::limits::{
     CONSUMERS_PER_QUEUE_MAX, IN_FLIGHT_TOKENS_MAX, RECEIVERS_PER_QUEUE_MAX, SETTLE_RANGES_MAX,
@@ -34,7 +36,15 @@ impl Queue {
         };
         let seen_through = self.last_possibly_seen(number, attach, context.level);
         self.consumers.attach(number, attach, self.settings().single_active);
+        let group_window_before = self.consumers.get(number).map(|consumer| consumer.options.group_window);
         self.consumers.set_options(number, options);
+        if group_window_before != Some(options.group_window) {
+            self.messages.refresh_offers_to(&mut self.consumers, number);
+        }
+        self.expect_receipts(
+            number,
+            attach.receipts && attach.keep_leases && context.level >= GROUP_WINDOW_LEVEL,
+        );
         self.consumers.begin_credit(number, attach.credit);
         let held = expand_ranges(&attach.in_flight);
         let lost = self.lost_tokens(context, number, &held);
@@ -156,7 +166,7 @@ impl Queue {
             self.end_leases_of(context, number, ReturnReason::ConsumerClosed, usize::MAX);
             self.expire_if_abandoned(context.now_ms);
         } else {
-            self.consumers.set_phase(number, ConsumerPhase::Detached(until_ms));
+            self.consumers.set_phase(number, self.detached_phase(number, context.now_ms));
         }
         self.assign(context);
         Reply::Done
@@ -170,10 +180,9 @@ impl Queue {
     pub(crate) fn detach_all(&mut self, context: &mut ApplyContext<'_>) {
         let attached = self.consumers.iter().filter(|(_, consumer)| consumer.attached());
         let attached: Vec<u64> = attached.map(|(number, _)| number).collect();
-        let until_ms = context.now_ms.saturating_add(self.settings().resume_ms);
         self.record_use(context.now_ms);
         for number in attached {
-            self.consumers.set_phase(number, ConsumerPhase::Detached(until_ms));
+            self.consumers.set_phase(number, self.detached_phase(number, context.now_ms));
             if let Some(consumer) = self.consumers.get(number) {
                 let (consumer, incarnation) = (consumer.id, consumer.incarnation);
                 context.effects.push(Effect::Detached { uid: self.uid(), consumer, incarnation });
@@ -256,7 +265,8 @@ fn stream_options(attach: &Attach, level: u32) -> StreamOptions {
         return StreamOptions::default();
     }
     let Attach { exclusive, keep_leases, priority, selective, .. } = *attach;
-    StreamOptions { exclusive, keep_leases, prioritized: priority > 0, selective }
+    let group_window = if level >= GROUP_WINDOW_LEVEL { attach.group_window } else { 0 };
+    StreamOptions { exclusive, keep_leases, prioritized: priority > 0, selective, group_window }
 }
 
 /// The tokens of the ranges, rising, each once, up to [`IN_FLIGHT_TOKENS_MAX`].

@@ -190,7 +190,7 @@ impl Queue {
         if !self.may_deliver_to(number, consumer, now_ms) || consumer.is_some_and(Consumer::is_held_back) {
             return None;
         }
-        let own = consumer.and_then(|consumer| consumer.reserved.first().copied());
+        let own = consumer.and_then(|one| one.next_reserved(|sequence| self.messages.bytes_of(sequence)));
         if consumer.is_some_and(|consumer| consumer.hold.is_some()) {
             return own.map(Rank::sequence);
         }

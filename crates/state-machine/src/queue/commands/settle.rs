@@ -36,6 +36,7 @@ impl Queue {
         let number = self.consumers.number_of(settle.consumer);
         if let Some(number) = number {
             self.note_activity(context, number);
+            self.note_receipts(number, &settle.items);
             self.record_use(context.now_ms);
         }
         let mut outcomes = Vec::new();

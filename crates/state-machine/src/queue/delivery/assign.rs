@@ -195,7 +195,8 @@ impl Queue {
 
     /// The run that a consumer could get by itself, from its next message on.
     pub(in crate::queue) fn run_for(&self, number: u64, first: Sequence) -> Run {
-        let reserved = self.consumers.get(number).and_then(|consumer| consumer.reserved.first().copied());
+        let bytes_of = |sequence| self.messages.bytes_of(sequence);
+        let reserved = self.consumers.get(number).and_then(|consumer| consumer.next_reserved(bytes_of));
         self.messages.run_from(first, reserved)
     }
 

@@ -3,6 +3,7 @@
 pub mod assign;
 pub mod exclusive;
 pub mod priority_burst;
+pub mod receipts;
 pub mod returns;
 pub mod single_active;
 pub mod suspects;

@@ -116,6 +116,8 @@ impl Queue {
         let mut ended = 1;
         if let Some(hold) = &consumer.hold {
             self.consumers.set_phase(number, ConsumerPhase::Unary(hold.deadline_ms));
+        } else if had_stream && let Some(confirmed @ 1..) = consumer.confirmed_through {
+            ended = self.release_unconfirmed(context, number, confirmed, budget);
         } else if consumer.in_flight > 0 && (!had_stream || consumer.options.keep_leases) {
             let later_ms = context.now_ms.saturating_add(self.settings().resume_ms);
             self.consumers.set_phase(number, ConsumerPhase::Unary(later_ms));

@@ -1,4 +1,4 @@
-//! The fields that feature levels 5 and 6 added to commands and rows.
+//! The fields that feature levels from 5 on added to commands and rows.
 
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
@@ -9,7 +9,11 @@ use phalanx_state_machine::rows::{ConsumerRow, LostBody, OutboxRow, PastDelivery
 use super::{bytes, check};
 
 /// Each switch has a file of its own, since two that are both set could change places unnoticed.
-pub const NAMES: [&str; 16] = [
+pub const NAMES: [&str; 20] = [
+    "option-attach-group-window",
+    "option-attach-receipts",
+    "option-consumer-group-window",
+    "option-consumer-receipts",
     "option-attach-exclusive",
     "option-attach-keep-leases",
     "option-consumer-exclusive",
@@ -35,6 +39,10 @@ fn golden_options_decode_to_the_same_and_encode_to_the_same() {
     check("option-consumer-exclusive", &ConsumerRow { exclusive: true, ..ConsumerRow::default() });
     check("option-consumer-keep-leases", &ConsumerRow { keep_leases: true, ..ConsumerRow::default() });
     check("option-consumer-prioritized", &ConsumerRow { prioritized: true, ..ConsumerRow::default() });
+    check("option-attach-group-window", &Attach { group_window: 3, ..Attach::default() });
+    check("option-attach-receipts", &Attach { receipts: true, ..Attach::default() });
+    check("option-consumer-group-window", &ConsumerRow { group_window: 3, ..ConsumerRow::default() });
+    check("option-consumer-receipts", &ConsumerRow { confirmed_through: Some(7), ..ConsumerRow::default() });
     check("option-create-owner", &CreateQueue { owner: "session".into(), ..CreateQueue::default() });
     check("option-entry-owner", &QueueEntry { owner: "session".into(), ..QueueEntry::default() });
     check("option-lost-body", &LostBody { hash: 1, bytes: 9, body_bytes: 7 });

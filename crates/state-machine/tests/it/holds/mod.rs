@@ -2,6 +2,7 @@
 //!
 //! Every command also goes to a replica that restarts from its rows, and all invariants are checked.
 
+mod busy_groups;
 mod cancel;
 mod credit;
 mod groups;

@@ -4,16 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use phalanx_canary::Canary;
 use phalanx_proto::v1;
-use phalanx_state_machine::command::{Command, CommandKind, Credit, SetCredit, SetWindow};
+use phalanx_state_machine::command::{
+    CommandKind, Credit, SetCredit, SetWindow, SettleAction, SettleItem, TokenRange,
+};
 use phalanx_state_machine::ids::{Id128, Token};
 use phalanx_state_machine::reply::{Delivery, Payload, Reply, ReturnReason};
 use tonic::{Status, Streaming};
 
 use super::credit::StreamCredit;
 use super::frame_buffer::FrameBuffer;
+use super::grants::Grants;
 use super::in_flight::InFlightTokens;
 use super::selection::StreamSelection;
 use super::session::{ConsumeSession, Sender, SessionEnd, detach_command};
@@ -44,6 +47,9 @@ enum StreamCommand {
     SetCredit,
     /// The credit that a stream with a selector or a hold is to drain.
     CreditToDrain(Credit),
+    /// The first two steps for deliveries that have no grant: see [`Grants`].
+    CloseWindow,
+    Release,
     /// The clean detach, which is the last command of a stream.
     Detach,
 }
@@ -66,6 +72,8 @@ pub(super) struct AttachedStream<'a> {
     frame_buffer: FrameBuffer,
     window: Window,
     credit: StreamCredit,
+    /// `None`: deliveries need no grant.
+    grants: Option<Grants>,
     selection: StreamSelection<'a>,
     /// The lease in force, ms.
     lease_ms: u64,
@@ -97,7 +105,14 @@ impl<'a> AttachedStream<'a> {
             lease_ms => lease_ms,
         };
         let in_flight = InFlightTokens::attached(&attach_request.held, lost.len());
-        frame_buffer.attached(lost, lease_ms, local.settings.strict, local.uid);
+        let grants = (attach_request.grant_wait_ms != 0).then(|| Grants::new(attach_request.grant_wait_ms));
+        frame_buffer.attached(v1::ConsumerAttached {
+            lost,
+            lease_ms,
+            strict: local.settings.strict,
+            queue_uid: local.uid,
+            grants: grants.is_some(),
+        });
         Self {
             local,
             attach_request,
@@ -111,7 +126,8 @@ impl<'a> AttachedStream<'a> {
             pipeline: Pipeline::new(Arc::clone(&local.replica.batcher)),
             frame_buffer,
             window: attach_request.window,
-            credit: StreamCredit::default(),
+            credit: StreamCredit::new(attach_request.first_credit),
+            grants,
             selection: StreamSelection::begin(session),
             lease_ms,
             in_flight,
@@ -154,12 +170,20 @@ impl<'a> AttachedStream<'a> {
         if std::mem::take(&mut self.may_get_outcomes) {
             tokio::task::yield_now().await;
         }
+        self.apply_grants();
         let can_read_input =
             !self.is_input_closed && self.pipeline.takes_more() && self.frame_buffer.takes_outcomes();
         let can_take_events = self.reading_back.is_none() && self.frame_buffer.takes_events();
         if can_take_events && !self.pending_events.is_empty() {
             return self.prepare_events();
         }
+        let has_frame =
+            !self.frame_buffer.is_empty() || self.idle_grants().is_some_and(|idle| idle.has_status());
+        let overdue = self.grants.as_ref().and_then(Grants::due_ms).map(|due_ms| {
+            tokio::time::sleep(Duration::from_millis(
+                due_ms.saturating_sub(self.local.replica.clock.now_ms()),
+            ))
+        });
         tokio::select! {
             biased;
             () = sender.closed() => self.end = Some(SessionEnd::Disconnected),
@@ -179,8 +203,8 @@ impl<'a> AttachedStream<'a> {
                 self.reading_back = None;
                 self.buffer_events(ready);
             }
-            permit = sender.reserve(), if !self.frame_buffer.is_empty() => match permit {
-                Ok(permit) => permit.send(Ok(self.frame_buffer.next_frame(self.local.replica.clock.now()))),
+            permit = sender.reserve(), if has_frame => match permit {
+                Ok(permit) => permit.send(Ok(self.next_frame())),
                 Err(_) => self.end = Some(SessionEnd::Disconnected),
             },
             frame = inbound.message(), if can_read_input => match frame {
@@ -192,9 +216,66 @@ impl<'a> AttachedStream<'a> {
                 Err(error) => self.end = Some(SessionEnd::Failed(error)),
             },
             taken = self.events.take(&mut self.pending_events, FRAME_DELIVERIES_MAX), if can_take_events => match taken {
-                Ok(()) => self.prepare_events(),
+                Ok(()) => self.hold_back_events(),
                 Err(reason) => self.end = Some(SessionEnd::EndedByDispatcher(reason)),
             },
+            Some(()) = OptionFuture::from(overdue) => {
+                self.grants.iter_mut().for_each(Grants::close);
+                self.push_window(StreamCommand::CloseWindow);
+            }
+        }
+    }
+
+    fn next_frame(&mut self) -> v1::ConsumeResponse {
+        let mut frame = self.frame_buffer.next_frame(self.local.replica.clock.now());
+        frame.drain_incomplete =
+            frame.drained && self.grants.as_ref().is_some_and(Grants::is_drain_incomplete);
+        if self.frame_buffer.is_empty() {
+            frame.grant = self.idle_grants().and_then(Grants::take_status);
+        }
+        frame
+    }
+
+    /// The grants, unless deliveries that they have admitted are still being read.
+    fn idle_grants(&mut self) -> Option<&mut Grants> {
+        self.grants.as_mut().filter(|_| self.pending_events.is_empty() && self.reading_back.is_none())
+    }
+
+    fn apply_grants(&mut self) {
+        let Some(grants) = self.idle_grants() else { return };
+        let mut admitted = Vec::new();
+        grants.admit(&mut admitted);
+        if grants.reopen() {
+            self.push_window(StreamCommand::SetWindow);
+        }
+        self.pending_events = admitted;
+    }
+
+    /// All pending events must be new.
+    fn hold_back_events(&mut self) {
+        let Some(grants) = &mut self.grants else { return };
+        let lost_count = grants.hold_back(&mut self.pending_events, self.local.replica.clock.now_ms());
+        self.leave_out(lost_count);
+    }
+
+    /// The window is closed, and the deliveries of an entry come before its replies: these are the last.
+    fn release_waiting(&mut self) {
+        let Some(grants) = &mut self.grants else { return };
+        let mut events = Vec::new();
+        self.events.take_waiting(&mut events);
+        let lost_count = grants.hold_back(&mut events, self.local.replica.clock.now_ms());
+        self.pending_events.append(&mut events);
+        let single = |token| TokenRange { first: token, last: token };
+        let tokens: Vec<_> = grants.begin_release().into_iter().map(single).collect();
+        self.leave_out(lost_count + tokens.len() as u64);
+        let item = SettleItem { action: SettleAction::Release.into(), tokens, ..SettleItem::default() };
+        let command = settle_command(self.local.uid, self.attach_request.consumer, vec![item]);
+        self.pipeline.push(StreamCommand::Release, Urgency::Now, command);
+    }
+
+    fn leave_out(&mut self, delivery_count: u64) {
+        if let Some(credit) = self.credit.leave_out(delivery_count) {
+            self.push_credit(StreamCommand::SetCredit, credit, false);
         }
     }
 
@@ -214,19 +295,14 @@ impl<'a> AttachedStream<'a> {
             self.reserved = self.allowance.reserve(holder, window.messages)?;
             window.messages = self.reserved.count;
             self.events.set_window(window.messages);
-            let change = SetWindow {
-                uid: self.local.uid,
-                consumer: self.attach_request.consumer,
-                incarnation: self.attach_request.incarnation,
-                window_messages: window.messages,
-                window_bytes: window.bytes,
-            };
             self.window = window;
-            self.pipeline.push(
-                StreamCommand::SetWindow,
-                Urgency::Now,
-                Command::from(CommandKind::SetWindow(change)),
-            );
+            self.push_window(StreamCommand::SetWindow);
+        }
+        if let Some(grant) = frame.grant {
+            let refusal =
+                || status::invalid("grant", "is only for a stream that was attached with grant_wait_ms");
+            self.grants.as_mut().ok_or_else(refusal)?.add(grant);
+            self.apply_grants();
         }
         if !frame.settle.is_empty() {
             check_headers_level(self.state, &frame.settle)?;
@@ -242,6 +318,9 @@ impl<'a> AttachedStream<'a> {
                 return Err(status::invalid("credit", "is only for a stream that was attached with_credit"));
             }
             let credit = self.credit.set(asked)?;
+            if asked.drain {
+                self.grants.iter_mut().for_each(Grants::begin_drain);
+            }
             if asked.drain && self.selection.delays_drain() {
                 self.push_credit(StreamCommand::CreditToDrain(credit), credit, false);
             } else {
@@ -257,6 +336,18 @@ impl<'a> AttachedStream<'a> {
             );
         }
         Ok(())
+    }
+
+    fn push_window(&mut self, kind: StreamCommand) {
+        let is_open = self.grants.as_ref().is_none_or(Grants::is_open);
+        let change = SetWindow {
+            uid: self.local.uid,
+            consumer: self.attach_request.consumer,
+            incarnation: self.attach_request.incarnation,
+            window_messages: if is_open { self.window.messages } else { 0 },
+            window_bytes: self.window.bytes,
+        };
+        self.pipeline.push(kind, Urgency::Now, CommandKind::SetWindow(change).into());
     }
 
     fn push_credit(&mut self, kind: StreamCommand, credit: Credit, drain: bool) {
@@ -288,6 +379,10 @@ impl<'a> AttachedStream<'a> {
             }
             (StreamCommand::SetWindow | StreamCommand::SetCredit, Ok(Reply::Done)) => {}
             (StreamCommand::CreditToDrain(credit), Ok(Reply::Done)) => self.selection.begin_drain(credit),
+            (StreamCommand::CloseWindow, Ok(Reply::Done)) => self.release_waiting(),
+            (StreamCommand::Release, Ok(Reply::Settled { .. })) => {
+                self.grants.iter_mut().for_each(Grants::end_release)
+            }
             (StreamCommand::Detach, Ok(_)) => self.end = Some(SessionEnd::Clean),
             (_, Ok(other)) => self.end = Some(SessionEnd::Failed(status::unexpected_reply(other))),
             (_, Err(error)) => self.end = Some(SessionEnd::Failed(error.into())),
@@ -342,13 +437,12 @@ impl<'a> AttachedStream<'a> {
             Ok(_) if self.has_gap => {}
             Ok(run) => {
                 self.may_get_outcomes = !self.pipeline.is_empty();
+                self.grants.iter_mut().for_each(|grants| grants.spend(&run.deliveries));
                 self.in_flight.delivered(&run.deliveries);
                 self.in_flight.ended(run.ended.len());
                 self.frame_buffer.deliver(run.deliveries);
                 run.ended.into_iter().for_each(|(token, reason)| self.frame_buffer.ended(token, reason));
-                if let Some(credit) = self.credit.leave_out(run.left_out) {
-                    self.push_credit(StreamCommand::SetCredit, credit, false);
-                }
+                self.leave_out(run.left_out);
                 if run.is_drained {
                     self.credit.drained();
                     self.frame_buffer.drained();
@@ -403,7 +497,7 @@ impl<'a> AttachedStream<'a> {
         while !self.frame_buffer.is_empty()
             && let Ok(permit) = sender.try_reserve()
         {
-            permit.send(Ok(self.frame_buffer.next_frame(self.local.replica.clock.now())));
+            permit.send(Ok(self.next_frame()));
         }
     }
 }

@@ -18,6 +18,11 @@ pub(super) struct StreamCredit {
 }
 
 impl StreamCredit {
+    /// `until`: the credit that came with the attach.
+    pub(super) fn new(until: Option<u64>) -> Self {
+        Self { until, ..Self::default() }
+    }
+
     /// Takes the client's credit, and returns that for the state machine.
     pub(super) fn set(&mut self, credit: v1::Credit) -> Result<Credit, Status> {
         if self.is_draining {

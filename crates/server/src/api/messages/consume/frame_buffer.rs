@@ -41,8 +41,8 @@ impl FrameBuffer {
         self.settled.len() < OUTCOMES_MAX
     }
 
-    pub(super) fn attached(&mut self, lost: Vec<Token>, lease_ms: u64, strict: bool, queue_uid: u64) {
-        self.attached = Some(v1::ConsumerAttached { lost, lease_ms, strict, queue_uid });
+    pub(super) fn attached(&mut self, attached: v1::ConsumerAttached) {
+        self.attached = Some(attached);
     }
 
     pub(super) fn deliver(&mut self, deliveries: Vec<v1::Delivery>) {
@@ -85,6 +85,7 @@ impl FrameBuffer {
             settled: std::mem::take(&mut self.settled),
             ended,
             drained: self.deliveries.is_empty() && std::mem::take(&mut self.is_drained),
+            ..v1::ConsumeResponse::default()
         }
     }
 }
@@ -127,7 +128,12 @@ mod tests {
     #[test]
     fn attached_goes_before_any_delivery() {
         let mut buffer = FrameBuffer::default();
-        buffer.attached(vec![7], 30, true, 1);
+        buffer.attached(v1::ConsumerAttached {
+            lost: vec![7],
+            lease_ms: 30,
+            strict: true,
+            ..Default::default()
+        });
         buffer.deliver(vec![delivery(1, 1)]);
         let frame = buffer.next_frame(at(0));
         let attached = frame.attached.unwrap();

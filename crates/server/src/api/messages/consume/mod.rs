@@ -7,6 +7,7 @@
 mod attached_stream;
 mod credit;
 pub mod frame_buffer;
+mod grants;
 pub mod in_flight;
 mod selection;
 mod session;
@@ -69,6 +70,10 @@ pub(in crate::api) async fn consume(
         Route::Remote(remote) => relay(&caller, remote, rule, first, inbound).await?,
         Route::Local(local) => {
             first.attach = None;
+            // The first credit shares the log entry of the attach, unless something has to come between them.
+            let is_next = attach_request.with_credit && first.settle.is_empty() && first.window.is_none();
+            attach_request.first_credit =
+                first.credit.take_if(|credit| is_next && !credit.drain).map(|credit| credit.until);
             let allowance = api.state.access.allowance(&caller.principal);
             start_session(api, local, (attach_request, allowance), first, inbound).await?
         }
@@ -117,6 +122,11 @@ struct AttachRequest {
     keep_leases: bool,
     held_group: bool,
     with_credit: bool,
+    first_credit: Option<u64>,
+    /// 0: deliveries need no grant.
+    grant_wait_ms: u64,
+    group_window: u32,
+    receipts: bool,
     received_up_to: u64,
     progress: Option<ConsumerProgress>,
     selector: Option<Arc<Selector>>,
@@ -154,6 +164,12 @@ impl AttachRequest {
         if attach.received_up_to != 0 && !attach.with_credit {
             return Err(status::invalid("attach.received_up_to", "is only for a stream with credit"));
         }
+        if attach.grant_wait_ms != 0 && attach.auto_ack {
+            return Err(status::invalid("attach.grant_wait_ms", "is not for a stream with auto_ack"));
+        }
+        if attach.receipts && !attach.keep_leases {
+            return Err(status::invalid("attach.receipts", "is only for a stream with keep_leases"));
+        }
         let mut window = Window::from_proto("attach.window", attach.window.unwrap_or_default())?;
         if window.messages == 0 {
             window.messages = WINDOW_MESSAGES_DEFAULT;
@@ -171,6 +187,10 @@ impl AttachRequest {
             keep_leases: attach.keep_leases,
             held_group: attach.held_group,
             with_credit: attach.with_credit,
+            first_credit: None,
+            grant_wait_ms: attach.grant_wait_ms,
+            group_window: attach.group_window,
+            receipts: attach.receipts,
             received_up_to: attach.received_up_to,
             progress: attach.progress.filter(|_| !Canary::StreamEndsAtOnce.is_planted()).map(|progress| {
                 ConsumerProgress {
@@ -202,7 +222,9 @@ impl AttachRequest {
             exclusive: self.exclusive,
             keep_leases: self.keep_leases,
             held: self.held_group,
-            credit: self.with_credit.then(|| credit::for_deliveries(0)),
+            credit: self.with_credit.then(|| credit::for_deliveries(self.first_credit.unwrap_or(0))),
+            group_window: self.group_window,
+            receipts: self.receipts,
             received_through: self.received_up_to,
             selective: self.selector.is_some(),
             progress: self.progress.map(Box::new),

@@ -30,9 +30,10 @@ impl Consumers {
             if consumer.is_open() {
                 expected.open.insert((consumer.serving_order(), consumer.last_token, *number));
             }
-            let first =
-                consumer.reserved.first().filter(|first| consumer.has_room(bytes_of(first.sequence())));
-            expected.sticky.extend(first.map(|first| (*first, *number)));
+            let first = consumer
+                .next_reserved(&bytes_of)
+                .filter(|first| consumer.has_room(bytes_of(first.sequence())));
+            expected.sticky.extend(first.map(|first| (first, *number)));
             expected.unary_leases += u64::from(consumer.unary_leases());
             expected.selecting += u32::from(consumer.is_selecting());
             expected.due.extend(consumer.due_ms().map(|due| (due, *number)));

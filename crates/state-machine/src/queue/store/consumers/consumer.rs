@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::settle_results::SettleResults;
 use crate::digest::{self, words_if_used};
-use crate::ids::{Id128, TimestampMs, Token};
+use crate::ids::{Id128, Sequence, TimestampMs, Token};
 use crate::queue::store::messages::Rank;
 use crate::rows::{CreditRow, HoldRow};
 
@@ -32,6 +32,8 @@ pub(in crate::queue) struct StreamOptions {
     pub(in crate::queue) prioritized: bool,
     /// It has a selector: the leader chooses its messages.
     pub(in crate::queue) selective: bool,
+    /// Most messages in flight of one ordering group; 0 = no limit.
+    pub(in crate::queue) group_window: u32,
 }
 
 /// Only [`Consumers`](super::Consumers) changes it.
@@ -55,6 +57,8 @@ pub(in crate::queue) struct Consumer {
     /// With a hold, it gets the messages of that group and no others.
     pub(in crate::queue) hold: Option<Box<HoldRow>>,
     pub(in crate::queue) credit: Option<Box<CreditRow>>,
+    /// The last token that is known to have arrived, if it expects receipts: see `delivery::receipts`.
+    pub(in crate::queue) confirmed_through: Option<Token>,
     /// Token of its last delivery; 0 = none. A lower one has been idle for longer.
     pub(in crate::queue) last_token: Token,
     pub(in crate::queue) in_flight: u32,
@@ -106,6 +110,7 @@ impl Consumer {
             options: StreamOptions::default(),
             hold: None,
             credit: None,
+            confirmed_through: None,
             last_token: 0,
             in_flight: 0,
             in_flight_bytes: 0,
@@ -194,6 +199,25 @@ impl Consumer {
         self.fits(payload_bytes) && !self.options.selective
     }
 
+    /// Whether it may get no more of a group of which it has so many messages in flight.
+    pub(in crate::queue) fn is_group_full(&self, leased: u32) -> bool {
+        (1..=leased).contains(&self.options.group_window)
+    }
+
+    /// The first of `reserved`. Such a message cannot be worked on yet, so with a window for groups it leaves
+    /// the last quarter of the window to those that can.
+    #[inline]
+    pub(in crate::queue) fn next_reserved(&self, bytes_of: impl Fn(Sequence) -> u32) -> Option<Rank> {
+        let first = *self.reserved.first()?;
+        if self.options.group_window == 0 || self.hold.is_some() || !self.attached() {
+            return Some(first);
+        }
+        let bytes = self.in_flight_bytes.saturating_add(bytes_of(first.sequence()).into());
+        let leaves_room = self.in_flight < self.window_messages - self.window_messages.div_ceil(4)
+            && bytes <= self.window_bytes / 4 * 3;
+        leaves_room.then_some(first)
+    }
+
     /// It waits for the leader to find messages that match its selector.
     #[inline]
     pub(in crate::queue) fn is_selecting(&self) -> bool {
@@ -243,7 +267,9 @@ impl Consumer {
         let later = [u64::from(self.priority), self.join_order, u64::from(self.auto_ack)];
         let head = digest::words(6, &who) ^ digest::words(7, &how) ^ words_if_used(45, &later);
         let trial = [u64::from(self.in_flight_max.wrapping_add(1)), self.trial_until_ms, self.lost_through];
-        let StreamOptions { exclusive, keep_leases, prioritized, selective } = self.options;
+        let StreamOptions { exclusive, keep_leases, prioritized, selective, group_window } = self.options;
+        let receipts = self.confirmed_through.map_or(0, |token| token.wrapping_add(1));
+        let groups = words_if_used(177, &[u64::from(group_window), receipts]);
         let selector = words_if_used(170, &[u64::from(selective)]);
         let options = [exclusive, keep_leases, prioritized].map(u64::from);
         let hold = self.hold.as_deref().map_or(0, |hold| {
@@ -252,7 +278,7 @@ impl Consumer {
         let credit = self.credit.as_deref().map_or(0, |CreditRow { limit, used }| {
             digest::words(161, &[number, limit.messages, limit.bytes, used.messages, used.bytes])
         });
-        (head ^ hold ^ credit ^ selector ^ words_if_used(71, &trial) ^ words_if_used(91, &options))
+        (head ^ hold ^ credit ^ selector ^ groups ^ words_if_used(71, &trial) ^ words_if_used(91, &options))
             .wrapping_add(self.settle_results.hash_sum)
     }
 }

@@ -240,6 +240,12 @@ impl Consumers {
         }
     }
 
+    pub(in crate::queue) fn set_confirmed(&mut self, number: u64, through: Option<Token>) {
+        if let Some(consumer) = self.touch(number) {
+            consumer.confirmed_through = through;
+        }
+    }
+
     pub(in crate::queue) fn exclusive(&self) -> Option<&Consumer> {
         self.get(self.exclusive?)
     }
@@ -322,7 +328,7 @@ impl Consumers {
             self.selecting += u32::from(consumer.counted_selecting);
             let (old_open, old_sticky) = (consumer.open_key, consumer.sticky_key);
             consumer.open_key = consumer.is_open().then(|| (consumer.serving_order(), consumer.last_token));
-            let first = consumer.reserved.first().copied();
+            let first = consumer.next_reserved(&bytes_of);
             consumer.sticky_key = first.filter(|rank| consumer.has_room(bytes_of(rank.sequence())));
             let next_for_receive = first.filter(|_| !consumer.attached() && !consumer.is_held_back());
             let lacks_credit = consumer.credit.is_some()

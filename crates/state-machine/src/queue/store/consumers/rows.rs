@@ -64,6 +64,8 @@ impl Consumer {
             keep_leases: self.options.keep_leases,
             prioritized: self.options.prioritized,
             selective: self.options.selective,
+            group_window: self.options.group_window,
+            confirmed_through: self.confirmed_through,
             hold: self.hold.clone(),
             credit: self.credit.clone(),
         }

@@ -210,7 +210,7 @@ impl Messages {
         }
         for (index, chain) in &chains {
             match self.held_by(consumers, *index) {
-                None => self.check_chain(*index, chain, expected)?,
+                None => self.check_chain(consumers, *index, chain, expected)?,
                 Some(holder) => self.check_held_chain(*index, holder, chain, expected)?,
             }
         }
@@ -277,6 +277,7 @@ impl Messages {
 
     fn check_chain(
         &self,
+        consumers: &Consumers,
         index: u32,
         all: &[(Sequence, Slot)],
         expected: &mut Expected,
@@ -318,6 +319,9 @@ impl Messages {
         // the chain.
         let next = due.filter(|(due, _)| offer.is_none_or(|(offer, _)| *due < offer)).or(offer);
         let offer_now = match next {
+            _ if consumers.get(stored.holder).is_some_and(|one| one.is_group_full(stored.leased)) => {
+                GroupOffer::Nothing
+            }
             Some((sequence, slot)) if slot.state == SlotState::Ready && leased.is_empty() => {
                 let rank = self.table.rounds.rank(sequence, &slot);
                 expected.group_heads.insert(rank);

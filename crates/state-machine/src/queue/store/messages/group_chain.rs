@@ -119,7 +119,7 @@ impl Messages {
     }
 
     /// Who may get the next message of a chain.
-    fn next_offer(&self, chain_id: u32) -> GroupOffer {
+    fn next_offer(&self, consumers: &Consumers, chain_id: u32) -> GroupOffer {
         let chain = self.groups.chain(chain_id);
         let first_overtaken = self.overtaken.first_ready(chain_id);
         if let Some(first) =
@@ -135,6 +135,9 @@ impl Messages {
         match (next.map(|slot| self.table.rounds.rank(chain.first_unleased, &slot)), chain.leased) {
             (None, _) => GroupOffer::Nothing,
             (Some(rank), 0) => GroupOffer::Unreserved(rank),
+            (_, leased) if consumers.get(chain.holder).is_some_and(|one| one.is_group_full(leased)) => {
+                GroupOffer::Nothing
+            }
             (Some(rank), _) => GroupOffer::Reserved(chain.holder, rank),
         }
     }
@@ -153,10 +156,18 @@ impl Messages {
         }
     }
 
+    /// Registers the next messages of all groups of a consumer again, after its limit for them has changed.
+    pub(in crate::queue) fn refresh_offers_to(&mut self, consumers: &mut Consumers, number: u64) {
+        let leases = self.leases.chain(consumers.get(number).map_or(0, |consumer| consumer.first_lease));
+        let chains: Vec<u32> =
+            leases.filter_map(|(_, lease)| self.chain_of_message(lease.sequence)).collect();
+        chains.into_iter().for_each(|chain_id| self.refresh_offer(consumers, chain_id));
+    }
+
     /// Registers the next message of a chain for those who may get it now.
     pub(super) fn refresh_offer(&mut self, consumers: &mut Consumers, chain_id: u32) {
         let wanted = match self.held_by(consumers, chain_id) {
-            None => self.next_offer(chain_id),
+            None => self.next_offer(consumers, chain_id),
             Some(holder) => self.next_held_offer(chain_id, holder),
         };
         let before = std::mem::replace(&mut self.groups.chain_mut(chain_id).registered_offer, wanted);

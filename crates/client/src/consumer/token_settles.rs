@@ -1,0 +1,82 @@
+//! Settles by token that travel in a stream, in runs, and whose results nobody asks for.
+//!
+//! Invariant: they are sent in order, and again on each new stream until they are answered.
+
+use std::collections::VecDeque;
+
+use phalanx_proto::v1;
+
+use crate::limits;
+use crate::settle::{Action, SettleItem};
+
+/// No delivery has this token. A single token always gets an outcome, so it marks the end of a response.
+pub(super) const END: v1::TokenRange = v1::TokenRange { first: u64::MAX, last: u64::MAX };
+
+#[derive(Default)]
+pub(super) struct TokenSettles {
+    /// The unanswered frames, oldest first.
+    frames: VecDeque<SettleFrame>,
+    /// How many of them the present stream has carried.
+    sent_count: usize,
+}
+
+#[derive(Default)]
+struct SettleFrame {
+    runs: Vec<(Action, v1::TokenRange)>,
+    token_count: usize,
+}
+
+impl TokenSettles {
+    pub(super) fn is_empty(&self) -> bool {
+        self.frames.is_empty()
+    }
+
+    pub(super) fn has_unsent(&self) -> bool {
+        self.sent_count < self.frames.len()
+    }
+
+    pub(super) fn awaits_reply(&self) -> bool {
+        self.sent_count > 0
+    }
+
+    pub(super) fn push(&mut self, item: SettleItem) {
+        // The end mark takes a place too.
+        let is_full = |frame: &SettleFrame| frame.token_count + 1 == limits::SETTLES_PER_FRAME;
+        if !self.has_unsent() || self.frames.back().is_some_and(is_full) {
+            self.push_frame();
+        }
+        let Some(frame) = self.frames.back_mut() else { return };
+        let token = item.token().min(END.first - 2);
+        frame.token_count += 1;
+        match frame.runs.last_mut() {
+            Some((action, run)) if *action == item.action && run.last + 1 == token && !action.is_late() => {
+                run.last = token
+            }
+            _ => frame.runs.push((item.action, v1::TokenRange { first: token, last: token })),
+        }
+    }
+
+    /// Begins a frame, which is answered even if it stays empty.
+    pub(super) fn push_frame(&mut self) {
+        self.frames.push_back(SettleFrame::default());
+    }
+
+    pub(super) fn next_frame(&mut self) -> Vec<v1::SettleItem> {
+        let Some(frame) = self.frames.get(self.sent_count) else { return Vec::new() };
+        self.sent_count += 1;
+        let alike = frame.runs.chunk_by(|(one, _), (next, _)| one == next && !one.is_late());
+        let items = alike.map(|runs| runs[0].0.into_wire(runs.iter().map(|(_, run)| *run).collect()));
+        items.chain([Action::Ack.into_wire(vec![END])]).collect()
+    }
+
+    pub(super) fn apply_outcomes(&mut self, outcomes: &[v1::SettleOutcome]) {
+        let answered =
+            outcomes.iter().filter(|outcome| outcome.tokens == Some(END)).take(self.sent_count).count();
+        self.frames.drain(..answered);
+        self.sent_count -= answered;
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.sent_count = 0;
+    }
+}

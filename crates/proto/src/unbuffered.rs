@@ -1,0 +1,304 @@
+//! Streams whose responses leave no buffer behind.
+//!
+//! tonic keeps one buffer for each end of a stream, as large as the largest message so far. After one message
+//! of 9 MB to 100 consumers, these are gigabytes. Here each response has an allocation of its own and passes
+//! tonic by. tonic sees an empty message in its place, and still handles headers, statuses and trailers.
+
+use std::collections::VecDeque;
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+
+use bytes::{BufMut as _, Bytes};
+use futures::stream::BoxStream;
+use http::uri::PathAndQuery;
+use http_body::Frame;
+use prost::Message;
+use tonic::body::Body;
+use tonic::client::Grpc;
+use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::{Request, Status, Streaming};
+use tower::ServiceExt as _;
+
+use crate::call::{Answer, not_ready};
+use crate::channel::Channel;
+use crate::codec::{BoundedCodec, BoundedDecoder, Shaped};
+use crate::encoder::{PresizedEncoder, exact_buffer};
+use crate::framing::{MessageCursor, PREFIX_BYTES};
+
+/// A smaller message is copied, so that it does not keep the read buffer of its connection, bytes.
+const SHARED_BYTES_MIN: usize = 16 * 1024;
+
+/// Carries messages between a codec and a body. tonic takes them one at a time, so at most one waits.
+#[derive(Clone, Default)]
+pub(crate) struct Bypass(Arc<Mutex<VecDeque<Bytes>>>);
+
+/// The codec of a server, and its encoder.
+pub(crate) struct ServerCodec<Q, A>(Bypass, PhantomData<(Q, A)>);
+
+/// The codec of a client, and its decoder.
+struct ClientCodec<Q, A>(Bypass, PhantomData<(Q, A)>);
+
+/// A server's body, with the messages in place of the empty ones.
+struct OutgoingBody {
+    body: Body,
+    bypass: Bypass,
+}
+
+/// A client's body, with empty messages in place of the real ones.
+struct IncomingBody {
+    body: Body,
+    bypass: Bypass,
+    message_bytes_max: usize,
+    cursor: MessageCursor,
+    /// What was not looked at yet of the last frame.
+    rest: Bytes,
+    /// The length of the current message, once its prefix is read.
+    length: Option<usize>,
+    partial: Vec<u8>,
+}
+
+/// Makes a call with many requests and many responses. `path` is `/package.Service/Method`.
+pub fn streaming<Q, A>(
+    channel: Channel,
+    path: &'static str,
+    requests: Request<BoxStream<'static, Q>>,
+    response_bytes_max: usize,
+) -> Answer<'static, Streaming<A>>
+where
+    Q: Message + 'static,
+    A: Message + Default + 'static,
+{
+    let bypass = Bypass::default();
+    let codec = ClientCodec(bypass.clone(), PhantomData);
+    let channel = Channel::over(channel.map_response(move |response: http::Response<Body>| {
+        // The error page of a proxy has no messages, and tonic reports its status.
+        if !response.status().is_success() {
+            return response;
+        }
+        response.map(|body| bypass.take_from(body, response_bytes_max))
+    }));
+    Box::pin(async move {
+        let mut grpc = Grpc::new(channel);
+        grpc.ready().await.map_err(not_ready)?;
+        grpc.streaming(requests, PathAndQuery::from_static(path), codec).await
+    })
+}
+
+impl Bypass {
+    pub(crate) fn server_codec<Q, A>(&self) -> ServerCodec<Q, A> {
+        ServerCodec(self.clone(), PhantomData)
+    }
+
+    pub(crate) fn insert_into(self, body: Body) -> Body {
+        Body::new(OutgoingBody { body, bypass: self })
+    }
+
+    fn take_from(self, body: Body, message_bytes_max: usize) -> Body {
+        Body::new(IncomingBody {
+            body,
+            bypass: self,
+            message_bytes_max,
+            cursor: MessageCursor::default(),
+            rest: Bytes::new(),
+            length: None,
+            partial: Vec::new(),
+        })
+    }
+
+    fn messages(&self) -> MutexGuard<'_, VecDeque<Bytes>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<Q: Message + Default + Shaped + 'static, A: Message + 'static> Codec for ServerCodec<Q, A> {
+    type Encode = A;
+    type Decode = Q;
+    type Encoder = Self;
+    type Decoder = BoundedDecoder<Q>;
+
+    fn encoder(&mut self) -> Self {
+        self.0.server_codec()
+    }
+
+    fn decoder(&mut self) -> Self::Decoder {
+        BoundedCodec::<A, Q>::default().decoder()
+    }
+}
+
+impl<Q, A: Message> Encoder for ServerCodec<Q, A> {
+    type Item = A;
+    type Error = Status;
+
+    fn encode(&mut self, message: A, _: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        let length = message.encoded_len();
+        let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
+        bytes.put_u8(0);
+        bytes.put_u32(length.try_into().map_err(|_| Status::out_of_range("a response exceeds 4 GiB"))?);
+        message.encode_raw(&mut bytes);
+        self.0.messages().push_back(bytes.into());
+        Ok(())
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        exact_buffer()
+    }
+}
+
+impl<Q: Message + 'static, A: Message + Default + 'static> Codec for ClientCodec<Q, A> {
+    type Encode = Q;
+    type Decode = A;
+    type Encoder = PresizedEncoder<Q>;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self::Encoder {
+        PresizedEncoder::default()
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self(self.0.clone(), PhantomData)
+    }
+}
+
+impl<Q, A: Message + Default> Decoder for ClientCodec<Q, A> {
+    type Item = A;
+    type Error = Status;
+
+    fn decode(&mut self, _: &mut DecodeBuf<'_>) -> Result<Option<A>, Status> {
+        let bytes =
+            self.0.messages().pop_front().ok_or_else(|| Status::internal("the response is not gRPC"))?;
+        crate::any_message::decode(bytes).map(Some)
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        exact_buffer()
+    }
+}
+
+type PolledFrame = Poll<Option<Result<Frame<Bytes>, Status>>>;
+
+impl http_body::Body for OutgoingBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> PolledFrame {
+        loop {
+            if let Some(message) = self.bypass.messages().pop_front() {
+                return Poll::Ready(Some(Ok(Frame::data(message))));
+            }
+            match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
+                Some(Ok(frame)) if frame.is_data() => {}
+                end => return Poll::Ready(end),
+            }
+        }
+    }
+}
+
+impl IncomingBody {
+    /// Reads on in `rest`. Returns the message that this completes.
+    fn advance(&mut self) -> Result<Option<Bytes>, Status> {
+        if !self.cursor.is_inside_message() && self.rest[0] != 0 {
+            return Err(Status::internal("a response is compressed, which was not asked for"));
+        }
+        let (taken, next_length) = self.cursor.advance(&self.rest);
+        // An empty rest would still keep the allocation.
+        let part =
+            if taken == self.rest.len() { std::mem::take(&mut self.rest) } else { self.rest.split_to(taken) };
+        let Some(length) = self.length.take() else {
+            let max = self.message_bytes_max;
+            if let Some(length) = next_length.filter(|length| *length > max) {
+                return Err(Status::out_of_range(format!(
+                    "a response is too large: {length} bytes, at most {max}"
+                )));
+            }
+            self.length = next_length.filter(|length| *length > 0);
+            return Ok((next_length == Some(0)).then(Bytes::new));
+        };
+        if taken == length && length >= SHARED_BYTES_MIN {
+            return Ok(Some(part));
+        }
+        self.partial.reserve_exact(length - self.partial.len());
+        self.partial.extend_from_slice(&part);
+        if self.partial.len() < length {
+            self.length = Some(length);
+            return Ok(None);
+        }
+        Ok(Some(std::mem::take(&mut self.partial).into()))
+    }
+}
+
+impl http_body::Body for IncomingBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> PolledFrame {
+        loop {
+            while !self.rest.is_empty() {
+                if let Some(message) = self.advance()? {
+                    self.bypass.messages().push_back(message);
+                    return Poll::Ready(Some(Ok(Frame::data(Bytes::from_static(&[0; PREFIX_BYTES])))));
+                }
+            }
+            match ready!(Pin::new(&mut self.body).poll_frame(cx)?).map(Frame::into_data) {
+                Some(Ok(data)) => self.rest = data,
+                Some(Err(trailers)) => return Poll::Ready(Some(Ok(trailers))),
+                None if self.cursor.is_inside_message() => {
+                    return Poll::Ready(Some(Err(Status::internal("the stream ends within a response"))));
+                }
+                None => return Poll::Ready(None),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::executor::block_on;
+    use futures::{TryStreamExt as _, stream};
+    use http_body_util::{BodyStream, StreamBody};
+    use tonic::codec::EncodeBody;
+
+    use super::*;
+    use crate::v1;
+
+    /// Sends bodies of these sizes and then an error, in frames of at most `frame_bytes`.
+    fn transfer(sizes: &'static [usize], frame_bytes: usize) -> Streaming<v1::Message> {
+        let messages =
+            sizes.iter().map(|size| Ok(v1::Message { body: vec![7; *size].into(), ..Default::default() }));
+        let messages = stream::iter(messages.chain([Err(Status::aborted("the end"))]));
+        let sending = Bypass::default();
+        let encoder = sending.server_codec::<v1::Message, _>();
+        let sent = Body::new(EncodeBody::new_server(encoder, messages, None, Default::default(), None));
+        let cut = BodyStream::new(sending.insert_into(sent)).map_ok(move |frame| {
+            let frames = match frame.into_data() {
+                Ok(data) => data.chunks(frame_bytes).map(|part| Frame::data(data.slice_ref(part))).collect(),
+                Err(trailers) => vec![trailers],
+            };
+            stream::iter(frames.into_iter().map(Ok::<_, Status>))
+        });
+        let receiving = Bypass::default();
+        let body = receiving.clone().take_from(Body::new(StreamBody::new(cut.try_flatten())), 30_000);
+        let decoder = ClientCodec::<(), _>(receiving, PhantomData);
+        Streaming::new_response(decoder, body, http::StatusCode::OK, None, None)
+    }
+
+    #[test]
+    fn an_open_stream_keeps_nothing_of_its_messages_however_they_are_cut() {
+        const SIZES: &[usize] = &[0, 3, 20_000, 0, 1];
+        for frame_bytes in [1, 2, 5, 6, 4_096, usize::MAX] {
+            let mut stream = transfer(SIZES, frame_bytes);
+            for size in SIZES {
+                let body = block_on(stream.message()).unwrap().unwrap().body;
+                assert_eq!(body, vec![7; *size]);
+                assert!(body.is_empty() || body.is_unique());
+            }
+            assert_eq!(block_on(stream.message()).unwrap_err().message(), "the end");
+        }
+    }
+
+    #[test]
+    fn a_response_beyond_the_limit_is_refused() {
+        assert_eq!(block_on(transfer(&[30_001], 5).message()).unwrap_err().code(), tonic::Code::OutOfRange);
+    }
+}

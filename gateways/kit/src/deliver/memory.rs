@@ -1,0 +1,157 @@
+//! One consumer's share of the memory for deliveries.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use phalanx_client::DeliveryMemory;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use crate::{MemoryPool, Reservation};
+
+/// One consumer holds at most this fraction of the pool and [`SHARE_BYTES_MAX`], or else one message.
+const SHARE_DIVISOR: usize = 8;
+const SHARE_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// What a consumer gets at a time while memory is short, unless one message is larger, bytes.
+const SHORT_RUN_BYTES: usize = 32 * 1024;
+/// How long a consumer that has never settled keeps its place in the pool's line: at first, and from then on.
+/// So thousands that never read cannot stay ahead of one that works, or of one that has just come.
+const FIRST_PATIENCE: Duration = Duration::from_secs(10);
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Reserves the deliveries of one consumer in a pool.
+pub struct FeedMemory {
+    pool: MemoryPool,
+    copies: usize,
+    held: Mutex<Held>,
+    freed: Notify,
+    has_settled: AtomicBool,
+}
+
+#[derive(Default)]
+struct Held {
+    /// The oldest first. They stay apart, because a pool tells small reservations from large ones.
+    reservations: VecDeque<Reservation>,
+    bytes: usize,
+    /// Some of them were counted only when they had arrived.
+    is_overdrawn: bool,
+}
+
+impl FeedMemory {
+    /// Each message counts `copies` times. On its way through a node it is in memory twice for a moment.
+    #[must_use]
+    pub fn new(pool: &MemoryPool, copies: usize) -> Arc<Self> {
+        Arc::new(Self {
+            pool: pool.clone(),
+            copies: copies.max(1),
+            held: Mutex::default(),
+            freed: Notify::new(),
+            has_settled: AtomicBool::new(false),
+        })
+    }
+
+    /// Notes that the receiver works on its messages, which gives it precedence while memory is short.
+    pub fn note_settled(&self) {
+        self.has_settled.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_short(&self) -> bool {
+        self.pool.is_contended()
+    }
+
+    /// Whether an older leader has sent more than this consumer would have been granted.
+    pub(super) fn is_overdrawn(&self) -> bool {
+        let held = self.held.lock();
+        held.is_overdrawn && (held.bytes > SHARE_BYTES_MAX || self.pool.is_full())
+    }
+
+    /// What can be had without making memory short, in bytes of deliveries. Each consumer leaves most of that
+    /// to the others.
+    fn spare_bytes(&self) -> usize {
+        if self.is_short() {
+            return 0;
+        }
+        let bytes_max = self.pool.bytes_max();
+        let of_share =
+            (bytes_max / SHARE_DIVISOR).min(SHARE_BYTES_MAX).saturating_sub(self.held.lock().bytes);
+        let of_pool = (bytes_max / 8 * 3).saturating_sub(self.pool.used_bytes()) / 4;
+        of_share.min(of_pool) / self.copies
+    }
+
+    fn try_hold(&self, bytes: usize) -> bool {
+        let mut reservation = self.pool.empty_reservation();
+        let has_room = bytes > 0 && reservation.try_grow(bytes * self.copies);
+        if has_room {
+            self.hold(reservation, bytes);
+        }
+        has_room
+    }
+
+    fn hold(&self, mut reservation: Reservation, bytes: usize) {
+        reservation.resize(bytes * self.copies);
+        let mut held = self.held.lock();
+        held.bytes += reservation.bytes();
+        held.reservations.push_back(reservation);
+    }
+
+    async fn wait_in_line(&self, bytes: usize) -> Reservation {
+        let mut patience = FIRST_PATIENCE;
+        while !self.has_settled.load(Ordering::Relaxed) {
+            if let Ok(reservation) = timeout(patience, self.pool.reserve(bytes)).await {
+                return reservation;
+            }
+            patience = PATIENCE;
+        }
+        self.pool.reserve(bytes).await
+    }
+}
+
+impl DeliveryMemory for FeedMemory {
+    fn reserve(self: Arc<Self>, bytes_min: usize, bytes_max: usize) -> BoxFuture<'static, usize> {
+        Box::pin(async move {
+            let run_bytes = bytes_max.min(SHORT_RUN_BYTES).max(bytes_min);
+            loop {
+                let freed = self.freed.notified();
+                let bytes = self.spare_bytes().min(bytes_max);
+                if bytes >= run_bytes && self.try_hold(bytes) {
+                    return bytes;
+                }
+                // Only a client that has taken all it was given may compete for the rest.
+                if self.held.lock().bytes == 0 {
+                    break;
+                }
+                freed.await;
+            }
+            self.hold(self.wait_in_line(run_bytes * self.copies).await, run_bytes);
+            run_bytes
+        })
+    }
+
+    fn reserve_ahead(&self, bytes_max: usize) -> usize {
+        Some(self.spare_bytes().min(bytes_max)).filter(|bytes| self.try_hold(*bytes)).unwrap_or(0)
+    }
+
+    fn overdraw(&self, bytes: usize) {
+        self.hold(self.pool.empty_reservation(), bytes);
+        self.held.lock().is_overdrawn = true;
+    }
+
+    fn free(&self, bytes: usize) {
+        let mut held = self.held.lock();
+        let mut left = held.bytes.min(bytes * self.copies);
+        held.bytes -= left;
+        held.is_overdrawn &= held.bytes > 0;
+        while let Some(oldest) = held.reservations.pop_front_if(|oldest| oldest.bytes() <= left) {
+            left -= oldest.bytes();
+        }
+        if let Some(oldest) = held.reservations.front_mut() {
+            oldest.shrink_to(oldest.bytes() - left);
+        }
+        drop(held);
+        self.freed.notify_waiters();
+    }
+}

@@ -1,0 +1,130 @@
+//! Settles whose outcomes a gateway needs. One call runs at a time, and all that come meanwhile share the
+//! next.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use phalanx_client::Error;
+use tokio::time::{Instant, sleep_until};
+
+use crate::{Backoff, is_transient};
+
+/// With so much waiting, the client's settles are not read.
+const WAITING_BYTES_MAX: usize = 64 * 1024;
+/// Settles that nobody waits for gather for so long, or until they are so many. A log entry for each would
+/// hold up the sends between them.
+const LINGER: Duration = Duration::from_millis(5);
+const LINGERING_COUNT_MAX: usize = 64;
+const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+
+/// Who waits for a settle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Urgency {
+    /// Nobody.
+    Unawaited,
+    /// Its client.
+    Awaited,
+    /// Consumers: it returns a message to its place in the queue.
+    Returning,
+}
+
+/// Batches the settles `S` of one consumer. The call for a batch has the result `R`.
+pub struct Settler<'a, S, R> {
+    waiting: Vec<S>,
+    waiting_bytes: usize,
+    urgency: Urgency,
+    linger_until: Option<Instant>,
+    running: Option<(Urgency, BoxFuture<'a, R>)>,
+    /// A waiting settle came before earlier ones were carried out. So deliveries do not wait for settles, as
+    /// they do in a strict queue.
+    overlaps: bool,
+    /// The same for the last call.
+    overlapped: bool,
+}
+
+impl<S, R> Default for Settler<'_, S, R> {
+    fn default() -> Self {
+        Self {
+            waiting: Vec::new(),
+            waiting_bytes: 0,
+            urgency: Urgency::Unawaited,
+            linger_until: None,
+            running: None,
+            overlaps: false,
+            overlapped: false,
+        }
+    }
+}
+
+impl<'a, S, R> Settler<'a, S, R> {
+    /// Whether more of the client's settles may be read.
+    #[must_use]
+    pub fn has_room(&self) -> bool {
+        self.waiting_bytes < WAITING_BYTES_MAX
+    }
+
+    /// Whether [`Self::work`] must be called.
+    #[must_use]
+    pub fn has_work(&self) -> bool {
+        self.running.is_some() || !self.waiting.is_empty()
+    }
+
+    /// Whether a message is being returned, which must be delivered before those behind it.
+    #[must_use]
+    pub fn is_returning(&self) -> bool {
+        self.urgency == Urgency::Returning || matches!(self.running, Some((Urgency::Returning, _)))
+    }
+
+    /// Adds settles that came together, and take about `bytes` of memory.
+    pub fn add(&mut self, settles: Vec<S>, bytes: usize, urgency: Urgency) {
+        if !settles.is_empty() {
+            self.overlaps |= self.has_work();
+            self.waiting.extend(settles);
+            self.waiting_bytes += bytes;
+            self.urgency = self.urgency.max(urgency);
+        }
+    }
+
+    /// Completes the running call, or else makes one with all that waits. Cancel safe.
+    pub async fn work(&mut self, call: impl FnOnce(Vec<S>) -> BoxFuture<'a, R>) -> R {
+        let may_linger = self.urgency == Urgency::Unawaited && self.waiting.len() < LINGERING_COUNT_MAX;
+        if self.running.is_none() && self.overlapped && may_linger {
+            sleep_until(*self.linger_until.get_or_insert_with(|| Instant::now() + LINGER)).await;
+        }
+        let (_, running) = self.running.get_or_insert_with(|| {
+            self.overlapped = std::mem::take(&mut self.overlaps);
+            self.waiting_bytes = 0;
+            self.linger_until = None;
+            (
+                std::mem::replace(&mut self.urgency, Urgency::Unawaited),
+                call(std::mem::take(&mut self.waiting)),
+            )
+        });
+        let result = running.await;
+        self.running = None;
+        result
+    }
+}
+
+/// Retries a call that is safe to make twice, while its error is transient and its client `is_there`. `call`
+/// is told whether an earlier attempt may have been carried out.
+///
+/// # Errors
+/// The last error of the call.
+pub async fn outlast_outage<T, F>(
+    is_there: impl Fn() -> bool,
+    mut call: impl FnMut(bool) -> F,
+) -> Result<T, Error>
+where
+    F: Future<Output = Result<T, Error>>,
+{
+    let mut backoff = RETRY;
+    let mut is_repeated = false;
+    loop {
+        match call(is_repeated).await {
+            Err(error) if is_transient(&error) && is_there() => is_repeated |= error.is_outcome_unknown(),
+            result => return result,
+        }
+        backoff.wait().await;
+    }
+}

@@ -1,0 +1,154 @@
+//! The task of a feed. It reads the cluster's stream and sends settles, whatever the gateway waits for.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx_client::{EncodedDelivery, EncodedStream, Error, StreamEvent};
+use tokio::time::{Instant, sleep};
+
+use super::Tenure;
+use super::state::{Limit, Shared, State};
+
+/// A message that has waited so long for its client goes to others. The shortest lock has 5 s.
+const BUFFER_AGE_MAX: Duration = Duration::from_secs(2);
+/// How often a busy feed looks at what waits. An idle one does not.
+const TICK: Duration = Duration::from_millis(100);
+/// How often the leases of [`Tenure::Connection`] are extended. Several attempts in a row may fail.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(3600);
+
+pub(super) struct FeedTask {
+    shared: Arc<Shared>,
+    stream: EncodedStream,
+    tenure: Tenure,
+    /// The stream has no credit, until the feed goes on.
+    is_stopped: bool,
+    has_received_since_tick: bool,
+}
+
+impl FeedTask {
+    pub(super) fn new(shared: Arc<Shared>, stream: EncodedStream, tenure: Tenure) -> Self {
+        Self { shared, stream, tenure, is_stopped: false, has_received_since_tick: false }
+    }
+
+    pub(super) async fn run(mut self) {
+        if let Err(error) = self.serve().await {
+            let mut state = self.shared.state.lock();
+            state.error = Some(error);
+            state.buffer.clear();
+            state.flushes.clear();
+            state.wake_gateway();
+        } else if let Err(error) = Box::pin(self.stream.detach()).await {
+            tracing::debug!(%error, "a consumer was not closed cleanly");
+        }
+    }
+
+    /// Returns `Ok` when the consumer is to detach.
+    async fn serve(&mut self) -> Result<(), Error> {
+        let shared = Arc::clone(&self.shared);
+        let mut tick = pin!(sleep(TICK));
+        let mut renewal = pin!(sleep(RENEWAL_INTERVAL));
+        let mut is_ticking = false;
+        loop {
+            let is_busy = {
+                let mut state = shared.state.lock();
+                self.apply_requests(&mut state);
+                if state.must_detach {
+                    return Ok(());
+                }
+                self.has_received_since_tick || !state.buffer.is_empty()
+            };
+            if is_busy && !std::mem::replace(&mut is_ticking, true) {
+                tick.as_mut().reset(Instant::now() + TICK);
+            }
+            tokio::select! {
+                biased;
+                () = &mut tick, if is_ticking => {
+                    is_ticking = self.has_received_since_tick;
+                    tick.as_mut().reset(Instant::now() + TICK);
+                    self.tick(&mut shared.state.lock());
+                }
+                () = &mut renewal, if self.tenure == Tenure::Connection => {
+                    renewal.as_mut().reset(Instant::now() + RENEWAL_INTERVAL);
+                    self.stream.extend_leases();
+                }
+                event = self.stream.next() => self.handle(event?, &mut shared.state.lock()),
+                () = shared.changed.notified() => {}
+            }
+        }
+    }
+
+    fn apply_requests(&mut self, state: &mut State) {
+        let is_overdrawn = !state.buffer.is_empty() && self.shared.memory.is_overdrawn();
+        if let Some(unused) = state.stop.take().or_else(|| (is_overdrawn && !self.is_stopped).then(Vec::new))
+        {
+            self.stream.stop(unused);
+            self.is_stopped = true;
+            if let Limit::Credit(demand) = &mut state.limit {
+                demand.note_stopped();
+            }
+        }
+        state.settles.drain(..).for_each(|item| self.stream.settle(item));
+        if let Some(lease) = state.lease.take() {
+            self.stream.set_lease(lease);
+        }
+        if self.stream.is_settled() {
+            state.flushes.clear();
+        }
+        if state.is_paused || is_overdrawn {
+            return;
+        }
+        if std::mem::take(&mut self.is_stopped) && !matches!(state.limit, Limit::Credit(_)) {
+            self.stream.set_credit(u32::MAX);
+        }
+        let buffered = state.buffer.len() as u32;
+        match &mut state.limit {
+            Limit::Window => {}
+            Limit::Prefetch(prefetch) => prefetch.apply(&mut self.stream, buffered),
+            Limit::Credit(demand) => demand.apply(&mut self.stream, buffered),
+        }
+    }
+
+    fn handle(&mut self, event: StreamEvent, state: &mut State) {
+        match (event, &mut state.limit) {
+            (StreamEvent::Deliveries(run), limit) => {
+                if let Limit::Credit(demand) = limit {
+                    demand.note_deliveries(run.len(), run.iter().map(EncodedDelivery::size).sum());
+                }
+                self.has_received_since_tick = true;
+                let now = Instant::now();
+                match &mut state.stop {
+                    // They would overtake those that the gateway has just given back.
+                    Some(unused) => unused.extend(run.iter().map(EncodedDelivery::token)),
+                    None => state.buffer.extend(run.into_iter().map(|delivery| (now, delivery))),
+                }
+            }
+            (StreamEvent::Drained, Limit::Credit(demand)) => demand.note_drained(),
+            (StreamEvent::LeasesEnded(tokens), _) => {
+                state.buffer.retain(|(_, delivery)| tokens.binary_search(&delivery.token()).is_err());
+            }
+            // Their leases may end unnoticed now, and another consumer may get the messages.
+            (StreamEvent::Interrupted, _) if !state.buffer.is_empty() => state.release_buffer(),
+            _ => return,
+        }
+        state.wake_gateway();
+    }
+
+    fn tick(&mut self, state: &mut State) {
+        let is_idle = !std::mem::take(&mut self.has_received_since_tick) && state.buffer.is_empty();
+        let mut is_overdue = state.buffer.front().is_some_and(|(since, _)| since.elapsed() >= BUFFER_AGE_MAX);
+        if let Limit::Prefetch(prefetch) = &mut state.limit {
+            prefetch.is_widened = !is_overdue && (prefetch.is_widened || is_idle && prefetch.held_count > 0);
+            is_overdue &= self.shared.memory.is_short();
+        }
+        if is_overdue {
+            state.is_paused = true;
+            state.release_buffer();
+            state.wake_gateway();
+        }
+        if is_idle {
+            state.buffer.shrink_to_fit();
+            state.settles.shrink_to_fit();
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! Feeds at a node that forwards, with clients that stall and clusters that fail.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use futures::future::join_all;
+use phalanx_client::{Client, EncodedDelivery, Message, QueueSettings, SettleItem, SettleOutcome};
+use phalanx_memory::MemoryCluster;
+use tokio::time::{sleep, timeout};
+
+use super::*;
+use crate::MemoryPool;
+
+const KIB: usize = 1024;
+const FLOWS: [Flow; 3] = [Flow::Window, Flow::Prefetch(100), Flow::Credit];
+
+struct Fixture {
+    cluster: MemoryCluster,
+    client: Client,
+    pool: MemoryPool,
+}
+
+impl Fixture {
+    async fn start() -> Self {
+        let cluster = MemoryCluster::start().await;
+        Self { client: cluster.client(1), cluster, pool: MemoryPool::new(1024 * KIB, None) }
+    }
+
+    /// A feed of a new queue, whose lease has 5 s.
+    async fn open(&self, queue: &str, flow: Flow) -> Feed {
+        let settings = QueueSettings { lease: Some(Duration::from_secs(5)), ..QueueSettings::default() };
+        self.client.admin().create_queue(queue, settings).await.unwrap();
+        self.attach(queue, flow).await
+    }
+
+    async fn attach(&self, queue: &str, flow: Flow) -> Feed {
+        let tenure = if matches!(flow, Flow::Window) { Tenure::Deadline } else { Tenure::Connection };
+        let feed = Feed::open(self.client.consumer(queue), flow, tenure, &self.pool).await.unwrap();
+        feed.set_credit(1000, false, true);
+        feed
+    }
+
+    /// Messages of one ordering group.
+    async fn send(&self, queue: &str, numbers: Range<u8>, bytes: usize) {
+        self.client
+            .send(queue, numbers.map(|number| Message::new(vec![number; bytes]).group("key")))
+            .await
+            .unwrap();
+    }
+
+    /// Ready and leased messages.
+    async fn counts(&self, queue: &str) -> (u64, u64) {
+        let info = self.client.admin().queue_info(queue).await.unwrap();
+        (info.ready, info.leased)
+    }
+}
+
+async fn pass_seconds(seconds: u64) {
+    sleep(Duration::from_secs(seconds)).await;
+}
+
+async fn next(feed: &Feed) -> EncodedDelivery {
+    feed.resume();
+    timeout(Duration::from_secs(30), feed.until(|feed| feed.ready_count() > 0)).await.unwrap().unwrap();
+    feed.take(1, 0).remove(0)
+}
+
+fn ack(feed: &Feed, delivery: EncodedDelivery) {
+    feed.finish(delivery.size(), Some(SettleItem::ack(delivery.token())));
+}
+
+/// Acknowledges these messages, which must come in order, each in its first attempt.
+async fn expect(feed: &Feed, numbers: Range<u8>) {
+    for number in numbers {
+        let delivery = next(feed).await;
+        assert_eq!((delivery.decode().message.body[0], delivery.attempt()), (number, 1));
+        ack(feed, delivery);
+    }
+    feed.flush().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_stalled_client_does_not_take_is_released_in_order_and_costs_no_attempt() {
+    let fixture = Fixture::start().await;
+    for (queue, flow) in ["a", "b", "c"].into_iter().zip(FLOWS) {
+        let feed = fixture.open(queue, flow).await;
+        fixture.send(queue, 0..4, 300 * KIB).await;
+        pass_seconds(1).await;
+        assert_eq!(feed.ready_count(), 1);
+        pass_seconds(20).await;
+        assert_eq!((fixture.counts(queue).await, fixture.pool.used_bytes()), ((4, 0), 0), "{flow:?}");
+        expect(&feed, 0..4).await;
+        pass_seconds(1).await;
+        assert_eq!((fixture.counts(queue).await, fixture.pool.used_bytes()), ((0, 0), 0), "{flow:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_arrives_without_memory_and_the_wait_costs_no_attempt_and_completes_no_drain() {
+    let fixture = Fixture::start().await;
+    for (queue, flow) in ["a", "b", "c"].into_iter().zip(FLOWS) {
+        let all = fixture.pool.reserve(1024 * KIB).await;
+        let feed = fixture.open(queue, flow).await;
+        feed.set_credit(0, false, true);
+        fixture.send(queue, 0..3, 100 * KIB).await;
+        feed.set_credit(10, true, true);
+        pass_seconds(30).await;
+        assert_eq!(
+            (feed.ready_count(), feed.is_drained(), fixture.pool.used_bytes()),
+            (0, false, all.bytes())
+        );
+        drop(all);
+        expect(&feed, 0..3).await;
+        pass_seconds(1).await;
+        assert_eq!(feed.is_drained(), matches!(flow, Flow::Credit));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_that_never_read_stay_within_the_pool_and_do_not_starve_one_that_does() {
+    let fixture = Fixture::start().await;
+    let queues: Vec<_> = (0..40).map(|number| format!("q{number}")).collect();
+    let stalled = join_all(queues.iter().map(|queue| fixture.open(queue, Flow::Window))).await;
+    assert_eq!(fixture.pool.used_bytes(), 0);
+    join_all(queues.iter().map(|queue| fixture.send(queue, 0..1, 300 * KIB))).await;
+    for _ in 0..12 {
+        pass_seconds(1).await;
+        assert!(stalled.iter().map(Feed::ready_count).sum::<usize>() <= 1 && !fixture.pool.is_full());
+    }
+    let reader = fixture.open("read", Flow::Window).await;
+    fixture.send("read", 0..3, 300 * KIB).await;
+    expect(&reader, 0..3).await;
+    assert!(stalled.iter().filter(|feed| !feed.is_paused()).count() > 20, "it has passed most of them");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_the_leader_neither_loses_nor_repeats_nor_reorders() {
+    let fixture = Fixture::start().await;
+    for ((queue, leader), flow) in [("a", 3), ("b", 1), ("c", 2)].into_iter().zip(FLOWS) {
+        let feed = fixture.open(queue, flow).await;
+        fixture.send(queue, 0..50, 4 * KIB).await;
+        expect(&feed, 0..10).await;
+        let held = next(&feed).await;
+        fixture.cluster.move_leader(leader).await;
+        ack(&feed, held);
+        expect(&feed, 11..50).await;
+        assert_eq!(fixture.counts(queue).await, (0, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn feeds_and_their_settles_outlast_ten_minutes_without_a_majority() {
+    let mut fixture = Fixture::start().await;
+    let idle = fixture.open("idle", Flow::Window).await;
+    let busy = fixture.open("busy", Flow::Prefetch(2)).await;
+    let awaiting = fixture.open("awaiting", Flow::Credit).await;
+    fixture.send("busy", 0..5, 1).await;
+    fixture.send("awaiting", 0..3, 1).await;
+    let held = next(&busy).await;
+    let items = [SettleItem::ack(next(&awaiting).await.token())];
+    fixture.cluster.lose_majority().await;
+    ack(&busy, held);
+    let settle =
+        outlast_outage(|| true, |_| fixture.client.settle_as("awaiting", awaiting.consumer(), &items));
+    let (outcomes, ()) = tokio::join!(settle, async {
+        pass_seconds(600).await;
+        fixture.cluster.heal().await;
+    });
+    assert_eq!(outcomes.unwrap(), [SettleOutcome::Acked]);
+    fixture.send("idle", 0..2, 1).await;
+    expect(&idle, 0..2).await;
+    expect(&busy, 1..5).await;
+    expect(&awaiting, 1..3).await;
+    assert_eq!(fixture.counts("busy").await, (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_dead_letter_queue_stops_no_feed_and_gets_every_reject_later() {
+    let fixture = Fixture::start().await;
+    let admin = fixture.client.admin();
+    admin
+        .create_queue("dead", QueueSettings { length_max: Some(1), ..QueueSettings::default() })
+        .await
+        .unwrap();
+    admin
+        .create_queue("q", QueueSettings { dead_letter: Some("dead".into()), ..QueueSettings::default() })
+        .await
+        .unwrap();
+    let feed = fixture.attach("q", Flow::Prefetch(1)).await;
+    fixture.send("q", 0..5, 1).await;
+    for _ in 0..3 {
+        let delivery = next(&feed).await;
+        feed.finish(delivery.size(), Some(SettleItem::reject(delivery.token())));
+    }
+    expect(&feed, 3..5).await;
+    expect(&fixture.attach("dead", Flow::Window).await, 0..3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_keeps_its_message_until_it_is_lost_and_only_a_deleted_queue_ends_a_feed() {
+    let fixture = Fixture::start().await;
+    let first = fixture.open("q", Flow::Credit).await;
+    fixture.send("q", 0..1, 1).await;
+    next(&first).await;
+    let second = fixture.attach("q", Flow::Prefetch(1)).await;
+    pass_seconds(60).await;
+    assert_eq!(second.ready_count(), 0);
+    drop(first);
+    pass_seconds(11).await;
+    assert_eq!(second.ready_count(), 1);
+    fixture.client.admin().delete_queue("q").await.unwrap();
+    assert!(second.until(|_| false).await.unwrap_err().is_queue_missing());
+}
