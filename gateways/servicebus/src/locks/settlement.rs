@@ -7,18 +7,12 @@ use super::{Action, Settlement};
 use crate::Error;
 use crate::message::{DEAD_LETTER_DESCRIPTION, DEAD_LETTER_REASON, changed_headers};
 
-/// Properties that one settlement can modify. Each takes two of the 64 [`HeaderChanges`].
-const PROPERTY_COUNT_MAX: usize = 32;
 const DEAD_LETTER_CONDITION: &str = "com.microsoft:dead-letter";
 
 /// `properties` become application properties, as do the reason and description of a dead letter.
 pub(crate) fn with_properties(action: Action, properties: &Map) -> Result<Settlement, Error> {
     if matches!(action, Action::Complete | Action::Release) {
         return Ok(action.into());
-    }
-    let count = properties.len();
-    if count > PROPERTY_COUNT_MAX {
-        return Err(Error::argument(format!("{count} properties to modify, at most {PROPERTY_COUNT_MAX}.")));
     }
     let mut headers = HeaderChanges::new();
     let mut bytes = 0;

@@ -169,6 +169,23 @@ async fn a_dead_letter_has_all_modified_properties_also_from_a_queue_of_another_
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_their_size_limits_the_properties_to_modify() {
+    for count in [40, 250] {
+        let mut links = Links::to_queue("").await;
+        links.send(message("m")).await;
+        let received = links.next().await;
+        let mut info = Map::new().with("DeadLetterReason", "why");
+        for number in 0..count {
+            info.insert(format!("p{number:03}").as_str(), number);
+        }
+        let error = Error { info: info.clone(), ..Error::new("com.microsoft:dead-letter", "") };
+        assert_eq!(links.client.settle(&received, Rejected(Some(error))).await, Rejected(None));
+        links.turn_to_dead_letters().await;
+        assert_eq!(links.next().await.message.application_properties, info);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_expired_message_stays_in_the_dead_letter_queue() {
     let mut links =
         Links::to_queue("<DeadLetteringOnMessageExpiration>true</DeadLetteringOnMessageExpiration>").await;

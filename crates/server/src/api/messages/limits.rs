@@ -21,8 +21,8 @@ pub const HEADERS_BYTES_MAX: usize = 64 * 1024;
 pub const REJECT_HEADERS_MAX: usize = 16;
 /// Cause, and names and values of the headers, of one reject, bytes.
 pub const REJECT_DETAILS_BYTES_MAX: usize = 4_096;
-/// Headers that one settle sets or removes.
-pub const HEADER_CHANGES_MAX: usize = 64;
+/// Headers that one settle sets or removes. Each counts at least 64 bytes, so more would never fit.
+pub const HEADER_CHANGES_MAX: usize = machine::HEADER_CHANGES_BYTES_MAX as usize / 64;
 /// Deduplication id, bytes.
 pub const DEDUPLICATION_ID_BYTES_MAX: usize = 256;
 /// Content type, correlation id, reply-to, traceparent, sent-to: each, bytes.
