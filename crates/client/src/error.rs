@@ -45,7 +45,7 @@ pub enum Error {
     },
     /// The queue has reached its limit of messages or bytes. Nothing was appended: send again when consumers
     /// have made room, or raise the limit.
-    #[error("{message} (nothing was sent; let consumers make room, or raise the queue's limit)")]
+    #[error("{message} (nothing was sent; make room, or raise the limit)")]
     QueueFull {
         /// The server's message.
         message: String,
@@ -54,7 +54,7 @@ pub enum Error {
     },
     /// The queue cannot remember more deduplication or request ids. Nothing was appended: try again after
     /// `retry_after`, or send without the id.
-    #[error("queue cannot remember more ids: {message} (nothing was sent; try again in {} ms)", .retry_after.as_millis())]
+    #[error("{message} (nothing was sent; there is room again when ids expire)")]
     DedupFull {
         /// The server's message.
         message: String,

@@ -81,6 +81,11 @@ pub struct Batch {
     /// Time of day minus machine time, ms: see [`crate::wall_clock`]. Ignored in an entry without a level.
     #[prost(sint64, tag = "5")]
     pub wall_offset_ms: i64,
+    /// The memory that one kind of remembered ids, the group states or the changed headers of one queue may
+    /// grow to in this entry, bytes. The proposer derives it from what the group's nodes have free. With 0,
+    /// and below [`ID_MEMORY_LEVEL`](crate::feature_level::ID_MEMORY_LEVEL), fixed limits hold instead.
+    #[prost(uint64, tag = "6")]
+    pub memory_bytes_max: u64,
 }
 
 impl Batch {
@@ -90,7 +95,7 @@ impl Batch {
     /// A batch of the newest format, without a feature level.
     #[must_use]
     pub fn new(now_ms: TimestampMs, commands: Vec<Command>) -> Self {
-        Self { version: Self::VERSION, now_ms, commands, level: 0, wall_offset_ms: 0 }
+        Self { version: Self::VERSION, now_ms, commands, level: 0, wall_offset_ms: 0, memory_bytes_max: 0 }
     }
 }
 

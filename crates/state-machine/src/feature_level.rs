@@ -92,6 +92,8 @@ pub const RESTORED_RULES_LEVEL: u32 = 10;
 pub const CONSUMER_PROGRESS_LEVEL: u32 = 10;
 /// From this level on, a stream can limit its deliveries of each group, and can expect receipts.
 pub const GROUP_WINDOW_LEVEL: u32 = 10;
+/// Remembered ids, group states and changed headers are bounded by their queue's size and the nodes' memory.
+pub const ID_MEMORY_LEVEL: u32 = 10;
 /// A shard records which entries of other shards a standby needs first.
 pub const DEPENDENCIES_LEVEL: u32 = 10;
 /// A topic's log has transactions, batches that come in parts, and messages that are retained for longer.

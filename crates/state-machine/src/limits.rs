@@ -183,14 +183,16 @@ pub const CONTINUATION_WAIT_MS: u64 = 5_000;
 pub const GROUP_STATE_BYTES_MAX: usize = 64 * 1024;
 /// The same for a state that the holder of the group sets. Its deliveries do not carry the state.
 pub const HELD_STATE_BYTES_MAX: usize = 256 * 1024;
-/// Most ordering groups of a queue that have a state.
-pub const GROUP_STATES_MAX: u64 = 100_000;
-/// Most bytes of their keys and states together, since they are kept in memory.
-pub const GROUP_STATES_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// Group states that a queue of any size may keep. Further ones count in its `bytes_max`.
+pub const GROUP_STATES_ALLOWANCE: u64 = 100_000;
+/// What each further one counts in addition to its key and state, bytes: about the memory around them.
+pub const GROUP_STATE_OVERHEAD_BYTES: u64 = 192;
+/// Bytes of keys and states that a queue of any size may keep. Further ones count in its `bytes_max`.
+pub const GROUP_STATES_BYTES_ALLOWANCE: u64 = 64 * 1024 * 1024;
 /// Most [bytes](crate::command::HeaderChanges::bytes) of all changes to the headers of one message.
 pub const HEADER_CHANGES_BYTES_MAX: u64 = 48 * 1024;
-/// The same for all messages of a queue, since they are kept in memory.
-pub const HEADER_CHANGES_PER_QUEUE_BYTES_MAX: u64 = 64 * MIB;
+/// Bytes of such changes that a queue of any size may keep. Further ones are bounded by its `bytes_max`.
+pub const HEADER_CHANGES_BYTES_ALLOWANCE: u64 = 64 * MIB;
 /// Most schedules of one queue.
 pub const SCHEDULES_MAX: usize = 256;
 /// If the clock is set back by less, schedules do not fire again at the times that come again, ms.
@@ -225,10 +227,18 @@ pub const PRODUCER_RESULTS_MAX: u64 = 1024;
 pub const PRODUCERS_PER_QUEUE_MAX: usize = 100_000;
 /// A producer that has sent nothing for this long is forgotten, ms.
 pub const PRODUCER_IDLE_MS: u64 = 7 * DAY_MS;
-/// Deduplication ids remembered for each queue.
-pub const DEDUP_IDS_MAX: usize = 1_000_000;
-/// Request ids remembered for each queue: so many of sends, and so many of receives.
-pub const REQUESTS_MAX: usize = 2_000_000;
+/// Deduplication ids that a queue of any size may remember. More must fit into its `bytes_max`.
+pub const DEDUP_IDS_ALLOWANCE: usize = 1_000_000;
+/// The same for request ids: so many of sends, and so many of receives.
+pub const REQUESTS_ALLOWANCE: usize = 2_000_000;
+/// What a remembered id counts, bytes: about its memory. A result that is more than a range of sequences
+/// adds its encoded size.
+pub const ID_BYTES: u64 = 32;
+/// The same for the request id of a receive, which is remembered with its consumer.
+pub const RECEIVE_ID_BYTES: u64 = 48;
+/// Highest [`memory_bytes_max`](crate::command::Batch::memory_bytes_max) that has an effect, bytes. The index
+/// of remembered ids numbers them in 32 bits.
+pub const KIND_MEMORY_BYTES_MAX: u64 = ID_BYTES << 30;
 /// How long a request id is remembered, ms.
 pub const REQUEST_WINDOW_MS: u64 = 120_000;
 /// Longest time for which a receive can ask to be remembered, ms.

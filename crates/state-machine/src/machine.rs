@@ -10,12 +10,12 @@ use crate::catalog::Catalog;
 use crate::command::{Batch, CheckDigest, CommandKind, JournalChange, JournalSweep, TermStart};
 use crate::digest;
 use crate::effects::Effects;
-use crate::feature_level::LEVEL_IN_BATCHES;
+use crate::feature_level::{ID_MEMORY_LEVEL, LEVEL_IN_BATCHES};
 use crate::ids::{QueueUid, RaftGroupId, TimestampMs};
 use crate::limits;
-use crate::queue::{ApplyContext, DeferredFree, Queue};
+use crate::queue::{ApplyContext, DeferredFree, Queue, Room};
 use crate::reply::{Applied, Rejection, Reply};
-use crate::wall_clock::WallClock;
+use crate::wall_clock::{ApplyTime, WallClock};
 
 pub mod accounting;
 mod activity;
@@ -71,6 +71,8 @@ pub struct Machine {
     level: u32,
     /// The time of day, as of the last entry that carries one.
     wall: WallClock,
+    /// [`Batch::memory_bytes_max`] of the entry that is being applied. Not part of the state.
+    memory_bytes_max: u64,
     applied_index: u64,
     catalog: Catalog,
     /// Queues and subscriptions. Boxed, since rising keys leave half of each node of the map empty.
@@ -111,6 +113,8 @@ pub struct Machine {
     resident_bytes: u64,
     /// The queues and topics that have some of these bytes.
     resident: BTreeSet<QueueUid>,
+    /// See [`Self::id_memory_bytes`].
+    id_memory_bytes: u64,
     /// Sum of the digests of all queues, tombstones and migrations.
     digest_sum: u64,
     /// Memory of purged and dropped queues. Each entry frees a part of it.
@@ -153,6 +157,7 @@ impl Machine {
             term: 0,
             level: 0,
             wall: WallClock::default(),
+            memory_bytes_max: 0,
             applied_index: 0,
             catalog: Catalog::new(),
             queues: BTreeMap::new(),
@@ -176,6 +181,7 @@ impl Machine {
             rewritten_pages: BTreeMap::new(),
             resident_bytes: 0,
             resident: BTreeSet::new(),
+            id_memory_bytes: 0,
             digest_sum: 0,
             deferred_frees: VecDeque::new(),
             recent_digests: VecDeque::new(),
@@ -218,6 +224,7 @@ impl Machine {
         }
         self.now_ms = self.now_ms.max(entry.batch.now_ms);
         self.level = self.level.max(entry.batch.level);
+        self.memory_bytes_max = if self.level >= ID_MEMORY_LEVEL { entry.batch.memory_bytes_max } else { 0 };
         if entry.batch.level >= LEVEL_IN_BATCHES {
             self.wall.set(entry.batch.wall_offset_ms, self.now_ms);
         }
@@ -251,6 +258,20 @@ impl Machine {
         replies
     }
 
+    fn apply_time(&self) -> ApplyTime {
+        ApplyTime {
+            ms: self.now_ms,
+            wall: self.wall,
+            level: self.level,
+            memory_bytes_max: self.memory_bytes_max,
+        }
+    }
+
+    /// The room for a queue's group states and changed headers. A subscription has the size of its topic.
+    fn state_room(&self, queue: &Queue) -> Room {
+        self.topic_of(queue).unwrap_or(queue).room(self.memory_bytes_max)
+    }
+
     /// Does what is due by time, as much as one entry may.
     fn sweep(&mut self, effects: &mut Effects) {
         let (mut budget, mut forget) = (limits::DUE_PER_ENTRY_MAX, limits::FORGET_PER_ENTRY_MAX);
@@ -272,15 +293,10 @@ impl Machine {
         shift_ms: i64,
         effects: &mut Effects,
     ) {
-        let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
+        let now = self.apply_time();
         if let Some(topic) = self.topics.get_mut(&uid) {
             mark_touched(&mut self.touched, topic);
-            topic.sweep(
-                &mut ApplyContext { now_ms, level, wall, effects, topic: None },
-                budget,
-                forget,
-                shift_ms,
-            );
+            topic.sweep(&mut ApplyContext::new(now, effects, None), budget, forget, shift_ms);
             self.expired.extend(topic.has_expired().then_some(uid));
             self.release_stable(uid, effects);
         } else {

@@ -15,16 +15,16 @@ use crate::command::{
     Access, PutPolicy, QueueKind, QueueSettings, RestoredRow, Source, TopicPosition, TopicPositionKind,
 };
 use crate::feature_level::{
-    GATEWAY_OPTIONS_LEVEL, HOLDS_LEVEL, KEY_RETENTION_LEVEL, LAST_HOLDER_LEVEL, LEVEL, OFFSETS_LEVEL,
-    RESTORED_RULES_LEVEL, STANDALONE_LEVEL,
+    GATEWAY_OPTIONS_LEVEL, HOLDS_LEVEL, ID_MEMORY_LEVEL, KEY_RETENTION_LEVEL, LAST_HOLDER_LEVEL, LEVEL,
+    OFFSETS_LEVEL, RESTORED_RULES_LEVEL, STANDALONE_LEVEL,
 };
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
 use crate::limits::{TOKENS_PER_QUEUE, first_token};
 use crate::machine::LoadError;
 use crate::parts::Part;
 use crate::rows::{
-    self, ConsumerRow, GroupStateRow, IdWindowRow, LeaseItem, LeaseRow, MachineRow, PageStateRow,
-    ProducerRow, QueueRow, RecordProducerRow, Table,
+    self, ConsumerRow, GroupStateRow, IdWindowItem, IdWindowRow, LeaseItem, LeaseRow, MachineRow,
+    PageStateRow, ProducerRow, QueueRow, RecordProducerRow, Table,
 };
 
 /// More messages than can leave a queue for another one while a backup is made.
@@ -202,11 +202,7 @@ impl Translator {
                 row.encode_to_vec().into()
             }
             Table::Dedup | Table::SendRequests | Table::ReceiveRequests => {
-                let mut row: IdWindowRow = decode(value, "row of remembered ids")?;
-                for item in &mut row.items {
-                    item.expires_ms = item.expires_ms.saturating_add(self.shift_ms);
-                }
-                row.encode_to_vec().into()
+                self.translate_ids(decode(value, "row of remembered ids")?)?.encode_to_vec().into()
             }
             Table::PageStates => self.translate_states(decode(value, "state row")?)?.encode_to_vec().into(),
             Table::Consumers => translate_consumer(decode(value, "consumer row")?).encode_to_vec().into(),
@@ -233,6 +229,19 @@ impl Translator {
 
     fn new_uid(&self, uid: QueueUid) -> Result<QueueUid, LoadError> {
         uid.checked_add(self.uids_above).ok_or_else(|| LoadError("a uid beyond all bounds".into()))
+    }
+
+    fn translate_ids(&self, mut row: IdWindowRow) -> Result<IdWindowRow, LoadError> {
+        for item in &mut row.items {
+            if item.id == IdWindowItem::CUTOFF_ID && self.level < ID_MEMORY_LEVEL {
+                return Err(LoadError(format!(
+                    "deduplication ids need feature level {ID_MEMORY_LEVEL}: first run \
+                     `phalanx cluster upgrade`"
+                )));
+            }
+            item.expires_ms = item.expires_ms.saturating_add(self.shift_ms);
+        }
+        Ok(row)
     }
 
     fn translate_states(&self, mut row: PageStateRow) -> Result<PageStateRow, LoadError> {

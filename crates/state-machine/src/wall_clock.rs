@@ -86,6 +86,8 @@ pub(crate) struct ApplyTime {
     pub(crate) wall: WallClock,
     /// The feature level at that time.
     pub(crate) level: u32,
+    /// See [`Batch::memory_bytes_max`](crate::command::Batch::memory_bytes_max).
+    pub(crate) memory_bytes_max: u64,
 }
 
 impl ApplyTime {

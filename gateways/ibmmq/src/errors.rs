@@ -36,6 +36,7 @@ pub(crate) enum Reason {
     MediaType,
     NotText,
     QueueFull,
+    ResourceProblem,
     ObjectInUse,
     Unavailable,
     OutcomeUnknown,
@@ -63,6 +64,7 @@ impl Reason {
             Self::MediaType => (415, "MQWB0302E", 0, ""),
             Self::NotText => (501, "MQWB0309E", 0, ""),
             Self::QueueFull => (503, "MQWB0004E", 2053, "MQRC_Q_FULL"),
+            Self::ResourceProblem => (503, "MQWB0004E", 2102, "MQRC_RESOURCE_PROBLEM"),
             Self::ObjectInUse => (503, "MQWB0004E", 2042, "MQRC_OBJECT_IN_USE"),
             Self::Unavailable => (503, "MQWB0004E", 2059, "MQRC_Q_MGR_NOT_AVAILABLE"),
             Self::OutcomeUnknown => (500, "MQWB0004E", 2549, "MQRC_CALL_INTERRUPTED"),
@@ -74,7 +76,9 @@ impl Reason {
             Self::NoCredentials | Self::WrongCredentials | Self::InvalidCookie => "Log in.",
             Self::NotAuthorized => "Ask an administrator for access.",
             Self::NotText => "Receive the message with another protocol.",
-            Self::QueueFull | Self::ObjectInUse | Self::Unavailable => "Try again later.",
+            Self::QueueFull | Self::ResourceProblem | Self::ObjectInUse | Self::Unavailable => {
+                "Try again later."
+            }
             Self::OutcomeUnknown => "Check whether the request took effect before you repeat it.",
             _ => "Correct the request.",
         }
@@ -135,6 +139,7 @@ impl From<ClientError> for Error {
             ClientError::Invalid { .. } => Reason::Invalid,
             ClientError::Denied { .. } => Reason::NotAuthorized,
             ClientError::QueueFull { .. } => Reason::QueueFull,
+            ClientError::DedupFull { .. } => Reason::ResourceProblem,
             ClientError::Exclusive { .. } => Reason::ObjectInUse,
             _ if error.is_queue_missing() => Reason::UnknownObject,
             _ if error.is_outcome_unknown() => Reason::OutcomeUnknown,

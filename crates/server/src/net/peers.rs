@@ -65,6 +65,8 @@ pub struct Capacity {
     pub entry_bytes_max: Option<usize>,
     /// The largest copy that its disk has room for, bytes.
     pub room_bytes: Option<u64>,
+    /// The memory that it allows one kind of remembered ids in one queue, bytes.
+    pub id_room_bytes: Option<u64>,
     /// Whether its configuration lets the cluster add shards unasked.
     pub allows_new_shards: Option<bool>,
 }
@@ -164,6 +166,7 @@ impl Peer {
             *self.capacity.lock() = Capacity {
                 entry_bytes_max: Some(answer.entry_bytes_max as usize).filter(|bytes| *bytes > 0),
                 room_bytes: answer.room_bytes,
+                id_room_bytes: answer.id_room_bytes,
                 allows_new_shards: Some(!answer.keeps_shard_count),
             };
         }
@@ -253,6 +256,13 @@ impl Peers {
     /// What this node tells the others of itself.
     pub fn own_presence(&self) -> MutexGuard<'_, Presence> {
         self.own_presence.lock()
+    }
+
+    /// Sets this node's [`Capacity::id_room_bytes`].
+    pub fn set_own_id_room(&self, bytes: u64) {
+        if let Some(own) = self.get(self.own_node) {
+            own.capacity.lock().id_room_bytes = Some(bytes);
+        }
     }
 
     /// Sets the leaderships that this node must not be given.

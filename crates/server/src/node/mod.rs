@@ -15,6 +15,7 @@ mod disk_pressure;
 mod fencing;
 mod gateways;
 mod health_monitor;
+mod id_memory;
 pub mod peer_service;
 pub mod platform;
 mod repair;

@@ -17,7 +17,9 @@ use super::bootstrap::Bootstrapper;
 use super::departure::Departure;
 use super::fencing::Fencing;
 use super::peer_service::NodeService;
-use super::{OnFatal, StartError, access_rules, clock_skew, disk_pressure, health_monitor, repair};
+use super::{
+    OnFatal, StartError, access_rules, clock_skew, disk_pressure, health_monitor, id_memory, repair,
+};
 use crate::admin_http::metrics::Metrics;
 use crate::admin_http::{self, Health};
 use crate::api;
@@ -222,6 +224,7 @@ impl NodeRuntime {
         self.spawn(catalog_reconciler::run(Arc::clone(state)));
         self.spawn(live_move::run(Arc::clone(state)));
         self.spawn(clock_skew::run(Arc::clone(state)));
+        self.spawn(id_memory::run(Arc::clone(state)));
         self.spawn(disk_pressure::run(Arc::clone(state)));
         self.spawn(health_monitor::run(Arc::clone(state), Arc::clone(&self.health), self.reporter.clone()));
         let sampled = Arc::clone(state);

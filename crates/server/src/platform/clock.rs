@@ -12,14 +12,15 @@
 //! the time before such a replica leads.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use phalanx_canary::Canary;
 use phalanx_state_machine::command::{Batch, Command};
-use phalanx_state_machine::feature_level::LEVEL_IN_BATCHES;
+use phalanx_state_machine::feature_level::{ID_MEMORY_LEVEL, LEVEL_IN_BATCHES};
 use phalanx_state_machine::ids::TimestampMs;
+use phalanx_state_machine::limits::KIND_MEMORY_BYTES_MAX;
 use phalanx_state_machine::wall_clock::WallClock;
 
 use crate::platform::time_of_day::{CORRECTION_MIN_MS, TimeOfDay, difference_ms};
@@ -100,13 +101,16 @@ impl FeatureLevel {
     }
 }
 
-/// What this node would write into an entry of one group now: machine time, time of day and feature level.
+/// What this node would write into an entry of one group now: machine time, time of day, feature level, and
+/// the memory for remembered ids.
 pub struct MachineClock {
     clock: Arc<dyn Clock>,
     level: Arc<FeatureLevel>,
     time_of_day: Arc<TimeOfDay>,
     /// This node's wall clock is wrong and must not slew machine time: see [`crate::node::clock_skew`].
     is_wall_distrusted: AtomicBool,
+    /// See [`Batch::memory_bytes_max`].
+    memory_bytes_max: AtomicU64,
     state: Mutex<State>,
 }
 
@@ -190,7 +194,16 @@ impl MachineClock {
     pub fn new(clock: Arc<dyn Clock>, level: Arc<FeatureLevel>, time_of_day: Arc<TimeOfDay>) -> Self {
         let mode = Mode::Following(OffsetWindow::at(0, clock.monotonic()));
         let state = Mutex::new(State { in_step: false, mode, wall: WallClock::default() });
-        Self { clock, level, time_of_day, is_wall_distrusted: AtomicBool::new(false), state }
+        // A replica that has just opened must not refuse calls before the node has counted its memory.
+        let memory_bytes_max = AtomicU64::new(KIND_MEMORY_BYTES_MAX);
+        Self {
+            clock,
+            level,
+            time_of_day,
+            is_wall_distrusted: AtomicBool::new(false),
+            memory_bytes_max,
+            state,
+        }
     }
 
     /// Records that an entry with this machine time was applied.
@@ -310,12 +323,19 @@ impl MachineClock {
         (self.now_ms(), self.wall_clock())
     }
 
+    /// Sets [`Batch::memory_bytes_max`] of the next entries.
+    pub fn set_memory_bytes_max(&self, bytes: u64) {
+        self.memory_bytes_max.store(bytes, Ordering::Relaxed);
+    }
+
     /// Makes an entry of `commands` that is to be proposed now.
     #[must_use]
     pub fn batch(&self, commands: Vec<Command>) -> Batch {
         let (now_ms, level) = (self.now_ms(), self.level.batch_level());
         let wall_offset_ms = if level > 0 { self.wall_offset_ms(now_ms) } else { 0 };
-        Batch { level, wall_offset_ms, ..Batch::new(now_ms, commands) }
+        let memory_bytes_max =
+            if level >= ID_MEMORY_LEVEL { self.memory_bytes_max.load(Ordering::Relaxed) } else { 0 };
+        Batch { level, wall_offset_ms, memory_bytes_max, ..Batch::new(now_ms, commands) }
     }
 
     /// The node's wall clock, ms since the Unix epoch.

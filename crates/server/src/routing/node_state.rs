@@ -138,6 +138,11 @@ impl NodeState {
         conditions
     }
 
+    /// What all replicas of this node use of the memory for remembered ids and group states, bytes.
+    pub(crate) fn used_id_memory_bytes(&self) -> u64 {
+        self.replicas().iter().map(|replica| replica.group.read(|machine| machine.id_memory_bytes())).sum()
+    }
+
     /// The largest entry that the logs of all nodes take, bytes.
     pub(crate) fn entry_bytes_max(&self) -> usize {
         let told = self.peers.others().into_iter().filter_map(|(_, peer)| peer.capacity().entry_bytes_max);

@@ -28,6 +28,7 @@ mod gateway_relay;
 mod header_changes;
 mod health;
 mod holds;
+mod id_memory;
 mod layers;
 mod local_api;
 mod logs;

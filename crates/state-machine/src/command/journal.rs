@@ -61,6 +61,9 @@ pub struct JournalEntry {
     /// In order.
     #[prost(message, repeated, tag = "5")]
     pub steps: Vec<JournalStep>,
+    /// See [`Batch::memory_bytes_max`](super::Batch::memory_bytes_max).
+    #[prost(uint64, tag = "6")]
+    pub memory_bytes_max: u64,
 }
 
 /// One change.

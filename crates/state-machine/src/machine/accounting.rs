@@ -112,6 +112,7 @@ impl Machine {
             (1.., 0) => _ = self.resident.remove(&uid),
             _ => {}
         }
+        self.id_memory_bytes = self.id_memory_bytes + now.id_memory_bytes - before.id_memory_bytes;
         self.dirty_rows = self.dirty_rows + now.dirty_rows - before.dirty_rows;
         self.dirty_bytes = self.dirty_bytes + now.dirty_bytes - before.dirty_bytes;
         let times = [

@@ -14,7 +14,6 @@ use crate::ids::{QueueUid, Sequence};
 use crate::limits::{SEND_BYTES_MAX, SEND_MESSAGES_MAX, TRANSFERS_PER_COMMAND_MAX};
 use crate::queue::{ApplyContext, check_transfer, into_resident_transfer};
 use crate::reply::{Rejection, Reply};
-use crate::wall_clock::ApplyTime;
 
 /// Transfers that one command sets off, from topic to topic.
 #[derive(Debug, Default)]
@@ -88,6 +87,7 @@ impl Machine {
         if self.expired.contains(&target) || (from_queue && self.tombstones.contains(&source)) {
             return Err(Rejection::QueueGone);
         }
+        let now = self.apply_time();
         let queue = queue_mut(&mut self.queues, &mut self.topics, target).ok_or(Rejection::QueueGone)?;
         mark_touched(&mut self.touched, queue);
         if from_queue {
@@ -99,8 +99,7 @@ impl Machine {
             }
             queue.ensure_inbox(source)?;
         }
-        let mut context =
-            ApplyContext { now_ms: self.now_ms, level: self.level, wall: self.wall, effects, topic: None };
+        let mut context = ApplyContext::new(now, effects, None);
         let through = queue.take_transfer(&mut context, source, messages, from_queue)?;
         cascade.transferred_count += messages.len();
         if queue.topic().is_some() {
@@ -123,9 +122,9 @@ impl Machine {
             return Err(Rejection::QueueGone);
         }
         self.give_up_cursors(topic_uid);
+        let now = self.apply_time();
         let topic = self.topics.get_mut(&topic_uid).ok_or(Rejection::QueueGone)?;
         let subscription = self.queues.get_mut(&transfer.uid).ok_or(Rejection::QueueGone)?;
-        let now = ApplyTime { ms: self.now_ms, wall: self.wall, level: self.level };
         let through = subscription.take_moved(topic, transfer.source, &transfer.messages, now)?;
         let routes = topic.take_routes();
         self.notify_subscriptions(topic_uid, &routes, cascade, effects);

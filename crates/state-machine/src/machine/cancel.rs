@@ -9,7 +9,6 @@ use crate::ids::Sequence;
 use crate::limits::PULLS_PER_COMMAND_MAX;
 use crate::reply::{Rejection, Reply};
 use crate::rows::ScheduleMark;
-use crate::wall_clock::ApplyTime;
 
 /// Most messages that all subscriptions together pull to reach the cancelled ones.
 const PULLS_PER_CANCEL_MAX: usize = 4 * PULLS_PER_COMMAND_MAX;
@@ -19,7 +18,7 @@ impl Machine {
     pub(super) fn find_scheduled(&self, cancel: &DeleteMessages) -> Result<Vec<Sequence>, Rejection> {
         let queue = self.served_queue(cancel.uid)?;
         queue.check_cancel(cancel.sequences.len())?;
-        let now = ApplyTime { ms: self.now_ms, wall: self.wall, level: self.level };
+        let now = self.apply_time();
         let mut seen = BTreeSet::new();
         let named = cancel.sequences.iter().copied();
         Ok(named.filter(|sequence| queue.is_scheduled(*sequence, now) && seen.insert(*sequence)).collect())

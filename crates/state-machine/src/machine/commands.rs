@@ -55,7 +55,9 @@ impl Machine {
             if settle.items.iter().any(|item| item.group_state.is_some()) {
                 return invalid("only a transaction can change the state of a group");
             }
-            if let Some(Err(rejection)) = self.queue(uid).map(|queue| queue.check_header_changes(settle)) {
+            if let Some(Err(rejection)) =
+                self.queue(uid).map(|queue| queue.check_header_changes(settle, self.state_room(queue)))
+            {
                 return Reply::Rejected(rejection);
             }
         }
@@ -128,11 +130,11 @@ impl Machine {
         effects: &mut Effects,
         change: impl FnOnce(&mut Queue, &mut ApplyContext<'_>) -> Reply,
     ) -> Reply {
+        let now = self.apply_time();
         let Some(queue) = self.queues.get_mut(&uid) else { return self.missing_queue_reply(uid) };
         mark_touched(&mut self.touched, queue);
         let topic = queue.topic_uid().and_then(|topic| self.topics.get_mut(&topic)).map(Box::as_mut);
-        let mut context =
-            ApplyContext { now_ms: self.now_ms, level: self.level, wall: self.wall, effects, topic };
+        let mut context = ApplyContext::new(now, effects, topic);
         let reply = change(queue, &mut context);
         if let Some(topic) = context.topic {
             mark_touched(&mut self.touched, topic);
@@ -169,13 +171,13 @@ impl Machine {
                 Reply::Done
             });
         }
+        let now = self.apply_time();
         let Some(queue) = self.queues.get_mut(&receive.uid).filter(|queue| queue.binding_target().is_none())
         else {
             return self.with_consumer_queue(receive.uid, effects, |_, _| Reply::Done);
         };
         let topic = queue.topic_uid().and_then(|topic| self.topics.get_mut(&topic)).map(Box::as_mut);
-        let context =
-            ApplyContext { now_ms: self.now_ms, level: self.level, wall: self.wall, effects, topic };
+        let context = ApplyContext::new(now, effects, topic);
         if let Some(reply) = queue.reply_without_lease(&context, receive) {
             return reply;
         }

@@ -13,6 +13,7 @@ impl Machine {
         sum =
             self.migrations.iter().fold(sum, |sum, (uid, migration)| sum.wrapping_add(migration.hash(*uid)));
         let mut resident = 0;
+        let mut id_memory = 0;
         self.check_topics()?;
         for (uid, queue) in self.queues.iter().chain(&self.topics) {
             let named = |cause: String| format!("queue {uid}: {cause}");
@@ -30,6 +31,7 @@ impl Machine {
             }
             sum = sum.wrapping_add(queue.counts().digest);
             resident += queue.resident_bytes();
+            id_memory += queue.id_memory_bytes();
         }
         self.check_wall_clock()?;
         let all = self.queues.values().chain(self.topics.values());
@@ -42,6 +44,9 @@ impl Machine {
         }
         if resident != self.resident_bytes {
             return Err(format!("{resident} bytes are resident, counted {}", self.resident_bytes));
+        }
+        if id_memory != self.id_memory_bytes {
+            return Err(format!("ids take {id_memory} bytes, counted {}", self.id_memory_bytes));
         }
         if sum == self.digest_sum { Ok(()) } else { Err("sum of queues is wrong".into()) }
     }

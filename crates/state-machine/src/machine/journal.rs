@@ -244,6 +244,7 @@ impl Machine {
         let entry = JournalEntry {
             now_ms: self.now_ms,
             level: self.level,
+            memory_bytes_max: self.memory_bytes_max,
             wall_offset_ms: self.wall.offset_ms(),
             wall_stepped_ms: self.wall.last_step_ms(),
             steps: std::mem::take(&mut journal.steps),

@@ -58,11 +58,10 @@ impl Machine {
             let text = format!("earlier batches of this call have matched over {FANOUT_MAX} subscriptions");
             return Err(Rejection::QueueFull(text));
         }
-        let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
+        let now = self.apply_time();
         let topic = self.topics.get_mut(&uid).ok_or(Rejection::QueueGone)?;
         mark_touched(&mut self.touched, topic);
-        let appended =
-            topic.append_batch(&mut ApplyContext { now_ms, level, wall, effects, topic: None }, batch)?;
+        let appended = topic.append_batch(&mut ApplyContext::new(now, effects, None), batch)?;
         let routes = topic.take_routes();
         *matches += routes.matches.len();
         let mut cascade = Cascade::default();

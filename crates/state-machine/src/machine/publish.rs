@@ -16,11 +16,11 @@ use crate::reply::{Effect, Rejection, Reply};
 
 impl Machine {
     pub(super) fn publish(&mut self, send: &Send, effects: &mut Effects) -> Reply {
-        let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
+        let now = self.apply_time();
         let topic = self.topics.get_mut(&send.uid).filter(|topic| !topic.is_deleted_topic());
         let Some(topic) = topic else { return queue_gone() };
         mark_touched(&mut self.touched, topic);
-        let reply = topic.send(&mut ApplyContext { now_ms, level, wall, effects, topic: None }, send);
+        let reply = topic.send(&mut ApplyContext::new(now, effects, None), send);
         let routes = topic.take_routes();
         let mut cascade = Cascade::default();
         self.notify_subscriptions(send.uid, &routes, &mut cascade, effects);
@@ -37,7 +37,7 @@ impl Machine {
         cascade: &mut Cascade,
         effects: &mut Effects,
     ) {
-        let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
+        let now = self.apply_time();
         let Some(topic) = self.topics.get_mut(&uid) else { return };
         let count = routes.sequences.end - routes.sequences.start;
         if count > 0 {
@@ -66,7 +66,7 @@ impl Machine {
                     continue;
                 }
             }
-            subscription.assign(&mut ApplyContext { now_ms, level, wall, effects, topic: Some(topic) });
+            subscription.assign(&mut ApplyContext::new(now, effects, Some(topic)));
             subscription.release_settled(topic);
         }
         cascade.topics.push((uid, usize::try_from(count).unwrap_or(usize::MAX)));
@@ -88,10 +88,10 @@ impl Machine {
     /// Gives subscriptions the next messages that no open transaction holds back any longer. A leader
     /// transfers those of bindings, because not every replica has their payloads in memory.
     pub(super) fn release_stable(&mut self, uid: QueueUid, effects: &mut Effects) {
-        let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
+        let now = self.apply_time();
         let Some(topic) = self.topics.get_mut(&uid).filter(|topic| topic.has_releasable()) else { return };
         mark_touched(&mut self.touched, topic);
-        let released = topic.release_stable(now_ms);
+        let released = topic.release_stable(now.ms);
         let uids: Vec<QueueUid> = topic.topic().into_iter().flat_map(|topic| topic.subscriptions()).collect();
         for uid in uids {
             let Some(subscription) = self.queues.get_mut(&uid) else { continue };
@@ -100,7 +100,7 @@ impl Machine {
             }
             mark_touched(&mut self.touched, subscription);
             if subscription.binding_target().is_none() || topic.settings().keep_scheduled {
-                subscription.assign(&mut ApplyContext { now_ms, level, wall, effects, topic: Some(topic) });
+                subscription.assign(&mut ApplyContext::new(now, effects, Some(topic)));
                 subscription.release_settled(topic);
             }
         }
@@ -135,7 +135,7 @@ impl Machine {
             }
             mark_touched(&mut self.touched, subscription);
             mark_touched(&mut self.touched, topic);
-            return subscription.update_source(self.now_ms, topic, put, source);
+            return subscription.update_source(self.now_ms, self.level, topic, put, source);
         }
         if put.uid <= topic.row_uid() {
             return invalid("its rows would come before those of its topic, which has moved");

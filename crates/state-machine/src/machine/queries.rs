@@ -80,6 +80,13 @@ impl Machine {
         self.resident_bytes
     }
 
+    /// About how much memory remembered ids take, with the group states and changed headers that queues have
+    /// beyond their allowances, bytes.
+    #[must_use]
+    pub fn id_memory_bytes(&self) -> u64 {
+        self.id_memory_bytes
+    }
+
     /// Counts, positions and consumers of one queue; `None` for an unknown uid.
     #[must_use]
     pub fn queue_info(&self, uid: QueueUid) -> Option<QueueInfo> {
@@ -266,7 +273,7 @@ impl Machine {
     pub fn transfer_room(&self, transfer: &Transfer) -> Option<Result<usize, Rejection>> {
         let target = self.queue(transfer.uid)?;
         let store = self.topic_of(target).unwrap_or(target);
-        target.transfer_room(store, transfer.source, &transfer.messages, transfer.from_queue)
+        target.transfer_room(store, transfer.source, &transfer.messages, transfer.from_queue, self.level)
     }
 
     /// The queue, subscription, binding or topic of that uid.

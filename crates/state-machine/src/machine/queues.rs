@@ -54,7 +54,7 @@ impl Machine {
             if may_compact && put.settings.compact && put.version > queue.version() {
                 queue.begin_compaction();
             }
-            let reply = queue.update_settings(now_ms, put);
+            let reply = queue.update_settings(now_ms, self.level, put);
             queue.retain(now_ms, 0);
             return reply;
         }

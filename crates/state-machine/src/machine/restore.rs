@@ -399,6 +399,7 @@ impl Machine {
         self.dirty_rows += other.dirty_rows;
         self.dirty_bytes += other.dirty_bytes;
         self.resident_bytes += other.resident_bytes;
+        self.id_memory_bytes += other.id_memory_bytes;
         self.resident.append(&mut other.resident);
         self.digest_sum = self.digest_sum.wrapping_add(other.digest_sum);
         self.deferred_frees.append(&mut other.deferred_frees);

@@ -14,17 +14,16 @@ use super::{Machine, journal, mark_touched, queue_gone, queue_mut};
 use crate::command::{JournalChange, Send, Settle, SettleAction, SettleItem, Transaction};
 use crate::effects::Effects;
 use crate::feature_level::{
-    PLANS_COUNTED_LEVEL, TAKE_LEVEL, TRANSACTION_RESULTS_LEVEL, TRANSACTION_TARGETS_LEVEL,
+    ID_MEMORY_LEVEL, PLANS_COUNTED_LEVEL, TAKE_LEVEL, TRANSACTION_RESULTS_LEVEL, TRANSACTION_TARGETS_LEVEL,
 };
 use crate::ids::QueueUid;
 use crate::limits::{DELETE_MESSAGES_MAX, SEND_BYTES_MAX, TRANSACTION_QUEUES_MAX};
 use crate::queue::{ApplyContext, GroupStateUpdates, SendPlan};
 use crate::reply::{Rejection, Reply, Sent};
-use crate::wall_clock::ApplyTime;
 
 impl Machine {
     pub(super) fn transact(&mut self, command: &Transaction, effects: &mut Effects) -> Reply {
-        let now_ms = self.now_ms;
+        let now = self.apply_time();
         let Some(recording_queue) = queue_mut(&mut self.queues, &mut self.topics, command.uid) else {
             return queue_gone();
         };
@@ -34,18 +33,18 @@ impl Machine {
         }
         mark_touched(&mut self.touched, recording_queue);
         let key = command.repetition_key();
-        if let Some(reply) = recording_queue.reply_without_append(&key, now_ms) {
+        if let Some(reply) = recording_queue.reply_without_append(&key, now.ms) {
             return reply;
         }
         journal::record(&mut self.journal, command.uid, || JournalChange::MakeRoom(key.clone()));
         let checked =
-            recording_queue.check_room_for_request(&key, now_ms).and_then(|()| self.check_parts(command));
+            recording_queue.check_room_for_request(&key, now).and_then(|()| self.check_parts(command));
         let reply = match checked {
             Ok(plans) => Reply::Transacted { sent: self.execute(command, plans, effects), repeated: false },
             Err(rejection) => Reply::Rejected(rejection),
         };
         if let Some(recording_queue) = queue_mut(&mut self.queues, &mut self.topics, command.uid) {
-            recording_queue.remember_sent(&key, &reply, now_ms);
+            recording_queue.remember_sent(&key, &reply, now.ms);
             journal::record_result(&mut self.journal, command.uid, &key, &reply);
         }
         if self.level >= TRANSACTION_RESULTS_LEVEL && command.request.is_some() {
@@ -61,10 +60,15 @@ impl Machine {
         let settled = settled.chain(command.takes.iter().chain(&command.cancels).map(|take| take.uid));
         let settled = settled.chain(command.held_states.iter().map(|held| held.uid));
         let others: BTreeSet<QueueUid> = settled.chain(command.sends.iter().map(|send| send.uid)).collect();
+        let now = self.apply_time();
         for uid in others.into_iter().filter(|uid| *uid != command.uid) {
             let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, uid) else { continue };
             journal::record(&mut self.journal, uid, || JournalChange::MakeRoom(Send { uid, ..key.clone() }));
-            if queue.check_room_for_request(key, self.now_ms).is_ok() {
+            // The check may forget expired ids, and still find no room.
+            if now.level >= ID_MEMORY_LEVEL {
+                mark_touched(&mut self.touched, queue);
+            }
+            if queue.check_room_for_request(key, now).is_ok() {
                 mark_touched(&mut self.touched, queue);
                 queue.remember_sent(key, reply, self.now_ms);
                 journal::record_result(&mut self.journal, uid, key, reply);
@@ -89,6 +93,7 @@ impl Machine {
         for settle in &command.settles {
             let queue = self.served_queue(settle.uid)?;
             queue.check_settle(settle, self.now_ms, self.level)?;
+            queue.check_header_changes(settle, self.state_room(queue))?;
             if settle.items.iter().any(|item| item.group_state.is_some()) {
                 queue.collect_group_states(settle, state_updates.entry(settle.uid).or_default())?;
             }
@@ -98,14 +103,15 @@ impl Machine {
             state_updates.entry(held.uid).or_default().insert(key, &held.state);
         }
         // Checked together, since several consumers of one queue may take part.
-        state_updates
-            .iter()
-            .try_for_each(|(uid, states)| self.served_queue(*uid)?.check_room_for_group_states(states))?;
+        for (uid, states) in &state_updates {
+            let queue = self.served_queue(*uid)?;
+            queue.check_room_for_group_states(states, self.state_room(queue))?;
+        }
         let mut plans = Vec::with_capacity(command.sends.len());
         let mut topics = 0;
         for send in &command.sends {
             self.served_queue(send.uid)?;
-            let now = ApplyTime { ms: self.now_ms, wall: self.wall, level: self.level };
+            let now = self.apply_time();
             let queue =
                 queue_mut(&mut self.queues, &mut self.topics, send.uid).ok_or(Rejection::QueueGone)?;
             // Planning may forget expired ids, even if the transaction is refused then.
@@ -179,14 +185,13 @@ impl Machine {
         cascade: &mut Cascade,
         effects: &mut Effects,
     ) -> Sent {
-        let (now_ms, level, wall) = (self.now_ms, self.level, self.wall);
+        let now = self.apply_time();
         let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, send.uid) else {
             return Sent::default();
         };
         mark_touched(&mut self.touched, queue);
-        let mut sent =
-            queue.send_prepared(&mut ApplyContext { now_ms, level, wall, effects, topic: None }, send, plan);
-        if level >= TRANSACTION_RESULTS_LEVEL && send.outbox_target != 0 {
+        let mut sent = queue.send_prepared(&mut ApplyContext::new(now, effects, None), send, plan);
+        if now.level >= TRANSACTION_RESULTS_LEVEL && send.outbox_target != 0 {
             // A sequence in the outbox means nothing to the sender.
             sent.first = 0;
         }

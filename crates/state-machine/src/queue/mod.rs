@@ -29,6 +29,7 @@ use crate::wall_clock::{ApplyTime, WallClock};
 mod forwarding;
 mod part;
 mod promotion;
+mod room;
 mod topic;
 
 pub mod collections;
@@ -45,6 +46,7 @@ pub(crate) use commands::purge::DeferredFree;
 pub(crate) use commands::schedules::is_ahead;
 pub(crate) use commands::send::SendPlan;
 pub(crate) use persist::load::QueueLoader;
+pub(crate) use room::Room;
 pub(crate) use store::bookkeeping::Counts;
 pub(crate) use store::group_state::GroupStateUpdates;
 pub use store::messages::BodyCheck;
@@ -75,14 +77,26 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) level: u32,
     /// The time of day.
     pub(crate) wall: WallClock,
+    /// See [`Batch::memory_bytes_max`](crate::command::Batch::memory_bytes_max).
+    pub(crate) memory_bytes_max: u64,
     pub(crate) effects: &'a mut Effects,
     /// Only for a subscription.
     pub(crate) topic: Option<&'a mut Queue>,
 }
 
-impl ApplyContext<'_> {
+impl<'a> ApplyContext<'a> {
+    pub(crate) fn new(now: ApplyTime, effects: &'a mut Effects, topic: Option<&'a mut Queue>) -> Self {
+        let ApplyTime { ms: now_ms, wall, level, memory_bytes_max } = now;
+        Self { now_ms, level, wall, memory_bytes_max, effects, topic }
+    }
+
     pub(crate) fn now(&self) -> ApplyTime {
-        ApplyTime { ms: self.now_ms, wall: self.wall, level: self.level }
+        ApplyTime {
+            ms: self.now_ms,
+            wall: self.wall,
+            level: self.level,
+            memory_bytes_max: self.memory_bytes_max,
+        }
     }
 }
 
@@ -154,13 +168,13 @@ impl Queue {
     }
 
     /// Applies newer settings.
-    pub(crate) fn update_settings(&mut self, now_ms: TimestampMs, put: &PutQueue) -> Reply {
+    pub(crate) fn update_settings(&mut self, now_ms: TimestampMs, level: u32, put: &PutQueue) -> Reply {
         if self.definition.update(put) {
             self.record_use(now_ms);
             // The new settings may allow other messages to be evicted.
             self.messages.reset_evictable();
             let until_ms = now_ms.saturating_add(self.settings().dedup_window_ms);
-            self.idempotency.shorten_dedup_window(until_ms);
+            self.idempotency.shorten_dedup_window(until_ms, level);
         }
         Reply::Done
     }

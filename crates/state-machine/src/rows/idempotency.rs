@@ -188,6 +188,12 @@ pub struct IdWindowItem {
     pub value: IdWindowValue,
 }
 
+impl IdWindowItem {
+    /// An item with this id, which no client can use, is a cut-off: no earlier item counts beyond its time.
+    /// Written from [`ID_MEMORY_LEVEL`](crate::feature_level::ID_MEMORY_LEVEL) on.
+    pub const CUTOFF_ID: Id128 = Id128 { hi: 0, lo: 0 };
+}
+
 /// What is remembered with an id. Stored.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct IdWindowValue {

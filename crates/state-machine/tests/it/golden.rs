@@ -15,6 +15,7 @@ mod machines;
 mod options;
 mod parts;
 mod promotion;
+mod room;
 mod rows;
 mod shards;
 mod standalone;
@@ -102,6 +103,7 @@ fn golden_files_are_all_checked_by_some_test() {
     known.extend(standalone::NAMES.map(str::to_owned));
     known.extend(holds::NAMES.map(str::to_owned));
     known.extend(shards::NAMES.map(str::to_owned));
+    known.extend(room::NAMES.map(str::to_owned));
     known.push(PAGE_INDEX.to_owned());
     known.extend(machines::NAMES.map(str::to_owned));
     known.extend(live_moves::NAMES.map(str::to_owned));

@@ -7,6 +7,7 @@ use phalanx_state_machine::command::{
     Attach, CommandKind, NewMessage, Purge, PutQueue, QueueSettings, Receive, Send, Settle, SettleAction,
     SettleItem, TokenRange,
 };
+use phalanx_state_machine::feature_level::ID_MEMORY_LEVEL;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::MachineKind;
 use phalanx_state_machine::reply::{Effect, Rejection, Reply};
@@ -24,7 +25,14 @@ const CONSUMERS: u64 = 16_384;
 const SEND_MESSAGES: u64 = 16_384;
 
 fn queue() -> Driver {
-    let mut driver = Driver::new(KIND);
+    with_queue(Driver::new(KIND))
+}
+
+fn queue_with_fixed_limits() -> Driver {
+    with_queue(Driver { level: ID_MEMORY_LEVEL - 1, ..Driver::new(KIND) })
+}
+
+fn with_queue(mut driver: Driver) -> Driver {
     driver.one(CommandKind::PutQueue(PutQueue { uid: 1, version: 1, ..Default::default() }));
     driver
 }
@@ -46,13 +54,13 @@ fn a_checkpoint_of_a_queue_with_the_highest_tokens_loads() {
 
 #[test]
 fn when_the_memory_of_deduplication_ids_is_full_sends_are_refused_and_no_id_is_forgotten_early() {
-    let mut driver = queue();
+    let mut driver = queue_with_fixed_limits();
     for start in (1..=DEDUP_IDS).step_by(SEND_MESSAGES as usize) {
         let reply = driver.one(numbered(start..(start + SEND_MESSAGES).min(DEDUP_IDS + 1)));
         assert!(matches!(reply, Reply::Sent(_)), "{reply:?}");
     }
     let refused = driver.one(numbered(DEDUP_IDS + 1..DEDUP_IDS + 2));
-    assert!(matches!(refused, Reply::Rejected(Rejection::DedupFull(_))), "{refused:?}");
+    assert_eq!(refused, Reply::Rejected(Rejection::DedupFull("1000000 deduplication ids".into())));
     let without = Send { uid: 1, messages: vec![NewMessage::default()], ..Default::default() };
     assert!(matches!(driver.one(CommandKind::Send(without)), Reply::Sent(_)), "a send without an id goes on");
     let Reply::Sent(first) = driver.one(numbered(1..3)) else { panic!("a repeat is no new id") };
@@ -63,7 +71,7 @@ fn when_the_memory_of_deduplication_ids_is_full_sends_are_refused_and_no_id_is_f
 
 #[test]
 fn a_shortened_deduplication_window_holds_for_the_ids_that_are_remembered_already() {
-    let mut driver = queue();
+    let mut driver = queue_with_fixed_limits();
     let put = |version, dedup_window_ms| {
         let settings = QueueSettings { dedup_window_ms, ..Default::default() };
         CommandKind::PutQueue(PutQueue { uid: 1, version, settings, ..Default::default() })

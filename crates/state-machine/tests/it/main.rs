@@ -31,6 +31,7 @@ mod promotion;
 mod queue;
 mod records;
 mod restore;
+mod room;
 mod rotten;
 mod runs;
 mod shards;

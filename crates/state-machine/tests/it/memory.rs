@@ -7,6 +7,7 @@
 mod backlog;
 mod counting;
 mod idle;
+mod ids;
 
 use phalanx_state_machine::command::{CommandKind, NewMessage, Purge, PutQueue, Send};
 use phalanx_state_machine::machine::MachineKind;

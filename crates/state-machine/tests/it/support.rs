@@ -59,7 +59,8 @@ pub fn env_number(name: &str, default: u64) -> u64 {
 /// An entry with these commands, in a cluster of the newest feature level.
 pub fn entry(index: u64, now_ms: u64, kinds: Vec<CommandKind>) -> Entry {
     let commands = kinds.into_iter().map(Into::into).collect();
-    at_level(LEVEL, Entry { index, term: 1, batch: Batch::new(now_ms, commands) })
+    let batch = Batch { memory_bytes_max: u64::MAX, ..Batch::new(now_ms, commands) };
+    at_level(LEVEL, Entry { index, term: 1, batch })
 }
 
 /// The same entry in a cluster of that feature level; 0: before entries carried a level.
@@ -75,18 +76,28 @@ pub struct Driver {
     pub now_ms: u64,
     /// The feature level that entries name.
     pub level: u32,
+    /// The memory for ids that entries name.
+    pub memory_bytes_max: u64,
 }
 
 impl Driver {
     pub fn new(kind: MachineKind) -> Self {
-        Self { machine: Machine::new(kind), index: 0, now_ms: 1_000_000, level: LEVEL }
+        Self {
+            machine: Machine::new(kind),
+            index: 0,
+            now_ms: 1_000_000,
+            level: LEVEL,
+            memory_bytes_max: u64::MAX,
+        }
     }
 
     /// Applies one entry. Returns one reply for each command.
     pub fn apply(&mut self, kinds: Vec<CommandKind>) -> Applied {
         self.index += 1;
         let count = kinds.len();
-        let applied = self.machine.apply(at_level(self.level, entry(self.index, self.now_ms, kinds)));
+        let mut entry = at_level(self.level, entry(self.index, self.now_ms, kinds));
+        entry.batch.memory_bytes_max = self.memory_bytes_max;
+        let applied = self.machine.apply(entry);
         assert_eq!(applied.replies.len(), count, "one reply for each command");
         applied
     }

@@ -165,7 +165,7 @@ impl Channel {
         let committed = atomic.commit().await;
         origins.into_iter().for_each(|origin| self.end_delivery(origin, || None));
         committed.map_err(|error| match error {
-            Error::QueueFull { .. } | Error::LeaseOver { .. } => {
+            Error::QueueFull { .. } | Error::DedupFull { .. } | Error::LeaseOver { .. } => {
                 precondition_failed(format!("the transaction was rolled back: {error}"))
             }
             other => other.into(),

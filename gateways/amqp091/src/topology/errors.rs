@@ -76,7 +76,9 @@ impl From<Error> for ReplyError {
             }
             Error::Other { reason, .. } if reason == "QUOTA_EXCEEDED" => ReplyCode::PreconditionFailed,
             _ if error.is_partitioned() => ReplyCode::PreconditionFailed,
-            Error::Overloaded { .. } | Error::TooManyConsumers { .. } => ReplyCode::ResourceError,
+            Error::Overloaded { .. } | Error::DedupFull { .. } | Error::TooManyConsumers { .. } => {
+                ReplyCode::ResourceError
+            }
             _ => ReplyCode::InternalError,
         };
         Self::new(code, error.to_string())

@@ -45,7 +45,7 @@ pub(crate) const PROPERTIES: &[Property] = &[
     setting("DuplicateDetectionHistoryTimeWindow", SENT_TO, |all| {
         Span(&mut all.duplicate_detection_window, 1..=WINDOW_MAX_S)
     })
-    .with(Different("sends are refused while a million ids are remembered")),
+    .with(Different("the ids need [room](../reference/limits.md#ids-and-states)")),
     setting("MaxDeliveryCount", RECEIVED_FROM, |all| Number(&mut all.max_delivery_count, 1..=COUNT_MAX)),
     annotated("EnableBatchedOperations", ALL, |all| Flag(&mut all.enable_batched_operations))
         .with(Irrelevant("writes are always batched")),
@@ -72,7 +72,7 @@ pub(crate) const PROPERTIES: &[Property] = &[
     setting("MaxMessageSizeInKilobytes", SENT_TO, |all| {
         Number(&mut all.max_message_size_kib, 1024..=MESSAGE_MAX_KIB)
     })
-    .with(Different("at most 16,384")),
+    .with(Different("at most 16,384, because a message is replicated in one piece")),
 ];
 
 /// Clients send these back with an update.

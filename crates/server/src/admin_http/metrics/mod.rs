@@ -106,6 +106,8 @@ fn node(page: &mut MetricsPage, state: &NodeState) {
     }
     page.gauge("phalanx_disk_low", "1 while messages are refused for want of disk space on this node.")
         .add(&[], u8::from(state.disk_monitor.is_low()));
+    page.gauge("phalanx_id_memory_bytes", "Remembered ids and group states in memory.")
+        .add(&[], state.used_id_memory_bytes());
     page.gauge("phalanx_checkpoint_bytes", "Checkpoint store on disk.")
         .add(&[], state.disk_monitor.checkpoint_bytes());
     page.gauge("phalanx_payload_memory_limit_bytes", "limits.payload_memory_bytes.")

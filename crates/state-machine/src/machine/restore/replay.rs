@@ -17,7 +17,7 @@ use crate::invariants::ensure;
 use crate::machine::journal::journaled_uid;
 use crate::machine::{LoadError, Machine, mark_touched, queue_mut};
 use crate::queue::{Queue, SendPlan};
-use crate::wall_clock::{ApplyTime, WallClock};
+use crate::wall_clock::WallClock;
 
 impl Machine {
     pub(super) fn replay_entry(
@@ -29,8 +29,9 @@ impl Machine {
         let entry = JournalEntry::decode(entry.clone()).map_err(|_| "an entry of the journal is damaged")?;
         self.now_ms = entry.now_ms.saturating_add_signed(shift_ms);
         self.level = entry.level;
+        self.memory_bytes_max = entry.memory_bytes_max;
         self.wall = WallClock::new(entry.wall_offset_ms, entry.wall_stepped_ms).shifted(shift_ms);
-        let now = ApplyTime { ms: self.now_ms, wall: self.wall, level: self.level };
+        let now = self.apply_time();
         let effects = &mut Effects::dropped();
         let mut planned: Vec<(Send, SendPlan)> = Vec::new();
         for step in entry.steps {
@@ -45,7 +46,7 @@ impl Machine {
                 }
                 JournalChange::DetachAll(uid) => self.detach_all(uid, effects),
                 JournalChange::Subscribe(new) => self.replay_subscription(&new, row_uids)?,
-                JournalChange::MakeRoom(key) => _ = self.touch(key.uid)?.check_room_for_request(&key, now.ms),
+                JournalChange::MakeRoom(key) => _ = self.touch(key.uid)?.check_room_for_request(&key, now),
                 JournalChange::Plan(send) => {
                     let plan = self.touch(send.uid)?.prepare_send(&send, now);
                     planned.extend(plan.ok().map(|plan| (send, plan)));

@@ -1,14 +1,14 @@
 //! The limits on headers that a settle changes.
 
 use crate::command::{Settle, SettleAction};
-use crate::limits::{HEADER_CHANGES_BYTES_MAX, HEADER_CHANGES_PER_QUEUE_BYTES_MAX};
-use crate::queue::Queue;
+use crate::limits::{HEADER_CHANGES_BYTES_ALLOWANCE, HEADER_CHANGES_BYTES_MAX};
+use crate::queue::{Queue, Room};
 use crate::reply::Rejection;
 
 impl Queue {
     /// Refuses a settle as a whole if the queue cannot keep its changes. The parts of a transaction are
     /// checked one by one, so together they may exceed the queue's limit once.
-    pub(crate) fn check_header_changes(&self, settle: &Settle) -> Result<(), Rejection> {
+    pub(crate) fn check_header_changes(&self, settle: &Settle, room: Room) -> Result<(), Rejection> {
         use SettleAction::{Defer, Nack, Reject, Release};
         let mut added_bytes = 0;
         for item in &settle.items {
@@ -32,13 +32,19 @@ impl Queue {
             }
             added_bytes += bytes.saturating_sub(before.map_or(0, |before| before.bytes()));
         }
-        if added_bytes
-            > HEADER_CHANGES_PER_QUEUE_BYTES_MAX.saturating_sub(self.messages.header_changes_bytes())
-        {
-            let text =
-                format!("it keeps at most {HEADER_CHANGES_PER_QUEUE_BYTES_MAX} bytes of changed headers");
-            return Err(Rejection::QueueFull(text));
+        let excess_bytes = self.excess_header_bytes(added_bytes);
+        if added_bytes == 0 || excess_bytes == 0 {
+            return Ok(());
         }
-        Ok(())
+        let Some(shortage) = room.shortage(excess_bytes, false) else { return Ok(()) };
+        Err(Rejection::QueueFull(shortage.describe(
+            "changed headers",
+            format_args!("it keeps at most {HEADER_CHANGES_BYTES_ALLOWANCE} bytes of changed headers"),
+        )))
+    }
+
+    /// The bytes of changed headers that would be beyond the allowance with `added_bytes` more.
+    pub(in crate::queue) fn excess_header_bytes(&self, added_bytes: u64) -> u64 {
+        (self.messages.header_changes_bytes() + added_bytes).saturating_sub(HEADER_CHANGES_BYTES_ALLOWANCE)
     }
 }

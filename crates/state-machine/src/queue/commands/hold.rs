@@ -137,7 +137,8 @@ impl Queue {
 
     fn remember_ended_hold(&mut self, context: &ApplyContext<'_>, id: Id128) -> Result<(), Rejection> {
         if self.idempotency.earlier_receive(id, context.now_ms).is_none() {
-            self.idempotency.make_room_for_receive(context.now_ms)?;
+            let room = self.room(context.memory_bytes_max);
+            self.idempotency.make_room_for_receive(room, context.now_ms)?;
             let receive = Receive { consumer: id, request: id, ..Receive::default() };
             self.idempotency.remember_receive(&receive, 0, 0, context);
         }

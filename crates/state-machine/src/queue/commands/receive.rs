@@ -108,8 +108,9 @@ impl Queue {
         }
         let number = self.consumers.number_of(receive.consumer);
         let first = self.next_from(context, number, &mut source);
+        let room = self.room(context.memory_bytes_max);
         if (first.is_some() || receive.remember_empty)
-            && let Err(rejection) = self.idempotency.make_room_for_receive(context.now_ms)
+            && let Err(rejection) = self.idempotency.make_room_for_receive(room, context.now_ms)
         {
             return Reply::Rejected(rejection);
         }

@@ -12,7 +12,7 @@ use crate::limits::{
     SEND_BYTES_MAX, SEND_MESSAGES_MAX,
 };
 use crate::queue::store::messages::{DueTime, IncomingMessage, MessageContent, PendingTransfer, body_bytes};
-use crate::queue::{ApplyContext, Queue, Routes};
+use crate::queue::{ApplyContext, Queue, Room, Routes};
 use crate::reply::{LeaveReason, Rejection, Reply, Sent};
 use crate::wall_clock::ApplyTime;
 
@@ -61,12 +61,13 @@ impl Queue {
     ///
     /// # Errors
     /// `DedupFull`.
-    pub(crate) fn check_room_for_request(
-        &mut self,
-        key: &Send,
-        now_ms: TimestampMs,
-    ) -> Result<(), Rejection> {
-        self.check_room_for_ids(key, &SendPlan::default(), now_ms)
+    pub(crate) fn check_room_for_request(&mut self, key: &Send, now: ApplyTime) -> Result<(), Rejection> {
+        self.check_room_for_ids(
+            key,
+            &SendPlan::default(),
+            self.room(now.memory_bytes_max).for_consumers(),
+            now.ms,
+        )
     }
 
     /// Plans a send that is part of a transaction. Changes nothing, except that expired ids may be forgotten.
@@ -151,12 +152,12 @@ impl Queue {
         self.check_part_takes_messages()?;
         self.check_batch(send, self.settings().body_bytes_max, now)?;
         let mut plan = self.plan_without_duplicates(send, now);
-        self.check_room(send, &plan)?;
-        self.check_room_for_ids(send, &plan, now.ms)?;
+        self.check_room(send, &plan, now.level)?;
+        self.check_room_for_ids(send, &plan, self.room(now.memory_bytes_max), now.ms)?;
         if self.topic().is_some() {
             plan.routes = self.route(send, &plan.duplicates, now)?;
             if !plan.routes.copies.messages.is_empty() {
-                self.check_room(send, &plan)?;
+                self.check_room(send, &plan, now.level)?;
             }
         }
         Ok(plan)
@@ -196,7 +197,7 @@ impl Queue {
         }
         self.check_batch(send, BODY_BYTES_MAX, now)?;
         let plan = SendPlan { count: send.messages.len() as u64, ..SendPlan::default() };
-        self.check_room_for_ids(send, &plan, now.ms)?;
+        self.check_room_for_ids(send, &plan, self.room(now.memory_bytes_max), now.ms)?;
         Ok(SendPlan { routes: self.route(send, &[], now)?, ..plan })
     }
 
@@ -237,7 +238,7 @@ impl Queue {
         Ok(())
     }
 
-    fn check_room(&self, send: &Send, plan: &SendPlan) -> Result<(), Rejection> {
+    fn check_room(&self, send: &Send, plan: &SendPlan, level: u32) -> Result<(), Rejection> {
         if plan.count == 0 {
             return Ok(());
         }
@@ -255,6 +256,11 @@ impl Queue {
         if bytes.saturating_add(wanted.1) > bytes_max {
             return Err(Rejection::QueueFull(format!("{bytes} of {bytes_max} bytes")));
         }
+        let state_bytes = self.state_bytes_in_size(level);
+        if (bytes + state_bytes).saturating_add(wanted.1) > bytes_max {
+            let text = format!("group states take {state_bytes} and messages {bytes} of {bytes_max} bytes");
+            return Err(Rejection::QueueFull(text));
+        }
         Ok(())
     }
 
@@ -265,12 +271,13 @@ impl Queue {
         &mut self,
         send: &Send,
         plan: &SendPlan,
+        room: Room,
         now_ms: TimestampMs,
     ) -> Result<(), Rejection> {
-        if self.idempotency.has_room(send, plan.dedup_ids) {
+        if self.idempotency.has_room(send, plan.dedup_ids, room) {
             return Ok(());
         }
-        self.make_room_for_ids(send, plan.dedup_ids, now_ms)
+        self.make_room_for_ids(send, plan.dedup_ids, room, now_ms)
     }
 
     /// Apart from the check, which is then small enough to be inlined into each send.
@@ -280,11 +287,12 @@ impl Queue {
         &mut self,
         send: &Send,
         dedup_ids: usize,
+        room: Room,
         now_ms: TimestampMs,
     ) -> Result<(), Rejection> {
         // The machine does not count this queue if it refuses the transaction of which this is a part.
         self.bookkeeping.mark_dirty();
-        self.idempotency.make_room(send, dedup_ids, now_ms)
+        self.idempotency.make_room(send, dedup_ids, room, now_ms)
     }
 
     /// Appends messages that were checked before.
@@ -294,7 +302,7 @@ impl Queue {
     pub(in crate::queue) fn append_all(&mut self, send: &Send, now: ApplyTime) -> Result<(), Rejection> {
         let plan = self.plan_without_duplicates(send, now);
         if plan.dedup_ids > 0 {
-            self.check_room_for_ids(send, &plan, now.ms)?;
+            self.check_room_for_ids(send, &plan, self.room(now.memory_bytes_max), now.ms)?;
         }
         let routes = self.route(send, &plan.duplicates, now)?;
         self.append(send, SendPlan { routes, ..plan }, now);

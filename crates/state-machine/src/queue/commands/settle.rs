@@ -107,7 +107,7 @@ impl Queue {
                 }
             }
         }
-        self.check_header_changes(settle)
+        Ok(())
     }
 
     fn settle_all(

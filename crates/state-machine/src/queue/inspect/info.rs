@@ -30,7 +30,7 @@ impl Queue {
             parked_count: self.messages.parked().len(),
             leaving_count: self.messages.outbox().len(),
             leased_count: self.messages.leases().len(),
-            bytes: self.messages.bytes() + waiting_bytes,
+            bytes: self.messages.bytes() + waiting_bytes + self.group_states.excess_bytes(),
             oldest_enqueued_ms: first.map(|(_, slot)| slot.enqueued_ms),
             sent_total: self.totals.sent,
             acked_total: self.totals.acked,

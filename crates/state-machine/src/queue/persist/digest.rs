@@ -26,7 +26,8 @@ impl Queue {
             numbers.parked_count,
             numbers.leaving_count,
             numbers.leased_count,
-            numbers.bytes,
+            // Older replicas count only payloads.
+            numbers.bytes - self.group_states.excess_bytes(),
         ];
         MoveProof { digest: self.digest_with(0), counters: digest::words(58, &counters) }
     }

@@ -18,6 +18,8 @@ pub(crate) struct Counts {
     pub(crate) fired_ms: Option<TimestampMs>,
     /// Payload bytes in memory.
     pub(crate) resident_bytes: u64,
+    /// See [`Queue::id_memory_bytes`].
+    pub(crate) id_memory_bytes: u64,
     /// About how many rows the next checkpoint writes.
     pub(crate) dirty_rows: usize,
     /// About how many bytes it writes.
@@ -103,6 +105,7 @@ impl Queue {
             wall_due_ms: self.wall_due_ms().filter(|_| is_open),
             fired_ms: self.fired_ms().filter(|_| is_open),
             resident_bytes: self.resident_bytes(),
+            id_memory_bytes: self.id_memory_bytes(),
             dirty_rows,
             dirty_bytes,
         };

@@ -16,13 +16,14 @@ use crate::digest;
 use crate::ids::{TimestampMs, Token};
 use crate::invariants::ensure;
 use crate::limits::{
-    GROUP_KEY_BYTES_MAX, GROUP_STATE_BYTES_MAX, GROUP_STATES_BYTES_MAX, GROUP_STATES_MAX,
-    HELD_STATE_BYTES_MAX,
+    GROUP_KEY_BYTES_MAX, GROUP_STATE_BYTES_MAX, GROUP_STATE_OVERHEAD_BYTES, GROUP_STATES_ALLOWANCE,
+    GROUP_STATES_BYTES_ALLOWANCE, HELD_STATE_BYTES_MAX,
 };
 use crate::machine::LoadError;
 use crate::queue::Queue;
 use crate::queue::collections::lazy::shared_default;
 use crate::queue::persist::rows::RowWriter;
+use crate::queue::room::{Room, Shortage};
 use crate::reply::Rejection;
 use crate::rows::{GroupStateRow, Table};
 use crate::wall_clock::ApplyTime;
@@ -49,7 +50,18 @@ fn size(key: &[u8], state: &[u8]) -> u64 {
     (key.len() + state.len()) as u64
 }
 
+/// What so many states count beyond the allowances.
+fn excess_bytes(count: u64, bytes: u64) -> u64 {
+    count.saturating_sub(GROUP_STATES_ALLOWANCE) * GROUP_STATE_OVERHEAD_BYTES
+        + bytes.saturating_sub(GROUP_STATES_BYTES_ALLOWANCE)
+}
+
 impl GroupStates {
+    /// What they count in the queue's size and in the node's memory.
+    pub(in crate::queue) fn excess_bytes(&self) -> u64 {
+        excess_bytes(self.by_key.len() as u64, self.bytes)
+    }
+
     pub(in crate::queue) fn hash_sum(&self) -> u64 {
         self.hash_sum
     }
@@ -110,9 +122,9 @@ impl GroupStates {
         Ok(())
     }
 
-    /// Whether there is room for these states in place of the earlier ones. There always is for states that
-    /// do not grow.
-    fn has_room(&self, updates: &GroupStateUpdates<'_>) -> bool {
+    /// What keeps these states from replacing the earlier ones. There is always room for states that do not
+    /// grow. Messages take none of it, since a consumer may have to set a state before it removes one.
+    fn shortage(&self, updates: &GroupStateUpdates<'_>, room: Room) -> Option<Shortage> {
         let before = (self.by_key.len() as u64, self.bytes);
         let (mut count, mut bytes) = before;
         for (key, state) in updates {
@@ -123,7 +135,12 @@ impl GroupStates {
         for (key, old) in updates.keys().filter_map(|key| self.by_key.get_key_value(key)) {
             (count, bytes) = (count - 1, bytes - size(key, &old.state));
         }
-        count <= before.0.max(GROUP_STATES_MAX) && bytes <= before.1.max(GROUP_STATES_BYTES_MAX)
+        if count <= before.0.max(GROUP_STATES_ALLOWANCE)
+            && bytes <= before.1.max(GROUP_STATES_BYTES_ALLOWANCE)
+        {
+            return None;
+        }
+        room.shortage(excess_bytes(count, bytes), false)
     }
 
     /// Bytes that a delivery of the group carries.
@@ -205,12 +222,15 @@ impl Queue {
     pub(crate) fn check_room_for_group_states(
         &self,
         updates: &GroupStateUpdates<'_>,
+        room: Room,
     ) -> Result<(), Rejection> {
-        if self.group_states.has_room(updates) {
-            return Ok(());
-        }
-        Err(Rejection::QueueFull(format!(
-            "it keeps states of at most {GROUP_STATES_MAX} groups and {GROUP_STATES_BYTES_MAX} bytes"
+        let Some(shortage) = self.group_states.shortage(updates, room) else { return Ok(()) };
+        Err(Rejection::QueueFull(shortage.describe(
+            "group states",
+            format_args!(
+                "it keeps states of at most {GROUP_STATES_ALLOWANCE} groups and \
+                 {GROUP_STATES_BYTES_ALLOWANCE} bytes"
+            ),
         )))
     }
 

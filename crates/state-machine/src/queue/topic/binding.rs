@@ -175,7 +175,7 @@ impl Queue {
         if new.is_empty() {
             return Ok(taken);
         }
-        let mut count = self.count_fitting(new, from_queue)?;
+        let mut count = self.count_fitting(new, from_queue, context.level)?;
         loop {
             let send = Send {
                 uid: self.uid(),
@@ -213,7 +213,7 @@ impl Queue {
         if new.is_empty() {
             return Ok(taken);
         }
-        let count = topic.count_fitting(new, true)?;
+        let count = topic.count_fitting(new, true, now.level)?;
         let mut copies = new_messages(&new[..count], now);
         copies.iter_mut().for_each(|copy| copy.dedup_hash = None);
         topic.append_for(self.uid(), copies, now);
@@ -234,6 +234,7 @@ impl Queue {
         binding: QueueUid,
         messages: &[TransferMessage],
         from_queue: bool,
+        level: u32,
     ) -> Option<Result<usize, Rejection>> {
         let taken = match self.inboxes.taken_through(binding) {
             Some(taken) => taken,
@@ -246,13 +247,18 @@ impl Queue {
         let known = messages.partition_point(|message| message.sequence <= taken);
         match &messages[known..] {
             [] => Some(Ok(known)),
-            new => Some(store.count_fitting(new, from_queue).map(|count| known + count)),
+            new => Some(store.count_fitting(new, from_queue, level).map(|count| known + count)),
         }
     }
 
     /// How many of the messages fit. An empty queue takes one of any size, so that no message of a topic is
     /// stuck for good.
-    fn count_fitting(&self, messages: &[TransferMessage], from_queue: bool) -> Result<usize, Rejection> {
+    fn count_fitting(
+        &self,
+        messages: &[TransferMessage],
+        from_queue: bool,
+        level: u32,
+    ) -> Result<usize, Rejection> {
         self.check_eviction_backlog()?;
         self.check_outbox_backlog(from_queue)?;
         let ready_room = usize::try_from(self.ready_room(1)?).unwrap_or(usize::MAX);
@@ -264,6 +270,7 @@ impl Queue {
         // wait for each other.
         let (length, bytes) = self.unevictable();
         let (length, bytes) = (length - self.messages.outbox().len(), bytes - self.messages.outbox().bytes());
+        let bytes = bytes + self.state_bytes_in_size(level);
         let (length_max, bytes_max) = (self.settings().length_max, self.settings().bytes_max);
         let (mut length_then, mut bytes_then) = (length, bytes);
         let mut bodies_then = 0;

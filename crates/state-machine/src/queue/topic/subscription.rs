@@ -317,6 +317,7 @@ impl Queue {
     pub(crate) fn update_source(
         &mut self,
         now_ms: TimestampMs,
+        level: u32,
         topic: &mut Self,
         put: &PutQueue,
         source: &Source,
@@ -327,7 +328,7 @@ impl Queue {
                 return Reply::Rejected(rejection);
             }
         }
-        self.update_settings(now_ms, put)
+        self.update_settings(now_ms, level, put)
     }
 
     fn change_source(&mut self, topic: &mut Self, source: &Source) {

@@ -67,7 +67,14 @@ fn golden_journal() {
     let steps = changes.map(|change| JournalStep { change: Some(change) }).to_vec();
     check(
         "live-move-journal",
-        &JournalEntry { now_ms: 13, level: 14, wall_offset_ms: -15, wall_stepped_ms: 16, steps },
+        &JournalEntry {
+            now_ms: 13,
+            level: 14,
+            wall_offset_ms: -15,
+            wall_stepped_ms: 16,
+            steps,
+            memory_bytes_max: 0,
+        },
     );
 }
 

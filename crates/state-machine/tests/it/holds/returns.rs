@@ -2,7 +2,7 @@
 
 use SettleAction::{Ack, Defer, Nack, Reject, Release};
 use phalanx_state_machine::command::{HeaderChange, HeaderChanges};
-use phalanx_state_machine::limits::{HEADER_CHANGES_BYTES_MAX, HEADER_CHANGES_PER_QUEUE_BYTES_MAX};
+use phalanx_state_machine::limits::{HEADER_CHANGES_BYTES_ALLOWANCE, HEADER_CHANGES_BYTES_MAX};
 use phalanx_state_machine::machine::TransferRoute;
 use phalanx_state_machine::reply::ParkReason;
 
@@ -74,12 +74,18 @@ fn changed_headers_add_up_to_a_limit_and_go_with_the_dead_letter() {
 fn a_queue_keeps_only_so_many_bytes_of_changed_headers() {
     let bytes = HEADER_CHANGES_BYTES_MAX - 100;
     let mut world = World::new(false, QueueSettings::default());
-    world.send(&vec![""; (HEADER_CHANGES_PER_QUEUE_BYTES_MAX / bytes + 1) as usize]);
+    world.send(&vec![""; (HEADER_CHANGES_BYTES_ALLOWANCE / bytes + 1) as usize]);
     let most = || Receive { messages_max: 1_000, ..Receive::default() };
     let got = [world.receive_as(ANN, most()).unwrap(), world.receive_as(ANN, most()).unwrap()].concat();
     let items = got.iter().map(|one| with_header(item(Nack, one.token), "x", bytes)).collect();
-    let reply = world.driver.one(CommandKind::Settle(Settle { uid: UID, consumer: id(ANN), items }));
-    assert!(matches!(reply, Reply::Rejected(Rejection::QueueFull(_))));
+    let settle = CommandKind::Settle(Settle { uid: UID, consumer: id(ANN), items });
+    for (memory_bytes_max, cause) in [(0, "it keeps at most 67108864 bytes"), (1, "limits.memory_bytes")] {
+        world.driver.memory_bytes_max = memory_bytes_max;
+        let reply = world.driver.one(settle.clone());
+        assert!(matches!(reply, Reply::Rejected(Rejection::QueueFull(text)) if text.contains(cause)));
+    }
+    world.driver.memory_bytes_max = 1 << 20;
+    assert!(matches!(world.driver.one(settle), Reply::Settled { .. }));
 }
 
 #[test]

@@ -89,6 +89,8 @@ impl Workload {
     pub fn run(&mut self, entries: usize) {
         for _ in 0..entries {
             self.driver.now_ms += if self.random.chance(2) { 200_000 } else { self.random.below(300) };
+            // The copy must refuse the same calls for want of memory.
+            self.driver.memory_bytes_max = if self.driver.index % 7 == 3 { 64 } else { u64::MAX };
             let uid = *self.random.pick(&[QUEUE, SUBSCRIPTION, OTHER_QUEUE]);
             let commands = (0..=self.random.below(4)).map(|_| self.command(uid)).collect();
             for reply in self.driver.apply(commands).replies {

@@ -9,7 +9,8 @@ use phalanx_state_machine::reply::{Applied, Effect, Rejection, Reply, ReturnReas
 pub const HISTORIES_MIN: u64 = 1_000;
 
 /// What random histories must meet.
-const EXPECTED: [&str; 72] = [
+const EXPECTED: [&str; 73] = [
+    "refused: no memory for ids",
     "a higher priority comes first",
     "another tenant comes first",
     "dropped to make room",
@@ -166,6 +167,7 @@ impl Coverage {
         self.met(match rejection {
             Rejection::QueueGone => "refused: queue gone",
             Rejection::Invalid(_) => "refused: invalid",
+            Rejection::DedupFull(_) => "refused: no memory for ids",
             Rejection::QueueFull(_) => "refused: full",
             Rejection::SequenceGap { .. } => "refused: sequence gap",
             Rejection::ProducerForgotten => "refused: producer forgotten",

@@ -89,6 +89,9 @@ fn history(seed: u64) -> Result<Coverage, Failure> {
     while (steps.len() as u64) < length {
         let mut step = coming.pop_front().unwrap_or_else(|| profile.step(&mut rng, &world.shard));
         step.level = if (steps.len() as u64) < upgraded { 0 } else { LEVEL };
+        if seed.is_multiple_of(8) {
+            step.memory_bytes_max = 1 + rng.below(200);
+        }
         steps.push(step);
         if let Err(why) = steps.last().map_or(Ok(()), |step| guarded(&mut world, step)) {
             return Err(Failure { seed, why, steps });

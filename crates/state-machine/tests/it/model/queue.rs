@@ -248,6 +248,8 @@ pub struct Queue {
     pub slow_start: usize,
     /// The feature level.
     pub level: u32,
+    /// The memory for each kind of ids that the entry names.
+    pub memory_bytes_max: u64,
 }
 
 /// The settings with the documented defaults filled in.
@@ -306,6 +308,7 @@ impl Queue {
             streams: 0,
             slow_start: 0,
             level: 0,
+            memory_bytes_max: u64::MAX,
         }
     }
 

@@ -36,6 +36,8 @@ pub struct Step {
     pub advance_ms: u64,
     /// The feature level that the entry names.
     pub level: u32,
+    /// The memory for each kind of ids that the entry names.
+    pub memory_bytes_max: u64,
     pub commands: Vec<CommandKind>,
     /// Compares digests in this entry; `false`: with a wrong one.
     pub check_digest: Option<bool>,
@@ -49,6 +51,7 @@ impl Step {
         Self {
             advance_ms,
             level: LEVEL,
+            memory_bytes_max: u64::MAX,
             commands,
             check_digest: None,
             checkpoint: Checkpoint::None,
@@ -85,6 +88,15 @@ impl World {
         }
     }
 
+    /// Also tells the model what the entry names.
+    fn next_entry(&mut self, step: &Step, commands: Vec<CommandKind>) -> Entry {
+        self.shard.level = self.shard.level.max(step.level);
+        self.shard.memory_bytes_max = step.memory_bytes_max;
+        let mut entry = at_level(step.level, entry(self.index, self.now_ms, commands));
+        entry.batch.memory_bytes_max = step.memory_bytes_max;
+        entry
+    }
+
     pub fn step(&mut self, step: &Step) -> Check {
         self.index += 1 + step.advance_ms % 2; // indexes may have gaps
         self.now_ms += step.advance_ms;
@@ -97,11 +109,10 @@ impl World {
             commands.push(CommandKind::CheckDigest(CheckDigest { index, digest }));
         }
         let before = self.chunks();
-        let entry = at_level(step.level, entry(self.index, self.now_ms, commands));
+        let entry = self.next_entry(step, commands);
         let mut main = self.main.apply(entry.clone());
         self.apply_to_follower(entry.clone(), &main)?;
         let mut stored = self.apply_to_stored(entry);
-        self.shard.level = self.shard.level.max(step.level);
         self.coverage.entry(&step.commands, &main);
         if let Some(right) = check_digest {
             let (main, stored) = (main.replies.pop(), stored.replies.pop());

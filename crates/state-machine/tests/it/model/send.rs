@@ -1,9 +1,11 @@
 //! `Send` by the contract.
 
 use phalanx_state_machine::command::{DeleteMessages, DeliveryOptions, NewMessage, Send, Transaction};
-use phalanx_state_machine::feature_level::TAKE_LEVEL;
+use phalanx_state_machine::feature_level::{ID_MEMORY_LEVEL, TAKE_LEVEL};
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::reply::{Rejection, Reply, Sent};
+use phalanx_state_machine::rows::SendResultRow;
+use prost::Message as _;
 
 use super::queue::{Check, Message, MessageState, Original, Producer, Queue, SendRequest, ensure};
 
@@ -13,6 +15,8 @@ const PRODUCER_IDLE_MS: u64 = 7 * 86_400_000;
 const OVERHEAD_BYTES: u64 = 128 * 1024;
 /// How long the request id of a unary send is remembered.
 pub const REQUEST_MS: u64 = 120_000;
+/// What a remembered id counts.
+const ID_BYTES: usize = 32;
 
 impl Queue {
     pub fn send(&mut self, now_ms: u64, send: &Send, reply: &Reply) -> Check {
@@ -128,22 +132,38 @@ impl Queue {
         same_reply(reply, &Reply::Transacted { sent: Vec::new(), repeated: false })
     }
 
+    /// Whether a send adds ids of a kind that has no memory left. `dedup_count` includes its own.
+    fn lacks_memory(&self, send: &Send, dedup_count: usize) -> bool {
+        let results = self.sends.iter().filter_map(|before| SendResultRow::from_reply(&before.reply));
+        let result_bytes: usize = results.filter(|row| !row.is_plain()).map(|row| row.encoded_len()).sum();
+        let kinds = [
+            (dedup_count > self.originals.len(), dedup_count * ID_BYTES),
+            (
+                send.producer.is_none() && send.request.is_some(),
+                (self.sends.len() + 1) * ID_BYTES + result_bytes,
+            ),
+        ];
+        self.level >= ID_MEMORY_LEVEL
+            && kinds.iter().any(|(grows, bytes)| *grows && *bytes as u64 > self.memory_bytes_max)
+    }
+
+    /// Whether the queue takes such a message at all.
+    fn is_valid(&self, now_ms: u64, message: &NewMessage) -> bool {
+        let options = message.options.as_deref();
+        let strict = self.settings.strict && !self.settings.group_delay_skip;
+        let says_when = options.is_some_and(|terms| terms.delay_ms.is_some() || terms.deliver_at_ms > 0);
+        let holds_up = strict && says_when && self.offered_from(now_ms, message) > now_ms;
+        options.is_none_or(|terms| terms.priority <= 31)
+            && message.payload.len() as u64 <= self.settings.body_bytes_max + OVERHEAD_BYTES
+            && message.group.len() <= 1024
+            && !holds_up
+    }
+
     /// Appends all messages or none. Returns the expected reply.
     fn append(&mut self, now_ms: u64, send: &Send) -> Reply {
         let invalid = || Reply::Rejected(Rejection::Invalid(String::new()));
         let full = || Reply::Rejected(Rejection::QueueFull(String::new()));
-        let body_max = self.settings.body_bytes_max + OVERHEAD_BYTES;
-        let bad = |message: &NewMessage| {
-            let too_high = message.options.as_ref().is_some_and(|terms| terms.priority > 31);
-            too_high || message.payload.len() as u64 > body_max || message.group.len() > 1024
-        };
-        let holds_up = |message: &NewMessage| {
-            let strict = self.settings.strict && !self.settings.group_delay_skip;
-            let says_when = |terms: &DeliveryOptions| terms.delay_ms.is_some() || terms.deliver_at_ms > 0;
-            let own = message.options.as_deref().is_some_and(says_when);
-            strict && own && self.offered_from(now_ms, message) > now_ms
-        };
-        if send.messages.is_empty() || send.messages.iter().any(|one| bad(one) || holds_up(one)) {
+        if send.messages.is_empty() || !send.messages.iter().all(|one| self.is_valid(now_ms, one)) {
             return invalid();
         }
         let (mut fresh, mut originals, mut duplicates) = (Vec::new(), self.originals.clone(), Vec::new());
@@ -188,6 +208,9 @@ impl Queue {
         if !fresh.is_empty() && (too_long || kept_bytes + bytes > self.settings.bytes_max) {
             return full();
         }
+        if self.lacks_memory(send, originals.len()) {
+            return Reply::Rejected(Rejection::DedupFull(String::new()));
+        }
         let count = fresh.len() as u32;
         let first = if count == 0 { 0 } else { self.next_sequence };
         self.originals = originals;
@@ -219,6 +242,7 @@ fn repeated(reply: &Reply) -> Reply {
 pub fn same_reply(got: &Reply, expected: &Reply) -> Check {
     let same = match (got, expected) {
         (Reply::Rejected(Rejection::Invalid(_)), Reply::Rejected(Rejection::Invalid(_)))
+        | (Reply::Rejected(Rejection::DedupFull(_)), Reply::Rejected(Rejection::DedupFull(_)))
         | (Reply::Rejected(Rejection::QueueFull(_)), Reply::Rejected(Rejection::QueueFull(_))) => true,
         _ => got == expected,
     };

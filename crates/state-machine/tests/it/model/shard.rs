@@ -16,6 +16,8 @@ pub struct Shard {
     pub now_ms: u64,
     /// The feature level.
     pub level: u32,
+    /// The memory for each kind of ids that the entry names.
+    pub memory_bytes_max: u64,
     pub term: u64,
     pub queues: BTreeMap<u64, Queue>,
     pub dropped: BTreeSet<u64>,
@@ -79,6 +81,7 @@ impl Shard {
         let own_before: BTreeSet<(u64, Id128)> = self.reserved_offers();
         for (uid, queue) in &mut self.queues {
             queue.level = self.level;
+            queue.memory_bytes_max = self.memory_bytes_max;
             let effects = effects.entry(*uid).or_default();
             queue.sweep(self.now_ms, effects).map_err(|why| format!("time in queue {uid}: {why}"))?;
         }
@@ -139,6 +142,7 @@ impl Shard {
                 ensure!(*reply == Reply::Done, "answered {reply:?}");
                 let queue = self.queues.entry(put.uid).or_insert_with(|| Queue::new(put));
                 queue.level = self.level;
+                queue.memory_bytes_max = self.memory_bytes_max;
                 queue.put(now_ms, put);
             }
             CommandKind::DropQueue(drop) => {

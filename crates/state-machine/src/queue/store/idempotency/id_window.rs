@@ -7,75 +7,71 @@
 //! earlier time than the one before it, the first entry is the first to be forgotten.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::marker::PhantomData;
+use std::ops::Range;
 
+use super::id_index::{IdIndex, ShortOrdinal};
+use super::id_log::{IdEntry, IdLog};
+use super::values::WindowValue;
 use crate::digest;
 use crate::ids::{Id128, TimestampMs};
-use crate::rows::IdWindowValue;
+use crate::invariants::ensure;
+use crate::queue::collections::lazy::{Lazy, shared_default};
+use crate::rows::IdWindowItem;
 
 /// Entries of one row.
 pub(super) const IDS_PER_ROW: u64 = 256;
 
-/// What is remembered under an id.
-pub(super) trait WindowValue: Clone + std::fmt::Debug {
-    fn hash(&self) -> u64;
-    /// As it is stored.
-    fn to_row(&self) -> IdWindowValue;
-    /// `None` if the row makes no sense.
-    fn from_row(row: IdWindowValue) -> Option<Self>;
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct WindowEntry<V> {
-    pub(super) id: Id128,
-    /// Exclusive.
-    pub(super) expires_ms: TimestampMs,
-    pub(super) value: V,
-}
-
 #[derive(Debug)]
 pub(super) struct IdWindow<V> {
-    pub(super) log: VecDeque<WindowEntry<V>>,
-    /// Ordinal of the first entry of `log`.
+    entries: Lazy<Entries>,
+    /// Ordinal of the first entry.
     pub(super) first: u64,
-    by_id: BTreeMap<Id128, u64>,
     pub(super) hash_sum: u64,
+    /// What the entries count in the limits. It is the same on every replica, unlike their real memory.
+    pub(super) bytes: u64,
     /// Entries with a lower ordinal are in the checkpoint.
     pub(super) clean_below: u64,
     /// Runs that have a row.
-    pub(super) rows: std::ops::Range<u64>,
+    pub(super) rows: Range<u64>,
     /// Separates the hashes of the logs of a queue.
     kind: u64,
+    value: PhantomData<V>,
 }
+
+#[derive(Debug, Default)]
+struct Entries {
+    log: IdLog,
+    index: IdIndex,
+    /// Ordinal and time of the [cut-offs](IdWindowItem::CUTOFF_ID) that no later one undercuts. Both rise.
+    cutoffs: VecDeque<(u64, TimestampMs)>,
+}
+
+shared_default!(Entries);
 
 impl<V: WindowValue> IdWindow<V> {
     /// An empty log whose next entry has the ordinal `first`.
     pub(super) fn new(kind: u64, first: u64) -> Self {
         let run = first / IDS_PER_ROW;
         Self {
-            log: VecDeque::new(),
+            entries: Lazy::default(),
             first,
-            by_id: BTreeMap::new(),
             hash_sum: 0,
+            bytes: 0,
             clean_below: first,
             rows: run..run,
             kind,
+            value: PhantomData,
         }
     }
 
     /// Ids in memory, expired ones included.
     pub(super) fn len(&self) -> usize {
-        self.log.len()
-    }
-
-    /// Frees the log and its index, if they are empty.
-    pub(super) fn shrink(&mut self) {
-        if self.log.is_empty() {
-            (self.log, self.by_id) = Default::default();
-        }
+        self.entries.if_allocated().map_or(0, |entries| entries.log.len())
     }
 
     pub(super) fn next(&self) -> u64 {
-        self.first + self.log.len() as u64
+        self.first + self.len() as u64
     }
 
     /// About how many rows the next checkpoint writes.
@@ -83,141 +79,212 @@ impl<V: WindowValue> IdWindow<V> {
         ((self.next() - self.clean_below.min(self.next())) / IDS_PER_ROW + 1) as usize
     }
 
+    /// The entries with these ordinals, none of which is forgotten.
+    pub(super) fn range(&self, ordinals: Range<u64>) -> impl Iterator<Item = (u64, IdEntry<'_>)> {
+        ordinals.filter_map(|ordinal| Some((ordinal, self.entries.log.get((ordinal - self.first) as usize)?)))
+    }
+
     /// What is remembered under `id`, if it still counts.
-    pub(super) fn get(&self, id: Id128, now_ms: TimestampMs) -> Option<&V> {
-        let ordinal = self.by_id.get(&id)?;
-        let item = self.log.get(usize::try_from(ordinal - self.first).ok()?)?;
-        (item.expires_ms > now_ms).then_some(&item.value)
+    pub(super) fn get(&self, id: Id128, now_ms: TimestampMs) -> Option<V> {
+        let Entries { log, index, .. } = self.entries.if_allocated()?;
+        let position = position_of(index.get(id, id_reader(log, self.first))?, self.first);
+        let entry = log.get(position)?;
+        (self.counts_until(self.first + position as u64, entry) > now_ms).then(|| V::unpack(entry))
     }
 
     /// Remembers an id; an earlier entry of the same id no longer counts. Also forgets up to two expired
     /// entries, so that a busy queue needs no sweep.
-    pub(super) fn insert(&mut self, id: Id128, expires_ms: TimestampMs, value: V, now_ms: TimestampMs) {
+    pub(super) fn insert(&mut self, id: Id128, expires_ms: TimestampMs, value: &V, now_ms: TimestampMs) {
         let mut steps = 2;
         self.forget(now_ms, &mut steps);
-        self.push(WindowEntry { id, expires_ms, value });
+        self.push(id, expires_ms, value);
     }
 
     /// Appends an entry as it is.
-    pub(super) fn push(&mut self, item: WindowEntry<V>) {
+    pub(super) fn push(&mut self, id: Id128, expires_ms: TimestampMs, value: &V) {
         let ordinal = self.next();
-        self.hash_sum = self.hash_sum.wrapping_add(self.hash(ordinal, &item));
-        self.by_id.insert(item.id, ordinal);
-        self.log.push_back(item);
+        let (numbers, extra) = value.pack();
+        let entry = IdEntry { id, expires_ms, numbers, extra: &extra };
+        self.hash_sum = self.hash_sum.wrapping_add(hash::<V>(self.kind, ordinal, entry));
+        self.bytes += counted_bytes::<V>(entry);
+        let Entries { log, index, cutoffs } = &mut *self.entries;
+        log.push(entry);
+        index.insert(id, ordinal as ShortOrdinal, id_reader(log, self.first));
+        if id == IdWindowItem::CUTOFF_ID {
+            cutoffs.truncate(cutoffs.partition_point(|(_, until_ms)| *until_ms < expires_ms));
+            cutoffs.push_back((ordinal, expires_ms));
+        }
     }
 
     /// Lets no entry count longer than until `until_ms`. Visits every entry, so it is only for changes of
     /// settings.
     pub(super) fn shorten(&mut self, until_ms: TimestampMs) {
-        let kind = self.kind;
+        let mut sum = self.hash_sum;
         let mut first_changed = None;
-        for (ordinal, item) in (self.first..).zip(&mut self.log) {
-            if item.expires_ms > until_ms {
-                self.hash_sum = self.hash_sum.wrapping_sub(hash(kind, ordinal, item));
-                item.expires_ms = until_ms;
-                self.hash_sum = self.hash_sum.wrapping_add(hash(kind, ordinal, item));
+        for (ordinal, entry) in self.range(self.first..self.next()) {
+            if entry.expires_ms > until_ms {
+                let shortened = IdEntry { expires_ms: until_ms, ..entry };
+                sum = sum.wrapping_sub(hash::<V>(self.kind, ordinal, entry));
+                sum = sum.wrapping_add(hash::<V>(self.kind, ordinal, shortened));
                 first_changed.get_or_insert(ordinal);
             }
         }
-        self.clean_below = first_changed.map_or(self.clean_below, |changed| self.clean_below.min(changed));
+        if let Some(changed) = first_changed {
+            self.entries.log.shorten(until_ms);
+            self.hash_sum = sum;
+            self.clean_below = self.clean_below.min(changed);
+        }
     }
 
     /// Frees entries at the front that no longer count, at most `budget`, which is lowered.
     pub(super) fn forget(&mut self, now_ms: TimestampMs, budget: &mut usize) {
-        while *budget > 0 && self.log.front().is_some_and(|item| item.expires_ms <= now_ms) {
+        while *budget > 0 && self.due_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             *budget -= 1;
             self.pop();
-        }
-        if self.log.is_empty() && self.log.capacity() > 1024 {
-            self.log = VecDeque::new();
         }
     }
 
     /// Frees the first entry.
     pub(super) fn pop(&mut self) -> bool {
-        let Some(item) = self.log.pop_front() else { return false };
-        self.hash_sum = self.hash_sum.wrapping_sub(self.hash(self.first, &item));
-        if self.by_id.get(&item.id) == Some(&self.first) {
-            self.by_id.remove(&item.id);
+        let Some(Entries { log, index, cutoffs }) = self.entries.allocated() else { return false };
+        let Some(entry) = log.get(0) else { return false };
+        self.hash_sum = self.hash_sum.wrapping_sub(hash::<V>(self.kind, self.first, entry));
+        self.bytes -= counted_bytes::<V>(entry);
+        index.remove(entry.id, self.first as ShortOrdinal, id_reader(log, self.first));
+        if cutoffs.front().is_some_and(|(ordinal, _)| *ordinal == self.first) {
+            cutoffs.pop_front();
         }
+        log.pop();
         self.first += 1;
+        self.entries.free_if(|entries| entries.log.len() == 0);
         true
     }
 
     /// When the first entry may be freed.
     pub(super) fn due_ms(&self) -> Option<TimestampMs> {
-        self.log.front().map(|item| item.expires_ms)
+        Some(self.counts_until(self.first, self.entries.if_allocated()?.log.get(0)?))
     }
 
-    fn hash(&self, ordinal: u64, item: &WindowEntry<V>) -> u64 {
-        hash(self.kind, ordinal, item)
+    fn counts_until(&self, ordinal: u64, entry: IdEntry<'_>) -> TimestampMs {
+        let cutoffs = &self.entries.cutoffs;
+        let next = cutoffs.get(cutoffs.partition_point(|(at, _)| *at < ordinal));
+        next.map_or(entry.expires_ms, |(_, until_ms)| entry.expires_ms.min(*until_ms))
     }
 
-    /// Checks the invariant of the module and recomputes the sum.
+    /// Checks the invariant of the module and recomputes the sums.
     pub(super) fn check(&self) -> Result<(), String> {
         let mut sum = 0_u64;
+        let mut bytes = 0;
         let mut newest = BTreeMap::new();
-        for (ordinal, item) in (self.first..).zip(&self.log) {
-            sum = sum.wrapping_add(self.hash(ordinal, item));
-            newest.insert(item.id, ordinal);
+        for (ordinal, entry) in self.range(self.first..self.next()) {
+            sum = sum.wrapping_add(hash::<V>(self.kind, ordinal, entry));
+            bytes += counted_bytes::<V>(entry);
+            newest.insert(entry.id, ordinal as ShortOrdinal);
         }
-        if sum != self.hash_sum {
-            return Err("sum of remembered ids is wrong".into());
-        }
-        if newest != self.by_id {
-            return Err("index of remembered ids is wrong".into());
-        }
-        Ok(())
+        ensure((sum, bytes) == (self.hash_sum, self.bytes), "sums of remembered ids are wrong")?;
+        let Entries { log, index, .. } = &*self.entries;
+        let is_found = |(id, ordinal)| index.get(id, id_reader(log, self.first)) == Some(ordinal);
+        let is_right = index.count() == newest.len() && newest.into_iter().all(is_found);
+        ensure(is_right, "index of remembered ids is wrong")
     }
 }
 
-fn hash<V: WindowValue>(kind: u64, ordinal: u64, item: &WindowEntry<V>) -> u64 {
-    digest::words(kind, &[ordinal, item.id.hi, item.id.lo, item.expires_ms, item.value.hash()])
+fn position_of(ordinal: ShortOrdinal, first: u64) -> usize {
+    ordinal.wrapping_sub(first as ShortOrdinal) as usize
+}
+
+/// Reads ids for the index, from a log that begins at the ordinal `first`.
+fn id_reader(log: &IdLog, first: u64) -> impl Fn(ShortOrdinal) -> Id128 {
+    move |ordinal| log.get(position_of(ordinal, first)).map(|entry| entry.id).unwrap_or_default()
+}
+
+fn counted_bytes<V: WindowValue>(entry: IdEntry<'_>) -> u64 {
+    V::ENTRY_BYTES + entry.extra.len() as u64
+}
+
+fn hash<V: WindowValue>(kind: u64, ordinal: u64, entry: IdEntry<'_>) -> u64 {
+    digest::words(kind, &[ordinal, entry.id.hi, entry.id.lo, entry.expires_ms, V::hash(entry)])
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::producers::RecordedResult;
+    use super::super::values::OriginalSequence;
     use super::*;
-
-    #[derive(Clone, Debug, PartialEq)]
-    struct Number(u64);
-    impl WindowValue for Number {
-        fn hash(&self) -> u64 {
-            self.0
-        }
-        fn to_row(&self) -> IdWindowValue {
-            IdWindowValue { first: self.0, ..IdWindowValue::default() }
-        }
-        fn from_row(row: IdWindowValue) -> Option<Self> {
-            Some(Self(row.first))
-        }
-    }
+    use crate::rows::SendResultRow;
 
     fn id(number: u64) -> Id128 {
         Id128 { hi: number.wrapping_mul(0x9e37_79b9), lo: number }
     }
 
+    /// The upper half cancels the constant of `digest::mix`, so all of these have the hash 0.
+    fn colliding_id(number: u64) -> Id128 {
+        let id = Id128 { hi: 0x9e37_79b9_7f4a_7c15, lo: number };
+        assert_eq!(digest::mix(id.hi, id.lo), 0);
+        id
+    }
+
     #[test]
     fn an_id_counts_until_its_time_and_not_a_millisecond_longer() {
         let mut ids = IdWindow::new(1, 0);
-        ids.insert(id(1), 100, Number(7), 0);
-        assert_eq!(ids.get(id(1), 99), Some(&Number(7)));
+        ids.insert(id(1), 100, &OriginalSequence(7), 0);
+        assert_eq!(ids.get(id(1), 99), Some(OriginalSequence(7)));
         assert_eq!(ids.get(id(1), 100), None);
-        ids.insert(id(1), 300, Number(8), 100);
-        assert_eq!(ids.get(id(1), 299), Some(&Number(8)));
+        ids.insert(id(1), 300, &OriginalSequence(8), 100);
+        assert_eq!(ids.get(id(1), 299), Some(OriginalSequence(8)));
         ids.check().unwrap();
     }
 
     #[test]
     fn forgetting_an_outlived_entry_keeps_the_newer_one_of_the_same_id() {
         let mut ids = IdWindow::new(1, 0);
-        ids.push(WindowEntry { id: id(2), expires_ms: 500, value: Number(1) });
-        ids.push(WindowEntry { id: id(1), expires_ms: 100, value: Number(2) });
-        ids.push(WindowEntry { id: id(1), expires_ms: 900, value: Number(3) });
+        ids.push(id(2), 500, &OriginalSequence(1));
+        ids.push(id(1), 100, &OriginalSequence(2));
+        ids.push(id(1), 900, &OriginalSequence(3));
         let mut budget = 10;
         ids.forget(500, &mut budget);
         assert_eq!((budget, ids.len()), (8, 1));
-        assert_eq!(ids.get(id(1), 600), Some(&Number(3)));
+        assert_eq!(ids.get(id(1), 600), Some(OriginalSequence(3)));
         ids.check().unwrap();
+    }
+
+    #[test]
+    fn a_window_answers_as_a_map_does_also_if_hashes_collide_and_short_ordinals_wrap() {
+        for id_of in [id, colliding_id] {
+            let mut ids = IdWindow::new(1, u64::from(u32::MAX) - 1_000);
+            let mut expected: BTreeMap<Id128, (TimestampMs, RecordedResult)> = BTreeMap::new();
+            for now_ms in 0..60_000 {
+                let random = |purpose, bound| digest::words(purpose, &[now_ms]) % bound;
+                let id = id_of(1 + random(1, 8_000));
+                let live = expected.get(&id).filter(|(until_ms, _)| *until_ms > now_ms);
+                assert_eq!(ids.get(id, now_ms).as_ref(), live.map(|(_, value)| value), "at {now_ms}");
+                let row = SendResultRow {
+                    first: now_ms,
+                    count: 1,
+                    matched: random(2, 3),
+                    ..SendResultRow::default()
+                };
+                let value = RecordedResult::of_row(row);
+                let until_ms = now_ms + random(3, 6_000);
+                match random(4, 2_000) {
+                    way @ 0..3 => {
+                        match way {
+                            0 => ids.shorten(until_ms),
+                            _ => ids.push(IdWindowItem::CUTOFF_ID, until_ms, &value),
+                        }
+                        expected.values_mut().for_each(|(own_ms, _)| *own_ms = until_ms.min(*own_ms));
+                        ids.check().unwrap();
+                    }
+                    // The window drains in these phases, so that leaves of the index are joined.
+                    _ if now_ms % 20_000 > 12_000 => ids.forget(now_ms, &mut 3),
+                    _ => {
+                        ids.insert(id, until_ms, &value, now_ms);
+                        expected.insert(id, (until_ms, value));
+                    }
+                }
+            }
+            while ids.pop() {}
+            assert_eq!((ids.bytes, ids.hash_sum), (0, 0));
+        }
     }
 }

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::Idempotency;
-use super::id_window::{IDS_PER_ROW, IdWindow, WindowEntry, WindowValue};
+use super::id_window::{IDS_PER_ROW, IdWindow};
 use super::producers::{Producer, RESULTS_PER_ROW, RecordedResult};
+use super::values::WindowValue;
 use crate::ids::Id128;
 use crate::invariants::ensure;
 use crate::limits::{COUNTER_END, PRODUCER_RESULTS_MAX};
@@ -116,7 +117,7 @@ impl<V: WindowValue> IdWindow<V> {
             }
             ensure(ordinal == self.next(), "remembered ids with a gap")?;
             let value = V::from_row(item.value).ok_or("a remembered id without its value")?;
-            self.push(WindowEntry { id: item.id, expires_ms: item.expires_ms, value });
+            self.push(item.id, item.expires_ms, &value);
         }
         self.clean_below = self.next();
         Ok(())

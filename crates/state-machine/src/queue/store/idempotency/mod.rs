@@ -4,87 +4,40 @@
 //! A repetition gets the answer that the first call got, for as long as that is remembered. Nothing is
 //! forgotten before its time to make room for something new: then the new call is refused.
 
+mod admission;
+mod id_index;
+mod id_log;
 mod id_window;
 mod load;
 mod producers;
 mod rows;
+mod values;
 
 use phalanx_canary::Canary;
 
 use crate::command::{Receive, Send};
-use crate::digest;
-use crate::feature_level::RECEIVER_OPTIONS_LEVEL;
+use crate::feature_level::{ID_MEMORY_LEVEL, RECEIVER_OPTIONS_LEVEL};
 use crate::ids::{Id128, Offset, Sequence, TimestampMs, Token};
-use crate::limits::{
-    DEDUP_IDS_MAX, FORGET_PER_ENTRY_MAX, RECEIVE_WINDOW_MAX_MS, REQUEST_WINDOW_MS, REQUESTS_MAX,
-};
+use crate::limits::{DEDUP_IDS_ALLOWANCE, FORGET_PER_ENTRY_MAX, RECEIVE_WINDOW_MAX_MS, REQUEST_WINDOW_MS};
 use crate::queue::ApplyContext;
 use crate::queue::collections::lazy::shared_default;
 use crate::queue::collections::seq_map::CHUNK;
+use crate::queue::room::Room;
 use crate::reply::{Appended, Rejection, Reply, Sent};
-use crate::rows::{IdWindowValue, SendResultRow};
-use id_window::{IdWindow, WindowValue};
+use crate::rows::{IdWindowItem, SendResultRow};
+use admission::{DEDUP_IDS, REQUESTS, request_count};
+use id_window::IdWindow;
 use producers::{Producers, RecordedResult};
+use values::OriginalSequence;
 
 pub(in crate::queue) use load::IdempotencyLoader;
-
-/// Sequence of the message that a deduplication id belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct OriginalSequence(Sequence);
-
-impl WindowValue for OriginalSequence {
-    fn hash(&self) -> u64 {
-        self.0
-    }
-    fn to_row(&self) -> IdWindowValue {
-        IdWindowValue { first: self.0, ..IdWindowValue::default() }
-    }
-    fn from_row(row: IdWindowValue) -> Option<Self> {
-        Some(Self(row.first))
-    }
-}
-
-/// The result of a send without a producer, or of a transaction.
-#[derive(Clone, Debug, PartialEq)]
-struct RememberedSend(RecordedResult);
-
-impl WindowValue for RememberedSend {
-    fn hash(&self) -> u64 {
-        self.0.hash()
-    }
-    fn to_row(&self) -> IdWindowValue {
-        IdWindowValue { result: Some(self.0.row()), ..IdWindowValue::default() }
-    }
-    fn from_row(row: IdWindowValue) -> Option<Self> {
-        Some(Self(RecordedResult::of_row(row.result?)))
-    }
-}
-
-/// What a receive was given: the tokens `first..first + count`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::queue) struct RememberedReceive {
-    pub(in crate::queue) consumer: Id128,
-    pub(in crate::queue) first: Token,
-    pub(in crate::queue) count: u32,
-}
-
-impl WindowValue for RememberedReceive {
-    fn hash(&self) -> u64 {
-        digest::words(13, &[self.consumer.hi, self.consumer.lo, self.first, u64::from(self.count)])
-    }
-    fn to_row(&self) -> IdWindowValue {
-        IdWindowValue { first: self.first, count: self.count, consumer: Some(self.consumer), result: None }
-    }
-    fn from_row(row: IdWindowValue) -> Option<Self> {
-        Some(Self { consumer: row.consumer?, first: row.first, count: row.count })
-    }
-}
+pub(in crate::queue) use values::RememberedReceive;
 
 #[derive(Debug)]
 pub(in crate::queue) struct Idempotency {
     producers: Producers,
     dedup: IdWindow<OriginalSequence>,
-    send_requests: IdWindow<RememberedSend>,
+    send_requests: IdWindow<RecordedResult>,
     receive_requests: IdWindow<RememberedReceive>,
 }
 
@@ -122,9 +75,6 @@ impl Idempotency {
     /// Frees the indexes that are empty.
     pub(in crate::queue) fn shrink(&mut self) {
         self.producers.shrink();
-        self.dedup.shrink();
-        self.send_requests.shrink();
-        self.receive_requests.shrink();
     }
 
     pub(in crate::queue) fn producer_count(&self) -> u64 {
@@ -141,14 +91,14 @@ impl Idempotency {
             return self.producers.check_sequence(producer, send.producer_sequence, now_ms).err();
         }
         let before = self.send_requests.get(send.request?, now_ms)?;
-        Some(before.0.repeated_reply())
+        Some(before.repeated_reply())
     }
 
     /// What a send was answered when it was carried out; `None`: it never was, or that is forgotten.
     pub(in crate::queue) fn recorded_reply(&self, send: &Send, now_ms: TimestampMs) -> Option<Reply> {
         match send.producer {
             Some(producer) => self.producers.recorded_reply(producer, send.producer_sequence, now_ms),
-            None => Some(self.send_requests.get(send.request?, now_ms)?.0.repeated_reply()),
+            None => Some(self.send_requests.get(send.request?, now_ms)?.repeated_reply()),
         }
     }
 
@@ -159,7 +109,7 @@ impl Idempotency {
             self.producers.record(producer, send.producer_sequence, outcome, now_ms);
         } else if let (Some(request), Reply::Sent(_) | Reply::Transacted { .. }) = (send.request, reply) {
             let expires_ms = now_ms.saturating_add(REQUEST_WINDOW_MS);
-            self.send_requests.insert(request, expires_ms, RememberedSend(outcome), now_ms);
+            self.send_requests.insert(request, expires_ms, &outcome, now_ms);
         }
     }
 
@@ -175,7 +125,7 @@ impl Idempotency {
         if request == (Id128 { hi: 0, lo: 0 }) {
             return Err(Rejection::Invalid("an id of zero is no identity".into()));
         }
-        let Some(row) = self.send_requests.get(request, now_ms).map(|before| before.0.row()) else {
+        let Some(row) = self.send_requests.get(request, now_ms).map(|before| before.row()) else {
             return Ok(None);
         };
         let first_offset =
@@ -194,12 +144,7 @@ impl Idempotency {
         let (first, count, first_offset) = (sent.first, sent.count, Some(first_offset));
         let result =
             RecordedResult::of_row(SendResultRow { first, count, first_offset, ..SendResultRow::default() });
-        self.send_requests.insert(
-            request,
-            now_ms.saturating_add(REQUEST_WINDOW_MS),
-            RememberedSend(result),
-            now_ms,
-        );
+        self.send_requests.insert(request, now_ms.saturating_add(REQUEST_WINDOW_MS), &result, now_ms);
     }
 
     /// The message that was sent with a deduplication id, if that still counts.
@@ -215,25 +160,29 @@ impl Idempotency {
         original: Sequence,
         now_ms: TimestampMs,
     ) {
-        self.dedup.insert(id, expires_ms, OriginalSequence(original), now_ms);
+        self.dedup.insert(id, expires_ms, &OriginalSequence(original), now_ms);
     }
 
     /// Lets no deduplication id count longer than until `until_ms`.
-    pub(in crate::queue) fn shorten_dedup_window(&mut self, until_ms: TimestampMs) {
-        self.dedup.shorten(until_ms);
+    pub(in crate::queue) fn shorten_dedup_window(&mut self, until_ms: TimestampMs, level: u32) {
+        if level >= ID_MEMORY_LEVEL && self.dedup.len() > DEDUP_IDS_ALLOWANCE {
+            // Changing so many entries would stall the shard, and put all their rows into one checkpoint.
+            self.dedup.push(IdWindowItem::CUTOFF_ID, until_ms, &OriginalSequence(0));
+        } else {
+            self.dedup.shorten(until_ms);
+        }
+    }
+
+    /// What all ids count in the limits.
+    pub(in crate::queue) fn bytes(&self) -> u64 {
+        self.dedup.bytes + self.send_requests.bytes + self.receive_requests.bytes
     }
 
     /// Whether there is room for what a send adds: `new_ids` deduplication ids, and its request.
-    pub(in crate::queue) fn has_room(&self, send: &Send, new_ids: usize) -> bool {
-        self.has_dedup_room(new_ids) && self.has_request_room(send)
-    }
-
-    fn has_dedup_room(&self, new_ids: usize) -> bool {
-        new_ids == 0 || self.dedup.len() + new_ids <= DEDUP_IDS_MAX
-    }
-
-    fn has_request_room(&self, send: &Send) -> bool {
-        send.producer.is_some() || send.request.is_none() || self.send_requests.len() < REQUESTS_MAX
+    #[inline]
+    pub(in crate::queue) fn has_room(&self, send: &Send, new_ids: usize, room: Room) -> bool {
+        self.dedup.shortage(new_ids, DEDUP_IDS, room).is_none()
+            && self.send_requests.shortage(request_count(send), REQUESTS, room).is_none()
     }
 
     /// Forgets expired ids to make room for a send.
@@ -244,22 +193,12 @@ impl Idempotency {
         &mut self,
         send: &Send,
         new_ids: usize,
+        room: Room,
         now_ms: TimestampMs,
     ) -> Result<(), Rejection> {
         let mut budget = FORGET_PER_ENTRY_MAX;
-        if !self.has_dedup_room(new_ids) {
-            self.dedup.forget(now_ms, &mut budget);
-            if !self.has_dedup_room(new_ids) {
-                return Err(Rejection::DedupFull(format!("{DEDUP_IDS_MAX} deduplication ids")));
-            }
-        }
-        if !self.has_request_room(send) {
-            self.send_requests.forget(now_ms, &mut budget);
-            if !self.has_request_room(send) {
-                return Err(Rejection::DedupFull(format!("{REQUESTS_MAX} requests")));
-            }
-        }
-        Ok(())
+        self.dedup.make_room(new_ids, DEDUP_IDS, room, now_ms, &mut budget)?;
+        self.send_requests.make_room(request_count(send), REQUESTS, room, now_ms, &mut budget)
     }
 
     /// What a receive with that request id was given.
@@ -268,22 +207,20 @@ impl Idempotency {
         request: Id128,
         now_ms: TimestampMs,
     ) -> Option<RememberedReceive> {
-        self.receive_requests.get(request, now_ms).copied()
+        self.receive_requests.get(request, now_ms)
     }
 
     /// Forgets expired receives if need be.
     ///
     /// # Errors
     /// `DedupFull` if there is no room for another one all the same.
-    pub(in crate::queue) fn make_room_for_receive(&mut self, now_ms: TimestampMs) -> Result<(), Rejection> {
-        if self.receive_requests.len() >= REQUESTS_MAX {
-            let mut budget = FORGET_PER_ENTRY_MAX;
-            self.receive_requests.forget(now_ms, &mut budget);
-        }
-        if self.receive_requests.len() < REQUESTS_MAX {
-            return Ok(());
-        }
-        Err(Rejection::DedupFull(format!("{REQUESTS_MAX} requests")))
+    pub(in crate::queue) fn make_room_for_receive(
+        &mut self,
+        room: Room,
+        now_ms: TimestampMs,
+    ) -> Result<(), Rejection> {
+        let mut budget = FORGET_PER_ENTRY_MAX;
+        self.receive_requests.make_room(1, REQUESTS, room.for_consumers(), now_ms, &mut budget)
     }
 
     /// Remembers which tokens a receive was given.
@@ -298,7 +235,7 @@ impl Idempotency {
         let wanted_ms = if context.level >= RECEIVER_OPTIONS_LEVEL { receive.remember_ms } else { 0 };
         let window_ms = wanted_ms.clamp(REQUEST_WINDOW_MS, RECEIVE_WINDOW_MAX_MS);
         let expires_ms = context.now_ms.saturating_add(window_ms);
-        self.receive_requests.insert(receive.request, expires_ms, given, context.now_ms);
+        self.receive_requests.insert(receive.request, expires_ms, &given, context.now_ms);
     }
 
     /// When something can be forgotten.

@@ -3,8 +3,9 @@
 use phalanx_canary::Canary;
 
 use super::Idempotency;
-use super::id_window::{IDS_PER_ROW, IdWindow, WindowEntry, WindowValue};
+use super::id_window::{IDS_PER_ROW, IdWindow};
 use super::producers::{Producer, Producers, RESULTS_PER_ROW, RecordedResult};
+use super::values::WindowValue;
 use crate::ids::Id128;
 use crate::queue::persist::rows::RowWriter;
 use crate::rows::{IdWindowItem, IdWindowRow, ProducerRow, SendResultsRow, Table};
@@ -82,13 +83,12 @@ impl<V: WindowValue> IdWindow<V> {
             for run in first_run.max(self.clean_below / IDS_PER_ROW)..end_run {
                 let first = (run * IDS_PER_ROW).max(self.first);
                 let end = (run * IDS_PER_ROW + IDS_PER_ROW).min(self.next());
-                let range = (first - self.first) as usize..(end - self.first) as usize;
-                let item = |item: &WindowEntry<V>| IdWindowItem {
-                    id: item.id,
-                    expires_ms: item.expires_ms,
-                    value: item.value.to_row(),
-                };
-                let items = self.log.range(range).map(item).collect();
+                let items = self.range(first..end).map(|(_, entry)| IdWindowItem {
+                    id: entry.id,
+                    expires_ms: entry.expires_ms,
+                    value: V::unpack(entry).to_row(),
+                });
+                let items = items.collect();
                 rows.put_numbered(table, run, &IdWindowRow { first, items });
             }
         }

@@ -1,0 +1,95 @@
+//! How much a queue may keep in memory besides its messages: ids, group states and changed headers.
+//!
+//! Each kind is measured by itself, so that a day of deduplication ids stops no receive. A kind has an
+//! allowance that does not depend on the queue's size. Beyond it, `bytes_max` is the bound. Replicas cannot
+//! look at their own memory, so the leader names a second bound in each entry: see
+//! [`Batch::memory_bytes_max`](crate::command::Batch::memory_bytes_max).
+//!
+//! The texts of refusals are stored with the results of producers, so changing one needs a feature level.
+
+use crate::feature_level::ID_MEMORY_LEVEL;
+use crate::limits::KIND_MEMORY_BYTES_MAX;
+use crate::queue::Queue;
+
+/// Receives and transactions have so many times the room of sends, so that senders are refused first.
+const CONSUMER_FACTOR: u64 = 2;
+
+/// The bounds for one kind in one queue.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Room {
+    size_bytes_max: u64,
+    /// 0 if the entry names none: then the allowances are fixed limits.
+    memory_bytes_max: u64,
+    /// The allowance is granted even if the nodes are short of memory.
+    is_allowance_certain: bool,
+}
+
+/// Why there is no room.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::queue) enum Shortage {
+    /// The allowance is used up, and the cluster's feature level knows nothing beyond it.
+    FixedLimit,
+    QueueSize,
+    NodeMemory,
+}
+
+impl Room {
+    /// The room for request ids of the calls that drain a queue.
+    pub(in crate::queue) fn for_consumers(self) -> Self {
+        Self {
+            size_bytes_max: self.size_bytes_max.saturating_mul(CONSUMER_FACTOR),
+            memory_bytes_max: self.memory_bytes_max * CONSUMER_FACTOR,
+            is_allowance_certain: true,
+        }
+    }
+
+    /// What keeps a kind from growing to `bytes`, if anything does.
+    #[inline]
+    pub(in crate::queue) fn shortage(self, bytes: u64, is_within_allowance: bool) -> Option<Shortage> {
+        if self.memory_bytes_max == 0 {
+            return (!is_within_allowance).then_some(Shortage::FixedLimit);
+        }
+        if !is_within_allowance && bytes > self.size_bytes_max {
+            return Some(Shortage::QueueSize);
+        }
+        let is_certain = is_within_allowance && self.is_allowance_certain;
+        (!is_certain && bytes > self.memory_bytes_max).then_some(Shortage::NodeMemory)
+    }
+}
+
+impl Shortage {
+    /// Cause and remedy, for a `kind` in the plural. `fixed_limit` is the text of older feature levels.
+    pub(in crate::queue) fn describe(self, kind: &str, fixed_limit: std::fmt::Arguments<'_>) -> String {
+        match self {
+            Self::FixedLimit => fixed_limit.to_string(),
+            Self::QueueSize => format!("its {kind} have reached its maximum size: raise that (bytes_max)"),
+            Self::NodeMemory => {
+                format!("a node has no memory for more {kind} of this queue: raise its limits.memory_bytes")
+            }
+        }
+    }
+}
+
+impl Queue {
+    /// Its room in an entry that names `memory_bytes_max`.
+    #[inline]
+    pub(crate) fn room(&self, memory_bytes_max: u64) -> Room {
+        Room {
+            size_bytes_max: self.settings().bytes_max,
+            memory_bytes_max: memory_bytes_max.min(KIND_MEMORY_BYTES_MAX),
+            is_allowance_certain: false,
+        }
+    }
+
+    /// Its part of [`Machine::id_memory_bytes`](crate::machine::Machine::id_memory_bytes).
+    pub(crate) fn id_memory_bytes(&self) -> u64 {
+        self.idempotency.bytes() + self.group_states.excess_bytes() + self.excess_header_bytes(0)
+    }
+
+    /// The bytes of `bytes_max` that group states take from messages.
+    #[inline]
+    pub(in crate::queue) fn state_bytes_in_size(&self, level: u32) -> u64 {
+        let states = self.group_states.if_allocated().filter(|_| level >= ID_MEMORY_LEVEL);
+        states.map_or(0, |states| states.excess_bytes())
+    }
+}

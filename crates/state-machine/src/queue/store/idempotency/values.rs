@@ -1,0 +1,104 @@
+//! What is remembered under an id, in its packed and in its stored form.
+
+use prost::Message as _;
+
+use super::id_log::{IdEntry, Numbers};
+use super::producers::RecordedResult;
+use crate::digest;
+use crate::ids::{Id128, Sequence, Token};
+use crate::limits::{ID_BYTES, RECEIVE_ID_BYTES};
+use crate::rows::{IdWindowValue, SendResultRow};
+
+pub(super) trait WindowValue: Sized {
+    /// What an entry counts in the limits, besides its [`IdEntry::extra`], bytes.
+    const ENTRY_BYTES: u64 = ID_BYTES;
+    /// The numbers and the extra bytes of its entry.
+    fn pack(&self) -> (Numbers, Vec<u8>);
+    fn unpack(entry: IdEntry<'_>) -> Self;
+    /// The hash of an entry's value, for the digest.
+    fn hash(entry: IdEntry<'_>) -> u64;
+    /// As it is stored.
+    fn to_row(&self) -> IdWindowValue;
+    /// `None` if the row makes no sense.
+    fn from_row(row: IdWindowValue) -> Option<Self>;
+}
+
+/// Sequence of the message that a deduplication id belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct OriginalSequence(pub(super) Sequence);
+
+impl WindowValue for OriginalSequence {
+    fn pack(&self) -> (Numbers, Vec<u8>) {
+        ([self.0, 0, 0, 0], Vec::new())
+    }
+    fn unpack(entry: IdEntry<'_>) -> Self {
+        Self(entry.numbers[0])
+    }
+    fn hash(entry: IdEntry<'_>) -> u64 {
+        Self::unpack(entry).0
+    }
+    fn to_row(&self) -> IdWindowValue {
+        IdWindowValue { first: self.0, ..IdWindowValue::default() }
+    }
+    fn from_row(row: IdWindowValue) -> Option<Self> {
+        Some(Self(row.first))
+    }
+}
+
+/// The result of a send without a producer, of an append, or of a transaction.
+impl WindowValue for RecordedResult {
+    fn pack(&self) -> (Numbers, Vec<u8>) {
+        match self {
+            Self::Sent(first, count) => ([*first, u64::from(*count), 0, 0], Vec::new()),
+            // Such a row has some field set, so its encoding is never empty.
+            Self::Other(row) => (Numbers::default(), row.encode_to_vec()),
+        }
+    }
+    fn unpack(entry: IdEntry<'_>) -> Self {
+        let [first, count, ..] = entry.numbers;
+        match entry.extra {
+            [] => Self::Sent(first, count as u32),
+            row => Self::Other(Box::new(SendResultRow::decode(row).expect("`pack` has encoded it"))),
+        }
+    }
+    fn hash(entry: IdEntry<'_>) -> u64 {
+        match entry.extra {
+            [] => Self::unpack(entry).hash(),
+            row => digest::bytes(row),
+        }
+    }
+    fn to_row(&self) -> IdWindowValue {
+        IdWindowValue { result: Some(self.row()), ..IdWindowValue::default() }
+    }
+    fn from_row(row: IdWindowValue) -> Option<Self> {
+        row.result.map(Self::of_row)
+    }
+}
+
+/// What a receive was given: the tokens `first..first + count`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::queue) struct RememberedReceive {
+    pub(in crate::queue) consumer: Id128,
+    pub(in crate::queue) first: Token,
+    pub(in crate::queue) count: u32,
+}
+
+impl WindowValue for RememberedReceive {
+    const ENTRY_BYTES: u64 = RECEIVE_ID_BYTES;
+    fn pack(&self) -> (Numbers, Vec<u8>) {
+        ([self.consumer.hi, self.consumer.lo, self.first, u64::from(self.count)], Vec::new())
+    }
+    fn unpack(entry: IdEntry<'_>) -> Self {
+        let [hi, lo, first, count] = entry.numbers;
+        Self { consumer: Id128 { hi, lo }, first, count: count as u32 }
+    }
+    fn hash(entry: IdEntry<'_>) -> u64 {
+        digest::words(13, &entry.numbers)
+    }
+    fn to_row(&self) -> IdWindowValue {
+        IdWindowValue { first: self.first, count: self.count, consumer: Some(self.consumer), result: None }
+    }
+    fn from_row(row: IdWindowValue) -> Option<Self> {
+        Some(Self { consumer: row.consumer?, first: row.first, count: row.count })
+    }
+}
