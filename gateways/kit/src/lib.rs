@@ -3,16 +3,19 @@
 //!
 //! - A protocol implements [`Gateway`], and checks its keys with [`config`]. [`Protocols`] are all of them.
 //! - [`Callers`] has a client for each caller, and asks a [`Directory`] who a caller is. A [`Caller`] tells
-//!   when its login has ended.
+//!   when its login has ended. A [`Scope`] is a caller in a namespace.
 //! - [`accept`] runs a task for each connection, up to a limit.
 //! - [`Accepted::peek`] and [`Listener::split_off`] serve several protocols on one port.
 //! - [`Interfaces`] lets a gateway use another one of its process.
 //! - [`http`] serves protocols that use HTTP/1.1, within limits, and keeps other web sites out.
+//! - [`deliver`] feeds the consumers of clients, and carries their settles back.
 //! - [`push`] delivers to the HTTP endpoints of clients.
 //! - [`secret`] keeps the keys with which gateways sign.
 //! - [`sasl`] logs clients in with PLAIN, OAUTHBEARER or SCRAM.
-//! - A [`MemoryPool`] bounds what all connections hold together.
+//! - A [`MemoryPool`] from the gateway's [`MemoryShare`] bounds what all connections hold together.
+//! - [`is_transient`] says which errors to wait out, and a [`Backoff`] for how long.
 //! - [`message_ids`] gives each message an id that all protocols agree on.
+//! - [`QueueRoom`] tells whether a queue is full, and [`quote`] writes strings into filters and XML.
 //! - [`named_properties`] shows the properties of a message as attributes.
 //! - [`inspect`] shows operators the properties of a message, and why it is a dead letter.
 //! - A [`SettingEffect`] says what a setting of the original system does here.
@@ -38,6 +41,7 @@ mod caller;
 pub mod catalog_objects;
 pub mod config;
 mod connections;
+pub mod deliver;
 mod election;
 mod feature_level;
 mod first_bytes;
@@ -55,9 +59,13 @@ pub mod metrics;
 mod object_source;
 mod properties;
 mod protocol;
+pub mod publish;
 pub mod push;
+mod queue_room;
 mod record_mirror;
+mod retry;
 pub mod sasl;
+mod scope;
 pub mod secret;
 mod setting_effect;
 
@@ -75,10 +83,14 @@ pub use keyed_batcher::{KeyedBatcher, Lane};
 pub use listener::{Accepted, IncomingClients, Peer, Socket, accept};
 pub use log_limit::LogLimit;
 pub use lookup_cache::{LookupCache, Retention};
-pub use memory::{MemoryPool, Reservation};
+pub use memory::{MemoryBudget, MemoryPool, MemoryShare, Pace, Reservation, paced_socket};
 pub use object_source::{Answer, ObjectServer, ObjectSlot, ObjectSource};
+pub use phalanx_formats::quote;
 pub use phalanx_objects as objects;
 pub use properties::named_properties;
 pub use protocol::{Protocol, Protocols, Starter};
+pub use queue_room::QueueRoom;
 pub use record_mirror::{RecordMirror, RecordTable, SyncTimeout};
+pub use retry::{Backoff, is_transient};
+pub use scope::{AccessDenied, Scope};
 pub use setting_effect::SettingEffect;

@@ -108,8 +108,9 @@ impl Queue {
         }
         let number = self.consumers.number_of(receive.consumer);
         let first = self.next_from(context, number, &mut source);
+        let room = self.room(context.memory_bytes_max);
         if (first.is_some() || receive.remember_empty)
-            && let Err(rejection) = self.idempotency.make_room_for_receive(context.now_ms)
+            && let Err(rejection) = self.idempotency.make_room_for_receive(room, context.now_ms)
         {
             return Reply::Rejected(rejection);
         }
@@ -190,7 +191,7 @@ impl Queue {
         if !self.may_deliver_to(number, consumer, now_ms) || consumer.is_some_and(Consumer::is_held_back) {
             return None;
         }
-        let own = consumer.and_then(|consumer| consumer.reserved.first().copied());
+        let own = consumer.and_then(|one| one.next_reserved(|sequence| self.messages.bytes_of(sequence)));
         if consumer.is_some_and(|consumer| consumer.hold.is_some()) {
             return own.map(Rank::sequence);
         }
