@@ -28,7 +28,8 @@ impl Limits {
     /// The memory for remembered ids and group states of all replicas of the node, bytes.
     #[must_use]
     pub fn id_memory_bytes(&self) -> u64 {
-        self.memory_budget_bytes() / 8
+        // That holds about as many ids as the whole budget did in release 0.2, so an upgrade refuses none.
+        self.memory_budget_bytes() / 4
     }
 
     /// The memory for responses that native clients have not read, bytes.
@@ -37,12 +38,12 @@ impl Limits {
         self.memory_budget_bytes() / 16
     }
 
-    /// The memory for all gateways and the console, bytes. A third of what the engine leaves stays free for
+    /// The memory for all gateways and the console, bytes. What they and the engine leave is for
     /// the indexes of backlogs, short-lived copies, and the allocator.
     #[must_use]
     pub fn gateway_memory_bytes(&self) -> u64 {
         let budget = self.memory_budget_bytes();
-        (budget.saturating_sub(self.engine_memory_bytes()) / 3 * 2).max(budget / 4)
+        budget.saturating_sub(self.engine_memory_bytes()).clamp(budget / 4, budget / 3)
     }
 
     /// What the node may take without its gateways, bytes. In a small container it exceeds the budget.
@@ -70,7 +71,7 @@ mod tests {
     #[test]
     fn gateways_get_less_when_the_engine_gets_more_but_never_nothing() {
         for (budget_mib, payload_mib, gateway_mib) in
-            [(0, 64, 2005), (1024, 64, 341), (3072, 64, 1450), (3072, 1024, 810), (128, 1024, 32)]
+            [(0, 64, 1365), (1024, 64, 341), (3072, 64, 1024), (3072, 1024, 832), (128, 1024, 32)]
         {
             let limits = Limits {
                 memory_bytes: budget_mib * MIB,
