@@ -11,7 +11,8 @@ use prost_types::{
 
 /// Fields that the generated structs hold as encoded bytes instead of messages, because servers store them
 /// and clients repeat them as they are. The encoding on the wire is the same.
-const ENCODED: [(&str, &str); 4] = [
+const ENCODED: [(&str, &str); 5] = [
+    ("SingleSend", "messages"),
     ("ProducerBatch", "messages"),
     ("Delivery", "message"),
     ("AppendMessage", "message"),

@@ -27,6 +27,8 @@ pub(crate) enum Idempotency {
     Idempotent,
     /// The change is made again.
     NotIdempotent,
+    /// The caller decides that: the call is attempted only once, whatever its error.
+    SingleAttempt,
 }
 
 /// Where a call goes, and how long it may take.
@@ -103,6 +105,7 @@ impl Shared {
                 flag.store(true, Ordering::Relaxed);
             }
             let may_retry = match failure.class {
+                _ if call.idempotency == Idempotency::SingleAttempt => false,
                 ErrorClass::Refused => false,
                 ErrorClass::Retryable => true,
                 ErrorClass::OutcomeUnknown => call.idempotency != Idempotency::NotIdempotent,

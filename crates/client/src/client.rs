@@ -26,7 +26,7 @@ use crate::encoded_message::EncodedMessage;
 use crate::error::Error;
 use crate::id::Id;
 use crate::limits;
-use crate::message::{Message, SendReceipt, Sent, sent_results};
+use crate::message::{Message, SendReceipt, Sent};
 use crate::metrics::{Metrics, QueueMetrics};
 use crate::parts::{KnownParts, SendBatch};
 use crate::producer::ProducerBuilder;
@@ -218,7 +218,7 @@ impl Client {
         messages: &[EncodedMessage],
         request_id: Id,
     ) -> Result<SendReceipt, Error> {
-        let batch = SendBatch { messages, request_id, mandatory: false };
+        let batch = SendBatch { messages, request_id, mandatory: false, is_single_attempt: false };
         self.send_batch(&self.key(queue), batch, Span::none()).await
     }
 
@@ -242,10 +242,11 @@ impl Client {
             trace::inject_context(self.shared.traceparent.as_ref(), &span, &mut message);
             encoded.push(EncodedMessage::from(&message));
         }
-        self.send_batch(&key, SendBatch { messages: &encoded, request_id, mandatory }, span).await
+        let batch = SendBatch { messages: &encoded, request_id, mandatory, is_single_attempt: false };
+        self.send_batch(&key, batch, span).await
     }
 
-    async fn send_batch(
+    pub(crate) async fn send_batch(
         &self,
         key: &QueueKey,
         batch: SendBatch<'_>,
@@ -259,11 +260,7 @@ impl Client {
             Ok(response) => drop(span.record("messaging.message.id", response.first_sequence)),
             Err(error) => trace::record_error(&span, error),
         }
-        let response = result?;
-        Ok(SendReceipt {
-            sent: sent_results(&response, count).collect(),
-            queue_uid: Some(response.queue_uid).filter(|uid| *uid != 0),
-        })
+        Ok(SendReceipt::from_wire(&result?, count))
     }
 
     pub(crate) fn key(&self, queue: impl AsRef<str>) -> QueueKey {
@@ -317,7 +314,7 @@ impl Shared {
 
     /// A unary attempt may take longer than a stream may stall, because the node itself may be waiting for an
     /// election.
-    fn attempt_max(&self) -> Duration {
+    pub(crate) fn attempt_max(&self) -> Duration {
         self.settings.stall_timeout * 2
     }
 }

@@ -86,6 +86,7 @@ mod request;
 mod router;
 mod scheduled;
 mod settle;
+mod single_attempt;
 mod stall;
 mod status;
 mod stream;

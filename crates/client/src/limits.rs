@@ -83,6 +83,8 @@ pub const FRAMES_QUEUED: usize = 2;
 pub const BATCH_MESSAGES_MAX: usize = 1_024;
 /// Messages of one [`Client::send`](crate::Client::send). Older nodes take [`BATCH_MESSAGES_MAX`].
 pub const SEND_MESSAGES_MAX: usize = 16_384;
+/// Sends of one [`Client::try_send_each`](crate::Client::try_send_each).
+pub const SEND_EACH_COUNT_MAX: usize = 256;
 /// Payload bytes in one explicit batch of several messages.
 pub const BATCH_BYTES_MAX: usize = 20 * 1024 * 1024;
 /// Size of one message, bytes: the largest body that a queue may allow, plus headers and fields.

@@ -321,6 +321,15 @@ pub struct SendReceipt {
     pub queue_uid: Option<u64>,
 }
 
+impl SendReceipt {
+    pub(crate) fn from_wire(response: &v1::SendResponse, messages: usize) -> Self {
+        Self {
+            sent: sent_results(response, messages).collect(),
+            queue_uid: Some(response.queue_uid).filter(|uid| *uid != 0),
+        }
+    }
+}
+
 /// One [`Sent`] for each message of a batch, from the server's reply for the whole batch.
 pub(crate) fn sent_results(response: &v1::SendResponse, messages: usize) -> impl Iterator<Item = Sent> + '_ {
     let mut duplicates = response.duplicates.iter().peekable();

@@ -23,6 +23,7 @@ pub(crate) struct SendBatch<'a> {
     pub(crate) messages: &'a [EncodedMessage],
     pub(crate) request_id: Id,
     pub(crate) mandatory: bool,
+    pub(crate) is_single_attempt: bool,
 }
 
 impl Client {
@@ -126,7 +127,12 @@ impl Shared {
 
     async fn send_to(&self, queue: &QueueKey, batch: SendBatch<'_>) -> Result<v1::SendResponse, Error> {
         let checksum_for = self.settings.checksums.then_some(queue);
-        self.call(self.to_queue(queue, Idempotency::Idempotent), |target, _| {
+        let call = if batch.is_single_attempt {
+            self.single_attempt(queue)
+        } else {
+            self.to_queue(queue, Idempotency::Idempotent)
+        };
+        self.call(call, |target, _| {
             let mut request = EncodedSendRequest::default();
             request.namespace = queue.namespace.to_string();
             request.queue = queue.name.to_string();
@@ -134,8 +140,10 @@ impl Shared {
                 batch.messages.iter().map(|one| one.clone().into_wire_for(checksum_for)).collect();
             request.request_id = batch.request_id.to_bytes();
             request.mandatory = batch.mandatory;
+            let request =
+                if batch.is_single_attempt { self.with_timeout(request) } else { Request::new(request) };
             let mut grpc = Grpc::new(target.channel).max_decoding_message_size(target.decode_bytes_max);
-            async move { call::unary(&mut grpc, SEND_PATH, Request::new(request)).await }
+            async move { call::unary(&mut grpc, SEND_PATH, request).await }
         })
         .await
     }

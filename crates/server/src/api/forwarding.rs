@@ -89,6 +89,7 @@ impl ForwardingApi {
     async fn call(&self, call: ForwardedCall) -> Result<Bytes, Status> {
         match call.method() {
             ForwardedMethod::Send => encode(self.messages.send_encoded(decode(call)?).await?),
+            ForwardedMethod::SendEach => encode(self.messages.send_each(decode(call)?).await?),
             ForwardedMethod::Receive => encode(self.messages.receive(decode(call)?).await?),
             ForwardedMethod::Settle => encode(self.messages.settle(decode(call)?).await?),
             ForwardedMethod::Append => encode(self.logs.append(decode(call)?).await?),

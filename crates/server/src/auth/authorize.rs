@@ -98,6 +98,8 @@ impl Rule {
 
 /// `Messages.Send`.
 pub const SEND: Rule = Rule::new("/phalanx.v1.Messages/Send", Action::Send, TargetKind::Queue);
+/// `Messages.SendEach`.
+pub const SEND_EACH: Rule = Rule::new("/phalanx.v1.Messages/SendEach", Action::Send, TargetKind::Queue);
 /// `Messages.SendStream`: checked when the `open` frame names the queue.
 pub const SEND_STREAM: Rule = Rule::new("/phalanx.v1.Messages/SendStream", Action::Send, TargetKind::Queue);
 /// `Messages.Receive`.
@@ -341,6 +343,7 @@ pub const ATTACH_GATEWAY: Rule =
 /// All rules: one for each RPC of `phalanx.v1`.
 pub const RULES: &[Rule] = &[
     SEND,
+    SEND_EACH,
     SEND_STREAM,
     RECEIVE,
     CONSUME,

@@ -46,6 +46,8 @@ const NOT_MIXED: &[&str] = &[
     "PutRecord",
     "Rebalance",
     "RevokeAccessKeys",
+    // It proposes the commands of `Send`.
+    "SendEach",
     "Sift",
     "StartScrub",
     "TrimTopic",

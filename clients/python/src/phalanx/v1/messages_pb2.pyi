@@ -124,6 +124,30 @@ class SendResponse(_message.Message):
     queue_uid: int
     def __init__(self, first_sequence: _Optional[int] = ..., count: _Optional[int] = ..., duplicates: _Optional[_Iterable[_Union[Duplicate, _Mapping]]] = ..., repeated: bool = ..., matched: _Optional[int] = ..., queue_uid: _Optional[int] = ...) -> None: ...
 
+class SendEachRequest(_message.Message):
+    __slots__ = ("namespace", "queue", "sends")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    SENDS_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    queue: str
+    sends: _containers.RepeatedCompositeFieldContainer[SingleSend]
+    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., sends: _Optional[_Iterable[_Union[SingleSend, _Mapping]]] = ...) -> None: ...
+
+class SingleSend(_message.Message):
+    __slots__ = ("messages", "request_id")
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    messages: _containers.RepeatedCompositeFieldContainer[Message]
+    request_id: bytes
+    def __init__(self, messages: _Optional[_Iterable[_Union[Message, _Mapping]]] = ..., request_id: _Optional[bytes] = ...) -> None: ...
+
+class SendEachResponse(_message.Message):
+    __slots__ = ("confirmations",)
+    CONFIRMATIONS_FIELD_NUMBER: _ClassVar[int]
+    confirmations: _containers.RepeatedCompositeFieldContainer[Confirmation]
+    def __init__(self, confirmations: _Optional[_Iterable[_Union[Confirmation, _Mapping]]] = ...) -> None: ...
+
 class Duplicate(_message.Message):
     __slots__ = ("position", "original_sequence")
     POSITION_FIELD_NUMBER: _ClassVar[int]

@@ -201,6 +201,13 @@ impl Messages for Node {
     type SendStreamStream = Out<v1::SendStreamResponse>;
     type ConsumeStream = Out<v1::ConsumeResponse>;
 
+    async fn send_each(
+        &self,
+        _: Request<v1::SendEachRequest>,
+    ) -> Result<Response<v1::SendEachResponse>, Status> {
+        Err(Status::unimplemented("send_each"))
+    }
+
     async fn cancel_scheduled(
         &self,
         _: Request<v1::CancelScheduledRequest>,

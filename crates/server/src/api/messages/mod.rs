@@ -14,6 +14,7 @@ mod pull;
 pub mod receive;
 mod selector;
 pub mod send;
+mod send_each;
 pub mod send_stream;
 pub mod settle;
 mod stored_reply;
@@ -87,6 +88,13 @@ impl Messages for MessagesApi {
         request: Request<EncodedSendRequest>,
     ) -> Result<Response<v1::SendResponse>, Status> {
         send::send(self, request).await
+    }
+
+    async fn send_each(
+        &self,
+        request: Request<v1::SendEachRequest>,
+    ) -> Result<Response<v1::SendEachResponse>, Status> {
+        send_each::send_each(self, request).await
     }
 
     type SendStreamStream = FrameStream<v1::SendStreamResponse>;

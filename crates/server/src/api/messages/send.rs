@@ -39,11 +39,13 @@ pub(in crate::api) async fn send(
         deadline,
         kind: if id.is_some() { CallKind::IdempotentWrite } else { CallKind::Write },
     };
-    serve_at_leader(call, &request, |local| serve(local, &request, id, deadline)).await
+    let request = &request;
+    serve_at_leader(call, request, |local| async move { serve(&local, request, id, deadline).await }).await
 }
 
-async fn serve(
-    local: LocalQueue,
+/// Stores a send whose messages have passed [`check_encoded`].
+pub(super) async fn serve(
+    local: &LocalQueue,
     request: &EncodedSendRequest,
     id: Option<Id128>,
     deadline: Instant,
@@ -56,7 +58,7 @@ async fn serve(
             let command = Command::from(CommandKind::Send(Send { messages, ..send }));
             local.replica.batcher.enqueue(command, deadline)?.await?
         }
-        Err(refusal) => stored_reply(&local, send, deadline).await?.ok_or(refusal)?,
+        Err(refusal) => stored_reply(local, send, deadline).await?.ok_or(refusal)?,
     };
     match reply {
         Reply::Sent(sent) => Ok(v1::SendResponse { queue_uid: local.uid, ..sent_to_proto(sent) }),

@@ -20,7 +20,7 @@ use super::response_budget::{ResponseBudget, ResponseMemory};
 use crate::auth::access::{Account, AuthenticatedCall};
 use crate::auth::authorize::{
     APPEND, ASK_GATEWAY, ATTACH_GATEWAY, CONSUME, CREATE_BACKUP, FETCH, LIST_RECORDS, PEEK, READ_LATEST,
-    READ_LOG, RECEIVE, RESTORE_BACKUP, Rule, SEND, SEND_STREAM, TRANSACT, WATCH_RECORDS,
+    READ_LOG, RECEIVE, RESTORE_BACKUP, Rule, SEND, SEND_EACH, SEND_STREAM, TRANSACT, WATCH_RECORDS,
 };
 use crate::config::Limits;
 use crate::status;
@@ -65,7 +65,7 @@ impl CallTraits {
             // Reflection is a stream, too.
             is_stream: !is_ours || is_one(&[SEND_STREAM, CONSUME, RESTORE_BACKUP, ATTACH_GATEWAY]),
             is_endless: is_one(&[SEND_STREAM, CONSUME, WATCH_RECORDS, ATTACH_GATEWAY]),
-            sends: is_one(&[SEND, SEND_STREAM, TRANSACT, APPEND]),
+            sends: is_one(&[SEND, SEND_EACH, SEND_STREAM, TRANSACT, APPEND]),
             peeks: is_one(&[PEEK, READ_LOG, FETCH, READ_LATEST]),
             returns_messages: is_one(&[
                 PEEK,

@@ -21,7 +21,7 @@ pub use stream::PendingCall;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::auth::authorize::{APPEND, RECEIVE, Rule, SEND, SETTLE};
+use crate::auth::authorize::{APPEND, RECEIVE, Rule, SEND, SEND_EACH, SETTLE};
 use crate::auth::caller::Caller;
 use crate::config::GRPC_MESSAGE_BYTES_MAX;
 
@@ -34,8 +34,9 @@ const OPEN_DEADLINE: Duration = Duration::from_secs(2);
 /// Time between the end of a stream and the next attempt to open one.
 const REOPEN_PAUSE: Duration = Duration::from_secs(1);
 
-const METHODS: [(&str, ForwardedMethod); 4] = [
+const METHODS: [(&str, ForwardedMethod); 5] = [
     (SEND.path, ForwardedMethod::Send),
+    (SEND_EACH.path, ForwardedMethod::SendEach),
     (RECEIVE.path, ForwardedMethod::Receive),
     (SETTLE.path, ForwardedMethod::Settle),
     (APPEND.path, ForwardedMethod::Append),

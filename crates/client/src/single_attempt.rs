@@ -1,0 +1,86 @@
+//! Sends that the client does not retry, for programs that send for others and decide that themselves.
+
+use phalanx_proto::v1;
+use phalanx_proto::v1::confirmation::Result as SendResult;
+use tonic::Request;
+use tracing::Span;
+
+use crate::call::{Call, Idempotency};
+use crate::client::{Client, Shared, messages_client};
+use crate::encoded_message::EncodedMessage;
+use crate::error::Error;
+use crate::id::Id;
+use crate::message::SendReceipt;
+use crate::parts::SendBatch;
+use crate::router::QueueKey;
+use crate::status::Failure;
+
+impl Client {
+    /// One attempt of [`send_encoded`](Self::send_encoded). The node gives up before the client does, so that
+    /// it can say that nothing was written while there is no leader.
+    ///
+    /// # Errors
+    /// As [`send`](Self::send).
+    pub async fn try_send_encoded(
+        &self,
+        queue: &str,
+        messages: &[EncodedMessage],
+        request_id: Id,
+    ) -> Result<SendReceipt, Error> {
+        let batch = SendBatch { messages, request_id, mandatory: false, is_single_attempt: true };
+        self.send_batch(&self.key(queue), batch, Span::none()).await
+    }
+
+    /// Attempts up to [`SEND_EACH_COUNT_MAX`](crate::limits::SEND_EACH_COUNT_MAX) sends in one call. Each has
+    /// its own request id and result, as with [`try_send_encoded`](Self::try_send_encoded), and can be
+    /// retried alone. They have no order.
+    ///
+    /// All fail if the queue [is partitioned](Error::is_partitioned), or a node is
+    /// [too old](Error::is_unsupported).
+    pub async fn try_send_each(
+        &self,
+        queue: &str,
+        sends: &[(&[EncodedMessage], Id)],
+    ) -> Vec<Result<SendReceipt, Error>> {
+        let shared = &self.shared;
+        let key = self.key(queue);
+        let checksum_for = shared.settings.checksums.then_some(&key);
+        let response = shared.call(shared.single_attempt(&key), |target, _| {
+            let sends = sends.iter().map(|(messages, request_id)| v1::SingleSend {
+                messages: messages.iter().map(|one| one.clone().into_wire_for(checksum_for)).collect(),
+                request_id: request_id.to_bytes(),
+            });
+            let request = shared.with_timeout(v1::SendEachRequest {
+                namespace: key.namespace.to_string(),
+                queue: queue.to_owned(),
+                sends: sends.collect(),
+            });
+            async move { messages_client(&target).send_each(request).await }
+        });
+        let mut confirmations = match response.await {
+            Ok(response) => response.confirmations.into_iter(),
+            Err(error) => return vec![Err(error); sends.len()],
+        };
+        let results =
+            sends.iter().map(|(messages, _)| match confirmations.next().and_then(|one| one.result) {
+                Some(SendResult::Sent(sent)) => Ok(SendReceipt::from_wire(&sent, messages.len())),
+                Some(SendResult::Failure(failure)) => Err(Failure::from_stream(&failure).error),
+                None => Err(Error::OutcomeUnknown { message: "the node gave no result".into() }),
+            });
+        results.collect()
+    }
+}
+
+impl Shared {
+    /// A call that outlasts the timeout of [`Self::with_timeout`], also if the node has begun to wait for a
+    /// leader just before that.
+    pub(crate) fn single_attempt<'a>(&self, queue: &'a QueueKey) -> Call<'a> {
+        Call { attempt_max: 2 * self.attempt_max(), ..self.to_queue(queue, Idempotency::SingleAttempt) }
+    }
+
+    pub(crate) fn with_timeout<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        request.set_timeout(self.attempt_max());
+        request
+    }
+}
