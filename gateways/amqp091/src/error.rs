@@ -84,6 +84,11 @@ impl ReplyError {
     pub fn new(code: ReplyCode, text: impl Into<String>) -> Self {
         Self { code, text: text.into() }
     }
+
+    /// For the error of a lookup: whether the cluster is unavailable or overloaded.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self.code, ReplyCode::InternalError | ReplyCode::ResourceError)
+    }
 }
 
 pub(crate) fn precondition_failed(text: impl Into<String>) -> ReplyError {

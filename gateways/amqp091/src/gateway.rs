@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use phalanx_gateway::message_ids::MessageIdCache;
 use phalanx_gateway::metrics::Metrics;
+use phalanx_gateway::publish::Publisher;
 use phalanx_gateway::{Callers, Connections, Gateway as _, IncomingClients, MemoryPool};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -12,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::Settings;
 use crate::connection;
 use crate::metrics::AmqpMetrics;
-use crate::publish::{Batcher, DirectReplies};
+use crate::publish::DirectReplies;
 use crate::registry::Registry;
 use crate::topology::Topology;
 use crate::users::Logins;
@@ -30,7 +31,7 @@ pub(crate) struct GatewayState {
     pub(crate) registry: Registry,
     pub(crate) connections: Connections,
     pub(crate) metrics: AmqpMetrics,
-    pub(crate) batcher: Arc<Batcher>,
+    pub(crate) publisher: Publisher,
     pub(crate) replies: DirectReplies,
     /// For messages whose frames are still arriving. Slow senders of large ones hold up no small ones.
     pub(crate) arriving_memory: MemoryPool,
@@ -56,7 +57,7 @@ impl AmqpGateway {
             message_ids: MessageIdCache::new(&callers.own(), settings.id_salt),
             registry: Registry::default(),
             connections: Connections::new(Self::NAME, settings.node_id, callers.clone()),
-            batcher: Arc::new(Batcher::new(shutdown.clone())),
+            publisher: Publisher::new(settings.memory.pool("calls", None), shutdown.clone()),
             replies: DirectReplies::new(callers.own(), shutdown.clone()),
             arriving_memory: pool("arriving", settings.memory_bytes / 2, &metrics.arriving_bytes),
             publish_memory: pool("publish", settings.memory_bytes, &metrics.publish_bytes),

@@ -65,12 +65,6 @@ pub(crate) const ANSWER_BYTES_MAX: usize = MIB;
 /// A connection is closed when its methods have paused for this time.
 pub(crate) const ANSWER_STALL_MAX: Duration = Duration::from_secs(30);
 
-/// A batch for one queue takes further messages until it has this size, bytes.
-pub(crate) const BATCH_BYTES: usize = 512 * KIB;
-/// Batches that are being sent to all queues, bytes. A fan-out encodes its message once for each queue.
-pub(crate) const SENDING_BYTES_MAX: usize = 256 * MIB;
-/// What a batch counts at least, bytes. It limits the number of calls.
-pub(crate) const SENDING_BYTES_MIN: usize = 256 * KIB;
 /// A connection is reported as blocked when a publish has waited for this time. A failover takes less.
 pub(crate) const BLOCKED_AFTER: Duration = Duration::from_secs(3);
 

@@ -71,6 +71,11 @@ impl Error {
         Self::new(Condition::UnauthorizedAccess, description)
     }
 
+    /// Whether an outage or overload can be the cause, so that a lookup is worth another attempt.
+    pub fn is_transient(&self) -> bool {
+        matches!(self.condition, Condition::ServerBusy | Condition::Timeout)
+    }
+
     /// Some clients look for these words.
     pub fn not_found(entity: impl std::fmt::Display) -> Self {
         Self::new(Condition::NotFound, format!("The messaging entity '{entity}' could not be found."))

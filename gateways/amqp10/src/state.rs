@@ -6,11 +6,12 @@ use std::sync::{Arc, OnceLock, Weak};
 use phalanx_amqp10_wire::Open;
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::message_ids::MessageIdCache;
+use phalanx_gateway::publish::Publisher;
 use phalanx_gateway::{Callers, FeatureLevel, Gateway as _, GatewayContext, MemoryPool};
 use phalanx_gateway_amqp10_kit::clients::{Clients, ListedClient};
 use phalanx_gateway_amqp10_kit::names::Names;
 use phalanx_gateway_amqp10_kit::rabbitmq::{Broker, Login};
-use phalanx_gateway_amqp10_kit::send::Batcher;
+use phalanx_gateway_amqp10_kit::send::{Intake, Recovery};
 use phalanx_gateway_amqp10_kit::transactions::Transactions;
 use tokio_util::sync::CancellationToken;
 
@@ -34,7 +35,7 @@ pub(crate) struct State {
     /// For messages on their way to receivers.
     pub(crate) memory: MemoryPool,
     pub(crate) transaction_memory: MemoryPool,
-    pub(crate) batcher: Batcher,
+    pub(crate) intake: Intake,
 }
 
 /// What the links of one connection share. It ends with the last of them.
@@ -75,7 +76,12 @@ impl State {
             shutdown: context.shutdown.clone(),
             memory: context.node.memory.pool("delivery", Some(&metrics.delivery_bytes)),
             transaction_memory: context.node.memory.pool("transactions", None),
-            batcher: Batcher::default(),
+            intake: Intake {
+                publisher: Publisher::new(context.node.memory.pool("calls", None), context.shutdown.clone()),
+                memory: context.node.memory.pool("encoded", None),
+                sent: metrics.sent.clone(),
+                recovery: Recovery::Reconnect,
+            },
             metrics,
         }
     }

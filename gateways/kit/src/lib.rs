@@ -8,6 +8,7 @@
 //! - [`Accepted::peek`] and [`Listener::split_off`] serve several protocols on one port.
 //! - [`Interfaces`] lets a gateway use another one of its process.
 //! - [`http`] serves protocols that use HTTP/1.1, within limits, and keeps other web sites out.
+//! - [`publish`] stores what clients send: in order, in batches, once, and through outages.
 //! - [`deliver`] feeds the consumers of clients, and carries their settles back.
 //! - [`push`] delivers to the HTTP endpoints of clients.
 //! - [`secret`] keeps the keys with which gateways sign.
@@ -29,7 +30,7 @@
 //! |---|---|---|
 //! | know an object for each message, without a read each time | [`LookupCache`] | the settings of a queue |
 //! | have all its records in memory, or hear of their changes | [`RecordMirror`] | rules for routing |
-//! | send in order, and in batches, to any number of targets | [`KeyedBatcher`] | publishing |
+//! | make one call at a time for each of many targets | [`KeyedBatcher`] | appending to logs |
 //! | do a job on one node only, until another takes over | [`Election`] | coordinating clients |
 //! | store something that older nodes must not meet | [`FeatureLevel`] | a new kind of record |
 //!

@@ -2,6 +2,7 @@
 
 use phalanx_client::AccessAction;
 use phalanx_gateway::Resource;
+use phalanx_gateway::publish::SendRequest;
 use prost::Message as _;
 use tonic::Status;
 
@@ -33,7 +34,8 @@ pub(crate) async fn publish(
     }
     let ids = call.state.message_ids.ids(topic.uid).await.or_status()?;
     let messages: Vec<_> = request.messages.into_iter().map(message::to_native).collect();
-    let receipt = client.send_with_receipt(&topic.queue, messages, client.random_id()).await;
+    let send = SendRequest::new(&client, call.caller.name.as_deref(), &topic.queue);
+    let receipt = call.state.publisher.send(send, messages).await;
     let receipt = receipt
         .map_err(|error| if error.is_queue_missing() { name.not_found() } else { status_of(error) })?;
     // The topic may have been created again since it was cached.

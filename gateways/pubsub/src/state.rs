@@ -3,6 +3,7 @@
 use phalanx_client::Id;
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::message_ids::MessageIdCache;
+use phalanx_gateway::publish::Publisher;
 use phalanx_gateway::push::AllowedHosts;
 use phalanx_gateway::{Callers, FeatureLevel, GatewayContext, MemoryPool};
 use tokio_util::sync::CancellationToken;
@@ -25,6 +26,7 @@ pub(crate) struct State {
     pub(crate) cluster_id: Id,
     pub(crate) callers: Callers,
     pub(crate) level: FeatureLevel,
+    pub(crate) publisher: Publisher,
     pub(crate) lookups: Lookups,
     pub(crate) message_ids: MessageIdCache,
     pub(crate) receipts: Receipts,
@@ -48,6 +50,7 @@ impl State {
             callers: callers.clone(),
             level: FeatureLevel::new(callers.own()),
             message_ids: MessageIdCache::new(&callers.own(), context.cluster_id.to_u128() as u64),
+            publisher: Publisher::new(context.node.memory.pool("calls", None), context.shutdown.clone()),
             lookups: Lookups::default(),
             receipts: Receipts::default(),
             shutdown: context.shutdown.clone(),

@@ -5,9 +5,10 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::message_ids::MessageIdCache;
+use phalanx_gateway::publish::Publisher;
 use phalanx_gateway::{Caller, Callers, FeatureLevel, Gateway as _, GatewayContext, MemoryPool};
 use phalanx_gateway_amqp10_kit::clients::{Clients, ListedClient};
-use phalanx_gateway_amqp10_kit::send::Batcher;
+use phalanx_gateway_amqp10_kit::send::{Intake, Recovery};
 use phalanx_gateway_amqp10_kit::transactions::Transactions;
 use tokio_util::sync::CancellationToken;
 
@@ -21,7 +22,7 @@ pub(crate) struct State {
     pub(crate) clients: Arc<Clients>,
     pub(crate) entities: crate::entity::Entities,
     pub(crate) level: FeatureLevel,
-    pub(crate) batcher: Batcher,
+    pub(crate) intake: Intake,
     pub(crate) rule_locks: crate::rules::RuleLocks,
     pub(crate) message_ids: MessageIdCache,
     pub(crate) metrics: GatewayMetrics,
@@ -60,7 +61,12 @@ impl State {
             clients: Arc::new(Clients::new(ServiceBusGateway::NAME, context)),
             entities: crate::entity::Entities::default(),
             level: FeatureLevel::new(callers.own()),
-            batcher: Batcher::default(),
+            intake: Intake {
+                publisher: Publisher::new(context.node.memory.pool("calls", None), context.shutdown.clone()),
+                memory: context.node.memory.pool("encoded", None),
+                sent: metrics.sent.clone(),
+                recovery: Recovery::Retry,
+            },
             rule_locks: crate::rules::RuleLocks::default(),
             message_ids: MessageIdCache::new(&callers.own(), context.cluster_id.to_u128() as u64),
             shutdown: context.shutdown.clone(),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use phalanx_client::{AccessAction, Client, Error, Id, Message};
 use phalanx_gateway::Resource;
+use phalanx_gateway::publish::SendRequest;
 use ring::digest::{Context, SHA256};
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
@@ -223,6 +224,17 @@ impl Call {
     /// Acts in the gateway's own name, in the namespace of a queue on which the caller has shown its right.
     pub(crate) fn own_client(&self, address: &QueueAddress) -> Client {
         self.state.callers.own().in_namespace(address.client.namespace())
+    }
+
+    /// A send of the caller, which is recognised if its SDK repeats it.
+    pub(crate) fn send_request<'a>(&'a self, action: &str, address: &'a QueueAddress) -> SendRequest<'a> {
+        SendRequest {
+            client: &address.client,
+            caller: self.caller.as_deref(),
+            queue: &address.name,
+            id: self.request_id(action, address),
+            may_span_parts: false,
+        }
     }
 
     /// The id under which Phalanx recognises a repetition. All attempts of an SDK's call have the same one.

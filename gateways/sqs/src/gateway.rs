@@ -11,6 +11,7 @@ use phalanx_client::Client;
 use phalanx_gateway::http::{Guard, HttpLimits, Login, Refusal, ResponseBody, Surface};
 use phalanx_gateway::message_ids::{MessageIdCache, uuid};
 use phalanx_gateway::metrics::Metrics;
+use phalanx_gateway::publish::Publisher;
 use phalanx_gateway::{Callers, FeatureLevel, IncomingClients};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -44,6 +45,7 @@ pub struct SqsGateway(pub(crate) Arc<State>);
 pub(crate) struct State {
     pub(crate) settings: Settings,
     pub(crate) callers: Callers,
+    pub(crate) publisher: Publisher,
     pub(crate) cache: QueueCache,
     pub(crate) message_ids: MessageIdCache,
     pub(crate) sender_key: SenderKeyCache,
@@ -73,6 +75,7 @@ impl SqsGateway {
             sender_key: SenderKeyCache::default(),
             level: FeatureLevel::new(callers.own()),
             sns: sns::SnsState::new(callers.own(), settings.allowed_hosts.clone()),
+            publisher: Publisher::new(settings.memory.pool("calls", None), shutdown.clone()),
             settings,
             callers,
             cache: QueueCache::default(),

@@ -2,6 +2,7 @@
 #![allow(missing_docs, clippy::unwrap_used)]
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use phalanx_amqp10_wire::{
@@ -97,6 +98,14 @@ impl RawClient {
         let name = if attach.name.is_empty() { format!("link-{link}") } else { attach.name };
         self.write(Frame::new(link, Attach { name, ..attach })).await;
         link
+    }
+
+    /// Attaches another sender in the session of `link`. Its transfers name `link`, and this `handle`.
+    pub async fn attach_beside(&mut self, link: u16, handle: u32, attach: Attach) {
+        self.write(Frame::new(link, Attach { name: format!("link-{link}-{handle}"), handle, ..attach }))
+            .await;
+        expect!(self, link, Attach).await;
+        expect!(self, link, Flow).await;
     }
 
     /// Waits for the answer, and for the credit of a sender.
@@ -246,6 +255,14 @@ impl RawClient {
 
     pub async fn detached(&mut self, link: u16) -> Option<Error> {
         expect!(self, link, Detach).await.error
+    }
+
+    /// Sends only heartbeats for this time.
+    pub async fn idle(&mut self, time: Duration) {
+        for _ in 0..time.as_secs() {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            self.write(Frame { channel: 0, performative: None, payload: Bytes::new() }).await;
+        }
     }
 
     pub async fn closed(&mut self) -> Option<Error> {

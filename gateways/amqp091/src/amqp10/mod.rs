@@ -12,7 +12,6 @@ use phalanx_gateway_amqp10_kit::rabbitmq::{Broker, Login, Response, Session};
 use phalanx_gateway_amqp10_kit::{Condition, Error};
 
 use crate::{AmqpGateway, ReplyCode, ReplyError};
-pub(crate) use publish::answer;
 use session::Amqp10Session;
 
 /// RabbitMQ's clients refuse a lower one. With a higher one they would use filters of streams.
@@ -56,7 +55,7 @@ impl From<ReplyError> for Error {
             ReplyCode::NotFound => Condition::NotFound,
             ReplyCode::ResourceLocked => Condition::ResourceLocked,
             ReplyCode::PreconditionFailed => Condition::PreconditionFailed,
-            ReplyCode::ResourceError => Condition::ResourceLimitExceeded,
+            _ if error.is_transient() => Condition::ServerBusy,
             ReplyCode::NotAllowed => Condition::NotAllowed,
             ReplyCode::NotImplemented => Condition::NotImplemented,
             ReplyCode::ConnectionForced => Condition::DetachForced,

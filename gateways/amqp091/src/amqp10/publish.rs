@@ -4,17 +4,16 @@ use std::sync::Arc;
 
 use phalanx_client::Message;
 use phalanx_client::headers::amqp10::SUBJECT;
+use phalanx_gateway_amqp10_kit::Error;
 use phalanx_gateway_amqp10_kit::message::text_header;
 use phalanx_gateway_amqp10_kit::rabbitmq::Address;
-use phalanx_gateway_amqp10_kit::send::PendingTransfer;
-use phalanx_gateway_amqp10_kit::{Condition, Error};
+use phalanx_gateway_amqp10_kit::send::{PendingTransfer, encoded_bytes};
 use tokio::time::Instant;
 
 use super::Amqp10Session;
-use crate::ReplyCode;
 use crate::codec::SHORT_STRING_BYTES_MAX;
 use crate::message::amqp10;
-use crate::publish::{ENTRY_BYTES, Outcome, Publication, ReplyAddress, Target};
+use crate::publish::{ENTRY_BYTES, ReplyAddress, Target};
 
 enum Receivers {
     Queues(Vec<Target>),
@@ -26,28 +25,25 @@ impl Amqp10Session {
         &self,
         address: &Address,
         mut message: Message,
-        transfer: PendingTransfer,
+        mut transfer: PendingTransfer,
     ) {
-        let found = self.find_receivers(address, &mut message).await;
-        let receivers = match transfer.check_link().and(found) {
-            Ok(receivers) => receivers,
-            Err(error) => return transfer.refuse(error),
-        };
-        let count = match &receivers {
-            Receivers::Queues(targets) if targets.is_empty() => return transfer.release(),
-            Receivers::Queues(targets) => targets.len(),
-            Receivers::Requester(_) => 1,
-        };
-        let bytes = message.size() + (count + message.headers.len()) * ENTRY_BYTES;
-        self.account.room_for(bytes).await;
-        let publication = Publication::new(message, count, self.account.charge(bytes), Some(transfer));
-        let batcher = &self.gateway.batcher;
-        match receivers {
-            Receivers::Queues(targets) => {
-                targets.into_iter().for_each(|target| batcher.add(&self.publisher, target, &publication));
+        let publisher = &self.gateway.publisher;
+        let mut outage = publisher.outage();
+        let receivers = loop {
+            match self.find_receivers(address, &mut message).await {
+                Ok(receivers) => break receivers,
+                Err(error) if error.is_transient() && outage.wait().await => {}
+                Err(error) => return transfer.refuse(error),
             }
-            Receivers::Requester(requester) => self.gateway.replies.send(batcher, requester, &publication),
+        };
+        let targets = if let Receivers::Queues(targets) = &receivers { &targets[..] } else { &[] };
+        transfer.reserve(encoded_bytes([&message]) + targets.len() * ENTRY_BYTES).await;
+        let publication = transfer.into_publication();
+        if let Receivers::Requester(requester) = receivers {
+            return self.gateway.replies.send(publisher, requester, publication, (&message).into());
         }
+        message.priority = Target::first_priority(targets);
+        Target::push_all(targets, (publisher, &self.sender), &publication, &[(&message).into()].into());
     }
 
     pub(super) async fn copies(
@@ -95,17 +91,4 @@ pub(super) fn exchange_and_key<'a>(
         return Err(Error::argument(format!("Names and keys have at most {SHORT_STRING_BYTES_MAX} bytes.")));
     }
     Ok((exchange, key))
-}
-
-pub(crate) fn answer(transfer: &PendingTransfer, outcome: &Outcome) {
-    match outcome {
-        Outcome::Stored => transfer.accept(),
-        Outcome::Unroutable => transfer.release(),
-        Outcome::Full => transfer.refuse(Error::new(Condition::ResourceLimitExceeded, "A queue is full.")),
-        // It may be stored.
-        Outcome::Failed(error) if error.code == ReplyCode::InternalError => {
-            transfer.refuse(Error::new(Condition::Timeout, error.text.clone()));
-        }
-        Outcome::Failed(error) => transfer.refuse(error.clone().into()),
-    }
 }

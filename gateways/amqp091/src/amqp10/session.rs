@@ -5,15 +5,15 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::Message as Amqp10Message;
 use phalanx_client::{Client, Message};
+use phalanx_gateway::publish::Sender;
 use phalanx_gateway_amqp10_kit::Error;
 use phalanx_gateway_amqp10_kit::rabbitmq::{self, Address, Response};
 use phalanx_gateway_amqp10_kit::send::PendingTransfer;
 
 use super::publish::exchange_and_key;
 use crate::codec::FieldTable;
-use crate::connection::Account;
 use crate::gateway::GatewayState;
-use crate::publish::{Publisher, ReplyAddress};
+use crate::publish::ReplyAddress;
 use crate::topology::{Destination, QueueDeclaration, Session};
 use crate::{ReplyError, management, message};
 
@@ -23,18 +23,12 @@ static NO_ARGUMENTS: FieldTable = FieldTable(Vec::new());
 pub(super) struct Amqp10Session {
     pub(super) gateway: Arc<GatewayState>,
     pub(super) session: Session,
-    pub(super) publisher: Publisher,
-    pub(super) account: Arc<Account>,
+    pub(super) sender: Arc<Sender>,
 }
 
 impl Amqp10Session {
     pub(super) fn new(gateway: Arc<GatewayState>, session: Session) -> Self {
-        Self {
-            publisher: Publisher::of(&session),
-            account: Account::new(&gateway.publish_memory),
-            gateway,
-            session,
-        }
+        Self { sender: session.sender(), gateway, session }
     }
 
     async fn require_queue(&self, address: &Address, name: &str, durable: bool) -> Result<(), ReplyError> {

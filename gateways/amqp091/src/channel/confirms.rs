@@ -8,23 +8,26 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use futures::FutureExt as _;
+use futures::channel::oneshot;
+use phalanx_client::EncodedMessage;
+use phalanx_gateway::publish::{Outcome, OutcomeListener, Publication};
 use tokio::time::Instant;
 
 use super::{TICK, precondition_failed};
 use crate::codec::method::{BasicAck, BasicNack, BasicReturn};
-use crate::connection::{BlockedGuard, Connection};
+use crate::connection::{BlockedGuard, Charge, Connection};
 use crate::error::{ReplyCode, ReplyError};
 use crate::events::Event;
 use crate::limits::BLOCKED_AFTER;
 use crate::message::AmqpMessage;
-use crate::publish::{Outcome, Publication};
 
 const NO_ROUTE: u16 = 312;
 
 pub(super) struct Confirms {
     connection: Arc<Connection>,
     channel: u16,
-    pending: VecDeque<PendingPublish>,
+    pending: VecDeque<PendingRun>,
     /// `None` before `confirm.select`.
     last_sequence: Option<u64>,
     /// Whether a full queue fails the channel, because a commit has no other way to say so.
@@ -34,10 +37,25 @@ pub(super) struct Confirms {
     blocked: Option<BlockedGuard>,
 }
 
-struct PendingPublish {
-    publication: Arc<Publication>,
-    sequence: Option<u64>,
-    is_mandatory: bool,
+/// Publishes that follow each other, and get their outcomes together.
+struct PendingRun {
+    finished: oneshot::Receiver<(Vec<Outcome>, Charge)>,
+    count: usize,
+    first_sequence: Option<u64>,
+    /// Kept if they are mandatory.
+    returnable: Option<Arc<[EncodedMessage]>>,
+}
+
+/// Holds the memory of a run until its queues have it, also if the connection ends before.
+struct RunListener {
+    finished: oneshot::Sender<(Vec<Outcome>, Charge)>,
+    charge: Charge,
+}
+
+impl OutcomeListener for RunListener {
+    fn finish(self: Box<Self>, outcomes: Vec<Outcome>) {
+        let _ = self.finished.send((outcomes, self.charge));
+    }
 }
 
 impl Confirms {
@@ -62,53 +80,84 @@ impl Confirms {
     }
 
     pub(super) fn pending_count(&self) -> usize {
-        self.pending.len()
+        self.pending.iter().map(|run| run.count).sum()
     }
 
-    pub(super) fn push(&mut self, publication: Arc<Publication>, is_mandatory: bool) {
+    /// Numbers the messages, and returns the publication whose outcomes are theirs.
+    pub(super) fn add(
+        &mut self,
+        messages: &Arc<[EncodedMessage]>,
+        is_mandatory: bool,
+        charge: Charge,
+    ) -> Arc<Publication> {
         if self.pending.is_empty() {
             self.waiting_since = Instant::now();
         }
-        self.last_sequence = self.last_sequence.map(|last| last + 1);
-        self.pending.push_back(PendingPublish { publication, sequence: self.last_sequence, is_mandatory });
+        let (sender, finished) = oneshot::channel();
+        let count = messages.len();
+        let first_sequence = self.last_sequence.map(|last| last + 1);
+        self.last_sequence = self.last_sequence.map(|last| last + count as u64);
+        let returnable = is_mandatory.then(|| Arc::clone(messages));
+        self.pending.push_back(PendingRun { finished, count, first_sequence, returnable });
+        Publication::of_run(count, RunListener { finished: sender, charge })
     }
 
-    /// Sends the outcomes that are known, with one frame for each run of acks.
-    pub(super) fn poll_outcomes(&mut self, cx: &Context<'_>) -> Result<(), ReplyError> {
+    /// Sends the outcomes that are known, with one frame for all acks that follow each other.
+    pub(super) fn poll_outcomes(&mut self, cx: &mut Context<'_>) -> Result<(), ReplyError> {
         let count_before = self.pending.len();
         let mut ack: Option<BasicAck> = None;
-        while let Some(Poll::Ready(outcome)) =
-            self.pending.front().map(|oldest| oldest.publication.poll_outcome(cx))
-            && let Some(publish) = self.pending.pop_front()
+        while let Some(Poll::Ready(finished)) =
+            self.pending.front_mut().map(|oldest| oldest.finished.poll_unpin(cx))
+            && let Some(run) = self.pending.pop_front()
         {
             self.blocked = None;
-            let metrics = &self.connection.gateway.metrics;
-            match outcome {
-                Outcome::Stored => metrics.stored.inc(),
-                Outcome::Unroutable => {
-                    metrics.unroutable.inc();
-                    if publish.is_mandatory {
-                        self.connection.count(Event::UnroutableReturned, 1);
-                        // A return has no sequence. Clients match it with the next ack.
-                        self.send_ack(ack.take());
-                        self.send_return(&publish);
-                        continue;
-                    }
-                    self.connection.count(Event::UnroutableDropped, 1);
-                }
-                Outcome::Full | Outcome::Failed(_) => {
-                    metrics.refused.inc();
-                    self.send_ack(ack.take());
-                    self.refuse(publish.sequence, outcome)?;
-                    continue;
-                }
-            }
-            self.connection.count(Event::Confirmed, publish.sequence.is_some().into());
-            ack = publish.sequence.map(|delivery_tag| BasicAck { delivery_tag, multiple: ack.is_some() });
+            let (outcomes, _charge) = finished.expect("a publication always tells its listener");
+            self.confirm(&run, &outcomes, &mut ack)?;
         }
         self.send_ack(ack);
         if self.pending.len() < count_before {
             self.waiting_since = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// `ack` covers the publishes before these, and is not sent yet.
+    fn confirm(
+        &mut self,
+        run: &PendingRun,
+        outcomes: &[Outcome],
+        ack: &mut Option<BasicAck>,
+    ) -> Result<(), ReplyError> {
+        let mut end = 0;
+        for alike in outcomes.chunk_by(|one, next| matches!((one, next), (Outcome::Stored, Outcome::Stored)))
+        {
+            end += alike.len();
+            let sequence = run.first_sequence.map(|first| first + end as u64 - 1);
+            let metrics = &self.connection.gateway.metrics;
+            match &alike[0] {
+                Outcome::Stored => metrics.stored.inc_by(alike.len() as u64),
+                Outcome::Unroutable => {
+                    metrics.unroutable.inc();
+                    if let Some(messages) = &run.returnable {
+                        self.connection.count(Event::UnroutableReturned, 1);
+                        // A return has no sequence. Clients match it with the next ack.
+                        self.send_ack(ack.take());
+                        self.send_return(&messages[end - 1], sequence);
+                        continue;
+                    }
+                    self.connection.count(Event::UnroutableDropped, 1);
+                }
+                refusal => {
+                    metrics.refused.inc();
+                    self.send_ack(ack.take());
+                    self.refuse(sequence, refusal)?;
+                    continue;
+                }
+            }
+            if let Some(delivery_tag) = sequence {
+                self.connection.count(Event::Confirmed, alike.len());
+                *ack = Some(BasicAck { delivery_tag, multiple: ack.is_some() || alike.len() > 1 });
+            }
         }
         Ok(())
     }
@@ -142,10 +191,14 @@ impl Confirms {
         !self.pending.is_empty()
     }
 
-    fn refuse(&mut self, sequence: Option<u64>, outcome: Outcome) -> Result<(), ReplyError> {
-        match (outcome, sequence) {
+    fn refuse(&mut self, sequence: Option<u64>, outcome: &Outcome) -> Result<(), ReplyError> {
+        let failure = match outcome {
+            Outcome::Refused(error) | Outcome::Unknown(error) => Some(ReplyError::from((**error).clone())),
+            _ => None,
+        };
+        match (failure, sequence) {
             // The publisher has made a mistake, or has no other way to hear of the failure.
-            (Outcome::Failed(error), _) if !error.code.closes_connection() || sequence.is_none() => {
+            (Some(error), _) if !error.code.closes_connection() || sequence.is_none() => {
                 // A later ack with `multiple` would cover this message.
                 self.pending.clear();
                 return Err(error);
@@ -168,13 +221,13 @@ impl Confirms {
         }
     }
 
-    fn send_return(&self, publish: &PendingPublish) {
+    fn send_return(&self, message: &EncodedMessage, sequence: Option<u64>) {
         let AmqpMessage { exchange, routing_key, properties, body, .. } =
-            AmqpMessage::from_message(publish.publication.message.clone(), "");
+            AmqpMessage::from_message(message.to_message(), "");
         let method =
             BasicReturn { reply_code: NO_ROUTE, reply_text: "NO_ROUTE".to_owned(), exchange, routing_key };
-        self.connection.count(Event::Confirmed, publish.sequence.is_some().into());
+        self.connection.count(Event::Confirmed, sequence.is_some().into());
         self.connection.output.send_message(self.channel, method, &properties, &body);
-        self.send_ack(publish.sequence.map(|delivery_tag| BasicAck { delivery_tag, multiple: false }));
+        self.send_ack(sequence.map(|delivery_tag| BasicAck { delivery_tag, multiple: false }));
     }
 }

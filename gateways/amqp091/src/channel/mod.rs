@@ -11,6 +11,7 @@ mod declare;
 mod get;
 mod publish;
 mod read_ahead;
+mod run;
 mod settle;
 mod source;
 mod timeout;
@@ -49,10 +50,17 @@ use transaction::Transaction;
 const TICK: Duration = Duration::from_millis(100);
 /// Commands that are carried out before confirms and deliveries have their turn.
 const COMMANDS_PER_TURN: usize = 256;
+/// They also have it after a run that is larger than this, bytes.
+const TURN_RUN_BYTES: usize = 16 * 1024;
 
 /// What the connection hands to a channel.
 pub(crate) enum Command {
     Method(Method),
+    /// Whole publishes and acks, which [`RunItem`](crate::codec::run::RunItem) reads.
+    Run {
+        frames: Vec<u8>,
+        received_at: Instant,
+    },
     Publish(Published),
     /// A publish whose body was skipped.
     Oversized {
@@ -180,7 +188,12 @@ impl Channel {
                         if matches!(command, Command::Close) {
                             return Ok(ClosedBy::Client);
                         }
+                        let is_long =
+                            matches!(&command, Command::Run { frames, .. } if frames.len() > TURN_RUN_BYTES);
                         self.execute(command, charge).await?;
+                        if is_long {
+                            break;
+                        }
                     }
                 }
                 progress = poll_fn(|cx| self.poll_progress(cx, has_room)) => {
@@ -234,7 +247,8 @@ impl Channel {
         self.current_method =
             if let Command::Method(method) = &command { method.id() } else { BasicPublish::ID };
         match command {
-            Command::Publish(published) => self.publish(published, charge).await,
+            Command::Run { frames, received_at } => self.execute_run(&frames, received_at, charge).await,
+            Command::Publish(published) => self.publish(&published, charge).await,
             Command::Oversized { body_bytes } => Err(precondition_failed(format!(
                 "message size {body_bytes} is larger than configured max size {BODY_BYTES_MAX}"
             ))),

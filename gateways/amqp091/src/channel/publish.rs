@@ -1,15 +1,21 @@
 //! `basic.publish` and `confirm.select`.
 
-use phalanx_client::Message;
+use std::sync::Arc;
 
-use super::{Channel, Published, not_implemented, precondition_failed};
+use bytes::Bytes;
+use phalanx_client::{EncodedMessage, Message};
+use phalanx_gateway::publish::Publication;
+use tokio::time::Instant;
+
+use super::{Channel, not_implemented, precondition_failed};
 use crate::codec::Properties;
 use crate::codec::method::ConfirmSelectOk;
-use crate::connection::Charge;
+use crate::codec::run::PublishView;
+use crate::connection::{Charge, Connection};
 use crate::error::ReplyError;
 use crate::events::Event;
 use crate::message::AmqpMessage;
-use crate::publish::{ENTRY_BYTES, Publication, REPLY_TO, ReplyAddress, Target};
+use crate::publish::{ENTRY_BYTES, REPLY_TO, ReplyAddress, Target};
 
 /// A message and where it goes.
 pub(super) struct RoutedMessage {
@@ -30,22 +36,23 @@ impl Channel {
         Ok(())
     }
 
-    pub(super) async fn publish(
+    /// Publishes a message of any form.
+    pub(super) async fn publish_decoded(
         &mut self,
-        published: Published,
+        publish: PublishView<'_>,
+        received_at: Instant,
         mut charge: Charge,
     ) -> Result<(), ReplyError> {
-        let Published { method, properties, body, received_at } = published;
-        if method.immediate {
+        if publish.immediate {
             return Err(not_implemented("immediate=true"));
         }
-        let properties = self.check_properties(Properties::decode(properties)?)?;
         let mut message = AmqpMessage {
-            exchange: method.exchange,
-            routing_key: method.routing_key,
+            exchange: publish.exchange.to_owned(),
+            routing_key: publish.routing_key.to_owned(),
             blind_keys: Vec::new(),
-            properties,
-            body,
+            properties: self
+                .check_properties(Properties::decode(Bytes::copy_from_slice(publish.properties))?)?,
+            body: Bytes::new(),
         };
         let session = &self.connection.session;
         let requester = ReplyAddress::parse(&message.routing_key).filter(|_| message.exchange.is_empty());
@@ -53,14 +60,14 @@ impl Channel {
             session.check_reply()?;
             Vec::new()
         } else {
-            Target::find_all(session, &mut message, received_at).await?
+            find_targets(&self.connection, &mut message, received_at).await?
         };
-        let message = message.into_stored(session.level()).await?;
-        self.connection.count(Event::Received, 1);
-        self.connection.count(Event::ReceivedConfirm, self.confirms.is_selected().into());
-        self.connection.count(Event::Routed, targets.len());
-        charge.add((targets.len() + message.headers.len()) * ENTRY_BYTES);
-        let routed = RoutedMessage { message, targets, requester, is_mandatory: method.mandatory, charge };
+        let mut message = message.into_stored(session.level()).await?;
+        // Only now, so that no second copy is held while routing waits.
+        message.body = Bytes::copy_from_slice(publish.body);
+        self.count_published(1, targets.len());
+        charge.add((targets.len() + message.headers.len()) * ENTRY_BYTES + publish.properties.len());
+        let routed = RoutedMessage { message, targets, requester, is_mandatory: publish.mandatory, charge };
         match &mut self.transaction {
             Some(transaction) => transaction.add_publish(routed)?,
             None => self.send_to_queues(routed),
@@ -69,17 +76,34 @@ impl Channel {
     }
 
     pub(super) fn send_to_queues(&mut self, routed: RoutedMessage) {
-        let RoutedMessage { message, targets, requester, is_mandatory, charge } = routed;
-        let gateway = &self.connection.gateway;
-        let publication =
-            Publication::new(message, targets.len() + usize::from(requester.is_some()), charge, None);
-        for target in targets {
-            gateway.batcher.add(&self.connection.publisher, target, &publication);
-        }
+        let RoutedMessage { mut message, targets, requester, is_mandatory, charge } = routed;
+        message.priority = Target::first_priority(&targets);
+        let messages = Arc::from([EncodedMessage::from(&message)]);
+        let publication = self.send_encoded(&messages, &targets, is_mandatory, charge);
         if let Some(address) = requester {
-            gateway.replies.send(&gateway.batcher, address, &publication);
+            let gateway = &self.connection.gateway;
+            gateway.replies.send(&gateway.publisher, address, publication, messages[0].clone());
         }
-        self.confirms.push(publication, is_mandatory);
+    }
+
+    /// The messages are confirmed when all their queues, and the caller, have dropped the publication.
+    pub(super) fn send_encoded(
+        &mut self,
+        messages: &Arc<[EncodedMessage]>,
+        targets: &[Target],
+        is_mandatory: bool,
+        charge: Charge,
+    ) -> Arc<Publication> {
+        let publication = self.confirms.add(messages, is_mandatory, charge);
+        let Connection { gateway, sender, .. } = &*self.connection;
+        Target::push_all(targets, (&gateway.publisher, sender), &publication, messages);
+        publication
+    }
+
+    pub(super) fn count_published(&self, messages: usize, copies: usize) {
+        self.connection.count(Event::Received, messages);
+        self.connection.count(Event::ReceivedConfirm, if self.confirms.is_selected() { messages } else { 0 });
+        self.connection.count(Event::Routed, copies);
     }
 
     /// Verifies `user_id`, and fills in the address for a direct reply.
@@ -98,5 +122,23 @@ impl Channel {
             properties.reply_to = Some(inbox.address.to_string().into());
         }
         Ok(properties)
+    }
+}
+
+/// Waits through an outage. Closing the connection would lose what it has published without confirms.
+async fn find_targets(
+    connection: &Arc<Connection>,
+    message: &mut AmqpMessage,
+    received_at: Instant,
+) -> Result<Vec<Target>, ReplyError> {
+    let mut outage = connection.gateway.publisher.outage();
+    let mut blocked = None;
+    loop {
+        match Target::find_all(&connection.session, message, received_at).await {
+            Err(error) if error.is_transient() && outage.wait().await => {
+                blocked.get_or_insert_with(|| connection.block());
+            }
+            result => return result,
+        }
     }
 }

@@ -103,6 +103,8 @@ impl Channel {
             match result {
                 Ok(()) => {}
                 Err(error) if error.is_queue_missing() => {}
+                // Clients recover a connection, and not a channel.
+                Err(error) if phalanx_gateway::is_transient(&error) => return Err(error.into()),
                 Err(error) => return Err(precondition_failed(format!("partial tx completion: {error}"))),
             }
         }

@@ -3,7 +3,7 @@
 use bytes::{Buf as _, Bytes, BytesMut};
 
 use super::field::{DecodeError, Reader, Writer};
-use super::method::{BasicAck, BasicPublish, Method, MethodId};
+use super::method::Method;
 use super::properties::Properties;
 
 /// The first bytes of a connection.
@@ -13,13 +13,13 @@ pub const FRAME_BYTES_MIN: u32 = 4096;
 
 const HEAD_BYTES: usize = 7;
 const OVERHEAD_BYTES: usize = HEAD_BYTES + 1;
-const END: u8 = 0xCE;
-const METHOD: u8 = 1;
-const HEADER: u8 = 2;
-const BODY: u8 = 3;
+pub(super) const END: u8 = 0xCE;
+pub(super) const METHOD: u8 = 1;
+pub(super) const HEADER: u8 = 2;
+pub(super) const BODY: u8 = 3;
 const HEARTBEAT: u8 = 8;
 /// `basic`, the only class with content.
-const CONTENT_CLASS: u16 = 60;
+pub(super) const CONTENT_CLASS: u16 = 60;
 
 /// One frame.
 #[derive(Clone, Debug, PartialEq)]
@@ -70,15 +70,9 @@ impl Frame {
             Some(&END) => buffer.advance(HEAD_BYTES),
             Some(_) => return Err(DecodeError::FrameEnd),
         }
-        let bytes = if kind == METHOD && is_publish_or_ack(&buffer[..length]) {
-            buffer.split_to(length).freeze()
-        } else {
-            // A copy, because a small value that is kept for long would otherwise keep the whole buffer.
-            let bytes = Bytes::copy_from_slice(&buffer[..length]);
-            buffer.advance(length);
-            bytes
-        };
-        buffer.advance(1);
+        // A copy, because a small value that is kept for long would otherwise keep the whole buffer.
+        let bytes = Bytes::copy_from_slice(&buffer[..length]);
+        buffer.advance(length + 1);
         let payload = match kind {
             METHOD => Payload::Method(Reader::new(bytes).read_all()?),
             HEADER => read_header(bytes)?,
@@ -122,12 +116,6 @@ pub fn write_content(
     for part in parts {
         write_frame(buffer, BODY, channel, |writer| writer.raw(part));
     }
-}
-
-/// These two come with each message, and no field of theirs refers to the bytes of the frame.
-fn is_publish_or_ack(mut method: &[u8]) -> bool {
-    let (Ok(class), Ok(method)) = (method.try_get_u16(), method.try_get_u16()) else { return false };
-    [BasicPublish::ID, BasicAck::ID].contains(&MethodId { class, method })
 }
 
 fn read_header(mut bytes: Bytes) -> Result<Payload, DecodeError> {

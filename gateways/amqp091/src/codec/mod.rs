@@ -6,7 +6,9 @@ mod field;
 mod frame;
 pub mod method;
 mod properties;
+pub(crate) mod properties_view;
 pub(crate) mod routing_key;
+pub(crate) mod run;
 mod table;
 
 pub use field::{DecodeError, SHORT_STRING_BYTES_MAX};

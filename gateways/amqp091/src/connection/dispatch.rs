@@ -17,6 +17,7 @@ use super::memory::{Account, Charge};
 use super::{Connection, ConnectionEnd, login};
 use crate::channel::{Channel, Command};
 use crate::codec::method::{BasicPublish, ChannelCloseOk, ConnectionUpdateSecretOk};
+use crate::codec::run::RunItem;
 use crate::codec::{FieldValue, Frame, Method, MethodId, Payload};
 use crate::error::{ReplyCode, ReplyError};
 use crate::limits::{CHANNELS_TOTAL_MAX, COMMAND_OVERHEAD_BYTES, CONTENT_GRACE};
@@ -34,6 +35,15 @@ pub(super) struct Dispatcher {
     received_at: Instant,
 }
 
+/// The publishes and acks of one read for one channel.
+#[derive(Default)]
+struct Run {
+    frames: Vec<u8>,
+    has_publishes: bool,
+    /// What they will take when they are encoded.
+    charged_bytes: usize,
+}
+
 impl Dispatcher {
     pub(super) fn new(connection: Arc<Connection>) -> Self {
         Self {
@@ -49,12 +59,49 @@ impl Dispatcher {
 
     pub(super) async fn read(&mut self, input: &mut Input) -> Result<Infallible, ConnectionEnd> {
         loop {
-            while let Some((frame, bytes)) = input.next_frame()? {
+            loop {
+                input.advance(self.forward_runs(input.unread(), input.frame_max));
+                let Some((frame, bytes)) = input.next_frame()? else { break };
                 self.dispatch(frame, bytes).await?;
             }
             self.connection.output.wait_for_answer_room().await?;
             self.wait_for_input(input).await?;
         }
+    }
+
+    /// Hands each channel its share of the publishes and acks that `input` begins with, as far as there is
+    /// memory. Returns their bytes. All else, and all waiting, is left to [`Self::dispatch`].
+    fn forward_runs(&self, input: &[u8], frame_max: usize) -> usize {
+        if !self.assembler.is_empty() {
+            return 0;
+        }
+        let mut runs: BTreeMap<u16, Run> = BTreeMap::new();
+        let mut room_bytes = self.publishes.room_bytes().min(self.methods.room_bytes());
+        let mut unread = input;
+        while let Some((channel, item, rest)) = RunItem::read(unread, frame_max) {
+            let frames = &unread[..unread.len() - rest.len()];
+            let bytes = match &item {
+                // Headers are stored twice: with their types, and as text.
+                RunItem::Publish(publish) => frames.len() + publish.properties.len() + COMMAND_OVERHEAD_BYTES,
+                RunItem::Ack(_) => frames.len(),
+            };
+            if bytes > room_bytes || !self.channels.contains_key(&channel) {
+                break;
+            }
+            room_bytes -= bytes;
+            let run = runs.entry(channel).or_default();
+            run.frames.extend_from_slice(frames);
+            run.has_publishes |= matches!(item, RunItem::Publish(_));
+            run.charged_bytes += bytes;
+            unread = rest;
+        }
+        for (channel, Run { frames, has_publishes, charged_bytes }) in runs {
+            let account = if has_publishes { &self.publishes } else { &self.methods };
+            let charge = account.charge(charged_bytes.max(frames.capacity()) + COMMAND_OVERHEAD_BYTES);
+            let _ = self.channels[&channel]
+                .send((Command::Run { frames, received_at: self.received_at }, charge));
+        }
+        input.len() - unread.len()
     }
 
     /// Only this time counts against the client, not that of back-pressure.

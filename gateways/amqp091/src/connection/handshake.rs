@@ -15,7 +15,6 @@ use crate::config::Settings;
 use crate::error::{ReplyCode, ReplyError};
 use crate::gateway::GatewayState;
 use crate::limits::{CHANNEL_MAX, FRAME_BYTES_MAX, HANDSHAKE_TIMEOUT};
-use crate::publish::Publisher;
 use crate::registry::ConnectionEntry;
 use crate::users::LoggedIn;
 
@@ -85,14 +84,14 @@ pub(super) async fn open(
         blocked_count: Default::default(),
         failure: Default::default(),
     });
-    let publisher = Publisher::of(&session);
+    let sender = session.sender();
     let output = Output::new(tuned.frame_max as usize, &gateway.delivery_memory, &caller.revoked);
     Ok(Arc::new(Connection {
         listing: entry.list_in(&gateway.connections, &caller),
         gateway,
         session,
         entry,
-        publisher,
+        sender,
         output,
         caller: tokio::sync::watch::Sender::new(caller),
     }))

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Buf as _, BytesMut};
 use phalanx_gateway::Socket;
 use tokio::io::{AsyncReadExt as _, ReadHalf};
 
@@ -32,6 +32,15 @@ impl Input {
         let before = self.buffer.len();
         let frame = Frame::decode(&mut self.buffer, self.frame_max).map_err(ReplyError::from)?;
         Ok(frame.map(|frame| (frame, before - self.buffer.len())))
+    }
+
+    /// What has arrived, from the beginning of the next frame.
+    pub(super) fn unread(&self) -> &[u8] {
+        &self.buffer
+    }
+
+    pub(super) fn advance(&mut self, bytes: usize) {
+        self.buffer.advance(bytes);
     }
 
     /// Waits for more bytes.

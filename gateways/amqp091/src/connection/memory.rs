@@ -52,7 +52,7 @@ impl Account {
     }
 
     /// Waits until a connection may take `bytes` more.
-    pub(crate) async fn room_for(&self, bytes: usize) {
+    async fn room_for(&self, bytes: usize) {
         while !self.has_room(bytes, CONNECTION_BYTES_MAX) {
             let used = self.used_bytes.load(Ordering::Relaxed);
             tokio::select! {
@@ -60,6 +60,13 @@ impl Account {
                 () = self.pool.wait_below(self.pool_level(used)), if used < CONNECTION_BYTES_MAX => {}
             }
         }
+    }
+
+    /// What a connection may take now without waiting, bytes.
+    pub(super) fn room_bytes(&self) -> usize {
+        let used = self.used_bytes.load(Ordering::Relaxed);
+        let in_pool = self.pool_level(used).saturating_sub(self.pool.used_bytes());
+        in_pool.min(CONNECTION_BYTES_MAX.saturating_sub(used)).max(CONNECTION_BYTES_MIN.saturating_sub(used))
     }
 
     pub(super) fn is_pool_full(&self) -> bool {
@@ -83,6 +90,15 @@ impl Account {
 impl Charge {
     pub(crate) fn bytes(&self) -> usize {
         self.reservation.bytes()
+    }
+
+    /// Moves `bytes` to a new charge. If this one has less, the account grows.
+    pub(crate) fn split_off(&mut self, bytes: usize) -> Self {
+        let part = self.account.charge(bytes);
+        let moved = bytes.min(self.bytes());
+        self.account.used_bytes.fetch_sub(moved, Ordering::Relaxed);
+        self.reservation.shrink_to(self.bytes() - moved);
+        part
     }
 
     pub(crate) fn add(&mut self, bytes: usize) {

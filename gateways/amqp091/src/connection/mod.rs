@@ -22,6 +22,7 @@ use bytes::BytesMut;
 use futures::FutureExt as _;
 use futures::future::FusedFuture as _;
 use phalanx_gateway::metrics::GaugeGuard;
+use phalanx_gateway::publish::Sender;
 use phalanx_gateway::{Accepted, Caller, ConnectionGuard, LogLimit};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
@@ -35,7 +36,6 @@ use crate::error::{ReplyCode, ReplyError};
 use crate::events::Event;
 use crate::gateway::GatewayState;
 use crate::limits::{CLEANUP_TIMEOUT, CLOSE_TIMEOUT};
-use crate::publish::Publisher;
 use crate::registry::ConnectionEntry;
 use crate::topology::Session;
 use dispatch::Dispatcher;
@@ -49,7 +49,7 @@ pub(crate) struct Connection {
     pub(crate) session: Session,
     pub(crate) entry: Arc<ConnectionEntry>,
     pub(crate) listing: ConnectionGuard,
-    pub(crate) publisher: Publisher,
+    pub(crate) sender: Arc<Sender>,
     pub(crate) output: Output,
     /// Changes when the client renews its secret.
     caller: watch::Sender<Caller>,

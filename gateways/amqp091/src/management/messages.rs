@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use phalanx_client::{Delivery, Error, Settlement};
+use phalanx_gateway::publish::{Publisher, SendRequest};
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
@@ -35,7 +36,8 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
                     call.caller.user
                 )));
             }
-            let is_routed = publish(&call.session(host).await?, message).await?;
+            let is_routed =
+                publish(&call.gateway.state().publisher, &call.session(host).await?, message).await?;
             Ok(Reply::Json(json!({ "routed": is_routed })))
         }
         ("POST", ["queues", host, name, _]) => get(call, &call.session(host).await?, name).await,
@@ -44,12 +46,13 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
 }
 
 /// Returns whether a queue got the message.
-async fn publish(session: &Session, mut message: AmqpMessage) -> Result<bool> {
+async fn publish(publisher: &Publisher, session: &Session, mut message: AmqpMessage) -> Result<bool> {
     let targets = Target::find_all(session, &mut message, Instant::now()).await?;
     let message = message.into_stored(session.level()).await?;
     let mut is_routed = false;
     for target in targets {
-        match session.client().send(&target.queue, [target.copy_of(&message)]).await {
+        let request = SendRequest::new(session.client(), Some(session.acting_name()), &target.queue);
+        match publisher.send(request, vec![target.copy_of(&message)]).await {
             Ok(_) => is_routed = true,
             Err(error) if error.is_queue_missing() => {}
             Err(error @ Error::QueueFull { .. }) => {

@@ -5,6 +5,7 @@
 //! one more header has the properties as they were published, so consumers of AMQP get the same bytes.
 
 pub(crate) mod amqp10;
+pub(crate) mod encode;
 mod headers;
 
 use std::time::Duration;

@@ -11,14 +11,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use phalanx_client::limits::REPLY_QUEUE_EXPIRES;
-use phalanx_client::{Client, Consumer, Error, Message, QueueSettings};
+use phalanx_client::{Client, Consumer, EncodedMessage, Error, Message, QueueSettings};
 use phalanx_gateway::RESERVED_PREFIX;
+use phalanx_gateway::publish::{Entry, Outcome, Publication, Publisher, Sender};
 use tokio::sync::{OnceCell, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use super::batcher::{Batcher, Publisher};
-use super::publication::{Outcome, Publication};
-use super::target::Target;
 use crate::connection::{Account, Charge};
 use crate::limits::{BODY_BYTES_MAX, COMMAND_OVERHEAD_BYTES};
 
@@ -64,7 +62,8 @@ impl Inboxes {
         let inboxes = self.0.lock();
         let Some(inbox) = inboxes.get(&address.inbox) else { return Outcome::Unroutable };
         let Some(charge) = inbox.account.try_retain(reply.size() + COMMAND_OVERHEAD_BYTES) else {
-            return Outcome::Full;
+            let message = "the requester does not read its replies".to_owned();
+            return Outcome::Full(Error::QueueFull { message, retry_after: Duration::ZERO }.into());
         };
         inbox.replies.send((reply, charge)).map_or(Outcome::Unroutable, |()| Outcome::Stored)
     }
@@ -92,7 +91,7 @@ impl Drop for ReplyInbox {
 pub(crate) struct DirectReplies {
     gateway: u64,
     client: Client,
-    publisher: Publisher,
+    sender: Arc<Sender>,
     inboxes: Inboxes,
     /// The first requester has the reply queue created.
     started: OnceCell<()>,
@@ -104,7 +103,7 @@ impl DirectReplies {
     pub(crate) fn new(client: Client, shutdown: CancellationToken) -> Self {
         Self {
             gateway: rand::random(),
-            publisher: Publisher::new(client.clone(), RESERVED_PREFIX),
+            sender: Sender::new(&client, Some(RESERVED_PREFIX)).into(),
             client,
             inboxes: Inboxes::default(),
             started: OnceCell::new(),
@@ -120,13 +119,20 @@ impl DirectReplies {
         Ok(ReplyInbox { address, replies, inboxes: self.inboxes.clone() })
     }
 
-    /// Sends a reply, and reports the outcome to it.
-    pub(crate) fn send(&self, batcher: &Arc<Batcher>, address: ReplyAddress, reply: &Arc<Publication>) {
+    /// Sends a reply, and reports the outcome to its publication.
+    pub(crate) fn send(
+        &self,
+        publisher: &Publisher,
+        address: ReplyAddress,
+        publication: Arc<Publication>,
+        reply: EncodedMessage,
+    ) {
         if address.gateway == self.gateway {
-            reply.report(&self.inboxes.deliver(address, reply.message.clone()));
-        } else {
-            batcher.add(&self.publisher, Target::new(queue_name(address.gateway).into()), reply);
+            return publication.record(&self.inboxes.deliver(address, reply.to_message()));
         }
+        let entry =
+            Entry { sender: Arc::clone(&self.sender), publication, messages: [reply].into(), adapter: None };
+        publisher.push(queue_name(address.gateway).into(), entry);
     }
 
     /// Whether the requester may still wait. Of one on another gateway, only that gateway is checked.

@@ -1,12 +1,7 @@
-//! The way of published messages into their queues, which all connections share.
+//! Where published messages go: to queues, or to a channel that waits for a reply.
 
-mod batcher;
-mod congestion;
 mod direct_reply;
-mod publication;
 mod target;
 
-pub(crate) use batcher::{Batcher, Publisher};
 pub(crate) use direct_reply::{DirectReplies, REPLY_TO, ReplyAddress, ReplyInbox};
-pub(crate) use publication::{ENTRY_BYTES, Outcome, Publication};
-pub(crate) use target::Target;
+pub(crate) use target::{ENTRY_BYTES, Target};

@@ -3,14 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_client::Message;
+use phalanx_client::{EncodedMessage, Message};
+use phalanx_gateway::publish::{Adapter, Entry, Publication, Publisher, Sender};
 use tokio::time::Instant;
 
 use crate::error::ReplyError;
 use crate::message::AmqpMessage;
 use crate::topology::Session;
 
+/// What each queue and each header of a message count in memory, bytes.
+pub(crate) const ENTRY_BYTES: usize = 128;
+
 /// A queue that a message goes to.
+#[derive(Clone)]
 pub(crate) struct Target {
     pub(crate) queue: Arc<str>,
     priority: u8,
@@ -19,11 +24,11 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    pub(super) fn new(queue: Arc<str>) -> Self {
+    fn new(queue: Arc<str>) -> Self {
         Self { queue, priority: 0, delay: None, deduplication_id: String::new() }
     }
 
-    /// Routes a message that arrived at `received_at`, and removes its header `BCC`.
+    /// Routes a message that arrived at `received_at`, and removes its header `BCC`. It can be retried.
     pub(crate) async fn find_all(
         session: &Session,
         message: &mut AmqpMessage,
@@ -34,20 +39,77 @@ impl Target {
             .exchanges()
             .route(&message.exchange, &message.routing_key, &message.properties, &copy_keys, received_at)
             .await?;
-        route.mark_delayed(&mut message.properties);
         let deduplication_id = message.deduplication_id();
         let mut targets = Vec::with_capacity(route.queues.len());
         for (position, queue) in route.queues.iter().enumerate() {
             let mut target = Self { delay: route.delay(position), ..Self::new(Arc::clone(queue)) };
             if let Some(wanted @ 1..) = message.properties.priority {
-                target.priority = Box::pin(session.queues().priority(queue, wanted)).await;
+                target.priority = Box::pin(session.queues().priority(queue, wanted)).await?;
             }
             if !deduplication_id.is_empty() && Box::pin(session.queues().deduplicates(queue)).await? {
                 target.deduplication_id.clone_from(&deduplication_id);
             }
             targets.push(target);
         }
+        route.mark_delayed(&mut message.properties);
         Ok(targets)
+    }
+
+    /// Routes all messages with this exchange, key and priority that have no header with a meaning to the
+    /// broker. `None`: an exchange on the way looks at each message.
+    pub(crate) async fn find_by_key(
+        session: &Session,
+        (exchange, key, priority): (&str, &str, u8),
+        received_at: Instant,
+    ) -> Result<Option<Vec<Self>>, ReplyError> {
+        let Some(route) = session.exchanges().route_by_key(exchange, key, received_at).await? else {
+            return Ok(None);
+        };
+        let mut targets: Vec<Self> = route.queues.into_iter().map(Self::new).collect();
+        if priority > 0 {
+            for target in &mut targets {
+                target.priority = Box::pin(session.queues().priority(&target.queue, priority)).await?;
+            }
+        }
+        Ok(Some(targets))
+    }
+
+    /// The priority to encode messages with, so that the first queue needs no copy.
+    pub(crate) fn first_priority(targets: &[Self]) -> u32 {
+        targets.first().map_or(0, |target| target.priority.into())
+    }
+
+    /// Puts messages that agree in priority and deduplication id into the lanes of their queues.
+    pub(crate) fn push_all(
+        targets: &[Self],
+        (publisher, sender): (&Publisher, &Arc<Sender>),
+        publication: &Arc<Publication>,
+        messages: &Arc<[EncodedMessage]>,
+    ) {
+        let fields = messages[0].view().fields;
+        for target in targets {
+            let needs_copy = u32::from(target.priority) != fields.priority
+                || target.delay.is_some()
+                || target.deduplication_id != fields.deduplication_id;
+            let entry = Entry {
+                sender: Arc::clone(sender),
+                publication: Arc::clone(publication),
+                messages: Arc::clone(messages),
+                adapter: needs_copy.then(|| target.clone().into_adapter()),
+            };
+            publisher.push(Arc::clone(&target.queue), entry);
+        }
+    }
+
+    /// Does for encoded messages what [`Self::copy_of`] does.
+    fn into_adapter(self) -> Adapter {
+        Box::new(move |message| {
+            let mut fields = message.view().fields;
+            fields.priority = self.priority.into();
+            fields.delay_ms = fields.delay_ms.max(self.delay.map(|delay| delay.as_millis() as u64));
+            fields.deduplication_id = &self.deduplication_id;
+            message.with_fields(&fields)
+        })
     }
 
     /// The message as this queue gets it.

@@ -267,3 +267,52 @@ async fn the_ids_of_messages_cross_protocols() {
     let received = fixture.native.receiver("q").receive(1, Duration::from_secs(5)).await.unwrap();
     assert_eq!(received[0].message().headers["phalanx-amqp-message-id"], "7");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_publishes_of_one_read_keep_their_order_on_all_routes_up_to_an_error() {
+    let (fixture, mut client) = Fixture::with_queue(&[]).await;
+    let arguments = table([("kind", "a".into())]);
+    let bind =
+        QueueBind { queue: "q".into(), exchange: "amq.headers".into(), arguments, ..QueueBind::default() };
+    client.call(bind).await;
+    let by_headers = || BasicPublish { exchange: "amq.headers".into(), ..to("") };
+    client.publish("q", "1").await;
+    for (kind, body) in [("a", "2"), ("b", "unmatched")] {
+        client.publish_with(by_headers(), &with_headers(table([("kind", kind.into())])), body).await;
+    }
+    client.publish("nowhere", "dropped").await;
+    let copied = with_headers(table([("CC", FieldValue::Array(vec!["q".into()]))]));
+    client.publish_with(to("nowhere"), &copied, "3").await;
+    client.publish("q", "4").await;
+    client.ack(7, false).await;
+    client.publish("q", "behind the error").await;
+    assert!(client.channel_error().await.contains("unknown delivery tag"));
+    assert_eq!(fixture.gateway.connect().await.drain("q").await, ["1", "2", "3", "4"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn routing_waits_through_an_outage_and_loses_no_priority() {
+    let (mut fixture, mut client) = Fixture::with_queue(&[]).await;
+    client.declare("ranked", table([("x-max-priority", 5.into())])).await;
+    client
+        .call(QueueBind { queue: "ranked".into(), exchange: "amq.fanout".into(), ..QueueBind::default() })
+        .await;
+    let mut other = fixture.gateway.connect().await;
+    other.publish("ranked", "first").await;
+    assert_eq!(other.ready_count("ranked").await, 1);
+    fixture.broker.crash().await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    other
+        .publish_with(to("ranked"), &Properties { priority: Some(5), ..Properties::default() }, "urgent")
+        .await;
+    let fanout = BasicPublish { exchange: "amq.fanout".into(), ..to("") };
+    client.publish_with(fanout, &Properties::default(), "routed").await;
+    tokio::time::sleep(Duration::from_secs(200)).await;
+    fixture.broker.restart().await.unwrap();
+    for publisher in [&mut client, &mut other] {
+        expect_method!(ConnectionBlocked, publisher.method().await);
+        expect_method!(ConnectionUnblocked, publisher.method().await);
+        publisher.ready_count("ranked").await;
+    }
+    assert_eq!(client.drain("ranked").await, ["urgent", "first", "routed"]);
+}

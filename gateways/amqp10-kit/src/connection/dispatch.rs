@@ -6,6 +6,7 @@ use phalanx_amqp10_wire::{Attach, DeliveryState, Error, Event, LinkId, condition
 use tokio_util::sync::CancellationToken;
 
 use super::inbox::Inbox;
+use super::order::SessionOrder;
 use super::shared::Core;
 use super::{
     Connection, ConnectionEvent, Disposition, Incoming, LINK_COUNT_MAX, Link, LinkEvent, LinkHandle,
@@ -76,9 +77,11 @@ impl Connection {
             }
             Event::Transfer { delivery, message_format, settled, state, payload } => {
                 let memory = self.input.count(size_of::<Incoming>() + payload.len());
+                let inbox = core.inboxes.get_mut(&delivery.link)?;
+                let turn = inbox.order.as_ref().map(SessionOrder::next_turn);
                 let incoming =
-                    Incoming { delivery, message_format, settled, state, payload, _memory: memory };
-                core.push(delivery.link, LinkEvent::Transfer(incoming));
+                    Incoming { delivery, message_format, settled, state, payload, turn, _memory: memory };
+                inbox.push(LinkEvent::Transfer(incoming));
             }
             Event::Disposition { delivery, tag, settled, state } => {
                 core.push(

@@ -6,6 +6,7 @@ use phalanx_amqp10_wire::{DeliveryState, Error};
 use phalanx_gateway::Reservation;
 use tokio_util::sync::CancellationToken;
 
+use super::order::SessionOrder;
 use super::{FRAME_BYTES_MAX, LinkEvent};
 
 pub(super) struct Inbox {
@@ -14,6 +15,8 @@ pub(super) struct Inbox {
     pub(super) is_closed_by_peer: bool,
     /// Why the link has ended, unless the peer has ended it.
     pub(super) error: Option<Error>,
+    /// Set if its transfers are messages to store.
+    pub(super) order: Option<SessionOrder>,
     events: Vec<LinkEvent>,
     /// For the events themselves. Payloads have their own.
     memory: Reservation,
@@ -28,6 +31,7 @@ impl Inbox {
             is_ended_by_peer: false,
             is_closed_by_peer: false,
             error: None,
+            order: None,
             events: Vec::new(),
             memory,
             waker: None,

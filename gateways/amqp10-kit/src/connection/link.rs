@@ -10,8 +10,8 @@ use bytes::Bytes;
 use phalanx_amqp10_wire::{Attach, Delivery, DeliveryState, Error, LinkId, SendError, condition};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-use super::InputMemory;
 use super::shared::Shared;
+use super::{InputMemory, Turn};
 use crate::Condition;
 
 /// A link that the peer has attached. Dropping it refuses or detaches it, or answers the peer's detach.
@@ -44,6 +44,8 @@ pub struct Incoming {
     pub settled: bool,
     pub state: Option<DeliveryState>,
     pub payload: Bytes,
+    /// Set after [`Link::join_session_order`].
+    pub(crate) turn: Option<Turn>,
     pub(super) _memory: InputMemory,
 }
 
@@ -73,6 +75,16 @@ impl Link {
 
     pub fn handle(&self) -> LinkHandle {
         self.handle.clone()
+    }
+
+    /// Gives each later transfer a turn among those of the session's other links that have joined.
+    pub(crate) fn join_session_order(&self) {
+        let inboxes = &mut self.shared.core.lock().inboxes;
+        let mut of_session = inboxes.iter().filter(|(id, _)| id.channel() == self.channel());
+        let order = of_session.find_map(|(_, inbox)| inbox.order.clone()).unwrap_or_default();
+        if let Some(inbox) = inboxes.get_mut(&self.id) {
+            inbox.order = Some(order);
+        }
     }
 
     /// Appends all events that wait, at least one. `false`: the link has ended and has none left. Safe to
@@ -175,6 +187,12 @@ impl LinkHandle {
         if let Some(inbox) = self.shared.core.lock().inboxes.get_mut(&self.id) {
             inbox.end(Some(self.wire_error(error)));
         }
+    }
+
+    /// Closes the whole connection, in the way after which clients connect and attach again.
+    pub fn end_connection(&self, error: crate::Error) {
+        let error = Error::new(condition::CONNECTION_FORCED, error.description);
+        self.shared.change(|core| core.engine.close(Some(error)));
     }
 
     /// Like [`Self::end`], but the error is also given in the response to the peer's own detach.

@@ -1,42 +1,163 @@
-//! A transfer that another gateway stores.
+//! One transfer, from its arrival to its answer.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
 use phalanx_amqp10_wire::DeliveryState;
+use phalanx_client::{EncodedMessage, Message};
+use phalanx_gateway::Reservation;
+use phalanx_gateway::publish::{Entry, Outcome, OutcomeListener, Publication};
+use tokio::time::Instant;
 
-use super::Pipeline;
-use crate::connection::Incoming;
+use super::pipeline::Pipeline;
+use super::{Recovery, provisional};
+use crate::connection::{Incoming, OnPath, Path, Turn};
 use crate::{Condition, Error};
 
-/// Its link does not finish before this is dropped.
+/// With [`Recovery::Retry`], how long a transfer may wait for its queue. The SDKs wait for 60 s.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+/// What a transfer, and each of its messages, takes beside the encoded bytes.
+const TRANSFER_OVERHEAD_BYTES: usize = 512;
+const MESSAGE_OVERHEAD_BYTES: usize = 128;
+
+/// A transfer that is not answered yet. Its link does not finish before this is dropped.
 pub struct PendingTransfer {
-    pub pipeline: Arc<Pipeline>,
     pub transfer: Incoming,
+    pub if_unroutable: IfUnroutable,
+    /// The number of its turn.
+    number: u64,
+    taken_at: Instant,
+    message_count: u64,
+    on_path: Option<OnPath>,
+    /// In the pools of the link and of the gateway.
+    memory: Option<[Reservation; 2]>,
+    pipeline: Arc<Pipeline>,
+}
+
+/// The answer to a transfer that has no queue.
+pub enum IfUnroutable {
+    Release,
     /// The link is attached to one queue, and ends with it.
-    pub is_for_queue: bool,
+    ReleaseAndEndLink,
+    /// The queue of this name is not found.
+    Reject(Arc<str>),
+}
+
+/// The memory that these messages need in their lanes, bytes.
+pub fn encoded_bytes<'a>(messages: impl IntoIterator<Item = &'a Message>) -> usize {
+    let bytes = |one: &Message| one.fields().encoded_len(one.header_pairs()) + MESSAGE_OVERHEAD_BYTES;
+    TRANSFER_OVERHEAD_BYTES + messages.into_iter().map(bytes).sum::<usize>()
 }
 
 impl PendingTransfer {
-    pub fn accept(&self) {
-        self.pipeline.sent.inc();
-        self.pipeline.link.settle(self.transfer.delivery, DeliveryState::Accepted);
-    }
-
-    /// There is no queue for it.
-    pub fn release(&self) {
-        let link = &self.pipeline.link;
-        link.settle(self.transfer.delivery, DeliveryState::Released);
-        if self.is_for_queue {
-            link.end(Error::new(Condition::ResourceDeleted, "The target of the link was deleted."));
+    pub(super) fn new(pipeline: Arc<Pipeline>, transfer: Incoming, number: u64, taken_at: Instant) -> Self {
+        Self {
+            transfer,
+            if_unroutable: IfUnroutable::Release,
+            number,
+            taken_at,
+            message_count: 1,
+            on_path: None,
+            memory: None,
+            pipeline,
         }
     }
 
-    pub fn refuse(&self, error: Error) {
-        self.pipeline.refuse(&self.transfer, error);
+    pub fn txn_id(&self) -> Option<&Bytes> {
+        match &self.transfer.state {
+            Some(DeliveryState::Transactional { txn_id, .. }) => Some(txn_id),
+            _ => None,
+        }
     }
 
-    /// Fails if an earlier transfer has ended the link.
-    pub fn check_link(&self) -> Result<(), Error> {
-        self.pipeline.refusal.get().cloned().map_or(Ok(()), Err)
+    /// Waits until the transfer may be enlisted in its transaction, or else be stored.
+    pub async fn wait_for(&mut self, turn: &Turn) {
+        let path = if self.txn_id().is_some() { Path::Transaction } else { self.pipeline.path() };
+        self.wait_for_path(turn, &path).await;
+    }
+
+    /// The same for a transfer that takes another path.
+    pub async fn wait_for_path(&mut self, turn: &Turn, path: &Path) {
+        self.on_path = Some(turn.enter(path).await);
+    }
+
+    /// Waits for memory. Call it only in the transfer's turn, or an earlier one may wait for this memory.
+    pub async fn reserve(&mut self, bytes: usize) {
+        let Pipeline { memory, intake, .. } = &*self.pipeline;
+        self.memory = Some([memory.reserve(bytes).await, intake.memory.reserve(bytes).await]);
+    }
+
+    /// Accepts the transfer when each queue has stored its messages, which it does for all or for none.
+    pub fn store(mut self, copies: &[(&Arc<str>, &[Message])]) {
+        if let Some((queue, _)) = copies.first() {
+            self.if_unroutable = IfUnroutable::Reject(Arc::clone(queue));
+        }
+        self.message_count = copies.iter().map(|(_, messages)| messages.len() as u64).sum();
+        let pipeline = Arc::clone(&self.pipeline);
+        let publication = self.into_publication();
+        for (queue, messages) in copies {
+            let entry = Entry {
+                sender: Arc::clone(&pipeline.sender),
+                publication: Arc::clone(&publication),
+                messages: messages.iter().map(EncodedMessage::from).collect(),
+                adapter: None,
+            };
+            pipeline.intake.publisher.push(Arc::clone(queue), entry);
+        }
+    }
+
+    /// The publication that answers the transfer.
+    pub fn into_publication(mut self) -> Arc<Publication> {
+        self.transfer.payload = Bytes::new();
+        Publication::atomic(self)
+    }
+
+    /// Answers a transfer that is in no lane. In a transaction, the outcome holds if that commits.
+    pub fn answer(self, outcome: Result<DeliveryState, Error>) {
+        let state = match (outcome, self.txn_id()) {
+            (Err(error), _) => return self.refuse(error),
+            (Ok(outcome), Some(txn_id)) => provisional(txn_id, outcome),
+            (Ok(outcome), None) => outcome,
+        };
+        self.pipeline.link.settle(self.transfer.delivery, state);
+    }
+
+    pub fn refuse(self, error: Error) {
+        self.pipeline.refuse(&self.transfer, self.number, error);
+    }
+
+    fn unroutable(&self) -> Result<DeliveryState, Error> {
+        match &self.if_unroutable {
+            IfUnroutable::Release => {}
+            IfUnroutable::ReleaseAndEndLink => {
+                let error = Error::new(Condition::ResourceDeleted, "The target of the link was deleted.");
+                self.pipeline.link.end(error);
+            }
+            IfUnroutable::Reject(queue) => return Err(Error::not_found(queue)),
+        }
+        Ok(DeliveryState::Released)
+    }
+}
+
+impl OutcomeListener for PendingTransfer {
+    fn finish(self: Box<Self>, outcomes: Vec<Outcome>) {
+        let outcome = match (&outcomes[0], self.pipeline.refusal_before(self.number)) {
+            (Outcome::Stored, _) => {
+                self.pipeline.intake.sent.inc_by(self.message_count);
+                Ok(DeliveryState::Accepted)
+            }
+            (Outcome::Unroutable, _) => self.unroutable(),
+            (Outcome::Full(error), _) => Err(Error::new(Condition::ResourceLimitExceeded, error.to_string())),
+            (Outcome::Refused(_), Some(earlier)) => Err(earlier.clone()),
+            (Outcome::Refused(error) | Outcome::Unknown(error), _) => Err((**error).clone().into()),
+        };
+        self.answer(outcome);
+    }
+
+    fn is_withdrawn(&self) -> bool {
+        let is_retried = self.pipeline.intake.recovery == Recovery::Retry && !self.transfer.settled;
+        is_retried && self.taken_at.elapsed() > WAIT_MAX
+            || self.pipeline.refusal_before(self.number).is_some()
     }
 }

@@ -2,15 +2,11 @@
 
 mod relay;
 
-use std::sync::Arc;
-
-use bytes::Bytes;
 use phalanx_amqp10_wire::{Attach, AttachTarget, DeliveryState};
 use phalanx_client::{AccessAction, Message};
-use phalanx_gateway_amqp10_kit::connection::{Incoming, Link, LinkEvent};
-use phalanx_gateway_amqp10_kit::send::{
-    PendingTransfer, Pipeline, UnknownOutcome, provisional, refuse, renew_credit,
-};
+use phalanx_gateway::publish::Sender;
+use phalanx_gateway_amqp10_kit::connection::{Incoming, Link, Path, Turn};
+use phalanx_gateway_amqp10_kit::send::{IfUnroutable, PendingTransfer, Transfers, encoded_bytes};
 use phalanx_gateway_amqp10_kit::transactions::Step;
 
 use crate::nodes::{self, Target};
@@ -25,7 +21,7 @@ pub(crate) async fn serve(scope: &Scope, link: &mut Link) -> Result<(), Error> {
         reply.target.get_or_insert_with(|| phalanx_amqp10_wire::Target::default().into());
         None
     } else {
-        Some(Box::pin(nodes::target(scope, link, &mut reply)).await?)
+        Some(Box::pin(find_target(scope, link, &mut reply)).await?)
     };
     link.accept(reply);
     store_transfers(scope, link, target.as_ref()).await;
@@ -40,62 +36,69 @@ fn is_anonymous(attach: &Attach) -> bool {
     !is_dynamic && attach.target_address().is_none_or(str::is_empty)
 }
 
-async fn store_transfers(scope: &Scope, link: &Link, target: Option<&Target>) {
-    let sender = scope.clone();
-    let (pipeline, all_answered) = Pipeline::new(
-        link,
-        &scope.namespace,
-        &scope.caller,
-        Box::new(move |queue| nodes::client_for(&sender, [(AccessAction::Send, queue)])),
-        &scope.state.metrics.sent,
-        UnknownOutcome::EndLink,
-    );
-    let mut relay = Relay::new();
-    let mut events = Vec::new();
-    renew_credit(link);
-    'link: while link.next_events(&mut events).await {
-        for event in std::mem::take(&mut events) {
-            let LinkEvent::Transfer(transfer) = event else { continue };
-            let is_transactional = matches!(transfer.state, Some(DeliveryState::Transactional { .. }));
-            let routes = match read(scope, target, &mut relay, &transfer).await {
-                Ok((found, message)) => match found.rabbitmq().filter(|_| !is_transactional) {
-                    Some(node) => {
-                        let is_for_queue = target.is_some() && node.address.queue().is_some();
-                        let pending =
-                            PendingTransfer { pipeline: Arc::clone(&pipeline), transfer, is_for_queue };
-                        node.session.publish(&node.address, message, pending).await;
-                        continue;
-                    }
-                    None => found.route(scope, message).await,
-                },
-                Err(error) => Err(error),
-            };
-            let answer = match (routes, &transfer.state) {
-                (Err(error), _) => Err(error),
-                (Ok(routes), Some(DeliveryState::Transactional { txn_id, .. })) => {
-                    enlist(scope, txn_id, routes)
-                }
-                (Ok(routes), _) if routes.is_empty() => Ok(DeliveryState::Released),
-                (Ok(routes), _) => {
-                    scope.state.batcher.add_copies(&pipeline, routes, transfer).await;
-                    continue;
-                }
-            };
-            match answer {
-                Ok(state) => link.settle(transfer.delivery, state),
-                Err(error) => {
-                    refuse(link, &transfer, error);
-                    if transfer.settled {
-                        break 'link;
-                    }
-                }
-            }
+/// Waits through an outage: a client that restores its links after a reconnect attaches each only once.
+async fn find_target(scope: &Scope, link: &Link, reply: &mut Attach) -> Result<Target, Error> {
+    let mut outage = scope.state.intake.publisher.outage();
+    loop {
+        match nodes::target(scope, link, reply).await {
+            Err(error) if error.is_transient() && !link.has_ended() && outage.wait().await => {}
+            result => return result,
         }
-        renew_credit(link);
     }
-    // A client may detach right behind its last transfer, and take the answer to mean that all are stored.
-    drop(pipeline);
-    let _ = all_answered.await;
+}
+
+async fn store_transfers(scope: &Scope, link: &Link, target: Option<&Target>) {
+    let own = scope.clone();
+    let sender = Sender::with_clients(&scope.namespace, scope.caller.name.as_deref(), move |queue| {
+        nodes::client_for(&own, [(AccessAction::Send, queue)])
+    });
+    let transfers = Transfers::new(link, &scope.state.intake, sender);
+    let mut relay = Relay::new();
+    while let Some(arrived) = transfers.next().await {
+        for (turn, pending) in arrived {
+            store(scope, target, &mut relay, &turn, pending).await;
+        }
+    }
+    transfers.finish().await;
+}
+
+async fn store(
+    scope: &Scope,
+    target: Option<&Target>,
+    relay: &mut Relay,
+    turn: &Turn,
+    mut pending: PendingTransfer,
+) {
+    let mut outage = scope.state.intake.publisher.outage();
+    let routes = loop {
+        let routed = match read(scope, target, relay, &pending.transfer).await {
+            Ok((found, message)) => match found.rabbitmq().filter(|_| pending.txn_id().is_none()) {
+                Some(node) => {
+                    if target.is_some() && node.address.queue().is_some() {
+                        pending.if_unroutable = IfUnroutable::ReleaseAndEndLink;
+                    }
+                    pending.wait_for_path(turn, &Path::RabbitMq).await;
+                    return node.session.publish(&node.address, message, pending).await;
+                }
+                None => found.route(scope, message).await,
+            },
+            Err(error) => Err(error),
+        };
+        match routed {
+            Ok(routes) => break routes,
+            Err(error) if error.is_transient() && outage.wait().await => {}
+            Err(error) => return pending.refuse(error),
+        }
+    };
+    pending.wait_for(turn).await;
+    if let Some(txn_id) = pending.txn_id() {
+        let outcome = enlist(scope, txn_id, routes);
+        return pending.answer(outcome);
+    }
+    let bytes = encoded_bytes(routes.iter().map(|(_, message)| message));
+    pending.reserve(bytes).await;
+    let copies: Vec<_> = routes.iter().map(|(queue, copy)| (queue, std::slice::from_ref(copy))).collect();
+    pending.store(&copies);
 }
 
 async fn read<'a>(
@@ -112,9 +115,9 @@ async fn read<'a>(
     Ok((target, sent.message))
 }
 
-fn enlist(scope: &Scope, txn_id: &Bytes, routes: Vec<Route>) -> Result<DeliveryState, Error> {
+fn enlist(scope: &Scope, txn_id: &[u8], routes: Vec<Route>) -> Result<DeliveryState, Error> {
     let outcome = if routes.is_empty() { DeliveryState::Released } else { DeliveryState::Accepted };
     let step = |(queue, message): Route| Step::Send { queue: queue.to_string(), message: Box::new(message) };
     transactions::enlist(scope, txn_id, routes.into_iter().map(step).collect())?;
-    Ok(provisional(txn_id, outcome))
+    Ok(outcome)
 }

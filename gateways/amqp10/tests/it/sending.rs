@@ -159,3 +159,16 @@ async fn the_relay_rejects_a_bad_message_and_goes_on() {
     assert_eq!(test.client.send(relay, &with_properties("good", to("in"))).await, DeliveryState::Accepted);
     assert_eq!(bodies(&test.drain(9).await), ["good"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_full_queue_closes_the_connection_of_a_sender_that_takes_no_answers() {
+    let mut test = Scenario::with(QueueSettings { length_max: Some(1), ..QueueSettings::default() }).await;
+    for body in ["a", "b"] {
+        let settled = Transfer { settled: Some(true), ..Transfer::default() };
+        test.client.transfer(test.sender, settled, message(body).to_bytes()).await;
+    }
+    let error = test.client.closed().await.unwrap();
+    assert_eq!(error.condition, "amqp:connection:forced");
+    assert!(format!("{error:?}").contains("1 of 1 messages"), "{error:?}");
+    assert!(test.client.skipped.is_empty(), "a client does not restore a link that was detached");
+}

@@ -19,6 +19,7 @@ use phalanx_client::Client;
 use phalanx_gateway::http::ResponseBody;
 use phalanx_gateway::message_ids::MessageIdCache;
 use phalanx_gateway::metrics::IntCounterVec;
+use phalanx_gateway::publish::Publisher;
 use phalanx_gateway::{Caller, Callers, FeatureLevel, GatewayContext, MemoryPool, MemoryShare};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -40,6 +41,7 @@ pub(crate) struct State {
     settings: Settings,
     callers: Callers,
     level: FeatureLevel,
+    publisher: Publisher,
     cookies: Cookies,
     destinations: Destinations,
     message_ids: MessageIdCache,
@@ -73,6 +75,7 @@ impl State {
             response_memory: response_memory.clone(),
             callers: context.callers.clone(),
             level: FeatureLevel::new(context.callers.own()),
+            publisher: Publisher::new(context.node.memory.pool("calls", None), context.shutdown.clone()),
             cookies: Cookies::new(context.callers.own(), settings.login_lifetime_ms, is_tls),
             destinations: Destinations::new(context.callers.own()),
             message_ids: MessageIdCache::new(&context.callers.own(), context.cluster_id.to_u128() as u64),

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use http::{Request, StatusCode};
-use phalanx_client::{AccessAction, Error as ClientError, Message};
+use phalanx_client::{AccessAction, Client, Error as ClientError, Message};
+use phalanx_gateway::publish::SendRequest;
 use phalanx_gateway_amqp10_kit::names::{client_for, copies};
 
 use super::destination::{self, Destination, LocalQueue};
@@ -28,7 +29,7 @@ pub(super) async fn put(call: Call, request: &Request<Bytes>) -> Outcome {
     let message = sent.into_native(id, default_priority)?;
     match destination {
         Destination::Queue(queue) => send(&call, &queue, message).await?,
-        Destination::NativeTopic(name) => drop(call.client.send(&name, [message]).await?),
+        Destination::NativeTopic(name) => store(&call, &call.client, &name, message).await?,
         Destination::TopicString(topic) => publish(&call, &topic, message).await?,
     }
     let mut response = empty_response(StatusCode::CREATED);
@@ -39,9 +40,9 @@ pub(super) async fn put(call: Call, request: &Request<Bytes>) -> Outcome {
 async fn send(call: &Call, queue: &LocalQueue, message: Message) -> Result<(), Error> {
     // The cluster decides, because a policy may set another limit.
     let looks_too_big = message.body.len() as u64 > queue.body_bytes_max;
-    match call.client.send(&queue.name, [message]).await {
+    match store(call, &call.client, &queue.name, message).await {
         Err(ClientError::Invalid { message }) if looks_too_big => Err(Reason::MessageTooBig.because(message)),
-        outcome => Ok(outcome.map(drop)?),
+        outcome => Ok(outcome?),
     }
 }
 
@@ -53,7 +54,7 @@ async fn publish(call: &Call, topic: &str, message: Message) -> Result<(), Error
     let client = client_for(callers, &call.caller, namespace, uses);
     let copies: Vec<_> = copies(message, topics).collect();
     if let [(name, copy)] = copies.as_slice() {
-        client.send(name, [copy.clone()]).await?;
+        store(call, &client, name, copy.clone()).await?;
         return Ok(());
     }
     // A client that is refused sends again, so no copy may have arrived.
@@ -63,4 +64,9 @@ async fn publish(call: &Call, topic: &str, message: Message) -> Result<(), Error
     }
     transaction.commit().await?;
     Ok(())
+}
+
+async fn store(call: &Call, client: &Client, queue: &str, message: Message) -> Result<(), ClientError> {
+    let request = SendRequest::new(client, call.caller.name.as_deref(), queue);
+    call.state.publisher.send(request, vec![message]).await.map(drop)
 }

@@ -48,8 +48,14 @@ type Stripe<K, T> = HashTable<Waiting<K, T>>;
 struct Waiting<K, T> {
     key: K,
     items: VecDeque<T>,
-    /// The lane is woken at this number of items.
-    wake_at: Option<(usize, Waker)>,
+    gathering: Option<Gathering<T>>,
+}
+
+/// A lane that waits for more items.
+struct Gathering<T> {
+    missing_weight: usize,
+    weigh: fn(&T) -> usize,
+    lane: Waker,
 }
 
 impl<K, T> KeyedBatcher<K, T> {
@@ -73,13 +79,17 @@ impl<K: Hash + Eq + Clone, T> KeyedBatcher<K, T> {
         let hash = self.hasher.hash_one(&key);
         let mut stripe = self.stripe(hash);
         if let Some(waiting) = stripe.find_mut(hash, |waiting| waiting.key == key) {
-            waiting.items.push_back(item);
-            if let Some((_, lane)) = waiting.wake_at.take_if(|(count, _)| waiting.items.len() >= *count) {
-                lane.wake();
+            let completes = |gathering: &mut Gathering<T>| {
+                gathering.missing_weight = gathering.missing_weight.saturating_sub((gathering.weigh)(&item));
+                gathering.missing_weight == 0
+            };
+            if let Some(gathering) = waiting.gathering.take_if(completes) {
+                gathering.lane.wake();
             }
+            waiting.items.push_back(item);
             return None;
         }
-        let waiting = Waiting { key: key.clone(), items: VecDeque::from([item]), wake_at: None };
+        let waiting = Waiting { key: key.clone(), items: VecDeque::from([item]), gathering: None };
         stripe.insert_unique(hash, waiting, |waiting| self.hasher.hash_one(&waiting.key));
         Some(Lane { batcher: self.clone(), key, hash, has_ended: false })
     }
@@ -109,19 +119,21 @@ impl<K: Eq, T> Lane<K, T> {
         &self.key
     }
 
-    /// Resolves when `more` items have come beside those that wait now. For a lane that has not ended.
-    pub async fn gather(&mut self, more: usize) {
-        let mut wanted = None;
+    /// Resolves when items of this `weight` have come beside those that wait now. For a lane that has not
+    /// ended.
+    pub async fn gather(&mut self, weight: usize, weigh: fn(&T) -> usize) {
+        let mut has_begun = false;
         std::future::poll_fn(|cx| {
             let mut stripe = self.batcher.stripe(self.hash);
             let Some(waiting) = stripe.find_mut(self.hash, |waiting| waiting.key == self.key) else {
                 return Poll::Ready(());
             };
-            let count = *wanted.get_or_insert(waiting.items.len() + more);
-            if waiting.items.len() >= count {
-                return Poll::Ready(());
+            if !std::mem::replace(&mut has_begun, true) {
+                waiting.gathering =
+                    Some(Gathering { missing_weight: weight, weigh, lane: cx.waker().clone() });
             }
-            waiting.wake_at = Some((count, cx.waker().clone()));
+            let Some(gathering) = &mut waiting.gathering else { return Poll::Ready(()) };
+            gathering.lane.clone_from(cx.waker());
             Poll::Pending
         })
         .await;

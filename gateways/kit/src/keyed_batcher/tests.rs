@@ -72,7 +72,7 @@ async fn a_lane_that_gathers_is_woken_by_the_last_item_that_it_waits_for() {
     let batcher = KeyedBatcher::default();
     let mut lane = batcher.push("a", 1).unwrap();
     let gathered = tokio::spawn(async move {
-        lane.gather(2).await;
+        lane.gather(2, |_| 1).await;
         lane.next_batch(VecDeque::len)
     });
     for item in [2, 3] {

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use phalanx_amqp10_wire::{Type, Value};
 use phalanx_client::headers::servicebus::SCHEDULE_TICKET;
 use phalanx_client::{Message, MessageState, Peek};
+use phalanx_gateway::publish::SendRequest;
 
 use super::{Arguments, Call, Response, done, respond};
 use crate::send::Destination;
@@ -34,7 +35,8 @@ pub(super) async fn schedule(call: &Call<'_>) -> Response {
         transactions::send(scope, txn_id, &entity.name, messages)?;
         tickets
     } else {
-        let sent = scope.client.send(&entity.name, messages).await?;
+        let request = SendRequest::new(&scope.client, scope.caller.name.as_deref(), &entity.name);
+        let sent = scope.state.intake.publisher.send(request, messages).await?.sent;
         scope.state.metrics.sent.inc_by(sent.len() as u64);
         sent.iter().map(|sent| sent.sequence).collect()
     };

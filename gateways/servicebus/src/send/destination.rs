@@ -6,10 +6,8 @@ use bytes::Bytes;
 use phalanx_amqp10_wire::{Body, Message as AmqpMessage};
 use phalanx_client::limits::SEND_MESSAGES_MAX;
 use phalanx_client::{AccessAction, Message};
-use phalanx_gateway_amqp10_kit::send::Decoder;
 
 use crate::address::Address;
-use crate::connection::Incoming;
 use crate::entity::{self, Entity, EntityKind};
 use crate::{Condition, Error, Scope, message};
 
@@ -66,11 +64,5 @@ impl Destination {
             return Err(Error::new(Condition::MessageSizeExceeded, reason));
         }
         parts.iter().map(|part| message::to_native(&self.entity, part)).collect()
-    }
-}
-
-impl Decoder for Destination {
-    fn decode(&self, transfer: &Incoming) -> Result<Vec<Message>, Error> {
-        self.prepare(&transfer.payload, transfer.message_format)
     }
 }

@@ -2,14 +2,14 @@
 
 mod destination;
 
-use std::sync::Arc;
-
-use bytes::Bytes;
+use futures::FutureExt as _;
 use phalanx_amqp10_wire::{DeliveryState, Value};
-use phalanx_gateway_amqp10_kit::send::{Pipeline, UnknownOutcome, provisional, refuse, renew_credit};
+use phalanx_client::Message;
+use phalanx_gateway::publish::Sender;
+use phalanx_gateway_amqp10_kit::send::{PendingTransfer, Transfers, encoded_bytes};
 
 use crate::address::Address;
-use crate::connection::{Incoming, Link, LinkEvent};
+use crate::connection::{Incoming, Link};
 use crate::{Error, Scope};
 pub(crate) use destination::Destination;
 
@@ -24,56 +24,54 @@ pub(crate) async fn serve(scope: &Scope, address: &Address, link: &mut Link) -> 
     reply.max_message_size = Some(bytes_max);
     reply.properties.push(Value::symbol(BATCH_SIZE_PROPERTY), bytes_max.min(BATCH_BYTES_MAX) as i64);
     link.accept(reply);
-    renew_credit(link);
 
-    let client = scope.client.clone();
-    let (pipeline, all_answered) = Pipeline::new(
-        link,
-        &scope.namespace,
-        &scope.caller,
-        Box::new(move |_| client.clone()),
-        &scope.state.metrics.sent,
-        UnknownOutcome::Reject,
-    );
-    let mut events = Vec::new();
-    'link: while link.next_events(&mut events).await {
+    let sender = Sender::new(&scope.client, scope.caller.name.as_deref());
+    let transfers = Transfers::new(link, &scope.state.intake, sender);
+    while let Some(arrived) = transfers.next().await {
         // The entity may have been changed, disabled or deleted since the attach.
-        let current = Destination::resolve(scope, address).await.map(Arc::new);
-        for event in std::mem::take(&mut events) {
-            let LinkEvent::Transfer(transfer) = event else { continue };
-            match (&current, &transfer.state) {
-                (Err(error), _) if transfer.settled => {
-                    refuse(link, &transfer, error.clone());
-                    break 'link;
+        let current = Destination::resolve(scope, address).await;
+        for (turn, mut pending) in arrived {
+            pending.wait_for(&turn).await;
+            match (&current, pending.txn_id()) {
+                (Err(error), _) => pending.refuse(error.clone()),
+                (Ok(destination), Some(txn_id)) => {
+                    let outcome = enlist(scope, destination, &pending.transfer, txn_id);
+                    pending.answer(outcome);
                 }
-                (Err(error), _) => refuse(link, &transfer, error.clone()),
-                (Ok(destination), Some(DeliveryState::Transactional { txn_id, .. })) => {
-                    match enlist(scope, destination, &transfer, txn_id) {
-                        Ok(state) => link.settle(transfer.delivery, state),
-                        Err(error) => refuse(link, &transfer, error),
-                    }
-                }
-                (Ok(destination), _) => {
-                    let queue = destination.entity.name.as_str().into();
-                    scope.state.batcher.add(&pipeline, queue, destination.clone(), transfer);
-                }
+                (Ok(destination), None) => match decode_with_memory(destination, &mut pending).await {
+                    Ok(messages) => pending.store(&[(&destination.entity.name.as_str().into(), &messages)]),
+                    Err(error) => pending.refuse(error),
+                },
             }
         }
-        renew_credit(link);
     }
-    // A client may detach right behind its last transfer, and take the answer to mean that all are stored.
-    drop(pipeline);
-    let _ = all_answered.await;
+    transfers.finish().await;
     Ok(())
+}
+
+async fn decode_with_memory(
+    destination: &Destination,
+    pending: &mut PendingTransfer,
+) -> Result<Vec<Message>, Error> {
+    let decode = |transfer: &Incoming| destination.prepare(&transfer.payload, transfer.message_format);
+    let messages = decode(&pending.transfer)?;
+    let bytes = encoded_bytes(&messages);
+    if pending.reserve(bytes).now_or_never().is_some() {
+        return Ok(messages);
+    }
+    // A decoded batch of small messages is many times larger than its transfer, and counts nowhere.
+    drop(messages);
+    pending.reserve(bytes).await;
+    decode(&pending.transfer)
 }
 
 fn enlist(
     scope: &Scope,
     destination: &Destination,
     transfer: &Incoming,
-    txn_id: &Bytes,
+    txn_id: &[u8],
 ) -> Result<DeliveryState, Error> {
     let messages = destination.prepare(&transfer.payload, transfer.message_format)?;
     crate::transactions::send(scope, txn_id, &destination.entity.name, messages)?;
-    Ok(provisional(txn_id, DeliveryState::Accepted))
+    Ok(DeliveryState::Accepted)
 }

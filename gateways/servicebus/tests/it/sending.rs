@@ -183,3 +183,31 @@ async fn a_scheduled_message_comes_at_its_time_and_says_that_it_was_scheduled() 
     assert_eq!(shown.get("x-opt-enqueued-time"), Some(&due));
     assert_eq!(shown.get("x-opt-message-state"), Some(&Value::Int(2)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_senders_of_a_session_keep_one_order() {
+    let mut links = Links::to_queue("").await;
+    links.client.attach_beside(links.sender, 1, sender("q")).await;
+    let sent = ["0", "1", "2", "3", "4", "5"];
+    for (number, body) in (0..).zip(sent) {
+        let transfer = Transfer { handle: number % 2, ..Transfer::default() };
+        links.client.transfer(links.sender, transfer, message(body).to_bytes()).await;
+    }
+    assert_eq!(links.client.outcome(links.sender, 5).await, DeliveryState::Accepted);
+    assert_eq!(bodies(&links.drain(9).await), sent);
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_an_outage_a_send_is_rejected_for_its_retry_and_one_that_takes_no_answer_waits() {
+    let mut links = Links::to_queue("").await;
+    links.fixture.broker.crash().await;
+    sleep(Duration::from_secs(1)).await;
+    let settled = Transfer { settled: Some(true), ..Transfer::default() };
+    links.client.transfer(links.sender, settled, message("waits").to_bytes()).await;
+    let outcome = links.client.send(links.sender, &message("rejected")).await;
+    assert_eq!(condition(outcome), "com.microsoft:server-busy");
+    links.fixture.broker.restart().await.unwrap();
+    links.send(message("retry")).await;
+    links.receiver = links.client.attach(receiver("q")).await.unwrap();
+    assert_eq!(bodies(&links.drain(9).await), ["waits", "retry"]);
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use phalanx_client::{Message, SendReceipt, Sent};
 use phalanx_gateway::message_ids::MessageIds;
+use phalanx_gateway::publish::SendRequest;
 use serde_json::{Value, json};
 
 use super::batch::{failed, read_entries};
@@ -24,6 +25,7 @@ const TRACE_HEADER: &str = "AWSTraceHeader";
 /// A message that is ready to be sent, and the digests that its sender compares.
 struct NewMessage {
     message: Message,
+    has_group: bool,
     size: usize,
     body_md5: String,
     attributes_md5: Option<String>,
@@ -37,13 +39,12 @@ pub(super) async fn send(call: &Call, mut input: Input) -> Result<Answer, ApiErr
     let address = call.queue_address(&mut input)?;
     let queue = call.find_queue(&address).await?;
     check_fifo_parameters(&queue, &input)?;
-    let new = NewMessage::read(call, &queue, input)?;
+    let mut new = NewMessage::read(call, &queue, input)?;
     let ids = call.state.message_ids.ids(queue.info.queue.uid).await?;
-    let mut messages = [new.message.clone()];
+    let mut messages = vec![std::mem::take(&mut new.message)];
     sender::write(call, &mut messages).await?;
-    let request_id = call.request_id("SendMessage", &address);
-    let SendReceipt { sent, queue_uid, .. } =
-        address.client.send_with_receipt(&address.name, messages, request_id).await?;
+    let request = call.send_request("SendMessage", &address);
+    let SendReceipt { sent, queue_uid, .. } = call.state.publisher.send(request, messages).await?;
     let uid = call.current_uid(&address, &queue, queue_uid, sent[0].sequence).await;
     Ok(new.result(&ids, uid, sent[0]).into())
 }
@@ -81,16 +82,16 @@ pub(super) async fn send_batch(call: &Call, mut input: Input) -> Result<Answer, 
     if accepted.is_empty() {
         return Ok(json!({ "Failed": failures }).into());
     }
-    let mut messages: Vec<Message> = accepted.iter().map(|(_, new)| new.message.clone()).collect();
+    let mut messages: Vec<Message> =
+        accepted.iter_mut().map(|(_, new)| std::mem::take(&mut new.message)).collect();
     let ids = call.state.message_ids.ids(queue.info.queue.uid).await?;
     sender::write(call, &mut messages).await?;
-    let request_id = call.request_id("SendMessageBatch", &address);
+    let request = SendRequest { may_span_parts: true, ..call.send_request("SendMessageBatch", &address) };
     // A refusal is about the queue or the caller, so the call fails: many programs never read `Failed`.
     // Only a FIFO batch can span parts, and its repetition is deduplicated.
-    let SendReceipt { sent, queue_uid, .. } =
-        address.client.send_by_part(&address.name, messages, request_id).await?;
+    let SendReceipt { sent, queue_uid, .. } = call.state.publisher.send(request, messages).await?;
     let uid = call.current_uid(&address, &queue, queue_uid, sent[0].sequence).await;
-    let results = accepted.iter().zip(sent).map(|((id, new), sent)| {
+    let results = accepted.into_iter().zip(sent).map(|((id, new), sent)| {
         let mut result = new.result(&ids, uid, sent);
         result["Id"] = json!(id);
         result
@@ -144,6 +145,7 @@ impl NewMessage {
         let body_md5 = md5::of_body(&text);
         message.body = text.into();
         Ok(Self {
+            has_group: !message.group.is_empty(),
             message,
             size,
             body_md5,
@@ -152,14 +154,15 @@ impl NewMessage {
         })
     }
 
-    fn result(&self, ids: &MessageIds, queue_uid: u64, sent: Sent) -> Value {
-        json!({
-            "MD5OfMessageBody": self.body_md5,
-            "MD5OfMessageAttributes": self.attributes_md5,
-            "MD5OfMessageSystemAttributes": self.system_attributes_md5,
-            "MessageId": ids.of(queue_uid, sent.sequence),
-            "SequenceNumber": (!self.message.group.is_empty()).then(|| id::sequence_number(sent.sequence)),
-        })
+    fn result(self, ids: &MessageIds, queue_uid: u64, sent: Sent) -> Value {
+        let members = [
+            ("MD5OfMessageBody", Some(self.body_md5)),
+            ("MD5OfMessageAttributes", self.attributes_md5),
+            ("MD5OfMessageSystemAttributes", self.system_attributes_md5),
+            ("MessageId", Some(ids.of(queue_uid, sent.sequence))),
+            ("SequenceNumber", self.has_group.then(|| id::sequence_number(sent.sequence))),
+        ];
+        members.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use phalanx_client::limits::HEADERS_BYTES_MAX;
 use phalanx_client::{Id, Message, SendReceipt};
 use phalanx_gateway::message_ids::uuid;
+use phalanx_gateway::publish::SendRequest;
 use serde_json::{Value, json};
 
 use super::errors::{invalid, topic_error};
@@ -201,7 +202,9 @@ impl<'a> Publisher<'a> {
         let id_of = |message| headers::text(message, headers::TOPIC_MESSAGE_ID).map(str::to_owned);
         let ids: Vec<Option<String>> = messages.iter().map(id_of).collect();
         let by_sequence = self.call.state.message_ids.ids(self.known.uid).await?;
-        let receipt = self.topic.client.send_with_receipt(&self.topic.name, messages, self.request_id).await;
+        let request = SendRequest::new(&self.topic.client, self.call.caller.as_deref(), &self.topic.name);
+        let request = SendRequest { id: self.request_id, ..request };
+        let receipt = self.call.state.publisher.send(request, messages).await;
         let SendReceipt { sent, queue_uid, .. } = receipt.map_err(topic_error)?;
         let may_be_new =
             queue_uid.map_or(sent[0].sequence <= YOUNG_SEQUENCE_MAX, |uid| uid != self.known.uid);

@@ -49,6 +49,9 @@ pub(crate) fn means_the_same(one: &str, other: &str) -> bool {
 /// # Errors
 /// The reason, for people.
 pub fn check_size(json: &[u8]) -> Result<(), String> {
+    if json.len() <= VALUES_MAX {
+        return Ok(());
+    }
     let (mut values, mut is_text, mut is_escaped) = (0, false, false);
     for byte in json {
         match byte {

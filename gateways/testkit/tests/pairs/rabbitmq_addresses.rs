@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx_amqp10_wire::{
-    Attach, AttachTarget, Body, Coordinator, DeliveryState, Disposition, Frame, Map, Message, Properties,
-    Role, TransactionRequest, Transfer, Value, condition,
+    Attach, AttachTarget, Body, Coordinator, DeliveryState, Disposition, Frame, Header, Map, Message,
+    Properties, Role, TransactionRequest, Transfer, Value, condition,
 };
 use phalanx_client::{Client, Id};
 use phalanx_gateway::config::NodeSettings;
@@ -209,4 +209,65 @@ async fn without_the_other_gateway_the_refusal_names_its_setting() {
     let mut client = RawClient::new(gateway.socket(Peer::default())).open("").await;
     let error = client.attach(sender("/queues/work")).await.unwrap_err();
     assert!(error.description.contains("gateway.amqp.listen"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_keeps_its_order_over_all_ways_to_a_queue_and_into_a_transaction() {
+    let mut test = Scenario::start().await;
+    let client = &mut test.client;
+    let session = client.attach(sender("copy")).await.unwrap();
+    let others =
+        [Attach { target: None, ..sender("") }, sender("/exchanges/amq.fanout"), sender("/queues/copy")];
+    for (handle, attach) in (1..).zip(others) {
+        client.attach_beside(session, handle, attach).await;
+    }
+    let target = Some(AttachTarget::Coordinator(Coordinator::default()));
+    let coordinator = client.attach(Attach { target, ..sender("") }).await.unwrap();
+    let declare = TransactionRequest::Declare { global_id: None }.to_message();
+    let DeliveryState::Declared { txn_id } = client.send(coordinator, &declare).await else {
+        panic!("not declared")
+    };
+    let mut bodies = Vec::new();
+    for number in 0..40 {
+        let properties = Some(Properties { to: Some("copy".into()), ..Properties::default() });
+        let header = Some(Header { priority: Some(0), ..Header::default() });
+        let sent = Message { header, properties, ..message(&number.to_string()) };
+        let state = (number >= 20).then(|| within(&txn_id, None));
+        let transfer = Transfer { handle: number % 4, state, ..Transfer::default() };
+        client.transfer(session, transfer, sent.to_bytes()).await;
+        bodies.push(sent.body);
+    }
+    let commit = TransactionRequest::Discharge { txn_id, fail: false }.to_message();
+    assert_eq!(client.send(coordinator, &commit).await, DeliveryState::Accepted);
+    let link = client.attach(receiver("copy")).await.unwrap();
+    assert_eq!(Vec::from_iter(client.drain(link, 50).await.into_iter().map(|one| one.message.body)), bodies);
+}
+
+#[tokio::test(start_paused = true)]
+async fn senders_of_all_kinds_wait_through_an_outage() {
+    let Scenario { mut client, _running: (mut broker, _gateways), .. } = Scenario::start().await;
+    let mut links = vec![client.attach(Attach { target: None, ..sender("") }).await.unwrap()];
+    for address in ["copy", "/queues/copy", "/exchanges/amq.fanout", "topic://news"] {
+        links.push(client.attach(sender(address)).await.unwrap());
+    }
+    broker.crash().await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let properties = Some(Properties { to: Some("dead".into()), ..Properties::default() });
+    let sent = Message { properties, ..message("m") };
+    for link in &links {
+        client
+            .transfer(*link, Transfer { settled: Some(true), ..Transfer::default() }, sent.to_bytes())
+            .await;
+    }
+    let late = client.begin_attach(sender("/queues/work")).await;
+    client.idle(Duration::from_secs(200)).await;
+    broker.restart().await.unwrap();
+    client.attached(late).await.unwrap();
+    for link in links {
+        assert_eq!(client.send(link, &sent).await, DeliveryState::Accepted);
+    }
+    for (queue, count) in [("copy", 6), ("dead", 2)] {
+        let link = client.attach(receiver(queue)).await.unwrap();
+        assert_eq!(client.drain(link, 9).await.len(), count);
+    }
 }

@@ -4,8 +4,10 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use futures::future::BoxFuture;
 use phalanx_client::headers::dead_letter;
-use phalanx_client::{Client, Message, Overflow, unix_ms};
+use phalanx_client::{Client, Error, Message, Overflow, unix_ms};
+use phalanx_gateway::publish::{Diversion, OverflowPolicy};
 
 use super::{transit_index, transit_queue};
 use crate::topology::DeclaredQueue;
@@ -17,20 +19,20 @@ use crate::topology::host::VirtualHost;
 pub(crate) struct RefusedMessages(pub(in crate::topology) Arc<VirtualHost>);
 
 /// The way of a queue's refused messages to its dead-letter exchange.
-pub(crate) struct OverflowRoute<'a> {
+pub(crate) struct OverflowRoute {
     /// Acts in the gateway's name.
-    pub(crate) client: &'a Client,
+    pub(crate) client: Client,
     pub(crate) transit_queue: String,
     /// Whether the publisher gets an ack, as with `drop-head`.
     pub(crate) is_confirmed: bool,
-    queue: &'a str,
+    queue: String,
     queue_uid: u64,
     time_ms: u64,
 }
 
 impl RefusedMessages {
     /// `None`: they are no dead letters.
-    pub(crate) async fn route<'a>(&'a self, queue: &'a str) -> Result<Option<OverflowRoute<'a>>> {
+    pub(crate) async fn route(&self, queue: &str) -> Result<Option<OverflowRoute>> {
         let Some(info) = self.0.queues.info(queue).await? else { return Ok(None) };
         let Some(declared) = DeclaredQueue::of(&info.queue) else { return Ok(None) };
         let settings = &info.queue.settings;
@@ -38,21 +40,38 @@ impl RefusedMessages {
         let is_confirmed = settings.overflow == Overflow::DeadLetterOldest;
         let has_exchange = settings.dead_letter.as_ref() == Some(&transit_queue);
         Ok((has_exchange && (is_confirmed || declared.dead_letters_refused())).then(|| OverflowRoute {
-            client: &self.0.client,
+            client: self.0.client.clone(),
             transit_queue,
             is_confirmed,
-            queue,
+            queue: queue.to_owned(),
             queue_uid: info.queue.uid,
             time_ms: unix_ms(SystemTime::now()),
         }))
     }
 }
 
-impl OverflowRoute<'_> {
+impl OverflowPolicy for RefusedMessages {
+    fn diversion<'a>(&'a self, queue: &'a str) -> BoxFuture<'a, Result<Option<Diversion>, Error>> {
+        Box::pin(async move {
+            let route = self.route(queue).await.map_err(|error| match error.is_transient() {
+                true => Error::Unavailable { message: error.text },
+                false => Error::Invalid { message: error.text },
+            })?;
+            Ok(route.map(|route| Diversion {
+                client: route.client.clone(),
+                queue: route.transit_queue.clone(),
+                counts_as_stored: route.is_confirmed,
+                adapter: Box::new(move |refused| (&route.letter(&refused.to_message())).into()),
+            }))
+        })
+    }
+}
+
+impl OverflowRoute {
     /// It neither expires on its way, nor passes others.
     pub(crate) fn letter(&self, published: &Message) -> Message {
         Message { ttl: None, priority: 0, ..published.clone() }
-            .header(dead_letter::QUEUE, self.queue.to_owned())
+            .header(dead_letter::QUEUE, self.queue.clone())
             .header(dead_letter::REASON, "overflow")
             .header(dead_letter::TIME_MS, self.time_ms.to_string())
             .header(dead_letter::ORIGIN, format!("{} 0 {}", self.queue_uid, self.time_ms))

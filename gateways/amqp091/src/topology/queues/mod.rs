@@ -178,10 +178,10 @@ impl<'a> Queues<'a> {
         Ok(argument().is_some_and(|value| *value == true || *value == "true"))
     }
 
-    /// The priority that a message has in a queue. If the queue cannot be read, the send reports why.
-    pub(crate) async fn priority(self, queue: &str, wanted: u8) -> u8 {
-        let queue = self.session.host.queues.cached(queue).await.ok().flatten();
-        queue.map_or(0, |queue| queue.priority(wanted))
+    /// The priority that a message has in a queue.
+    pub(crate) async fn priority(self, queue: &str, wanted: u8) -> Result<u8> {
+        let queue = self.session.host.queues.cached(queue).await?;
+        Ok(queue.map_or(0, |queue| queue.priority(wanted)))
     }
 
     pub(super) async fn usable(self, name: &str) -> Result<Arc<QueueInfo>> {

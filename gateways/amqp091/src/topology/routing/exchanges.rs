@@ -65,10 +65,33 @@ impl<'a> Exchanges<'a> {
         for queue in &route.queues {
             self.session.authorize_target(grant, queue, PUBLISH)?;
         }
-        if let Some(traffic) = host.records.read().traffic.get(exchange) {
-            traffic.count(route.queues.len());
-        }
+        self.count_traffic(exchange, 1, route.queues.len());
         Ok(route)
+    }
+
+    /// As [`Self::route`], for any number of messages without `CC`, `BCC` and `x-delay` whose key is UTF-8.
+    /// It counts no traffic. `None`: their routes may differ.
+    pub(crate) async fn route_by_key(
+        self,
+        exchange: &str,
+        key: &str,
+        received_at: Instant,
+    ) -> Result<Option<Route>> {
+        let grant = self.authorize_publish(exchange, received_at).await?;
+        let route = self.session.host.router.route(exchange, key, &[], &Properties::default()).await?;
+        if route.depends_on_properties {
+            return Ok(None);
+        }
+        for queue in &route.queues {
+            self.session.authorize_target(grant, queue, PUBLISH)?;
+        }
+        Ok(Some(route))
+    }
+
+    pub(crate) fn count_traffic(self, exchange: &str, messages: usize, copies: usize) {
+        if let Some(traffic) = self.session.host.records.read().traffic.get(exchange) {
+            traffic.count(messages, copies);
+        }
     }
 
     /// Checks ahead of any message that the caller may publish to an exchange, and through it to `queue`.

@@ -32,6 +32,8 @@ pub(crate) struct Route {
     delay: Option<Duration>,
     /// The queues before this position get the message at once.
     undelayed_count: usize,
+    /// An exchange on the way may choose other queues for a message with other properties.
+    pub(super) depends_on_properties: bool,
     /// A binding kept the message from an alternate exchange.
     skips_alternate: bool,
     /// The queues that an exchange chose in place of others.
@@ -177,6 +179,7 @@ fn follow<'a, 'k>(
         }
     };
     if let (Some(index), Some(matching)) = (table.by_source.get(&exchange.name), Matching::of(exchange)) {
+        route.depends_on_properties |= matches!(matching, Matching::ConsistentHash | Matching::Headers);
         match matching {
             Matching::Direct => keys.flat_map(|key| index.equal_to(key)).for_each(visit),
             Matching::Topic => keys.for_each(|key| index.visit_matching(key, &mut visit)),

@@ -17,8 +17,8 @@ pub(in crate::topology) struct Traffic {
 }
 
 impl Traffic {
-    pub(super) fn count(&self, copies: usize) {
-        self.messages.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn count(&self, messages: usize, copies: usize) {
+        self.messages.fetch_add(messages as u64, Ordering::Relaxed);
         self.copies.fetch_add(copies as u64, Ordering::Relaxed);
     }
 

@@ -1,0 +1,89 @@
+//! The messages that a lane has taken, as items that are stored or refused as a whole.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use phalanx_client::EncodedMessage;
+
+use super::{Entry, Outcome};
+
+/// A batch takes further entries up to so many messages, or bytes.
+const BATCH_MESSAGES: usize = 2048;
+const BATCH_BYTES: usize = 512 * 1024;
+
+/// One message of a run, or all of an atomic publication.
+pub(super) struct Item {
+    pub(super) entry: Arc<Entry>,
+    /// Which of the publication's outcomes is its own.
+    position: usize,
+}
+
+impl Item {
+    pub(super) fn all_of(entries: Vec<Entry>) -> Vec<Self> {
+        let mut items = Vec::with_capacity(entries.len());
+        for entry in entries {
+            let count = if entry.publication.is_atomic { 1 } else { entry.messages.len() };
+            let shared = std::iter::repeat_n(Arc::new(entry), count);
+            items.extend(shared.enumerate().map(|(position, entry)| Self { entry, position }));
+        }
+        items
+    }
+
+    pub(super) fn messages(&self) -> &[EncodedMessage] {
+        let all = &self.entry.messages;
+        if self.entry.publication.is_atomic { all } else { &all[self.position..=self.position] }
+    }
+
+    /// The messages as the queue gets them.
+    pub(super) fn copies(&self) -> impl Iterator<Item = EncodedMessage> {
+        let adapter = self.entry.adapter.as_ref();
+        self.messages().iter().map(move |one| adapter.map_or_else(|| one.clone(), |adapt| adapt(one)))
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.messages().iter().map(EncodedMessage::size).sum()
+    }
+
+    /// What its copies and their part of a request take.
+    pub(super) fn call_bytes(&self) -> usize {
+        self.bytes() * if self.entry.adapter.is_some() { 2 } else { 1 }
+    }
+
+    /// Whether a queue that has no room for `refused` may still take this. Its limits count messages, their
+    /// bytes, and their bodies.
+    pub(super) fn may_fit_after(&self, refused: &Self) -> bool {
+        let body_bytes =
+            |item: &Self| item.messages().iter().map(|one| one.view().fields.body.len()).sum::<usize>();
+        self.messages().len() < refused.messages().len()
+            || self.bytes() < refused.bytes()
+            || body_bytes(self) < body_bytes(refused)
+    }
+}
+
+/// How many of the oldest entries fit one batch.
+pub(super) fn fitting_count(waiting: &VecDeque<Entry>) -> usize {
+    let mut count = 0;
+    let mut bytes = 0;
+    let fitting = waiting.iter().take_while(|entry| {
+        count += entry.messages.len();
+        bytes += entry.messages.iter().map(EncodedMessage::size).sum::<usize>();
+        count <= BATCH_MESSAGES && bytes <= BATCH_BYTES
+    });
+    fitting.count()
+}
+
+/// A call goes to one of the `part_count` parts of a partitioned queue.
+pub(super) fn split_by_part(items: Vec<Item>, part_count: u32) -> Vec<Vec<Item>> {
+    let mut shares: BTreeMap<Option<u32>, Vec<Item>> = BTreeMap::new();
+    for item in items {
+        let part = item.copies().find_map(|message| message.part(part_count));
+        shares.entry(part).or_default().push(item);
+    }
+    shares.into_values().collect()
+}
+
+pub(super) fn report(items: &[Item], outcome: &Outcome) {
+    for run in items.chunk_by(|one, next| Arc::ptr_eq(&one.entry, &next.entry)) {
+        run[0].entry.publication.report(run.iter().map(|item| item.position), outcome);
+    }
+}

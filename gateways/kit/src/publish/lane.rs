@@ -1,0 +1,188 @@
+//! Sends in order, and in batches: what arrives for a queue during one call goes with the next.
+//!
+//! Invariant: one call at a time is made for each caller and queue, or part of a queue. All connections of a
+//! caller share these calls, and an idle queue costs nothing. A producer's stream would have to be opened for
+//! each reply queue, and would stay with a queue that was deleted and declared again.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use phalanx_client::{Client, Error};
+use tokio::time::Instant;
+
+use super::batch::{Item, fitting_count, report, split_by_part};
+use super::room::{RoomWatch, exceeds_queue};
+use super::{Entry, Halving, Outage, Outcome, Publisher};
+use crate::{Lane, is_transient};
+
+/// Retries of a batch whose queue was deleted meanwhile. It may have been created again.
+const GONE_RETRIES: u32 = 3;
+/// How long a batch waits for a queue that cannot remember more ids. That may last for days.
+const DEDUP_FULL_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Stores the items of one batch.
+struct BatchWriter<'a> {
+    publisher: &'a Publisher,
+    client: &'a Client,
+    queue: &'a str,
+    /// Those without an outcome, oldest first.
+    items: Vec<Item>,
+    halving: Halving,
+    outage: Outage<'a>,
+    room: RoomWatch,
+    gone_count: u32,
+    dedup_full_at: Option<Instant>,
+}
+
+impl Publisher {
+    /// Stores an entry in `queue`, behind all that were pushed for the same caller and queue.
+    pub fn push(&self, queue: Arc<str>, entry: Entry) {
+        entry.publication.add_target();
+        if let Some(lane) = self.0.lanes.push((Arc::clone(&entry.sender.key), queue), entry) {
+            tokio::spawn(self.clone().drain(lane));
+        }
+    }
+
+    async fn drain(self, mut lane: Lane<(Arc<str>, Arc<str>), Entry>) {
+        while let Some(entries) = lane.next_batch(fitting_count) {
+            let (_, queue) = lane.key();
+            let client = (entries[0].sender.client_for)(queue);
+            let items = Item::all_of(entries);
+            let count = items.len();
+            let bytes = items.iter().map(Item::bytes).sum();
+            let store = |items| BatchWriter::new(&self, &client, queue, items).run();
+            match client.known_parts(queue) {
+                // If it has parts that are not known yet, halving separates them.
+                None => store(items).await,
+                Some(parts) => drop(join_all(split_by_part(items, parts).into_iter().map(store)).await),
+            }
+            if let Some(wait) = self.0.congestion.wait_after(count, bytes) {
+                let _ = tokio::time::timeout(wait, lane.gather(count, |entry| entry.messages.len())).await;
+            }
+        }
+    }
+}
+
+impl<'a> BatchWriter<'a> {
+    fn new(publisher: &'a Publisher, client: &'a Client, queue: &'a str, items: Vec<Item>) -> Self {
+        Self {
+            publisher,
+            client,
+            queue,
+            items,
+            halving: Halving::default(),
+            outage: publisher.outage(),
+            room: RoomWatch::default(),
+            gone_count: 0,
+            dedup_full_at: None,
+        }
+    }
+
+    async fn run(mut self) {
+        while !self.items.is_empty() {
+            let count = self.halving.count(self.items.len());
+            if self.refuse_withdrawn(count) {
+                continue;
+            }
+            let items = &self.items[..count];
+            let bytes = items.iter().map(Item::call_bytes).sum();
+            let copies = || items.iter().flat_map(Item::copies).collect();
+            match self.publisher.call(self.client, self.queue, bytes, copies).await {
+                Ok(()) => self.finish(count, &Outcome::Stored),
+                Err(error) if self.halving.narrow(count, &error) => {}
+                Err(error) => Box::pin(self.handle_error(count, error)).await,
+            }
+        }
+    }
+
+    /// Returns whether there were any among the `count` oldest items.
+    fn refuse_withdrawn(&mut self, count: usize) -> bool {
+        let withdrawn: Vec<Item> =
+            self.items.extract_if(..count, |item| item.entry.publication.is_withdrawn()).collect();
+        if !withdrawn.is_empty() {
+            let message = "the message was given up before its queue took it".to_owned();
+            report(&withdrawn, &Outcome::failed(Error::Unavailable { message }));
+        }
+        !withdrawn.is_empty()
+    }
+
+    /// Gives the `count` oldest items an outcome, or waits until they may be sent again.
+    async fn handle_error(&mut self, count: usize, error: Error) {
+        let Self { client, queue, .. } = *self;
+        let oldest = &self.items[0];
+        let bytes = oldest.messages().iter().map(|message| message.size()).max().unwrap_or(0);
+        match error {
+            Error::QueueGone { .. } if self.gone_count < GONE_RETRIES => {
+                self.gone_count += 1;
+                self.outage.wait().await;
+            }
+            _ if error.is_queue_missing() => self.finish(self.items.len(), &Outcome::Unroutable),
+            Error::QueueFull { .. } if self.room.is_making_room(client, queue, bytes).await => {
+                self.wait_for_room().await;
+            }
+            Error::QueueFull { .. } => {
+                let count = self.items.iter().take_while(|later| !later.may_fit_after(oldest)).count();
+                self.overflow(count, error).await;
+            }
+            Error::Invalid { .. } if exceeds_queue(client, queue, bytes).await => {
+                self.overflow(1, error).await;
+            }
+            _ => self.wait_or_fail(count, error).await,
+        }
+    }
+
+    async fn wait_or_fail(&mut self, count: usize, error: Error) {
+        let is_overdue = matches!(error, Error::DedupFull { .. })
+            && self.dedup_full_at.get_or_insert_with(Instant::now).elapsed() > DEDUP_FULL_WAIT_MAX;
+        if is_overdue || error.is_outcome_unknown() || !is_transient(&error) {
+            self.finish(count, &Outcome::failed(error));
+        } else if !self.outage.wait().await {
+            self.finish(self.items.len(), &Outcome::failed(error));
+        }
+    }
+
+    async fn wait_for_room(&mut self) {
+        while self.outage.wait().await {
+            if self.items[0].entry.publication.is_withdrawn()
+                || !self.room.is_stuck(self.client, self.queue).await
+            {
+                self.halving = Halving::default();
+                return;
+            }
+        }
+        let message = "the node is shutting down".to_owned();
+        self.finish(self.items.len(), &Outcome::failed(Error::Unavailable { message }));
+    }
+
+    /// Refuses items that the queue has no room for, or diverts them.
+    async fn overflow(&mut self, count: usize, refusal: Error) {
+        match self.divert(&self.items[..count]).await {
+            Ok(true) => self.finish(count, &Outcome::Stored),
+            Ok(false) => self.finish(count, &Outcome::Full(refusal.into())),
+            // It passes, and is no mistake for which a gateway may end the sender's channel.
+            Err(Error::QueueFull { message, retry_after }) => {
+                self.wait_or_fail(count, Error::Overloaded { message, retry_after }).await;
+            }
+            Err(error) => self.wait_or_fail(count, error).await,
+        }
+    }
+
+    /// Returns whether the items count as stored.
+    async fn divert(&self, items: &[Item]) -> Result<bool, Error> {
+        let Some(policy) = &items[0].entry.sender.overflow else { return Ok(false) };
+        let Some(diversion) = policy.diversion(self.queue).await? else { return Ok(false) };
+        let bytes = 2 * items.iter().map(Item::bytes).sum::<usize>();
+        let copies = || items.iter().flat_map(Item::messages).map(&diversion.adapter).collect();
+        self.publisher.call(&diversion.client, &diversion.queue, bytes, copies).await?;
+        Ok(diversion.counts_as_stored)
+    }
+
+    fn finish(&mut self, count: usize, outcome: &Outcome) {
+        report(&self.items[..count], outcome);
+        // This tells the listeners, which may withdraw later items, and frees the memory.
+        self.items.drain(..count);
+        self.halving.widen(count);
+        self.outage = self.publisher.outage();
+    }
+}
