@@ -8,7 +8,7 @@
 //! | `names.rs`, `topics.rs` | aliases and topic strings |
 //! | `sql/` | selectors and rules as filters of Phalanx |
 //! | `message/` | an AMQP message as a message of Phalanx, and back |
-//! | `send/`, `receive/`, `transactions/` | batches; credit, leases and outcomes; the coordinator |
+//! | `send/`, `delivery/`, `transactions/` | batches; transfers and outcomes; the coordinator |
 //! | `rabbitmq/` | what the gateway for AMQP 0-9-1 offers: its exchanges and queues |
 //! | `errors.rs` | the error of all handlers |
 //!
@@ -16,13 +16,13 @@
 
 pub mod clients;
 pub mod connection;
+pub mod delivery;
 mod errors;
 pub mod hosts;
 pub mod message;
 pub mod names;
 pub mod port;
 pub mod rabbitmq;
-pub mod receive;
 pub mod send;
 pub mod sql;
 pub mod topics;

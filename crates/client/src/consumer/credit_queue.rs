@@ -168,7 +168,7 @@ impl QueueStream {
                 Step::Closed => self.is_closing = false,
                 Step::Broken => {
                     self.restart();
-                    return Ok(Some(StreamEvent::Interrupted));
+                    return Ok((!self.core.has_ended()).then_some(StreamEvent::Interrupted));
                 }
                 Step::Frame(frame) => {
                     let ended = self.read(frame);

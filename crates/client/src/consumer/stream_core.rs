@@ -169,9 +169,13 @@ impl StreamCore {
 
     /// Replaces the stream by one that has the present options.
     pub(super) fn restart(&mut self) {
-        if !matches!(self.connection, Connection::Ended(_)) {
+        if !self.has_ended() {
             self.connection = Connection::Pausing(Box::pin(sleep(limits::BACKOFF_MIN)));
         }
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(self.connection, Connection::Ended(_))
     }
 
     pub(super) fn end(&mut self, error: Error) {

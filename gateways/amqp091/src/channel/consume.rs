@@ -4,14 +4,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use phalanx_client::Error;
+use phalanx_client::{Error, SettleItem};
+use phalanx_gateway::deliver::{Feed, Flow, Tenure};
+use phalanx_gateway::metrics::GaugeGuard;
+use phalanx_gateway::objects::Stored;
 use tokio::time::Instant;
 
-use super::consumer::QueueConsumer;
-use super::consumer_set::NextDelivery;
+use super::consumer_set::{ConsumerState, Credit, QueueConsumer, Run, window};
 use super::settle::{Origin, Unacked};
+use super::source::DeliverySource;
 use super::{Channel, not_implemented, precondition_failed};
 use crate::codec::FieldTable;
+use crate::codec::delivery::Envelope;
 use crate::codec::method::{
     BasicCancel, BasicCancelOk, BasicConsume, BasicConsumeOk, BasicDeliver, BasicQos, BasicQosOk,
 };
@@ -22,11 +26,12 @@ use crate::limits::{CONSUMER_ARGUMENTS_BYTES_MAX, CONSUMERS_TOTAL_MAX};
 use crate::message::AmqpMessage;
 use crate::publish::REPLY_TO;
 use crate::registry::ConsumerInfo;
+use crate::topology::QueueStatus;
 use crate::topology::arguments::from_table;
 use crate::topology::keys::{self, Place};
 
 /// Deliveries that are sent before the client's methods have their turn.
-const DELIVERIES_PER_TURN: usize = 512;
+const DELIVERIES_PER_TURN: u64 = 512;
 /// Pause before a consumer asks again for a queue that is in exclusive use.
 const EXCLUSIVE_PAUSE: Duration = Duration::from_millis(250);
 
@@ -81,9 +86,8 @@ impl Channel {
             has_changed = true;
             ended.into_iter().try_for_each(|(tag, error)| self.report_cancelled(tag, error))?;
         }
-        // The clock is read once a turn.
-        let mut now = None;
-        for _ in 0..DELIVERIES_PER_TURN {
+        let turn_end = self.last_delivery_tag + DELIVERIES_PER_TURN;
+        while self.last_delivery_tag < turn_end {
             self.consumers.is_stalled = !self.connection.output.takes_deliveries();
             if self.consumers.is_stalled {
                 break;
@@ -93,36 +97,11 @@ impl Channel {
             {
                 let tag = tag.clone();
                 self.connection.count(Event::ConsumeAutoAck, 1);
-                self.deliver(tag, AmqpMessage::from_message(reply, ""), false);
-            } else if let Some(NextDelivery { consumer, credit, delivery, message }) =
-                self.consumers.next_delivery()
-            {
-                let message = consumer.source.to_amqp(message, &delivery, &consumer.queue);
-                let (tag, queue, no_ack) =
-                    (consumer.tag.clone(), Arc::clone(&consumer.queue), consumer.no_ack);
-                let timeout = consumer.timeout;
-                self.deliver(tag, message, delivery.redelivery().is_some());
-                self.connection
-                    .count(if no_ack { Event::ConsumeAutoAck } else { Event::ConsumeManualAck }, 1);
-                if no_ack {
-                    self.consumers.settle(credit, || Some(delivery.ack()));
-                } else {
-                    let unacked = Unacked {
-                        delivery,
-                        queue,
-                        origin: Origin::Consumer(credit),
-                        delivered_at: *now.get_or_insert_with(Instant::now),
-                        timeout,
-                    };
-                    self.unacked.insert(self.last_delivery_tag, unacked);
-                }
-            } else {
+                self.deliver_reply(tag, AmqpMessage::from_message(reply, ""));
+            } else if !self.deliver_run() {
                 break;
             }
             has_changed = true;
-        }
-        if self.connection.gateway.delivery_memory.is_full() {
-            self.consumers.release_blocked();
         }
         Ok(has_changed)
     }
@@ -162,19 +141,11 @@ impl Channel {
         // Only in a quorum queue does a higher priority take over from the active consumer.
         let priority = if status.is_single_active && !status.is_quorum { 0 } else { priority };
         if !self.consumers.restart_exclusive(&queue, method, self.prefetch) {
-            let prefetch = (self.prefetch, self.consumers.shared_prefetch());
-            let queues = self.connection.session.queues();
+            let connection = Arc::clone(&self.connection);
+            let queues = connection.session.queues();
             let mut refused_at = None;
             let opened = loop {
-                let opened = QueueConsumer::open(
-                    &self.connection,
-                    &self.listing,
-                    method,
-                    status.clone(),
-                    prefetch,
-                    priority,
-                )
-                .await;
+                let opened = self.open_consumer(method, &status, priority).await;
                 // Clients that recover from the loss of a node try only once.
                 if !matches!(opened, Err(Error::Exclusive { .. }))
                     || !queues.may_become_free(&queue, *refused_at.get_or_insert_with(Instant::now)).await?
@@ -193,6 +164,41 @@ impl Channel {
         self.edit_listing(|entry| _ = entry.consumers.insert(info.tag.clone(), info));
         // A change of rights meanwhile has not found this consumer listed.
         self.connection.session.check_read(&name, "amqp/basic.consume")
+    }
+
+    async fn open_consumer(
+        &mut self,
+        method: &BasicConsume,
+        queue: &QueueStatus,
+        priority: u32,
+    ) -> Result<QueueConsumer, Error> {
+        let connection = &self.connection;
+        let gateway = &connection.gateway;
+        let flow = Flow::Prefetch(window(method.no_ack, self.prefetch, self.consumers.shared_prefetch()));
+        let consumer = connection
+            .session
+            .client()
+            .consumer(&queue.name)
+            .name(&method.consumer_tag)
+            .client_address(connection.entry.peer.address)
+            .exclusive(method.exclusive)
+            .priority(priority);
+        Ok(QueueConsumer {
+            source: DeliverySource::of(gateway, queue).await,
+            feed: Feed::open(consumer, flow, Tenure::Connection, &gateway.delivery_memory).await?,
+            listing: self.listing.consume(Stored::Queue(queue.name.clone()), &method.consumer_tag),
+            tag: method.consumer_tag.clone(),
+            queue: queue.name.as_str().into(),
+            no_ack: method.no_ack,
+            is_exclusive: method.exclusive,
+            prefetch: if method.no_ack { 0 } else { self.prefetch },
+            timeout: queue.timeout,
+            auto_deleter: queue.auto_delete.then(|| Arc::clone(connection)),
+            state: ConsumerState::Active,
+            unacked_count: 0,
+            is_scheduled: false,
+            _counted: GaugeGuard::new(&gateway.metrics.consumers),
+        })
     }
 
     async fn consume_replies(&mut self, method: &BasicConsume) -> Result<(), ReplyError> {
@@ -221,11 +227,47 @@ impl Channel {
         Ok(())
     }
 
-    fn deliver(&mut self, consumer_tag: String, message: AmqpMessage, redelivered: bool) {
+    /// Sends the deliveries of the consumer whose turn it is. `false`: none has any.
+    fn deliver_run(&mut self) -> bool {
+        let Some(Run { consumer_id, consumer, deliveries }) = self.consumers.next_run() else { return false };
+        let tagged = (self.last_delivery_tag + 1..).zip(&deliveries);
+        self.connection.output.send_deliveries(|buffer, frame_max| {
+            for (delivery_tag, delivery) in tagged.clone() {
+                let envelope = Envelope {
+                    channel: self.number,
+                    frame_max,
+                    consumer_tag: &consumer.tag,
+                    delivery_tag,
+                    redelivered: delivery.redelivery().is_some(),
+                };
+                consumer.source.write(buffer, &envelope, delivery, &consumer.queue);
+            }
+        });
+        let delivered_at = Instant::now();
+        for (tag, delivery) in tagged {
+            if consumer.no_ack {
+                consumer.feed.finish(delivery.size(), Some(SettleItem::ack(delivery.token())));
+                continue;
+            }
+            let origin =
+                Origin::Consumer(Credit { consumer_id, token: delivery.token(), size: delivery.size() });
+            let queue = Arc::clone(&consumer.queue);
+            self.unacked.push(tag, Unacked { queue, origin, delivered_at, timeout: consumer.timeout });
+        }
+        let count = deliveries.len();
+        self.last_delivery_tag += count as u64;
+        self.connection.gateway.metrics.delivered.inc_by(count as u64);
+        self.connection
+            .count(if consumer.no_ack { Event::ConsumeAutoAck } else { Event::ConsumeManualAck }, count);
+        self.connection
+            .count(Event::Redelivered, deliveries.iter().filter(|one| one.redelivery().is_some()).count());
+        true
+    }
+
+    fn deliver_reply(&mut self, consumer_tag: String, message: AmqpMessage) {
         let AmqpMessage { exchange, routing_key, properties, body, .. } = message;
         let delivery_tag = self.next_delivery_tag();
-        self.connection.count(Event::Redelivered, redelivered.into());
-        let method = BasicDeliver { consumer_tag, delivery_tag, redelivered, exchange, routing_key };
+        let method = BasicDeliver { consumer_tag, delivery_tag, redelivered: false, exchange, routing_key };
         self.connection.output.send_message(self.number, method, &properties, &body);
     }
 }

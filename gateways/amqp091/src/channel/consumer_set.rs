@@ -3,7 +3,6 @@
 //! Each consumer has its own waker, so a delivery costs the same however many consumers are idle. Each may
 //! fetch as much as the shared count allows, since the others may get nothing. If a message then waits for a
 //! whole tick, the consumers pause and release what waits, so that a busy worker keeps no work from others.
-//! They do the same at once if the node's memory for deliveries is full.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -11,15 +10,21 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
-use phalanx_client::{Delivery, Error, Message, Settlement};
+use phalanx_client::{EncodedDelivery, Error, Id, SettleItem};
+use phalanx_gateway::ConsumerGuard;
+use phalanx_gateway::deliver::Feed;
+use phalanx_gateway::metrics::GaugeGuard;
 use tokio::task::JoinSet;
 
-use super::consumer::{ConsumerState, QueueConsumer};
+use super::source::DeliverySource;
 use crate::codec::method::BasicConsume;
+use crate::connection::Connection;
+use crate::limits::UNACKED_MAX;
+use crate::topology::DeclaredTimeout;
 
-/// What the encoding of a message, and of each of its headers, adds to its size in a window at most, bytes.
-const MESSAGE_ENCODING_BYTES: usize = 64;
-const HEADER_ENCODING_BYTES: usize = 12;
+/// What one consumer delivers in a turn, unless a single message is larger.
+const RUN_MESSAGES_MAX: usize = 256;
+const RUN_BYTES_MAX: usize = 128 * 1024;
 
 #[derive(Default)]
 pub(super) struct ConsumerSet {
@@ -45,20 +50,49 @@ pub(super) struct ConsumerSet {
     pub(super) is_stalled: bool,
 }
 
-/// A message for the client.
-pub(super) struct NextDelivery<'a> {
+pub(super) struct QueueConsumer {
+    pub(super) feed: Feed,
+    pub(super) tag: String,
+    pub(super) queue: Arc<str>,
+    pub(super) no_ack: bool,
+    pub(super) is_exclusive: bool,
+    pub(super) prefetch: u16,
+    pub(super) source: DeliverySource,
+    pub(super) timeout: Option<DeclaredTimeout>,
+    /// If the queue is deleted with its last consumer: who does that.
+    pub(super) auto_deleter: Option<Arc<Connection>>,
+    pub(super) state: ConsumerState,
+    /// Deliveries that the client holds.
+    pub(super) unacked_count: u32,
+    pub(super) is_scheduled: bool,
+    pub(super) listing: ConsumerGuard,
+    pub(super) _counted: GaugeGuard,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ConsumerState {
+    Active,
+    /// Other clients shall get the messages, because the channel's shared prefetch count is used up.
+    Paused {
+        has_missed_turn: bool,
+    },
+    /// Only there until the client has settled what it holds.
+    Cancelled,
+}
+
+/// Messages for the client.
+pub(super) struct Run<'a> {
+    pub(super) consumer_id: u64,
     pub(super) consumer: &'a QueueConsumer,
-    pub(super) credit: Credit,
-    pub(super) delivery: Delivery,
-    pub(super) message: Message,
+    pub(super) deliveries: Vec<EncodedDelivery>,
 }
 
 /// What a delivery takes of its consumer's window until it is settled.
 #[derive(Clone, Copy)]
 pub(super) struct Credit {
-    consumer_id: u64,
-    bytes: u32,
-    is_shared: bool,
+    pub(super) consumer_id: u64,
+    pub(super) token: u64,
+    pub(super) size: usize,
 }
 
 #[derive(Default)]
@@ -73,6 +107,28 @@ impl Wake for ConsumerWaker {
     fn wake(self: Arc<Self>) {
         self.1.ids.lock().insert(self.0);
         self.1.channel.wake();
+    }
+}
+
+impl QueueConsumer {
+    /// How many more deliveries its own prefetch count allows.
+    fn room(&self) -> usize {
+        if self.state == ConsumerState::Active {
+            limit(self.prefetch).saturating_sub(self.unacked_count) as usize
+        } else {
+            0
+        }
+    }
+
+    fn update_window(&self, shared_prefetch: u16) {
+        self.feed.set_prefetch(window(self.no_ack, self.prefetch, shared_prefetch));
+    }
+
+    async fn close(self) {
+        self.feed.detach().await;
+        if let Some(connection) = self.auto_deleter {
+            connection.session.queues().consumer_ended(&self.queue).await;
+        }
     }
 }
 
@@ -93,26 +149,11 @@ impl ConsumerSet {
     /// Stops the deliveries of a consumer. It is closed when the client has settled those that it holds.
     pub(super) fn cancel(&mut self, tag: &str) {
         let Some(id) = self.ids_by_tag.remove(tag) else { return };
-        let Some((consumer, waker)) = self.consumers.get_mut(&id) else { return };
-        consumer.state = ConsumerState::Cancelled;
-        if consumer.unacked_count > 0 {
-            consumer.update_window(self.shared_prefetch);
-            // If the queue has ended the consumer, there is nothing to release.
-            let _ = consumer.receive(waker);
-            self.unflushed.insert(id);
-        }
-        self.schedule(id);
+        self.stop(id);
     }
 
-    /// As [`cancel`](Self::cancel), but what waits is returned only after what the client holds, which is
-    /// older.
     pub(super) fn cancel_all(&mut self) {
-        for id in std::mem::take(&mut self.ids_by_tag).into_values() {
-            if let Some((consumer, _)) = self.consumers.get_mut(&id) {
-                consumer.state = ConsumerState::Cancelled;
-            }
-            self.schedule(id);
-        }
+        std::mem::take(&mut self.ids_by_tag).into_values().for_each(|id| self.stop(id));
     }
 
     /// A cancelled exclusive consumer that holds deliveries keeps others out, so it also serves as its own
@@ -127,6 +168,7 @@ impl ConsumerSet {
         let Some((id, (consumer, _))) = found else { return false };
         (consumer.tag, consumer.prefetch) = (method.consumer_tag.clone(), prefetch);
         (consumer.state, self.has_paused) = (ConsumerState::Paused { has_missed_turn: false }, true);
+        consumer.update_window(self.shared_prefetch);
         self.ids_by_tag.insert(consumer.tag.clone(), *id);
         self.resume();
         true
@@ -142,7 +184,7 @@ impl ConsumerSet {
         self.resume();
     }
 
-    /// Takes what the queues have sent. Returns the tags of the consumers that their queues have ended.
+    /// Schedules the consumers that have news. Returns the tags of those that their queues have ended.
     pub(super) fn poll_receive(&mut self, cx: &Context<'_>) -> Poll<Vec<(String, Error)>> {
         self.woken.channel.register(cx.waker());
         let woken = std::mem::take(&mut *self.woken.ids.lock());
@@ -152,7 +194,7 @@ impl ConsumerSet {
         let mut ended = Vec::new();
         for id in woken {
             let Some((consumer, waker)) = self.consumers.get_mut(&id) else { continue };
-            if let Err(error) = consumer.receive(waker) {
+            if let Err(error) = consumer.feed.watch(&Context::from_waker(waker)) {
                 if consumer.state != ConsumerState::Cancelled {
                     ended.extend(self.ids_by_tag.remove_entry(&consumer.tag).map(|(tag, _)| (tag, error)));
                 }
@@ -163,8 +205,9 @@ impl ConsumerSet {
         Poll::Ready(ended)
     }
 
-    /// The next message that the prefetch counts allow. The caller must [`settle`](Self::settle) its credit.
-    pub(super) fn next_delivery(&mut self) -> Option<NextDelivery<'_>> {
+    /// The next messages that the prefetch counts allow. Unless their consumer is `no_ack`, the caller must
+    /// [`settle`](Self::settle) each.
+    pub(super) fn next_run(&mut self) -> Option<Run<'_>> {
         let is_full = self.is_full();
         loop {
             let id = self.throttled.pop_front_if(|_| !is_full).or_else(|| self.scheduled.pop_front())?;
@@ -174,56 +217,50 @@ impl ConsumerSet {
                 continue;
             }
             consumer.is_scheduled = false;
-            if !consumer.has_credit() {
+            let mut count_max = consumer.room().min(RUN_MESSAGES_MAX);
+            if count_max == 0 {
                 continue;
             }
-            let Some(mut delivery) = consumer.waiting.pop() else { continue };
-            let message = delivery.take_message();
-            let bytes = message.size()
-                + MESSAGE_ENCODING_BYTES
-                + message.headers.len() * HEADER_ENCODING_BYTES
-                + consumer.queue.len();
-            let credit = Credit { consumer_id: id, bytes: bytes as u32, is_shared: !consumer.no_ack };
-            consumer.unacked_count += 1;
-            consumer.listing.set_held(consumer.unacked_count.into());
-            consumer.unacked_bytes += u64::from(credit.bytes);
-            consumer.has_delivered_since_tick = true;
-            consumer.update_window(self.shared_prefetch);
-            self.unacked_count += usize::from(credit.is_shared);
-            self.schedule(id);
-            return Some(NextDelivery { consumer: &self.consumers.get(&id)?.0, credit, delivery, message });
-        }
-    }
-
-    /// Pauses the consumers whose deliveries the client cannot take now, so that they release them.
-    pub(super) fn release_blocked(&mut self) {
-        let stalled = if self.is_stalled { std::mem::take(&mut self.scheduled) } else { VecDeque::new() };
-        for id in std::mem::take(&mut self.throttled).into_iter().chain(stalled) {
-            let Some((consumer, waker)) = self.consumers.get_mut(&id) else { continue };
-            consumer.is_scheduled = false;
-            if consumer.state == ConsumerState::Active {
-                (consumer.state, self.has_paused) = (ConsumerState::Paused { has_missed_turn: true }, true);
-                consumer.update_window(self.shared_prefetch);
-                waker.wake_by_ref();
+            if self.shared_prefetch > 0 && !consumer.no_ack {
+                let free = usize::from(self.shared_prefetch) - self.unacked_count;
+                count_max = count_max.min(free.div_ceil(1 + self.scheduled.len() + self.throttled.len()));
             }
+            consumer.feed.resume();
+            let deliveries = consumer.feed.take(count_max, RUN_BYTES_MAX);
+            if deliveries.is_empty() {
+                continue;
+            }
+            if consumer.no_ack {
+                self.unflushed.insert(id);
+            } else {
+                consumer.unacked_count += deliveries.len() as u32;
+                consumer.listing.set_held(consumer.unacked_count.into());
+                self.unacked_count += deliveries.len();
+            }
+            self.schedule(id);
+            return Some(Run { consumer_id: id, consumer: &self.consumers.get(&id)?.0, deliveries });
         }
     }
 
-    /// Gives the credit of a delivery back. `settle` is called after the window has shrunk, so that the queue
-    /// does not refill it.
-    pub(super) fn settle(&mut self, credit: Credit, settle: impl FnOnce() -> Option<Settlement>) {
+    /// The id under which a delivery is settled; `None` if its queue has ended the consumer.
+    pub(super) fn holder_of(&self, credit: Credit) -> Option<Id> {
+        self.consumers.get(&credit.consumer_id).map(|(consumer, _)| consumer.feed.consumer())
+    }
+
+    /// Gives the credit of a delivery back. Without `item`, it was settled in another way.
+    pub(super) fn settle(&mut self, credit: Credit, item: Option<SettleItem>) {
         let was_full = self.is_full();
-        self.unacked_count -= usize::from(credit.is_shared);
+        self.unacked_count -= 1;
         if let Some((consumer, _)) = self.consumers.get_mut(&credit.consumer_id) {
+            let had_room = consumer.room() > 0;
             consumer.unacked_count -= 1;
             consumer.listing.set_held(consumer.unacked_count.into());
-            consumer.unacked_bytes -= u64::from(credit.bytes);
-            consumer.update_window(self.shared_prefetch);
-            if let Some(settlement) = settle() {
-                consumer.last_settlements.add(settlement);
-            }
+            consumer.feed.memory().note_settled();
+            consumer.feed.finish(credit.size, item);
             self.unflushed.insert(credit.consumer_id);
-            self.schedule(credit.consumer_id);
+            if !had_room {
+                self.schedule(credit.consumer_id);
+            }
         }
         if was_full && !self.is_full() {
             self.stayed_full = false;
@@ -234,8 +271,8 @@ impl ConsumerSet {
     /// Waits until the cluster has answered all settles, and has closed the consumers that are finished.
     pub(super) async fn flush(&mut self) {
         for id in std::mem::take(&mut self.unflushed) {
-            if let Some((consumer, waker)) = self.consumers.get_mut(&id) {
-                consumer.flush(waker).await;
+            if let Some((consumer, _)) = self.consumers.get(&id) {
+                consumer.feed.flush().await;
             }
         }
         while self.closing.join_next().await.is_some() {}
@@ -246,32 +283,30 @@ impl ConsumerSet {
         while self.closing.try_join_next().is_some() {}
         let is_full = self.is_full();
         let keeps_work = is_full
-            && self.consumers.values().any(|(consumer, _)| !consumer.no_ack && !consumer.waiting.is_empty());
-        let must_pause = std::mem::replace(&mut self.stayed_full, is_full) && keeps_work;
-        let mut has_delivered = false;
-        for (consumer, waker) in self.consumers.values_mut() {
-            if must_pause && !consumer.no_ack && consumer.state == ConsumerState::Active {
-                consumer.state = ConsumerState::Paused { has_missed_turn: !consumer.waiting.is_empty() };
-                waker.wake_by_ref();
+            && self
+                .consumers
+                .values()
+                .any(|(consumer, _)| !consumer.no_ack && consumer.feed.ready_count() > 0);
+        if std::mem::replace(&mut self.stayed_full, is_full) && keeps_work {
+            self.has_paused = true;
+            for (consumer, _) in self.consumers.values_mut() {
+                if !consumer.no_ack && consumer.state == ConsumerState::Active {
+                    consumer.state =
+                        ConsumerState::Paused { has_missed_turn: consumer.feed.ready_count() > 0 };
+                    consumer.feed.pause();
+                }
             }
-            let is_idle = !std::mem::take(&mut consumer.has_delivered_since_tick);
-            has_delivered |= !is_idle;
-            // The next message may be too large for the window, and the client may ack only when it has more.
-            let may_be_stuck = is_idle && consumer.unacked_count > 0 && consumer.has_credit();
-            consumer.is_widened = !self.is_stalled && (consumer.is_widened || may_be_stuck);
-            consumer.update_window(self.shared_prefetch);
         }
-        self.has_paused |= must_pause;
-        // For a client that does not read, the same messages would be fetched and released again and again.
-        let is_read = has_delivered || !self.is_stalled;
-        if is_read {
-            self.resume();
-        }
-        // Nothing wakes a channel when the node's memory for deliveries fills up or has room again. So one
-        // that must release messages or resume then looks at each tick.
-        let keeps_unread =
-            self.is_stalled && self.consumers.values().any(|(consumer, _)| !consumer.waiting.is_empty());
-        has_delivered || keeps_work || keeps_unread || (self.has_paused && !is_full)
+        self.resume();
+        keeps_work || (self.has_paused && !is_full)
+    }
+
+    fn stop(&mut self, id: u64) {
+        let Some((consumer, _)) = self.consumers.get_mut(&id) else { return };
+        consumer.state = ConsumerState::Cancelled;
+        consumer.feed.pause();
+        self.unflushed.insert(id);
+        self.schedule(id);
     }
 
     fn is_full(&self) -> bool {
@@ -287,9 +322,9 @@ impl ConsumerSet {
         let has_missed_turn = self.consumers.values().any(|(consumer, _)| consumer.state == missed);
         self.has_paused = false;
         for (consumer, _) in self.consumers.values_mut() {
-            if consumer.state == (ConsumerState::Paused { has_missed_turn }) && consumer.has_released_all() {
+            if consumer.state == (ConsumerState::Paused { has_missed_turn }) {
                 consumer.state = ConsumerState::Active;
-                consumer.update_window(self.shared_prefetch);
+                consumer.feed.resume();
             }
             self.has_paused |= matches!(consumer.state, ConsumerState::Paused { .. });
         }
@@ -302,9 +337,21 @@ impl ConsumerSet {
             if let Some((consumer, _)) = self.consumers.remove(&id) {
                 self.closing.spawn(consumer.close());
             }
-        } else if !consumer.is_scheduled && !consumer.waiting.is_empty() && consumer.has_credit() {
+        } else if !consumer.is_scheduled
+            && consumer.room() > 0
+            && (consumer.feed.ready_count() > 0 || consumer.feed.is_paused())
+        {
             consumer.is_scheduled = true;
             self.scheduled.push_back(id);
         }
     }
+}
+
+/// The most deliveries that a consumer can have unsettled.
+pub(super) fn window(no_ack: bool, prefetch: u16, shared_prefetch: u16) -> u32 {
+    if no_ack { UNACKED_MAX } else { limit(prefetch).min(limit(shared_prefetch)) }
+}
+
+fn limit(prefetch: u16) -> u32 {
+    if prefetch == 0 { UNACKED_MAX } else { prefetch.into() }
 }

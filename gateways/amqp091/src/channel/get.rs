@@ -117,7 +117,7 @@ impl Channel {
             return Ok(());
         }
         let AmqpMessage { exchange, routing_key, properties, body, .. } =
-            source.to_amqp(delivery.take_message(), &delivery, &queue);
+            source.to_amqp(delivery.take_message(), delivery.sequence(), delivery.attempt(), &queue);
         let delivery_tag = self.next_delivery_tag();
         let redelivered = delivery.redelivery().is_some();
         self.connection.count(if method.no_ack { Event::GetAutoAck } else { Event::GetManualAck }, 1);
@@ -133,13 +133,12 @@ impl Channel {
                 AbortOnDropHandle::new(tokio::spawn(extend_leases(client, Arc::clone(leases))))
             });
             let unacked = Unacked {
-                delivery,
                 queue,
-                origin: Origin::Get(delivery_tag),
+                origin: Origin::Get(delivery_tag, Box::new(delivery)),
                 delivered_at: Instant::now(),
                 timeout: status.timeout,
             };
-            self.unacked.insert(delivery_tag, unacked);
+            self.unacked.push(delivery_tag, unacked);
         }
         Ok(())
     }

@@ -5,19 +5,17 @@
 
 mod confirms;
 mod consume;
-mod consumer;
 mod consumer_set;
 mod declare;
 mod get;
 mod publish;
-mod read_ahead;
 mod run;
 mod settle;
 mod source;
 mod timeout;
 mod transaction;
+mod unacked;
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -43,8 +41,9 @@ use crate::registry::{ChannelEntry, ChannelInfo};
 use confirms::Confirms;
 use consumer_set::ConsumerSet;
 use get::Receivers;
-use settle::{Disposition, Unacked};
+use settle::Disposition;
 use transaction::Transaction;
+use unacked::UnackedList;
 
 /// How often a busy channel looks at what has waited for too long. An idle channel has no timer.
 const TICK: Duration = Duration::from_millis(100);
@@ -93,8 +92,7 @@ pub(crate) struct Channel {
     /// For consumers that are made later; 0: no limit.
     prefetch: u16,
     last_delivery_tag: u64,
-    /// By delivery tag.
-    unacked: BTreeMap<u64, Unacked>,
+    unacked: UnackedList,
     listing: ConnectionGuard,
     _counted: GaugeGuard,
 }
@@ -118,7 +116,7 @@ impl Channel {
             receivers: Receivers::default(),
             prefetch: 0,
             last_delivery_tag: 0,
-            unacked: BTreeMap::new(),
+            unacked: UnackedList::default(),
             listing: connection.listing.open_channel(number.into()),
             _counted: GaugeGuard::new(&connection.gateway.metrics.channels),
             connection,
@@ -240,6 +238,7 @@ impl Channel {
     /// Returns whether another tick is needed even if nothing happens.
     fn tick(&mut self) -> bool {
         self.update_listing();
+        self.unacked.shrink();
         self.confirms.tick() | self.consumers.tick()
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_client::{Delivery, Settlement};
+use phalanx_client::{Delivery, SettleItem, Settlement};
 use tokio::time::Instant;
 
 use super::consumer_set::Credit;
@@ -14,7 +14,6 @@ use crate::topology::DeclaredTimeout;
 
 /// A delivery that the client holds. The gateway keeps its lease, not its message.
 pub(super) struct Unacked {
-    pub(super) delivery: Delivery,
     pub(super) queue: Arc<str>,
     pub(super) origin: Origin,
     pub(super) delivered_at: Instant,
@@ -22,11 +21,10 @@ pub(super) struct Unacked {
 }
 
 /// How the client got a delivery.
-#[derive(Clone, Copy)]
 pub(super) enum Origin {
     Consumer(Credit),
     /// `basic.get`, with this delivery tag.
-    Get(u64),
+    Get(u64, Box<Delivery>),
 }
 
 /// What the client wants for a delivery.
@@ -40,6 +38,14 @@ pub(super) enum Disposition {
 impl Disposition {
     pub(super) fn refusal(requeue: bool) -> Self {
         if requeue { Self::Requeue } else { Self::Reject }
+    }
+
+    pub(super) fn item(self, token: u64) -> SettleItem {
+        match self {
+            Self::Ack => SettleItem::ack(token),
+            Self::Requeue => SettleItem::nack(token, None),
+            Self::Reject => SettleItem::reject(token),
+        }
     }
 
     pub(super) fn apply(self, delivery: Delivery) -> Settlement {
@@ -61,16 +67,14 @@ impl Channel {
     ) -> Result<(), ReplyError> {
         let unknown = || precondition_failed(format!("unknown delivery tag {tag}"));
         if !multiple {
-            let unacked = self.unacked.remove(&tag).ok_or_else(unknown)?;
+            let unacked = self.unacked.remove(tag).ok_or_else(unknown)?;
             self.settle_one(tag, unacked, disposition);
             return Ok(());
         }
-        if tag != 0 && !self.unacked.contains_key(&tag) {
+        if tag != 0 && !self.unacked.contains(tag) {
             return Err(unknown());
         }
-        while let Some(oldest) = self.unacked.first_entry().filter(|oldest| tag == 0 || *oldest.key() <= tag)
-        {
-            let (tag, unacked) = oldest.remove_entry();
+        while let Some((tag, unacked)) = self.unacked.pop_up_to(if tag == 0 { u64::MAX } else { tag }) {
             self.settle_one(tag, unacked, disposition);
         }
         Ok(())
@@ -95,15 +99,10 @@ impl Channel {
         self.consumers.flush().await;
     }
 
-    pub(super) fn settle_now(&mut self, Unacked { delivery, origin, .. }: Unacked, disposition: Disposition) {
-        self.end_delivery(origin, || Some(disposition.apply(delivery)));
-    }
-
-    /// Makes room for the next delivery. `settle` returns what a flush must wait for.
-    pub(super) fn end_delivery(&mut self, origin: Origin, settle: impl FnOnce() -> Option<Settlement>) {
-        match origin {
-            Origin::Consumer(credit) => self.consumers.settle(credit, settle),
-            Origin::Get(tag) => self.receivers.settled(tag, settle()),
+    pub(super) fn settle_now(&mut self, unacked: Unacked, disposition: Disposition) {
+        match unacked.origin {
+            Origin::Consumer(credit) => self.consumers.settle(credit, Some(disposition.item(credit.token))),
+            Origin::Get(tag, delivery) => self.receivers.settled(tag, Some(disposition.apply(*delivery))),
         }
     }
 
@@ -116,7 +115,7 @@ impl Channel {
     }
 
     fn requeue_all(&mut self) {
-        for unacked in std::mem::take(&mut self.unacked).into_values() {
+        while let Some((_, unacked)) = self.unacked.pop_up_to(u64::MAX) {
             self.settle_now(unacked, Disposition::Requeue);
         }
     }

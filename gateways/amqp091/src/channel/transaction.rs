@@ -4,15 +4,15 @@
 //! so a failure in between repeats work and loses none. A transaction of Phalanx could send to other shards,
 //! but its messages would arrive after `commit-ok`, and those of the next commit could overtake them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::{join_all, try_join_all};
-use phalanx_client::Error;
 use phalanx_client::limits::BATCH_MESSAGES_MAX;
+use phalanx_client::{Client, Error, Id, SettleItem, SettleOutcome};
 
 use super::publish::RoutedMessage;
-use super::settle::{Disposition, Unacked};
+use super::settle::{Disposition, Origin, Unacked};
 use super::{Channel, precondition_failed};
 use crate::codec::method::{TxCommitOk, TxRollbackOk, TxSelectOk};
 use crate::connection::Account;
@@ -88,18 +88,8 @@ impl Channel {
             self.send_to_queues(routed);
         }
         self.confirms.flush().await?;
-        let mut settlements = Vec::new();
-        for (_, unacked, disposition) in std::mem::take(&mut self.open_transaction()?.settles) {
-            if disposition == Disposition::Requeue {
-                self.settle_now(unacked, disposition);
-                continue;
-            }
-            self.end_delivery(unacked.origin, || {
-                settlements.push(disposition.apply(unacked.delivery));
-                None
-            });
-        }
-        for result in join_all(settlements).await {
+        let settles = std::mem::take(&mut self.open_transaction()?.settles);
+        for result in self.commit_settles(settles).await {
             match result {
                 Ok(()) => {}
                 Err(error) if error.is_queue_missing() => {}
@@ -124,7 +114,7 @@ impl Channel {
     pub(super) fn discard_transaction(&mut self) {
         if let Some(transaction) = &mut self.transaction {
             transaction.publishes = Vec::new();
-            self.unacked.extend(transaction.settles.drain(..).map(|(tag, unacked, _)| (tag, unacked)));
+            self.unacked.restore(transaction.settles.drain(..).map(|(tag, unacked, _)| (tag, unacked)));
         }
     }
 
@@ -145,6 +135,41 @@ impl Channel {
         }
     }
 
+    /// Returns the results of the acks and rejects. Requeues go behind them, because a return also ends the
+    /// later leases of its ordering group.
+    async fn commit_settles(&mut self, mut settles: Vec<PendingSettle>) -> Vec<Result<(), Error>> {
+        let mut of_gets = Vec::new();
+        let mut by_holder = BTreeMap::<_, Vec<_>>::new();
+        let mut credits = Vec::new();
+        for (_, unacked, disposition) in settles.extract_if(.., |(_, _, how)| *how != Disposition::Requeue) {
+            match unacked.origin {
+                Origin::Get(tag, delivery) => {
+                    of_gets.push(disposition.apply(*delivery));
+                    self.receivers.settled(tag, None);
+                }
+                Origin::Consumer(credit) => {
+                    if let Some(holder) = self.consumers.holder_of(credit) {
+                        by_holder
+                            .entry((unacked.queue, holder))
+                            .or_default()
+                            .push(disposition.item(credit.token));
+                    }
+                    credits.push(credit);
+                }
+            }
+        }
+        let client = self.connection.session.client();
+        let calls: Vec<_> = by_holder
+            .iter()
+            .map(|((queue, holder), items)| settle_all(client, queue, *holder, items))
+            .collect();
+        let mut results = join_all(calls).await;
+        results.extend(join_all(of_gets).await);
+        credits.into_iter().for_each(|credit| self.consumers.settle(credit, None));
+        settles.into_iter().for_each(|(_, unacked, disposition)| self.settle_now(unacked, disposition));
+        results
+    }
+
     /// Commits sends, acks and rejects. Requeues, returns and direct replies stay in the transaction.
     async fn commit_atomically(&mut self) -> Result<(), ReplyError> {
         let mut atomic = self.connection.session.client().transaction();
@@ -155,17 +180,32 @@ impl Channel {
                 atomic = atomic.send(&target.queue, [target.copy_of(&routed.message)]);
             }
         }
-        let mut origins = Vec::new();
-        for (_, unacked, disposition) in
-            open.settles.extract_if(.., |(_, _, how)| *how != Disposition::Requeue)
-        {
-            let delivery = unacked.delivery;
-            atomic =
-                if disposition == Disposition::Ack { atomic.ack(delivery) } else { atomic.reject(delivery) };
-            origins.push(unacked.origin);
+        let settles: Vec<_> =
+            open.settles.extract_if(.., |(_, _, how)| *how != Disposition::Requeue).collect();
+        let mut credits = Vec::new();
+        let mut tags_of_gets = Vec::new();
+        for (_, unacked, disposition) in settles {
+            match unacked.origin {
+                Origin::Get(tag, delivery) => {
+                    atomic = if disposition == Disposition::Ack {
+                        atomic.ack(*delivery)
+                    } else {
+                        atomic.reject(*delivery)
+                    };
+                    tags_of_gets.push(tag);
+                }
+                Origin::Consumer(credit) => {
+                    if let Some(holder) = self.consumers.holder_of(credit) {
+                        atomic = atomic.settle_as(&unacked.queue, holder, disposition.item(credit.token));
+                    }
+                    credits.push(credit);
+                }
+            }
         }
         let committed = atomic.commit().await;
-        origins.into_iter().for_each(|origin| self.end_delivery(origin, || None));
+        // A failure closes the channel, which returns what its consumers still have.
+        credits.into_iter().for_each(|credit| self.consumers.settle(credit, None));
+        tags_of_gets.into_iter().for_each(|tag| self.receivers.settled(tag, None));
         committed.map_err(|error| match error {
             Error::QueueFull { .. } | Error::DedupFull { .. } | Error::LeaseOver { .. } => {
                 precondition_failed(format!("the transaction was rolled back: {error}"))
@@ -175,4 +215,16 @@ impl Channel {
         self.connection.gateway.metrics.stored.inc_by(sends.len() as u64);
         Ok(())
     }
+}
+
+/// Fails unless each of these acks and rejects has taken effect.
+async fn settle_all(client: &Client, queue: &str, holder: Id, items: &[SettleItem]) -> Result<(), Error> {
+    let outcomes = client.settle_as(queue, holder, items).await?;
+    items.iter().zip(outcomes).try_for_each(|(item, outcome)| match outcome {
+        SettleOutcome::Acked | SettleOutcome::Rejected => Ok(()),
+        SettleOutcome::OutcomeUnknown => {
+            Err(Error::OutcomeUnknown { message: "a settle may or may not be stored".into() })
+        }
+        _ => Err(Error::LeaseOver { token: item.token() }),
+    })
 }

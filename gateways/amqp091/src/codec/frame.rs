@@ -111,6 +111,10 @@ pub fn write_content(
     frame_max: usize,
 ) {
     write_header(buffer, channel, body.len() as u64, |writer| _ = writer.write(properties));
+    write_body(buffer, channel, body, frame_max);
+}
+
+pub(super) fn write_body(buffer: &mut BytesMut, channel: u16, body: &[u8], frame_max: usize) {
     let parts = body.chunks(frame_max - OVERHEAD_BYTES);
     buffer.reserve(body.len() + parts.len() * OVERHEAD_BYTES);
     for part in parts {
@@ -128,7 +132,7 @@ fn read_header(mut bytes: Bytes) -> Result<Payload, DecodeError> {
     }
 }
 
-fn write_header(
+pub(super) fn write_header(
     buffer: &mut BytesMut,
     channel: u16,
     body_bytes: u64,
@@ -139,7 +143,12 @@ fn write_header(
     });
 }
 
-fn write_frame(buffer: &mut BytesMut, kind: u8, channel: u16, payload: impl FnOnce(&mut Writer<'_>)) {
+pub(super) fn write_frame(
+    buffer: &mut BytesMut,
+    kind: u8,
+    channel: u16,
+    payload: impl FnOnce(&mut Writer<'_>),
+) {
     let mut writer = Writer::new(buffer);
     writer.write(&kind).write(&channel).with_length(payload);
     writer.write(&END);

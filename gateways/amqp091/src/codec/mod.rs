@@ -2,6 +2,7 @@
 //!
 //! The values of a frame share one allocation. No length in the input is trusted for an allocation.
 
+pub(crate) mod delivery;
 mod field;
 mod frame;
 pub mod method;

@@ -75,6 +75,11 @@ impl Output {
         });
     }
 
+    /// `write` gets the buffer and the largest size of a frame.
+    pub(crate) fn send_deliveries(&self, write: impl FnOnce(&mut BytesMut, usize)) {
+        self.append(false, |buffer| write(buffer, self.frame_max));
+    }
+
     pub(crate) fn takes_deliveries(&self) -> bool {
         let state = self.state.lock();
         let has_room = state.memory.bytes() < OUTPUT_BYTES_MIN

@@ -7,6 +7,7 @@
 pub(crate) mod amqp10;
 pub(crate) mod encode;
 mod headers;
+pub(crate) mod stored;
 
 use std::time::Duration;
 

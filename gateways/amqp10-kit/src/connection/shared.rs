@@ -85,9 +85,11 @@ impl Shared {
         waiting_bytes
     }
 
+    /// A message that is ready has its memory already, and writing it frees some. So a peer that has read
+    /// everything never waits for the pool.
     pub(super) fn is_writable(&self) -> bool {
         let backlog = &self.core.lock().backlog;
-        backlog.bytes() < BACKLOG_BYTES_MAX && !backlog.pool().is_full()
+        backlog.bytes() == 0 || backlog.bytes() < BACKLOG_BYTES_MAX && !backlog.pool().is_contended()
     }
 
     pub(super) async fn ready_for_response(&self) {
@@ -101,11 +103,9 @@ impl Shared {
     }
 
     pub(super) async fn writable(&self) {
-        let pool = self.core.lock().backlog.pool().clone();
         loop {
-            pool.wait_below(pool.bytes_max()).await;
             let shrunk = self.backlog_shrunk.notified();
-            if self.core.lock().backlog.bytes() < BACKLOG_BYTES_MAX {
+            if self.is_writable() {
                 return;
             }
             shrunk.await;

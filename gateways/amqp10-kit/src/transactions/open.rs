@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::work::{Step, Work};
 use super::{CONNECTION_BYTES_MAX, TransactionSettings};
-use crate::receive::Leases;
+use crate::delivery::Leases;
 use crate::{Condition, Error};
 
 /// Open transactions of one connection.
@@ -168,9 +168,7 @@ impl Transactions {
     pub(super) fn renewals(&self, txn_id: &[u8]) -> Vec<BoxFuture<'static, ()>> {
         let open = self.open.lock();
         let Some(transaction) = open.get(txn_id) else { return Vec::new() };
-        let of_steps = transaction.work.iter().flat_map(Work::renewals).map(|renewal| renewal.run().boxed());
-        let held = transaction.held.values().map(|(leases, _)| Arc::clone(leases));
-        of_steps.chain(held.map(|leases| async move { leases.renew().await }.boxed())).collect()
+        transaction.work.iter().flat_map(Work::renewals).map(|renewal| renewal.run().boxed()).collect()
     }
 }
 

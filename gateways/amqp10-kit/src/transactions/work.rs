@@ -9,7 +9,7 @@ use phalanx_gateway::{Caller, MemoryPool, Reservation};
 
 use super::TransactionSettings;
 use crate::connection::LinkHandle;
-use crate::receive::Settlement;
+use crate::delivery::Settlement;
 use crate::{Condition, Error};
 
 /// What a step counts beside its content, bytes.

@@ -96,13 +96,14 @@ impl Owner {
         let client = scope.own_client();
         let settings = QueueSettings { expires: Some(ORPHAN_LIFETIME), ..QueueSettings::default() };
         client.admin().create_queue(&name, settings).await?;
-        let mut consumer = client.consumer(&name).open_deadline(ORPHAN_LIFETIME).open_with_credit().await?;
+        let mut consumer = client.consumer(&name).open_deadline(ORPHAN_LIFETIME).open_encoded(0).await?;
         let lost = CancellationToken::new();
         let owner = Self { name: name.clone(), lost: lost.clone() };
         let ended = scope.connection.ended.clone();
         tokio::spawn(async move {
-            // Without credit, the only event is the end of the stream.
-            if ended.run_until_cancelled(consumer.next()).await.is_some() {
+            // No outage ends the stream, only the end of the owner.
+            let expired = async { while consumer.next().await.is_ok() {} };
+            if ended.run_until_cancelled(expired).await.is_some() {
                 lost.cancel();
             }
             if let Err(error) = client.admin().delete_queue(&name).await {

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx_amqp10_wire::{Attach, DeliveryState, SenderSettleMode};
+use phalanx_amqp10_wire::{Attach, DeliveryState, SendError, SenderSettleMode};
 use phalanx_client::{AccessAction, MessageState, Peek, PeekPage, Peeked, unix_ms};
 use phalanx_gateway_amqp10_kit::connection::{Link, LinkEvent};
-use phalanx_gateway_amqp10_kit::receive::check_refusal;
+use phalanx_gateway_amqp10_kit::delivery::check_refusal;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::source_error;
 use crate::message::{DeliveryForm, History};
 use crate::terminus::SourceQueue;
-use crate::{Error, Scope, transactions};
+use crate::{Condition, Error, Scope, transactions};
 
 const PAGE_MESSAGES_MAX: u32 = 1_000;
 /// How often a link at the end of its queue looks for new messages.
@@ -72,7 +72,13 @@ impl Browser<'_> {
             // A drain that comes during a pass must see what was sent before it.
             let is_draining = link.is_draining();
             if link.credit() > 0 {
-                self.pass(link).await?;
+                match self.pass(link).await {
+                    Err(error) if error.is_transient() => {
+                        sleep(POLL_INTERVAL).await;
+                        continue;
+                    }
+                    passed => passed?,
+                }
             }
             if is_draining {
                 link.finish_drain();
@@ -108,8 +114,12 @@ impl Browser<'_> {
             let is_settled = link.attach().snd_settle_mode == SenderSettleMode::Settled;
             for peeked in &page.messages {
                 let tag = Bytes::copy_from_slice(&peeked.sequence.to_be_bytes());
-                if let Err(refusal) = link.transfer(tag, self.encode(peeked), is_settled) {
-                    return check_refusal(refusal);
+                match link.transfer(tag, self.encode(peeked), is_settled) {
+                    Ok(()) => {}
+                    Err(SendError::Full) => {
+                        return Err(Error::new(Condition::ServerBusy, "Too many deliveries are unsettled."));
+                    }
+                    Err(refusal) => return check_refusal(refusal),
                 }
                 self.scope.state.metrics.delivered.inc();
                 self.next_sequence = peeked.sequence + 1;

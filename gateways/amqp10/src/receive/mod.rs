@@ -11,12 +11,14 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::{Attach, DeliveryState};
 use phalanx_client::limits::{CLOSE_DEADLINE, CONSUMER_WINDOW_MESSAGES_MAX};
-use phalanx_client::{AccessAction, CreditStream, Error as ClientError, ReceivedMessage, ResourceKind};
+use phalanx_client::{AccessAction, Error as ClientError, ReceivedMessage, ResourceKind};
+use phalanx_gateway::deliver::{Feed, Flow, Tenure};
 use phalanx_gateway::objects::Stored;
 use phalanx_gateway_amqp10_kit::connection::Link;
-use phalanx_gateway_amqp10_kit::receive::{
-    Action, Decline, Encoder, Feed, FeedSource, LEASE, Leases, consumer_name, deliver,
+use phalanx_gateway_amqp10_kit::delivery::{
+    Action, Decline, Encoder, Leases, LinkFeed, consumer_name, deliver,
 };
+use tokio_util::sync::CancellationToken;
 
 use crate::message::{DeliveryForm, History};
 use crate::terminus::SourceQueue;
@@ -75,30 +77,25 @@ async fn consume(
             && scope.state.names.kind(&scope.namespace, &queue.name).await?
                 == Some(ResourceKind::Subscription);
     let stored = if is_subscription { Stored::Subscription } else { Stored::Queue }(queue.name.clone());
-    let stream = Box::pin(open_stream(scope, link.attach(), queue, leases)).await?;
+    let feed = Box::pin(open_feed(scope, link.attach(), queue, leases)).await?;
     let _listed = scope.listed().map(|listed| {
         scope.state.clients.receive(&listed.guard, stored, &link.attach().name, leases.consumer())
     });
     link.accept(reply);
     let outcomes = LinkOutcomes::new(scope, link, queue, leases);
-    let source = FeedSource {
+    let encoder = LinkEncoder { scope, queue, form: DeliveryForm::new(scope, queue), outcomes: &outcomes };
+    let source = LinkFeed {
+        feed: &feed,
         client: leases.client(),
         queue: &queue.name,
-        holds_group: false,
         leases: Some(leases),
-        memory: &scope.state.memory,
+        encoder: Box::new(encoder),
         delivered: &scope.state.metrics.delivered,
     };
-    let encoder = LinkEncoder { scope, queue, form: DeliveryForm::new(scope, queue), outcomes: &outcomes };
-    let mut feed = Feed::new(link, source, stream, Box::new(encoder));
-    let result = tokio::select! {
-        biased;
-        result = deliver(link, &mut feed, &outcomes) => result,
-        never = leases.keep_alive() => match never {},
-    };
+    let result = deliver(link, source, &outcomes).await;
     // A JMS client that closes has settled what the application saw. The rest was only prefetched.
     leases.end_link(if link.is_ended_by_peer() { Action::Release } else { leases.on_failure() }).await;
-    let detached = Box::pin(detach(feed.into_stream(), Arc::clone(leases)));
+    let detached = Box::pin(detach(feed, Arc::clone(leases), scope.connection.ended.clone()));
     if leases.is_empty() || scope.connection.ended.is_cancelled() {
         detached.await;
     } else {
@@ -109,20 +106,23 @@ async fn consume(
 }
 
 /// Makes way for the next exclusive consumer. It would end the leases of an open transaction, so it waits.
-async fn detach(stream: CreditStream, leases: Arc<Leases>) {
-    if tokio::time::timeout(CLOSE_DEADLINE, leases.wait_for_transactions()).await.is_ok()
-        && let Err(error) = stream.detach().await
-    {
-        tracing::debug!(%error, "the consumer ends with its reconnect grace");
+async fn detach(feed: Feed, leases: Arc<Leases>, connection_ended: CancellationToken) {
+    connection_ended.run_until_cancelled(leases.wait_for_transactions()).await;
+    let detached = async {
+        leases.wait_for_transactions().await;
+        feed.detach().await;
+    };
+    if tokio::time::timeout(CLOSE_DEADLINE, detached).await.is_err() {
+        tracing::debug!("the consumer ends with its reconnect grace");
     }
 }
 
-async fn open_stream(
+async fn open_feed(
     scope: &Scope,
     attach: &Attach,
     queue: &SourceQueue,
     leases: &Leases,
-) -> Result<CreditStream, Error> {
+) -> Result<Feed, Error> {
     let consumer = leases
         .client()
         .consumer(&queue.name)
@@ -131,11 +131,10 @@ async fn open_stream(
         .client_address(scope.listed().and_then(|listed| listed.address))
         .window(CONSUMER_WINDOW_MESSAGES_MAX)
         .window_bytes(UNSETTLED_BYTES_MAX)
-        .lease(LEASE)
         .priority(consumer_priority(attach)?)
         .exclusive(queue.is_exclusive)
         .selector(&queue.selector);
-    Ok(consumer.open_with_credit().await?)
+    Ok(Feed::open(consumer, Flow::Credit, Tenure::Connection, &scope.state.memory).await?)
 }
 
 /// The link property of Artemis, or that of RabbitMQ.

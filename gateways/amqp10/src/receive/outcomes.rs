@@ -4,13 +4,16 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use phalanx_amqp10_wire::{DeliveryState, Map, ReceiverSettleMode, Value};
 use phalanx_client::headers::amqp10::ANNOTATIONS;
-use phalanx_client::{HeaderChanges, Peek, RejectDetails, SettleOutcome};
+use phalanx_client::{Error as ClientError, HeaderChanges, Peek, RejectDetails, SettleOutcome};
+use phalanx_gateway::LogLimit;
+use phalanx_gateway::deliver::outlast_outage;
 use phalanx_gateway_amqp10_kit::connection::{Disposition, Link};
+use phalanx_gateway_amqp10_kit::delivery::{Action, Leases, Outcomes, Settlement, settle_run};
 use phalanx_gateway_amqp10_kit::message::merge_annotations;
-use phalanx_gateway_amqp10_kit::receive::{Action, Leases, Outcomes, Settlement, settle_run};
 use phalanx_gateway_amqp10_kit::send::provisional;
 use phalanx_gateway_amqp10_kit::transactions::{SettleStep, Step};
 
@@ -21,8 +24,10 @@ use crate::{Condition, Error, Scope, transactions};
 
 /// Messages that a link remembers as `undeliverable-here`. Beyond them it forgets the oldest.
 const UNDELIVERABLE_COUNT_MAX: usize = 16_384;
-/// All annotations that outcomes add to one message, encoded.
-const ANNOTATIONS_BYTES_MAX: usize = 32 * 1024;
+/// All annotations that outcomes add to one message, encoded. A queue keeps 48 KiB of changes for each.
+const ANNOTATIONS_BYTES_MAX: usize = 47 * 1024;
+/// The annotation that says why others are missing.
+const ANNOTATIONS_REFUSED: &str = "x-opt-annotations-refused";
 
 pub(super) struct LinkOutcomes<'a> {
     scope: &'a Scope,
@@ -101,20 +106,18 @@ impl<'a> LinkOutcomes<'a> {
         if tag.is_annotated {
             // Reading them again is rare, and spares the memory for those of all unsettled messages.
             let peek = Peek { sequences: vec![tag.sequence], body_bytes_max: Some(0), ..Peek::default() };
-            let page = self.scope.own_client().admin().peek(&self.queue.name, peek).await?;
+            let admin = self.scope.own_client().admin();
+            let page =
+                outlast_outage(|| !self.link.has_ended(), |_| admin.peek(&self.queue.name, peek.clone()))
+                    .await?;
             let stored = page.messages.first().and_then(|peeked| peeked.message.headers.get(ANNOTATIONS));
             if let Some(Ok(Value::Map(earlier))) = stored.map(Value::decode) {
                 annotations = earlier;
             }
         }
         merge_annotations(&mut annotations, added.clone());
-        let encoded = Value::Map(annotations).to_bytes();
+        let encoded = encode_within_limit(annotations);
         let bytes = encoded.len();
-        if bytes > ANNOTATIONS_BYTES_MAX {
-            let reason =
-                format!("Outcomes add {bytes} bytes of annotations, at most {ANNOTATIONS_BYTES_MAX}.");
-            return Err(Error::new(Condition::ResourceLimitExceeded, reason));
-        }
         let headers = HeaderChanges::new().set(ANNOTATIONS, encoded);
         Ok(Settlement::with_changes(action, headers, RejectDetails::new(""), bytes))
     }
@@ -134,11 +137,71 @@ impl<'a> LinkOutcomes<'a> {
         self.link.update(disposition.delivery, state);
     }
 
-    /// `rejected` would say what became of the message, so a failure ends the link instead.
+    /// Waits for the cluster for as long as the link lives. An outcome counts also if the queue has no room
+    /// for its annotations: the protocol cannot refuse it, and the message must not stay with the link.
+    async fn store(&self, run: &[(u64, &Settlement)]) -> Result<Vec<SettleOutcome>, ClientError> {
+        static REFUSALS: LogLimit = LogLimit::new();
+        match (self.store_as_it_is(run).await, run) {
+            (
+                Err(error @ (ClientError::QueueFull { .. } | ClientError::Invalid { .. })),
+                [(token, settlement)],
+            ) if !settlement.is_plain() => {
+                if let Some(silent) = REFUSALS.admit() {
+                    tracing::warn!(queue = self.queue.name, %error, silent, "annotations were refused");
+                }
+                let cause = format!("The annotations of its outcome were refused: {error}");
+                let bytes = cause.len();
+                let bare = Settlement::with_changes(
+                    settlement.action,
+                    HeaderChanges::new(),
+                    RejectDetails::new(cause),
+                    bytes,
+                );
+                self.store_as_it_is(&[(*token, &bare)]).await
+            }
+            (stored, _) => stored,
+        }
+    }
+
+    async fn store_as_it_is(&self, run: &[(u64, &Settlement)]) -> Result<Vec<SettleOutcome>, ClientError> {
+        let attempt = |is_repeated| async move {
+            let mut outcomes =
+                settle_run(self.leases.client(), &self.queue.name, self.leases.consumer(), run).await?;
+            for outcome in &mut outcomes {
+                if is_repeated && *outcome == SettleOutcome::LeaseOver {
+                    *outcome = SettleOutcome::OutcomeUnknown;
+                }
+            }
+            Ok(outcomes)
+        };
+        outlast_outage(|| !self.link.has_ended(), attempt).await
+    }
+
+    /// `rejected` would say what became of the message, so a failure ends the link instead. If its cause
+    /// passes, it ends the connection, because clients recover only that.
     fn fail<T>(&self, error: Error) -> Option<T> {
-        self.link.end(error);
+        if error.is_transient() && !self.link.has_ended() {
+            self.link.end_connection(error);
+        } else {
+            self.link.end(error);
+        }
         None
     }
+}
+
+/// Leaves out the annotations that do not fit, and says so in their place.
+fn encode_within_limit(mut annotations: Map) -> Bytes {
+    let count = annotations.0.len();
+    let mut room = ANNOTATIONS_BYTES_MAX;
+    annotations.0.retain(|(key, value)| {
+        room.checked_sub(key.to_bytes().len() + value.to_bytes().len()).map(|left| room = left).is_some()
+    });
+    if annotations.0.len() < count {
+        let reason = format!("Outcomes may add {ANNOTATIONS_BYTES_MAX} bytes of annotations to a message.");
+        annotations.remove(ANNOTATIONS_REFUSED);
+        annotations.push(Value::symbol(ANNOTATIONS_REFUSED), reason);
+    }
+    Value::Map(annotations).to_bytes()
 }
 
 impl Outcomes for LinkOutcomes<'_> {
@@ -176,8 +239,7 @@ impl Outcomes for LinkOutcomes<'_> {
         let mut states = vec![None; settlements.len()];
         for run in ordered.chunk_by(|(_, (_, one)), (_, (_, next))| one.is_plain() && next.is_plain()) {
             let items: Vec<_> = run.iter().map(|(_, (token, settlement))| (*token, settlement)).collect();
-            let called =
-                settle_run(self.leases.client(), &self.queue.name, self.leases.consumer(), &items).await;
+            let called = self.store(&items).await;
             let Some(outcomes) = called.map_or_else(|error| self.fail(source_error(error)), Some) else {
                 break;
             };

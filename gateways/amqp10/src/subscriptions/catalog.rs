@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use phalanx_client::{Client, CreditStream, Error, StandaloneSubscription};
-use phalanx_gateway_amqp10_kit::receive::LEASE;
 use tokio::time::{Instant, sleep};
 
-/// The cluster keeps the consumer of a dead gateway for its reconnect grace, and until its leases end.
-const DEAD_CONSUMER_WAIT: Duration = LEASE.saturating_add(Duration::from_secs(15));
+/// The cluster keeps the consumer of a dead gateway for its reconnect grace. That of an older gateway also
+/// stays until its leases of 30 s end.
+const DEAD_CONSUMER_WAIT: Duration = Duration::from_secs(45);
 /// Right after its gateway has died, a consumer may still count as attached.
 const ATTACHED_CONSUMER_WAIT: Duration = Duration::from_secs(1);
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);

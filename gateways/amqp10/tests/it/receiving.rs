@@ -227,3 +227,39 @@ async fn accepts_that_trickle_in_take_effect_also_if_the_connection_is_lost_at_o
     test.lose_connection().await;
     assert_eq!(bodies(&test.drain(31).await), ["open"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn large_annotations_end_no_link_and_those_beyond_the_limit_leave_a_reason() {
+    let mut test = Scenario::start(&["a"]).await;
+    let stack = Value::from("s".repeat(40_000));
+    let mut received = test.drain(1).await.remove(0);
+    for (name, fits) in [("x-stack", true), ("x-second-stack", false)] {
+        let mut added = Map::new();
+        added.push(Value::symbol(name), stack.clone());
+        test.settle_first(&received, Some(modified(true, false, added))).await;
+        received = test.drain(1).await.remove(0);
+        let annotations = &received.message.message_annotations;
+        assert!(annotations.get("x-stack") == Some(&stack));
+        assert_eq!(annotations.get("x-opt-annotations-refused").is_none(), fits);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receiver_its_outcome_and_a_browser_outlast_a_long_outage() {
+    let mut test = Scenario::start(&["before"]).await;
+    let held = test.drain(1).await.remove(0);
+    let copies = Source { distribution_mode: Some("copy".into()), ..Source::new("dead") };
+    let browser = test.client.attach(from_source(copies)).await.unwrap();
+    test.client.flow(browser, 1, false).await;
+    test.client.flow(test.receiver, 1, false).await;
+    test.fixture.broker.crash().await;
+    test.settle_first(&held, Some(DeliveryState::Rejected(None))).await;
+    for _ in 0..10 {
+        sleep(Duration::from_secs(10)).await;
+        test.client.write(Frame::default()).await;
+    }
+    test.fixture.broker.restart().await.unwrap();
+    test.fixture.native.send("in", ["after"]).await.unwrap();
+    assert_eq!(bodies(&[test.client.receive(test.receiver).await]), ["after"]);
+    assert_eq!(bodies(&[test.client.receive(browser).await]), ["before"]);
+}

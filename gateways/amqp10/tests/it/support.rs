@@ -10,7 +10,7 @@ use phalanx_gateway_testkit::{GatewayHandle, MemoryBroker, start_node};
 pub struct Fixture {
     pub native: Client,
     pub gateway: GatewayHandle,
-    _broker: MemoryBroker,
+    pub broker: MemoryBroker,
 }
 
 impl Fixture {
@@ -21,7 +21,7 @@ impl Fixture {
     pub async fn start_with(settings: Settings, directory: impl Directory) -> Self {
         let (broker, native) = start_node().await;
         let gateway = GatewayHandle::start::<Amqp10Gateway>(&native, settings, directory);
-        Self { native, gateway, _broker: broker }
+        Self { native, gateway, broker }
     }
 
     pub async fn connect(&self) -> RawClient {

@@ -7,6 +7,8 @@ use phalanx_client::EncodedStream;
 
 /// About what is leased ahead of one client.
 const STEP_BYTES: usize = 4 * 1024 * 1024;
+/// The same for all consumers of a connection. Each may still have one message.
+const CONNECTION_STEP_BYTES: usize = 32 * 1024 * 1024;
 const STEP_MESSAGES_MAX: usize = 4096;
 /// Until the size of the messages is known.
 const ASSUMED_MESSAGE_BYTES: usize = 128 * 1024;
@@ -17,6 +19,8 @@ pub(super) struct Demand {
     pub(super) credit: u32,
     pub(super) is_draining: bool,
     pub(super) may_raise: bool,
+    /// How many share the connection of the client.
+    pub(super) sharer_count: usize,
     /// The credit that the consumer has left.
     granted: u32,
     /// The average of the last deliveries.
@@ -45,7 +49,8 @@ impl Demand {
         if !self.may_raise || credit == 0 || buffered > 0 || self.drain != DrainState::None {
             return;
         }
-        let step_messages = STEP_BYTES / self.message_bytes.unwrap_or(ASSUMED_MESSAGE_BYTES);
+        let step_bytes = STEP_BYTES.min(CONNECTION_STEP_BYTES / self.sharer_count.max(1));
+        let step_messages = step_bytes / self.message_bytes.unwrap_or(ASSUMED_MESSAGE_BYTES);
         let step = credit.min(step_messages.clamp(1, STEP_MESSAGES_MAX) as u32).max(self.granted);
         if self.is_draining || self.granted <= step / 2 {
             self.grant(stream, step);

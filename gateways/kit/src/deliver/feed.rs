@@ -139,6 +139,20 @@ impl Feed {
         self.shared.state.lock().buffer.len()
     }
 
+    /// Whether so many deliveries can be taken, or fewer that have `bytes` together.
+    #[must_use]
+    pub fn has_run(&self, count: usize, bytes: usize) -> bool {
+        let buffer = &self.shared.state.lock().buffer;
+        buffer.len() >= count || buffer.iter().map(|(_, delivery)| delivery.size()).sum::<usize>() >= bytes
+    }
+
+    /// Whether it has lost its leader at some time. It goes on, but a client that reconnects by itself may be
+    /// better off at another node.
+    #[must_use]
+    pub fn was_interrupted(&self) -> bool {
+        self.shared.state.lock().was_interrupted
+    }
+
     /// The oldest deliveries, within both limits unless the first alone is larger. Take only what the client
     /// can be sent now. They count in the pool, with one encoded copy, until they are dropped.
     #[must_use]
@@ -176,6 +190,19 @@ impl Feed {
         self.request(|state| {
             state.release_buffer();
             state.stop.get_or_insert_default().extend(tokens);
+        });
+    }
+
+    /// With [`Flow::Credit`]: settles deliveries that were taken, and that the client must not get. A drain
+    /// starts again, so that it finds what they held up. `has_returns`: later leases may end with them.
+    pub fn decline(&self, settles: impl Iterator<Item = SettleItem>, has_returns: bool) {
+        self.request(|state| {
+            state.settles.extend(settles);
+            if has_returns {
+                state.release_buffer();
+            } else if let Limit::Credit(demand) = &mut state.limit {
+                demand.restart_drain();
+            }
         });
     }
 
@@ -223,6 +250,13 @@ impl Feed {
         demand.is_draining = is_draining;
         demand.may_raise = may_raise;
         self.shared.changed.notify_one();
+    }
+
+    /// With [`Flow::Credit`]: so many feeds share what may be leased ahead of one connection.
+    pub fn share_with(&self, count: usize) {
+        if let Limit::Credit(demand) = &mut self.shared.state.lock().limit {
+            demand.sharer_count = count;
+        }
     }
 
     /// Whether a client that drains has taken all that the queue had.

@@ -15,7 +15,7 @@ use crate::{MemoryPool, Reservation};
 
 /// One consumer holds at most this fraction of the pool and [`SHARE_BYTES_MAX`], or else one message.
 const SHARE_DIVISOR: usize = 8;
-const SHARE_BYTES_MAX: usize = 16 * 1024 * 1024;
+const SHARE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// What a consumer gets at a time while memory is short, unless one message is larger, bytes.
 const SHORT_RUN_BYTES: usize = 32 * 1024;
 /// How long a consumer that has never settled keeps its place in the pool's line: at first, and from then on.
@@ -83,12 +83,8 @@ impl FeedMemory {
     }
 
     fn try_hold(&self, bytes: usize) -> bool {
-        let mut reservation = self.pool.empty_reservation();
-        let has_room = bytes > 0 && reservation.try_grow(bytes * self.copies);
-        if has_room {
-            self.hold(reservation, bytes);
-        }
-        has_room
+        bytes > 0
+            && self.pool.try_reserve(bytes * self.copies).map(|memory| self.hold(memory, bytes)).is_some()
     }
 
     fn hold(&self, mut reservation: Reservation, bytes: usize) {

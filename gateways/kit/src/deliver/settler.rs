@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::{Backoff, is_transient};
 
 /// With so much waiting, the client's settles are not read.
-const WAITING_BYTES_MAX: usize = 64 * 1024;
+const WAITING_BYTES_MAX: usize = 128 * 1024;
 /// Settles that nobody waits for gather for so long, or until they are so many. A log entry for each would
 /// hold up the sends between them.
 const LINGER: Duration = Duration::from_millis(5);

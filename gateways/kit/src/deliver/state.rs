@@ -28,6 +28,7 @@ pub(super) struct State {
     pub(super) limit: Limit,
     /// Nothing is leased, and what arrives is released.
     pub(super) is_paused: bool,
+    pub(super) was_interrupted: bool,
     pub(super) error: Option<Error>,
     pub(super) gateway: Option<Waker>,
     /// The stream must stop and release these tokens. This field and the next ones are requests to the task.

@@ -127,8 +127,13 @@ impl FeedTask {
             (StreamEvent::LeasesEnded(tokens), _) => {
                 state.buffer.retain(|(_, delivery)| tokens.binary_search(&delivery.token()).is_err());
             }
-            // Their leases may end unnoticed now, and another consumer may get the messages.
-            (StreamEvent::Interrupted, _) if !state.buffer.is_empty() => state.release_buffer(),
+            (StreamEvent::Interrupted, _) => {
+                state.was_interrupted = true;
+                // Their leases may end unnoticed now, and another consumer may get the messages.
+                if !state.buffer.is_empty() {
+                    state.release_buffer();
+                }
+            }
             _ => return,
         }
         state.wake_gateway();

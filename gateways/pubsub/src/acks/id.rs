@@ -36,7 +36,7 @@ pub(crate) struct Holder {
     /// When a stream got them, seconds since 1970.
     delivered_seconds: u32,
     /// 0 if no receipt is passed over.
-    lease_seconds: u16,
+    pub(super) lease_seconds: u16,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

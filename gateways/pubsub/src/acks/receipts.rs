@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use phalanx_gateway::deliver::FeedMemory;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -19,9 +20,15 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 /// The same until the first one has come: a client may send none, or send them to another node.
 const FIRST_WAIT_MAX: Duration = Duration::from_millis(100);
 
-/// For each stream of this gateway, the highest token that its client has asked to extend.
+/// What the clients of the streams of this gateway have said, by any call.
 #[derive(Clone, Default)]
-pub(crate) struct Receipts(Arc<Mutex<BTreeMap<ConsumerId, watch::Sender<u64>>>>);
+pub(crate) struct Receipts(Arc<Mutex<BTreeMap<ConsumerId, OpenStream>>>);
+
+struct OpenStream {
+    /// The highest token that its client has asked to extend.
+    extended: watch::Sender<u64>,
+    memory: Arc<FeedMemory>,
+}
 
 /// The receipts of one stream.
 pub(crate) struct Pacer {
@@ -33,15 +40,21 @@ pub(crate) struct Pacer {
 }
 
 impl Receipts {
-    pub(crate) fn pacer(&self, consumer: ConsumerId) -> Pacer {
-        let (sender, token) = watch::channel(0);
-        self.0.lock().insert(consumer, sender);
+    pub(crate) fn pacer(&self, consumer: ConsumerId, memory: &Arc<FeedMemory>) -> Pacer {
+        let (extended, token) = watch::channel(0);
+        self.0.lock().insert(consumer, OpenStream { extended, memory: Arc::clone(memory) });
         Pacer { receipts: self.clone(), consumer, token, awaited: None }
     }
 
+    pub(super) fn note_settled(&self, consumer: ConsumerId) {
+        if let Some(stream) = self.0.lock().get(&consumer) {
+            stream.memory.note_settled();
+        }
+    }
+
     pub(super) fn record(&self, consumer: ConsumerId, token: u64) {
-        if let Some(sender) = self.0.lock().get(&consumer) {
-            sender.send_modify(|highest| *highest = token.max(*highest));
+        if let Some(stream) = self.0.lock().get(&consumer) {
+            stream.extended.send_modify(|highest| *highest = token.max(*highest));
         }
     }
 }

@@ -8,7 +8,7 @@ use phalanx_client::{Error, SettleItem, SettleOutcome};
 use tonic::Status;
 
 use super::DEADLINE_SECONDS_MAX;
-use super::id::{AckId, BadAckId, ConsumerId, now_seconds};
+use super::id::{AckId, BadAckId, ConsumerId, Holder, now_seconds};
 use crate::subscriber::{Subscriber, is_transient};
 
 /// Concurrent calls for one request. Each consumer that its ids name takes one.
@@ -88,13 +88,27 @@ pub(crate) async fn settle(
         subscriber.is_exactly_once() || ids.iter().flatten().any(|id| id.sequence.is_none());
     let now_seconds = now_seconds();
     let mut by_consumer: BTreeMap<ConsumerId, Vec<Entry>> = BTreeMap::new();
+    let mut last_receipts: BTreeMap<ConsumerId, Entry> = BTreeMap::new();
     for (position, settlement) in settlements.iter().enumerate() {
         let Ok(id) = ids[position] else { continue };
         match settlement.change {
             Change::Extend { seconds }
-                if !is_exactly_once && id.holder.is_covered_receipt(seconds, now_seconds) => {}
+                if !is_exactly_once && id.holder.is_covered_receipt(seconds, now_seconds) =>
+            {
+                // With ordering, the queue must know how far the client has got. The last receipt says that.
+                let Holder { consumer, lease_seconds: seconds, .. } = id.holder;
+                if subscriber.is_ordered()
+                    && last_receipts.get(&consumer).is_none_or(|last| last.id.token < id.token)
+                {
+                    last_receipts
+                        .insert(consumer, Entry { position, id, change: Change::Extend { seconds } });
+                }
+            }
             change => by_consumer.entry(id.holder.consumer).or_default().push(Entry { position, id, change }),
         }
+    }
+    for (consumer, receipt) in last_receipts {
+        by_consumer.entry(consumer).or_default().insert(0, receipt);
     }
     // With ordering, all that followed a returned message must come again behind it.
     let takes_late_acks = !is_exactly_once && !subscriber.is_ordered();
@@ -129,6 +143,7 @@ async fn settle_as(
     entries: &[Entry],
     takes_late_acks: bool,
 ) -> Result<Vec<SettleOutcome>, Error> {
+    subscriber.receipts.note_settled(consumer);
     let queue = &subscriber.subscription.queue;
     let items: Vec<_> = entries.iter().map(|entry| entry.change.item(entry.id.token)).collect();
     let outcomes = subscriber.client.settle_as(queue, consumer.into(), &items).await?;

@@ -3,8 +3,9 @@
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use http::request::Parts;
-use phalanx_gateway::Reservation;
+use phalanx_client::EncodedDelivery;
 use phalanx_gateway::metrics::GaugeGuard;
+use phalanx_gateway::{MemoryPool, Reservation};
 use prost::Message as _;
 use tonic::{Code, Status};
 
@@ -89,8 +90,23 @@ impl Requests {
 impl Responses {
     /// Waits until the client has made room. If this fails or is dropped, the client does not get the
     /// response, and the stream must end.
-    pub(crate) async fn send(&mut self, response: &api::StreamingPullResponse) -> Result<(), Status> {
-        let memory = self.memory.reserve(response.encoded_len()).await;
-        self.writer.write(memory.attach_to(encode(response))).await
+    ///
+    /// `deliveries` are those of the response. They have reserved room for it in `pool`.
+    pub(crate) async fn send(
+        &mut self,
+        response: api::StreamingPullResponse,
+        deliveries: Vec<EncodedDelivery>,
+        pool: &MemoryPool,
+    ) -> Result<(), Status> {
+        let mut memory = if deliveries.is_empty() {
+            self.memory.reserve(response.encoded_len()).await
+        } else {
+            pool.empty_reservation()
+        };
+        let encoded = encode(&response);
+        memory.grow(encoded.len().saturating_sub(memory.bytes()));
+        drop((response, deliveries));
+        self.writer.pace_by(memory.pool());
+        self.writer.write(memory.attach_to(encoded)).await
     }
 }

@@ -34,6 +34,8 @@ const CLOSE_DELAY: Duration = Duration::from_millis(200);
 
 pub(crate) async fn serve(dispatcher: Arc<Dispatcher>, Accepted { socket, peer }: Accepted) {
     let shutdown = &dispatcher.state.shutdown;
+    // The responses of streams count in another pool than those of calls.
+    let socket = paced_socket(socket, &dispatcher.state.memory);
     let handshake = h2::server::Builder::new()
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .initial_window_size(STREAM_WINDOW_BYTES)

@@ -86,6 +86,11 @@ impl ResponseWriter {
         self.body = self.respond.send_response(head, false).ok();
     }
 
+    /// The next writes hold memory of this pool.
+    pub(crate) fn pace_by(&mut self, pool: &MemoryPool) {
+        self.pace = Pace::new(pool);
+    }
+
     /// Waits until the client has made room for all bytes.
     pub(crate) async fn write(&mut self, mut bytes: Bytes) -> Result<(), Status> {
         let body = self.body.as_mut().filter(|_| !self.is_torn).ok_or_else(gone)?;

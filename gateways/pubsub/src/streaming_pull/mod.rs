@@ -2,20 +2,20 @@
 //!
 //! The client's limits are the consumer's window, so an ack through any node makes room. When the stream
 //! ends, what was not written to the client is released, and the rest stays leased until its deadline.
+//! With ordering, what a client has sent no receipt for returns earlier, since it holds up its key.
 
-mod feed;
 mod request;
 mod session;
-mod settler;
 
 use std::sync::Arc;
 
+use phalanx_gateway::deliver::{Feed, Flow, Tenure};
 use tonic::Status;
 
+use crate::acks::ConsumerId;
 use crate::grpc::{Requests, Responses};
 use crate::subscriber::Subscriber;
 use crate::{Call, subscriptions};
-use feed::Feed;
 use request::Opening;
 use session::Session;
 
@@ -33,11 +33,26 @@ pub(crate) async fn streaming_pull(
 async fn open<'a>(call: &'a Call, opening: &Opening) -> Result<Box<Session<'a>>, Status> {
     loop {
         let subscriber = Subscriber::pulling(call, &opening.name).await?;
-        let feed = Feed::open(&subscriber, opening, &call.state.memory).await?;
-        if !subscriber.is_replaced_by(feed.queue_uid()) {
-            return Ok(Box::new(Session::new(call, Arc::new(subscriber), feed)));
+        // Not the client's id: taking over a consumer would deliver again what the client still works on.
+        let id = ConsumerId::random(&subscriber.client);
+        let mut consumer = subscriber
+            .client
+            .consumer(&subscriber.subscription.queue)
+            .consumer_id(id.into())
+            .name(&opening.consumer_name)
+            .window(opening.window_messages)
+            .window_bytes(opening.window_bytes)
+            .lease(opening.lease);
+        if subscriber.is_ordered() {
+            // Clients gather their acks for 100 ms, so a small limit would cap the rate of a key.
+            consumer = consumer.group_window(opening.window_messages.div_ceil(2)).receipts(true);
         }
-        feed.close().await;
+        let feed = Feed::open(consumer, Flow::Window, Tenure::Deadline, &call.state.memory).await;
+        let feed = feed.map_err(|error| subscriber.status_of(error))?;
+        if !subscriber.is_replaced_by(feed.queue_uid()) {
+            return Ok(Box::new(Session::new(call, Arc::new(subscriber), id, feed, opening.lease)));
+        }
+        feed.detach().await;
         subscriptions::forget(call, &opening.name);
     }
 }

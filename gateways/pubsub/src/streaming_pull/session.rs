@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, OptionFuture};
-use phalanx_client::{Error, SettleItem};
+use phalanx_client::{EncodedDelivery, Error, SettleItem};
+use phalanx_gateway::deliver::{Feed, Settler, Urgency};
 use tokio::time::{Instant, Interval, MissedTickBehavior, timeout};
 use tonic::{Code, Status};
 
-use super::feed::Feed;
 use super::request::Update;
-use super::settler::Settler;
-use crate::acks::{Holder, NAMED_IDS_MIN, Pacer};
+use crate::acks::{self, ConsumerId, Holder, NAMED_IDS_MIN, Pacer, Settlement};
 use crate::api::streaming_pull_response::SubscriptionProperties;
 use crate::grpc::{Requests, Responses};
 use crate::subscriber::{Subscriber, is_transient};
@@ -22,44 +21,56 @@ const RESPONSE_MESSAGES_MAX: usize = 1000;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// How long it waits for that, before it goes on with what it knows.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often it looks whether its client or the memory holds it up.
-const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// While memory is short, a stream ends if one response takes so long. Otherwise it may wait: Node's client
-/// stops reading whenever it has enough to do.
-const STALL_MAX: Duration = Duration::from_secs(5);
+/// Of one response, unless a single message is larger. Clients may have gRPC's limit of 4 MiB.
+const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+/// A lease that lacks less than this counts as whole.
+const LEASE_MARGIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Session<'a> {
     call: &'a Call,
     subscriber: Arc<Subscriber>,
     feed: Feed,
     pacer: Pacer,
-    settler: Settler,
+    settler: Settler<'static, Settlement, Settled>,
+    consumer: ConsumerId,
     /// The ack deadline that the client has asked for last.
     lease: Duration,
+    has_changed_lease: bool,
     confirmations: Option<api::StreamingPullResponse>,
     /// A response is due even without messages.
     owes_response: bool,
     is_half_closed: bool,
-    /// When the response began that is being written.
-    writing_since: Option<Instant>,
+    /// The tokens of the response that is being written.
+    unwritten: Vec<u64>,
 }
+
+/// With exactly-once, the confirmations for the client.
+type Settled = Result<Option<api::StreamingPullResponse>, Status>;
 
 /// Writes one response, and gives the stream back.
 type Write<'r> = BoxFuture<'r, Result<&'r mut Responses, Status>>;
 
 impl<'a> Session<'a> {
-    pub(super) fn new(call: &'a Call, subscriber: Arc<Subscriber>, feed: Feed) -> Self {
+    pub(super) fn new(
+        call: &'a Call,
+        subscriber: Arc<Subscriber>,
+        consumer: ConsumerId,
+        feed: Feed,
+        lease: Duration,
+    ) -> Self {
         Self {
             call,
             subscriber,
-            lease: feed.lease,
-            pacer: call.state.receipts.pacer(feed.consumer),
+            consumer,
+            lease,
+            has_changed_lease: false,
+            pacer: call.state.receipts.pacer(consumer, feed.memory()),
             feed,
             settler: Settler::default(),
             confirmations: None,
             owes_response: false,
             is_half_closed: false,
-            writing_since: None,
+            unwritten: Vec::new(),
         }
     }
 
@@ -71,9 +82,24 @@ impl<'a> Session<'a> {
     ) -> Result<(), Status> {
         self.apply(first);
         let result = self.serve(requests, responses).await;
+        let Self { call, subscriber, feed, mut settler, unwritten, .. } = *self;
+        feed.pause();
+        feed.give_back(unwritten);
+        let has_got_all = result.is_ok() && subscriber.is_ordered();
         // In the background, so that the client can reconnect while a new leader is elected.
-        self.call.state.tasks.spawn(self.settler.finish(self.subscriber));
-        self.call.state.tasks.spawn(self.feed.close());
+        call.state.tasks.spawn(async move {
+            // A client may leave right behind its last acks.
+            while settler.has_work() && settler.work(|all| settle(&subscriber, all)).await.is_ok() {}
+            feed.flush().await;
+            if has_got_all {
+                // If this fails, the messages that have no receipt come again before their deadlines.
+                let receipt_for_all = [SettleItem::extend(u64::MAX, None)];
+                let _ = subscriber
+                    .client
+                    .settle_as(&subscriber.subscription.queue, feed.consumer(), &receipt_for_all)
+                    .await;
+            }
+        });
         result
     }
 
@@ -81,8 +107,14 @@ impl<'a> Session<'a> {
         let mut free = Some(responses);
         let mut write: Option<Write<'_>> = None;
         let mut refreshes = ticks(REFRESH_INTERVAL);
-        let mut stall_checks = ticks(STALL_CHECK_INTERVAL);
         loop {
+            if self.feed.was_interrupted() {
+                // This node may be cut off, and the client's next stream may reach another.
+                return Err(Status::unavailable("The subscription's leader has changed. Connect again."));
+            }
+            if free.is_some() {
+                self.feed.resume();
+            }
             if let Some(responses) = free.take_if(|_| self.has_response()) {
                 write = Some(self.begin_write(responses));
             }
@@ -91,7 +123,12 @@ impl<'a> Session<'a> {
             }
             let may_settle = self.settler.has_work() && self.confirmations.is_none();
             let may_read = self.settler.has_room() && !self.is_half_closed;
-            let is_held_up = write.is_some() || self.feed.is_paused();
+            let count_min = self.count_min().filter(|_| free.is_some());
+            let has_news = |feed: &Feed| {
+                feed.was_interrupted()
+                    || count_min
+                        .is_some_and(|count| feed.is_paused() || feed.has_run(count, RESPONSE_BYTES_MAX))
+            };
             tokio::select! {
                 biased;
                 // Before the write: a client that has gone, or whose login has ended, gets nothing more.
@@ -99,55 +136,60 @@ impl<'a> Session<'a> {
                     Some(request) => self.apply(Update::read(request)?),
                     None => self.is_half_closed = true,
                 },
-                _ = stall_checks.tick(), if is_held_up => self.check_stall().await?,
                 Some(written) = OptionFuture::from(write.as_mut()) => {
                     free = Some(written?);
                     write = None;
-                    self.writing_since = None;
-                    self.feed.mark_written();
-                    self.feed.ask_for_more().await;
+                    self.unwritten = Vec::new();
                 }
-                settled = self.settler.next(&self.subscriber), if may_settle => self.confirmations = settled?,
+                settled = self.settler.work(|all| settle(&self.subscriber, all)), if may_settle => {
+                    self.confirmations = settled?;
+                }
                 () = self.pacer.wait(), if self.pacer.is_waiting() => {}
                 _ = refreshes.tick() => Box::pin(self.refresh()).await?,
-                messages = self.feed.next() => {
-                    let messages = messages.map_err(|error| self.end_of(error))?;
-                    self.feed.accept(messages).await.map_err(|error| self.end_of(error))?;
-                }
+                news = self.feed.until(has_news) => news.map_err(|error| self.end_of(error))?,
             }
         }
     }
 
     fn apply(&mut self, update: Update) {
-        self.lease = update.lease.unwrap_or(self.lease);
+        if let Some(lease) = update.lease.filter(|lease| *lease != self.lease) {
+            self.lease = lease;
+            self.has_changed_lease = true;
+            self.feed.set_lease(lease);
+        }
         self.owes_response |= update.is_ping;
-        self.settler.add(update.settlements, update.bytes);
+        self.settler.add(update.settlements, update.bytes, Urgency::Awaited);
+    }
+
+    /// How many messages are worth a response; `None` if the client takes no more.
+    fn count_min(&self) -> Option<usize> {
+        (!self.is_half_closed).then(|| if self.pacer.is_waiting() { NAMED_IDS_MIN } else { 1 })
     }
 
     fn has_response(&self) -> bool {
-        let count_min = if self.pacer.is_waiting() { NAMED_IDS_MIN } else { 1 };
         self.owes_response
             || self.confirmations.is_some()
-            || (self.feed.has_batch(count_min) && !self.is_half_closed)
+            || self.count_min().is_some_and(|count| self.feed.has_run(count, RESPONSE_BYTES_MAX))
     }
 
     fn begin_write<'r>(&mut self, responses: &'r mut Responses) -> Write<'r> {
         let subscriber = Arc::clone(&self.subscriber);
-        let batch = self.feed.take_batch(if self.is_half_closed || self.confirmations.is_some() {
+        let count_max = if self.is_half_closed || self.confirmations.is_some() {
             0
         } else if subscriber.is_exactly_once() {
             // Clients send one receipt for a response, and drop the messages that its error names.
             NAMED_IDS_MIN
         } else {
             RESPONSE_MESSAGES_MAX
-        });
+        };
+        let batch = self.feed.take(count_max, RESPONSE_BYTES_MAX);
         if let Some(last) = batch.last().filter(|_| subscriber.is_exactly_once()) {
-            self.pacer.expect_receipt(last.token);
+            self.pacer.expect_receipt(last.token());
         }
-        let consumer = self.feed.consumer;
+        let consumer = self.consumer;
         let holder = Holder::stream(consumer, self.lease);
         let response = api::StreamingPullResponse {
-            received_messages: batch.iter().map(|received| subscriber.present(holder, received)).collect(),
+            received_messages: batch.iter().map(|one| subscriber.present(holder, &one.decode())).collect(),
             // In every response: Java and Go switch both off when one comes without them.
             subscription_properties: Some(SubscriptionProperties {
                 exactly_once_delivery_enabled: subscriber.is_exactly_once(),
@@ -155,12 +197,15 @@ impl<'a> Session<'a> {
             }),
             ..self.confirmations.take().unwrap_or_default()
         };
-        // A consumer keeps the lease that it was attached with.
-        let outdated = batch.iter().filter(|_| self.lease != self.feed.lease);
+        // Those that were on their way at a change have the former lease.
+        let current = self.lease - LEASE_MARGIN..=self.lease;
+        let outdated =
+            batch.iter().filter(|one| self.has_changed_lease && !current.contains(&one.lease_left()));
         let extensions: Vec<_> =
-            outdated.map(|one| SettleItem::extend(one.token, Some(self.lease))).collect();
+            outdated.map(|one| SettleItem::extend(one.token(), Some(self.lease))).collect();
         self.owes_response = false;
-        self.writing_since = Some(Instant::now());
+        self.unwritten = batch.iter().map(EncodedDelivery::token).collect();
+        let pool = self.call.state.memory.clone();
         Box::pin(async move {
             if !extensions.is_empty() {
                 let queue = &subscriber.subscription.queue;
@@ -168,20 +213,9 @@ impl<'a> Session<'a> {
                     Box::pin(subscriber.client.settle_as(queue, consumer.into(), &extensions)).await;
                 extended.map_err(|error| subscriber.status_of(error))?;
             }
-            responses.send(&response).await?;
+            responses.send(response, batch, &pool).await?;
             Ok(responses)
         })
-    }
-
-    async fn check_stall(&mut self) -> Result<(), Status> {
-        let is_stalled = self.writing_since.is_some_and(|since| since.elapsed() >= STALL_MAX);
-        if is_stalled && self.call.state.memory.is_half_full() {
-            return Err(Status::unavailable("The client does not read its messages, and memory is short."));
-        }
-        if self.writing_since.is_none() {
-            self.feed.ask_for_more().await;
-        }
-        self.feed.release_overdue().await.map_err(|error| self.end_of(error))
     }
 
     async fn refresh(&mut self) -> Result<(), Status> {
@@ -207,6 +241,14 @@ impl<'a> Session<'a> {
             _ => Status::unavailable(status.message()),
         }
     }
+}
+
+fn settle(subscriber: &Arc<Subscriber>, settlements: Vec<Settlement>) -> BoxFuture<'static, Settled> {
+    let subscriber = Arc::clone(subscriber);
+    Box::pin(async move {
+        let verdicts = acks::settle(&subscriber, &settlements).await?;
+        Ok(verdicts.map(|verdicts| acks::confirmations(settlements, verdicts)))
+    })
 }
 
 fn ticks(period: Duration) -> Interval {

@@ -181,3 +181,40 @@ async fn what_a_client_does_not_read_is_given_back_in_order_and_costs_no_attempt
     ping(&mut slow).await;
     assert_eq!(pubsub.handle.metric(MEMORY), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_ordering_key_leaves_room_in_a_stream_for_other_messages() {
+    let pubsub = start(json!({ "enableMessageOrdering": true })).await;
+    for (key, count) in [("a", 30), ("b", 1), ("", 1)] {
+        publish(&pubsub, vec![message(format!("of {key}").into_bytes(), key); count]).await.unwrap();
+    }
+    let mut stream = pubsub.stream(Request { max_outstanding_messages: 10, ..first() }).await;
+    assert_eq!(bodies(&take(&mut stream, 7).await[4..]), ["of a", "of b", "of "]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_without_a_receipt_holds_up_its_key_only_briefly_unless_its_stream_ended_in_order() {
+    for is_lost in [true, false] {
+        let pubsub = start(json!({ "enableMessageOrdering": true })).await;
+        let mut stream = pubsub.stream(first()).await;
+        for key in ["confirmed", "on its way"] {
+            publish(&pubsub, vec![message(key.as_bytes().to_vec(), key)]).await.unwrap();
+        }
+        set_deadline(&pubsub, &take(&mut stream, 2).await[..1], 10).await.unwrap();
+        if !is_lost {
+            stream.close();
+            assert_eq!(stream.next().await.unwrap(), None);
+        }
+        drop(stream);
+        pass_seconds(6).await;
+        let mut successor = pubsub.stream(first()).await;
+        assert_eq!(
+            pubsub.native.admin().queue_info("/orders").await.unwrap().delivered_total,
+            2 + u64::from(is_lost)
+        );
+        if is_lost {
+            assert_eq!(bodies(&take(&mut successor, 1).await), ["on its way"]);
+        }
+        ping(&mut successor).await;
+    }
+}

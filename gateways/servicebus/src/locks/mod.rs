@@ -8,8 +8,8 @@ use std::time::SystemTime;
 
 use futures::future::join_all;
 use phalanx_client::{SettleItem, SettleOutcome, unix_ms};
-use phalanx_gateway_amqp10_kit::receive;
-pub(crate) use phalanx_gateway_amqp10_kit::receive::{Action, Settlement};
+use phalanx_gateway_amqp10_kit::delivery;
+pub(crate) use phalanx_gateway_amqp10_kit::delivery::{Action, Settlement};
 
 use crate::entity::{self, Entity, EntityKind};
 use crate::{Condition, Error, Scope};
@@ -92,7 +92,7 @@ async fn settle_run(
     let (lock, first) = &run[0];
     check(scope, entity, first).await?;
     let run: Vec<_> = run.iter().map(|(lock, settlement)| (lock.token, settlement)).collect();
-    Ok(receive::settle_run(&scope.client, &entity.name, lock.owner.id(), &run).await?)
+    Ok(delivery::settle_run(&scope.client, &entity.name, lock.owner.id(), &run).await?)
 }
 
 fn result_of(entity: &Entity, action: Action, outcome: SettleOutcome) -> Result<(), Error> {

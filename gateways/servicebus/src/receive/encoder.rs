@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use phalanx_client::{Error as ClientError, ReceivedMessage};
-use phalanx_gateway_amqp10_kit::receive::Encoder;
+use phalanx_gateway_amqp10_kit::delivery::Encoder;
 
 use super::check_source;
 use crate::entity::{self, Entity};
@@ -28,7 +28,7 @@ impl Encoder for LinkEncoder<'_> {
         (lock.tag(), self.form.received(received, self.locks.then_some(lock), false))
     }
 
-    fn refresh(&mut self) -> BoxFuture<'_, Result<(), Error>> {
+    fn prepare<'a>(&'a mut self, _: &'a [ReceivedMessage]) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async {
             // The entity may have been disabled since the attach.
             let current = entity::resolve(self.scope, &self.entity.address).await?;

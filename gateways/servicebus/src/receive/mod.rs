@@ -9,7 +9,8 @@ use std::sync::Arc;
 use phalanx_amqp10_wire::SenderSettleMode;
 use phalanx_client::AccessAction;
 use phalanx_client::limits::CONSUMER_WINDOW_MESSAGES_MAX;
-use phalanx_gateway_amqp10_kit::receive::{self, Encoder as _, Feed, FeedSource, consumer_name};
+use phalanx_gateway::deliver::{Feed, Flow, Tenure};
+use phalanx_gateway_amqp10_kit::delivery::{self, Encoder as _, LinkFeed, consumer_name};
 
 use crate::address::Address;
 use crate::connection::Link;
@@ -75,14 +76,6 @@ pub(crate) async fn deliver(
         owner,
         locks: attach.snd_settle_mode != SenderSettleMode::Settled,
     };
-    let source = FeedSource {
-        client: &scope.client,
-        queue: &entity.name,
-        holds_group: entity.properties.requires_session,
-        leases: None,
-        memory: &scope.state.memory,
-        delivered: &scope.state.metrics.delivered,
-    };
     let name = attach.properties.get("com.microsoft:receiver-name").and_then(|name| name.as_str());
     let name = consumer_name(name.unwrap_or(&attach.name));
     let _listed = scope.listed().map(|listed| {
@@ -96,10 +89,18 @@ pub(crate) async fn deliver(
         .client_address(scope.listed().and_then(|listed| listed.address))
         .window(CONSUMER_WINDOW_MESSAGES_MAX)
         .window_bytes(LOCKED_BYTES_MAX)
-        .held_group(source.holds_group);
-    let stream = Box::pin(consumer.open_with_credit()).await.map_err(|error| encoder.stream_error(error))?;
-    let mut feed = Feed::new(link, source, stream, Box::new(encoder));
-    Box::pin(receive::deliver(link, &mut feed, &LinkOutcomes { scope, link, entity: &entity })).await
+        .held_group(entity.properties.requires_session);
+    let feed = Feed::open(consumer, Flow::Credit, Tenure::Deadline, &scope.state.memory).await;
+    let feed = feed.map_err(|error| encoder.stream_error(error))?;
+    let source = LinkFeed {
+        feed: &feed,
+        client: &scope.client,
+        queue: &entity.name,
+        leases: None,
+        encoder: Box::new(encoder),
+        delivered: &scope.state.metrics.delivered,
+    };
+    Box::pin(delivery::deliver(link, source, &LinkOutcomes { scope, link, entity: &entity })).await
 }
 
 pub(crate) fn check_source(entity: &Entity) -> Result<(), Error> {

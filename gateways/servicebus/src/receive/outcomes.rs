@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use phalanx_amqp10_wire::DeliveryState;
-use phalanx_gateway_amqp10_kit::receive::Outcomes;
+use phalanx_gateway_amqp10_kit::delivery::Outcomes;
 use phalanx_gateway_amqp10_kit::send::provisional;
 
 use crate::connection::{Disposition, Link};

@@ -1,24 +1,16 @@
-//! The leases of a link whose client knows nothing of them. The gateway extends each until it has an outcome.
+//! The unsettled deliveries of a link whose messages return when it ends, unless a transaction has them.
 //!
 //! Invariant: a lease is here for as long as the link or a transaction can still settle it. So a transaction
 //! may keep some beyond the end of their link.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
-use std::time::Duration;
 
 use parking_lot::Mutex;
-use phalanx_client::{Client, Id, SettleItem, SettleOutcome};
+use phalanx_client::{Client, Id};
+use phalanx_gateway::deliver::outlast_outage;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
 
 use super::Action;
-
-/// The longest time for which a gateway that has died holds messages up.
-pub const LEASE: Duration = Duration::from_secs(30);
-/// Younger leases are not extended, so a client that keeps up causes no extension.
-const RENEWAL_AGE: Duration = Duration::from_secs(8);
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(4);
 
 pub struct Leases {
     client: Client,
@@ -34,10 +26,10 @@ pub struct Leases {
 struct LeaseTable {
     by_token: BTreeMap<u64, Lease>,
     is_queue_deleted: bool,
+    has_link_ended: bool,
 }
 
 struct Lease {
-    renewed_at: Instant,
     is_enlisted: bool,
     /// The client can give no other outcome: it has settled the delivery, or its link has ended.
     is_final: bool,
@@ -81,22 +73,17 @@ impl Leases {
 
     /// The queue has ended with the link, so transactions have nothing to settle there.
     pub fn note_queue_deleted(&self) {
-        *self.table.lock() = LeaseTable { by_token: BTreeMap::new(), is_queue_deleted: true };
+        *self.table.lock() =
+            LeaseTable { by_token: BTreeMap::new(), is_queue_deleted: true, has_link_ended: true };
     }
 
     pub fn is_empty(&self) -> bool {
         self.table.lock().by_token.is_empty()
     }
 
-    pub async fn keep_alive(&self) -> Infallible {
-        loop {
-            sleep(RENEWAL_INTERVAL).await;
-            Box::pin(self.renew()).await;
-        }
-    }
-
     /// Returns the messages that no transaction has.
     pub async fn end_link(&self, action: Action) {
+        self.table.lock().has_link_ended = true;
         let mut tokens = Vec::new();
         self.table.lock().by_token.retain(|token, lease| {
             lease.is_final = true;
@@ -114,12 +101,11 @@ impl Leases {
     }
 
     pub(super) fn insert(&self, tokens: impl Iterator<Item = u64>) {
-        let renewed_at = Instant::now();
-        let leases = tokens.map(|token| (token, Lease { renewed_at, is_enlisted: false, is_final: false }));
+        let leases = tokens.map(|token| (token, Lease { is_enlisted: false, is_final: false }));
         self.table.lock().by_token.extend(leases);
     }
 
-    /// `false`: the lease is lost.
+    /// `false`: it was settled before.
     pub(crate) fn enlist(&self, token: u64) -> bool {
         self.table.lock().by_token.get_mut(&token).map(|lease| lease.is_enlisted = true).is_some()
     }
@@ -144,28 +130,12 @@ impl Leases {
         self.transaction_ended.notify_one();
     }
 
-    pub(crate) async fn renew(&self) {
-        let now = Instant::now();
-        let if_due = |(token, lease): (&u64, &Lease)| {
-            (now - lease.renewed_at >= RENEWAL_AGE).then(|| SettleItem::extend(*token, Some(LEASE)))
-        };
-        let items: Vec<_> = self.table.lock().by_token.iter().filter_map(if_due).collect();
-        // The next round tries again.
-        let Ok(outcomes) = self.client.settle_as(&self.queue, self.consumer, &items).await else { return };
-        let leases = &mut self.table.lock().by_token;
-        for (item, outcome) in items.iter().zip(outcomes) {
-            match (outcome, leases.get_mut(&item.token())) {
-                (SettleOutcome::Extended { .. }, Some(lease)) => lease.renewed_at = now,
-                _ => _ = leases.remove(&item.token()),
-            }
-        }
-    }
-
     /// The last comes first, because in an ordering group a return also ends the leases behind it.
     async fn give_back(&self, tokens: &[u64], action: Action) {
         let items: Vec<_> = tokens.iter().rev().map(|token| action.item(*token)).collect();
-        if let Err(error) = Box::pin(self.client.settle_as(&self.queue, self.consumer, &items)).await {
-            tracing::debug!(%error, "unsettled messages return when their leases end");
+        let settle = |_| self.client.settle_as(&self.queue, self.consumer, &items);
+        if let Err(error) = Box::pin(outlast_outage(|| !self.table.lock().has_link_ended, settle)).await {
+            tracing::debug!(%error, "unsettled messages return when their consumer ends");
         }
     }
 }

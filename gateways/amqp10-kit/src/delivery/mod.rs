@@ -1,12 +1,10 @@
 //! Links on which clients receive. A link's credit becomes that of a consumer, so a message is leased only
 //! when the client has asked for it.
 
-mod backlog;
-mod demand;
-mod feed;
+mod dispositions;
 mod leases;
 mod settlement;
-mod settler;
+mod transfers;
 
 use std::time::Duration;
 
@@ -14,15 +12,17 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::SendError;
+use phalanx_client::limits::CLOSE_DEADLINE;
 use phalanx_client::{Error as ClientError, ReceivedMessage};
 
 use crate::connection::Link;
 use crate::{Condition, Error};
-pub use feed::{Feed, FeedSource};
-pub use leases::{LEASE, Leases};
+use dispositions::Dispositions;
+pub use dispositions::Outcomes;
+pub use leases::Leases;
 pub use settlement::{Action, Settlement, settle_run};
-pub use settler::Outcomes;
-use settler::Settler;
+pub use transfers::LinkFeed;
+use transfers::Transfers;
 
 /// So many characters fit the name of a consumer in any alphabet.
 const NAME_CHARS_MAX: usize = 63;
@@ -38,19 +38,12 @@ pub trait Encoder: Send + Sync {
     /// The tag and the payload of a delivery.
     fn encode(&self, received: &ReceivedMessage) -> (Bytes, Bytes);
 
-    /// Called before each batch is encoded. An error ends the link.
-    fn prepare<'a>(&'a mut self, _batch: &'a [ReceivedMessage]) -> BoxFuture<'a, Result<(), Error>> {
-        Box::pin(async { Ok(()) })
-    }
+    /// Called before each batch is encoded. An error ends the link, unless it is transient.
+    fn prepare<'a>(&'a mut self, batch: &'a [ReceivedMessage]) -> BoxFuture<'a, Result<(), Error>>;
 
     /// `Some` if the link must not get this message.
     fn screen(&self, _received: &mut ReceivedMessage) -> Option<Decline> {
         None
-    }
-
-    /// Called after each batch is encoded, and before it is written. An error ends the link.
-    fn refresh(&mut self) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(async { Ok(()) })
     }
 
     /// What the client is told when the consumer's stream has ended.
@@ -59,16 +52,18 @@ pub trait Encoder: Send + Sync {
 
 /// Serves an accepted link until it ends. Afterwards all dispositions are carried out, and what the client
 /// has not got is released.
-pub async fn deliver(link: &Link, feed: &mut Feed<'_>, outcomes: &impl Outcomes) -> Result<(), Error> {
-    let mut settler = Settler::new(link, outcomes);
-    let result = Box::pin(run(link, feed, &mut settler)).await;
+pub async fn deliver(link: &Link, source: LinkFeed<'_>, outcomes: &impl Outcomes) -> Result<(), Error> {
+    let feed = source.feed;
+    let mut dispositions = Dispositions::new(link, feed, outcomes);
+    let result = Box::pin(run(link, Transfers::new(link, source), &mut dispositions)).await;
     // First, so that what the last dispositions return does not come here again.
-    Box::pin(feed.stop()).await;
+    feed.pause();
+    let _ = tokio::time::timeout(CLOSE_DEADLINE, feed.flush()).await;
     let mut events = Vec::new();
     let _ = link.next_events(&mut events).now_or_never();
-    settler.add(events).await;
-    while settler.has_work() {
-        settler.work().await;
+    dispositions.add(events).await;
+    while dispositions.settler.has_work() {
+        dispositions.work().await;
     }
     result
 }
@@ -78,38 +73,39 @@ pub fn consumer_name(text: &str) -> String {
     text.chars().filter(|character| !character.is_control()).take(NAME_CHARS_MAX).collect()
 }
 
-/// `Ok` if the transfer can be tried again with more credit.
+/// `Ok` if the transfer can be tried again with more credit, or when the client has settled others.
 pub fn check_refusal(refusal: SendError) -> Result<(), Error> {
     let (condition, reason) = match refusal {
-        SendError::NoCredit => return Ok(()),
+        SendError::NoCredit | SendError::Full => return Ok(()),
         SendError::Detached => (Condition::DetachForced, "The link has ended."),
         SendError::TooLarge => {
             (Condition::MessageSizeExceeded, "A message exceeds the link's max-message-size.")
         }
-        SendError::Full => (Condition::DetachForced, "Too many deliveries are unsettled. Attach again."),
     };
     Err(Error::new(condition, reason))
 }
 
 async fn run(
     link: &Link,
-    feed: &mut Feed<'_>,
-    settler: &mut Settler<'_, impl Outcomes>,
+    mut transfers: Transfers<'_>,
+    dispositions: &mut Dispositions<'_, impl Outcomes>,
 ) -> Result<(), Error> {
     let mut events = Vec::new();
     loop {
+        // A message that is being returned comes again before those behind it.
+        transfers.pass_credit_on(!dispositions.settler.is_returning());
         tokio::select! {
             biased;
-            () = settler.work(), if settler.has_work() => {}
-            is_open = link.next_events(&mut events), if settler.has_room() => {
+            () = dispositions.work(), if dispositions.settler.has_work() => {}
+            is_open = link.next_events(&mut events), if dispositions.settler.has_room() => {
                 if !is_open {
                     return Ok(());
                 }
-                settler.add(std::mem::take(&mut events)).await;
+                dispositions.add(std::mem::take(&mut events)).await;
             }
-            event = feed.next() => feed.handle(event).await?,
+            is_writable = transfers.ready() => if is_writable? {
+                transfers.write().await?;
+            },
         }
-        // A message that is being returned comes again before those behind it.
-        feed.ask_for_more(!settler.is_returning());
     }
 }
