@@ -46,7 +46,8 @@ pub fn names_unknown_uid(command: &CommandKind) -> bool {
         CommandKind::PutQueue(put) => {
             let source = put.source.as_ref();
             let sources = source.is_some_and(|source| beyond(source.topic) || beyond(source.target));
-            put.uid == 0 || beyond(put.uid) || beyond(put.settings.dead_letter_uid) || sources
+            let targets = beyond(put.settings.dead_letter_uid) || beyond(put.settings.forward_to_uid);
+            put.uid == 0 || beyond(put.uid) || targets || sources
         }
         CommandKind::MoveMessages(wanted) => beyond(wanted.target),
         CommandKind::OpenInbox(inbox) => beyond(inbox.binding),
