@@ -1,8 +1,13 @@
 //! Older nodes ignore fields that they do not know. The fake cluster is such a one.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+use futures::future::BoxFuture;
 use phalanx_client::{
-    Annotations, Extended, HeaderChanges, HoldOptions, MessageState, Peek, ReceiveOptions, Selection,
-    SelectionAction, SettleItem, TopicSettings,
+    Annotations, DeliveryMemory, Extended, HeaderChanges, HoldOptions, MessageState, Peek, QueueSettings,
+    ReceiveOptions, Selection, SelectionAction, SettleItem, StreamEvent, TopicSettings,
 };
 use phalanx_proto::v1;
 
@@ -103,4 +108,50 @@ async fn nothing_is_created_without_a_setting_that_an_older_node_would_ignore() 
     settings.extra.keep_scheduled = true;
     let refused = admin.extended().create_topic("t", "", settings, Annotations::new()).await;
     assert!(refused.unwrap_err().to_string().contains("feature level 9"));
+}
+
+#[derive(Default)]
+struct Overdrawn(AtomicUsize);
+
+impl DeliveryMemory for Overdrawn {
+    fn reserve(self: Arc<Self>, _: usize, _: usize) -> BoxFuture<'static, usize> {
+        panic!("an older node asks for no grant")
+    }
+
+    fn reserve_ahead(&self, _: usize) -> usize {
+        panic!("an older node would not return a grant")
+    }
+
+    fn overdraw(&self, bytes: usize) {
+        self.0.fetch_add(bytes, Relaxed);
+    }
+
+    fn free(&self, bytes: usize) {
+        self.0.fetch_sub(bytes, Relaxed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_credit_and_grants_an_encoded_stream_still_stops_settles_and_counts_its_memory() {
+    let cluster = Cluster::start(1);
+    let client = cluster.client().await;
+    client.admin().create_queue("old", QueueSettings::default()).await.unwrap();
+    client.send("old", ["a", "b"]).await.unwrap();
+    let memory = Arc::new(Overdrawn::default());
+    let mut stream =
+        client.consumer("old").window(1).memory(memory.clone()).open_encoded(u32::MAX).await.unwrap();
+    for (body, is_used) in [("a", false), ("a", true), ("b", true)] {
+        let StreamEvent::Deliveries(run) = stream.next().await.unwrap() else { panic!("no delivery") };
+        assert_eq!(run[0].decode().message.body, body);
+        assert!(memory.0.load(Relaxed) > 0);
+        stream.stop((!is_used).then(|| run[0].token()));
+        if is_used {
+            stream.settle(SettleItem::ack(run[0].token()));
+        }
+        drop(run);
+        assert!(matches!(stream.next().await, Ok(StreamEvent::Settled)));
+        assert_eq!(memory.0.load(Relaxed), 0);
+        stream.set_credit(u32::MAX);
+    }
+    stream.detach().await.unwrap();
 }

@@ -4,7 +4,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::join_all;
-use phalanx_client::{Client, EncodedDelivery, Message, QueueSettings, SettleItem, SettleOutcome};
+use phalanx_client::{
+    Annotations, Client, EncodedDelivery, Extended, Message, QueueSettings, SettleItem, SettleOutcome,
+};
 use phalanx_memory::MemoryCluster;
 use tokio::time::{sleep, timeout};
 
@@ -210,4 +212,44 @@ async fn a_connection_keeps_its_message_until_it_is_lost_and_only_a_deleted_queu
     assert_eq!(second.ready_count(), 1);
     fixture.client.admin().delete_queue("q").await.unwrap();
     assert!(second.until(|_| false).await.unwrap_err().is_queue_missing());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_parts_of_a_queue_share_one_prefetch_count_and_a_pause_releases_in_all() {
+    let fixture = Fixture::start().await;
+    let mut settings = Extended::<QueueSettings>::default();
+    settings.extra.parts = Some(4);
+    fixture.client.admin().extended().create_queue("q", "", settings, Annotations::new()).await.unwrap();
+    for number in 0..60_u8 {
+        fixture.client.send("q", [Message::new(vec![number]).group(vec![number % 10])]).await.unwrap();
+    }
+    let feed = fixture.attach("q", Flow::Prefetch(20)).await;
+    pass_seconds(1).await;
+    assert_eq!(fixture.counts("q").await, (40, 20));
+    feed.pause();
+    feed.flush().await;
+    assert_eq!(fixture.counts("q").await, (60, 0));
+    let mut expected: Vec<u8> = (0..10).collect();
+    for _ in 0..60 {
+        let delivery = next(&feed).await;
+        let number = delivery.decode().message.body[0];
+        assert_eq!(std::mem::replace(&mut expected[usize::from(number % 10)], number + 10), number);
+        ack(&feed, delivery);
+    }
+    feed.detach().await;
+    assert_eq!((fixture.counts("q").await, fixture.pool.used_bytes()), ((0, 0), 0));
+}
+
+/// With a short lease, since hours of a cluster would take too long.
+#[tokio::test(start_paused = true)]
+async fn one_renewal_extends_all_leases_of_a_stream() {
+    let fixture = Fixture::start().await;
+    fixture.open("q", Flow::Credit).await.detach().await;
+    fixture.send("q", 0..3, 1).await;
+    let mut stream = fixture.client.consumer("q").open_encoded(3).await.unwrap();
+    for _ in 0..5 {
+        let _ = timeout(Duration::from_secs(3), async { while stream.next().await.is_ok() {} }).await;
+        stream.extend_leases();
+    }
+    assert_eq!(fixture.counts("q").await, (0, 3));
 }
