@@ -63,6 +63,18 @@ impl MemoryBroker {
         Ok(broker)
     }
 
+    /// For Phalanx's own tests: a broker that takes requests of 12 MiB. Not a stable API.
+    #[doc(hidden)]
+    pub async fn start_for_large_messages() -> Result<Self, StartError> {
+        const FACTOR: u64 = 8;
+        let mut broker = Self::stopped(0, &[MemoryNetwork::default().at(BROKER_HOST)]);
+        broker.config.wal.segment_bytes *= FACTOR;
+        broker.config.wal.budget_bytes *= FACTOR;
+        broker.config.limits.request_bytes *= FACTOR;
+        broker.restart().await?;
+        Ok(broker)
+    }
+
     /// The node on the host at `index`, in a cluster of all `hosts`. It does not run yet.
     pub(crate) fn stopped(index: usize, hosts: &[MemoryNetwork]) -> Self {
         let disk = SimDisk::new(0);

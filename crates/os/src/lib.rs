@@ -3,6 +3,9 @@
 //! [`System`] has two implementations: Linux's own calls, and a portable one for macOS. The portable one also
 //! runs on Linux, so that the same build tests both. This crate knows nothing of logs, queues or tokio.
 //!
+//! It also guards what the server and the gateways of a process share: its [`descriptors`], and with a
+//! [`LogLimit`] its diagnostic output.
+//!
 //! Syncs need nothing here. On macOS, `File::sync_data` and `File::sync_all` are `fcntl(F_FULLFSYNC)`, for
 //! directories too, and fail where a file system lacks it. Never call `fsync` itself: there it leaves the
 //! data in the drive's cache.
@@ -15,6 +18,7 @@ pub mod descriptors;
 mod huge_page;
 #[cfg(target_os = "linux")]
 mod linux;
+mod log_limit;
 mod memory_limit;
 mod portable;
 pub mod process;
@@ -28,6 +32,7 @@ use std::path::Path;
 use std::time::Duration;
 
 pub use huge_page::HugePage;
+pub use log_limit::LogLimit;
 pub use memory_limit::memory_limit_bytes;
 
 /// Set to `1`, this variable makes a process on Linux take the portable path. It is meant for tests.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use phalanx_gateway::message_ids::MessageIdCache;
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::publish::Publisher;
+use phalanx_gateway::relay::RelayMemory;
 use phalanx_gateway::{Callers, Connections, Gateway as _, IncomingClients, MemoryPool};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -52,7 +53,12 @@ impl AmqpGateway {
         let metrics = AmqpMetrics::register(metrics);
         let pool = |name, bytes_max, gauge| settings.memory.pool_up_to(name, bytes_max, Some(gauge));
         Self(Arc::new(GatewayState {
-            topology: Topology::start(callers.clone(), settings.virtual_hosts.clone(), shutdown.clone()),
+            topology: Topology::start(
+                callers.clone(),
+                settings.virtual_hosts.clone(),
+                RelayMemory::new(settings.memory.pool("moves", None)),
+                shutdown.clone(),
+            ),
             logins: Logins::start(callers.clone(), shutdown.clone()),
             message_ids: MessageIdCache::new(&callers.own(), settings.id_salt),
             registry: Registry::default(),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use phalanx_amqp10_wire::{Error as AmqpError, Value, condition};
 use phalanx_client::{Client, Error, HoldOptions, Id, Message, QueueSettings, ReceiveOptions};
+use phalanx_gateway::Backoff;
 use phalanx_gateway::metrics::IntCounter;
 use phalanx_gateway_amqp10_kit::port::forced;
 use ring::digest::{Context, SHA256};
@@ -69,7 +70,7 @@ impl ClientIdLock {
     pub(crate) async fn acquire(&mut self) -> Result<(), AmqpError> {
         let failed = |error: Error| forced(format!("The client id cannot be registered: {error}"));
         let deadline = Instant::now() + if self.takes_over { TAKEOVER_WAIT } else { REFUSAL_WAIT };
-        let mut pause = PAUSE_MIN;
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         while !self.try_hold().await.map_err(failed)? {
             if Instant::now() >= deadline {
                 let mut error = AmqpError::new(condition::INVALID_FIELD, "The client id is in use.");
@@ -81,8 +82,7 @@ impl ClientIdLock {
                 let request = Message::new("").group(self.group.clone()).ttl(LEASE);
                 self.client.send(QUEUE, [request]).await.map_err(failed)?;
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            backoff.wait().await;
         }
         // These were meant for earlier holders.
         while self.is_asked_to_leave(Duration::ZERO).await.map_err(failed)? {}

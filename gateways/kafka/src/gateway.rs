@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use phalanx_client::Client;
 use phalanx_gateway::metrics::Metrics;
+use phalanx_gateway::relay::RelayMemory;
 use phalanx_gateway::{
     Callers, Connections, FeatureLevel, Gateway as _, IncomingClients, MemoryPool, ObjectSource,
 };
@@ -52,6 +53,8 @@ pub(crate) struct GatewayState {
     pub(crate) response_memory: MemoryPool,
     /// For batches on their way to a partition that stores each record as a message.
     pub(crate) opened_memory: MemoryPool,
+    /// For the dead letters of share groups.
+    pub(crate) move_memory: RelayMemory,
     pub(crate) metrics: KafkaMetrics,
     pub(crate) shutdown: CancellationToken,
 }
@@ -80,6 +83,7 @@ impl KafkaGateway {
             log_ends: LogEnds::new(own.clone(), shutdown.clone()),
             opener: BatchOpener::new(&settings.memory),
             coordinator: CoordinatorSlot::default(),
+            move_memory: RelayMemory::new(settings.memory.pool("moves", None)),
             request_memory: pool("requests", settings.memory_bytes),
             response_memory: pool("responses", settings.memory_bytes / 2),
             opened_memory: pool("opened", settings.memory_bytes / 2),

@@ -43,7 +43,15 @@ impl FeatureLevel {
         Ok(self.knows(level))
     }
 
-    /// The same for the path of messages: it asks at most once a second, and says `false` in doubt.
+    /// Waits until the cluster has this level, over any errors.
+    pub async fn wait_for(&self, level: u32) {
+        while !self.has_reached(level).await.unwrap_or(false) {
+            sleep(AGE_MAX).await;
+        }
+    }
+
+    /// As [`Self::has_reached`], for the path of messages: it asks at most once a second, and says `false` in
+    /// doubt.
     pub async fn is_at_least(&self, level: u32) -> bool {
         if !self.knows(level) {
             Box::pin(self.refresh()).await;
@@ -55,7 +63,7 @@ impl FeatureLevel {
     ///
     /// # Errors
     /// One of the two queues is not served now. The relay must not acknowledge its messages then.
-    pub async fn record_relay(
+    pub(crate) async fn record_relay(
         &self,
         client: &Client,
         queue: &str,

@@ -10,7 +10,7 @@
 //! - [`http`] serves protocols that use HTTP/1.1, within limits, and keeps other web sites out.
 //! - [`publish`] stores what clients send: in order, in batches, once, and through outages.
 //! - [`deliver`] feeds the consumers of clients, and carries their settles back.
-//! - [`push`] delivers to the HTTP endpoints of clients.
+//! - [`relay`] passes messages on to other queues, and with [`push`] to the HTTP endpoints of clients.
 //! - [`secret`] keeps the keys with which gateways sign.
 //! - [`sasl`] logs clients in with PLAIN, OAUTHBEARER or SCRAM.
 //! - A [`MemoryPool`] from the gateway's [`MemoryShare`] bounds what all connections hold together.
@@ -52,7 +52,6 @@ pub mod inspect;
 mod interfaces;
 mod keyed_batcher;
 mod listener;
-mod log_limit;
 mod lookup_cache;
 mod memory;
 pub mod message_ids;
@@ -64,6 +63,7 @@ pub mod publish;
 pub mod push;
 mod queue_room;
 mod record_mirror;
+pub mod relay;
 mod retry;
 pub mod sasl;
 mod scope;
@@ -82,12 +82,12 @@ pub use gateway::{
 pub use interfaces::Interfaces;
 pub use keyed_batcher::{KeyedBatcher, Lane};
 pub use listener::{Accepted, IncomingClients, Peer, Socket, accept};
-pub use log_limit::LogLimit;
 pub use lookup_cache::{LookupCache, Retention};
 pub use memory::{MemoryBudget, MemoryPool, MemoryShare, Pace, Reservation, paced_socket};
 pub use object_source::{Answer, ObjectServer, ObjectSlot, ObjectSource};
 pub use phalanx_formats::quote;
 pub use phalanx_objects as objects;
+pub use phalanx_os::LogLimit;
 pub use properties::named_properties;
 pub use protocol::{Protocol, Protocols, Starter};
 pub use queue_room::QueueRoom;

@@ -8,6 +8,7 @@ mod api;
 use std::future::pending;
 use std::time::Duration;
 
+use phalanx_gateway::Backoff;
 use phalanx_server::RunningNode;
 use phalanx_server::config::NodeConfig;
 
@@ -39,14 +40,13 @@ pub(crate) async fn read_zone(config: &mut NodeConfig) {
 /// Asks for the zone until it is known. Never returns.
 pub(crate) async fn keep_asking_for_zone(node: &RunningNode) -> std::convert::Infallible {
     if let Some(api) = zone_source(&node.state().config) {
-        let mut pause = ZONE_PAUSE_MIN;
+        let mut backoff = Backoff::new(ZONE_PAUSE_MIN, ZONE_PAUSE_MAX);
         loop {
-            tokio::time::sleep(pause).await;
+            backoff.wait().await;
             if let Ok(zone) = api.zone().await {
                 node.set_zone(zone);
                 break;
             }
-            pause = ZONE_PAUSE_MAX.min(pause * 2);
         }
     }
     pending().await

@@ -13,11 +13,11 @@ use std::task::Context;
 
 use futures::{StreamExt as _, stream};
 use phalanx_canary::Canary;
+use phalanx_os::LogLimit;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOwned};
 
 use super::transport::BoundListener;
-use crate::platform::log_limit::LogLimit;
 
 /// Kept for the process itself: standard streams, listeners, the checkpoint store, certificates.
 const PROCESS_DESCRIPTORS: u64 = 128;
@@ -146,8 +146,8 @@ impl DescriptorBudget {
         let common = clients - client_listeners * listener_reserve;
         let node_share = node_share(limit);
         let usage = |(name, budget)| {
-            let (used, refused, log_limit) = Default::default();
-            Arc::new(ShareUsage { name, budget, used, refused, log_limit })
+            let (used, refused) = Default::default();
+            Arc::new(ShareUsage { name, budget, used, refused, log_limit: LogLimit::with_burst(1) })
         };
         Ok(Arc::new(Self {
             limit,

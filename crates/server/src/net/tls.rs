@@ -15,6 +15,7 @@ use futures::StreamExt as _;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use phalanx_os::LogLimit;
 use phalanx_proto::channel::Channel;
 use phalanx_raft::{ConnectionPurpose, Dialer};
 use tokio::net::TcpStream;
@@ -37,7 +38,6 @@ use crate::auth::audit::{Audit, LoginOrigin};
 use crate::config::TlsSection;
 use crate::net::tcp::peer_endpoint;
 use crate::net::transport::{AcceptedConnection, BoundListener};
-use crate::platform::log_limit::LogLimit;
 use crate::platform::reread_timer::RereadTimer;
 
 /// The DNS name in the certificate of every node, and of nobody else. Nodes check this name, not that of a
@@ -135,7 +135,7 @@ impl Tls {
             asks_clients,
             loaded,
             reread_timer: RereadTimer::start(),
-            failed_handshakes: LogLimit::default(),
+            failed_handshakes: LogLimit::with_burst(1),
         })))
     }
 

@@ -4,7 +4,6 @@
 pub mod clock;
 pub mod disk_monitor;
 pub mod histogram;
-pub mod log_limit;
 pub mod reread_timer;
 pub mod slow_log;
 pub(crate) mod start_poll;

@@ -3,14 +3,20 @@
 
 use std::time::Duration;
 
-use super::log_limit::LogLimit;
+use phalanx_os::LogLimit;
 
 /// An operation that takes this long is logged.
 const SLOW_MIN: Duration = Duration::from_secs(1);
 
 /// Decides which slow operations are logged. Each kind of operation has its own.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct SlowLog(LogLimit);
+
+impl Default for SlowLog {
+    fn default() -> Self {
+        Self(LogLimit::with_burst(1))
+    }
+}
 
 impl SlowLog {
     /// Records an operation that has ended. `Some` if a line is to be written, with the number of slow
@@ -19,21 +25,20 @@ impl SlowLog {
         if took < SLOW_MIN {
             return None;
         }
-        self.0.admit()
+        self.0.admit_at(tokio::time::Instant::now().into_std())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::platform::log_limit::LINE_INTERVAL_MIN;
 
     #[tokio::test(start_paused = true)]
     async fn slow_operations_have_one_line_a_second_that_counts_the_others() {
         let log = SlowLog::default();
         assert_eq!(log.record(SLOW_MIN - Duration::from_millis(1)), None);
         assert_eq!([log.record(SLOW_MIN), log.record(SLOW_MIN), log.record(SLOW_MIN)], [Some(0), None, None]);
-        tokio::time::advance(LINE_INTERVAL_MIN).await;
+        tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!([log.record(SLOW_MIN), log.record(SLOW_MIN)], [Some(2), None]);
     }
 }

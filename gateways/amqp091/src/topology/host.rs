@@ -7,6 +7,7 @@ use std::sync::{Arc, Once};
 use phalanx_client::Client;
 use phalanx_gateway::Callers;
 use phalanx_gateway::FeatureLevel;
+use phalanx_gateway::relay::RelayMemory;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -83,10 +84,12 @@ impl VirtualHost {
     }
 
     /// Begins to route dead letters and to sweep, unless that has begun.
-    pub(super) fn start_maintenance(self: &Arc<Self>, shutdown: &CancellationToken) {
+    pub(super) fn start_maintenance(self: &Arc<Self>, memory: &RelayMemory, shutdown: &CancellationToken) {
         self.maintenance.call_once(|| {
             self.spawn(
-                shutdown.clone().run_until_cancelled_owned(dead_letters::forward_all(Arc::clone(self))),
+                shutdown
+                    .clone()
+                    .run_until_cancelled_owned(dead_letters::forward_all(Arc::clone(self), memory.clone())),
             );
             self.spawn(shutdown.clone().run_until_cancelled_owned(Sweeper::new(Arc::clone(self)).run()));
         });

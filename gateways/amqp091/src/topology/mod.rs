@@ -37,6 +37,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use phalanx_client::AccessAction;
+use phalanx_gateway::relay::RelayMemory;
 use phalanx_gateway::{Caller, Callers, Resource};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
@@ -82,9 +83,15 @@ struct Hosts {
 impl Topology {
     /// Follows the records of all virtual hosts until [`Self::stop`]. Routes their dead letters and removes
     /// what deleted queues left behind until `shutdown`.
-    pub(crate) fn start(callers: Callers, configured: Vec<String>, shutdown: CancellationToken) -> Self {
+    pub(crate) fn start(
+        callers: Callers,
+        configured: Vec<String>,
+        memory: RelayMemory,
+        shutdown: CancellationToken,
+    ) -> Self {
         let topology = Self::without_maintenance(callers, configured);
-        let maintenance = shutdown.clone().run_until_cancelled_owned(topology.clone().maintain(shutdown));
+        let maintenance =
+            shutdown.clone().run_until_cancelled_owned(topology.clone().maintain(memory, shutdown));
         topology.0.root.spawn(maintenance);
         topology
     }
@@ -255,7 +262,7 @@ impl Topology {
     }
 
     /// Dead letters must be routed even while no client uses their virtual host.
-    async fn maintain(self, shutdown: CancellationToken) {
+    async fn maintain(self, memory: RelayMemory, shutdown: CancellationToken) {
         let mut changes = self.0.root.records.changes();
         loop {
             let known = {
@@ -265,7 +272,7 @@ impl Topology {
                     .for_each(|(_, host)| host.closed.cancel());
                 known
             };
-            known.keys().for_each(|name| self.host(name).start_maintenance(&shutdown));
+            known.keys().for_each(|name| self.host(name).start_maintenance(&memory, &shutdown));
             if changes.changed().await.is_err() {
                 return;
             }

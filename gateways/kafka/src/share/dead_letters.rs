@@ -3,19 +3,21 @@
 //! The engine moves references that are rejected or out of deliveries to one queue. The coordinator settles
 //! each in the transaction that writes its record, so a dead-letter topic gets it exactly once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx_client::headers::dead_letter;
-use phalanx_client::limits::{HEADERS_BYTES_MAX, RECEIVE_MESSAGES_MAX, RECEIVE_WAIT_MAX};
-use phalanx_client::{
-    Backoff, Client, Error, Id, Message, Overflow, QueueSettings, ReceiveOptions, ReceivedMessage, SettleItem,
-};
+use phalanx_client::limits::HEADERS_BYTES_MAX;
+use phalanx_client::{Backoff, Client, Delivery, Error, Message, Overflow, QueueSettings};
 use phalanx_gateway::LogLimit;
+use phalanx_gateway::relay::{
+    Interruption, Method, Move, Mover, Outgoing, Progress, Relay, Source, keep_running,
+};
 use phalanx_kafka_records::{Record, RecordBatch, to_message};
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use super::reader::{Next, RecordReader};
 use super::store::{Reference, ShareStore, decode};
@@ -31,14 +33,23 @@ use crate::topics::configs::TopicConfigs;
 pub(super) const QUEUE: &str = "~gateway.kafka.share.dead-letters";
 /// The setting by which a topic agrees to get dead letters. They are written without access rules.
 const CONSENT: &str = "errors.deadletterqueue.group.enable";
-/// Pause while there is no queue to read, and before the first retry of a dead letter.
+/// Pause while there is no share group, and before the first retry of a dead letter.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
+/// Records that are read before they are written, bytes.
+const READ_AHEAD_BYTES: usize = 1024 * 1024;
 
-struct Relay<'a> {
+struct DeadLetterRelay<'a> {
     gateway: &'a GatewayState,
     coordinator: &'a Coordinator,
-    consumer: Id,
+}
+
+/// The unsettled dead letters of one group and partition.
+#[derive(Default)]
+struct Letters {
+    /// Those whose records are made.
+    moves: VecDeque<Move>,
+    unread: VecDeque<Delivery>,
 }
 
 /// Reads the records that dead letters stand for.
@@ -66,69 +77,76 @@ pub(super) async fn create_queue(own: &Client) -> Result<(), Error> {
 
 /// Never returns.
 pub(super) async fn relay(gateway: &GatewayState, coordinator: &Coordinator) {
-    let relay = Relay { gateway, coordinator, consumer: gateway.own.random_id() };
     while coordinator.list_share_groups().is_empty() {
         sleep(RETRY_PAUSE).await;
     }
-    loop {
-        if let Err(refusal) = relay.next_page().await {
-            tracing::debug!(?refusal, "the dead letters of share groups cannot be read");
-            sleep(RETRY_PAUSE).await;
-        }
+    keep_running(DeadLetterRelay { gateway, coordinator }, CancellationToken::new()).await;
+}
+
+impl Relay for DeadLetterRelay<'_> {
+    fn name(&self) -> String {
+        QUEUE.to_owned()
+    }
+
+    async fn run(&mut self, stop: &CancellationToken) -> Result<(), Interruption> {
+        let GatewayState { own, level, move_memory, .. } = self.gateway;
+        let source = Source { client: own, queue: QUEUE, consumer_name: "dead letters" };
+        let mut mover = match Mover::open(source, level, move_memory).await {
+            // No group has asked for dead letters yet.
+            Err(error) if error.is_queue_missing() => return Ok(()),
+            opened => opened?,
+        };
+        let outcome = self.move_all(&mut mover, stop).await;
+        mover.close().await;
+        outcome.map_err(|refusal| reason(&refusal).into())
     }
 }
 
-impl Relay<'_> {
-    async fn next_page(&self) -> Result<(), Refusal> {
-        let mut options = ReceiveOptions::default();
-        options.messages = RECEIVE_MESSAGES_MAX;
-        options.wait = RECEIVE_WAIT_MAX;
-        let mut by_source: BTreeMap<String, Vec<ReceivedMessage>> = BTreeMap::new();
-        for letter in self.gateway.own.receive_as(QUEUE, self.consumer, options).await? {
-            by_source.entry(header(&letter, dead_letter::QUEUE).to_owned()).or_default().push(letter);
-        }
-        if !by_source.is_empty() {
+impl DeadLetterRelay<'_> {
+    async fn move_all(&self, mover: &mut Mover<'_>, stop: &CancellationToken) -> Result<(), Refusal> {
+        while let Some(deliveries) = mover.receive(Duration::ZERO, stop).await? {
             // Letters of an unknown group, or of one without a topic, are dropped. Neither may be stale news.
             self.gateway.group_configs.sync().await?;
             self.coordinator.confirm().await?;
-        }
-        for (source, letters) in by_source {
-            let origin = ShareStore::parse_queue(&source)
-                .and_then(|(digest, id)| Some((self.coordinator.share_group_with_digest(digest)?, id)));
-            let mut to_item: fn(u64) -> SettleItem = SettleItem::ack;
-            if let Some((group, id)) = origin
-                && let Some(target) = self.gateway.group_configs.get(&group).dead_letter_topic
-            {
-                let Err(refusal) = in_time(self.write(&group, id, &target, &letters)).await else { continue };
-                static LOG_LIMIT: LogLimit = LogLimit::new();
-                if let Some(silent) = LOG_LIMIT.admit() {
-                    let reason = refusal.message.as_deref().unwrap_or(refusal.code.name());
-                    tracing::warn!(
-                        group,
-                        topic = target,
-                        reason,
-                        silent,
-                        "dead letters of a share group wait"
-                    );
-                }
-                to_item = |token| SettleItem::nack(token, None);
+            let mut by_source: BTreeMap<String, Letters> = BTreeMap::new();
+            for letter in deliveries {
+                let source = header(&letter, dead_letter::QUEUE).to_owned();
+                by_source.entry(source).or_default().unread.push_back(letter);
             }
-            let items: Vec<_> = letters.iter().map(|letter| to_item(letter.token)).collect();
-            self.gateway.own.settle_as(QUEUE, self.consumer, &items).await?;
+            for (source, letters) in by_source {
+                self.settle(mover, &source, letters).await;
+            }
         }
         Ok(())
     }
 
+    async fn settle(&self, mover: &mut Mover<'_>, source: &str, mut letters: Letters) {
+        let route = ShareStore::parse_queue(source).and_then(|(digest, id)| {
+            let group = self.coordinator.share_group_with_digest(digest)?;
+            Some((self.gateway.group_configs.get(&group).dead_letter_topic?, group, id))
+        });
+        let Some((topic, group, id)) = route else {
+            return letters.unread.into_iter().for_each(|letter| drop(letter.ack()));
+        };
+        if let Err(refusal) = in_time(self.write(mover, &group, id, &topic, &mut letters)).await {
+            warn(&group, &topic, &refusal);
+            for letter in letters.moves.into_iter().map(|one| one.delivery).chain(letters.unread) {
+                drop(letter.nack(Duration::ZERO));
+            }
+        }
+    }
+
     async fn write(
         &self,
+        mover: &mut Mover<'_>,
         group: &str,
         (topic_id, index): PartitionId,
-        target: &str,
-        letters: &[ReceivedMessage],
+        target_name: &str,
+        letters: &mut Letters,
     ) -> Result<(), Refusal> {
-        let GatewayState { own, topics, settings, group_configs, .. } = self.gateway;
-        let target = Box::pin(self.target(target)).await?;
-        let log = target.log_name(index % target.partitions.max(1));
+        let GatewayState { own, topics, group_configs, .. } = self.gateway;
+        let target = Box::pin(self.target(target_name)).await?;
+        let log: Arc<str> = target.log_name(index % target.partitions.max(1)).into();
         let name = match self.coordinator.share_topic(group, topic_id) {
             Some(row) => row.name,
             None => match topics.names_of(&[topic_id]).await.remove(0) {
@@ -145,28 +163,34 @@ impl Relay<'_> {
                 reader: RecordReader::new(own, topic, index, false),
                 opened: BTreeMap::new(),
             });
-        let mut by_offset = BTreeMap::new();
-        for letter in letters {
-            by_offset.insert((decode::<Reference>(&letter.message)?.offset, letter.sequence), letter);
-        }
-        let mut transaction = own.transaction();
+        let offset_of = |letter: &Delivery| decode::<Reference>(letter.message()).map(|found| found.offset);
+        let Letters { moves, unread } = letters;
+        unread.make_contiguous().sort_by_cached_key(|letter| (offset_of(letter).ok(), letter.sequence()));
         let mut bytes = 0;
-        for ((offset, _), letter) in by_offset {
+        while let Some(letter) = unread.front() {
+            let offset = offset_of(letter)?;
             let original = match &mut originals {
                 Some(originals) => originals.take(self.gateway, offset).await?,
                 None => None,
             };
             let message = to_letter(context(letter, group, &name, index, offset), original, &target);
-            if bytes > 0 && bytes + message.size() > settings.call_bytes_max() {
-                std::mem::replace(&mut transaction, own.transaction()).commit().await?;
-                bytes = 0;
-            }
             bytes += message.size();
-            transaction = transaction
-                .settle_as(QUEUE, self.consumer, SettleItem::ack(letter.token))
-                .send(&log, [message]);
+            let copies = vec![Outgoing { namespace: None, queue: Arc::clone(&log), message }];
+            let delivery = unread.pop_front().expect("it was just read");
+            moves.push_back(Move { delivery, copies, method: Method::Transaction, context: () });
+            if bytes < READ_AHEAD_BYTES && !unread.is_empty() {
+                continue;
+            }
+            bytes = 0;
+            while let Some(progress) = mover.advance(moves).await? {
+                let Progress::Rejected(letter, mut report) = progress else { continue };
+                drop(letter.delivery.nack(Duration::ZERO));
+                match report.errors.remove(0) {
+                    error @ Error::Invalid { .. } => warn(group, target_name, &error.into()),
+                    error => return Err(error.into()),
+                }
+            }
         }
-        transaction.commit().await?;
         Ok(())
     }
 
@@ -210,7 +234,7 @@ impl Originals<'_> {
 }
 
 /// A record with only Kafka's headers of a dead letter.
-fn context(letter: &ReceivedMessage, group: &str, topic: &str, partition: i32, offset: u64) -> Record {
+fn context(letter: &Delivery, group: &str, topic: &str, partition: i32, offset: u64) -> Record {
     let cause = match header(letter, dead_letter::REASON) {
         "rejected" => "Offset rejected by client.",
         _ => "Offset delivery count exceeded the threshold.",
@@ -237,6 +261,17 @@ fn to_letter(context: Record, original: Option<Record>, target: &KafkaTopic) -> 
     if fits { copy } else { to_message(&context, target.is_compacted).message }
 }
 
-fn header<'a>(letter: &'a ReceivedMessage, name: &str) -> &'a str {
-    letter.message.headers.get(name).and_then(|value| str::from_utf8(value).ok()).unwrap_or_default()
+fn header<'a>(letter: &'a Delivery, name: &str) -> &'a str {
+    letter.message().headers.get(name).and_then(|value| str::from_utf8(value).ok()).unwrap_or_default()
+}
+
+fn warn(group: &str, topic: &str, refusal: &Refusal) {
+    static LOG_LIMIT: LogLimit = LogLimit::new();
+    if let Some(silent) = LOG_LIMIT.admit() {
+        tracing::warn!(group, topic, reason = reason(refusal), silent, "dead letters of a share group wait");
+    }
+}
+
+fn reason(refusal: &Refusal) -> &str {
+    refusal.message.as_deref().unwrap_or(refusal.code.name())
 }

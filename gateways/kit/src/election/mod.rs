@@ -6,12 +6,13 @@
 #[cfg(test)]
 mod tests;
 
-use std::fmt::Display;
 use std::time::Duration;
 
 use phalanx_client::{Client, Consumer, Error, QueueInfo, QueueSettings};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+
+use crate::Backoff;
 
 /// Pause before a candidate whose consumer has ended stands again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -28,10 +29,9 @@ const RESUME: Duration = Duration::from_secs(10);
 /// Longest wait of the shutdown for the others to be told.
 const RESIGN_WAIT: Duration = Duration::from_secs(3);
 
-/// The choice of one gateway for a job. There are two ways to stand:
+/// The choice of one gateway for a job. The queue stays empty, and each candidate is told who has won.
 ///
-/// - [`Self::work`], if the job is to process the messages of the queue. Only the winner gets them.
-/// - [`Self::campaign`] for any other job. The queue stays empty, and each candidate is told who has won.
+/// If the job is to process the messages of the queue, a [relay](crate::relay) on each gateway is enough.
 #[derive(Clone, Debug)]
 pub struct Election {
     client: Client,
@@ -94,28 +94,6 @@ impl Election {
         }
     }
 
-    /// Runs `job` with a consumer that gets messages only while this gateway is the winner. When the job
-    /// ends, the gateway stands again with a new consumer. Never returns.
-    ///
-    /// It waits for [`Self::create_queue`], so that a queue which was deleted on purpose stays deleted.
-    pub async fn work<F, E>(&self, window: u32, mut job: impl FnMut(Consumer) -> F)
-    where
-        F: Future<Output = Result<(), E>>,
-        E: Display,
-    {
-        loop {
-            match self.client.consumer(&self.queue).window(window).open().await {
-                Ok(consumer) => {
-                    if let Err(error) = job(consumer).await {
-                        tracing::debug!(%error, queue = self.queue, "a gateway's job was interrupted");
-                    }
-                }
-                Err(error) => tracing::debug!(%error, queue = self.queue, "a gateway cannot stand for a job"),
-            }
-            sleep(RETRY_PAUSE).await;
-        }
-    }
-
     /// Stands under this name, and reports each change of the standings. At the shutdown it resigns, so that
     /// another candidate takes over at once. It creates the queue whenever there is none.
     ///
@@ -163,7 +141,7 @@ impl Election {
     async fn poll(&self, name: &str, mut report: impl FnMut(&Standings)) {
         let admin = self.client.admin();
         let mut standings = SteadyStandings { known: Standings::alone(name), miss_count: 0 };
-        let mut pause = FIRST_POLL_PAUSE;
+        let mut backoff = Backoff::new(FIRST_POLL_PAUSE, POLL_PAUSE);
         loop {
             let has_changed = match timeout(SILENCE_MAX, admin.queue_info(&self.queue)).await {
                 Ok(Ok(info)) => standings.observe(Standings::read(name, &info)),
@@ -174,11 +152,8 @@ impl Election {
             if has_changed {
                 report(&standings.known);
             }
-            if standings.known.winner.is_some() {
-                pause = POLL_PAUSE;
-            }
-            sleep(pause).await;
-            pause = (pause * 2).min(POLL_PAUSE);
+            let pause = backoff.next_pause();
+            sleep(if standings.known.winner.is_some() { POLL_PAUSE } else { pause }).await;
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Candidates on one node in memory. Time is simulated.
 
 use phalanx_memory::MemoryBroker;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 use super::*;
 
@@ -110,47 +110,4 @@ fn a_newcomer_counts_at_once_and_an_absence_only_if_it_lasts() {
     let changes = polls.map(|seen| steady.observe(seen.clone()));
     assert_eq!(changes, [true, false, false, false, false, false, true]);
     assert_eq!(steady.known, alone);
-}
-
-#[tokio::test(start_paused = true)]
-async fn one_worker_gets_all_messages_until_its_job_fails() {
-    let broker = MemoryBroker::start().await.unwrap();
-    let client = broker.client().await.unwrap();
-    let election = Election::new(client.clone(), QUEUE);
-    let (done, mut workers) = mpsc::channel(8);
-    let work = async |name: &'static str| {
-        let done = &done;
-        let job = |mut consumer: Consumer| async move {
-            loop {
-                let delivery = consumer.next().await.unwrap().unwrap();
-                let fails = delivery.body() == "fail";
-                delivery.ack().await.unwrap();
-                if fails {
-                    consumer.close().await.unwrap();
-                    return Err("it fails");
-                }
-                done.send(name).await.unwrap();
-            }
-        };
-        election.work(1, job).await;
-    };
-    let mut worker_of = async |bodies: &[&'static str]| {
-        client.send(QUEUE, bodies.to_vec()).await.unwrap();
-        let worker = workers.recv().await.unwrap();
-        assert_eq!(workers.recv().await, Some(worker));
-        sleep(2 * RETRY_PAUSE).await;
-        worker
-    };
-    let check = async {
-        // The workers began before their queue existed.
-        election.create_queue(QueueSettings::default()).await.unwrap();
-        sleep(2 * RETRY_PAUSE).await;
-        let first = worker_of(&["a", "b"]).await;
-        assert_ne!(worker_of(&["fail", "c", "d"]).await, first);
-        assert_eq!(worker_of(&["fail", "e", "f"]).await, first, "it has stood again");
-    };
-    tokio::select! {
-        _ = futures::future::join(work("ann"), work("bob")) => unreachable!("workers never return"),
-        checked = timeout(PATIENCE, check) => checked.unwrap(),
-    }
 }

@@ -13,5 +13,6 @@ mod tests;
 
 pub use budget::{MemoryBudget, MemoryShare};
 pub use pace::Pace;
+pub(crate) use pool::{CLASS_COUNT, size_class};
 pub use pool::{MemoryPool, Reservation};
 pub use socket::paced_socket;

@@ -23,7 +23,7 @@ use crate::metrics::IntGauge;
 
 /// The largest reservation of each size class but the last, bytes.
 const CLASS_BYTES_MAX: [usize; 2] = [64 * 1024, 2 * 1024 * 1024];
-const CLASS_COUNT: usize = CLASS_BYTES_MAX.len() + 1;
+pub(crate) const CLASS_COUNT: usize = CLASS_BYTES_MAX.len() + 1;
 
 /// An amount of memory. Clones share it.
 #[derive(Clone)]
@@ -84,6 +84,11 @@ struct Waiter<'a> {
     pool: &'a Pool,
     /// Its place among the tasks in [`MemoryPool::wait_below`].
     key: Option<WaiterKey>,
+}
+
+/// The class of a reservation of this size, from 0.
+pub(crate) fn size_class(bytes: usize) -> usize {
+    CLASS_BYTES_MAX.iter().filter(|max| bytes > **max).count()
 }
 
 impl MemoryPool {
@@ -296,7 +301,7 @@ impl Pool {
     }
 
     fn class_of(&self, bytes: usize) -> usize {
-        self.allotment.as_ref().map_or(0, |_| CLASS_BYTES_MAX.iter().filter(|max| bytes > **max).count())
+        self.allotment.as_ref().map_or(0, |_| size_class(bytes))
     }
 
     /// Grows a reservation beyond the pool's size, unless the others of its new class use their guarantee.

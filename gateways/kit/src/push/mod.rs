@@ -27,7 +27,7 @@ pub const REQUESTS_MAX: usize = 256;
 /// URL of an endpoint, bytes.
 pub const URL_BYTES_MAX: usize = 2_048;
 /// Idle connections that are kept for each host.
-const IDLE_CONNECTIONS_MAX: usize = 8;
+const IDLE_CONNECTIONS_MAX: usize = 64;
 /// How long they are kept. Many servers close theirs after 5 s, which would fail a request on its way.
 const IDLE_MAX: Duration = Duration::from_secs(3);
 
@@ -71,9 +71,9 @@ impl Pusher {
         }
     }
 
-    /// Replaces [`REQUESTS_MAX`], for a gateway that shares its requests out by itself.
+    /// Replaces [`REQUESTS_MAX`], for relays, which share their requests out by themselves.
     #[must_use]
-    pub fn with_requests_max(self, requests_max: usize) -> Self {
+    pub(crate) fn with_requests_max(self, requests_max: usize) -> Self {
         Self { requests: Semaphore::new(requests_max), ..self }
     }
 
@@ -85,9 +85,7 @@ impl Pusher {
         let url = (text.len() <= URL_BYTES_MAX).then(|| Url::parse(text).ok()).flatten();
         let url = url.filter(|url| matches!(url.scheme(), "http" | "https")).ok_or(PushError::InvalidUrl)?;
         if !self.hosts.allows(&url) {
-            let host = url.host_str().unwrap_or_default();
-            let port = url.port_or_known_default().unwrap_or_default();
-            return Err(PushError::HostNotAllowed(format!("{host}:{port}")));
+            return Err(PushError::HostNotAllowed(Endpoint(url).host_and_port()));
         }
         Ok(Endpoint(url))
     }
@@ -103,7 +101,7 @@ impl Pusher {
         body: Bytes,
         time_limit: Duration,
     ) -> Result<(), PushError> {
-        let status = self.post_for_status(endpoint, headers, body, time_limit).await?;
+        let status = self.post_for_status(endpoint, headers, body.into(), time_limit).await?;
         if status.is_success() { Ok(()) } else { Err(PushError::Status(status)) }
     }
 
@@ -111,11 +109,11 @@ impl Pusher {
     ///
     /// # Errors
     /// [`PushError::NoResponse`].
-    pub async fn post_for_status(
+    pub(crate) async fn post_for_status(
         &self,
         endpoint: &Endpoint,
         headers: HeaderMap,
-        body: Bytes,
+        body: reqwest::Body,
         time_limit: Duration,
     ) -> Result<StatusCode, PushError> {
         let is_tls = endpoint.0.scheme() == "https";
@@ -124,6 +122,13 @@ impl Pusher {
         let _permit = self.requests.acquire().await;
         let request = client.post(endpoint.0.clone()).headers(headers).body(body).timeout(time_limit);
         Ok(request.send().await.map_err(no_response)?.status())
+    }
+}
+
+impl Endpoint {
+    pub(crate) fn host_and_port(&self) -> String {
+        let host = self.0.host_str().unwrap_or_default();
+        format!("{host}:{}", self.0.port_or_known_default().unwrap_or_default())
     }
 }
 

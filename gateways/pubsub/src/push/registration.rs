@@ -26,7 +26,7 @@ pub(super) const KIND: &str = "~gateway.secret.pubsub.push";
 /// How long a relay goes by a subscription that it has read. The end of a registration waits as long.
 pub(super) const STALENESS_MAX: Duration = Duration::from_millis(200);
 /// Push subscriptions. Each is a consumer on every node.
-pub(super) const CLUSTER_MAX: usize = 4_000;
+const CLUSTER_MAX: usize = 4_000;
 const PROJECT_MAX: usize = 1_000;
 /// Room beyond both limits for registrations that replace others.
 const REPLACEMENTS_MAX: usize = 100;
@@ -163,7 +163,7 @@ impl Registration {
         if let Some(identity) = &self.identity {
             require_account(state, self.caller.as_deref(), &identity.email)?;
         }
-        state.push.pusher.endpoint(&self.endpoint).map_err(|error| {
+        state.push.poster.pusher().endpoint(&self.endpoint).map_err(|error| {
             Status::invalid_argument(match error {
                 PushError::HostNotAllowed(host) => {
                     format!("Invalid push endpoint: {host} is not in {PUSH_HOSTS_KEY}.")

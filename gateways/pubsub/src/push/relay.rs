@@ -1,55 +1,64 @@
-//! The life of a relay: it waits until its subscription names its registration, and consumes while it does.
+//! The relay of a registration: it posts while its subscription names that registration.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_gateway::push::Endpoint;
+use http::StatusCode;
+use http::header::AUTHORIZATION;
+use phalanx_client::{Delivery, unix_ms};
+use phalanx_gateway::metrics::GaugeGuard;
+use phalanx_gateway::push::PushError;
+use phalanx_gateway::relay::{Interruption, PostOptions, PushProtocol, Relay, Request, Source, Verdict};
 use phalanx_gateway::{LogLimit, LookupCache, Retention};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
 use super::registration::{KIND, Registration, STALENESS_MAX};
-use super::session;
+use super::request::headers_and_body;
 use super::token::TokenCache;
 use crate::State;
+use crate::message::DeliveryForm;
 use crate::names::SubscriptionName;
 use crate::subscriptions::{self, Subscription};
 
-/// Pause before a relay begins again. It doubles while failures follow each other.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const ACKNOWLEDGING_STATUSES: [u16; 4] = [200, 201, 202, 204];
+/// Google also begins with a window of a single digit. The data is encoded while it is sent.
+const OPTIONS: PostOptions = PostOptions { is_ordered: false, window_min: 4, pauses: true, copies: 2 };
+/// The delay of a failed message whose subscription has no retry policy doubles between these.
+const DELAY_MIN: Duration = Duration::from_millis(100);
+const DELAY_MAX: Duration = Duration::from_secs(60);
 /// An unused registration is deleted after this time. Until then, a restore may bring its subscription.
 const UNUSED_MAX: Duration = Duration::from_secs(24 * 3_600);
 
-pub(super) struct Relay {
-    pub(super) state: Arc<State>,
-    pub(super) name: SubscriptionName,
-    pub(super) registration: Registration,
-    pub(super) endpoint: Endpoint,
-    pub(super) token: TokenCache,
-    /// Cancelled when the registration is deleted, or the gateway stops.
-    pub(super) stop: CancellationToken,
+pub(super) struct PushRelay {
+    state: Arc<State>,
     id: String,
+    name: SubscriptionName,
+    registration: Registration,
+    token: TokenCache,
     subscription: LookupCache<(), Result<Arc<Subscription>, Status>>,
+    /// Since when no subscription names the registration.
+    unused_since: Option<Instant>,
 }
 
-pub(super) async fn run(state: Arc<State>, id: String, registration: Registration, stop: CancellationToken) {
-    let name = registration.name(&state);
-    // A gateway that may not call the endpoint leaves the work to the others.
-    let endpoint = match registration.authorize(&state) {
-        Ok(endpoint) => endpoint,
-        Err(error) => return warn(&name, &error),
-    };
-    let retention = |found: &Result<_, _>| if found.is_ok() { Retention::Keep } else { Retention::Discard };
-    let subscription = LookupCache::new(1, STALENESS_MAX, retention);
-    let token = TokenCache::default();
-    Arc::new(Relay { state, name, registration, endpoint, token, stop, id, subscription }).run().await;
-}
+impl PushRelay {
+    pub(super) fn new(state: &Arc<State>, id: &str, registration: &Registration) -> Self {
+        let retention =
+            |found: &Result<_, _>| if found.is_ok() { Retention::Keep } else { Retention::Discard };
+        Self {
+            state: Arc::clone(state),
+            id: id.to_owned(),
+            name: registration.name(state),
+            registration: registration.clone(),
+            token: TokenCache::default(),
+            subscription: LookupCache::new(1, STALENESS_MAX, retention),
+            unused_since: None,
+        }
+    }
 
-impl Relay {
     /// The subscription, or `NOT_FOUND` unless it names this registration.
-    pub(super) async fn subscription(&self) -> Result<Arc<Subscription>, Status> {
+    async fn subscription(&self) -> Result<Arc<Subscription>, Status> {
         let read = || async {
             let found = subscriptions::find_fresh(&self.state, &self.name).await?;
             if found.push_id == self.id && !found.resource.detached {
@@ -60,38 +69,85 @@ impl Relay {
         };
         self.subscription.get(&(), read).await
     }
+}
 
-    async fn run(self: Arc<Self>) {
-        let mut pause = PAUSE_MIN;
-        let mut used_at = Instant::now();
-        while let Some(found) = self.stop.run_until_cancelled(self.subscription()).await {
-            match found {
-                Ok(subscription) => {
-                    let began_at = Instant::now();
-                    let Err(error) = session::run(&self, &subscription).await else { return };
-                    used_at = Instant::now();
-                    if used_at > began_at + PAUSE_MAX {
-                        pause = PAUSE_MIN;
-                    } else if pause == PAUSE_MAX {
-                        warn(&self.name, &error);
-                    }
-                }
-                Err(error) if error.code() != Code::NotFound => used_at = Instant::now(),
-                Err(_) if used_at.elapsed() > UNUSED_MAX => {
-                    // The next round tries again.
-                    let _ = self.state.callers.own().records().delete(KIND, &self.id, None).await;
-                }
-                Err(_) => {}
+impl Relay for PushRelay {
+    fn name(&self) -> String {
+        self.name.to_string()
+    }
+
+    async fn run(&mut self, stop: &CancellationToken) -> Result<(), Interruption> {
+        let State { callers, push, .. } = &*self.state;
+        // A gateway that may not call the endpoint leaves the work to the others.
+        let endpoint = self.registration.authorize(&self.state)?;
+        let Some(found) = stop.run_until_cancelled(self.subscription()).await else { return Ok(()) };
+        if found.as_ref().is_err_and(|error| error.code() == Code::NotFound) {
+            if self.unused_since.get_or_insert_with(Instant::now).elapsed() > UNUSED_MAX {
+                callers.own().records().delete(KIND, &self.id, None).await?;
             }
-            self.stop.run_until_cancelled(sleep(pause)).await;
-            pause = PAUSE_MAX.min(pause * 2);
+            return Ok(());
         }
+        self.unused_since = None;
+        let subscription = found?;
+        let client =
+            self.registration.caller.as_ref().map_or_else(|| callers.own(), |name| callers.named(name));
+        let client = client.in_namespace(&subscription.namespace);
+        let source = Source { client: &client, queue: &subscription.queue, consumer_name: "Pub/Sub push" };
+        let options = PostOptions { is_ordered: subscription.resource.enable_message_ordering, ..OPTIONS };
+        push.poster.run(source, &endpoint, self, options, stop).await
     }
 }
 
-fn warn(subscription: &SubscriptionName, error: &Status) {
-    static LOG_LIMIT: LogLimit = LogLimit::new();
-    if LOG_LIMIT.admit().is_some() {
-        tracing::warn!(%subscription, error = error.message(), "this node cannot push a subscription");
+impl PushProtocol for PushRelay {
+    type Context = Arc<Subscription>;
+
+    fn count_consumer(&self) -> Option<GaugeGuard> {
+        Some(GaugeGuard::new(&self.state.push.consumers))
+    }
+
+    async fn encode(
+        &self,
+        delivery: &mut Delivery,
+    ) -> Result<Option<(Request, Self::Context)>, Interruption> {
+        let token = match &self.registration.identity {
+            Some(identity) => Some(self.token.header(&self.state, identity).await?),
+            None => None,
+        };
+        let subscription = self.subscription().await?;
+        let form = DeliveryForm::of(&self.state, &subscription).await?;
+        let message = form.message(delivery.message(), delivery.sequence(), unix_ms(delivery.enqueued()));
+        let attempt = form.delivery_attempt(delivery.attempt());
+        let (mut headers, body) =
+            headers_and_body(self.registration.payload, &self.name(), &message, attempt);
+        headers.extend(token.map(|token| (AUTHORIZATION, token)));
+        let time_limit =
+            Duration::from_secs(subscription.resource.ack_deadline_seconds.unsigned_abs().into());
+        Ok(Some((Request { headers, body, time_limit }, subscription)))
+    }
+
+    async fn judge(
+        &self,
+        delivery: &Delivery,
+        subscription: Self::Context,
+        response: Result<StatusCode, PushError>,
+    ) -> Result<Verdict, Interruption> {
+        let (label, error) = match response {
+            Ok(status) if ACKNOWLEDGING_STATUSES.contains(&status.as_u16()) => ("accepted", None),
+            Ok(status) => ("refused", Some(PushError::Status(status))),
+            Err(error) => ("no-response", Some(error)),
+        };
+        self.state.push.attempts.with_label_values(&[label]).inc();
+        let Some(error) = error else { return Ok(Verdict::Accepted) };
+        static LOG_LIMIT: LogLimit = LogLimit::new();
+        if LOG_LIMIT.admit().is_some() {
+            tracing::warn!(subscription = %self.name, %error, "a push has failed");
+        }
+        Ok(Verdict::Retry(match subscription.resource.retry_policy {
+            None => DELAY_MAX.min(DELAY_MIN * 2_u32.saturating_pow(delivery.attempt().saturating_sub(1))),
+            // This would be a busy loop.
+            Some(policy) if policy.maximum_backoff == Some(prost_types::Duration::default()) => DELAY_MIN,
+            // Without a delay, the engine goes by the policy.
+            Some(_) => Duration::ZERO,
+        }))
     }
 }

@@ -1,10 +1,8 @@
 //! A message as an HTTP request.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, USER_AGENT};
+use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue};
+use phalanx_gateway::relay::RequestBody;
 use serde_json::json;
 
 use super::registration::Payload;
@@ -29,56 +27,43 @@ const RESERVED_HEADERS: [&str; 14] = [
 ];
 const RESERVED_PREFIXES: [&str; 2] = ["x-goog-pubsub-", "x-forwarded-"];
 
-pub(super) struct Request {
-    pub(super) headers: HeaderMap,
-    pub(super) body: Bytes,
-}
-
-impl Request {
-    /// `attempt` is 0 for a subscription without a dead-letter policy.
-    pub(super) fn new(
-        payload: Payload,
-        subscription: &str,
-        message: &api::PubsubMessage,
-        attempt: i32,
-    ) -> Self {
-        let mut headers = HeaderMap::new();
-        headers.insert(USER_AGENT, HeaderValue::from_static("Phalanx"));
-        if let Payload::Wrapped = payload {
-            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-            return Self { headers, body: envelope(subscription, message, attempt) };
-        }
-        if let Payload::DataAndHeaders = payload {
-            add_metadata(&mut headers, subscription, message, attempt);
-        }
-        // Without this, an empty body has no length, which some servers refuse.
-        headers.insert(CONTENT_LENGTH, message.data.len().into());
-        // A copy, since the data shares its memory with all that arrived in the same frame.
-        Self { headers, body: Bytes::copy_from_slice(&message.data) }
+/// `attempt` is 0 for a subscription without a dead-letter policy.
+pub(super) fn headers_and_body(
+    payload: Payload,
+    subscription: &str,
+    message: &api::PubsubMessage,
+    attempt: i32,
+) -> (HeaderMap, RequestBody) {
+    let mut headers = HeaderMap::new();
+    headers.insert(USER_AGENT, HeaderValue::from_static("Phalanx"));
+    if let Payload::Wrapped = payload {
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        return (headers, envelope(subscription, message, attempt));
     }
+    if let Payload::DataAndHeaders = payload {
+        add_metadata(&mut headers, subscription, message, attempt);
+    }
+    (headers, RequestBody::default().plain(message.data.clone()))
 }
 
-fn envelope(subscription: &str, message: &api::PubsubMessage, attempt: i32) -> Bytes {
+/// The JSON is written around the data, so that the data is never in memory as Base64.
+fn envelope(subscription: &str, message: &api::PubsubMessage, attempt: i32) -> RequestBody {
     let id = &message.message_id;
     let time = message.publish_time.unwrap_or_default().to_string();
-    let mut envelope = json!({
-        "message": { "messageId": id, "message_id": id, "publishTime": time, "publish_time": time },
-        "subscription": subscription,
-    });
-    if !message.data.is_empty() {
-        envelope["message"]["data"] = STANDARD.encode(&message.data).into();
-    }
+    let mut fields = json!({ "messageId": id, "message_id": id, "publishTime": time, "publish_time": time });
     if !message.attributes.is_empty() {
-        envelope["message"]["attributes"] = json!(message.attributes);
+        fields["attributes"] = json!(message.attributes);
     }
     if !message.ordering_key.is_empty() {
-        envelope["message"]["orderingKey"] = json!(message.ordering_key);
+        fields["orderingKey"] = json!(message.ordering_key);
     }
-    if attempt > 0 {
-        envelope["deliveryAttempt"] = attempt.into();
+    let mut body = RequestBody::default().plain(r#"{"message":{"#);
+    if !message.data.is_empty() {
+        body = body.plain(r#""data":""#).base64(message.data.clone()).plain(r#"","#);
     }
-    // Without spare capacity, which no pool would count.
-    envelope.to_string().into_bytes().into_boxed_slice().into()
+    let attempt = if attempt > 0 { format!(r#","deliveryAttempt":{attempt}"#) } else { String::new() };
+    let after_brace = &fields.to_string()[1..];
+    body.plain(format!(r#"{after_brace},"subscription":{}{attempt}}}"#, json!(subscription)))
 }
 
 fn add_metadata(headers: &mut HeaderMap, subscription: &str, message: &api::PubsubMessage, attempt: i32) {

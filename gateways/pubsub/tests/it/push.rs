@@ -205,6 +205,19 @@ async fn an_endpoint_that_hangs_or_never_ends_its_response_holds_up_no_other() {
 }
 
 #[tokio::test]
+async fn a_large_message_arrives_whole_and_is_freed_before_its_response() {
+    let pubsub = start().await;
+    let endpoint = Endpoint::subscribe(&pubsub, "mail", json!({})).await;
+    let data = "0123456789".repeat(60_001);
+    let mut open = Vec::new();
+    for _ in 0..4 {
+        pubsub.publish("orders", &[data.as_str()]).await;
+        open.push(endpoint.expect(&data).await);
+    }
+    pubsub.handle.until_metric("phalanx_pubsub_push_bytes", 4 * 32 * 1024).await;
+}
+
+#[tokio::test]
 async fn a_request_fails_at_the_ack_deadline() {
     let pubsub = start().await;
     let silent = Endpoint::subscribe(&pubsub, "silent", json!({ "ackDeadlineSeconds": 40 })).await;

@@ -20,9 +20,11 @@ pub(crate) mod topic;
 use std::collections::BTreeMap;
 
 use phalanx_client::{Annotations, Client};
-use phalanx_gateway::push::{AllowedHosts, Pusher};
+use phalanx_gateway::relay::{Poster, RelayMemory};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::Settings;
 use crate::call::{Call, define_actions};
 use crate::queue::Arn;
 use crate::wire::{ApiError, Input};
@@ -63,7 +65,9 @@ pub(crate) struct SnsState {
     topics: topic::cache::TopicCache,
     binding_forms: bindings::FormCache,
     pub(crate) signer: signing::Signer,
-    pusher: Pusher,
+    poster: Poster,
+    /// For messages on their way to queues. Endpoints that hang cannot take it.
+    move_memory: RelayMemory,
     /// One for each subscription.
     relays: TaskTracker,
     /// Requests for a confirmation that are on their way.
@@ -71,12 +75,15 @@ pub(crate) struct SnsState {
 }
 
 impl SnsState {
-    pub(crate) fn new(own_client: Client, hosts: AllowedHosts) -> Self {
+    pub(crate) fn new(own_client: Client, settings: &Settings, shutdown: CancellationToken) -> Self {
+        let pool = |name| settings.memory.pool(name, None);
+        let hosts = settings.allowed_hosts.clone();
         Self {
             topics: topic::cache::TopicCache::default(),
             binding_forms: bindings::FormCache::default(),
             signer: signing::Signer::new(own_client),
-            pusher: Pusher::new(hosts),
+            poster: Poster::new(hosts, RelayMemory::new(pool("pushes")), pool("push_requests"), shutdown),
+            move_memory: RelayMemory::new(pool("moves")),
             relays: TaskTracker::new(),
             confirmations: TaskTracker::new(),
         }

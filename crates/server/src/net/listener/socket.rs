@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
+use phalanx_os::LogLimit;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -16,7 +17,6 @@ use tonic::transport::server::Connected;
 
 use super::connection::ClientConnection;
 use crate::net::transport::{AcceptedConnection, BoundListener};
-use crate::platform::log_limit::LogLimit;
 
 /// A connection that accepts no byte for this long is cut: it could not even be told that it ends.
 const WRITE_STALL_MAX: Duration = Duration::from_secs(20);
@@ -30,7 +30,7 @@ pub(super) fn limit_connections(
     max: u64,
     abort: CancellationToken,
 ) -> impl Stream<Item = std::io::Result<GuardedSocket>> {
-    let log_limit = LogLimit::default();
+    let log_limit = LogLimit::with_burst(1);
     bound.incoming.filter_map(move |accepted| {
         // A single failed accept says nothing about the next one; a connection over the limit is closed by
         // dropping it.

@@ -3,22 +3,24 @@
 //! Invariant: a dead letter is acknowledged only when each of its targets has it. As a rule, one transaction
 //! does both for many letters. Otherwise the copies are sent first, with an id against repeats.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
-use futures::{StreamExt as _, stream};
 use phalanx_client::headers::amqp091::TRAIL;
 use phalanx_client::headers::dead_letter::HISTORY;
-use phalanx_client::{AccessAction, Consumer, Delivery, Message};
-use phalanx_gateway::{Election, LogLimit, Resource};
+use phalanx_client::{AccessAction, Delivery, Error, Message};
+use phalanx_gateway::relay::{
+    Interruption, Method, Move, Mover, Outgoing, Progress, Relay, RelayMemory, SendReport, Source,
+    send_copies,
+};
+use phalanx_gateway::{LogLimit, Resource};
+use tokio_util::sync::CancellationToken;
 
 use super::history::Death;
 use super::served::ServedTargets;
 use crate::error::ReplyError;
 use crate::message::{AmqpMessage, NEWER_HEADERS_LEVEL, amqp10};
-use crate::topology::PARALLEL_CALLS;
 use crate::topology::errors::{Result, access_refused, precondition_failed};
 use crate::topology::host::VirtualHost;
 use crate::topology::records::DeadLetterRoute;
@@ -27,13 +29,8 @@ use crate::topology::rights::publisher_to;
 /// Attempts before a dead letter is parked. The pauses grow by a second, and together they are shorter than
 /// the five minutes for which queues remember ids.
 pub(super) const ATTEMPTS_MAX: u32 = 20;
-/// Dead letters in one transaction.
-const BATCH_LETTERS_MAX: usize = 512;
-/// Targets of one transaction: it may name 64 queues.
-const BATCH_QUEUES_MAX: usize = 63;
-/// All copies in one transaction, bytes.
-const BATCH_BYTES_MAX: usize = 4 << 20;
-
+/// Copies that are made before they are forwarded. One letter may have thousands of targets.
+const ROUTED_COPIES_MAX: usize = 2_048;
 /// Longest pause before a dead letter without a target is routed again, seconds.
 const REROUTE_PAUSE_SECS_MAX: u64 = 180;
 
@@ -41,7 +38,7 @@ const REROUTE_PAUSE_SECS_MAX: u64 = 180;
 const TIMED_IDS_LEVEL: u32 = 10;
 
 /// A dead letter for each of its targets.
-type Copies = Vec<(Arc<str>, Message)>;
+type Copies = Vec<Outgoing>;
 
 enum Routing {
     /// Without copies, the letter is dropped.
@@ -52,75 +49,66 @@ enum Routing {
     Later,
 }
 
+/// Forwards whenever this gateway is the one that the transit queue delivers to.
+pub(super) struct TransitRelay {
+    pub(super) host: Arc<VirtualHost>,
+    pub(super) queue: String,
+    pub(super) memory: RelayMemory,
+}
+
 /// Forwards dead letters for as long as one consumer of their transit queue lasts.
-pub(super) struct Forwarder<'a> {
+struct Forwarder<'a> {
     host: &'a VirtualHost,
-    transit_queue: &'a str,
-    batch: Batch,
+    transit: Source<'a>,
     /// Letters of this turn that wait for a target, however long that takes.
     waiting: Vec<Delivery>,
     served: ServedTargets,
-    /// Letters before this sequence were in a transaction that failed. They go one by one, so that one with a
-    /// full target does not hold up the others. It outlasts the consumer.
-    failed_before: &'a AtomicU64,
 }
 
-#[derive(Default)]
-struct Batch {
-    letters: Vec<(Delivery, Copies)>,
-    queues: HashSet<Arc<str>>,
-    bytes: usize,
-}
-
-impl Batch {
-    fn has_room(&self, copies: &Copies) -> bool {
-        let new_queues = copies.iter().filter(|(queue, _)| !self.queues.contains(queue)).count();
-        self.queues.len() + new_queues <= BATCH_QUEUES_MAX
-            && self.bytes + size_of_copies(copies) <= BATCH_BYTES_MAX
+impl Relay for TransitRelay {
+    fn name(&self) -> String {
+        format!("{}/{}", self.host.client.namespace(), self.queue)
     }
 
-    fn push(&mut self, delivery: Delivery, copies: Copies) {
-        self.queues.extend(copies.iter().map(|(queue, _)| Arc::clone(queue)));
-        self.bytes += size_of_copies(&copies);
-        self.letters.push((delivery, copies));
+    async fn run(&mut self, stop: &CancellationToken) -> std::result::Result<(), Interruption> {
+        let host = &*self.host;
+        let transit = Source { client: &host.client, queue: &self.queue, consumer_name: "dead letters" };
+        let open = Mover::open(transit, &host.level, &self.memory);
+        let Some(mut mover) = stop.run_until_cancelled(open).await.transpose()? else { return Ok(()) };
+        let forwarder = Forwarder { host, transit, waiting: Vec::new(), served: ServedTargets::default() };
+        let outcome = stop.run_until_cancelled(forwarder.consume(&mut mover, stop)).await;
+        mover.close().await;
+        Ok(outcome.unwrap_or(Ok(()))?)
     }
 }
 
 impl Forwarder<'_> {
-    /// Forwards whenever this gateway is the one that the transit queue delivers to. Never returns.
-    pub(super) async fn run(host: Arc<VirtualHost>, transit_queue: String) {
-        let failed_before = AtomicU64::new(0);
-        let job = |consumer| {
-            let forwarder = Forwarder {
-                host: &host,
-                transit_queue: &transit_queue,
-                batch: Batch::default(),
-                waiting: Vec::new(),
-                served: ServedTargets::default(),
-                failed_before: &failed_before,
-            };
-            forwarder.consume(consumer)
-        };
-        Election::new(host.client.clone(), &transit_queue).work(2 * BATCH_LETTERS_MAX as u32, job).await;
-    }
-
-    async fn consume(mut self, consumer: Consumer) -> Result<()> {
-        let mut chunks = consumer.ready_chunks(BATCH_LETTERS_MAX);
-        while let Some(deliveries) = chunks.next().await {
+    async fn consume(mut self, mover: &mut Mover<'_>, stop: &CancellationToken) -> Result<()> {
+        while let Some(deliveries) = mover.receive(Duration::ZERO, stop).await? {
             self.host.records.sync().await?;
             let mut missing = HashSet::new();
+            let mut moves = VecDeque::new();
+            let mut copy_count = 0;
             for delivery in deliveries {
-                let delivery = delivery?;
                 match self.route(delivery.message(), &mut missing).await {
-                    Ok(Routing::To(copies)) => self.forward(delivery, copies).await,
+                    Ok(Routing::To(copies)) => {
+                        copy_count += copies.len();
+                        moves.push_back(self.to_move(delivery, copies).await);
+                    }
                     Ok(Routing::Refused(copies, error)) => {
-                        self.send_each(delivery, copies, Some(error)).await
+                        let Move { delivery, copies, .. } = self.to_move(delivery, copies).await;
+                        let report = send_copies(self.transit, &self.host.level, &delivery, &copies).await;
+                        self.settle(delivery, report, Some(error)).await;
                     }
                     Ok(Routing::Later) => self.waiting.push(delivery),
                     Err(error) => self.keep(delivery, &error, true).await,
                 }
+                if copy_count >= ROUTED_COPIES_MAX {
+                    self.forward(mover, &mut moves).await?;
+                    copy_count = 0;
+                }
             }
-            self.commit().await;
+            self.forward(mover, &mut moves).await?;
             self.postpone().await?;
         }
         Ok(())
@@ -179,10 +167,8 @@ impl Forwarder<'_> {
                 continue;
             }
             let priority = queue.priority(u8::try_from(message.priority).unwrap_or(u8::MAX)).into();
-            copies.push((
-                Arc::clone(name),
-                Message { priority, delay: route.delay(position), ..message.clone() },
-            ));
+            let message = Message { priority, delay: route.delay(position), ..message.clone() };
+            copies.push(Outgoing { namespace: None, queue: Arc::clone(name), message });
         }
         if let Some(error) = refusal {
             return Ok(Routing::Refused(copies, error));
@@ -223,52 +209,51 @@ impl Forwarder<'_> {
         )))
     }
 
-    async fn forward(&mut self, delivery: Delivery, copies: Copies) {
-        let has_failed = delivery.attempt() > 1
-            || delivery.sequence() < self.failed_before.load(Ordering::Relaxed)
-            || self.served.of(delivery.sequence()).next().is_some();
-        if has_failed || !self.batch.has_room(&copies) {
-            self.commit().await;
+    /// Its context is the sequence of the letter.
+    async fn to_move(&self, delivery: Delivery, mut copies: Copies) -> Move<u64> {
+        let sequence = delivery.sequence();
+        let served: HashSet<_> = self.served.of(sequence).collect();
+        copies.retain(|copy| !served.contains(&copy.queue));
+        let id = self.deduplication_id(&delivery).await;
+        copies.iter_mut().for_each(|copy| copy.message.deduplication_id.clone_from(&id));
+        // Some targets may have got it before, and a transaction would give them a second copy.
+        let is_repeated = delivery.attempt() > 1 || delivery.redelivery().is_some() || !served.is_empty();
+        let method = if is_repeated { Method::Send } else { Method::TransactionOrSend };
+        Move { delivery, copies, method, context: sequence }
+    }
+
+    async fn forward(&mut self, mover: &mut Mover<'_>, moves: &mut VecDeque<Move<u64>>) -> Result<()> {
+        while let Some(progress) = mover.advance(moves).await? {
+            match progress {
+                Progress::Moved(sequences) => {
+                    sequences.into_iter().for_each(|one| drop(self.served.take(one)))
+                }
+                Progress::Rejected(letter, report) => self.settle(letter.delivery, report, None).await,
+            }
         }
-        if !has_failed && self.batch.has_room(&copies) {
-            return self.batch.push(delivery, copies);
-        }
-        self.send_each(delivery, copies, None).await;
+        Ok(())
     }
 
     /// A promotion gives sequences again that a target still remembers, so the id also has the letter's time.
     async fn deduplication_id(&self, letter: &Delivery) -> String {
-        let id = format!("{}/{}", self.transit_queue, letter.sequence());
+        let id = format!("{}/{}", self.transit.queue, letter.sequence());
         if !self.host.level.is_at_least(TIMED_IDS_LEVEL).await {
             return id;
         }
         format!("{id}@{}", letter.enqueued().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis())
     }
 
-    /// Sends to every target that takes its copy. With a `refusal`, the dead letter is kept in any case.
-    async fn send_each(&mut self, delivery: Delivery, mut copies: Copies, mut refusal: Option<ReplyError>) {
-        let client = &self.host.client;
-        let level = &self.host.level;
-        let transit_queue = self.transit_queue;
-        let id = &self.deduplication_id(&delivery).await;
-        let had_targets = !copies.is_empty();
+    /// Settles a letter that not all targets have. With a `refusal`, it is kept in any case.
+    async fn settle(&mut self, delivery: Delivery, report: SendReport, refusal: Option<ReplyError>) {
         let mut served = self.served.take(delivery.sequence());
-        copies.retain(|(queue, _)| !served.contains(queue));
-        let send = |(queue, message): (Arc<str>, Message)| async move {
-            client.send(&queue, [message.deduplication_id(id)]).await?;
-            level.record_relay(client, transit_queue, client.namespace(), &queue).await.map(|()| queue)
-        };
-        let outcomes: Vec<_> =
-            stream::iter(copies).map(send).buffer_unordered(PARALLEL_CALLS).collect().await;
-        for outcome in outcomes {
-            match outcome {
-                Ok(queue) => drop(served.insert(queue)),
-                Err(error) if error.is_queue_missing() => {}
-                Err(error) => refusal = Some(error.into()),
-            }
+        served.extend(report.served);
+        if report.errors.iter().any(|error| matches!(error, Error::LeaseOver { .. })) {
+            self.served.add(delivery.sequence(), served, false);
+            return drop(delivery.release());
         }
+        let failure = report.errors.into_iter().find(|error| !error.is_queue_missing());
         // If the settlement is lost, the dead letter is delivered again.
-        match refusal {
+        match failure.map(ReplyError::from).or(refusal) {
             Some(error) => {
                 let is_last = delivery.attempt() >= ATTEMPTS_MAX;
                 // Targets that are not remembered would get the letter again for as long as it waits.
@@ -276,7 +261,7 @@ impl Forwarder<'_> {
                 self.keep(delivery, &error, may_wait).await;
             }
             // All targets have just gone. The next routing decides whether the letter is kept without one.
-            None if had_targets && served.is_empty() => drop(delivery.nack(Duration::from_secs(1))),
+            None if served.is_empty() => drop(delivery.nack(Duration::from_secs(1))),
             None => drop(delivery.ack()),
         }
     }
@@ -298,24 +283,9 @@ impl Forwarder<'_> {
         if !sequences.is_empty() {
             // A letter that could not be parked is delivered again.
             futures::future::join_all(parked).await;
-            self.host.client.admin().redrive(self.transit_queue, &sequences).await?;
+            self.host.client.admin().redrive(self.transit.queue, &sequences).await?;
         }
         Ok(())
-    }
-
-    async fn commit(&mut self) {
-        let letters = std::mem::take(&mut self.batch).letters;
-        let end = letters.iter().map(|(delivery, _)| delivery.sequence() + 1).max().unwrap_or(0);
-        let mut transaction = self.host.client.transaction();
-        for (delivery, copies) in letters {
-            transaction = copies
-                .into_iter()
-                .fold(transaction.ack(delivery), |all, (queue, message)| all.send(queue, [message]));
-        }
-        if let Err(error) = transaction.commit().await {
-            tracing::debug!(%error, "dead letters are routed again, one by one");
-            self.failed_before.fetch_max(end, Ordering::Relaxed);
-        }
     }
 
     /// Tries again later. In the end the letter is parked, unless it `may_wait` and is at-least-once.
@@ -324,7 +294,7 @@ impl Forwarder<'_> {
         static LOG_LIMIT: LogLimit = LogLimit::new();
         if attempt == ATTEMPTS_MAX || (attempt == 1 && LOG_LIMIT.admit().is_some()) {
             let vhost = &self.host.name;
-            let queue = self.transit_queue;
+            let queue = self.transit.queue;
             tracing::warn!(%error, vhost, queue, attempt, "a dead letter cannot be routed, and is kept");
         }
         if may_wait
@@ -336,8 +306,4 @@ impl Forwarder<'_> {
         }
         drop(delivery.nack(Duration::from_secs(attempt.into())));
     }
-}
-
-fn size_of_copies(copies: &Copies) -> usize {
-    copies.iter().map(|(_, message)| message.size()).sum()
 }

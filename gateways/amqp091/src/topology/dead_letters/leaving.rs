@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use phalanx_client::Client;
+use phalanx_gateway::Backoff;
 
 /// Longest time for which a client waits for them.
 pub(crate) const LEAVING_WAIT: Duration = Duration::from_secs(20);
@@ -12,10 +13,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Returns when the dead letters that a queue has now have left it, or when it cannot be read for good.
 pub(crate) async fn wait_for_dead_letters(client: &Client, queue: &str) {
-    let mut pause = PAUSE_MIN;
+    let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     let mut first_total = None;
     loop {
-        tokio::time::sleep(pause).await;
+        backoff.wait().await;
         match client.admin().queue_info(queue).await {
             Ok(info) => {
                 let total = info.dead_lettered_total;
@@ -27,6 +28,5 @@ pub(crate) async fn wait_for_dead_letters(client: &Client, queue: &str) {
             Err(error) if error.is_retryable() => {}
             Err(_) => return,
         }
-        pause = PAUSE_MAX.min(2 * pause);
     }
 }

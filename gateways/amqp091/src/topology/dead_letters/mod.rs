@@ -1,7 +1,7 @@
 //! Dead-letter exchanges.
 //!
 //! The cluster knows no exchanges, so it moves dead letters to a transit queue. One gateway at a time
-//! consumes from each of these, adds `x-death`, and routes the messages ([`Forwarder`]).
+//! consumes from each of these, adds `x-death`, and routes the messages ([`TransitRelay`]).
 
 mod forwarder;
 mod history;
@@ -12,15 +12,14 @@ mod routes;
 mod served;
 mod targets;
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
+use phalanx_gateway::relay::{RelayMemory, Relays};
 use ring::digest::{SHA256, digest};
-use tokio::task::JoinSet;
 
 use super::host::VirtualHost;
 use super::records::KIND;
-use forwarder::Forwarder;
+use forwarder::TransitRelay;
 pub(crate) use leaving::{LEAVING_WAIT, wait_for_dead_letters};
 pub(crate) use refused::RefusedMessages;
 pub(super) use renewals::Renewals;
@@ -40,15 +39,17 @@ pub(super) fn transit_queue(index: u8) -> String {
 }
 
 /// Forwards from each transit queue that is in use, until this future is dropped.
-pub(super) async fn forward_all(host: Arc<VirtualHost>) {
-    let mut forwarders = JoinSet::new();
-    let mut started = HashSet::new();
+pub(super) async fn forward_all(host: Arc<VirtualHost>, memory: RelayMemory) {
+    let mut relays = Relays::new(&host.tasks, &host.closed);
     let mut changes = host.records.changes();
     loop {
         for index in &host.records.read().transit_indexes {
-            if started.insert(*index) {
-                forwarders.spawn(Forwarder::run(Arc::clone(&host), transit_queue(*index)));
-            }
+            let queue = transit_queue(*index);
+            relays.start(&queue, || TransitRelay {
+                host: Arc::clone(&host),
+                queue: queue.clone(),
+                memory: memory.clone(),
+            });
         }
         if changes.changed().await.is_err() {
             return;

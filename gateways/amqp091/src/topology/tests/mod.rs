@@ -33,8 +33,9 @@ impl Fixture {
         let broker = MemoryBroker::start().await.unwrap();
         let client = broker.client().await.unwrap();
         let callers = Callers::new(client.clone(), OpenDirectory);
-        let gateways =
-            [(); 2].map(|()| Topology::start(callers.clone(), Vec::new(), CancellationToken::new()));
+        let memory = RelayMemory::new(phalanx_gateway::MemoryShare::default().pool("moves", None));
+        let gateways = [(); 2]
+            .map(|()| Topology::start(callers.clone(), Vec::new(), memory.clone(), CancellationToken::new()));
         let one = gateways[0].open(&Caller::default(), ROOT).await.unwrap();
         let other = gateways[1].open(&Caller::default(), ROOT).await.unwrap();
         Self { broker, client, gateways, one, other }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use phalanx_gateway::push::{Endpoint, PushError};
+use phalanx_gateway::relay::{self, RequestBody};
 
 use crate::gateway::State;
 use crate::sns::subscription::Subscription;
@@ -45,7 +46,13 @@ impl Request {
     }
 
     pub(in crate::sns) async fn post(&self, state: &State, endpoint: &Endpoint) -> Result<(), PushError> {
-        state.sns.pusher.post(endpoint, self.headers.clone(), self.body.clone(), RESPONSE_WAIT).await
+        state.sns.poster.pusher().post(endpoint, self.headers.clone(), self.body.clone(), RESPONSE_WAIT).await
+    }
+}
+
+impl From<Request> for relay::Request {
+    fn from(Request { headers, body }: Request) -> Self {
+        Self { headers, body: RequestBody::default().plain(body), time_limit: RESPONSE_WAIT }
     }
 }
 

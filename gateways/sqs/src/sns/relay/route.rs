@@ -6,8 +6,10 @@ use std::sync::Arc;
 
 use phalanx_client::{Delivery, Error, Message, unix_ms};
 use phalanx_gateway::LogLimit;
+use phalanx_gateway::relay::Interruption;
+use tokio_util::sync::CancellationToken;
 
-use super::{Interruption, Relay};
+use super::SnsRelay;
 use crate::message::headers;
 use crate::metrics::Outcome;
 use crate::queue::name;
@@ -22,14 +24,14 @@ const CAUSE_CHARS_MAX: usize = 256;
 
 /// One version of a subscription, ready for messages.
 pub(super) struct Route<'a> {
-    pub(super) relay: &'a Relay,
+    pub(super) relay: &'a SnsRelay,
+    pub(super) stop: &'a CancellationToken,
     pub(super) subscription: &'a Subscription,
     pub(super) policies: Policies,
 }
 
 /// A message that has passed the filter.
 pub(super) struct Notification {
-    pub(super) delivery: Delivery,
     pub(super) message: Message,
     pub(super) form: Form,
     /// It was a dead letter of this subscription.
@@ -39,7 +41,8 @@ pub(super) struct Notification {
 }
 
 impl<'a> Route<'a> {
-    pub(super) async fn new(relay: &'a Relay, subscription: &'a Subscription) -> Result<Self, Interruption> {
+    pub(super) async fn new(relay: &'a SnsRelay, stop: &'a CancellationToken) -> Result<Self, Interruption> {
+        let subscription = &relay.subscription;
         // The cache may have an earlier topic of this name.
         relay
             .state
@@ -47,18 +50,18 @@ impl<'a> Route<'a> {
             .topics
             .find_current(&relay.state, relay.client.namespace(), &subscription.topic)
             .await?;
-        Ok(Self { relay, subscription, policies: subscription.policies()? })
+        Ok(Self { relay, stop, subscription, policies: subscription.policies()? })
     }
 
     pub(super) async fn topic(&self) -> Result<Arc<KnownTopic>, Error> {
-        let Relay { state, client, .. } = self.relay;
+        let SnsRelay { state, client, .. } = self.relay;
         state.sns.topics.find(state, client.namespace(), &self.subscription.topic).await
     }
 
-    /// `None`: the filter has removed the message.
+    /// `None`: the message does not pass the filter.
     pub(super) async fn prepare(
         &self,
-        mut delivery: Delivery,
+        delivery: &mut Delivery,
         topic: &KnownTopic,
     ) -> Result<Option<Notification>, Interruption> {
         let subscription = self.subscription;
@@ -75,7 +78,6 @@ impl<'a> Route<'a> {
         let is_sent_back = earlier.is_some();
         // What was sent back has passed the filter of its time.
         if !is_sent_back && self.policies.filter.as_ref().is_some_and(|filter| !filter.matches(&message)) {
-            drop(delivery.ack());
             return Ok(None);
         }
         let sequence = delivery.sequence();
@@ -101,39 +103,32 @@ impl<'a> Route<'a> {
             let envelope = form.envelope(&message, "");
             form.signature = Some(state.sns.signer.sign(&envelope, version.unwrap_or_default()).await?);
         }
-        Ok(Some(Notification { delivery, message, form, is_sent_back, relay_key }))
+        Ok(Some(Notification { message, form, is_sent_back, relay_key }))
     }
 
-    /// Notes in messages why they go to the dead-letter queue.
-    pub(super) async fn mark_failed(&self, batch: &mut [Notification], reason: &str, cause: &str) {
+    /// Notes in a message why it goes to the dead-letter queue.
+    pub(super) async fn mark_failed(&self, notification: &mut Notification, reason: &str, cause: &str) {
         if !self.relay.state.level.is_at_least(FAILURES_LEVEL).await {
             return;
         }
-        let failure = Failure {
+        notification.form.failure = Some(Failure {
             backlog: self.subscription.backlog(),
             reason: reason.to_owned(),
             cause: cause.chars().take(CAUSE_CHARS_MAX).collect(),
-        };
-        for notification in batch {
-            notification.form.failure = Some(failure.clone());
-        }
+        });
     }
 
     pub(super) fn count(&self, outcome: Outcome, count: usize) {
         self.relay.state.metrics.count_notifications(self.subscription.protocol.name(), outcome, count);
     }
 
-    /// Drops or parks messages that neither the endpoint nor a dead-letter queue takes.
-    pub(super) fn give_up(&self, batch: Vec<Notification>, outcome: Outcome, why: &dyn Display) {
+    /// Counts and logs a message that neither the endpoint nor a dead-letter queue takes.
+    pub(super) fn note_undeliverable(&self, outcome: Outcome, why: &dyn Display) {
         static LOG_LIMIT: LogLimit = LogLimit::new();
-        let count = batch.len();
-        self.count(outcome, count);
+        self.count(outcome, 1);
         if LOG_LIMIT.admit().is_some() {
             let backlog = self.subscription.backlog();
-            tracing::warn!(backlog, count, ?outcome, %why, "messages of SNS are undeliverable");
-        }
-        for Notification { delivery, .. } in batch {
-            drop(if outcome == Outcome::Parked { delivery.defer() } else { delivery.ack() });
+            tracing::warn!(backlog, ?outcome, %why, "messages of SNS are undeliverable");
         }
     }
 }

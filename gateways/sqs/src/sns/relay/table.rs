@@ -1,41 +1,36 @@
 //! Starts and stops relays as the records of subscriptions come and go.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
 use phalanx_client::{Client, Record};
+use phalanx_gateway::relay::Relays;
 use phalanx_gateway::{RecordMirror, RecordTable};
-use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use super::Relay;
+use super::SnsRelay;
 use crate::gateway::State;
 use crate::sns::RELAY_LEVEL;
 use crate::sns::bindings::warn_of_outdated;
 use crate::sns::subscription::Subscription;
 use crate::sns::subscription::store::RECORD_KIND;
 
-/// Pause between two looks at the level of a cluster that is not upgraded yet.
-const LEVEL_POLL: Duration = Duration::from_secs(1);
 /// Longest wait of the shutdown for the relays to hand over.
 const HANDOVER_WAIT: Duration = Duration::from_secs(3);
 
-/// The relays of one namespace, by the keys of their records. A relay ends when its sender is dropped.
+/// The relays of one namespace, by the keys of their records.
 pub(super) struct RelayTable {
     state: Arc<State>,
     client: Client,
     mirror: Weak<RecordMirror<Self>>,
-    relays: HashMap<String, watch::Sender<Arc<Subscription>>>,
+    relays: Relays,
 }
 
 /// Runs the relays of all accounts until the shutdown.
 pub(crate) async fn run_all(state: Arc<State>) {
     let follow_all = async {
-        while !state.level.has_reached(RELAY_LEVEL).await.unwrap_or(false) {
-            sleep(LEVEL_POLL).await;
-        }
+        state.level.wait_for(RELAY_LEVEL).await;
         join_all(state.settings.accounts.namespaces().into_iter().map(|namespace| follow(&state, namespace)))
             .await
     };
@@ -50,8 +45,12 @@ async fn follow(state: &Arc<State>, namespace: &str) {
     let warning = warn_of_outdated(client.clone());
     let mirror = Arc::new_cyclic(|mirror| {
         let records = client.records();
-        let table =
-            RelayTable { state: Arc::clone(state), client, mirror: mirror.clone(), relays: HashMap::new() };
+        let table = RelayTable {
+            state: Arc::clone(state),
+            client,
+            mirror: mirror.clone(),
+            relays: Relays::new(&state.sns.relays, &state.shutdown),
+        };
         RecordMirror::new(records, RECORD_KIND, table)
     });
     tokio::join!(mirror.follow(), warning);
@@ -63,33 +62,26 @@ impl RecordTable for RelayTable {
             state: Arc::clone(&self.state),
             client: self.client.clone(),
             mirror: self.mirror.clone(),
-            relays: HashMap::new(),
+            relays: Relays::new(&self.state.sns.relays, &self.state.shutdown),
         }
     }
 
     fn put(&mut self, record: Record) {
-        let Some(subscription) = Subscription::decode(&record).map(Arc::new) else {
-            tracing::warn!(kind = RECORD_KIND, key = record.key, "a record cannot be read");
-            return self.remove(&record.key);
+        self.relays.stop(&record.key);
+        let Some(subscription) = Subscription::decode(&record) else {
+            return tracing::warn!(kind = RECORD_KIND, key = record.key, "a record cannot be read");
         };
-        if let Some(sender) =
-            self.relays.get(&record.key).filter(|sender| sender.borrow().id == subscription.id)
-        {
-            sender.send_replace(subscription);
-            return;
-        }
-        let (sender, receiver) = watch::channel(subscription);
-        self.relays.insert(record.key, sender);
-        let relay = Relay {
+        self.relays.start(&record.key, || SnsRelay {
             state: Arc::clone(&self.state),
             client: self.client.clone(),
             mirror: self.mirror.clone(),
-            record: receiver,
-        };
-        self.state.sns.relays.spawn(relay.run());
+            backlog: subscription.backlog(),
+            subscription,
+            orphaned_since: None,
+        });
     }
 
     fn remove(&mut self, key: &str) {
-        self.relays.remove(key);
+        self.relays.stop(key);
     }
 }

@@ -1,95 +1,122 @@
-//! Delivery to HTTP endpoints: at least once, and in any order. A retry waits in the backlog, so it outlives
-//! its node and holds up no other message.
+//! Delivery to HTTP endpoints: at least once, and in any order.
 
-use std::pin::pin;
+use std::time::Duration;
 
-use futures::{StreamExt as _, TryStreamExt as _};
-use phalanx_client::{Consumer, Delivery, Error};
-use phalanx_gateway::push::{Endpoint, PushError};
+use http::StatusCode;
+use phalanx_client::{Delivery, Error};
+use phalanx_gateway::push::PushError;
+use phalanx_gateway::relay::{self, Interruption, PostOptions, PushProtocol, Verdict, send_copies};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-use super::Interruption;
 use super::request::{Request, is_retried};
 use super::route::{Notification, Route};
-use super::to_queue::Target;
+use super::target::Target;
 use crate::message::headers;
 use crate::metrics::Outcome;
 
-/// Open requests to one endpoint.
-pub(super) const WINDOW: u32 = 16;
+/// There are no pauses, since the delivery policy says when a message is retried and given up. The copies
+/// are the message, its envelope as a tree, and the string that is signed or sent, while that grows.
+const OPTIONS: PostOptions = PostOptions { is_ordered: false, window_min: 16, pauses: false, copies: 4 };
+/// Delay of a message that its dead-letter queue cannot take now.
+const DEAD_LETTER_DELAY: Duration = Duration::from_secs(5);
 
-/// Open requests are finished before this returns, so that the endpoint does not get them twice.
-pub(super) async fn run(
-    route: &Route<'_>,
-    consumer: &mut Consumer,
-    endpoint: &Endpoint,
-) -> Result<(), Interruption> {
-    let throttle = Mutex::new(());
-    let changed = pin!(route.relay.until_change(std::future::pending::<()>()));
-    let deliveries = consumer.take_until(changed).map_err(Interruption::from);
-    deliveries
-        .try_for_each_concurrent(WINDOW as usize, |delivery| deliver(route, endpoint, &throttle, delivery))
-        .await
+struct HttpRoute<'a> {
+    route: &'a Route<'a>,
+    throttle: Mutex<()>,
 }
 
-async fn deliver(
-    route: &Route<'_>,
-    endpoint: &Endpoint,
-    throttle: &Mutex<()>,
-    delivery: Delivery,
-) -> Result<(), Interruption> {
-    if !route.relay.is_current().await? {
-        drop(delivery.release());
-        return Ok(());
-    }
-    let topic = route.topic().await?;
-    let policy = topic.delivery_policy.apply(&route.policies.delivery);
-    let Some(notification) = route.prepare(delivery, &topic).await? else { return Ok(()) };
-    if !policy.request_gap().is_zero() {
-        let _turn = throttle.lock().await;
-        sleep(policy.request_gap()).await;
-    }
-    let posted =
-        request(route, &notification, policy.content_type()).post(&route.relay.state, endpoint).await;
-    let delay = policy.schedule().delay_after(notification.delivery.attempt());
-    match (posted, delay) {
-        (Ok(()), _) => {
-            route.count(Outcome::Delivered, 1);
-            drop(notification.delivery.ack());
+struct OpenRequest {
+    /// Kept only for a dead-letter queue.
+    notification: Option<Notification>,
+    /// `None`: this is the last attempt.
+    retry_delay: Option<Duration>,
+    is_throttled: bool,
+}
+
+pub(super) async fn run(route: &Route<'_>) -> Result<(), Interruption> {
+    let poster = &route.relay.state.sns.poster;
+    // A gateway that may not call the endpoint leaves the work to the others.
+    let endpoint = poster.pusher().endpoint(&route.subscription.endpoint)?;
+    let protocol = HttpRoute { route, throttle: Mutex::new(()) };
+    poster.run(route.relay.source(), &endpoint, &protocol, OPTIONS, route.stop).await
+}
+
+impl PushProtocol for HttpRoute<'_> {
+    type Context = OpenRequest;
+
+    async fn encode(
+        &self,
+        delivery: &mut Delivery,
+    ) -> Result<Option<(relay::Request, OpenRequest)>, Interruption> {
+        let route = self.route;
+        if !route.relay.is_current(route.stop).await? {
+            return Err("the subscription has changed".into());
         }
-        (Err(error), Some(delay)) if is_retried(&error) => {
-            route.count(Outcome::Retried, 1);
-            drop(notification.delivery.nack(delay));
+        let topic = route.topic().await?;
+        let policy = topic.delivery_policy.apply(&route.policies.delivery);
+        let Some(notification) = route.prepare(delivery, &topic).await? else { return Ok(None) };
+        let is_throttled = !policy.request_gap().is_zero();
+        if is_throttled {
+            let _turn = self.throttle.lock().await;
+            sleep(policy.request_gap()).await;
         }
-        (Err(error), _) => dead_letter(route, notification, &error).await?,
+        let request = request(route, &notification, policy.content_type());
+        let open = OpenRequest {
+            notification: route.policies.dead_letter_queue.is_some().then_some(notification),
+            retry_delay: policy.schedule().delay_after(delivery.attempt()),
+            is_throttled,
+        };
+        Ok(Some((request.into(), open)))
     }
-    Ok(())
+
+    async fn judge(
+        &self,
+        delivery: &Delivery,
+        open: OpenRequest,
+        response: Result<StatusCode, PushError>,
+    ) -> Result<Verdict, Interruption> {
+        let error = match response {
+            Ok(status) if status.is_success() => {
+                self.route.count(Outcome::Delivered, 1);
+                return Ok(if open.is_throttled { Verdict::AcceptedThrottled } else { Verdict::Accepted });
+            }
+            Ok(status) => PushError::Status(status),
+            Err(error) => error,
+        };
+        if let Some(delay) = open.retry_delay.filter(|_| is_retried(&error)) {
+            self.route.count(Outcome::Retried, 1);
+            return Ok(Verdict::Retry(delay));
+        }
+        dead_letter(self.route, delivery, open.notification, &error).await
+    }
 }
 
 async fn dead_letter(
     route: &Route<'_>,
-    mut notification: Notification,
+    delivery: &Delivery,
+    notification: Option<Notification>,
     why: &PushError,
-) -> Result<(), Interruption> {
-    let Some(target) = Target::find(route, route.policies.dead_letter_queue.as_ref()).await? else {
-        route.give_up(vec![notification], Outcome::Dropped, why);
-        return Ok(());
+) -> Result<Verdict, Interruption> {
+    let target = Target::find(route, route.policies.dead_letter_queue.as_ref()).await?;
+    let Some((target, mut notification)) = target.zip(notification) else {
+        route.note_undeliverable(Outcome::Dropped, why);
+        return Ok(Verdict::GiveUp);
     };
-    route.mark_failed(std::slice::from_mut(&mut notification), "endpoint-failed", &why.to_string()).await;
-    match target.send_copies(route, std::slice::from_ref(&notification)).await {
-        Ok(()) => {
-            route.count(Outcome::DeadLettered, 1);
-            drop(notification.delivery.ack());
-        }
-        Err(Error::Invalid { message }) => route.give_up(vec![notification], Outcome::Parked, &message),
-        // A full dead-letter queue must not hold up the other messages.
-        Err(_) => {
-            route.count(Outcome::Retried, 1);
-            drop(notification.delivery.nack(super::PAUSE_MAX));
-        }
+    route.mark_failed(&mut notification, "endpoint-failed", &why.to_string()).await;
+    let copies = [target.copy(&notification, false)];
+    let mut report = send_copies(route.relay.source(), &route.relay.state.level, delivery, &copies).await;
+    let Some(error) = report.errors.pop() else {
+        route.count(Outcome::DeadLettered, 1);
+        return Ok(Verdict::GiveUp);
+    };
+    if let Error::Invalid { message } = target.explain(route, &notification, error).await {
+        route.note_undeliverable(Outcome::Parked, &message);
+        return Ok(Verdict::Park);
     }
-    Ok(())
+    // A full dead-letter queue must not hold up the other messages.
+    route.count(Outcome::Retried, 1);
+    Ok(Verdict::Retry(DEAD_LETTER_DELAY))
 }
 
 fn request(route: &Route<'_>, notification: &Notification, content_type: &str) -> Request {

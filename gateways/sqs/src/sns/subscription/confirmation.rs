@@ -66,7 +66,7 @@ pub(super) async fn request(
 ) -> Result<(), ApiError> {
     let sns = &call.state.sns;
     let endpoint =
-        sns.pusher.endpoint(&subscription.endpoint).map_err(|error| invalid(&error.to_string()))?;
+        sns.poster.pusher().endpoint(&subscription.endpoint).map_err(|error| invalid(&error.to_string()))?;
     let known = sns.topics.find(&call.state, topic.client.namespace(), &topic.name).await?;
     let message_id = uuid(call.client.random_id().to_u128());
     let mut envelope = envelope(call, subscription, &message_id);

@@ -150,7 +150,7 @@ fn check_endpoint(
     if !endpoint.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case(protocol.name())) {
         return Err(invalid("Endpoint must match the specified protocol"));
     }
-    match call.state.sns.pusher.endpoint(endpoint) {
+    match call.state.sns.poster.pusher().endpoint(endpoint) {
         Ok(_) => Ok((endpoint.to_owned(), protocol.name().to_owned())),
         Err(error @ PushError::HostNotAllowed(_)) => {
             Err(invalid(&format!("Endpoint Reason: {error}: see {HTTP_HOSTS_KEY}")))

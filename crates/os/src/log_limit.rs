@@ -1,0 +1,71 @@
+//! Limits log lines that strangers can cause, so that a flood of connections does not fill the disk.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Lines of one kind that may pass at once. The period has as many seconds.
+const LINES_MAX: u64 = 60;
+
+/// Decides which lines of one kind are written: one a second on average.
+#[derive(Debug)]
+pub struct LogLimit {
+    lines_max: u64,
+    period: Mutex<Period>,
+}
+
+#[derive(Debug)]
+struct Period {
+    start: Option<Instant>,
+    event_count: u64,
+}
+
+impl LogLimit {
+    /// Lets 60 lines a minute pass, so that a burst names more than its first cause.
+    #[must_use]
+    pub const fn new() -> Self {
+        Self::with_burst(LINES_MAX)
+    }
+
+    /// Lets `lines_max` lines pass in as many seconds.
+    #[must_use]
+    pub const fn with_burst(lines_max: u64) -> Self {
+        Self { lines_max, period: Mutex::new(Period { start: None, event_count: 0 }) }
+    }
+
+    /// Counts an event. `Some` if it gets a line, with the number of those before it that got none.
+    pub fn admit(&self) -> Option<u64> {
+        self.admit_at(Instant::now())
+    }
+
+    /// As [`Self::admit`], by the caller's clock.
+    pub fn admit_at(&self, now: Instant) -> Option<u64> {
+        let mut period = self.period.lock().unwrap_or_else(PoisonError::into_inner);
+        if period.start.is_some_and(|start| now < start + Duration::from_secs(self.lines_max)) {
+            period.event_count += 1;
+            return (period.event_count <= self.lines_max).then_some(0);
+        }
+        let ended = std::mem::replace(&mut *period, Period { start: Some(now), event_count: 1 });
+        Some(ended.event_count.saturating_sub(self.lines_max))
+    }
+}
+
+impl Default for LogLimit {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_beyond_the_limit_are_counted_in_the_next_line() {
+        let (limit, start) = (LogLimit::new(), Instant::now());
+        assert_eq!((0..LINES_MAX + 7).filter_map(|_| limit.admit_at(start)).count() as u64, LINES_MAX);
+        assert_eq!(
+            [(); 2].map(|()| limit.admit_at(start + Duration::from_secs(LINES_MAX))),
+            [Some(7), Some(0)]
+        );
+    }
+}

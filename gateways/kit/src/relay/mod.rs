@@ -1,0 +1,25 @@
+//! Relays: tasks of a gateway that take messages from a queue, and pass them on without a client's help.
+//!
+//! | Part | What it does | What the gateway adds |
+//! |---|---|---|
+//! | [`Relays`] | runs a task for each record, and restarts it with back-off | a [`Relay`] |
+//! | [`Poster`] | posts to an HTTP endpoint, with an adaptive window | a [`PushProtocol`] |
+//! | [`Mover`] | moves to other queues, and isolates a rejected message | a [`Move`] for each message |
+//! | [`RelayMemory`] | counts a message before it is fetched | a pool |
+//!
+//! Invariant: a message is acknowledged only when its target has it, or its protocol gives it up. So a relay
+//! may stop at any point: what it holds returns to its queue, in order.
+
+mod memory;
+mod moving;
+mod posting;
+mod source;
+mod tasks;
+#[cfg(test)]
+mod tests;
+
+pub use memory::RelayMemory;
+pub use moving::{Method, Move, Mover, Outgoing, Progress, SendReport, send_copies};
+pub use posting::{PostOptions, Poster, PushProtocol, Request, RequestBody, Verdict};
+pub use source::Source;
+pub use tasks::{Interruption, Relay, Relays, keep_running};

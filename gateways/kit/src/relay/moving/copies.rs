@@ -1,0 +1,69 @@
+//! Sends with deduplication ids, for what a transaction cannot do.
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+use phalanx_client::{Delivery, Error, Message};
+
+use super::Outgoing;
+use crate::FeatureLevel;
+use crate::relay::Source;
+
+/// Copies of one message that are sent at the same time.
+const PARALLEL_SENDS_MAX: usize = 32;
+/// Their size, unless a single one is larger, bytes. Only one of them counts in the pool.
+const PARALLEL_BYTES_MAX: usize = 128 * 1024;
+
+/// What the targets of one message have replied.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct SendReport {
+    /// The targets that have their copies.
+    pub served: Vec<Arc<str>>,
+    /// Why the others may not.
+    pub errors: Vec<Error>,
+}
+
+impl From<Error> for SendReport {
+    fn from(error: Error) -> Self {
+        Self { served: Vec::new(), errors: vec![error] }
+    }
+}
+
+/// Sends each copy to its target, and leaves the delivery unsettled. The copies must have deduplication ids.
+pub async fn send_copies(
+    source: Source<'_>,
+    level: &FeatureLevel,
+    delivery: &Delivery,
+    copies: &[Outgoing],
+) -> SendReport {
+    let mut report = SendReport::default();
+    let bytes = copies.first().map_or(0, |copy| copy.message.size());
+    for some in copies.chunks((PARALLEL_BYTES_MAX / bytes.max(1)).clamp(1, PARALLEL_SENDS_MAX)) {
+        if delivery.is_lost() {
+            report.errors.push(Error::LeaseOver { token: delivery.token() });
+            break;
+        }
+        let sends = some.iter().map(|copy| send(source, level, copy, vec![copy.message.clone()]));
+        for (outcome, copy) in join_all(sends).await.into_iter().zip(some) {
+            match outcome {
+                Ok(()) => report.served.push(Arc::clone(&copy.queue)),
+                Err(error) => report.errors.push(error),
+            }
+        }
+    }
+    report
+}
+
+/// Sends messages to the target of `copy`, and has standby regions order that before their acknowledgements.
+pub(super) async fn send(
+    source: Source<'_>,
+    level: &FeatureLevel,
+    copy: &Outgoing,
+    messages: Vec<Message>,
+) -> Result<(), Error> {
+    let namespace = copy.namespace.as_deref().unwrap_or(source.client.namespace());
+    let client = source.client.in_namespace(namespace);
+    Box::pin(client.send_by_part(&copy.queue, messages, client.random_id())).await?;
+    level.record_relay(source.client, source.queue, namespace, &copy.queue).await
+}

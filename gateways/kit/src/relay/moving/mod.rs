@@ -1,0 +1,239 @@
+//! Moves messages to other queues, one call after the other, so that their order is kept.
+//!
+//! A mover keeps its leases when a call is rejected, and halves the call until it has found the message that
+//! is the cause. The protocol decides what becomes of that one, and the others go on.
+
+mod batch;
+mod copies;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use futures::{FutureExt as _, StreamExt as _};
+use phalanx_client::{Consumer, Delivery, Error, Message, SettleItem};
+use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use super::memory::{Account, Health};
+use super::{RelayMemory, Source};
+use crate::FeatureLevel;
+use crate::publish::Halving;
+use batch::{Batch, CALL_BYTES_MAX, CALL_COPIES, MESSAGES_MAX};
+pub use copies::{SendReport, send_copies};
+
+/// Leased messages: one batch on its way, and one that arrives meanwhile.
+const WINDOW: u32 = 2 * MESSAGES_MAX as u32;
+/// A batch of this size does not wait for more messages, bytes.
+const LINGER_BYTES_MAX: usize = 256 * 1024;
+
+/// A consumer whose messages go to other queues.
+pub struct Mover<'a> {
+    source: Source<'a>,
+    level: &'a FeatureLevel,
+    consumer: Consumer,
+    account: Arc<Account>,
+    window_bytes: u64,
+    halving: Halving,
+    /// Messages go one by one until one has succeeded.
+    is_isolating: bool,
+}
+
+/// A message, and what is to replace it.
+pub struct Move<T = ()> {
+    /// It is acknowledged when all copies are stored.
+    pub delivery: Delivery,
+    /// Without any, the message is dropped.
+    pub copies: Vec<Outgoing>,
+    /// How each copy is stored exactly once.
+    pub method: Method,
+    /// What the protocol needs when the move has ended.
+    pub context: T,
+}
+
+/// A message for one target.
+#[derive(Clone)]
+pub struct Outgoing {
+    /// `None`: that of the source. A transaction reaches no other.
+    pub namespace: Option<Arc<str>>,
+    /// The queue or topic.
+    pub queue: Arc<str>,
+    /// What it gets.
+    pub message: Message,
+}
+
+/// How the copies of a message are stored exactly once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// In one transaction with the acknowledgement. The copies are stored as they are.
+    Transaction,
+    /// By sends before the acknowledgement. Each copy must have a deduplication id.
+    Send,
+    /// By a transaction, which leaves the deduplication ids out. By sends if the copies are too many for it,
+    /// or it is rejected, so that one full target does not keep the message from the others.
+    TransactionOrSend,
+}
+
+/// What has become of the first moves.
+pub enum Progress<T> {
+    /// The contexts of those that are complete.
+    Moved(Vec<T>),
+    /// At least one target lacks this message. The caller settles it, or puts it back with other copies.
+    Rejected(Box<Move<T>>, SendReport),
+}
+
+impl<'a> Mover<'a> {
+    /// Attaches the consumer.
+    ///
+    /// # Errors
+    /// If the queue cannot be consumed now.
+    pub async fn open(
+        source: Source<'a>,
+        level: &'a FeatureLevel,
+        memory: &RelayMemory,
+    ) -> Result<Self, Error> {
+        let account = memory.account("", 1 + CALL_COPIES);
+        Ok(Self {
+            source,
+            level,
+            window_bytes: account.window_bytes(),
+            consumer: source.consumer(&account).window(WINDOW).open().await?,
+            account,
+            halving: Halving::default(),
+            is_isolating: false,
+        })
+    }
+
+    /// The next messages, or `None` when `stop` is cancelled.
+    ///
+    /// A batch costs up to three log entries, whatever its size. So if messages have come while the last one
+    /// was on its way, this one waits `linger` for more. A message to an idle relay does not wait.
+    ///
+    /// # Errors
+    /// If the consumer has ended.
+    pub async fn receive(
+        &mut self,
+        linger: Duration,
+        stop: &CancellationToken,
+    ) -> Result<Option<Vec<Delivery>>, Error> {
+        let window_bytes = self.account.window_bytes().min(2 * CALL_BYTES_MAX as u64);
+        if std::mem::replace(&mut self.window_bytes, window_bytes) != window_bytes {
+            self.consumer.set_window(WINDOW, window_bytes);
+        }
+        stop.run_until_cancelled(self.next_batch(linger)).await.transpose()
+    }
+
+    /// Carries out the first of `moves`, as many as share a call, and removes them. `None`: there are none.
+    ///
+    /// # Errors
+    /// If messages may or may not have been acknowledged. Only a new consumer can tell.
+    pub async fn advance<T>(&mut self, moves: &mut VecDeque<Move<T>>) -> Result<Option<Progress<T>>, Error> {
+        while !moves.is_empty() {
+            let count_max = if self.is_isolating { 1 } else { self.halving.count(moves.len()) };
+            let batch = Batch::plan(&moves.make_contiguous()[..count_max], self.account.pool());
+            let count = batch.moves.len();
+            let (report, is_acked) = self.store(batch).await?;
+            match report.errors.first() {
+                None => return self.finish(moves.drain(..count), is_acked).await.map(Some),
+                Some(_) if count == 1 => {
+                    self.is_isolating = true;
+                    return Ok(moves.pop_front().map(|one| Progress::Rejected(Box::new(one), report)));
+                }
+                // As a rule, a full queue has no room for half of the batch either.
+                Some(Error::QueueFull { .. }) => self.is_isolating = true,
+                Some(error) => self.is_isolating = !self.halving.narrow(count, error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns all unsettled messages to the queue, without counting an attempt.
+    pub async fn close(self) {
+        // Otherwise their leases run out.
+        let _ = self.consumer.close().await;
+    }
+
+    async fn next_batch(&mut self, linger: Duration) -> Result<Vec<Delivery>, Error> {
+        let waiting = if linger.is_zero() { None } else { self.consumer.next().now_or_never() };
+        let Some(first) = waiting else {
+            let ready = (&mut self.consumer).ready_chunks(MESSAGES_MAX).next().await;
+            return ready.ok_or(Error::Closed)?.into_iter().collect();
+        };
+        let mut batch = vec![first.ok_or(Error::Closed)??];
+        let mut bytes = batch[0].body().len();
+        let deadline = Instant::now() + linger;
+        while batch.len() < MESSAGES_MAX {
+            let next = if bytes < LINGER_BYTES_MAX {
+                timeout_at(deadline, self.consumer.next()).await.ok()
+            } else {
+                self.consumer.next().now_or_never()
+            };
+            let Some(delivery) = next.flatten().transpose()? else { break };
+            bytes += delivery.body().len();
+            batch.push(delivery);
+        }
+        Ok(batch)
+    }
+
+    /// Also returns whether the messages were acknowledged in the same step.
+    async fn store<T>(&self, batch: Batch<'_, T>) -> Result<(SendReport, bool), Error> {
+        // After a long pause of this node, another may have sent them, and their ids may be forgotten.
+        if let Some(lost) = batch.moves.iter().find(|one| one.delivery.is_lost()) {
+            return Ok((Error::LeaseOver { token: lost.delivery.token() }.into(), false));
+        }
+        if batch.is_atomic {
+            let may_send = matches!(batch.moves, [only] if only.method == Method::TransactionOrSend);
+            match self.commit(batch.moves).await {
+                Ok(()) => return Ok((SendReport::default(), true)),
+                Err(error @ (Error::OutcomeUnknown { .. } | Error::NotLeader { .. })) => return Err(error),
+                Err(error) if may_send && !matches!(error, Error::LeaseOver { .. }) => {}
+                Err(error) => return Ok((error.into(), false)),
+            }
+        }
+        let report = match batch.moves {
+            [only] => send_copies(self.source, self.level, &only.delivery, &only.copies).await,
+            several => {
+                let messages = several.iter().map(|one| one.copies[0].message.clone()).collect();
+                let sent = copies::send(self.source, self.level, &several[0].copies[0], messages).await;
+                sent.err().map(SendReport::from).unwrap_or_default()
+            }
+        };
+        Ok((report, false))
+    }
+
+    async fn commit<T>(&self, moves: &[Move<T>]) -> Result<(), Error> {
+        let mut transaction = self.source.client.transaction();
+        for Move { delivery, copies, method, .. } in moves {
+            // A transaction that owned the delivery would release it when it is rejected.
+            let ack = SettleItem::ack(delivery.token());
+            transaction = transaction.settle_as(self.source.queue, self.consumer.id(), ack);
+            for copy in copies {
+                let mut message = copy.message.clone();
+                if *method == Method::TransactionOrSend {
+                    message.deduplication_id.clear();
+                }
+                transaction = transaction.send(&copy.queue, [message]);
+            }
+        }
+        transaction.commit().await.map(drop)
+    }
+
+    async fn finish<T>(
+        &mut self,
+        moves: impl Iterator<Item = Move<T>>,
+        is_acked: bool,
+    ) -> Result<Progress<T>, Error> {
+        // After a transaction, this only tells the consumer that the leases have ended.
+        let (acks, contexts): (Vec<_>, Vec<_>) = moves.map(|one| (one.delivery.ack(), one.context)).unzip();
+        if !is_acked {
+            join_all(acks).await.into_iter().collect::<Result<(), _>>()?;
+        }
+        // A small batch that was all there was must not make the next one small.
+        if std::mem::take(&mut self.is_isolating) || contexts.len() == self.halving.count(usize::MAX) {
+            self.halving.widen(contexts.len());
+        }
+        self.account.set_health(Health::Working);
+        Ok(Progress::Moved(contexts))
+    }
+}
