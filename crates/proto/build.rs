@@ -43,6 +43,17 @@ const UNBUFFERED: [(&str, &str); 2] = [
     ("Ok(res)", "Ok(res.map(|body| bypass.insert_into(body)))"),
 ];
 
+/// Makes a stream take its requests through `src/unbuffered.rs`.
+const UNBUFFERED_REQUESTS: [(&str, &str); 2] = [
+    ("req.map(crate::framing::split_at_prefixes)", "req"),
+    (
+        "let mut grpc =",
+        "let req = req.map(crate::framing::split_at_prefixes);
+        let (codec, req) = crate::unbuffered::requests(codec, req, max_decoding_message_size);
+        let mut grpc =",
+    ),
+];
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = proto_root();
     let mut files = Vec::new();
@@ -106,10 +117,13 @@ fn adapt_servers(
         assert!(text.contains(generated), "{}: the servers lack `{generated}`", path.display());
         text = text.replace(generated, own);
     }
-    if let Some(start) = text.find("let method = ConsumeSvc(inner);") {
-        for (generated, own) in UNBUFFERED {
+    for (method, changes) in
+        [("Consume", UNBUFFERED), ("Consume", UNBUFFERED_REQUESTS), ("SendStream", UNBUFFERED_REQUESTS)]
+    {
+        let Some(start) = text.find(&format!("let method = {method}Svc(inner);")) else { continue };
+        for (generated, own) in changes {
             let at = start
-                + text[start..].find(generated).ok_or_else(|| format!("`Consume` lacks `{generated}`"))?;
+                + text[start..].find(generated).ok_or_else(|| format!("`{method}` lacks `{generated}`"))?;
             text.replace_range(at..at + generated.len(), own);
         }
     }

@@ -1,7 +1,7 @@
-//! Streams whose responses leave no buffer behind.
+//! Streams whose messages leave no buffer behind.
 //!
 //! tonic keeps one buffer for each end of a stream, as large as the largest message so far. After one message
-//! of 9 MB to 100 consumers, these are gigabytes. Here each response has an allocation of its own and passes
+//! of 9 MB to 100 consumers, these are gigabytes. Here each message has an allocation of its own and passes
 //! tonic by. tonic sees an empty message in its place, and still handles headers, statuses and trailers.
 
 use std::collections::VecDeque;
@@ -22,13 +22,15 @@ use tonic::{Request, Status, Streaming};
 use tower::ServiceExt as _;
 
 use crate::call::{Answer, not_ready};
-use crate::channel::Channel;
+use crate::channel::{CallError, Channel};
 use crate::codec::{BoundedCodec, BoundedDecoder, Shaped};
 use crate::encoder::{PresizedEncoder, exact_buffer};
 use crate::framing::{MessageCursor, PREFIX_BYTES};
 
 /// A smaller message is copied, so that it does not keep the read buffer of its connection, bytes.
 const SHARED_BYTES_MIN: usize = 16 * 1024;
+/// tonic's limit for a server that sets none, bytes.
+const REQUEST_BYTES_DEFAULT: usize = 4 * 1024 * 1024;
 
 /// Carries messages between a codec and a body. tonic takes them one at a time, so at most one waits.
 #[derive(Clone, Default)]
@@ -36,6 +38,11 @@ pub(crate) struct Bypass(Arc<Mutex<VecDeque<Bytes>>>);
 
 /// The codec of a server, and its encoder.
 pub(crate) struct ServerCodec<Q, A>(Bypass, PhantomData<(Q, A)>);
+
+/// The codec `C` of a server whose requests also pass tonic by.
+pub(crate) struct RequestCodec<C>(Bypass, C);
+
+pub(crate) struct RequestDecoder<Q>(Bypass, PhantomData<Q>);
 
 /// The codec of a client, and its decoder.
 struct ClientCodec<Q, A>(Bypass, PhantomData<(Q, A)>);
@@ -46,11 +53,12 @@ struct OutgoingBody {
     bypass: Bypass,
 }
 
-/// A client's body, with empty messages in place of the real ones.
+/// A body that arrives, with empty messages in place of the real ones.
 struct IncomingBody {
     body: Body,
     bypass: Bypass,
     message_bytes_max: usize,
+    shared_bytes_min: usize,
     cursor: MessageCursor,
     /// What was not looked at yet of the last frame.
     rest: Bytes,
@@ -77,13 +85,29 @@ where
         if !response.status().is_success() {
             return response;
         }
-        response.map(|body| bypass.take_from(body, response_bytes_max))
+        response.map(|body| bypass.take_from(body, response_bytes_max, SHARED_BYTES_MIN))
     }));
     Box::pin(async move {
         let mut grpc = Grpc::new(channel);
         grpc.ready().await.map_err(not_ready)?;
         grpc.streaming(requests, PathAndQuery::from_static(path), codec).await
     })
+}
+
+/// Makes the requests of a server's stream pass tonic by.
+pub(crate) fn requests<C, B>(
+    codec: C,
+    request: http::Request<B>,
+    bytes_max: Option<usize>,
+) -> (RequestCodec<C>, http::Request<Body>)
+where
+    B: http_body::Body<Data = Bytes, Error: Into<CallError>> + Send + 'static,
+{
+    let bypass = Bypass::default();
+    let codec = RequestCodec(bypass.clone(), codec);
+    let bytes_max = bytes_max.unwrap_or(REQUEST_BYTES_DEFAULT);
+    // Always copied: a send may stay in memory for long, and must not keep a read buffer.
+    (codec, request.map(|body| bypass.take_from(Body::new(body), bytes_max, usize::MAX)))
 }
 
 impl Bypass {
@@ -95,11 +119,12 @@ impl Bypass {
         Body::new(OutgoingBody { body, bypass: self })
     }
 
-    fn take_from(self, body: Body, message_bytes_max: usize) -> Body {
+    fn take_from(self, body: Body, message_bytes_max: usize, shared_bytes_min: usize) -> Body {
         Body::new(IncomingBody {
             body,
             bypass: self,
             message_bytes_max,
+            shared_bytes_min,
             cursor: MessageCursor::default(),
             rest: Bytes::new(),
             length: None,
@@ -176,6 +201,37 @@ impl<Q, A: Message + Default> Decoder for ClientCodec<Q, A> {
     }
 }
 
+impl<C: Codec<Decode: Message + Default + Shaped>> Codec for RequestCodec<C> {
+    type Encode = C::Encode;
+    type Decode = C::Decode;
+    type Encoder = C::Encoder;
+    type Decoder = RequestDecoder<C::Decode>;
+
+    fn encoder(&mut self) -> Self::Encoder {
+        self.1.encoder()
+    }
+
+    fn decoder(&mut self) -> Self::Decoder {
+        RequestDecoder(self.0.clone(), PhantomData)
+    }
+}
+
+impl<Q: Message + Default + Shaped> Decoder for RequestDecoder<Q> {
+    type Item = Q;
+    type Error = Status;
+
+    fn decode(&mut self, _: &mut DecodeBuf<'_>) -> Result<Option<Q>, Status> {
+        let bytes =
+            self.0.messages().pop_front().ok_or_else(|| Status::internal("the request is not gRPC"))?;
+        crate::codec::check(&bytes, Q::SHAPE)?;
+        crate::any_message::decode(bytes).map(Some)
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        exact_buffer()
+    }
+}
+
 type PolledFrame = Poll<Option<Result<Frame<Bytes>, Status>>>;
 
 impl http_body::Body for OutgoingBody {
@@ -199,7 +255,7 @@ impl IncomingBody {
     /// Reads on in `rest`. Returns the message that this completes.
     fn advance(&mut self) -> Result<Option<Bytes>, Status> {
         if !self.cursor.is_inside_message() && self.rest[0] != 0 {
-            return Err(Status::internal("a response is compressed, which was not asked for"));
+            return Err(Status::internal("a message is compressed, which was not asked for"));
         }
         let (taken, next_length) = self.cursor.advance(&self.rest);
         // An empty rest would still keep the allocation.
@@ -209,13 +265,13 @@ impl IncomingBody {
             let max = self.message_bytes_max;
             if let Some(length) = next_length.filter(|length| *length > max) {
                 return Err(Status::out_of_range(format!(
-                    "a response is too large: {length} bytes, at most {max}"
+                    "a message is too large: {length} bytes, at most {max}"
                 )));
             }
             self.length = next_length.filter(|length| *length > 0);
             return Ok((next_length == Some(0)).then(Bytes::new));
         };
-        if taken == length && length >= SHARED_BYTES_MIN {
+        if taken == length && length >= self.shared_bytes_min {
             return Ok(Some(part));
         }
         self.partial.reserve_exact(length - self.partial.len());
@@ -244,7 +300,7 @@ impl http_body::Body for IncomingBody {
                 Some(Ok(data)) => self.rest = data,
                 Some(Err(trailers)) => return Poll::Ready(Some(Ok(trailers))),
                 None if self.cursor.is_inside_message() => {
-                    return Poll::Ready(Some(Err(Status::internal("the stream ends within a response"))));
+                    return Poll::Ready(Some(Err(Status::internal("the stream ends within a message"))));
                 }
                 None => return Poll::Ready(None),
             }
@@ -278,7 +334,11 @@ mod tests {
             stream::iter(frames.into_iter().map(Ok::<_, Status>))
         });
         let receiving = Bypass::default();
-        let body = receiving.clone().take_from(Body::new(StreamBody::new(cut.try_flatten())), 30_000);
+        let body = receiving.clone().take_from(
+            Body::new(StreamBody::new(cut.try_flatten())),
+            30_000,
+            SHARED_BYTES_MIN,
+        );
         let decoder = ClientCodec::<(), _>(receiving, PhantomData);
         Streaming::new_response(decoder, body, http::StatusCode::OK, None, None)
     }
@@ -295,6 +355,17 @@ mod tests {
             }
             assert_eq!(block_on(stream.message()).unwrap_err().message(), "the end");
         }
+    }
+
+    #[test]
+    fn an_open_stream_keeps_nothing_of_its_requests() {
+        let message = v1::Message { body: vec![7; 20_000].into(), ..Default::default() };
+        let encoder = PresizedEncoder::default();
+        let sent = EncodeBody::new_client(encoder, stream::iter([Ok(message.clone())]), None, None);
+        let (mut codec, request) = requests(BoundedCodec::<(), _>::default(), http::Request::new(sent), None);
+        let mut stream = Streaming::new_request(codec.decoder(), request.into_body(), None, None);
+        let received: v1::Message = block_on(stream.message()).unwrap().unwrap();
+        assert!(received == message && received.body.is_unique());
     }
 
     #[test]

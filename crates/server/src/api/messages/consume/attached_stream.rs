@@ -11,11 +11,11 @@ use phalanx_state_machine::command::{
     CommandKind, Credit, SetCredit, SetWindow, SettleAction, SettleItem, TokenRange,
 };
 use phalanx_state_machine::ids::{Id128, Token};
-use phalanx_state_machine::reply::{Delivery, Payload, Reply, ReturnReason};
+use phalanx_state_machine::reply::{Delivery, Reply, ReturnReason};
 use tonic::{Status, Streaming};
 
 use super::credit::StreamCredit;
-use super::frame_buffer::FrameBuffer;
+use super::frame_buffer::{FrameBuffer, delivery_bytes};
 use super::grants::Grants;
 use super::in_flight::InFlightTokens;
 use super::selection::StreamSelection;
@@ -26,13 +26,14 @@ use crate::api::messages::limits::FRAME_DELIVERIES_MAX;
 use crate::api::messages::settle::check_headers_level;
 use crate::api::messages::{Pipeline, deliveries_to_proto};
 use crate::auth::access::{Allowance, Holder, InFlightReservation};
+use crate::net::listener::response_budget::ResponseMemory;
 use crate::replica::batcher::{Urgency, WriteError};
 use crate::replica::dispatch::{ListedStream, StreamEnd, StreamEvent, StreamEvents};
 use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
-/// Bodies that are read back together, bytes, unless a single one is larger. A consumer that does not read
+/// Bodies that are reserved and read back together, bytes, unless a single one is larger. A consumer that does not read
 /// must not have its whole window in memory.
 const READ_BACK_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Acknowledgements never wait for others if the lease is shorter than this.
@@ -62,6 +63,7 @@ pub(super) struct AttachedStream<'a> {
     /// The part of the quota that a changed window takes.
     reserved: InFlightReservation,
     state: &'a NodeState,
+    memory: Option<&'a ResponseMemory>,
     events: StreamEvents,
     /// `None`: it needs nothing of its queue any more.
     listed: Option<ListedStream>,
@@ -119,6 +121,7 @@ impl<'a> AttachedStream<'a> {
             allowance: &session.allowance,
             reserved: InFlightReservation::default(),
             state: &session.state,
+            memory: session.memory.as_deref(),
             events,
             listed: Some(session.list_stream()),
             pending_events: Vec::new(),
@@ -398,37 +401,28 @@ impl<'a> AttachedStream<'a> {
         }
     }
 
-    /// Prepares the first of the pending events for writing. If bodies have to be read back, that happens in
-    /// the background, and the later events wait for it.
+    /// Prepares the first of the pending events for writing. If bodies need memory or have to be read back,
+    /// that happens in the background, and the later events wait for it.
     fn prepare_events(&mut self) {
-        let spilled = |event: &StreamEvent| match event {
-            StreamEvent::Deliver(delivery) => match &delivery.payload {
-                Payload::Spilled(bytes) => u64::from(*bytes),
-                Payload::Resident(_) => 0,
-            },
+        let body_bytes = |event: &StreamEvent| match event {
+            StreamEvent::Deliver(delivery) => delivery.payload.len(),
             StreamEvent::LeaseEnded { .. } | StreamEvent::Drained => 0,
         };
         let (local, mut bytes) = (self.local, 0);
         let is_too_much = |event: &StreamEvent| {
             let before = bytes;
-            bytes += spilled(event);
+            bytes += body_bytes(event);
             before > 0 && bytes > READ_BACK_BYTES_MAX
         };
         let fits = self.pending_events.iter().position(is_too_much).unwrap_or(self.pending_events.len());
         let later = self.pending_events.split_off(fits);
         let now = std::mem::replace(&mut self.pending_events, later);
-        let must_wait = now.iter().any(|event| spilled(event) > 0);
-        let run = read_bodies(local, self.attach_request.consumer, now);
-        if must_wait {
-            self.reading_back = Some(Box::pin(run));
-            return;
-        }
-        match run.now_or_never() {
+        let bytes = now.iter().map(body_bytes).sum::<u64>() as usize;
+        let read = read_bodies(local, self.attach_request.consumer, now);
+        let mut run = read_within(self.memory, bytes, read).boxed();
+        match run.as_mut().now_or_never() {
             Some(ready) => self.buffer_events(ready),
-            None => {
-                self.end =
-                    Some(SessionEnd::Failed(status::internal("a body in memory could not be had at once")))
-            }
+            None => self.reading_back = Some(run),
         }
     }
 
@@ -510,6 +504,23 @@ async fn wait_read_back(
         Some(run) => run.await,
         None => std::future::pending().await,
     }
+}
+
+/// Reserves `bytes` before it reads them.
+async fn read_within(
+    memory: Option<&ResponseMemory>,
+    bytes: usize,
+    read: impl Future<Output = Result<ReadyEvents, Status>>,
+) -> Result<ReadyEvents, Status> {
+    OptionFuture::from(memory.map(|memory| memory.reserve(bytes))).await;
+    let ready = read.await?;
+    // Some bodies were gone or have shrunk, so no frame would end the reservation.
+    if let Some(memory) = memory
+        && ready.deliveries.iter().map(delivery_bytes).sum::<usize>() < bytes
+    {
+        memory.clear();
+    }
+    Ok(ready)
 }
 
 /// Reads the bodies of events, in order. Ended leases come after the deliveries, because a lease is delivered

@@ -17,6 +17,7 @@ const OUTCOMES_MAX: usize = 16_384;
 pub(super) struct FrameBuffer {
     attached: Option<v1::ConsumerAttached>,
     deliveries: VecDeque<v1::Delivery>,
+    delivery_bytes: usize,
     settled: Vec<v1::SettleOutcome>,
     ended: Vec<v1::LeaseEnded>,
     is_drained: bool,
@@ -34,6 +35,7 @@ impl FrameBuffer {
     /// Whether more events may be added.
     pub(super) fn takes_events(&self) -> bool {
         self.deliveries.len() + self.ended.len() < FRAME_DELIVERIES_MAX
+            && self.delivery_bytes < FRAME_BYTES_MAX
     }
 
     /// Whether more settle outcomes may be added.
@@ -46,6 +48,7 @@ impl FrameBuffer {
     }
 
     pub(super) fn deliver(&mut self, deliveries: Vec<v1::Delivery>) {
+        self.delivery_bytes += deliveries.iter().map(delivery_bytes).sum::<usize>();
         self.deliveries.extend(deliveries);
     }
 
@@ -68,7 +71,7 @@ impl FrameBuffer {
         while let Some(front) = self.deliveries.front()
             && deliveries.len() < FRAME_DELIVERIES_MAX
         {
-            let message_bytes = front.message.as_ref().map_or(0, bytes::Bytes::len) + front.group_state.len();
+            let message_bytes = delivery_bytes(front);
             if !deliveries.is_empty() && bytes + message_bytes > FRAME_BYTES_MAX {
                 break;
             }
@@ -78,6 +81,7 @@ impl FrameBuffer {
             delivery.deadline_ms = wall.wall_ms(delivery.deadline_ms);
             deliveries.push(delivery);
         }
+        self.delivery_bytes -= bytes;
         let ended = if self.deliveries.is_empty() { std::mem::take(&mut self.ended) } else { Vec::new() };
         v1::ConsumeResponse {
             attached: self.attached.take(),
@@ -88,6 +92,10 @@ impl FrameBuffer {
             ..v1::ConsumeResponse::default()
         }
     }
+}
+
+pub(super) fn delivery_bytes(delivery: &v1::Delivery) -> usize {
+    delivery.message.as_ref().map_or(0, bytes::Bytes::len) + delivery.group_state.len()
 }
 
 #[cfg(test)]
@@ -114,6 +122,7 @@ mod tests {
         buffer.ended(1, ReturnReason::Expired);
         let tokens =
             |frame: &v1::ConsumeResponse| frame.deliveries.iter().map(|one| one.token).collect::<Vec<_>>();
+        assert!(!buffer.takes_events(), "no further body is read while a frame is full");
         let first = buffer.next_frame(at(40));
         assert_eq!(tokens(&first), [1], "one delivery is always allowed");
         assert_eq!(first.deliveries[0].lease_left_ms, 60);
@@ -122,7 +131,7 @@ mod tests {
         let last = buffer.next_frame(at(200));
         assert_eq!((tokens(&last), last.ended.len()), (vec![3], 1));
         assert_eq!(last.deliveries[0].lease_left_ms, 0);
-        assert!(buffer.is_empty());
+        assert!(buffer.is_empty() && buffer.takes_events());
     }
 
     #[test]

@@ -13,6 +13,7 @@ use tonic::{Status, Streaming};
 use super::AttachRequest;
 use super::attached_stream::AttachedStream;
 use crate::auth::access::{Allowance, Holder, InFlightReservation};
+use crate::net::listener::response_budget::ResponseMemory;
 use crate::replica::batcher::WriteError;
 use crate::replica::dispatch::{ListedStream, RegisterError, StreamEnd, StreamRecord};
 use crate::routing::node_state::NodeState;
@@ -33,6 +34,8 @@ pub(super) struct ConsumeSession {
     /// The part of the quota that the first window takes.
     _reserved: InFlightReservation,
     pub(super) state: Arc<NodeState>,
+    /// `None`: the caller is a gateway or another node.
+    pub(super) memory: Option<Arc<ResponseMemory>>,
     /// Raft term in which the session began. The attach has this term, or a later one.
     term: u64,
 }
@@ -79,7 +82,15 @@ impl ConsumeSession {
         state: &Arc<NodeState>,
     ) -> Self {
         let term = local.replica.group.leadership().borrow().term;
-        Self { local, attach_request, allowance, _reserved: reserved, state: Arc::clone(state), term }
+        Self {
+            local,
+            attach_request,
+            allowance,
+            _reserved: reserved,
+            state: Arc::clone(state),
+            memory: ResponseMemory::current(),
+            term,
+        }
     }
 
     /// Attaches, serves the stream, and detaches.
