@@ -22,8 +22,7 @@ pub(crate) const CONSUMERS_TOTAL_MAX: usize = 100_000;
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for the frames of one message to arrive.
 pub(crate) const CONTENT_TIMEOUT: Duration = Duration::from_secs(120);
-/// While others wait for its memory, a message has only this time, and one second more for each
-/// [`CONTENT_BYTES_PER_SECOND_MIN`] that have arrived.
+/// While others wait for its memory, a message may fall this far behind [`CONTENT_BYTES_PER_SECOND_MIN`].
 pub(crate) const CONTENT_GRACE: Duration = Duration::from_secs(5);
 pub(crate) const CONTENT_BYTES_PER_SECOND_MIN: usize = 256 * KIB;
 /// Time for channels to send their last confirms before the gateway closes their connection, and then for

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::request::Parts;
-use phalanx_gateway::Reservation;
 use phalanx_gateway::http::{Guard, HttpLimits, HttpServer, Login, Surface};
 use phalanx_gateway::metrics::Metrics;
+use phalanx_gateway::{MemoryPool, Reservation};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
@@ -31,6 +31,10 @@ pub(crate) struct Dispatcher {
     pub(crate) guard: Guard,
     /// Serves HTTP/1.1, and has the memory for the requests of both versions.
     pub(crate) http: HttpServer,
+    /// Calls of HTTP/2 that wait for their requests.
+    pub(crate) arriving_memory: MemoryPool,
+    /// Apart from the bodies, so that a largest request does not compete with its own.
+    pub(crate) decoded_memory: MemoryPool,
     pub(crate) response_memory: ResponseMemory,
     pub(crate) json_threads: Arc<Semaphore>,
     calls: Arc<Semaphore>,
@@ -60,6 +64,8 @@ impl Dispatcher {
         Self {
             metrics: CallMetrics::new(metrics),
             guard,
+            arriving_memory: state.node.memory.pool("arriving", None),
+            decoded_memory: state.node.memory.pool("decoded", None),
             response_memory: ResponseMemory::new(&state.node.memory, http.response_memory()),
             http,
             json_threads: Arc::new(Semaphore::new(JSON_THREADS_MAX)),

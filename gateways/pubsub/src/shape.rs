@@ -4,8 +4,8 @@
 //! - Millions of empty list elements, each with two bytes on the wire and a hundred in memory.
 
 use bytes::Bytes;
-use phalanx_gateway::Reservation;
-use phalanx_gateway::http::HttpServer;
+use phalanx_gateway::http::counted_bytes;
+use phalanx_gateway::{MemoryPool, Reservation};
 use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::MessageDescriptor;
 use tonic::Status;
@@ -62,13 +62,17 @@ impl Shape {
         }
     }
 
-    pub(crate) fn check(&self, bytes: Bytes, server: &HttpServer) -> Result<CheckedRequest, Status> {
+    pub(crate) fn check(&self, bytes: Bytes, pool: &MemoryPool) -> Result<CheckedRequest, Status> {
         if bytes.len() > REQUEST_BYTES_MAX {
             return Err(too_large());
         }
         // A publish is also encoded for the node.
         let decoded_bytes = 2 * bytes.len() + self.count_elements(&bytes)? * ELEMENT_BYTES;
-        Ok(CheckedRequest { bytes, memory: server.reserve(decoded_bytes).map_err(refusal)? })
+        let memory = pool.try_reserve(counted_bytes(decoded_bytes));
+        Ok(CheckedRequest {
+            bytes,
+            memory: memory.ok_or_else(|| refusal(http::StatusCode::SERVICE_UNAVAILABLE))?,
+        })
     }
 
     pub(crate) fn count_elements(&self, mut bytes: &[u8]) -> Result<usize, Status> {

@@ -5,6 +5,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use phalanx_client::{Error, SettleItem};
+use phalanx_gateway::Reservation;
 use phalanx_gateway::deliver::{Feed, Flow, Tenure};
 use phalanx_gateway::metrics::GaugeGuard;
 use phalanx_gateway::objects::Stored;
@@ -145,7 +146,10 @@ impl Channel {
             let queues = connection.session.queues();
             let mut refused_at = None;
             let opened = loop {
-                let opened = self.open_consumer(method, &status, priority).await;
+                let memory = connection.gateway.settings.memory.admit_stream().ok_or_else(|| {
+                    ReplyError::new(ReplyCode::ResourceError, "the node has no memory for more consumers")
+                })?;
+                let opened = self.open_consumer(method, &status, priority, memory).await;
                 // Clients that recover from the loss of a node try only once.
                 if !matches!(opened, Err(Error::Exclusive { .. }))
                     || !queues.may_become_free(&queue, *refused_at.get_or_insert_with(Instant::now)).await?
@@ -171,6 +175,7 @@ impl Channel {
         method: &BasicConsume,
         queue: &QueueStatus,
         priority: u32,
+        memory: Reservation,
     ) -> Result<QueueConsumer, Error> {
         let connection = &self.connection;
         let gateway = &connection.gateway;
@@ -197,6 +202,7 @@ impl Channel {
             state: ConsumerState::Active,
             unacked_count: 0,
             is_scheduled: false,
+            _memory: memory,
             _counted: GaugeGuard::new(&gateway.metrics.consumers),
         })
     }

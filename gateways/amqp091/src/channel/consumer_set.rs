@@ -11,9 +11,9 @@ use std::task::{Context, Poll, Wake, Waker};
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use phalanx_client::{EncodedDelivery, Error, Id, SettleItem};
-use phalanx_gateway::ConsumerGuard;
 use phalanx_gateway::deliver::Feed;
 use phalanx_gateway::metrics::GaugeGuard;
+use phalanx_gateway::{ConsumerGuard, Reservation};
 use tokio::task::JoinSet;
 
 use super::source::DeliverySource;
@@ -67,6 +67,7 @@ pub(super) struct QueueConsumer {
     pub(super) is_scheduled: bool,
     pub(super) listing: ConsumerGuard,
     pub(super) _counted: GaugeGuard,
+    pub(super) _memory: Reservation,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use phalanx_client::{Client, Id, Receiver, SettleItem, Settlement};
+use phalanx_client::{Client, Delivery, Error, Id, Receiver, SettleItem, Settlement};
 use phalanx_gateway::objects::Stored;
-use phalanx_gateway::{ConnectionGuard, ConsumerGuard};
+use phalanx_gateway::{ConnectionGuard, ConsumerGuard, Reservation};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -16,6 +16,7 @@ use super::settle::{Origin, Unacked};
 use super::source::DeliverySource;
 use super::{Channel, precondition_failed};
 use crate::codec::method::{BasicGet, BasicGetEmpty, BasicGetOk};
+use crate::connection::Connection;
 use crate::error::ReplyError;
 use crate::events::Event;
 use crate::limits::UNACKED_MAX;
@@ -31,8 +32,8 @@ type Leases = Arc<Mutex<BTreeMap<u64, (Arc<str>, Id, u64)>>>;
 
 #[derive(Default)]
 pub(super) struct Receivers {
-    /// By queue and `no_ack`.
-    receivers: HashMap<(Arc<str>, bool), Receiver>,
+    /// By queue.
+    receivers: HashMap<Arc<str>, Receiver>,
     /// Settles since the last flush. Each `basic.get` flushes, so there are at most [`UNACKED_MAX`].
     settlements: Vec<Settlement>,
     leases: Leases,
@@ -72,14 +73,11 @@ impl Receivers {
         listing.set_held(*count);
     }
 
-    fn receiver(&mut self, client: &Client, queue: &Arc<str>, no_ack: bool) -> &Receiver {
+    fn receiver(&mut self, client: &Client, queue: &Arc<str>) -> &Receiver {
         if self.receivers.len() > RECEIVERS_MAX {
             self.receivers.clear();
         }
-        self.receivers.entry((Arc::clone(queue), no_ack)).or_insert_with(|| {
-            let receiver = client.receiver(queue).lease(LEASE);
-            if no_ack { receiver.auto_ack() } else { receiver }
-        })
+        self.receivers.entry(Arc::clone(queue)).or_insert_with(|| client.receiver(queue).lease(LEASE))
     }
 }
 
@@ -99,9 +97,9 @@ impl Channel {
         session.check_read(&queue, "amqp/basic.get")?;
         let status = session.queues().check_cached(&queue).await?;
         let source = DeliverySource::of(&self.connection.gateway, &status).await;
-        let receiver = self.receivers.receiver(session.client(), &queue, method.no_ack);
-        let (receiver, received) = (receiver.id(), receiver.receive(1, Duration::ZERO).await);
-        let Some(mut delivery) = received.map_err(|error| self.refusal(&queue, error))?.pop() else {
+        let receiver = self.receivers.receiver(session.client(), &queue);
+        let (receiver, received) = (receiver.id(), receive(receiver, &self.connection).await);
+        let Some((mut delivery, _memory)) = received.map_err(|error| self.refusal(&queue, error))? else {
             session.queues().check_none_reserved(&status).await?;
             self.connection.count(Event::GetEmpty, 1);
             self.send(BasicGetEmpty::default());
@@ -124,7 +122,9 @@ impl Channel {
         self.connection.count(Event::Redelivered, redelivered.into());
         let answer = BasicGetOk { delivery_tag, redelivered, exchange, routing_key, message_count };
         self.connection.output.send_message(self.number, answer, &properties, &body);
-        if !method.no_ack {
+        if method.no_ack {
+            self.receivers.settlements.push(delivery.ack());
+        } else {
             self.receivers.count_held(&queue, &self.listing);
             let Receivers { leases, extending, .. } = &mut self.receivers;
             leases.lock().insert(delivery_tag, (Arc::clone(&queue), receiver, delivery.token()));
@@ -142,6 +142,32 @@ impl Channel {
         }
         Ok(())
     }
+}
+
+/// Leases a message, with the memory for it. One that does not fit goes back until there is enough, so even
+/// with `no_ack` it is acknowledged only afterwards.
+async fn receive(
+    receiver: &Receiver,
+    connection: &Connection,
+) -> Result<Option<(Delivery, Reservation)>, Error> {
+    let pool = &connection.gateway.delivery_memory;
+    let mut memory = pool.empty_reservation();
+    while let Some(mut delivery) = receiver.receive(1, Duration::ZERO).await?.pop() {
+        let bytes = delivery.message().size();
+        if memory.try_grow_to(bytes) {
+            return Ok(Some((delivery, memory)));
+        }
+        drop((memory, delivery.take_message()));
+        // If this fails, the message returns when its lease ends.
+        let _ = delivery.release().await;
+        memory = tokio::select! {
+            biased;
+            () = connection.output.closed() => break,
+            reserved = pool.reserve(bytes) => reserved,
+        };
+        memory.resize(bytes);
+    }
+    Ok(None)
 }
 
 async fn extend_leases(client: Client, leases: Leases) {

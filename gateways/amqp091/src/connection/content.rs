@@ -36,6 +36,8 @@ struct PartialMessage {
     charge: Option<Charge>,
     /// How long the gateway has waited for the client since the message began.
     waited: Duration,
+    /// How far the client is behind the slowest rate. A fast start earns no time for later.
+    lag: Duration,
 }
 
 impl Assembler {
@@ -56,6 +58,7 @@ impl Assembler {
             body: Vec::new(),
             charge: None,
             waited: Duration::ZERO,
+            lag: Duration::ZERO,
         };
         self.partial.insert(channel, partial);
     }
@@ -90,9 +93,10 @@ impl Assembler {
         } else {
             publishes.wait_for_room(bytes, connection).await;
             if bytes > FRAME_BYTES_MAX as usize {
-                self.admitted.wait_for_room(bytes, connection).await;
+                self.admitted.reserve(bytes, connection).await
+            } else {
+                self.admitted.charge(bytes)
             }
-            self.admitted.charge(bytes)
         });
         Ok(())
     }
@@ -105,6 +109,8 @@ impl Assembler {
         };
         let too_long = || ReplyError::new(ReplyCode::FrameError, "a body is longer than its header says");
         partial.missing_bytes = partial.missing_bytes.checked_sub(part.len() as u64).ok_or_else(too_long)?;
+        let earned = Duration::from_secs(part.len() as u64) / CONTENT_BYTES_PER_SECOND_MIN as u32;
+        partial.lag = partial.lag.saturating_sub(earned);
         match partial.charge {
             None => {}
             Some(_) if partial.body.is_empty() => partial.body = part.into(),
@@ -136,9 +142,9 @@ impl Assembler {
     pub(super) fn count_wait(&mut self, waited: Duration) -> Result<(), ReplyError> {
         for partial in self.partial.values_mut() {
             partial.waited += waited;
+            partial.lag += waited;
             let is_in_the_way = partial.body_bytes > FRAME_BYTES_MAX.into() && self.admitted.is_pool_full();
-            let earned = Duration::from_secs((partial.body.len() / CONTENT_BYTES_PER_SECOND_MIN) as u64);
-            if partial.waited >= if is_in_the_way { CONTENT_GRACE + earned } else { CONTENT_TIMEOUT } {
+            if partial.waited >= CONTENT_TIMEOUT || (is_in_the_way && partial.lag >= CONTENT_GRACE) {
                 return Err(ReplyError::new(
                     ReplyCode::FrameError,
                     "the rest of a message did not arrive in time",

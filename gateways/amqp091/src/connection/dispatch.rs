@@ -216,11 +216,15 @@ impl Dispatcher {
             let text = format!("the node has reached its limit of {CHANNELS_TOTAL_MAX} channels");
             return Err(ReplyError::new(ReplyCode::NotAllowed, text));
         }
+        let memory = connection.gateway.settings.memory.admit_channel().ok_or_else(|| {
+            ReplyError::new(ReplyCode::ResourceError, "the node has no memory for more channels")
+        })?;
         while self.tasks.try_join_next().is_some() {}
         let (sender, commands) = mpsc::unbounded_channel();
         self.channels.insert(number, sender);
         let running = Channel::open(Arc::clone(&connection), number).run(commands);
         self.tasks.spawn(AssertUnwindSafe(running).catch_unwind().map(move |ended| {
+            drop(memory);
             if ended.is_err() {
                 let error =
                     ReplyError::new(ReplyCode::InternalError, "a channel failed: see the log of the node");

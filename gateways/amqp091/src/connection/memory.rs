@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use futures::future::BoxFuture;
 use phalanx_gateway::{MemoryPool, Reservation};
 use tokio::sync::Notify;
 
@@ -43,12 +44,15 @@ impl Account {
         if self.has_room(bytes, CONNECTION_BYTES_MAX) {
             return;
         }
-        // Boxed, so that the future of a connection does not have this size while there is room.
-        let mut room = Box::pin(self.room_for(bytes));
-        if tokio::time::timeout(BLOCKED_AFTER, &mut room).await.is_err() {
-            let _blocked = connection.block();
-            room.await;
-        }
+        wait_as_blocked(Box::pin(self.room_for(bytes)), connection).await;
+    }
+
+    /// Waits in the pool's line for messages of this size.
+    pub(super) async fn reserve(self: &Arc<Self>, bytes: usize, connection: &Arc<Connection>) -> Charge {
+        let mut reservation = wait_as_blocked(Box::pin(self.pool.reserve(bytes)), connection).await;
+        reservation.resize(bytes);
+        self.used_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Charge { account: Arc::clone(self), reservation }
     }
 
     /// Waits until a connection may take `bytes` more.
@@ -70,7 +74,7 @@ impl Account {
     }
 
     pub(super) fn is_pool_full(&self) -> bool {
-        self.pool.is_full()
+        self.pool.is_full() || self.pool.has_waiters()
     }
 
     /// The last message may exceed the limits, so that one of any size gets through.
@@ -112,4 +116,13 @@ impl Drop for Charge {
         self.account.used_bytes.fetch_sub(self.bytes(), Ordering::Relaxed);
         self.account.freed.notify_one();
     }
+}
+
+/// `room` is boxed, so that the future of a connection does not have its size while there is room.
+async fn wait_as_blocked<T>(mut room: BoxFuture<'_, T>, connection: &Arc<Connection>) -> T {
+    if let Ok(outcome) = tokio::time::timeout(BLOCKED_AFTER, &mut room).await {
+        return outcome;
+    }
+    let _blocked = connection.block();
+    room.await
 }

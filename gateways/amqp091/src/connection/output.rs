@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
-use phalanx_gateway::{MemoryPool, Reservation};
+use phalanx_gateway::{MemoryPool, Pace, Reservation};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -144,6 +144,7 @@ impl Output {
         socket: &mut (impl AsyncWrite + Unpin),
         heartbeat: Option<Duration>,
     ) -> io::Result<()> {
+        let pool = self.state.lock().memory.pool().clone();
         let idle_max = heartbeat.map_or(Duration::MAX, |interval| interval / 2);
         loop {
             if tokio::time::timeout(idle_max, self.filled.notified()).await.is_err() {
@@ -156,8 +157,7 @@ impl Output {
                 (std::mem::take(&mut state.buffer), state.is_closed)
             };
             self.emptied.notify_waiters();
-            socket.write_all(&bytes).await?;
-            socket.flush().await?;
+            write_paced(socket, &bytes, &pool).await?;
             if is_last {
                 return Ok(());
             }
@@ -204,4 +204,20 @@ impl State {
     fn count_buffer_only(&mut self) {
         self.memory.resize(self.buffer.len());
     }
+}
+
+/// Fails if the client does not read while others wait for the memory that it holds.
+async fn write_paced(
+    socket: &mut (impl AsyncWrite + Unpin),
+    mut bytes: &[u8],
+    pool: &MemoryPool,
+) -> io::Result<()> {
+    let mut pace = Pace::lenient(pool);
+    while !bytes.is_empty() {
+        match pace.wait(socket.write_buf(&mut bytes)).await.ok_or(io::ErrorKind::TimedOut)?? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            written => pace.advance(written),
+        }
+    }
+    pace.wait(socket.flush()).await.ok_or(io::ErrorKind::TimedOut)?
 }

@@ -128,7 +128,9 @@ async fn messages_that_never_arrive_hold_up_only_large_ones_and_not_for_long() {
         let mut sender = fixture.gateway.connect().await;
         sender.send(to("q")).await;
         let properties = Properties::default().to_bytes();
-        sender.send_frame(1, Payload::Header { body_bytes: 16 * MIB as u64, properties }).await;
+        sender
+            .send_frame(1, Payload::Header { body_bytes: (2 * MIB - properties.len()) as u64, properties })
+            .await;
         stalled.push(sender);
         sleep(Duration::from_millis(1)).await;
     }
@@ -139,4 +141,23 @@ async fn messages_that_never_arrive_hold_up_only_large_ones_and_not_for_long() {
     expect_method!(ConnectionUnblocked, client.method().await);
     assert_eq!(client.ready_count("q").await, 2);
     assert_eq!(expect_method!(ConnectionClose, stalled[0].method().await).reply_code, 501);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_get_waits_for_memory_until_a_client_that_does_not_read_is_disconnected() {
+    let body = "x".repeat(MIB / 3 * 2);
+    let (fixture, _client) = Fixture::with_queue(&[body.as_str(); 2]).await;
+    let mut settings = Settings::default();
+    settings.memory_bytes = MIB;
+    let gateway = TestGateway::start(&fixture.native, settings, OpenDirectory);
+    let mut stalled = gateway.connect().await;
+    let mut waiting = gateway.connect().await;
+    for client in [&mut stalled, &mut waiting] {
+        client.send(BasicGet { queue: "q".into(), no_ack: true, ..BasicGet::default() }).await;
+        sleep(Duration::from_secs(1)).await;
+    }
+    assert!((body.len()..MIB).contains(&gateway.metric(DELIVERY_BYTES)));
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!(gateway.metric("phalanx_amqp_connections"), 1);
+    expect_method!(BasicGetOk, waiting.method().await);
 }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use phalanx_amqp10_wire::{Attach, DeliveryState, Error, Event, LinkId, condition};
+use phalanx_amqp10_wire::{Attach, DeliveryState, Error, Event, LinkId, Role, condition};
 use tokio_util::sync::CancellationToken;
 
 use super::inbox::Inbox;
+use super::memory::count_unfinished;
 use super::order::SessionOrder;
 use super::shared::Core;
 use super::{
@@ -26,7 +27,7 @@ impl Connection {
         let core = &mut *shared.core.lock();
         loop {
             if !core.engine.is_closed() {
-                if !self.input.has_room() {
+                if !self.input.has_room(self.unfinished.bytes()) {
                     return Progress::NeedsMemory;
                 }
                 if !core.has_room_for_answers() {
@@ -40,9 +41,7 @@ impl Connection {
         }
         let unfinished_bytes = core.engine.buffered_bytes();
         self.message_stall.observe(unfinished_bytes);
-        self.unfinished.shrink_to(unfinished_bytes);
-        let growth = unfinished_bytes - self.unfinished.bytes();
-        if growth > 0 && !self.unfinished.try_grow(growth) {
+        if !count_unfinished(&mut self.unfinished, unfinished_bytes) {
             let reason = "The server has no memory for more unfinished messages. Try again.";
             return Progress::Event(ConnectionEvent::Ended(Some(Error::new(
                 condition::CONNECTION_FORCED,
@@ -76,6 +75,8 @@ impl Connection {
                 inbox.push(LinkEvent::Flow);
             }
             Event::Transfer { delivery, message_format, settled, state, payload } => {
+                // It moves from one pool to the other.
+                self.unfinished.shrink_to(self.unfinished.bytes().saturating_sub(payload.len()));
                 let memory = self.input.count(size_of::<Incoming>() + payload.len());
                 let inbox = core.inboxes.get_mut(&delivery.link)?;
                 let turn = inbox.order.as_ref().map(SessionOrder::next_turn);
@@ -108,8 +109,17 @@ impl Connection {
             core.engine.refuse(id, Error::new(condition::RESOURCE_LIMIT_EXCEEDED, reason));
             return None;
         }
+        let is_consumer = attach.role == Role::Receiver;
+        let Some(admission) =
+            (if is_consumer { self.share.admit_stream() } else { self.share.admit_channel() })
+        else {
+            let symbol = (self.symbol_of)(crate::Condition::ServerBusy);
+            core.engine.refuse(id, Error::new(symbol, "The server has no memory for more links."));
+            return None;
+        };
         let ended = CancellationToken::new();
-        core.inboxes.insert(id, Inbox::new(self.input.connection.empty_reservation(), ended.clone()));
+        core.inboxes
+            .insert(id, Inbox::new(self.input.connection.empty_reservation(), admission, ended.clone()));
         let handle = LinkHandle { id, shared: Arc::clone(&self.shared), ended, symbol_of: self.symbol_of };
         Some(ConnectionEvent::Attach(Link { handle, attach, is_accepted: false }))
     }

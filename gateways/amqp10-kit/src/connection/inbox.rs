@@ -20,12 +20,14 @@ pub(super) struct Inbox {
     events: Vec<LinkEvent>,
     /// For the events themselves. Payloads have their own.
     memory: Reservation,
+    /// For the link and its task.
+    _admission: Reservation,
     waker: Option<Waker>,
     ended: CancellationToken,
 }
 
 impl Inbox {
-    pub(super) fn new(memory: Reservation, ended: CancellationToken) -> Self {
+    pub(super) fn new(memory: Reservation, admission: Reservation, ended: CancellationToken) -> Self {
         Self {
             is_draining: false,
             is_ended_by_peer: false,
@@ -34,6 +36,7 @@ impl Inbox {
             order: None,
             events: Vec::new(),
             memory,
+            _admission: admission,
             waker: None,
             ended,
         }

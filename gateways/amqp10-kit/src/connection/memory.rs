@@ -5,6 +5,12 @@ use phalanx_gateway::{MemoryPool, MemoryShare, Reservation};
 
 /// What the handlers of one connection may hold of its input before it stops reading, bytes.
 const CONNECTION_INPUT_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// While the listener's pool is full, no message is read beyond this size, bytes.
+const SMALL_BYTES_MAX: usize = 64 * 1024;
+/// A message does not announce its size, so large ones pass through the memory for ordinary ones as they grow.
+/// Up to the first size, a message may exceed a full pool by the second, bytes.
+const ORDINARY_BYTES_MAX: usize = 256 * 1024;
+const OVERDRAFT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The budgets that all connections of a listener share.
 #[derive(Clone)]
@@ -15,6 +21,8 @@ pub struct Budgets {
     pub unfinished: MemoryPool,
     /// What peers have not read yet.
     pub output: MemoryPool,
+    /// Admits links.
+    pub share: MemoryShare,
 }
 
 /// Counts a message until it is dropped. The connection may stop reading meanwhile, so it must not be kept
@@ -33,7 +41,12 @@ pub(super) struct InputBudget {
 impl Budgets {
     pub fn new(memory: &MemoryShare, send_bytes: &IntGauge, output: &MemoryPool) -> Self {
         let send_pool = |name| memory.pool(name, Some(send_bytes));
-        Self { input: send_pool("input"), unfinished: send_pool("arriving"), output: output.clone() }
+        Self {
+            input: send_pool("input"),
+            unfinished: send_pool("arriving"),
+            output: output.clone(),
+            share: memory.clone(),
+        }
     }
 }
 
@@ -51,15 +64,45 @@ impl InputBudget {
         InputMemory { _of_connection: count(&self.connection), _of_listener: count(&self.listener) }
     }
 
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_room(&self, unfinished_bytes: usize) -> bool {
         self.connection.used_bytes() < self.level_bytes()
+            && (unfinished_bytes <= SMALL_BYTES_MAX || !self.listener.is_full())
     }
 
-    pub(super) async fn wait_for_room(&self) {
+    pub(super) async fn wait_for_room(&self, unfinished_bytes: usize) {
         self.connection.wait_below(self.level_bytes()).await;
+        if unfinished_bytes > SMALL_BYTES_MAX {
+            self.listener.wait_below(self.listener.bytes_max()).await;
+        }
     }
 
     fn level_bytes(&self) -> usize {
         if self.listener.is_full() { 1 } else { CONNECTION_INPUT_BYTES_MAX }
+    }
+}
+
+/// Counts the unfinished messages of a connection. `false`: there is no memory for them.
+pub(super) fn count_unfinished(memory: &mut Reservation, bytes: usize) -> bool {
+    let may_overdraw = |pool: &MemoryPool| pool.used_bytes() < pool.bytes_max() + OVERDRAFT_BYTES_MAX;
+    let has_room = memory.try_grow_to(bytes) || (bytes <= ORDINARY_BYTES_MAX && may_overdraw(memory.pool()));
+    if has_room {
+        memory.resize(bytes);
+    }
+    has_room
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_pools_stop_large_messages_of_all_connections_but_no_small_ones() {
+        let pool = MemoryPool::new(100, None);
+        let _held = InputBudget::new(&pool).count(100);
+        let other = InputBudget::new(&pool);
+        assert!(other.has_room(SMALL_BYTES_MAX) && !other.has_room(SMALL_BYTES_MAX + 1));
+        let mut unfinished = pool.empty_reservation();
+        assert!(count_unfinished(&mut unfinished, ORDINARY_BYTES_MAX));
+        assert!(!count_unfinished(&mut unfinished, ORDINARY_BYTES_MAX + 1));
     }
 }

@@ -22,7 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::{Error, Open, SaslCode, SaslInit, Settings, condition};
-use phalanx_gateway::{Reservation, Socket};
+use phalanx_gateway::{MemoryShare, Reservation, Socket};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
@@ -59,6 +59,7 @@ pub struct Connection {
     handlers: JoinSet<()>,
     input: InputBudget,
     unfinished: Reservation,
+    share: MemoryShare,
     timer: Pin<Box<Sleep>>,
     started_at: Instant,
     socket_stall: StallWatch,
@@ -87,6 +88,7 @@ impl Connection {
             handlers: JoinSet::new(),
             input: InputBudget::new(&budgets.input),
             unfinished: budgets.unfinished.empty_reservation(),
+            share: budgets.share.clone(),
             timer: Box::pin(sleep(TICK_MAX)),
             started_at: Instant::now(),
             socket_stall: StallWatch::new(&budgets.output),
@@ -114,7 +116,7 @@ impl Connection {
                     Err(_) => return ConnectionEvent::Ended(None),
                 },
                 () = self.shared.changed.notified() => {}
-                () = self.input.wait_for_room(), if matches!(progress, Progress::NeedsMemory) => {}
+                () = self.input.wait_for_room(self.unfinished.bytes()), if matches!(progress, Progress::NeedsMemory) => {}
             }
         }
     }
@@ -132,6 +134,7 @@ impl Connection {
         let core = &mut *self.shared.core.lock();
         core.engine.set_settings(with_limits(settings));
         core.backlog = budgets.output.empty_reservation();
+        self.share = budgets.share.clone();
         self.input.listener = budgets.input.clone();
         self.unfinished = budgets.unfinished.empty_reservation();
         self.socket_stall = StallWatch::new(&budgets.output);

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
@@ -16,6 +17,8 @@ use crate::{MemoryPool, MemoryShare, Pace, Reservation};
 /// Part of each body and answer that is not counted, bytes: the number of connections bounds it. So small
 /// calls are served while slow clients hold all the counted memory.
 pub(super) const UNCOUNTED_BYTES: usize = 16 * 1024;
+/// Longest wait for the memory of a body. A stalled client gives its own back in less.
+const MEMORY_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Memory for the bodies of all requests of a listener, and for answers that clients have not read.
 #[derive(Clone)]
@@ -40,13 +43,10 @@ impl RequestMemory {
         BodyBuffer { bytes: Vec::new(), bytes_max, memory: self.requests.empty_reservation() }
     }
 
-    pub(super) fn reserve(&self, bytes: usize) -> Option<Reservation> {
-        self.requests.try_reserve(counted_bytes(bytes))
-    }
-
     /// Reads a body. Its memory is in use until the reservation is dropped.
     pub(super) async fn read(&self, mut body: Incoming) -> Result<(Bytes, Reservation), StatusCode> {
-        let size_max = body.size_hint().exact().map_or(self.body_bytes_max, |size| size as usize);
+        let announced = body.size_hint().exact();
+        let size_max = announced.map_or(self.body_bytes_max, |size| size as usize);
         if size_max > self.body_bytes_max {
             return Err(StatusCode::PAYLOAD_TOO_LARGE);
         }
@@ -55,6 +55,17 @@ impl RequestMemory {
             let mut pace = Pace::new(&self.requests);
             while let Some(frame) = pace.wait(body.frame()).await.ok_or(StatusCode::REQUEST_TIMEOUT)? {
                 let Ok(data) = frame.map_err(|_| StatusCode::BAD_REQUEST)?.into_data() else { continue };
+                // It holds nothing yet, so it can wait for all that it needs. An announcement alone gets nothing.
+                if announced.is_some()
+                    && buffer.memory.bytes() == 0
+                    && counted_bytes(buffer.bytes.len() + data.len()) > 0
+                {
+                    let reserving = self.requests.reserve(counted_bytes(size_max) * self.body_copies);
+                    let reserved = tokio::time::timeout(MEMORY_WAIT_MAX, reserving).await;
+                    buffer.memory = reserved.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)?;
+                    buffer.bytes.reserve_exact(size_max - buffer.bytes.len());
+                    pace.finish();
+                }
                 pace.advance(data.len());
                 buffer.push(&data)?;
             }
@@ -78,7 +89,9 @@ impl RequestMemory {
     }
 }
 
-fn counted_bytes(bytes: usize) -> usize {
+/// What counts of a body, or of its decoded form, with this size.
+#[must_use]
+pub fn counted_bytes(bytes: usize) -> usize {
     bytes.saturating_sub(UNCOUNTED_BYTES)
 }
 

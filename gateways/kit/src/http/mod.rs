@@ -1,7 +1,7 @@
 //! An HTTP/1.1 listener that reads whole requests, within limits, and drains before it ends.
 //!
-//! Invariants: every request passes the listener's [`Guard`] first. A request for which there is no memory is
-//! refused. When a client goes away before it has its answer, the future that makes the answer is dropped.
+//! Invariants: every request passes the listener's [`Guard`] first. A request for which there is no memory in
+//! time is refused. When a client goes away before it has its answer, the future that makes it is dropped.
 
 mod body;
 mod connection;
@@ -18,9 +18,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::listener::IncomingClients;
 pub use crate::listener::{DRAIN_MAX, Socket};
-use crate::{Accepted, MemoryPool, MemoryShare, Reservation};
+use crate::{Accepted, MemoryPool, MemoryShare};
 use body::RequestMemory;
-pub use body::{BodyBuffer, ResponseBody};
+pub use body::{BodyBuffer, ResponseBody, counted_bytes};
 pub use credentials::{HttpCredentials, credentials};
 pub use guard::{Guard, Login, Refusal, Surface};
 
@@ -114,14 +114,6 @@ impl HttpServer {
     #[must_use]
     pub fn body_buffer(&self, bytes_max: usize) -> BodyBuffer {
         self.memory.buffer(bytes_max)
-    }
-
-    /// Counts what the gateway makes of a body, such as its decoded form.
-    ///
-    /// # Errors
-    /// 503 if other requests hold the memory.
-    pub fn reserve(&self, bytes: usize) -> Result<Reservation, StatusCode> {
-        self.memory.reserve(bytes).ok_or(StatusCode::SERVICE_UNAVAILABLE)
     }
 }
 
@@ -218,15 +210,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn slow_clients_hold_only_what_they_have_sent_and_never_keep_small_calls_out() {
+    async fn slow_clients_make_way_for_others_and_never_keep_small_calls_out() {
         let size = 8 * body::UNCOUNTED_BYTES;
         let server = Server::with(HttpLimits { connections: 9, body_bytes: size, body_copies: 1 });
         let (large, started) = ("x".repeat(size), tokio::time::Instant::now());
         let _announced = server.send_part("/", "x", size).await;
         assert!(read(server.send("/", &large).await).await.ends_with(&large));
         let unfinished = server.send_part("/", &large[1..], size).await;
-        assert!(read(server.send("/", &large).await).await.starts_with("HTTP/1.1 503"));
         assert!(read(server.send("/", "small").await).await.ends_with("small"));
+        assert_eq!(started.elapsed(), Duration::ZERO);
+        assert!(read(server.send("/", &large).await).await.ends_with(&large));
+        assert!(started.elapsed() > Duration::ZERO, "it has waited for the memory");
         assert!(read(unfinished).await.starts_with("HTTP/1.1 408"));
         assert!(started.elapsed() < BODY_TIMEOUT);
         let _unread = server.send("/", &large).await;

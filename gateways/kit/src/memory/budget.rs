@@ -20,11 +20,13 @@ use crate::{Accepted, IncomingClients, LogLimit, Reservation};
 const BUDGET_BYTES_DEFAULT: usize = 2048 << 20;
 /// More buffered messages make no gateway faster, bytes.
 const POOL_BYTES_MAX: usize = 256 << 20;
-/// A pool is guaranteed the budget divided by this. All gateways together have about 40 pools.
+/// A pool is guaranteed the budget divided by this. All gateways together have about 50 pools.
 const GUARANTEE_DIVISOR: usize = 192;
 /// The estimated tasks and buffers of a connection, bytes.
 const CONNECTION_BYTES: usize = 24 * 1024;
-/// The same for a consumer, link or waiting receive, with its call to the node, bytes.
+/// The same for a channel, or a link on which a client sends, bytes.
+const CHANNEL_BYTES: usize = 8 * 1024;
+/// The same for a consumer or a waiting receive, with its call to the node, bytes.
 const STREAM_BYTES: usize = 40 * 1024;
 
 /// The memory of all gateways of a process. Clones share it.
@@ -137,7 +139,13 @@ impl MemoryShare {
         self.budget.add_pool([self.gateway, name], PoolKind::Buffers, bytes_max, gauge.cloned())
     }
 
-    /// Counts a consumer, link or waiting receive. `None`: it must be refused. Streams leave room for
+    /// Counts a channel, or a link on which a client sends. `None`: it must be refused.
+    #[must_use]
+    pub fn admit_channel(&self) -> Option<Reservation> {
+        self.connections.try_reserve(CHANNEL_BYTES)
+    }
+
+    /// Counts a consumer or a waiting receive. `None`: it must be refused. Streams leave room for
     /// connections, so that producers still get in.
     #[must_use]
     pub fn admit_stream(&self) -> Option<Reservation> {

@@ -21,6 +21,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// [contended](MemoryPool::is_contended).
 pub struct Pace {
     pool: MemoryPool,
+    grace: Duration,
+    is_needed: fn(&MemoryPool) -> bool,
     /// `None` until the transfer waits for the first time.
     deadline: Option<Pin<Box<Sleep>>>,
 }
@@ -29,7 +31,14 @@ impl Pace {
     /// For a transfer that holds memory of `pool`.
     #[must_use]
     pub fn new(pool: &MemoryPool) -> Self {
-        Self { pool: pool.clone(), deadline: None }
+        Self { pool: pool.clone(), grace: GRACE, is_needed: MemoryPool::is_contended, deadline: None }
+    }
+
+    /// For clients that routinely stop reading, and lose their work with their connection. They get twice the
+    /// time, which counts only while somebody waits for the pool.
+    #[must_use]
+    pub fn lenient(pool: &MemoryPool) -> Self {
+        Self { grace: 2 * GRACE, is_needed: MemoryPool::has_waiters, ..Self::new(pool) }
     }
 
     /// Waits for a step of the client. `None`: the transfer is overdue.
@@ -45,7 +54,7 @@ impl Pace {
     pub fn advance(&mut self, bytes: usize) {
         if let Some(timer) = &mut self.deadline {
             let earned = Duration::from_micros(bytes as u64 * 1_000_000 / BYTES_PER_SECOND_MIN);
-            let deadline = (timer.deadline() + earned).min(Instant::now() + GRACE);
+            let deadline = (timer.deadline() + earned).min(Instant::now() + self.grace);
             timer.as_mut().reset(deadline);
         }
     }
@@ -56,10 +65,10 @@ impl Pace {
     }
 
     pub(super) fn poll_overdue(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let timer = self.deadline.get_or_insert_with(|| Box::pin(sleep(GRACE)));
+        let timer = self.deadline.get_or_insert_with(|| Box::pin(sleep(self.grace)));
         loop {
             ready!(timer.as_mut().poll(context));
-            if self.pool.is_contended() {
+            if (self.is_needed)(&self.pool) {
                 return Poll::Ready(());
             }
             timer.as_mut().reset(Instant::now() + CHECK_INTERVAL);

@@ -44,10 +44,6 @@ impl MessageReader {
         }
     }
 
-    pub(super) fn server(&self) -> &HttpServer {
-        &self.server
-    }
-
     /// `None` at the end of the body. Cancel-safe.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         if self.deadline.is_none() {

@@ -71,7 +71,7 @@ async fn run_unary(
     call.deadline = deadline;
     let message = messages.next().await?;
     let message = message.ok_or_else(|| Status::invalid_argument("The call has no request."))?;
-    let request = method.shape.check(message, &dispatcher.http)?;
+    let request = method.shape.check(message, &dispatcher.decoded_memory)?;
     messages.expect_end().await?;
     let Reply { bytes, undo } = dispatcher.run(method, call, request, slot).await?;
     Ok(Reply { bytes: dispatcher.response_memory.hold(bytes)?, undo })

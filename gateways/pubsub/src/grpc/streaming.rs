@@ -22,7 +22,7 @@ pub(crate) struct Requests {
     /// Why the gateway ends the stream.
     interruption: Shared<BoxFuture<'static, Status>>,
     /// Counts a request until the handler asks for the next.
-    memory: Option<Reservation>,
+    memory: Reservation,
 }
 
 pub(crate) struct Responses {
@@ -54,7 +54,12 @@ pub(super) async fn serve(
     let _open = GaugeGuard::new(&dispatcher.metrics.streams);
     writer.send_head(super::response(()));
     let interruption = interruption(call.clone()).boxed().shared();
-    let mut requests = Requests { messages, shape: &method.shape, interruption, memory: None };
+    let mut requests = Requests {
+        messages,
+        shape: &method.shape,
+        interruption,
+        memory: dispatcher.decoded_memory.empty_reservation(),
+    };
     let mut responses = Responses { writer, memory: dispatcher.response_memory.clone() };
     let outcome = streaming_pull::streaming_pull(&call, &mut requests, &mut responses).await;
     let status = outcome.err().unwrap_or_else(|| Status::ok(""));
@@ -74,15 +79,15 @@ async fn interruption(call: Call) -> Status {
 impl Requests {
     /// `None`: the client sends no more. It also fails when the login ends or the node stops. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Result<Option<api::StreamingPullRequest>, Status> {
-        self.memory = None;
+        self.memory.shrink_to(0);
         let message = tokio::select! {
             biased;
             status = self.interruption.clone() => return Err(status),
             message = self.messages.next() => message?,
         };
         let Some(message) = message else { return Ok(None) };
-        let CheckedRequest { bytes, memory } = self.shape.check(message, self.messages.server())?;
-        self.memory = Some(memory);
+        let CheckedRequest { bytes, memory } = self.shape.check(message, self.memory.pool())?;
+        self.memory = memory;
         decode(bytes).map(Some)
     }
 }

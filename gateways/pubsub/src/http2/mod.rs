@@ -93,7 +93,7 @@ async fn serve_call(dispatcher: Arc<Dispatcher>, mut request: Request<RecvStream
         return;
     }
     let (head, body) = request.into_parts();
-    let reader = BodyReader::new(body, dispatcher.http.request_memory());
+    let reader = BodyReader::new(body, dispatcher.http.request_memory(), &dispatcher.arriving_memory);
     let content_type = head.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let media_type = content_type.and_then(|text| text.split(';').next());
     if matches!(media_type, Some(grpc::CONTENT_TYPE | "application/grpc+proto")) {

@@ -20,7 +20,8 @@ pub(crate) struct BodyReader {
     stream: RecvStream,
     /// The rest of the last frame.
     unread: Bytes,
-    pace: Pace,
+    /// One for the pool of bodies, and one for that of arriving calls.
+    paces: [Pace; 2],
     /// Held while a request is incomplete, so that many idle calls make the pool contended.
     memory: Reservation,
 }
@@ -36,23 +37,33 @@ pub(crate) struct ResponseWriter {
 }
 
 impl BodyReader {
-    pub(super) fn new(stream: RecvStream, pool: &MemoryPool) -> Self {
-        Self { stream, unread: Bytes::new(), pace: Pace::new(pool), memory: pool.empty_reservation() }
+    pub(super) fn new(stream: RecvStream, bodies: &MemoryPool, calls: &MemoryPool) -> Self {
+        Self {
+            stream,
+            unread: Bytes::new(),
+            paces: [bodies, calls].map(Pace::new),
+            memory: calls.empty_reservation(),
+        }
     }
 
     /// Waits for the next request of a stream, which may take any time. Cancel-safe.
     pub(crate) async fn wait_for_request(&mut self) -> Result<(), Status> {
-        self.pace.finish();
+        self.paces.iter_mut().for_each(Pace::finish);
         fill(&mut self.stream, &mut self.unread).await
     }
 
     /// The next bytes; `None` at the end of the body. Cancel-safe.
     pub(crate) async fn read(&mut self, bytes_max: usize) -> Result<Option<Bytes>, Status> {
         self.memory.resize(ARRIVING_CALL_BYTES);
-        self.pace.wait(fill(&mut self.stream, &mut self.unread)).await.ok_or_else(too_slow)??;
+        let [of_body, of_call] = &mut self.paces;
+        of_body
+            .wait(of_call.wait(fill(&mut self.stream, &mut self.unread)))
+            .await
+            .flatten()
+            .ok_or_else(too_slow)??;
         self.memory.shrink_to(0);
         let part = self.unread.split_to(bytes_max.min(self.unread.len()));
-        self.pace.advance(part.len());
+        self.paces.iter_mut().for_each(|pace| pace.advance(part.len()));
         Ok((!part.is_empty()).then_some(part))
     }
 }

@@ -126,7 +126,7 @@ async fn run(
     let method = matched.method;
     let call = dispatcher.admit(method, head).await?;
     let transcoded = transcode(dispatcher, matched, head, body.clone()).await?;
-    let request = method.shape.check(transcoded.message, &dispatcher.http)?;
+    let request = method.shape.check(transcoded.message, &dispatcher.decoded_memory)?;
     let Reply { bytes, undo } = dispatcher.run(method, call, request, slot).await?;
     let message = bytes.slice(grpc::PREFIX_BYTES..);
     let json = response::to_json(method.descriptor.output(), message, transcoded.wants_enum_numbers)?;
