@@ -60,6 +60,7 @@ impl Gateway for IbmMqGateway {
         let limits = HttpLimits { connections: CONNECTIONS_MAX, body_bytes: BODY_BYTES_MAX, body_copies: 3 };
         let shutdown = context.shutdown.clone();
         let server = HttpServer::new(guard, limits, &context.node.memory, shutdown.clone())
+            .with_slow_readers()
             .with_refusals(|status| Error::of_body(status).response());
         let state = Arc::new(rest::State::new(settings, &context, server.response_memory(), listener.is_tls));
         Box::pin(async move {

@@ -27,6 +27,7 @@ use crate::auth::caller::{Caller, HOP_HEADER, PRINCIPAL_HEADER};
 use crate::config::GRPC_MESSAGE_BYTES_MAX;
 use crate::net::any_call::{self, AnyAnswer, AnyRequest};
 use crate::net::listener::connection::ClientConnection;
+use crate::net::listener::response_budget::{reserve_response, try_reserve_response};
 use crate::net::shared_calls::SharedCalls;
 use crate::status::{self, Reason};
 
@@ -104,18 +105,27 @@ pub async fn any_unary(
     kind: CallKind,
     deadline: Duration,
 ) -> Result<Response<AnyAnswer>, Status> {
-    let message = asked.message.to_any();
     let call = async {
-        let response = if !caller.is_forwarded
-            && let Some(pending) = remote.shared_calls.begin(caller, rule, &message, deadline)
-        {
-            pending.answer().await.map(Response::new)
-        } else {
-            let mut request = request(caller, message)?;
-            request.set_timeout(deadline);
-            let mut grpc = client(remote);
-            grpc.ready().await.map_err(|error| unreachable_error(remote, &error))?;
-            call::unary_bytes(&mut grpc, rule.path, request).await
+        let response = loop {
+            let message = asked.message.to_any();
+            let response = if !caller.is_forwarded
+                && let Some(pending) = remote.shared_calls.begin(caller, rule, &message, deadline)
+            {
+                pending.answer().await.map(Response::new)
+            } else {
+                let mut request = request(caller, message)?;
+                request.set_timeout(deadline);
+                let mut grpc = client(remote);
+                grpc.ready().await.map_err(|error| unreachable_error(remote, &error))?;
+                call::unary_bytes(&mut grpc, rule.path, request).await
+            };
+            let bytes = response.as_ref().map_or(0, |response| response.get_ref().len());
+            // Only a read can be fetched again when there is memory for it.
+            if try_reserve_response(bytes) || kind != CallKind::Read {
+                break response;
+            }
+            drop(response);
+            reserve_response(bytes as u64).await;
         };
         let response = response.and_then(|response| {
             let (metadata, data, extensions) = response.into_parts();

@@ -60,7 +60,8 @@ impl AmqpGateway {
     /// Serves the management API until `shutdown`, and then finishes the open requests.
     pub async fn serve_management(self, incoming: IncomingClients, shutdown: CancellationToken) {
         let guard = self.management_guard();
-        let server = HttpServer::new(guard, LIMITS, &self.settings().memory, shutdown.clone());
+        let server =
+            HttpServer::new(guard, LIMITS, &self.settings().memory, shutdown.clone()).with_slow_readers();
         let memory = server.response_memory().clone();
         let api = Arc::new(ManagementApi { gateway: self, rates: Rates::default(), memory });
         let service = move |request| {

@@ -63,7 +63,7 @@ struct Round {
     is_final: bool,
     /// Records were read that did not fit.
     is_full: bool,
-    /// The size of a page for which there was no memory, or 0.
+    /// See [`FetchMemory::refused_bytes`].
     refused_bytes: usize,
     memory: Option<Reservation>,
 }
@@ -94,7 +94,7 @@ pub(crate) async fn fetch(
         reader.slot(&mut response).error = ErrorCode::NotLeaderOrFollower;
         has_errors = true;
     }
-    let mut needed_bytes = 0;
+    let mut needed_bytes = session.refused_bytes;
     loop {
         let round = read_all(session, &mut readers, needed_bytes, bytes_max, &mut response).await;
         if round.bytes == 0 && round.refused_bytes > needed_bytes {
@@ -104,6 +104,7 @@ pub(crate) async fn fetch(
         let is_enough = round.bytes >= request.bytes_min.max(0) as usize;
         if is_enough || round.is_final || has_errors || Instant::now() >= deadline {
             session.gateway.metrics.fetched_bytes.inc_by(round.bytes as u64);
+            session.refused_bytes = round.refused_bytes;
             return (response, round.memory);
         }
         let _waiting = GaugeGuard::new(&session.gateway.metrics.waiting_fetches);

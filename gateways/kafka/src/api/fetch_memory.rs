@@ -37,12 +37,12 @@ impl FetchMemory {
         if has_room {
             claims.claimed_bytes += bytes;
         } else {
-            claims.refused_bytes = bytes;
+            claims.refused_bytes = claims.claimed_bytes + bytes;
         }
         has_room
     }
 
-    /// The size of a page that was refused, or 0.
+    /// What a refused page would have needed together with those before it, or 0.
     pub(crate) fn refused_bytes(&self) -> usize {
         self.0.lock().refused_bytes
     }

@@ -32,6 +32,9 @@ pub(crate) struct Session {
     pub(crate) lanes: AppendLanes,
     /// Fetches so far. Partitions take turns at being the first by it.
     pub(crate) fetch_count: usize,
+    /// The memory that the last fetch lacked for a page, or 0. The next one waits for that much, so that
+    /// partitions with small batches cannot starve it.
+    pub(crate) refused_bytes: usize,
     /// The client reports -1 for all records of a batch whose offset is -1.
     pub(crate) knows_unknown_offset: bool,
     /// How many brokers had left when the client last had reason to ask. `None`: it finds out by itself.
@@ -53,6 +56,7 @@ impl Session {
             client,
             lanes,
             fetch_count: 0,
+            refused_bytes: 0,
             knows_unknown_offset: false,
             known_departures: None,
             listing: None,

@@ -30,7 +30,7 @@ where
         // One read may fill the buffer beyond its size, so that alone does not limit a head.
         .max_header_size(HEAD_BYTES_MAX)
         .max_headers(HEADERS_MAX)
-        .serve_connection(TokioIo::new(paced_socket(socket, server.response_memory())), answer);
+        .serve_connection(TokioIo::new(paced_socket(socket, &server.paced_by)), answer);
     let mut connection = pin!(connection);
     let mut is_draining = false;
     loop {

@@ -53,6 +53,8 @@ pub struct HttpLimits {
 pub struct HttpServer {
     guard: Guard,
     memory: RequestMemory,
+    /// A slow reader is cut when this pool is short.
+    paced_by: MemoryPool,
     refuse: fn(StatusCode) -> Response<Bytes>,
     drain: CancellationToken,
 }
@@ -80,13 +82,21 @@ impl HttpServer {
     /// After `drain`, each connection finishes its open request and accepts no other.
     #[must_use]
     pub fn new(guard: Guard, limits: HttpLimits, memory: &MemoryShare, drain: CancellationToken) -> Self {
-        Self { guard, memory: RequestMemory::new(limits, memory), refuse: connection::plain_refusal, drain }
+        let memory = RequestMemory::new(limits, memory);
+        Self { guard, paced_by: memory.responses.clone(), memory, refuse: connection::plain_refusal, drain }
     }
 
     /// Words the refusals of bodies in the listener's protocol, instead of plain text.
     #[must_use]
     pub fn with_refusals(self, refuse: fn(StatusCode) -> Response<Bytes>) -> Self {
         Self { refuse, ..self }
+    }
+
+    /// For a listener whose responses carry messages that are gone from their queues. Cutting a slow reader
+    /// would lose them, so only [`WRITE_STALL_MAX`] applies.
+    #[must_use]
+    pub fn with_slow_readers(self) -> Self {
+        Self { paced_by: MemoryPool::new(usize::MAX, None), ..self }
     }
 
     /// Serves one connection.

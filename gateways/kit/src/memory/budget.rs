@@ -20,8 +20,10 @@ use crate::{Accepted, IncomingClients, LogLimit, Reservation};
 const BUDGET_BYTES_DEFAULT: usize = 2048 << 20;
 /// More buffered messages make no gateway faster, bytes.
 const POOL_BYTES_MAX: usize = 256 << 20;
-/// A pool is guaranteed the budget divided by this. All gateways together have about 50 pools.
-const GUARANTEE_DIVISOR: usize = 192;
+/// A pool is guaranteed the budget divided by this. All gateways together have about 40 of buffers.
+const GUARANTEE_DIVISOR: usize = 256;
+/// The same for connections, which other gateways never give back.
+const CONNECTIONS_GUARANTEE_DIVISOR: usize = 64;
 /// The estimated tasks and buffers of a connection, bytes.
 const CONNECTION_BYTES: usize = 24 * 1024;
 /// The same for a channel, or a link on which a client sends, bytes.
@@ -111,7 +113,11 @@ impl MemoryBudget {
         bytes_max: usize,
         gauge: Option<IntGauge>,
     ) -> MemoryPool {
-        let guaranteed_bytes = (self.0.bytes / GUARANTEE_DIVISOR).min(bytes_max / 8);
+        let divisor = match kind {
+            PoolKind::Buffers => GUARANTEE_DIVISOR,
+            PoolKind::Connections => CONNECTIONS_GUARANTEE_DIVISOR,
+        };
+        let guaranteed_bytes = (self.0.bytes / divisor).min(bytes_max / 8);
         self.0.committed_bytes.fetch_add(guaranteed_bytes as isize, SeqCst);
         let allotment = Allotment { budget: Arc::clone(&self.0), kind, guaranteed_bytes };
         let pool = MemoryPool::with_allotment(bytes_max, gauge, Some(allotment));

@@ -17,12 +17,14 @@ const BYTES_PER_SECOND_MIN: u64 = 64 * 1024;
 /// How often a transfer that is behind looks at its pool.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The deadline of a transfer to or from a client. It counts only while the pool is
-/// [contended](MemoryPool::is_contended).
+/// The deadline of a transfer to or from a client. It counts only while the pool is full, somebody waits for
+/// it, or somebody was just refused.
 pub struct Pace {
     pool: MemoryPool,
     grace: Duration,
     is_needed: fn(&MemoryPool) -> bool,
+    /// That of the pool at the last check.
+    refusal_count: u64,
     /// `None` until the transfer waits for the first time.
     deadline: Option<Pin<Box<Sleep>>>,
 }
@@ -31,11 +33,17 @@ impl Pace {
     /// For a transfer that holds memory of `pool`.
     #[must_use]
     pub fn new(pool: &MemoryPool) -> Self {
-        Self { pool: pool.clone(), grace: GRACE, is_needed: MemoryPool::is_contended, deadline: None }
+        Self {
+            pool: pool.clone(),
+            grace: GRACE,
+            is_needed: |pool| pool.is_full() || pool.has_waiters(),
+            refusal_count: 0,
+            deadline: None,
+        }
     }
 
     /// For clients that routinely stop reading, and lose their work with their connection. They get twice the
-    /// time, which counts only while somebody waits for the pool.
+    /// time, and may fill a pool that nobody else asks for.
     #[must_use]
     pub fn lenient(pool: &MemoryPool) -> Self {
         Self { grace: 2 * GRACE, is_needed: MemoryPool::has_waiters, ..Self::new(pool) }
@@ -55,6 +63,7 @@ impl Pace {
         if let Some(timer) = &mut self.deadline {
             let earned = Duration::from_micros(bytes as u64 * 1_000_000 / BYTES_PER_SECOND_MIN);
             let deadline = (timer.deadline() + earned).min(Instant::now() + self.grace);
+            self.refusal_count = self.pool.refusal_count();
             timer.as_mut().reset(deadline);
         }
     }
@@ -65,10 +74,14 @@ impl Pace {
     }
 
     pub(super) fn poll_overdue(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let timer = self.deadline.get_or_insert_with(|| Box::pin(sleep(self.grace)));
+        let timer = self.deadline.get_or_insert_with(|| {
+            self.refusal_count = self.pool.refusal_count();
+            Box::pin(sleep(self.grace))
+        });
         loop {
             ready!(timer.as_mut().poll(context));
-            if (self.is_needed)(&self.pool) {
+            let earlier_count = std::mem::replace(&mut self.refusal_count, self.pool.refusal_count());
+            if (self.is_needed)(&self.pool) || self.refusal_count > earlier_count {
                 return Poll::Ready(());
             }
             timer.as_mut().reset(Instant::now() + CHECK_INTERVAL);

@@ -53,6 +53,8 @@ pub(super) struct Pool {
     /// Tasks that wait, so that freeing memory takes no lock while there is none.
     waiter_count: AtomicUsize,
     next_ticket: AtomicU64,
+    /// Reservations that could not grow, since the start.
+    refusal_count: AtomicU64,
 }
 
 #[derive(Default)]
@@ -112,6 +114,7 @@ impl MemoryPool {
             guarantee_lock: Mutex::default(),
             waiters: Mutex::default(),
             waiter_count: AtomicUsize::new(0),
+            refusal_count: AtomicU64::new(0),
             next_ticket: AtomicU64::new(0),
         }))
     }
@@ -146,7 +149,11 @@ impl MemoryPool {
         self.0.waiter_count.load(SeqCst) > 0
     }
 
-    /// Whether holders should give memory back.
+    pub(super) fn refusal_count(&self) -> u64 {
+        self.0.refusal_count.load(SeqCst)
+    }
+
+    /// Whether holders should take less.
     #[must_use]
     pub fn is_contended(&self) -> bool {
         self.is_half_full() || self.has_waiters()
@@ -223,6 +230,7 @@ impl Reservation {
         if let Ok(used_before) = pool.used_bytes.fetch_update(SeqCst, SeqCst, grown) {
             pool.record(used_before, self.bytes, self.bytes + bytes);
         } else if bytes > 0 && !pool.claim_guarantee(self.bytes, self.bytes.saturating_add(bytes)) {
+            pool.refusal_count.fetch_add(1, SeqCst);
             return false;
         }
         self.bytes += bytes;

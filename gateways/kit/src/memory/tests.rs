@@ -61,7 +61,8 @@ fn fill(pool: &MemoryPool, bytes: usize) -> Vec<Reservation> {
 #[tokio::test]
 async fn greedy_pools_stay_within_the_budget_and_any_message_of_another_passes() {
     let budget = MemoryBudget::new(300 * MIB);
-    let pools = [(); 30].map(|()| budget.share("greedy").pool("sends", None));
+    let greedy = budget.share("greedy");
+    let pools = [(); 30].map(|()| greedy.pool("sends", None));
     let other = budget.share("other").pool("sends", None);
     let _held = pools.each_ref().map(|pool| fill(pool, 50_000));
     assert!(pools[0].used_bytes() > 100 * MIB, "the first has borrowed");
@@ -111,7 +112,8 @@ fn connections_displace_buffers_but_not_the_connections_of_another_gateway() {
 
 #[tokio::test(start_paused = true)]
 async fn a_trickle_is_overdue_only_while_others_need_the_memory() {
-    for (bytes_per_second, used_bytes, is_overdue) in [(100, 0, false), (100, 5, true), (100_000, 5, false)] {
+    for (bytes_per_second, used_bytes, is_overdue) in [(100, 9, false), (100, 10, true), (100_000, 10, false)]
+    {
         let memory = MemoryPool::new(10, None).reserve(used_bytes).await;
         let mut pace = Pace::new(memory.pool());
         let transfer = async {

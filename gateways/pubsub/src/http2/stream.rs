@@ -14,7 +14,7 @@ use tonic::Status;
 use super::ResponseMemory;
 
 /// What a call takes while its request arrives, beside the counted part of its body, bytes.
-const ARRIVING_CALL_BYTES: usize = 16 * 1024;
+const ARRIVING_CALL_BYTES: usize = 20 * 1024;
 
 pub(crate) struct BodyReader {
     stream: RecvStream,
@@ -22,7 +22,7 @@ pub(crate) struct BodyReader {
     unread: Bytes,
     /// One for the pool of bodies, and one for that of arriving calls.
     paces: [Pace; 2],
-    /// Held while a request is incomplete, so that many idle calls make the pool contended.
+    /// Held while a request is incomplete, so that many idle calls fill the pool.
     memory: Reservation,
 }
 

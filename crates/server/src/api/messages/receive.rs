@@ -249,7 +249,7 @@ async fn hand_over(
     reserved: InFlightReservation,
     deliveries: Vec<Delivery>,
 ) -> Result<v1::ReceiveResponse, Status> {
-    reserve_response(deliveries.iter().map(|one| one.payload.len()).sum()).await;
+    wait_for_memory(local, params, &deliveries).await?;
     let mut deliveries = deliveries_to_proto(local, Recipient::Receive(params.consumer), deliveries).await?;
     let wall = local.replica.clock.wall_clock();
     deliveries.iter_mut().for_each(|one| one.deadline_ms = wall.wall_ms(one.deadline_ms));
@@ -260,6 +260,28 @@ async fn hand_over(
         reserved.keep_until_leases_end(tokens, Duration::from_millis(first.lease_left_ms));
     }
     Ok(response(local, deliveries))
+}
+
+/// The leases run meanwhile, so the wait ends long before they or the call do.
+async fn wait_for_memory(
+    local: &LocalQueue,
+    params: &ReceiveParams,
+    deliveries: &[Delivery],
+) -> Result<(), Status> {
+    let Some(first) = deliveries.first() else { return Ok(()) };
+    let lease_left = Duration::from_millis(first.deadline_ms.saturating_sub(local.replica.clock.now_ms()));
+    let wait = lease_left.min(params.deadline.saturating_duration_since(Instant::now())) / 2;
+    let reserving = reserve_response(deliveries.iter().map(|one| one.payload.len()).sum());
+    // Messages that are delivered at most once cannot go back.
+    if tokio::time::timeout(wait, reserving).await.is_ok() || params.auto_ack {
+        return Ok(());
+    }
+    let tokens =
+        deliveries.iter().rev().map(|one| TokenRange { first: one.token, last: one.token }).collect();
+    let item = SettleItem { action: SettleAction::Release.into(), tokens, ..SettleItem::default() };
+    let release = super::settle::command(local.uid, params.consumer, vec![item]);
+    local.replica.batcher.enqueue(release, params.deadline)?.await?;
+    Err(status::overloaded("the node has no memory for more responses now", status::RETRY_OVERLOAD))
 }
 
 fn response(local: &LocalQueue, deliveries: Vec<v1::Delivery>) -> v1::ReceiveResponse {

@@ -94,6 +94,8 @@ struct ReadProgress {
     progressed_at: Option<Instant>,
     /// Written to the socket since then. A large answer takes long on a slow link.
     written_bytes: usize,
+    /// When each reservation should be written.
+    grant_deadlines: Vec<Instant>,
     /// Answers that wait until the client has read others.
     wakers: Vec<Waker>,
 }
@@ -122,8 +124,14 @@ impl Connection {
         let is_unfair = UNREAD_BYTES.load(Ordering::Relaxed) >= UNREAD_BYTES_MAX
             && self.unread_bytes.load(Ordering::Relaxed) >= UNREAD_BYTES_FAIR;
         let stall_max = match self.response_budget.get().filter(|_| self.has_grants()) {
-            Some(budget) if budget.is_used_up() => STALL_UNDER_PRESSURE_MAX,
-            Some(budget) if budget.is_half_used() => STALL_MAX,
+            Some(budget) if budget.is_used_up() => {
+                // The progress of other streams must not hide one that is paused.
+                if self.read_progress.lock().grant_deadlines.iter().any(|deadline| *deadline < Instant::now())
+                {
+                    return false;
+                }
+                STALL_UNDER_PRESSURE_MAX
+            }
             _ if is_unfair => STALL_MAX,
             _ => return true,
         };
@@ -134,15 +142,20 @@ impl Connection {
         self.grant_count.load(Ordering::Relaxed) > 0
     }
 
-    pub(super) fn add_grant(&self, budget: &Arc<ResponseBudget>) {
+    pub(super) fn add_grant(&self, budget: &Arc<ResponseBudget>, deadline: Instant) {
         self.response_budget.get_or_init(|| Arc::clone(budget));
         let mut reader = self.read_progress.lock();
+        reader.grant_deadlines.push(deadline);
         if self.grant_count.fetch_add(1, Ordering::Relaxed) == 0 {
             reader.progressed_at = Some(Instant::now());
         }
     }
 
-    pub(super) fn remove_grant(&self) {
+    pub(super) fn remove_grant(&self, deadline: Instant) {
+        let deadlines = &mut self.read_progress.lock().grant_deadlines;
+        if let Some(index) = deadlines.iter().position(|known| *known == deadline) {
+            deadlines.swap_remove(index);
+        }
         self.grant_count.fetch_sub(1, Ordering::Relaxed);
     }
 

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
-use super::connection::{Connection, SMALL_BYTES_MAX};
+use super::connection::{Connection, PROGRESS_BYTES_MIN, SMALL_BYTES_MAX, STALL_UNDER_PRESSURE_MAX};
 
 /// Larger reservations have half of the budget, and a line, of their own, bytes.
 const MEDIUM_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -37,6 +38,7 @@ pub struct ResponseMemory {
 #[derive(Debug)]
 pub(super) struct Grant {
     unencoded_bytes: usize,
+    deadline: Instant,
     connection: Arc<Connection>,
     _permits: [Option<OwnedSemaphorePermit>; 2],
 }
@@ -51,14 +53,29 @@ pub async fn reserve_response(bytes: u64) {
     }
 }
 
+/// Counts a response that another node has made for the unary call of this task. `false`: it must be dropped,
+/// and may be fetched again after [`reserve_response`].
+#[must_use]
+pub fn try_reserve_response(bytes: usize) -> bool {
+    let Some(memory) = ResponseMemory::current().filter(|_| bytes > SMALL_BYTES_MAX) else { return true };
+    let bytes = bytes.min(memory.budget.half_bytes);
+    if let Some(grant) = memory.grants.lock().front_mut().filter(|grant| grant.unencoded_bytes >= bytes) {
+        grant.unencoded_bytes = bytes;
+        return true;
+    }
+    memory.clear();
+    let permit = memory.budget.half_for(bytes).try_acquire_many_owned(bytes as u32);
+    permit.map(|permit| memory.add_grant(bytes, [None, Some(permit)])).is_ok()
+}
+
 impl ResponseBudget {
     pub(super) fn new(bytes: u64) -> Arc<Self> {
         let half_bytes = (bytes / 2).min(u32::MAX.into()) as usize;
         Arc::new(Self { free_bytes: [(); 2].map(|()| Arc::new(Semaphore::new(half_bytes))), half_bytes })
     }
 
-    pub(super) fn is_half_used(&self) -> bool {
-        self.free_bytes.iter().any(|free| free.available_permits() < self.half_bytes / 2)
+    fn half_for(&self, bytes: usize) -> Arc<Semaphore> {
+        Arc::clone(&self.free_bytes[usize::from(bytes > MEDIUM_BYTES_MAX)])
     }
 
     /// A call that waits takes all that is free, so this is true while any does.
@@ -87,16 +104,27 @@ impl ResponseMemory {
         if bytes <= SMALL_BYTES_MAX {
             return;
         }
-        let free = Arc::clone(&self.budget.free_bytes[usize::from(bytes > MEDIUM_BYTES_MAX)]);
+        let free = self.budget.half_for(bytes);
         // One connection with many slow streams must not take the other half, too.
         let turn = match free.available_permits() < self.budget.half_bytes / 2 {
             true => Arc::clone(&self.connection.response_turn).acquire_owned().await.ok(),
             false => None,
         };
         let permit = free.acquire_many_owned(bytes.min(self.budget.half_bytes) as u32).await.ok();
-        self.connection.add_grant(&self.budget);
+        self.add_grant(bytes, [turn, permit]);
+    }
+
+    fn add_grant(&self, bytes: usize, permits: [Option<OwnedSemaphorePermit>; 2]) {
+        let steps = bytes.div_ceil(PROGRESS_BYTES_MIN) as u32;
+        let deadline = Instant::now() + STALL_UNDER_PRESSURE_MAX * (steps + 1);
+        self.connection.add_grant(&self.budget, deadline);
         let connection = Arc::clone(&self.connection);
-        self.grants.lock().push_back(Grant { unencoded_bytes: bytes, connection, _permits: [turn, permit] });
+        self.grants.lock().push_back(Grant {
+            unencoded_bytes: bytes,
+            deadline,
+            connection,
+            _permits: permits,
+        });
     }
 
     /// Frees all that no frame has taken.
@@ -126,7 +154,7 @@ impl ResponseMemory {
 
 impl Drop for Grant {
     fn drop(&mut self) {
-        self.connection.remove_grant();
+        self.connection.remove_grant(self.deadline);
     }
 }
 
@@ -156,6 +184,11 @@ mod tests {
         assert!(!stalled.connection.may_stay() && large.connection.may_stay());
         stalled.connection.note_written(1_000_000);
         assert!(stalled.connection.may_stay(), "it reads");
+        tokio::time::advance(Duration::from_secs(200)).await;
+        stalled.connection.note_written(1_000_000);
+        assert!(!stalled.connection.may_stay(), "it reads only another stream");
+        let forwarded = async { [LARGE_BYTES, 1_000_000].map(try_reserve_response) };
+        assert_eq!(ResponseMemory::scope(Some(smaller), forwarded).await, [false, true]);
         drop(unread);
         assert!(poll!(&mut waiting).is_ready());
     }

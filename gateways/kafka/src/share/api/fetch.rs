@@ -73,6 +73,7 @@ async fn answer(
         release_all(session, &key, &share.partitions).await;
     } else if request.records_max > 0 && request.bytes_max > 0 {
         acquire(session, &key, &share, &request, deadline, &mut answers).await;
+        session.refused_bytes = answers.refused_bytes;
     }
     session.gateway.metrics.fetched_bytes.inc_by(answers.bytes as u64);
     let response = ShareFetchResponse {

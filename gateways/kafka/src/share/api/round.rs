@@ -39,6 +39,7 @@ pub(super) struct Answers {
     pub(super) partitions: BTreeMap<PartitionId, AcquiredPartition>,
     pub(super) bytes: usize,
     pub(super) has_errors: bool,
+    pub(super) refused_bytes: usize,
     pub(super) memory: Option<FetchMemory>,
     record_count: usize,
 }
@@ -109,6 +110,7 @@ impl<'a> Round<'a> {
                 }
             }
         }
+        answers.refused_bytes = answers.memory.as_ref().map_or(0, FetchMemory::refused_bytes);
         answers.memory = answers.memory.take().filter(|_| answers.bytes > 0);
     }
 
@@ -149,7 +151,10 @@ impl<'a> Round<'a> {
         }
         let memory = match answers.memory.take() {
             Some(memory) => memory,
-            None => FetchMemory::reserve(&gateway.response_memory, 0, self.bytes_max).await,
+            None => {
+                FetchMemory::reserve(&gateway.response_memory, self.session.refused_bytes, self.bytes_max)
+                    .await
+            }
         };
         let memory = &*answers.memory.insert(memory);
         let bytes_max = self.bytes_max.min(memory.bytes()).saturating_sub(answers.bytes) / windows.len();

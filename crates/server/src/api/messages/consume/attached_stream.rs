@@ -121,7 +121,8 @@ impl<'a> AttachedStream<'a> {
             allowance: &session.allowance,
             reserved: InFlightReservation::default(),
             state: &session.state,
-            memory: session.memory.as_deref(),
+            // Messages that are delivered at most once would be lost if their leases ended during a wait.
+            memory: session.memory.as_deref().filter(|_| !attach_request.auto_ack),
             events,
             listed: Some(session.list_stream()),
             pending_events: Vec::new(),
