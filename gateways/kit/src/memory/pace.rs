@@ -42,6 +42,12 @@ impl Pace {
         }
     }
 
+    /// For streams that clients reopen without a loss. Their time counts as soon as other consumers get less.
+    #[must_use]
+    pub fn strict(pool: &MemoryPool) -> Self {
+        Self { is_needed: MemoryPool::is_contended, ..Self::new(pool) }
+    }
+
     /// For clients that routinely stop reading, and lose their work with their connection. They get twice the
     /// time, and may fill a pool that nobody else asks for.
     #[must_use]

@@ -99,7 +99,7 @@ impl ResponseWriter {
 
     /// The next writes hold memory of this pool.
     pub(crate) fn pace_by(&mut self, pool: &MemoryPool) {
-        self.pace = Pace::new(pool);
+        self.pace = Pace::strict(pool);
     }
 
     /// Waits until the client has made room for all bytes.
