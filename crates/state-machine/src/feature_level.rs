@@ -90,7 +90,8 @@ pub const STANDBY_LEVEL: u32 = 9;
 pub const RESTORED_RULES_LEVEL: u32 = 10;
 /// A consumer that attaches again gets the auto-acknowledged messages that never reached it.
 pub const CONSUMER_PROGRESS_LEVEL: u32 = 10;
-/// From this level on, a stream can limit its deliveries of each group, and can expect receipts.
+/// From this level on, a stream can limit its deliveries of each group, expect receipts, and ask for a least
+/// time to attach again.
 pub const GROUP_WINDOW_LEVEL: u32 = 10;
 /// Remembered ids, group states and changed headers are bounded by their queue's size and the nodes' memory.
 pub const ID_MEMORY_LEVEL: u32 = 10;

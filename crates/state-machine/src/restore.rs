@@ -94,6 +94,7 @@ fn translate_consumer(mut row: ConsumerRow) -> ConsumerRow {
         prioritized: false,
         selective: false,
         group_window: 0,
+        resume_min_ms: 0,
         confirmed_through: None,
         credit: None,
         ..row

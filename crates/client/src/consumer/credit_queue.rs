@@ -113,6 +113,16 @@ impl QueueStream {
         self.is_stopping = true;
     }
 
+    pub(super) fn rewind(&mut self, first_token: u64, last_token: u64) -> bool {
+        // A later delivery that is being released would come again, too, and then lose its lease.
+        let is_possible = self.core.stream().is_none() && !self.is_stopping && self.last_token == last_token;
+        if is_possible {
+            self.last_token = first_token.saturating_sub(1);
+            self.must_extend &= self.last_token > 0;
+        }
+        is_possible
+    }
+
     pub(super) fn is_settled(&self) -> bool {
         !self.is_stopping && self.settles.is_empty()
     }

@@ -164,6 +164,15 @@ impl EncodedStream {
         unused_tokens.into_iter().for_each(|token| self.stream_of(token).give_back(token));
     }
 
+    /// Right after [`StreamEvent::Interrupted`]: takes the latest deliveries back. Those whose leases have
+    /// survived come again unchanged, and use credit again. `false`: nothing was done, because the queue has
+    /// parts, or later deliveries were released.
+    #[must_use]
+    pub fn rewind(&mut self, first_token: u64, last_token: u64) -> bool {
+        let Streams::Queue(stream) = &mut self.streams else { return false };
+        stream.rewind(first_token, last_token)
+    }
+
     /// Whether the server has carried out all settles and stops.
     #[must_use]
     pub fn is_settled(&self) -> bool {

@@ -84,6 +84,7 @@ pub struct ConsumerBuilder {
     auto_ack: bool,
     group_window: u32,
     receipts: bool,
+    resume_min_ms: u64,
     memory: Option<Arc<dyn DeliveryMemory>>,
     memory_wait: Duration,
 }
@@ -111,6 +112,7 @@ impl ConsumerBuilder {
             auto_ack: false,
             group_window: 0,
             receipts: false,
+            resume_min_ms: 0,
             memory: None,
             memory_wait: limits::MEMORY_WAIT,
         }
@@ -157,6 +159,13 @@ impl ConsumerBuilder {
     /// It has no effect below feature level 10.
     pub fn receipts(mut self, receipts: bool) -> Self {
         self.receipts = receipts;
+        self
+    }
+
+    /// After a break, the consumer keeps its leases at least so long, also if the queue's `resume` is
+    /// shorter. At most 10 minutes. It has no effect below feature level 10.
+    pub fn resume_min(mut self, grace: Duration) -> Self {
+        self.resume_min_ms = millis_or_default(Some(grace));
         self
     }
 
@@ -310,6 +319,7 @@ impl ConsumerBuilder {
             selector: self.selector.clone(),
             group_window: self.group_window,
             receipts: self.receipts,
+            resume_min_ms: self.resume_min_ms,
             grant_wait_ms: millis_or_default(self.memory.as_ref().map(|_| self.memory_wait)),
             ..v1::ConsumerAttach::default()
         }

@@ -21,6 +21,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(1000);
 /// The peer has this long to answer the ping. After that the connection is closed.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(1000);
+/// What a peer may send ahead on one call, bytes. So much waits here for a client that does not read.
+const STREAM_WINDOW_BYTES: u32 = 512 * 1024;
+/// The most that HTTP/2 allows, so that thousands of unread streams leave room for the other calls.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 /// Connections that wait to be accepted, as after a restart. The kernel lowers it to `net.core.somaxconn`.
 const BACKLOG: u32 = 65_535;
 /// What the kernel keeps for a client that does not read, bytes. Its default is megabytes, which count
@@ -110,5 +114,7 @@ pub fn peer_endpoint(address: &str) -> Endpoint {
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
         .max_frame_size(FRAME_BYTES)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .tcp_nodelay(true)
 }

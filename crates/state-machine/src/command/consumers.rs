@@ -120,6 +120,9 @@ pub struct Attach {
     /// With `keep_leases`: deliveries that have no receipt are released soon after the stream breaks.
     #[prost(bool, tag = "19")]
     pub receipts: bool,
+    /// The least time that it has to attach again, whatever the queue's `resume_ms` is.
+    #[prost(uint64, tag = "20")]
+    pub resume_min_ms: u64,
 }
 
 /// Proves that an auto-acknowledged message has not reached its consumer, so that it may be sent again.

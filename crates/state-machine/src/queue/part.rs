@@ -43,7 +43,8 @@ impl Queue {
     pub(crate) fn has_offer_for(&self, receive: &Receive) -> bool {
         let consumer =
             self.consumers.number_of(receive.consumer).and_then(|number| self.consumers.get(number));
-        self.has_offer() || consumer.is_some_and(|consumer| !consumer.reserved.is_empty())
+        self.has_offer()
+            || consumer.and_then(|one| one.next_reserved(|sequence| self.bytes_of(sequence))).is_some()
     }
 
     pub(crate) fn remembers(&self, receive: &Receive, now_ms: TimestampMs) -> bool {

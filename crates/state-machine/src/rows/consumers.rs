@@ -80,6 +80,9 @@ pub struct ConsumerRow {
     /// The last token that is known to have arrived; 0 = none yet. Absent unless it expects receipts.
     #[prost(uint64, optional, tag = "30")]
     pub confirmed_through: Option<u64>,
+    /// The least time that it has to attach again, whatever the queue's `resume_ms` is.
+    #[prost(uint64, tag = "31")]
+    pub resume_min_ms: u64,
 }
 
 /// The hold of a consumer on an ordering group. Stored.

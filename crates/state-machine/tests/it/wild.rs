@@ -255,6 +255,7 @@ fn attach(rng: &mut Rng) -> CommandKind {
         credit: rng.chance(30).then(|| credit(rng)),
         group_window: if rng.chance(60) { 0 } else { number(rng) as u32 },
         receipts: rng.chance(50),
+        resume_min_ms: if rng.chance(80) { 0 } else { number(rng) },
         selective: rng.chance(20),
         progress: rng
             .chance(20)

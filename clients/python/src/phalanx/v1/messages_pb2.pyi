@@ -331,7 +331,7 @@ class Credit(_message.Message):
     def __init__(self, until: _Optional[int] = ..., drain: bool = ...) -> None: ...
 
 class ConsumerAttach(_message.Message):
-    __slots__ = ("namespace", "queue", "consumer_id", "incarnation", "name", "window", "lease_ms", "held", "priority", "auto_ack", "exclusive", "keep_leases", "held_group", "with_credit", "received_up_to", "selector", "client_address", "progress", "grant_wait_ms", "group_window", "receipts")
+    __slots__ = ("namespace", "queue", "consumer_id", "incarnation", "name", "window", "lease_ms", "held", "priority", "auto_ack", "exclusive", "keep_leases", "held_group", "with_credit", "received_up_to", "selector", "client_address", "progress", "grant_wait_ms", "group_window", "receipts", "resume_min_ms")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -353,6 +353,7 @@ class ConsumerAttach(_message.Message):
     GRANT_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     GROUP_WINDOW_FIELD_NUMBER: _ClassVar[int]
     RECEIPTS_FIELD_NUMBER: _ClassVar[int]
+    RESUME_MIN_MS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     queue: str
     consumer_id: bytes
@@ -374,7 +375,8 @@ class ConsumerAttach(_message.Message):
     grant_wait_ms: int
     group_window: int
     receipts: bool
-    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., name: _Optional[str] = ..., window: _Optional[_Union[Window, _Mapping]] = ..., lease_ms: _Optional[int] = ..., held: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., priority: _Optional[int] = ..., auto_ack: bool = ..., exclusive: bool = ..., keep_leases: bool = ..., held_group: bool = ..., with_credit: bool = ..., received_up_to: _Optional[int] = ..., selector: _Optional[str] = ..., client_address: _Optional[str] = ..., progress: _Optional[_Union[ConsumerProgress, _Mapping]] = ..., grant_wait_ms: _Optional[int] = ..., group_window: _Optional[int] = ..., receipts: bool = ...) -> None: ...
+    resume_min_ms: int
+    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., name: _Optional[str] = ..., window: _Optional[_Union[Window, _Mapping]] = ..., lease_ms: _Optional[int] = ..., held: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., priority: _Optional[int] = ..., auto_ack: bool = ..., exclusive: bool = ..., keep_leases: bool = ..., held_group: bool = ..., with_credit: bool = ..., received_up_to: _Optional[int] = ..., selector: _Optional[str] = ..., client_address: _Optional[str] = ..., progress: _Optional[_Union[ConsumerProgress, _Mapping]] = ..., grant_wait_ms: _Optional[int] = ..., group_window: _Optional[int] = ..., receipts: bool = ..., resume_min_ms: _Optional[int] = ...) -> None: ...
 
 class ConsumerProgress(_message.Message):
     __slots__ = ("first_incarnation", "last_token")

@@ -6,7 +6,7 @@ use crate::feature_level::{
 };
 use crate::ids::{Id128, TimestampMs, Token};
 use crate::limits::{
-    CONSUMERS_PER_QUEUE_MAX, IN_FLIGHT_TOKENS_MAX, RECEIVERS_PER_QUEUE_MAX, SETTLE_RANGES_MAX,
+    CONSUMERS_PER_QUEUE_MAX, IN_FLIGHT_TOKENS_MAX, RECEIVERS_PER_QUEUE_MAX, RESUME_MAX_MS, SETTLE_RANGES_MAX,
 };
 use crate::queue::store::consumers::{Consumer, ConsumerPhase, StreamOptions};
 use crate::queue::{ApplyContext, Queue};
@@ -191,15 +191,25 @@ impl Queue {
         self.refresh_consumers();
     }
 
+    /// How long a consumer has to attach again.
+    pub(in crate::queue) fn resume_ms_of(&self, number: u64) -> u64 {
+        let least_ms = self.consumers.get(number).map_or(0, |consumer| consumer.options.resume_min_ms);
+        self.settings().resume_ms.max(least_ms)
+    }
+
     /// After a migration, in which nobody could attach: detached consumers get their full resume time from
     /// now on.
     pub(crate) fn restart_resume_times(&mut self, now_ms: TimestampMs) {
-        let until_ms = now_ms.saturating_add(self.settings().resume_ms);
-        let detached = |phase| matches!(phase, ConsumerPhase::Detached(until) if until < until_ms);
-        let consumers = self.consumers.iter();
-        let numbers: Vec<u64> =
-            consumers.filter(|(_, consumer)| detached(consumer.phase)).map(|(number, _)| number).collect();
-        for number in numbers {
+        let extended: Vec<(u64, TimestampMs)> = self
+            .consumers
+            .iter()
+            .filter_map(|(number, consumer)| {
+                let until_ms = now_ms.saturating_add(self.resume_ms_of(number));
+                matches!(consumer.phase, ConsumerPhase::Detached(until) if until < until_ms)
+                    .then_some((number, until_ms))
+            })
+            .collect();
+        for (number, until_ms) in extended {
             self.consumers.set_phase(number, ConsumerPhase::Detached(until_ms));
         }
         self.record_use(now_ms);
@@ -266,7 +276,15 @@ fn stream_options(attach: &Attach, level: u32) -> StreamOptions {
     }
     let Attach { exclusive, keep_leases, priority, selective, .. } = *attach;
     let group_window = if level >= GROUP_WINDOW_LEVEL { attach.group_window } else { 0 };
-    StreamOptions { exclusive, keep_leases, prioritized: priority > 0, selective, group_window }
+    let resume_min_ms = if level >= GROUP_WINDOW_LEVEL { attach.resume_min_ms.min(RESUME_MAX_MS) } else { 0 };
+    StreamOptions {
+        exclusive,
+        keep_leases,
+        prioritized: priority > 0,
+        selective,
+        group_window,
+        resume_min_ms,
+    }
 }
 
 /// The tokens of the ranges, rising, each once, up to [`IN_FLIGHT_TOKENS_MAX`].

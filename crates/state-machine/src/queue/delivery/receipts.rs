@@ -42,7 +42,7 @@ impl Queue {
     pub(in crate::queue) fn detached_phase(&self, number: u64, now_ms: TimestampMs) -> ConsumerPhase {
         let wait_ms = match self.consumers.get(number).and_then(|consumer| consumer.confirmed_through) {
             Some(1..) => RECEIPT_WAIT_MS,
-            _ => self.settings().resume_ms,
+            _ => self.resume_ms_of(number),
         };
         ConsumerPhase::Detached(now_ms.saturating_add(wait_ms))
     }

@@ -27,7 +27,8 @@ impl Queue {
                 self.consumers.best_attached().filter(|number| self.is_active_consumer(Some(*number)));
             let Some(consumer) = active.and_then(|number| self.consumers.get(number)) else { return Ok(()) };
             let unreserved = unreserved.filter(|_| consumer.hold.is_none());
-            let next = unreserved.into_iter().chain(consumer.reserved.first().copied()).min();
+            let reserved = consumer.next_reserved(|sequence| self.bytes_of(sequence));
+            let next = unreserved.into_iter().chain(reserved).min();
             let bytes =
                 next.and_then(|rank| self.messages.get(rank.sequence())).map(|slot| slot.payload_bytes);
             return ensure(

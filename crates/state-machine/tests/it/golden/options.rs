@@ -9,7 +9,9 @@ use phalanx_state_machine::rows::{ConsumerRow, LostBody, OutboxRow, PastDelivery
 use super::{bytes, check};
 
 /// Each switch has a file of its own, since two that are both set could change places unnoticed.
-pub const NAMES: [&str; 20] = [
+pub const NAMES: [&str; 22] = [
+    "option-attach-resume-min",
+    "option-consumer-resume-min",
     "option-attach-group-window",
     "option-attach-receipts",
     "option-consumer-group-window",
@@ -43,6 +45,8 @@ fn golden_options_decode_to_the_same_and_encode_to_the_same() {
     check("option-attach-receipts", &Attach { receipts: true, ..Attach::default() });
     check("option-consumer-group-window", &ConsumerRow { group_window: 3, ..ConsumerRow::default() });
     check("option-consumer-receipts", &ConsumerRow { confirmed_through: Some(7), ..ConsumerRow::default() });
+    check("option-attach-resume-min", &Attach { resume_min_ms: 3, ..Attach::default() });
+    check("option-consumer-resume-min", &ConsumerRow { resume_min_ms: 3, ..ConsumerRow::default() });
     check("option-create-owner", &CreateQueue { owner: "session".into(), ..CreateQueue::default() });
     check("option-entry-owner", &QueueEntry { owner: "session".into(), ..QueueEntry::default() });
     check("option-lost-body", &LostBody { hash: 1, bytes: 9, body_bytes: 7 });

@@ -64,3 +64,28 @@ fn only_deliveries_behind_the_last_receipt_return_early_and_cost_no_attempt() {
         }
     }
 }
+
+#[test]
+fn the_active_consumer_leaves_the_last_quarter_empty_if_only_a_busy_group_waits() {
+    for mut world in both_with(&QueueSettings { single_active: true, ..QueueSettings::default() }) {
+        world.send(&["a"; 4]);
+        assert_eq!(sequences(&attach(&mut world, Attach { window_messages: 4, ..stream(4) })), [1, 2, 3]);
+    }
+}
+
+#[test]
+fn a_broken_stream_keeps_its_leases_for_the_longer_of_its_own_grace_and_that_of_the_queue() {
+    for (resume_ms, resume_min_ms) in [(1_000, 10_000), (10_000, 1_000)] {
+        for mut world in both_with(&QueueSettings { resume_ms, ..QueueSettings::default() }) {
+            world.send(&["a", "b"]);
+            attach(&mut world, Attach { resume_min_ms, ..stream(0) });
+            let detach = Detach { uid: UID, consumer: id(ANN), ..Detach::default() };
+            world.apply(CommandKind::Detach(detach)).unwrap();
+            world.pass(9_999);
+            assert_eq!(world.receive(BOB), []);
+            assert_eq!(world.settle(ANN, item(SettleAction::Ack, 1)), Ok(SettleResult::Acked));
+            world.pass(1);
+            assert_eq!(sequences(&world.receive(BOB)), [2]);
+        }
+    }
+}

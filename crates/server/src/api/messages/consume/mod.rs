@@ -127,6 +127,7 @@ struct AttachRequest {
     grant_wait_ms: u64,
     group_window: u32,
     receipts: bool,
+    resume_min_ms: u64,
     received_up_to: u64,
     progress: Option<ConsumerProgress>,
     selector: Option<Arc<Selector>>,
@@ -167,6 +168,9 @@ impl AttachRequest {
         if attach.grant_wait_ms != 0 && attach.auto_ack {
             return Err(status::invalid("attach.grant_wait_ms", "is not for a stream with auto_ack"));
         }
+        if attach.resume_min_ms > phalanx_state_machine::limits::RESUME_MAX_MS {
+            return Err(status::invalid("attach.resume_min_ms", "is longer than 10 minutes"));
+        }
         if attach.receipts && !attach.keep_leases {
             return Err(status::invalid("attach.receipts", "is only for a stream with keep_leases"));
         }
@@ -191,6 +195,7 @@ impl AttachRequest {
             grant_wait_ms: attach.grant_wait_ms,
             group_window: attach.group_window,
             receipts: attach.receipts,
+            resume_min_ms: attach.resume_min_ms,
             received_up_to: attach.received_up_to,
             progress: attach.progress.filter(|_| !Canary::StreamEndsAtOnce.is_planted()).map(|progress| {
                 ConsumerProgress {
@@ -225,6 +230,7 @@ impl AttachRequest {
             credit: self.with_credit.then(|| credit::for_deliveries(self.first_credit.unwrap_or(0))),
             group_window: self.group_window,
             receipts: self.receipts,
+            resume_min_ms: self.resume_min_ms,
             received_through: self.received_up_to,
             selective: self.selector.is_some(),
             progress: self.progress.map(Box::new),

@@ -34,6 +34,8 @@ pub(in crate::queue) struct StreamOptions {
     pub(in crate::queue) selective: bool,
     /// Most messages in flight of one ordering group; 0 = no limit.
     pub(in crate::queue) group_window: u32,
+    /// The least time that it has to attach again, whatever the queue's `resume_ms` is.
+    pub(in crate::queue) resume_min_ms: u64,
 }
 
 /// Only [`Consumers`](super::Consumers) changes it.
@@ -267,9 +269,10 @@ impl Consumer {
         let later = [u64::from(self.priority), self.join_order, u64::from(self.auto_ack)];
         let head = digest::words(6, &who) ^ digest::words(7, &how) ^ words_if_used(45, &later);
         let trial = [u64::from(self.in_flight_max.wrapping_add(1)), self.trial_until_ms, self.lost_through];
-        let StreamOptions { exclusive, keep_leases, prioritized, selective, group_window } = self.options;
+        let StreamOptions { exclusive, keep_leases, prioritized, selective, group_window, resume_min_ms } =
+            self.options;
         let receipts = self.confirmed_through.map_or(0, |token| token.wrapping_add(1));
-        let groups = words_if_used(177, &[u64::from(group_window), receipts]);
+        let groups = words_if_used(177, &[u64::from(group_window), receipts, resume_min_ms]);
         let selector = words_if_used(170, &[u64::from(selective)]);
         let options = [exclusive, keep_leases, prioritized].map(u64::from);
         let hold = self.hold.as_deref().map_or(0, |hold| {

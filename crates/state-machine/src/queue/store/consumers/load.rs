@@ -47,9 +47,18 @@ impl Consumers {
             ensure(is_bounded, "a hold beyond all bounds")?;
             ensure(self.holder_of(&hold.group).is_none(), "two holds on one group")?;
         }
-        let ConsumerRow { exclusive, keep_leases, prioritized, selective, group_window, .. } = *row;
+        let ConsumerRow {
+            exclusive, keep_leases, prioritized, selective, group_window, resume_min_ms, ..
+        } = *row;
         let mut consumer = Consumer {
-            options: StreamOptions { exclusive, keep_leases, prioritized, selective, group_window },
+            options: StreamOptions {
+                exclusive,
+                keep_leases,
+                prioritized,
+                selective,
+                group_window,
+                resume_min_ms,
+            },
             confirmed_through: row.confirmed_through,
             name: row.name.clone(),
             incarnation: row.incarnation,

@@ -65,6 +65,7 @@ impl Consumer {
             prioritized: self.options.prioritized,
             selective: self.options.selective,
             group_window: self.options.group_window,
+            resume_min_ms: self.options.resume_min_ms,
             confirmed_through: self.confirmed_through,
             hold: self.hold.clone(),
             credit: self.credit.clone(),
