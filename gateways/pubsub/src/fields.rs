@@ -63,7 +63,7 @@ const FIELDS: &[(&str, &str, SettingEffect)] = &[
     ("StreamingPullRequest", "stream_ack_deadline_seconds protocol_version", AsInOriginal),
     ("StreamingPullRequest", "max_outstanding_messages", Different("0 means 1,000, and 65,536 is the most")),
     ("StreamingPullRequest", "max_outstanding_bytes", Different("128 MiB is the most")),
-    ("StreamingPullRequest", "client_id", Own("names the consumer for operators")),
+    ("StreamingPullRequest", "client_id", Own("names the consumer, and makes extensions count as receipts")),
     ("ModifyPushConfigRequest", "push_config", AsInOriginal),
     ("CreateSnapshotRequest", "labels", AsInOriginal),
     ("CreateSnapshotRequest", "tags", TAGS),

@@ -255,8 +255,12 @@ impl Channel {
                 consumer.feed.finish(delivery.size(), Some(SettleItem::ack(delivery.token())));
                 continue;
             }
-            let origin =
-                Origin::Consumer(Credit { consumer_id, token: delivery.token(), size: delivery.size() });
+            let origin = Origin::Consumer(Credit {
+                consumer_id,
+                holder: consumer.feed.consumer(),
+                token: delivery.token(),
+                size: delivery.size(),
+            });
             let queue = Arc::clone(&consumer.queue);
             self.unacked.push(tag, Unacked { queue, origin, delivered_at, timeout: consumer.timeout });
         }

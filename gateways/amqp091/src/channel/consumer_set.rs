@@ -92,6 +92,8 @@ pub(super) struct Run<'a> {
 #[derive(Clone, Copy)]
 pub(super) struct Credit {
     pub(super) consumer_id: u64,
+    /// The id under which it is settled, also after its consumer has ended.
+    pub(super) holder: Id,
     pub(super) token: u64,
     pub(super) size: usize,
 }
@@ -122,7 +124,9 @@ impl QueueConsumer {
     }
 
     fn update_window(&self, shared_prefetch: u16) {
-        self.feed.set_prefetch(window(self.no_ack, self.prefetch, shared_prefetch));
+        if self.state != ConsumerState::Cancelled {
+            self.feed.set_prefetch(window(self.no_ack, self.prefetch, shared_prefetch));
+        }
     }
 
     async fn close(self) {
@@ -232,6 +236,7 @@ impl ConsumerSet {
                 continue;
             }
             if consumer.no_ack {
+                consumer.feed.memory().note_settled();
                 self.unflushed.insert(id);
             } else {
                 consumer.unacked_count += deliveries.len() as u32;
@@ -241,11 +246,6 @@ impl ConsumerSet {
             self.schedule(id);
             return Some(Run { consumer_id: id, consumer: &self.consumers.get(&id)?.0, deliveries });
         }
-    }
-
-    /// The id under which a delivery is settled; `None` if its queue has ended the consumer.
-    pub(super) fn holder_of(&self, credit: Credit) -> Option<Id> {
-        self.consumers.get(&credit.consumer_id).map(|(consumer, _)| consumer.feed.consumer())
     }
 
     /// Gives the credit of a delivery back. Without `item`, it was settled in another way.
@@ -305,6 +305,10 @@ impl ConsumerSet {
     fn stop(&mut self, id: u64) {
         let Some((consumer, _)) = self.consumers.get_mut(&id) else { return };
         consumer.state = ConsumerState::Cancelled;
+        if consumer.unacked_count > 0 {
+            // It stays attached, and its window counts in the quota of its user.
+            consumer.feed.set_prefetch(1);
+        }
         consumer.feed.pause();
         self.unflushed.insert(id);
         self.schedule(id);

@@ -148,12 +148,10 @@ impl Channel {
                     self.receivers.settled(tag, None);
                 }
                 Origin::Consumer(credit) => {
-                    if let Some(holder) = self.consumers.holder_of(credit) {
-                        by_holder
-                            .entry((unacked.queue, holder))
-                            .or_default()
-                            .push(disposition.item(credit.token));
-                    }
+                    by_holder
+                        .entry((unacked.queue, credit.holder))
+                        .or_default()
+                        .push(disposition.item(credit.token));
                     credits.push(credit);
                 }
             }
@@ -195,16 +193,16 @@ impl Channel {
                     tags_of_gets.push(tag);
                 }
                 Origin::Consumer(credit) => {
-                    if let Some(holder) = self.consumers.holder_of(credit) {
-                        atomic = atomic.settle_as(&unacked.queue, holder, disposition.item(credit.token));
-                    }
+                    atomic = atomic.settle_as(&unacked.queue, credit.holder, disposition.item(credit.token));
                     credits.push(credit);
                 }
             }
         }
         let committed = atomic.commit().await;
-        // A failure closes the channel, which returns what its consumers still have.
-        credits.into_iter().for_each(|credit| self.consumers.settle(credit, None));
+        // A failure closes the channel, which returns the later deliveries. These must not come behind them.
+        for credit in credits {
+            self.consumers.settle(credit, committed.is_err().then(|| SettleItem::release(credit.token)));
+        }
         tags_of_gets.into_iter().for_each(|tag| self.receivers.settled(tag, None));
         committed.map_err(|error| match error {
             Error::QueueFull { .. } | Error::DedupFull { .. } | Error::LeaseOver { .. } => {

@@ -72,3 +72,21 @@ async fn a_transaction_that_grows_without_end_is_refused_and_frees_its_memory() 
     assert!(client.channel_error().await.ends_with("commit more often"));
     assert_eq!(fixture.gateway.metric(r#"phalanx_amqp_memory_bytes{pool="retained"}"#), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn after_a_failed_commit_a_waiting_consumer_gets_the_messages_in_order() {
+    let (fixture, mut client) = Fixture::with_queue(&["a", "b", "c"]).await;
+    let settings = QueueSettings { length_max: Some(1), ..QueueSettings::default() };
+    fixture.native.admin().create_queue_beside("small", "q", settings).await.unwrap();
+    client.call(TxSelect {}).await;
+    client.consume("q").await;
+    client.deliveries(3).await;
+    let mut waiting = fixture.gateway.connect().await;
+    waiting.consume("q").await;
+    client.ack(1, false).await;
+    client.publish("small", "fits").await;
+    client.publish("small", "does not fit").await;
+    client.send(TxCommit {}).await;
+    assert!(client.channel_error().await.starts_with("PRECONDITION_FAILED"));
+    assert_eq!(waiting.deliveries(3).await, ["a*", "b*", "c*"]);
+}

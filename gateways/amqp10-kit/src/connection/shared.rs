@@ -1,6 +1,7 @@
 //! What the task of a connection and the tasks of its links share.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -16,6 +17,8 @@ const BACKLOG_BYTES_MAX: usize = 1024 * 1024;
 /// Unwritten frames other than messages at which a connection stops reading, bytes. Messages do not count: a
 /// client with one thread may read them only after its own write has finished.
 const ANSWER_BYTES_MAX: usize = 256 * 1024;
+/// How often a link looks whether memory is still short.
+const CONTENTION_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Shared {
     pub(super) core: Mutex<Core>,
@@ -108,7 +111,13 @@ impl Shared {
             if self.is_writable() {
                 return;
             }
-            shrunk.await;
+            let waits_for_pool = self.core.lock().backlog.bytes() < BACKLOG_BYTES_MAX;
+            if waits_for_pool {
+                // The backlog may wait for the credit of another link, and never shrink.
+                let _ = tokio::time::timeout(CONTENTION_INTERVAL, shrunk).await;
+            } else {
+                shrunk.await;
+            }
         }
     }
 }

@@ -172,6 +172,7 @@ impl<'a> Transfers<'a> {
             outlast_outage(|| !self.link.has_ended(), |_| client.settle_as(queue, feed.consumer(), &acks))
                 .await?;
         unsent.drain(..count);
+        feed.memory().note_settled();
         let mut deleted =
             encoded.into_iter().zip(outcomes).filter(|(_, outcome)| *outcome == SettleOutcome::Acked);
         let result = deleted.try_for_each(|((_, payload), _)| {

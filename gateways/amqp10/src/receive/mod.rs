@@ -30,6 +30,9 @@ use tag::DeliveryTag;
 const UNSETTLED_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// How long a message waits after it was assigned to a link that has called it undeliverable.
 const UNDELIVERABLE_DELAY: Duration = Duration::from_secs(1);
+/// The least time that a link has to reach its leader again. Its client cannot be told of a lost lease.
+const RESUME_MIN: Duration = Duration::from_secs(10);
+const RESUME_MIN_LEVEL: u32 = 10;
 
 struct LinkEncoder<'a> {
     scope: &'a Scope,
@@ -133,8 +136,11 @@ async fn open_feed(
         .window_bytes(UNSETTLED_BYTES_MAX)
         .priority(consumer_priority(attach)?)
         .exclusive(queue.is_exclusive)
+        .resume_min(RESUME_MIN)
         .selector(&queue.selector);
-    Ok(Feed::open(consumer, Flow::Credit, Tenure::Connection, &scope.state.memory).await?)
+    let knows_resume_min = scope.state.level.is_at_least(RESUME_MIN_LEVEL).await;
+    let tenure = if knows_resume_min { Tenure::Connection } else { Tenure::Renewed };
+    Ok(Feed::open(consumer, Flow::Credit, tenure, &scope.state.memory).await?)
 }
 
 /// The link property of Artemis, or that of RabbitMQ.

@@ -40,6 +40,11 @@ enum DrainState {
 }
 
 impl Demand {
+    /// For a client whose credit is never used up.
+    pub(super) fn unlimited() -> Self {
+        Self { credit: u32::MAX, may_raise: true, ..Self::default() }
+    }
+
     /// Brings the consumer's credit in line with the client's.
     pub(super) fn apply(&mut self, stream: &mut EncodedStream, buffered: u32) {
         let credit = self.credit.saturating_sub(buffered);

@@ -22,6 +22,8 @@ use crate::MemoryPool;
 const COPIES: usize = 2;
 /// The longest lease that a queue allows.
 const CONNECTION_LEASE: Duration = Duration::from_secs(12 * 3600);
+/// That of [`Tenure::Renewed`].
+pub(super) const RENEWED_LEASE: Duration = Duration::from_secs(30);
 
 /// How a client limits its deliveries.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +42,9 @@ pub enum Flow {
 pub enum Tenure {
     /// For as long as the feed lives. If its node dies, the messages return after the queue's `resume`.
     Connection,
+    /// For as long as the feed lives, and 20 to 30 s beyond a break. Each renewal is an entry in the log, so
+    /// this only stands in for [`ConsumerBuilder::resume_min`] below feature level 10.
+    Renewed,
     /// Until the deadline that the client was promised, which outlasts the feed and its node.
     Deadline,
 }
@@ -66,6 +71,7 @@ impl Feed {
         let memory = FeedMemory::new(pool, COPIES);
         let consumer = match tenure {
             Tenure::Connection => consumer.lease(CONNECTION_LEASE),
+            Tenure::Renewed => consumer.lease(RENEWED_LEASE).keep_leases(true),
             Tenure::Deadline => consumer.keep_leases(true),
         };
         let mut consumer = consumer.memory(memory.clone());
@@ -175,11 +181,13 @@ impl Feed {
                 prefetch.is_outdated()
             }
             Limit::Credit(demand) => {
-                demand.credit = demand.credit.saturating_sub(run.len() as u32);
+                if demand.credit != u32::MAX {
+                    demand.credit = demand.credit.saturating_sub(run.len() as u32);
+                }
                 demand.credit > 0 && state.buffer.is_empty()
             }
         };
-        if may_get_more || self.shared.memory.is_overdrawn() {
+        if may_get_more || self.shared.memory.was_overdrawn() {
             self.shared.changed.notify_one();
         }
         run

@@ -39,6 +39,7 @@ struct Held {
     bytes: usize,
     /// Some of them were counted only when they had arrived.
     is_overdrawn: bool,
+    was_overdrawn: bool,
 }
 
 impl FeedMemory {
@@ -63,10 +64,15 @@ impl FeedMemory {
         self.pool.is_contended()
     }
 
-    /// Whether an older leader has sent more than this consumer would have been granted.
+    /// Whether an older leader has sent more than the pool has room for.
     pub(super) fn is_overdrawn(&self) -> bool {
         let held = self.held.lock();
-        held.is_overdrawn && (held.bytes > SHARE_BYTES_MAX || self.pool.is_full())
+        held.is_overdrawn && self.pool.is_full()
+    }
+
+    /// Whether a leader has ever sent without a grant.
+    pub(super) fn was_overdrawn(&self) -> bool {
+        self.held.lock().was_overdrawn
     }
 
     /// What can be had without making memory short, in bytes of deliveries. Each consumer leaves most of that
@@ -133,7 +139,9 @@ impl DeliveryMemory for FeedMemory {
 
     fn overdraw(&self, bytes: usize) {
         self.hold(self.pool.empty_reservation(), bytes);
-        self.held.lock().is_overdrawn = true;
+        let mut held = self.held.lock();
+        held.is_overdrawn = true;
+        held.was_overdrawn = true;
     }
 
     fn free(&self, bytes: usize) {

@@ -35,11 +35,14 @@ impl Prefetch {
         self.window != self.wanted_window()
     }
 
-    pub(super) fn apply(&mut self, stream: &mut EncodedStream, buffered: u32) {
+    pub(super) fn apply_window(&mut self, stream: &mut EncodedStream) {
         if self.is_outdated() {
             self.window = self.wanted_window();
             stream.set_window(self.window.0, self.window.1);
         }
+    }
+
+    pub(super) fn apply_credit(&self, stream: &mut EncodedStream, buffered: u32) {
         if stream.is_partitioned() {
             stream.set_credit(self.window.0.saturating_sub(self.held_count + buffered));
         }

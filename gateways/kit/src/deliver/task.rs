@@ -8,6 +8,8 @@ use phalanx_client::{EncodedDelivery, EncodedStream, Error, StreamEvent};
 use tokio::time::{Instant, sleep};
 
 use super::Tenure;
+use super::demand::Demand;
+use super::feed::RENEWED_LEASE;
 use super::state::{Limit, Shared, State};
 
 /// A message that has waited so long for its client goes to others. The shortest lock has 5 s.
@@ -47,7 +49,9 @@ impl FeedTask {
     async fn serve(&mut self) -> Result<(), Error> {
         let shared = Arc::clone(&self.shared);
         let mut tick = pin!(sleep(TICK));
-        let mut renewal = pin!(sleep(RENEWAL_INTERVAL));
+        let renewal_interval =
+            if self.tenure == Tenure::Renewed { RENEWED_LEASE / 3 } else { RENEWAL_INTERVAL };
+        let mut renewal = pin!(sleep(renewal_interval));
         let mut is_ticking = false;
         loop {
             let is_busy = {
@@ -68,8 +72,8 @@ impl FeedTask {
                     tick.as_mut().reset(Instant::now() + TICK);
                     self.tick(&mut shared.state.lock());
                 }
-                () = &mut renewal, if self.tenure == Tenure::Connection => {
-                    renewal.as_mut().reset(Instant::now() + RENEWAL_INTERVAL);
+                () = &mut renewal, if self.tenure != Tenure::Deadline => {
+                    renewal.as_mut().reset(Instant::now() + renewal_interval);
                     self.stream.extend_leases();
                 }
                 event = self.stream.next() => self.handle(event?, &mut shared.state.lock()),
@@ -95,8 +99,16 @@ impl FeedTask {
         if self.stream.is_settled() {
             state.flushes.clear();
         }
+        // Also during a pause, because quotas count the window.
+        if let Limit::Prefetch(prefetch) = &mut state.limit {
+            prefetch.apply_window(&mut self.stream);
+        }
         if state.is_paused || is_overdrawn {
             return;
+        }
+        if self.is_stopped && matches!(state.limit, Limit::Window) && self.shared.memory.was_overdrawn() {
+            // An older leader would send the whole window again, which has just been too much.
+            state.limit = Limit::Credit(Demand::unlimited());
         }
         if std::mem::take(&mut self.is_stopped) && !matches!(state.limit, Limit::Credit(_)) {
             self.stream.set_credit(u32::MAX);
@@ -104,7 +116,7 @@ impl FeedTask {
         let buffered = state.buffer.len() as u32;
         match &mut state.limit {
             Limit::Window => {}
-            Limit::Prefetch(prefetch) => prefetch.apply(&mut self.stream, buffered),
+            Limit::Prefetch(prefetch) => prefetch.apply_credit(&mut self.stream, buffered),
             Limit::Credit(demand) => demand.apply(&mut self.stream, buffered),
         }
     }
@@ -130,13 +142,22 @@ impl FeedTask {
             (StreamEvent::Interrupted, _) => {
                 state.was_interrupted = true;
                 // Their leases may end unnoticed now, and another consumer may get the messages.
-                if !state.buffer.is_empty() {
-                    state.release_buffer();
-                }
+                self.drop_buffer(state);
             }
             _ => return,
         }
         state.wake_gateway();
+    }
+
+    /// A client with a prefetch count would see a release, so its messages are fetched again under the leases
+    /// that they have.
+    fn drop_buffer(&mut self, state: &mut State) {
+        let (Some((_, first)), Some((_, last))) = (state.buffer.front(), state.buffer.back()) else { return };
+        if matches!(state.limit, Limit::Prefetch(_)) && self.stream.rewind(first.token(), last.token()) {
+            state.buffer.clear();
+        } else {
+            state.release_buffer();
+        }
     }
 
     fn tick(&mut self, state: &mut State) {

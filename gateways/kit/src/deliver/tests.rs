@@ -253,3 +253,56 @@ async fn one_renewal_extends_all_leases_of_a_stream() {
     }
     assert_eq!(fixture.counts("q").await, (0, 3));
 }
+
+#[tokio::test(start_paused = true)]
+async fn prefetched_messages_keep_their_leases_when_the_leader_changes() {
+    let fixture = Fixture::start().await;
+    let feed = fixture.open("q", Flow::Prefetch(100)).await;
+    fixture.send("q", 0..10, 1).await;
+    expect(&feed, 0..2).await;
+    fixture.cluster.move_leader(fixture.cluster.leader().await % 3 + 1).await;
+    pass_seconds(5).await;
+    assert!(feed.was_interrupted());
+    let rest = feed.take(100, usize::MAX);
+    assert!(rest.iter().map(|delivery| delivery.decode().message.body[0]).eq(2..10));
+    assert!(rest.iter().all(|delivery| delivery.redelivery().is_none()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_an_overdraft_a_window_is_fetched_in_steps_and_in_order() {
+    use phalanx_client::DeliveryMemory as _;
+
+    let fixture = Fixture::start().await;
+    let feed = fixture.open("q", Flow::Window).await;
+    feed.memory().overdraw(1);
+    feed.memory().free(1);
+    feed.pause();
+    feed.flush().await;
+    fixture.send("q", 0..50, 1).await;
+    feed.resume();
+    pass_seconds(1).await;
+    assert_eq!(fixture.counts("q").await, (18, 32));
+    expect(&feed, 0..50).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn both_ways_to_outlast_a_short_grace_keep_a_message_and_then_return_it() {
+    let fixture = Fixture::start().await;
+    let settings = QueueSettings { resume: Some(Duration::from_secs(1)), ..QueueSettings::default() };
+    for (queue, tenure) in [("a", Tenure::Connection), ("b", Tenure::Renewed)] {
+        fixture.client.admin().create_queue(queue, settings.clone()).await.unwrap();
+        let mut consumer = fixture.client.consumer(queue);
+        if tenure == Tenure::Connection {
+            consumer = consumer.resume_min(Duration::from_secs(10));
+        }
+        let feed = Feed::open(consumer, Flow::Window, tenure, &fixture.pool).await.unwrap();
+        fixture.send(queue, 0..1, 1).await;
+        next(&feed).await;
+        pass_seconds(45).await;
+        drop(feed);
+        pass_seconds(8).await;
+        assert_eq!(fixture.counts(queue).await, (0, 1), "{tenure:?}");
+        pass_seconds(30).await;
+        assert_eq!(fixture.counts(queue).await, (1, 0), "{tenure:?}");
+    }
+}

@@ -45,7 +45,8 @@ async fn open<'a>(call: &'a Call, opening: &Opening) -> Result<Box<Session<'a>>,
             .lease(opening.lease);
         if subscriber.is_ordered() {
             // Clients gather their acks for 100 ms, so a small limit would cap the rate of a key.
-            consumer = consumer.group_window(opening.window_messages.div_ceil(2)).receipts(true);
+            consumer =
+                consumer.group_window(opening.window_messages.div_ceil(2)).receipts(opening.sends_receipts);
         }
         let feed = Feed::open(consumer, Flow::Window, Tenure::Deadline, &call.state.memory).await;
         let feed = feed.map_err(|error| subscriber.status_of(error))?;

@@ -24,6 +24,9 @@ const CLIENT_ID_BYTES_MAX: usize = 128;
 pub(super) struct Opening {
     pub(super) name: SubscriptionName,
     pub(super) consumer_name: String,
+    /// Libraries that extend each message as it arrives also give a client id. A program that calls the API
+    /// by itself seldom does, and may extend only some.
+    pub(super) sends_receipts: bool,
     pub(super) lease: Duration,
     pub(super) window_messages: u32,
     pub(super) window_bytes: u64,
@@ -48,6 +51,7 @@ impl Opening {
         let opening = Self {
             name: SubscriptionName::parse(&take(&mut first.subscription))?,
             consumer_name: format!("pubsub {client_id}").trim_end().to_owned(),
+            sends_receipts: !client_id.is_empty(),
             lease: lease(first.stream_ack_deadline_seconds)?,
             window_messages: match take(&mut first.max_outstanding_messages) {
                 ..=0 => WINDOW_MESSAGES_DEFAULT,

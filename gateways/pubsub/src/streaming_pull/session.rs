@@ -154,8 +154,13 @@ impl<'a> Session<'a> {
     fn apply(&mut self, update: Update) {
         if let Some(lease) = update.lease.filter(|lease| *lease != self.lease) {
             self.lease = lease;
-            self.has_changed_lease = true;
             self.feed.set_lease(lease);
+            if self.subscriber.is_ordered() {
+                // Extending those on their way would count as the client's receipt, so they are leased anew.
+                self.feed.give_back([]);
+            } else {
+                self.has_changed_lease = true;
+            }
         }
         self.owes_response |= update.is_ping;
         self.settler.add(update.settlements, update.bytes, Urgency::Awaited);

@@ -196,7 +196,7 @@ async fn a_busy_ordering_key_leaves_room_in_a_stream_for_other_messages() {
 async fn a_message_without_a_receipt_holds_up_its_key_only_briefly_unless_its_stream_ended_in_order() {
     for is_lost in [true, false] {
         let pubsub = start(json!({ "enableMessageOrdering": true })).await;
-        let mut stream = pubsub.stream(first()).await;
+        let mut stream = pubsub.stream(Request { client_id: "library".into(), ..first() }).await;
         for key in ["confirmed", "on its way"] {
             publish(&pubsub, vec![message(key.as_bytes().to_vec(), key)]).await.unwrap();
         }
@@ -217,4 +217,30 @@ async fn a_message_without_a_receipt_holds_up_its_key_only_briefly_unless_its_st
         }
         ping(&mut successor).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_program_that_extends_only_some_messages_keeps_the_later_ones() {
+    let pubsub = start(json!({ "enableMessageOrdering": true })).await;
+    let mut stream = pubsub.stream(first()).await;
+    pubsub.publish(ORDERS, &["extended", "later"]).await;
+    set_deadline(&pubsub, &take(&mut stream, 2).await[..1], 60).await.unwrap();
+    drop(stream);
+    pass_seconds(20).await;
+    assert_eq!(pubsub.native.admin().queue_info("/orders").await.unwrap().leased, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_deadline_for_messages_on_their_way_is_no_receipt() {
+    let pubsub = start(json!({ "enableMessageOrdering": true })).await;
+    pubsub.publish(ORDERS, &["on its way"]).await;
+    let mut stream = pubsub.stream(Request { client_id: "program".into(), ..first() }).await;
+    stream.send(Request { stream_ack_deadline_seconds: 60, ..Request::default() });
+    take(&mut stream, 1).await;
+    pass_seconds(1).await;
+    pubsub.publish(ORDERS, &["later"]).await;
+    assert_eq!(bodies(&take(&mut stream, 1).await), ["later"]);
+    drop(stream);
+    pass_seconds(20).await;
+    assert_eq!(pubsub.native.admin().queue_info("/orders").await.unwrap().leased, 2);
 }

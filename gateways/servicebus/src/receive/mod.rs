@@ -100,7 +100,11 @@ pub(crate) async fn deliver(
         encoder: Box::new(encoder),
         delivered: &scope.state.metrics.delivered,
     };
-    Box::pin(delivery::deliver(link, source, &LinkOutcomes { scope, link, entity: &entity })).await
+    let result =
+        Box::pin(delivery::deliver(link, source, &LinkOutcomes { scope, link, entity: &entity })).await;
+    // In an outage the releases outlast the link, or messages that nobody has seen would stay locked.
+    tokio::spawn(async move { feed.flush().await });
+    result
 }
 
 pub(crate) fn check_source(entity: &Entity) -> Result<(), Error> {
