@@ -121,6 +121,13 @@ impl Account {
         self.shared.claimants.iter().any(|count| count.load(Relaxed) > 0)
     }
 
+    /// As [`Self::is_memory_claimed`], without claims of a larger size class than this relay holds. Those
+    /// have a guarantee of their own in the pool.
+    pub(super) fn holds_claimed_memory(&self) -> bool {
+        let largest_bytes = self.held.lock().iter().map(Reservation::bytes).max().unwrap_or(0);
+        self.shared.claimants[..=size_class(largest_bytes)].iter().any(|count| count.load(Relaxed) > 0)
+    }
+
     /// What this relay may take while leaving as much free as it then holds.
     fn spare_bytes(&self) -> usize {
         let held_bytes: usize = self.held.lock().iter().map(Reservation::bytes).sum();
@@ -214,5 +221,21 @@ impl<'a> Claim<'a> {
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_claim_for_a_large_message_displaces_no_small_one() {
+        let memory = RelayMemory::new(MemoryPool::new(1 << 20, None));
+        let _claim = Claim::new(&memory.0.claimants[size_class(9_000_000)]);
+        for (bytes, is_displaced) in [(100, false), (9_000_000, true)] {
+            let account = memory.account("host", 2);
+            account.overdraw(bytes);
+            assert_eq!(account.holds_claimed_memory(), is_displaced);
+        }
     }
 }

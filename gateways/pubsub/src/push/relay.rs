@@ -24,7 +24,9 @@ use crate::subscriptions::{self, Subscription};
 
 const ACKNOWLEDGING_STATUSES: [u16; 4] = [200, 201, 202, 204];
 /// Google also begins with a window of a single digit. The data is encoded while it is sent.
-const OPTIONS: PostOptions = PostOptions { is_ordered: false, window_min: 4, pauses: true, copies: 2 };
+/// Up to 3,000, the window of Google's Pub/Sub grows exponentially (guide "Push subscriptions").
+const OPTIONS: PostOptions =
+    PostOptions { is_ordered: false, window_min: 4, window_max: 3_000, pauses: true, copies: 2 };
 /// The delay of a failed message whose subscription has no retry policy doubles between these.
 const DELAY_MIN: Duration = Duration::from_millis(100);
 const DELAY_MAX: Duration = Duration::from_secs(60);

@@ -18,7 +18,7 @@ use phalanx_gateway::{LogLimit, Resource};
 use tokio_util::sync::CancellationToken;
 
 use super::history::Death;
-use super::served::ServedTargets;
+use super::served::{LetterId, ServedTargets, letter_id};
 use crate::error::ReplyError;
 use crate::message::{AmqpMessage, NEWER_HEADERS_LEVEL, amqp10};
 use crate::topology::errors::{Result, access_refused, precondition_failed};
@@ -54,6 +54,8 @@ pub(super) struct TransitRelay {
     pub(super) host: Arc<VirtualHost>,
     pub(super) queue: String,
     pub(super) memory: RelayMemory,
+    /// Outlives a run, which the unknown outcome of any letter ends.
+    pub(super) served: ServedTargets,
 }
 
 /// Forwards dead letters for as long as one consumer of their transit queue lasts.
@@ -62,7 +64,7 @@ struct Forwarder<'a> {
     transit: Source<'a>,
     /// Letters of this turn that wait for a target, however long that takes.
     waiting: Vec<Delivery>,
-    served: ServedTargets,
+    served: &'a mut ServedTargets,
 }
 
 impl Relay for TransitRelay {
@@ -75,7 +77,8 @@ impl Relay for TransitRelay {
         let transit = Source { client: &host.client, queue: &self.queue, consumer_name: "dead letters" };
         let open = Mover::open(transit, &host.level, &self.memory);
         let Some(mut mover) = stop.run_until_cancelled(open).await.transpose()? else { return Ok(()) };
-        let forwarder = Forwarder { host, transit, waiting: Vec::new(), served: ServedTargets::default() };
+        self.served.forget_stale();
+        let forwarder = Forwarder { host, transit, waiting: Vec::new(), served: &mut self.served };
         let outcome = stop.run_until_cancelled(forwarder.consume(&mut mover, stop)).await;
         mover.close().await;
         Ok(outcome.unwrap_or(Ok(()))?)
@@ -209,25 +212,22 @@ impl Forwarder<'_> {
         )))
     }
 
-    /// Its context is the sequence of the letter.
-    async fn to_move(&self, delivery: Delivery, mut copies: Copies) -> Move<u64> {
-        let sequence = delivery.sequence();
-        let served: HashSet<_> = self.served.of(sequence).collect();
+    async fn to_move(&self, delivery: Delivery, mut copies: Copies) -> Move<LetterId> {
+        let letter = letter_id(&delivery);
+        let served: HashSet<_> = self.served.of(letter).collect();
         copies.retain(|copy| !served.contains(&copy.queue));
         let id = self.deduplication_id(&delivery).await;
         copies.iter_mut().for_each(|copy| copy.message.deduplication_id.clone_from(&id));
         // Some targets may have got it before, and a transaction would give them a second copy.
         let is_repeated = delivery.attempt() > 1 || delivery.redelivery().is_some() || !served.is_empty();
         let method = if is_repeated { Method::Send } else { Method::TransactionOrSend };
-        Move { delivery, copies, method, context: sequence }
+        Move { delivery, copies, method, context: letter }
     }
 
-    async fn forward(&mut self, mover: &mut Mover<'_>, moves: &mut VecDeque<Move<u64>>) -> Result<()> {
+    async fn forward(&mut self, mover: &mut Mover<'_>, moves: &mut VecDeque<Move<LetterId>>) -> Result<()> {
         while let Some(progress) = mover.advance(moves).await? {
             match progress {
-                Progress::Moved(sequences) => {
-                    sequences.into_iter().for_each(|one| drop(self.served.take(one)))
-                }
+                Progress::Moved(letters) => letters.into_iter().for_each(|one| drop(self.served.take(one))),
                 Progress::Rejected(letter, report) => self.settle(letter.delivery, report, None).await,
             }
         }
@@ -245,10 +245,10 @@ impl Forwarder<'_> {
 
     /// Settles a letter that not all targets have. With a `refusal`, it is kept in any case.
     async fn settle(&mut self, delivery: Delivery, report: SendReport, refusal: Option<ReplyError>) {
-        let mut served = self.served.take(delivery.sequence());
+        let mut served = self.served.take(letter_id(&delivery));
         served.extend(report.served);
         if report.errors.iter().any(|error| matches!(error, Error::LeaseOver { .. })) {
-            self.served.add(delivery.sequence(), served, false);
+            self.served.add(letter_id(&delivery), served, false);
             return drop(delivery.release());
         }
         let failure = report.errors.into_iter().find(|error| !error.is_queue_missing());
@@ -257,7 +257,7 @@ impl Forwarder<'_> {
             Some(error) => {
                 let is_last = delivery.attempt() >= ATTEMPTS_MAX;
                 // Targets that are not remembered would get the letter again for as long as it waits.
-                let may_wait = self.served.add(delivery.sequence(), served, is_last);
+                let may_wait = self.served.add(letter_id(&delivery), served, is_last);
                 self.keep(delivery, &error, may_wait).await;
             }
             // All targets have just gone. The next routing decides whether the letter is kept without one.

@@ -49,6 +49,7 @@ pub(super) async fn forward_all(host: Arc<VirtualHost>, memory: RelayMemory) {
                 host: Arc::clone(&host),
                 queue: queue.clone(),
                 memory: memory.clone(),
+                served: served::ServedTargets::default(),
             });
         }
         if changes.changed().await.is_err() {

@@ -125,7 +125,7 @@ impl<P: PushProtocol> Attempts<'_, '_, P> {
         while let Some(at) = progressed_at() {
             if at.elapsed() < STALL_MAX {
                 sleep_until(at + STALL_MAX).await;
-            } else if self.account.is_memory_claimed() {
+            } else if self.account.holds_claimed_memory() {
                 return;
             } else {
                 sleep(POLL).await;

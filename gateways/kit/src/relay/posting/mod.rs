@@ -71,6 +71,8 @@ pub struct PostOptions {
     pub is_ordered: bool,
     /// Open requests at first, and after failures.
     pub window_min: u32,
+    /// Open requests while the endpoint accepts them quickly.
+    pub window_max: u32,
     /// Whether the relay pauses while first attempts keep failing.
     pub pauses: bool,
     /// How many times a message is in memory while it is encoded. The transport alone needs 2.

@@ -12,8 +12,6 @@ use tokio::time::Instant;
 use super::PostOptions;
 use crate::Backoff;
 
-/// Up to here, the window of Google's Pub/Sub grows exponentially (guide "Push subscriptions").
-const WINDOW_MAX: u32 = 3_000;
 /// Slow responses shrink a window that is larger than this. An endpoint that only queues its requests would
 /// otherwise get more until they time out.
 const SLOW_WINDOW_MAX: u32 = 64;
@@ -50,7 +48,7 @@ impl Window {
 
     pub(super) fn note_success(&mut self, open_count: u32, is_slow: bool) {
         self.proven = self.proven.max(open_count);
-        let size_max = if is_slow { SLOW_WINDOW_MAX } else { WINDOW_MAX };
+        let size_max = self.options.window_max.min(if is_slow { SLOW_WINDOW_MAX } else { u32::MAX });
         if self.size > size_max {
             self.size -= 1;
         } else if self.size < size_max.min(2 * self.proven) {
@@ -77,7 +75,17 @@ impl Window {
 mod tests {
     use super::*;
 
-    const OPTIONS: PostOptions = PostOptions { is_ordered: false, window_min: 4, pauses: true, copies: 2 };
+    const OPTIONS: PostOptions =
+        PostOptions { is_ordered: false, window_min: 4, window_max: 3_000, pauses: true, copies: 2 };
+
+    #[test]
+    fn a_window_stays_within_the_maximum_of_its_protocol() {
+        let mut window = Window::new(PostOptions { window_max: 16, ..OPTIONS });
+        for is_slow in [false, true] {
+            (0..100).for_each(|_| window.note_success(16, is_slow));
+            assert_eq!(window.size(), 16);
+        }
+    }
 
     #[test]
     fn only_a_window_that_is_used_and_quickly_served_grows_to_the_maximum() {

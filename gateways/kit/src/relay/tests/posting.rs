@@ -12,7 +12,8 @@ use crate::push::{AllowedHosts, PushError};
 use crate::relay::posting::{Transport, Upload};
 
 const TIME_LIMIT: Duration = Duration::from_secs(600);
-const OPTIONS: PostOptions = PostOptions { is_ordered: true, window_min: 4, pauses: true, copies: 2 };
+const OPTIONS: PostOptions =
+    PostOptions { is_ordered: true, window_min: 4, window_max: 3_000, pauses: true, copies: 2 };
 
 #[derive(Clone, Copy, Debug)]
 enum Behaviour {

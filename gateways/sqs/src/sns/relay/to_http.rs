@@ -17,7 +17,9 @@ use crate::metrics::Outcome;
 
 /// There are no pauses, since the delivery policy says when a message is retried and given up. The copies
 /// are the message, its envelope as a tree, and the string that is signed or sent, while that grows.
-const OPTIONS: PostOptions = PostOptions { is_ordered: false, window_min: 16, pauses: false, copies: 4 };
+/// The window does not grow: probing for an endpoint's limit would use up the few attempts of messages.
+const OPTIONS: PostOptions =
+    PostOptions { is_ordered: false, window_min: 16, window_max: 16, pauses: false, copies: 4 };
 /// Delay of a message that its dead-letter queue cannot take now.
 const DEAD_LETTER_DELAY: Duration = Duration::from_secs(5);
 
