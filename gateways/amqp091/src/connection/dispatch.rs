@@ -122,10 +122,11 @@ impl Dispatcher {
         Err(ConnectionEnd::Lost("missed heartbeats".to_owned()))
     }
 
-    /// Lets the channels carry out their commands and end.
-    pub(super) async fn finish(self) {
+    /// Lets the channels carry out their commands and end, and returns whether they did. They go on if this
+    /// is cancelled, because publishes may be waiting for the end of an outage.
+    pub(super) async fn finish(self) -> bool {
         drop((self.channels, self.assembler));
-        self.tasks.join_all().await;
+        tokio::spawn(self.tasks.join_all()).await.is_ok()
     }
 
     async fn dispatch(

@@ -213,7 +213,7 @@ impl Connection {
         self.output.stop_deliveries();
         let mut cleanup = pin!(
             async {
-                let is_complete = timeout(CLEANUP_TIMEOUT, dispatcher.finish()).await.is_ok();
+                let is_complete = timeout(CLEANUP_TIMEOUT, dispatcher.finish()).await.unwrap_or(false);
                 self.session.close().await;
                 is_complete
             }

@@ -316,3 +316,18 @@ async fn routing_waits_through_an_outage_and_loses_no_priority() {
     }
     assert_eq!(client.drain("ranked").await, ["urgent", "first", "routed"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_publish_that_waits_for_its_routing_outlives_its_connection() {
+    let (mut fixture, mut client) = Fixture::with_queue(&[]).await;
+    client.call(QueueBind { queue: "q".into(), exchange: "amq.fanout".into(), ..QueueBind::default() }).await;
+    fixture.broker.crash().await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let fanout = BasicPublish { exchange: "amq.fanout".into(), ..to("") };
+    client.publish_with(fanout, &Properties::default(), "routed").await;
+    drop(client);
+    tokio::time::sleep(Duration::from_secs(200)).await;
+    fixture.broker.restart().await.unwrap();
+    tokio::time::sleep(Duration::from_secs(40)).await;
+    assert_eq!(fixture.gateway.connect().await.drain("q").await, ["routed"]);
+}

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use phalanx_amqp10_wire::{Attach, DeliveryState, Error, Event, LinkId, Role, condition};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::inbox::Inbox;
@@ -25,6 +26,9 @@ impl Connection {
     pub(super) fn dispatch(&mut self) -> Progress {
         let shared = Arc::clone(&self.shared);
         let core = &mut *shared.core.lock();
+        if core.end_error.is_some() {
+            return Progress::Event(ConnectionEvent::Ended(core.end_error.clone()));
+        }
         loop {
             if !core.engine.is_closed() {
                 if !self.input.has_room(self.unfinished.bytes()) {
@@ -74,14 +78,26 @@ impl Connection {
                 inbox.is_draining = drain;
                 inbox.push(LinkEvent::Flow);
             }
+            Event::Transfer { .. } if self.input.is_overdrawn() => {
+                let reason = "The server has no memory for more messages. Try again.";
+                return Some(ConnectionEvent::Ended(Some(Error::new(condition::CONNECTION_FORCED, reason))));
+            }
             Event::Transfer { delivery, message_format, settled, state, payload } => {
                 // It moves from one pool to the other.
                 self.unfinished.shrink_to(self.unfinished.bytes().saturating_sub(payload.len()));
                 let memory = self.input.count(size_of::<Incoming>() + payload.len());
                 let inbox = core.inboxes.get_mut(&delivery.link)?;
                 let turn = inbox.order.as_ref().map(SessionOrder::next_turn);
-                let incoming =
-                    Incoming { delivery, message_format, settled, state, payload, turn, _memory: memory };
+                let incoming = Incoming {
+                    delivery,
+                    message_format,
+                    settled,
+                    state,
+                    payload,
+                    arrived_at: Instant::now(),
+                    turn,
+                    _memory: memory,
+                };
                 inbox.push(LinkEvent::Transfer(incoming));
             }
             Event::Disposition { delivery, tag, settled, state } => {

@@ -15,7 +15,10 @@ pub(super) struct Inbox {
     pub(super) is_closed_by_peer: bool,
     /// Why the link has ended, unless the peer has ended it.
     pub(super) error: Option<Error>,
-    /// Set if its transfers are messages to store.
+    /// Whether the peer's detach leaves the error in place.
+    keeps_error: bool,
+    pub(super) is_coordinator: bool,
+    /// Set if its transfers take turns.
     pub(super) order: Option<SessionOrder>,
     events: Vec<LinkEvent>,
     /// For the events themselves. Payloads have their own.
@@ -33,6 +36,8 @@ impl Inbox {
             is_ended_by_peer: false,
             is_closed_by_peer: false,
             error: None,
+            keeps_error: false,
+            is_coordinator: false,
             order: None,
             events: Vec::new(),
             memory,
@@ -61,11 +66,18 @@ impl Inbox {
     }
 
     pub(super) fn end(&mut self, error: Option<Error>) {
-        if error.is_none() || !self.ended.is_cancelled() {
+        if !self.keeps_error && (error.is_none() || !self.ended.is_cancelled()) {
             self.error = error;
         }
         self.ended.cancel();
         self.wake();
+    }
+
+    /// Ends the link with an error, whether the peer detaches before or after this.
+    pub(super) fn fail(&mut self, error: Error) {
+        self.error.get_or_insert(error);
+        self.keeps_error = true;
+        self.end(None);
     }
 
     pub(super) fn poll_take(&mut self, context: &Context<'_>, events: &mut Vec<LinkEvent>) -> Poll<bool> {
@@ -85,5 +97,24 @@ impl Inbox {
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use phalanx_amqp10_wire::condition;
+    use phalanx_gateway::MemoryPool;
+
+    use super::*;
+
+    #[test]
+    fn a_refusal_outlasts_the_detach_of_the_peer() {
+        let pool = MemoryPool::new(1, None);
+        let mut inbox =
+            Inbox::new(pool.empty_reservation(), pool.empty_reservation(), CancellationToken::new());
+        let error = Error::new(condition::DECODE_ERROR, "no message");
+        inbox.fail(error.clone());
+        inbox.end(None);
+        assert_eq!(inbox.error, Some(error));
     }
 }

@@ -7,7 +7,10 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
-use phalanx_amqp10_wire::{Attach, Delivery, DeliveryState, Error, LinkId, SendError, condition};
+use phalanx_amqp10_wire::{
+    Attach, AttachTarget, Delivery, DeliveryState, Error, LinkId, SendError, condition,
+};
+use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::shared::Shared;
@@ -44,7 +47,8 @@ pub struct Incoming {
     pub settled: bool,
     pub state: Option<DeliveryState>,
     pub payload: Bytes,
-    /// Set after [`Link::join_session_order`].
+    pub(crate) arrived_at: Instant,
+    /// Set after [`Link::accept_ordered`].
     pub(crate) turn: Option<Turn>,
     pub(super) _memory: InputMemory,
 }
@@ -77,13 +81,24 @@ impl Link {
         self.handle.clone()
     }
 
-    /// Gives each later transfer a turn among those of the session's other links that have joined.
-    pub(crate) fn join_session_order(&self) {
+    /// As [`Self::accept`], and each transfer gets a turn among those of the session's other such links.
+    pub fn accept_ordered(&mut self, reply: Attach) {
+        // Accepting releases the transfers that the peer has sent ahead.
+        self.join_session_order();
+        self.accept(reply);
+    }
+
+    /// Coordinators have an order of their own. A commit waits for transfers, so none may wait for it.
+    fn join_session_order(&self) {
+        let is_coordinator = matches!(self.attach.target, Some(AttachTarget::Coordinator(_)));
         let inboxes = &mut self.shared.core.lock().inboxes;
-        let mut of_session = inboxes.iter().filter(|(id, _)| id.channel() == self.channel());
+        let mut of_session = inboxes
+            .iter()
+            .filter(|(id, inbox)| id.channel() == self.channel() && inbox.is_coordinator == is_coordinator);
         let order = of_session.find_map(|(_, inbox)| inbox.order.clone()).unwrap_or_default();
         if let Some(inbox) = inboxes.get_mut(&self.id) {
             inbox.order = Some(order);
+            inbox.is_coordinator = is_coordinator;
         }
     }
 
@@ -189,17 +204,19 @@ impl LinkHandle {
         }
     }
 
-    /// Closes the whole connection, in the way after which clients connect and attach again.
+    /// Closes the whole connection, in the way after which clients connect and attach again. The other links
+    /// finish first, so that what they store is confirmed.
     pub fn end_connection(&self, error: crate::Error) {
         let error = Error::new(condition::CONNECTION_FORCED, error.description);
-        self.shared.change(|core| core.engine.close(Some(error)));
+        self.shared.change(|core| {
+            core.end_error.get_or_insert(error);
+        });
     }
 
     /// Like [`Self::end`], but the error is also given in the response to the peer's own detach.
     pub fn fail_detach(&self, error: crate::Error) {
-        self.end(error.clone());
         if let Some(inbox) = self.shared.core.lock().inboxes.get_mut(&self.id) {
-            inbox.error.get_or_insert_with(|| self.wire_error(error));
+            inbox.fail(self.wire_error(error));
         }
     }
 
@@ -246,7 +263,7 @@ impl Drop for Link {
             let Some(mut inbox) = core.inboxes.remove(&self.id) else { return };
             inbox.end(Some(Error::new(condition::DETACH_FORCED, "The server has ended the link.")));
             match inbox.error {
-                _ if core.is_closing => {}
+                _ if core.is_closing || core.end_error.is_some() => {}
                 None => core.engine.answer_detach(self.id),
                 Some(error) if self.is_accepted => core.engine.detach(self.id, Some(error)),
                 Some(error) => core.engine.refuse(self.id, error),

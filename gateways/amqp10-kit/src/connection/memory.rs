@@ -64,6 +64,12 @@ impl InputBudget {
         InputMemory { _of_connection: count(&self.connection), _of_listener: count(&self.listener) }
     }
 
+    /// Whether no further message may be counted. Each connection adds one to a full pool, and in an outage
+    /// that outlives its connection.
+    pub(super) fn is_overdrawn(&self) -> bool {
+        self.listener.used_bytes().saturating_sub(OVERDRAFT_BYTES_MAX) / 2 > self.listener.bytes_max()
+    }
+
     pub(super) fn has_room(&self, unfinished_bytes: usize) -> bool {
         self.connection.used_bytes() < self.level_bytes()
             && (unfinished_bytes <= SMALL_BYTES_MAX || !self.listener.is_full())
@@ -94,6 +100,16 @@ pub(super) fn count_unfinished(memory: &mut Reservation, bytes: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn connections_that_come_and_go_cannot_overdraw_the_pool_without_end() {
+        let pool = MemoryPool::new(SMALL_BYTES_MAX, None);
+        let admitted = (0..10_000).map(|_| InputBudget::new(&pool)).filter(|input| !input.is_overdrawn());
+        let held: Vec<_> = admitted.map(|input| input.count(SMALL_BYTES_MAX)).collect();
+        assert_eq!(pool.used_bytes(), OVERDRAFT_BYTES_MAX + 3 * SMALL_BYTES_MAX);
+        drop(held);
+        assert!(!InputBudget::new(&pool).is_overdrawn());
+    }
 
     #[test]
     fn full_pools_stop_large_messages_of_all_connections_but_no_small_ones() {

@@ -153,7 +153,7 @@ impl Connection {
     pub async fn close(mut self, error: Option<Error>) {
         self.finish_links().await;
         let last = self.shared.change(|core| {
-            core.engine.close(error);
+            core.engine.close(core.end_error.take().or(error));
             core.engine.take_output()
         });
         let _ = timeout(CLOSE_WAIT_MAX, self.transport.finish(last)).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use phalanx_amqp10_wire::{Connection as Engine, LinkId, SendError};
+use phalanx_amqp10_wire::{Connection as Engine, Error, LinkId, SendError};
 use phalanx_gateway::{MemoryPool, Reservation};
 use tokio::sync::Notify;
 
@@ -32,6 +32,8 @@ pub(super) struct Core {
     /// One for each [`Link`](super::Link) that has not been dropped.
     pub(super) inboxes: BTreeMap<LinkId, Inbox>,
     pub(super) is_closing: bool,
+    /// Why a link has asked for the end of the connection.
+    pub(super) end_error: Option<Error>,
     /// All output that the socket has not taken.
     pub(super) backlog: Reservation,
     /// The part of the engine's output that is messages.
@@ -44,6 +46,7 @@ impl Shared {
             engine,
             inboxes: BTreeMap::new(),
             is_closing: false,
+            end_error: None,
             backlog: output.empty_reservation(),
             transfer_bytes: 0,
         };

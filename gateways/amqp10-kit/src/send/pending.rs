@@ -8,7 +8,6 @@ use phalanx_amqp10_wire::DeliveryState;
 use phalanx_client::{EncodedMessage, Message};
 use phalanx_gateway::Reservation;
 use phalanx_gateway::publish::{Entry, Outcome, OutcomeListener, Publication};
-use tokio::time::Instant;
 
 use super::pipeline::Pipeline;
 use super::{Recovery, provisional};
@@ -27,7 +26,6 @@ pub struct PendingTransfer {
     pub if_unroutable: IfUnroutable,
     /// The number of its turn.
     number: u64,
-    taken_at: Instant,
     message_count: u64,
     on_path: Option<OnPath>,
     /// In the pools of the link and of the gateway.
@@ -51,12 +49,11 @@ pub fn encoded_bytes<'a>(messages: impl IntoIterator<Item = &'a Message>) -> usi
 }
 
 impl PendingTransfer {
-    pub(super) fn new(pipeline: Arc<Pipeline>, transfer: Incoming, number: u64, taken_at: Instant) -> Self {
+    pub(super) fn new(pipeline: Arc<Pipeline>, transfer: Incoming, number: u64) -> Self {
         Self {
             transfer,
             if_unroutable: IfUnroutable::Release,
             number,
-            taken_at,
             message_count: 1,
             on_path: None,
             memory: None,
@@ -138,26 +135,48 @@ impl PendingTransfer {
         }
         Ok(DeliveryState::Released)
     }
+
+    fn error_of(&self, outcome: &Outcome) -> Option<Error> {
+        match (outcome, self.pipeline.refusal_before(self.number)) {
+            (Outcome::Stored | Outcome::Unroutable, _) => None,
+            (Outcome::Full(error), _) => {
+                Some(Error::new(Condition::ResourceLimitExceeded, error.to_string()))
+            }
+            (Outcome::Refused(_), Some(earlier)) => Some(earlier.clone()),
+            (Outcome::Refused(error) | Outcome::Unknown(error), _) => Some((**error).clone().into()),
+        }
+    }
 }
 
 impl OutcomeListener for PendingTransfer {
     fn finish(self: Box<Self>, outcomes: Vec<Outcome>) {
-        let outcome = match (&outcomes[0], self.pipeline.refusal_before(self.number)) {
-            (Outcome::Stored, _) => {
+        let outcome = match self.error_of(&outcomes[0]) {
+            Some(error) => Err(error),
+            None if outcomes[0] == Outcome::Unroutable => self.unroutable(),
+            None => {
                 self.pipeline.intake.sent.inc_by(self.message_count);
                 Ok(DeliveryState::Accepted)
             }
-            (Outcome::Unroutable, _) => self.unroutable(),
-            (Outcome::Full(error), _) => Err(Error::new(Condition::ResourceLimitExceeded, error.to_string())),
-            (Outcome::Refused(_), Some(earlier)) => Err(earlier.clone()),
-            (Outcome::Refused(error) | Outcome::Unknown(error), _) => Err((**error).clone().into()),
         };
         self.answer(outcome);
     }
 
+    fn note_failure(&self, outcome: &Outcome) {
+        if let Some(error) = self.error_of(outcome)
+            && (self.transfer.settled || self.pipeline.is_unknown(&error))
+        {
+            self.pipeline.refuse(&self.transfer, self.number, error);
+        }
+    }
+
+    /// Waiting transfers stop their connection's input, with the dispositions that would make room.
+    fn outlasts_pushback(&self) -> bool {
+        false
+    }
+
     fn is_withdrawn(&self) -> bool {
         let is_retried = self.pipeline.intake.recovery == Recovery::Retry && !self.transfer.settled;
-        is_retried && self.taken_at.elapsed() > WAIT_MAX
+        is_retried && self.transfer.arrived_at.elapsed() > WAIT_MAX
             || self.pipeline.refusal_before(self.number).is_some()
     }
 }

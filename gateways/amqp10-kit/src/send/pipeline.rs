@@ -8,7 +8,6 @@ use phalanx_amqp10_wire::DeliveryState;
 use phalanx_gateway::MemoryPool;
 use phalanx_gateway::publish::Sender;
 use tokio::sync::oneshot;
-use tokio::time::Instant;
 
 use super::{Intake, PendingTransfer, Recovery, refuse};
 use crate::connection::{Incoming, Link, LinkEvent, LinkHandle, Path, Turn};
@@ -40,9 +39,8 @@ pub(super) struct Pipeline {
 }
 
 impl<'a> Transfers<'a> {
-    /// For a link that is accepted, and has no credit yet.
+    /// For a link that has no credit yet, after [`Link::accept_ordered`].
     pub fn new(link: &'a Link, intake: &Intake, sender: Sender) -> Self {
-        link.join_session_order();
         let (in_use, all_answered) = oneshot::channel();
         let pipeline = Pipeline {
             link: link.handle(),
@@ -66,15 +64,14 @@ impl<'a> Transfers<'a> {
         let mut events = Vec::new();
         self.link.next_events(&mut events).await.then_some(())?;
         let pipeline = Arc::clone(&self.pipeline);
-        let taken_at = Instant::now();
         Some(events.into_iter().filter_map(move |event| {
             let LinkEvent::Transfer(mut transfer) = event else { return None };
-            let turn = transfer.turn.take().expect("the link has joined the order before it gave credit");
+            let turn = transfer.turn.take().expect("the link was accepted with an order");
             if let Some(error) = pipeline.refusal_before(turn.number) {
                 pipeline.refuse(&transfer, turn.number, error.clone());
                 return None;
             }
-            let pending = PendingTransfer::new(Arc::clone(&pipeline), transfer, turn.number, taken_at);
+            let pending = PendingTransfer::new(Arc::clone(&pipeline), transfer, turn.number);
             Some((turn, pending))
         }))
     }
@@ -96,8 +93,13 @@ impl Pipeline {
         self.refusal.get().filter(|_| self.refused_number.load(Ordering::Acquire) < number)
     }
 
+    /// Whether the client would take a rejection with this error for more certain than it is.
+    pub(super) fn is_unknown(&self, error: &Error) -> bool {
+        error.condition == Condition::Timeout && self.intake.recovery == Recovery::Reconnect
+    }
+
     pub(super) fn refuse(&self, transfer: &Incoming, number: u64, error: Error) {
-        let is_unknown = error.condition == Condition::Timeout && self.intake.recovery == Recovery::Reconnect;
+        let is_unknown = self.is_unknown(&error);
         if !transfer.settled && !is_unknown {
             return refuse(&self.link, transfer, error);
         }

@@ -12,7 +12,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::open::unknown_id;
 use super::{TransactionSettings, Transactions};
-use crate::connection::{Incoming, Link, LinkEvent};
+use crate::connection::{Incoming, Link, LinkEvent, Path};
 use crate::{Condition, Error};
 
 const CAPABILITIES: [&str; 3] =
@@ -41,7 +41,7 @@ pub async fn serve(transactions: &Transactions, settings: &TransactionSettings<'
         target.capabilities = CAPABILITIES.map(Symbol::from).into();
     }
     reply.max_message_size = Some(REQUEST_BYTES_MAX);
-    link.accept(reply);
+    link.accept_ordered(reply);
     link.add_credit(CREDIT);
     let mut coordinator = Coordinator {
         transactions,
@@ -71,8 +71,8 @@ impl Coordinator<'_> {
                 _ = upkeep.tick(), if !self.declared.is_empty() => self.keep_up(),
             }
             for event in events.drain(..) {
-                if let LinkEvent::Transfer(incoming) = event
-                    && let Err(error) = self.handle(&incoming)
+                if let LinkEvent::Transfer(mut incoming) = event
+                    && let Err(error) = self.handle(&mut incoming)
                 {
                     answer(self.link, incoming.delivery, Err(error));
                 }
@@ -80,7 +80,7 @@ impl Coordinator<'_> {
         }
     }
 
-    fn handle(&mut self, incoming: &Incoming) -> Result<(), Error> {
+    fn handle(&mut self, incoming: &mut Incoming) -> Result<(), Error> {
         let Self { transactions, link, settings, .. } = *self;
         let delivery = incoming.delivery;
         let request =
@@ -96,7 +96,12 @@ impl Coordinator<'_> {
             }
             TransactionRequest::Discharge { txn_id, fail } => {
                 let txn_id = self.declared.take(&txn_id).ok_or_else(unknown_id)?;
+                // A commit keeps its turn until it has ended, so that the session's next cannot overtake it.
+                let turn = incoming.turn.take().filter(|_| !fail);
                 self.discharges.push(Box::pin(async move {
+                    if let Some(turn) = &turn {
+                        turn.enter(&Path::Transaction).await;
+                    }
                     let result = transactions.discharge(&txn_id, fail, settings).await;
                     answer(link, delivery, result.map(|()| DeliveryState::Accepted));
                 }));

@@ -23,7 +23,7 @@ pub(crate) async fn serve(scope: &Scope, link: &mut Link) -> Result<(), Error> {
     } else {
         Some(Box::pin(find_target(scope, link, &mut reply)).await?)
     };
-    link.accept(reply);
+    link.accept_ordered(reply);
     store_transfers(scope, link, target.as_ref()).await;
     if let Some(target) = target {
         Box::pin(target.close(scope, link)).await;

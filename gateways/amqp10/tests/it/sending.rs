@@ -5,7 +5,7 @@ use std::time::Duration;
 use phalanx_amqp10_wire::{
     Attach, Body, DeliveryState, Header, Map, Message, Open, Properties, Transfer, Value,
 };
-use phalanx_client::{Message as NativeMessage, QueueSettings};
+use phalanx_client::{Message as NativeMessage, Overflow, QueueSettings};
 use phalanx_gateway::Peer;
 use tokio::time::sleep;
 
@@ -171,4 +171,36 @@ async fn a_full_queue_closes_the_connection_of_a_sender_that_takes_no_answers() 
     assert_eq!(error.condition, "amqp:connection:forced");
     assert!(format!("{error:?}").contains("1 of 1 messages"), "{error:?}");
     assert!(test.client.skipped.is_empty(), "a client does not restore a link that was detached");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_link_that_closes_the_connection_lets_the_others_answer_first() {
+    let limited = |length| QueueSettings { length_max: Some(length), ..QueueSettings::default() };
+    let mut test = Scenario::with(limited(200)).await;
+    test.fixture.native.admin().create_queue("full", limited(1)).await.unwrap();
+    let full = test.client.attach(sender("full")).await.unwrap();
+    assert_eq!(test.client.send(full, &message("a")).await, DeliveryState::Accepted);
+    // Finding out how many of these fit takes more calls than the refusal.
+    for _ in 0..210 {
+        test.client.transfer(test.sender, Transfer::default(), message("b").to_bytes()).await;
+    }
+    let settled = Transfer { settled: Some(true), ..Transfer::default() };
+    test.client.transfer(full, settled, message("c").to_bytes()).await;
+    assert_eq!(test.client.closed().await.unwrap().condition, "amqp:connection:forced");
+    assert_eq!(test.client.outcome(test.sender, 199).await, DeliveryState::Accepted);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_whose_dead_letters_cannot_leave_rejects_in_the_end() {
+    let limited = QueueSettings { length_max: Some(1), ..QueueSettings::default() };
+    let mut test =
+        Scenario::with(QueueSettings { overflow: Overflow::DeadLetterOldest, ..limited.clone() }).await;
+    test.fixture.native.admin().update_queue("dead", limited, None).await.unwrap();
+    let mut last = 0;
+    for _ in 0..10 {
+        last = test.client.transfer(test.sender, Transfer::default(), message("a").to_bytes()).await;
+        test.client.idle(Duration::from_secs(1)).await;
+    }
+    test.client.idle(Duration::from_secs(40)).await;
+    assert_eq!(condition_of(test.client.outcome(test.sender, last).await), "amqp:resource-limit-exceeded");
 }

@@ -130,3 +130,23 @@ async fn an_exclusive_consumer_that_closed_in_a_transaction_makes_way_after_the_
     sleep(Duration::from_secs(1)).await;
     assert_eq!(test.client.attach(receiver("in")).await.err(), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn pipelined_commits_of_a_session_keep_their_order() {
+    let mut test = Scenario::start(&[]).await;
+    let first = Transaction::declare(&mut test).await;
+    let coordinator = first.coordinator;
+    let declare = TransactionRequest::Declare { global_id: None }.to_message();
+    let outcome = test.client.send(coordinator, &declare).await;
+    let DeliveryState::Declared { txn_id } = outcome else { panic!("{outcome:?}") };
+    let second = Transaction { coordinator, txn_id };
+    second.send(&mut test, message("second").to_bytes()).await;
+    // The relay must look its target up, which delays the first commit.
+    test.sender = test.client.attach(Attach { target: None, ..sender("") }).await.unwrap();
+    let properties = Properties { to: Some("in".into()), ..Properties::default() };
+    first.send(&mut test, with_properties("first", properties).to_bytes()).await;
+    let commit = TransactionRequest::Discharge { txn_id: first.txn_id, fail: false }.to_message();
+    test.client.transfer(coordinator, Transfer::default(), commit.to_bytes()).await;
+    assert_eq!(second.discharge(&mut test, false).await, DeliveryState::Accepted);
+    assert_eq!(bodies(&test.drain(9).await), ["first", "second"]);
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 use phalanx_client::{Client, EncodedMessage, Error};
 use tokio::time::Instant;
 
+use super::batch::Item;
 use super::{BACKOFF, Publisher};
 use crate::is_transient;
 
@@ -16,11 +17,13 @@ const CALL_OVERHEAD_BYTES: usize = 16 * 1024;
 
 impl Publisher {
     /// Sends what `messages` returns, which takes `bytes` of memory meanwhile. Every error but an unknown
-    /// outcome proves that the queue does not have them, so they may be sent again in other calls.
+    /// outcome proves that the queue does not have them, so they may be sent again in other calls. Retries
+    /// end when all `items`, of which the messages are made, are withdrawn.
     pub(super) async fn call(
         &self,
         client: &Client,
         queue: &str,
+        items: &[Item],
         bytes: usize,
         messages: impl Fn() -> Vec<EncodedMessage>,
     ) -> Result<(), Error> {
@@ -29,6 +32,11 @@ impl Publisher {
         let mut backoff = BACKOFF;
         loop {
             let memory = self.0.call_memory.reserve(bytes + CALL_OVERHEAD_BYTES).await;
+            if let Some((_, error)) = &first_unknown
+                && items.iter().all(|item| item.entry.publication.is_withdrawn())
+            {
+                return Err(error.clone());
+            }
             if let Some((_, error)) = first_unknown.take_if(|(at, _)| at.elapsed() > RETRY_WINDOW) {
                 drop(memory);
                 Box::pin(self.wait_for_leader(client, queue)).await;

@@ -20,6 +20,8 @@ use crate::{Lane, is_transient};
 const GONE_RETRIES: u32 = 3;
 /// How long a batch waits for a queue that cannot remember more ids. That may last for days.
 const DEDUP_FULL_WAIT_MAX: Duration = Duration::from_secs(5);
+/// How long a queue may be overloaded, or unable to make room, before messages that cannot wait are refused.
+const PUSHBACK_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Stores the items of one batch.
 struct BatchWriter<'a> {
@@ -33,6 +35,8 @@ struct BatchWriter<'a> {
     room: RoomWatch,
     gone_count: u32,
     dedup_full_at: Option<Instant>,
+    /// Since when the queue has been served, and has taken nothing.
+    pushback_since: Option<Instant>,
 }
 
 impl Publisher {
@@ -45,18 +49,26 @@ impl Publisher {
     }
 
     async fn drain(self, mut lane: Lane<(Arc<str>, Arc<str>), Entry>) {
+        // It passes from batch to batch, or each batch of a backlog would wait anew.
+        let mut pushback_since = None;
         while let Some(entries) = lane.next_batch(fitting_count) {
             let (_, queue) = lane.key();
             let client = (entries[0].sender.client_for)(queue);
             let items = Item::all_of(entries);
             let count = items.len();
             let bytes = items.iter().map(Item::bytes).sum();
-            let store = |items| BatchWriter::new(&self, &client, queue, items).run();
-            match client.known_parts(queue) {
+            let store = |items| {
+                BatchWriter { pushback_since, ..BatchWriter::new(&self, &client, queue, items) }.run()
+            };
+            pushback_since = match client.known_parts(queue) {
                 // If it has parts that are not known yet, halving separates them.
                 None => store(items).await,
-                Some(parts) => drop(join_all(split_by_part(items, parts).into_iter().map(store)).await),
-            }
+                Some(parts) => {
+                    let ends = join_all(split_by_part(items, parts).into_iter().map(store)).await;
+                    // A part that takes messages must not inherit the wait of another.
+                    ends.into_iter().min().flatten()
+                }
+            };
             if let Some(wait) = self.0.congestion.wait_after(count, bytes) {
                 let _ = tokio::time::timeout(wait, lane.gather(count, |entry| entry.messages.len())).await;
             }
@@ -76,10 +88,12 @@ impl<'a> BatchWriter<'a> {
             room: RoomWatch::default(),
             gone_count: 0,
             dedup_full_at: None,
+            pushback_since: None,
         }
     }
 
-    async fn run(mut self) {
+    /// Returns since when the queue has pushed back, if it still does.
+    async fn run(mut self) -> Option<Instant> {
         while !self.items.is_empty() {
             let count = self.halving.count(self.items.len());
             if self.refuse_withdrawn(count) {
@@ -88,12 +102,25 @@ impl<'a> BatchWriter<'a> {
             let items = &self.items[..count];
             let bytes = items.iter().map(Item::call_bytes).sum();
             let copies = || items.iter().flat_map(Item::copies).collect();
-            match self.publisher.call(self.client, self.queue, bytes, copies).await {
+            match self.publisher.call(self.client, self.queue, items, bytes, copies).await {
                 Ok(()) => self.finish(count, &Outcome::Stored),
                 Err(error) if self.halving.narrow(count, &error) => {}
                 Err(error) => Box::pin(self.handle_error(count, error)).await,
             }
         }
+        self.pushback_since
+    }
+
+    /// Notes a pushback. If that has lasted too long, refuses the items that cannot wait, and returns whether
+    /// there were any.
+    fn refuse_overdue(&mut self, outcome: &Outcome) -> bool {
+        if self.pushback_since.get_or_insert_with(Instant::now).elapsed() < PUSHBACK_WAIT_MAX {
+            return false;
+        }
+        let overdue: Vec<Item> =
+            self.items.extract_if(.., |item| !item.entry.publication.outlasts_pushback()).collect();
+        report(&overdue, outcome);
+        !overdue.is_empty()
     }
 
     /// Returns whether there were any among the `count` oldest items.
@@ -119,7 +146,7 @@ impl<'a> BatchWriter<'a> {
             }
             _ if error.is_queue_missing() => self.finish(self.items.len(), &Outcome::Unroutable),
             Error::QueueFull { .. } if self.room.is_making_room(client, queue, bytes).await => {
-                self.wait_for_room().await;
+                self.wait_for_room(&Outcome::Full(error.into())).await;
             }
             Error::QueueFull { .. } => {
                 let count = self.items.iter().take_while(|later| !later.may_fit_after(oldest)).count();
@@ -133,6 +160,11 @@ impl<'a> BatchWriter<'a> {
     }
 
     async fn wait_or_fail(&mut self, count: usize, error: Error) {
+        if !matches!(error, Error::Overloaded { .. }) {
+            self.pushback_since = None;
+        } else if self.refuse_overdue(&Outcome::failed(error.clone())) {
+            return;
+        }
         let is_overdue = matches!(error, Error::DedupFull { .. })
             && self.dedup_full_at.get_or_insert_with(Instant::now).elapsed() > DEDUP_FULL_WAIT_MAX;
         if is_overdue || error.is_outcome_unknown() || !is_transient(&error) {
@@ -142,9 +174,10 @@ impl<'a> BatchWriter<'a> {
         }
     }
 
-    async fn wait_for_room(&mut self) {
+    async fn wait_for_room(&mut self, refusal: &Outcome) {
         while self.outage.wait().await {
-            if self.items[0].entry.publication.is_withdrawn()
+            if self.refuse_overdue(refusal)
+                || self.items[0].entry.publication.is_withdrawn()
                 || !self.room.is_stuck(self.client, self.queue).await
             {
                 self.halving = Halving::default();
@@ -174,7 +207,7 @@ impl<'a> BatchWriter<'a> {
         let Some(diversion) = policy.diversion(self.queue).await? else { return Ok(false) };
         let bytes = 2 * items.iter().map(Item::bytes).sum::<usize>();
         let copies = || items.iter().flat_map(Item::messages).map(&diversion.adapter).collect();
-        self.publisher.call(&diversion.client, &diversion.queue, bytes, copies).await?;
+        self.publisher.call(&diversion.client, &diversion.queue, items, bytes, copies).await?;
         Ok(diversion.counts_as_stored)
     }
 
@@ -183,6 +216,7 @@ impl<'a> BatchWriter<'a> {
         // This tells the listeners, which may withdraw later items, and frees the memory.
         self.items.drain(..count);
         self.halving.widen(count);
+        self.pushback_since = None;
         self.outage = self.publisher.outage();
     }
 }

@@ -31,6 +31,14 @@ pub trait OutcomeListener: Send + Sync {
     /// Called once, by the task of a lane that other clients share. So it must not wait for its client.
     fn finish(self: Box<Self>, outcomes: Vec<Outcome>);
 
+    /// Called when one queue has failed, before it gets later messages. Other queues may still be at work.
+    fn note_failure(&self, _outcome: &Outcome) {}
+
+    /// Whether the messages wait without a limit for a queue that is overloaded, or cannot make room.
+    fn outlasts_pushback(&self) -> bool {
+        true
+    }
+
     /// Whether the messages shall no longer be sent. Those that no call may have stored are then refused.
     fn is_withdrawn(&self) -> bool {
         false
@@ -117,6 +125,16 @@ impl Publication {
                 progress.outcomes[position] = outcome.clone();
             }
         }
+        drop(progress);
+        if let Some(listener) = &self.listener
+            && outcome.rank() > Outcome::Stored.rank()
+        {
+            listener.note_failure(outcome);
+        }
+    }
+
+    pub(super) fn outlasts_pushback(&self) -> bool {
+        self.listener.as_ref().is_some_and(|listener| listener.outlasts_pushback())
     }
 
     pub(super) fn is_withdrawn(&self) -> bool {

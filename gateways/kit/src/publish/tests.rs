@@ -40,6 +40,21 @@ impl OutcomeListener for Letters {
     }
 }
 
+/// Cancels its token at the first failure, which withdraws the messages.
+struct Failures(CancellationToken);
+
+impl OutcomeListener for Failures {
+    fn finish(self: Box<Self>, _: Vec<Outcome>) {}
+
+    fn note_failure(&self, _: &Outcome) {
+        self.0.cancel();
+    }
+
+    fn is_withdrawn(&self) -> bool {
+        self.0.is_cancelled()
+    }
+}
+
 impl Scenario {
     /// Has the queue `q`.
     async fn start(length_max: Option<u64>) -> Self {
@@ -73,6 +88,16 @@ impl Scenario {
             self.publisher.push((*queue).into(), entry);
         }
         letters
+    }
+
+    fn push_entry(&self, publication: &Arc<Publication>) {
+        let entry = Entry {
+            sender: Sender::new(&self.client, None).into(),
+            publication: Arc::clone(publication),
+            messages: [EncodedMessage::from(&message(0))].into(),
+            adapter: None,
+        };
+        self.publisher.push("q".into(), entry);
     }
 
     /// The id of the request follows from `number`.
@@ -248,4 +273,29 @@ async fn requests_whose_shared_call_has_lost_its_response_are_stored_once() {
     });
     assert!(results.iter().all(Result::is_ok));
     assert_eq!(test.take("q").await.len(), 40);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_in_doubt_is_not_retried_for_messages_that_are_given_up() {
+    let test = Scenario::start(None).await;
+    test.cluster.lose_responses(true);
+    let publication = Publication::atomic(Failures(CancellationToken::new()));
+    test.push_entry(&publication);
+    sleep(SECOND).await;
+    assert_eq!(Arc::strong_count(&publication), 2, "the lane retries");
+    publication.record(&Outcome::failed(Error::Closed));
+    sleep(20 * SECOND).await;
+    assert_eq!(Arc::strong_count(&publication), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_is_told_while_other_queues_still_have_the_publication() {
+    let test = Scenario::start(Some(1)).await;
+    let failed = CancellationToken::new();
+    let publication = Publication::atomic(Failures(failed.clone()));
+    for is_full in [false, true] {
+        test.push_entry(&publication);
+        sleep(SECOND).await;
+        assert_eq!(failed.is_cancelled(), is_full);
+    }
 }

@@ -23,7 +23,7 @@ pub(crate) async fn serve(scope: &Scope, address: &Address, link: &mut Link) -> 
     let mut reply = link.reply();
     reply.max_message_size = Some(bytes_max);
     reply.properties.push(Value::symbol(BATCH_SIZE_PROPERTY), bytes_max.min(BATCH_BYTES_MAX) as i64);
-    link.accept(reply);
+    link.accept_ordered(reply);
 
     let sender = Sender::new(&scope.client, scope.caller.name.as_deref());
     let transfers = Transfers::new(link, &scope.state.intake, sender);
