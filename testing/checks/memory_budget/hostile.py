@@ -34,7 +34,7 @@ def idle_streams() -> Iterator[Script]:
 
 
 def never_reading() -> Iterator[Script]:
-    receive = json.dumps({"QueueUrl": "http://localhost/000000000000/large-sqs", "VisibilityTimeout": 0}).encode()
+    receive = json.dumps({"QueueUrl": "http://localhost/000000000000/large-sqs", "VisibilityTimeout": 5}).encode()
     for index in range(CLIENT_COUNT):
         yield "amqp", [wire.amqp_consume("large-amqp")]
         yield "amqp", [wire.amqp_get("large-get", 4)]
