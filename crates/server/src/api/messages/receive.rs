@@ -44,6 +44,8 @@ use crate::status;
 
 /// How long a receive waits for a quorum to confirm that the queue is empty, before it is proposed instead.
 const READ_WAIT_MAX: Duration = Duration::from_millis(500);
+/// Even the shortest lease, such as SQS's visibility timeout of 0, waits this long for memory.
+const MEMORY_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// The checked parameters of a receive.
 #[derive(Clone)]
@@ -270,7 +272,9 @@ async fn wait_for_memory(
 ) -> Result<(), Status> {
     let Some(first) = deliveries.first() else { return Ok(()) };
     let lease_left = Duration::from_millis(first.deadline_ms.saturating_sub(local.replica.clock.now_ms()));
-    let wait = lease_left.min(params.deadline.saturating_duration_since(Instant::now())) / 2;
+    let wait =
+        lease_left.max(2 * MEMORY_WAIT_MIN).min(params.deadline.saturating_duration_since(Instant::now()))
+            / 2;
     let reserving = reserve_response(deliveries.iter().map(|one| one.payload.len()).sum());
     // Messages that are delivered at most once cannot go back.
     if tokio::time::timeout(wait, reserving).await.is_ok() || params.auto_ack {

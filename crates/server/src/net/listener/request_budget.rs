@@ -23,6 +23,8 @@ use super::connection::{Connection, PROGRESS_BYTES_MIN, SMALL_BYTES_MAX, STALL_U
 use crate::auth::access::Account;
 use crate::status::{self, Reason};
 
+/// Larger requests leave a quarter of the budget to the others, and wait in a line of their own, bytes.
+const MEDIUM_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Longest wait for memory.
 const MEMORY_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Time for a message to arrive once it has begun, and for a request that is not a stream to end.
@@ -36,6 +38,8 @@ const READER_AWAY_MIN: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub struct RequestBudget {
     free_bytes: Arc<Semaphore>,
+    /// What requests above [`MEDIUM_BYTES_MAX`] may still take of it.
+    free_large_bytes: Arc<Semaphore>,
     /// Largest message that is accepted, bytes. The reader refuses longer ones.
     message_bytes_max: usize,
 }
@@ -48,7 +52,8 @@ impl RequestBudget {
     /// A budget of `bytes`, or at least enough for one message of the largest size.
     #[must_use]
     pub fn new(bytes: usize, message_bytes_max: usize) -> Self {
-        Self { free_bytes: Arc::new(Semaphore::new(bytes.max(message_bytes_max))), message_bytes_max }
+        let semaphore = |bytes: usize| Arc::new(Semaphore::new(bytes.max(message_bytes_max)));
+        Self { free_bytes: semaphore(bytes), free_large_bytes: semaphore(bytes / 4 * 3), message_bytes_max }
     }
 
     /// The same body, read as far as there is memory for it. The memory is in use until `held` is dropped,
@@ -80,8 +85,10 @@ impl RequestBudget {
     fn semaphores<'a>(&'a self, connection: &'a Connection, largest: usize) -> Vec<&'a Arc<Semaphore>> {
         if largest <= SMALL_BYTES_MAX {
             vec![&connection.small_bytes]
-        } else {
+        } else if largest <= MEDIUM_BYTES_MAX {
             vec![&connection.large_bytes, &self.free_bytes]
+        } else {
+            vec![&connection.large_bytes, &self.free_large_bytes, &self.free_bytes]
         }
     }
 
@@ -201,7 +208,9 @@ impl BudgetedBody {
             self.stall_timeout.get_or_insert_with(|| Box::pin(tokio::time::sleep(STALL_UNDER_PRESSURE_MAX)));
         while timeout.as_mut().poll(cx).is_ready() {
             // A request that waits takes all that is free.
-            if free_bytes.available_permits() == 0 && timeout.deadline().elapsed() < READER_AWAY_MIN {
+            let is_needed =
+                [free_bytes, &self.budget.free_large_bytes].iter().any(|free| free.available_permits() == 0);
+            if is_needed && timeout.deadline().elapsed() < READER_AWAY_MIN {
                 return true;
             }
             timeout.as_mut().reset(Instant::now() + READER_AWAY_MIN);
@@ -388,6 +397,18 @@ mod tests {
         assert!(!stalled.is_finished());
         let (other, _held) = guarded(&budget, &Arc::default(), vec![message(200_000)], false);
         assert_eq!(next(&mut BodyStream::new(other)).await.unwrap(), 200_005);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn s11_an_ordinary_batch_does_not_wait_behind_the_largest_requests() {
+        let budget = RequestBudget::new(8_000_000, 3_000_000);
+        for _ in 0..4 {
+            let (stalled, _) =
+                guarded(&budget, &Arc::default(), vec![message(3_000_000)[..9].to_vec()], false);
+            tokio::spawn(stalled.collect());
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(budget.try_acquire(&Connection::default(), (200_000, 200_000)).is_ok());
     }
 
     #[tokio::test]
