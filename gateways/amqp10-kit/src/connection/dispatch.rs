@@ -20,6 +20,8 @@ pub(super) enum Progress {
     NeedsInput,
     NeedsMemory,
     NeedsWrite,
+    /// A transfer waits, and the next tick looks again.
+    Overdrawn,
 }
 
 impl Connection {
@@ -38,7 +40,15 @@ impl Connection {
                     return Progress::NeedsWrite;
                 }
             }
-            let Some(event) = core.engine.next_event() else { break };
+            let Some(event) = self.held_transfer.take().or_else(|| core.engine.next_event()) else { break };
+            // Closing the connection would lose the pre-settled transfers that it has yet to read.
+            if matches!(event, Event::Transfer { .. })
+                && self.input.is_overdrawn()
+                && !core.engine.is_closed()
+            {
+                self.held_transfer = Some(event);
+                return Progress::Overdrawn;
+            }
             if let Some(event) = self.dispatch_one(core, event) {
                 return Progress::Event(event);
             }
@@ -77,10 +87,6 @@ impl Connection {
                 let inbox = core.inboxes.get_mut(&link)?;
                 inbox.is_draining = drain;
                 inbox.push(LinkEvent::Flow);
-            }
-            Event::Transfer { .. } if self.input.is_overdrawn() => {
-                let reason = "The server has no memory for more messages. Try again.";
-                return Some(ConnectionEvent::Ended(Some(Error::new(condition::CONNECTION_FORCED, reason))));
             }
             Event::Transfer { delivery, message_format, settled, state, payload } => {
                 // It moves from one pool to the other.

@@ -7,8 +7,8 @@ use phalanx_gateway::{MemoryPool, MemoryShare, Reservation};
 const CONNECTION_INPUT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// While the listener's pool is full, no message is read beyond this size, bytes.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
-/// A message does not announce its size, so large ones pass through the memory for ordinary ones as they grow.
-/// Up to the first size, a message may exceed a full pool by the second, bytes.
+/// A message does not announce its size, so large ones pass through the memory for ordinary ones as they
+/// grow. Up to the first size, a message may exceed a full pool by the second, bytes.
 const ORDINARY_BYTES_MAX: usize = 256 * 1024;
 const OVERDRAFT_BYTES_MAX: usize = 32 * 1024 * 1024;
 

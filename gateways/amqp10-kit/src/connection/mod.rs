@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use phalanx_amqp10_wire::{Error, Open, SaslCode, SaslInit, Settings, condition};
+use phalanx_amqp10_wire::{Error, Event, Open, SaslCode, SaslInit, Settings, condition};
 use phalanx_gateway::{MemoryShare, Reservation, Socket};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep, sleep, timeout};
@@ -59,6 +59,8 @@ pub struct Connection {
     handlers: JoinSet<()>,
     input: InputBudget,
     unfinished: Reservation,
+    /// Waits while the input of all connections is overdrawn. Nothing more is read meanwhile.
+    held_transfer: Option<Event>,
     share: MemoryShare,
     timer: Pin<Box<Sleep>>,
     started_at: Instant,
@@ -88,6 +90,7 @@ impl Connection {
             handlers: JoinSet::new(),
             input: InputBudget::new(&budgets.input),
             unfinished: budgets.unfinished.empty_reservation(),
+            held_transfer: None,
             share: budgets.share.clone(),
             timer: Box::pin(sleep(TICK_MAX)),
             started_at: Instant::now(),
