@@ -105,7 +105,8 @@ pub enum ClusterCommand {
     Upgrade,
     /// Show how far each node has checked its stored data, and what damage it has found and repaired.
     ///
-    /// The exit status is 1 if a node does not answer, damage waits for its repair, or messages cannot be read.
+    /// The exit status is 1 if a node does not answer, damage waits for its repair, or messages cannot be
+    /// read.
     Scrub {
         /// Have all nodes check everything now, instead of at their next regular time.
         #[arg(long)]

@@ -39,7 +39,8 @@ pub(crate) struct Revocation(pub(crate) CancellationToken);
 pub struct Caller {
     /// The name that was proven, if any.
     pub principal: Principal,
-    /// Cancelled when the password that proved it no longer holds. Only the node that the client called has it.
+    /// Cancelled when the password that proved it no longer holds. Only the node that the client called has
+    /// it.
     pub revoked: Option<CancellationToken>,
     /// Where a consumer's stream comes from, for listings. Other calls have none.
     pub address: Option<SocketAddr>,

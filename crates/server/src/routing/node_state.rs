@@ -184,8 +184,8 @@ impl NodeState {
         self.authorizer.authorize(&caller.principal, Action::Observe, &target).is_ok()
     }
 
-    /// Waits for the answer to an admitted call for as long as its caller has the permission and the password.
-    /// Not for calls that change something for good: their callers must learn the outcome.
+    /// Waits for the answer to an admitted call for as long as its caller has the permission and the
+    /// password. Not for calls that change something for good: their callers must learn the outcome.
     pub(crate) async fn answer_while_allowed<A>(
         &self,
         (caller, rule): (&Caller, &Rule),

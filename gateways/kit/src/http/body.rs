@@ -55,7 +55,8 @@ impl RequestMemory {
             let mut pace = Pace::new(&self.requests);
             while let Some(frame) = pace.wait(body.frame()).await.ok_or(StatusCode::REQUEST_TIMEOUT)? {
                 let Ok(data) = frame.map_err(|_| StatusCode::BAD_REQUEST)?.into_data() else { continue };
-                // It holds nothing yet, so it can wait for all that it needs. An announcement alone gets nothing.
+                // It holds nothing yet, so it can wait for all that it needs. An announcement alone gets
+                // nothing.
                 if announced.is_some()
                     && buffer.memory.bytes() == 0
                     && counted_bytes(buffer.bytes.len() + data.len()) > 0

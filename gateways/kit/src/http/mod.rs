@@ -43,7 +43,8 @@ pub struct HttpLimits {
     pub connections: usize,
     /// Body of one request, bytes.
     pub body_bytes: usize,
-    /// How many times a body is in memory while it is served: as it came, decoded, and on its way to the node.
+    /// How many times a body is in memory while it is served: as it came, decoded, and on its way to the
+    /// node.
     pub body_copies: usize,
 }
 

@@ -1,9 +1,9 @@
 //! Finds the queues whose consumers starve: they would take more, but their acks wait for a congested log.
 //!
 //! A consumer gets one window of messages for each round trip through the log, and producers with larger
-//! windows lengthen that round trip. By Little's law, the time that acks have waited in a period tells how many
-//! of a queue's leases were only waiting for the log. For a slow or absent consumer, that is next to none, so
-//! it never slows a producer.
+//! windows lengthen that round trip. By Little's law, the time that acks have waited in a period tells how
+//! many of a queue's leases were only waiting for the log. For a slow or absent consumer, that is next to
+//! none, so it never slows a producer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,8 +17,8 @@ use super::log::{Backlog, Log};
 /// The log is congested if an entry takes this multiple of its time on an idle log. Where only distance or a
 /// slow disk makes acks wait, consumers would gain nothing from fewer sends.
 const CONGESTED_FACTOR: u32 = 2;
-/// Consumers that together hold fewer messages, and less than a worthwhile entry, could not keep up on an idle
-/// log either.
+/// Consumers that together hold fewer messages, and less than a worthwhile entry, could not keep up on an
+/// idle log either.
 const LEASED_MESSAGES_MIN: u64 = 128;
 /// Starvation begins when one in so many leases waits for the log.
 const BEGIN_DIVISOR: u64 = 2;

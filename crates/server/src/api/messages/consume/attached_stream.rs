@@ -33,8 +33,8 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
-/// Bodies that are reserved and read back together, bytes, unless a single one is larger. A consumer that does not read
-/// must not have its whole window in memory.
+/// Bodies that are reserved and read back together, bytes, unless a single one is larger. A consumer that
+/// does not read must not have its whole window in memory.
 const READ_BACK_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Acknowledgements never wait for others if the lease is shorter than this.
 const LINGER_LEASE_MS_MIN: u64 = 1_000;
