@@ -249,6 +249,11 @@ impl http_body::Body for OutgoingBody {
             }
         }
     }
+
+    /// A refusal has its status in the headers. Other gRPC libraries read it only if these end the stream.
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream() && self.bypass.messages().is_empty()
+    }
 }
 
 impl IncomingBody {
@@ -366,6 +371,12 @@ mod tests {
         let mut stream = Streaming::new_request(codec.decoder(), request.into_body(), None, None);
         let received: v1::Message = block_on(stream.message()).unwrap().unwrap();
         assert!(received == message && received.body.is_unique());
+    }
+
+    #[test]
+    fn a_refusal_ends_with_its_headers() {
+        let refusal: http::Response<Body> = Status::not_found("no queue").into_http();
+        assert!(http_body::Body::is_end_stream(&Bypass::default().insert_into(refusal.into_body())));
     }
 
     #[test]
