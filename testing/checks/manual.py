@@ -1,4 +1,4 @@
-"""Checks the manual without running it: links, anchors, paths that other files name, and Rust examples."""
+"""Checks the manual without running it: links, anchors, paths that other files name, and examples."""
 
 import functools
 import re
@@ -12,6 +12,7 @@ RUST_TESTS = "crates/memory/tests/it/manual.rs"
 # Its Rust is a template for a new crate, not a program.
 TEMPLATE_PAGE = ROOT / "docs/internals/first-change.md"
 FENCE = re.compile(r"^ *```(?P<language>\w*)[^\n]*\n(?P<body>.*?)^ *```", re.M | re.S)
+SOURCE_MARK = re.compile(r"^ *<!-- from: (?P<path>\S+) -->\n", re.M)
 
 
 def git_grep(*arguments: str) -> list[str]:
@@ -51,9 +52,31 @@ def untested_rust(page: Path) -> Iterator[str]:
             yield f"not an excerpt of {RUST_TESTS}:\n{block['body']}"
 
 
+def without_layout(code: str) -> str:
+    """Without indentation and empty lines. A line break at both ends lets only whole lines match."""
+    return "\n".join(["", *filter(None, map(str.strip, code.splitlines())), ""])
+
+
+def untested_examples(page: Path) -> Iterator[str]:
+    """Each paragraph of a marked block must stand in the file, so that a page can leave out what lies between."""
+    text = page.read_text()
+    for mark in SOURCE_MARK.finditer(text):
+        source = ROOT / mark["path"]
+        block = FENCE.match(text, mark.end())
+        if not source.is_file():
+            yield f"no such file: {mark['path']}"
+        elif block is None:
+            yield f"no block right after the mark for {mark['path']}"
+        else:
+            code = without_layout(source.read_text())
+            for paragraph in block["body"].split("\n\n"):
+                if without_layout(paragraph) not in code:
+                    yield f"not an excerpt of {mark['path']}:\n{paragraph}"
+
+
 def problems() -> Iterator[str]:
     for name in git_grep("--files-with-matches", "", "--", "*.md"):
-        for problem in [*broken_links(ROOT / name), *untested_rust(ROOT / name)]:
+        for problem in [*broken_links(ROOT / name), *untested_rust(ROOT / name), *untested_examples(ROOT / name)]:
             yield f"{name}: {problem}"
     # Error messages, alerts and comments name pages from the root.
     for line in git_grep("--only-matching", "-E", r"docs/[A-Za-z0-9/_-]+\.md(#[a-z0-9-]+)?", "--", ":!*.md"):

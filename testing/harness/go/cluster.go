@@ -58,9 +58,37 @@ func (c *Cluster) Ask(field string, words ...string) string {
 // Leader returns the node that leads a queue.
 func (c *Cluster) Leader(queue string) int {
 	c.remote.t.Helper()
-	node, err := strconv.Atoi(c.Ask("leader_node", "queue", "info", queue))
+	return c.requestNode("ask", "leader_node", "queue", "info", queue)
+}
+
+// SecondAddress returns the address whose port {second_port} stands for in the gateway's keys.
+func (c *Cluster) SecondAddress(node int) string {
+	c.remote.t.Helper()
+	return c.request("second", strconv.Itoa(node))
+}
+
+// StartBalancer returns the address of a new load balancer, which gives each connection to the first of
+// these nodes that accepts it.
+func (c *Cluster) StartBalancer(nodes ...int) string {
+	c.remote.t.Helper()
+	words := []string{"balance"}
+	for _, node := range nodes {
+		words = append(words, strconv.Itoa(node))
+	}
+	return c.request(words...)
+}
+
+// BalancedNode returns the node that has got the load balancer's latest connection.
+func (c *Cluster) BalancedNode() int {
+	c.remote.t.Helper()
+	return c.requestNode("balanced")
+}
+
+func (c *Cluster) requestNode(words ...string) int {
+	c.remote.t.Helper()
+	node, err := strconv.Atoi(c.request(words...))
 	if err != nil {
-		c.remote.t.Fatalf("the leader of %s: %v", queue, err)
+		c.remote.t.Fatalf("%q: %v", words, err)
 	}
 	return node
 }

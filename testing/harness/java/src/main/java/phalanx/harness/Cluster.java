@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import org.junit.jupiter.api.extension.AfterAllCallback;
@@ -19,6 +20,10 @@ import org.junit.jupiter.api.extension.TestWatcher;
  */
 public final class Cluster implements BeforeAllCallback, AfterAllCallback, TestWatcher {
     public static final List<Integer> NODES = List.of(1, 2, 3);
+
+    /** A user's password, and its access key. */
+    public record User(String name, String password, String keyId, String keySecret) {
+    }
 
     private final List<String> command = new ArrayList<>();
     private Process harness;
@@ -36,6 +41,25 @@ public final class Cluster implements BeforeAllCallback, AfterAllCallback, TestW
         return this;
     }
 
+    /** Enables access rules and TLS. The certificate is for {@code localhost} and 127.0.0.1. */
+    public Cluster tls() {
+        command.add("--tls");
+        return this;
+    }
+
+    /** What clients must trust, with {@link #tls}. */
+    public Authority authority() {
+        return new Authority(Path.of(request("authority")));
+    }
+
+    /** Each rule is two words: the allowed actions and the names, as in {@code "send,receive", "*"}. */
+    public User createUser(String name, String... rules) {
+        var words = new ArrayList<>(List.of("user", name));
+        words.addAll(List.of(rules));
+        var secrets = request(String.join("\t", words)).split("\t");
+        return new User(name, secrets[0], secrets[1], secrets[2]);
+    }
+
     /** {@code HOST:PORT} of each node's gateway. */
     public List<String> addresses() {
         return addresses;
@@ -43,6 +67,11 @@ public final class Cluster implements BeforeAllCallback, AfterAllCallback, TestW
 
     public String address(int node) {
         return addresses.get(node - 1);
+    }
+
+    /** The address whose port {@code {second_port}} stands for in the gateway's keys. */
+    public String secondAddress(int node) {
+        return request("second\t" + node);
     }
 
     /** Kills a node with SIGKILL, and waits until its process has ended. */
