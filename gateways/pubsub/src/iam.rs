@@ -73,8 +73,7 @@ pub(crate) async fn test_iam_permissions(
         )));
     }
     match Row::read(call, &request.resource).await {
-        Ok(row) => permissions
-            .retain(|asked| action_of(asked).is_some_and(|action| call.allows(action, row.access()))),
+        Ok(row) => permissions.retain(|asked| is_granted(call, asked, row.access())),
         Err(status) if matches!(status.code(), Code::NotFound | Code::PermissionDenied) => {
             permissions.clear()
         }
@@ -145,6 +144,13 @@ pub(crate) fn check(policy: &Policy) -> Result<(), Status> {
     Ok(())
 }
 
+fn is_granted(call: &Call, permission: &str, resource: Resource<'_>) -> bool {
+    if permission == "pubsub.topics.attachSubscription" {
+        return topics::may_subscribe(call, resource);
+    }
+    action_of(permission).is_some_and(|action| call.allows(action, resource))
+}
+
 /// What a permission such as `pubsub.topics.publish` takes here.
 fn action_of(permission: &str) -> Option<AccessAction> {
     let (_, verb) = permission.strip_prefix("pubsub.")?.split_once('.')?;
@@ -156,9 +162,7 @@ fn action_of(permission: &str) -> Option<AccessAction> {
         "consume" => Some(AccessAction::Receive),
         "seek" => Some(AccessAction::Browse),
         "commit" | "rollback" => Some(AccessAction::Manage),
-        "create" | "update" | "delete" | "setIamPolicy" | "attachSubscription" | "detachSubscription" => {
-            Some(AccessAction::Manage)
-        }
+        "create" | "update" | "delete" | "setIamPolicy" | "detachSubscription" => Some(AccessAction::Manage),
         _ => None,
     }
 }

@@ -65,7 +65,7 @@ impl StandaloneSubscription {
 
 impl Admin {
     /// Creates a standalone subscription, or returns the existing one if it is the same. Needs feature level
-    /// 9, and the right to manage both `/name` and the topic.
+    /// 9, the right to manage `/name`, and for the topic either `receive` and `browse`, or `manage`.
     ///
     /// # Errors
     /// As [`Self::create_subscription_with`].

@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use futures::TryStreamExt as _;
 use phalanx_client::{
-    Access, AccessAction, Annotations, Client, Error, Message, Quota, ReceiveOptions, SettleItem,
+    Access, AccessAction, AccessRule, Annotations, Client, Error, Message, Quota, ReceiveOptions, SettleItem,
     StandaloneSubscription, SubscriptionSettings, SubscriptionStart, TopicName, TopicSettings,
 };
 
@@ -124,5 +124,37 @@ async fn only_who_manages_the_topic_decides_what_a_standalone_subscription_gets(
     let patient = SubscriptionSettings { max_deliveries: Some(99), ..settings_for("eu.*", "") };
     admin.update_subscription("", "ann", patient, None).await.unwrap();
     admin.delete_subscription("", "ann").await.unwrap();
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_may_receive_and_browse_a_topic_subscribes_without_power_over_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = with_access_rules(TestCluster::new(1), 1, dir.path(), "");
+    cluster.start_all().await;
+    let root = user(&cluster, 1, "administrator", PASSWORD).await.unwrap();
+    root.in_namespace("shop").admin().create_topic("orders", TopicSettings::default()).await.unwrap();
+    subscribe(&root, "billing", "", SubscriptionStart::Latest).await.unwrap();
+    let mut clients = Vec::new();
+    for (name, actions) in [
+        ("receiver", vec![AccessAction::Receive]),
+        ("browser", vec![AccessAction::Browse]),
+        ("team", vec![AccessAction::Receive, AccessAction::Browse]),
+    ] {
+        let on_topic = AccessRule { namespace: Some("shop".into()), ..rule(&actions, "orders") };
+        let rules = vec![on_topic, rule(&[AccessAction::Manage], "/team")];
+        let entry = Access { name: format!("user:{name}"), rules, ..Access::default() };
+        root.admin().put_access(entry, Some(PASSWORD)).await.unwrap();
+        clients.push(eventually("it is known", async || user(&cluster, 1, name, PASSWORD).await.ok()).await);
+    }
+    let team = clients.pop().unwrap();
+    for lacking in &clients {
+        denied(subscribe(lacking, "team", "", SubscriptionStart::Latest).await, "orders");
+    }
+    subscribe(&team, "team", "eu.*", SubscriptionStart::Latest).await.unwrap();
+    denied(team.admin().delete_subscription("", "billing").await, "/billing");
+    denied(team.in_namespace("shop").admin().delete_topic("orders").await, "orders");
+    // Otherwise it could undo the filter by which the topic's owner detaches it.
+    denied(team.admin().update_subscription("", "team", settings_for("", ""), None).await, "orders");
     cluster.stop_all().await;
 }

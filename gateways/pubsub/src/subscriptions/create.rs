@@ -10,7 +10,7 @@ use crate::names::{self, SubscriptionName, TopicName};
 use crate::resource::annotations::{self, PUSH_ID};
 use crate::resource::mask::Mask;
 use crate::resource::{self, standalone, wrote_nothing};
-use crate::topics::retention;
+use crate::topics::{self, retention};
 use crate::{Call, api, filter, push};
 
 pub(crate) async fn create_subscription(
@@ -27,7 +27,7 @@ pub(crate) async fn create_subscription(
         SubscriptionName::parse(&request.name)?
     };
     check_access(call, AccessAction::Manage, &name)?;
-    resource::check_access(call, AccessAction::Manage, &topic.project, &topic.id)?;
+    topics::check_may_subscribe(call, &topic)?;
     let filter = filter::translate(&request.filter, &topic.project)?;
     complete(call, &name, &mut request, &Mask::of(MUTABLE)).await?;
     let client = call.client(&name.project)?;

@@ -13,8 +13,8 @@ use crate::names::{SubscriptionName, TopicName, queue_of};
 use crate::objects::{ProjectView, Refusal, SUBSCRIPTION, TOPIC, invalid, object_error, spec};
 use crate::resource::annotations::Annotated as _;
 use crate::resource::mask::Mask;
-use crate::resource::{check_access, standalone, unless_missing};
-use crate::{api, filter, push};
+use crate::resource::{standalone, unless_missing};
+use crate::{api, filter, push, topics};
 
 pub(crate) async fn entries(view: &ProjectView<'_>, selection: Selection<'_>) -> Result<Vec<Entry>, Refusal> {
     let named = selection.name.map(|id| queue_of(&SubscriptionName::new(view.project, id).native()));
@@ -68,7 +68,7 @@ pub(crate) async fn plan<'a>(
     let mut changed = changed_keys(current, &spec_of(&view, wanted.clone(), &policy)?);
     let config = wanted.push_config.get_or_insert_default();
     if current.is_none() {
-        check_access(&view.call, AccessAction::Manage, &topic.project, &topic.id)?;
+        topics::check_may_subscribe(&view.call, &topic)?;
     } else if changed.is_empty()
         && !wanted.detached
         && push::is_unregistered(&view.call, &name, config).await?

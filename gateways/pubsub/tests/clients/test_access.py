@@ -28,6 +28,8 @@ AVRO = {"type_": "AVRO", "definition": '{"type": "record", "name": "Order", "fie
 LABELS = {"update_mask": {"paths": ["labels"]}}
 #: Stands for any rule in the namespace.
 ANY_RULE = "observe unrelated"
+#: `manage orders` would do in their place.
+SUBSCRIBE = "receive orders, browse orders"
 #: The name in the client certificate of `ProviderCluster`.
 CERTIFIED = "cert:phalanx:client:billing"
 
@@ -64,7 +66,7 @@ def topic_calls():
 
 def subscription_calls():
     named = {"subscription": SUBSCRIPTION}
-    yield "create_subscription", {"name": SUBSCRIPTION, "topic": TOPIC}, "manage /billing, manage orders"
+    yield "create_subscription", {"name": SUBSCRIPTION, "topic": TOPIC}, f"manage /billing, {SUBSCRIBE}"
     yield "get_subscription", named, "observe /billing"
     yield "update_subscription", {"subscription": {"name": SUBSCRIPTION}} | LABELS, "manage /billing"
     yield "modify_push_config", named | {"push_config": {}}, "manage /billing"
@@ -76,7 +78,7 @@ def subscription_calls():
     yield "streaming_pull", named | {"stream_ack_deadline_seconds": 10}, "receive /billing"
     yield "seek", named | {"time": {"seconds": 1}}, "manage /billing"
 
-    rules = "manage /snapshot:before, manage orders, browse /billing"
+    rules = f"manage /snapshot:before, {SUBSCRIBE}, browse /billing"
     yield "create_snapshot", named | {"name": SNAPSHOT}, rules
     yield "get_snapshot", {"snapshot": SNAPSHOT}, "observe /snapshot:before"
     yield "update_snapshot", {"snapshot": {"name": SNAPSHOT}} | LABELS, "manage /snapshot:before"
@@ -128,6 +130,8 @@ def subject_without(nodes, rule):
     namespace = "other" if rule == ANY_RULE else "default"
     nodes.ask("access", "allow", f"token:{subject}", EVERYTHING, "*", "--namespace", namespace)
     nodes.ask("access", "deny", f"token:{subject}", EVERYTHING if action == "observe" else action, name)
+    if rule in SUBSCRIBE.split(", "):
+        nodes.ask("access", "deny", f"token:{subject}", "manage", name)
     return subject
 
 
@@ -188,6 +192,23 @@ def test_each_call_needs_a_login_and_its_rules_and_changes_and_denials_are_audit
                 response = check_call(nodes, methods[name], request, rules)
                 untried.discard(name)
     assert not untried, untried
+
+
+def test_who_may_subscribe_has_no_power_over_the_topic_or_other_subscribers(nodes):
+    publisher, subscriber, _ = connect(nodes)
+    owner = nodes.token(subject_with(nodes, "manage orders, manage /billing"))
+    team = nodes.token(subject_with(nodes, f"manage /team, {SUBSCRIBE}"))
+    invoke(publisher.create_topic, {"name": TOPIC}, owner)
+    invoke(subscriber.create_subscription, {"name": SUBSCRIPTION, "topic": TOPIC}, owner)
+    invoke(subscriber.create_subscription, {"name": subscription_path("team"), "topic": TOPIC}, team)
+    with refused(exceptions.PermissionDenied, "detaching another"):
+        invoke(publisher.detach_subscription, {"subscription": SUBSCRIPTION}, team)
+    with refused(exceptions.PermissionDenied, "deleting the topic"):
+        invoke(publisher.delete_topic, {"topic": TOPIC}, team)
+    asked = [f"pubsub.topics.{verb}" for verb in ["attachSubscription", "detachSubscription", "delete"]]
+    for token, granted in [(team, asked[:1]), (owner, asked)]:
+        answer = invoke(publisher.test_iam_permissions, {"resource": TOPIC, "permissions": asked}, token)
+        assert list(answer.permissions) == granted
 
 
 def connect_by_certificate(nodes):
