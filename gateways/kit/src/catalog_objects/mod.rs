@@ -37,6 +37,16 @@ pub trait Catalog: Send + Sync {
         0
     }
 
+    /// Whether objects of a kind can have a trouble that the conditions of their native queues do not show.
+    fn reports_trouble(&self, _kind: &str) -> bool {
+        false
+    }
+
+    /// Namespaces that may have objects of a kind even if they have no queue and no topic.
+    fn further_namespaces<'a>(&'a self, _kind: &'a str) -> Answer<'a, Vec<String>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
     /// Those that the viewer may see: for a name at most one, and for a query possibly more than it wants.
     fn entries<'a>(&'a self, viewer: &'a Viewer, selection: Selection<'a>) -> Answer<'a, Vec<Entry>>;
 

@@ -22,9 +22,10 @@ impl CatalogObjects {
     pub(super) async fn page(&self, caller: &Caller, query: &Query) -> Result<Page, ObjectError> {
         let selection = Selection { kind: &query.kind, name: None, query: Some(query) };
         let mut objects = Vec::new();
-        for viewer in Viewer::all(self.protocol, &self.callers, caller, query).await? {
+        let is_wanted = |one: &Object| query.matches(one) && (!query.only_trouble || one.trouble.is_some());
+        for viewer in self.viewers(caller, query).await? {
             let entries = self.catalog.entries(&viewer, selection).await?;
-            objects.extend(entries.into_iter().map(|entry| entry.object).filter(|one| query.matches(one)));
+            objects.extend(entries.into_iter().map(|entry| entry.object).filter(is_wanted));
             if objects.len() > query.limit.max(1) {
                 break;
             }
@@ -32,6 +33,24 @@ impl CatalogObjects {
         let mut page = query.page(objects);
         self.add_counts(caller, &mut page.objects).await;
         Ok(page)
+    }
+
+    /// One for each namespace that the query has to search, in the order of pages.
+    async fn viewers(&self, caller: &Caller, query: &Query) -> Result<Vec<Viewer>, ObjectError> {
+        if query.only_trouble && !self.catalog.reports_trouble(&query.kind) {
+            return Ok(Vec::new());
+        }
+        let mut scope = query.clone().with_only_trouble(false);
+        let mut viewers = Viewer::all(self.protocol, &self.callers, caller, &scope).await?;
+        if query.namespace.is_none() {
+            for namespace in self.catalog.further_namespaces(&query.kind).await? {
+                scope.namespace = Some(namespace);
+                viewers.extend(Viewer::all(self.protocol, &self.callers, caller, &scope).await?);
+            }
+            viewers.sort_by(|one, other| one.namespace().cmp(other.namespace()));
+            viewers.dedup_by(|one, other| one.namespace() == other.namespace());
+        }
+        Ok(viewers)
     }
 
     pub(super) async fn detail(&self, caller: &Caller, id: &ObjectId) -> Result<Detail, ObjectError> {

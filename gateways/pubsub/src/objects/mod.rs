@@ -3,6 +3,7 @@
 pub(crate) mod snapshot_counts;
 pub(crate) mod spec;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use phalanx_client::{AccessAction, Annotations, StandaloneSubscription};
@@ -13,7 +14,7 @@ use phalanx_gateway::objects::{
 };
 use tonic::{Code, Status};
 
-use crate::names::{SNAPSHOT_PREFIX, TopicName};
+use crate::names::{SNAPSHOT_PREFIX, SchemaName, TopicName};
 use crate::resource::annotations::{Annotated as _, LONG_ID};
 use crate::{Call, State, api, schemas, snapshots, subscriptions, topics};
 
@@ -66,6 +67,13 @@ impl PubSubCatalog {
         let call = Call::new(Arc::clone(&self.0), viewer.caller.clone(), "pubsub.Objects");
         Ok(ProjectView { call, viewer, project })
     }
+
+    /// The namespace of the schema that a topic with these annotations names.
+    fn schema_namespace(&self, annotations: &Annotations) -> Option<String> {
+        let settings = api::Topic::load(annotations).ok()?.schema_settings?;
+        let schema = SchemaName::parse(&settings.schema).ok()?;
+        self.0.settings.namespace(&schema.project).ok().map(str::to_owned)
+    }
 }
 
 impl Catalog for PubSubCatalog {
@@ -75,6 +83,25 @@ impl Catalog for PubSubCatalog {
 
     fn overlay_count(&self, kind: &str) -> usize {
         (kind != SCHEMA).into()
+    }
+
+    fn reports_trouble(&self, kind: &str) -> bool {
+        kind == SUBSCRIPTION
+    }
+
+    /// A project may have only schemas. An export without it could not make the topics that name them.
+    fn further_namespaces<'a>(&'a self, kind: &'a str) -> Answer<'a, Vec<String>> {
+        Box::pin(async move {
+            let mut named = BTreeSet::<String>::new();
+            if kind == SCHEMA {
+                let own = self.0.callers.own();
+                for namespace in own.admin().list_namespaces().await? {
+                    let rows = own.in_namespace(namespace).admin().extended().list_topics().await?;
+                    named.extend(rows.iter().filter_map(|row| self.schema_namespace(&row.annotations)));
+                }
+            }
+            Ok(Vec::from_iter(named))
+        })
     }
 
     fn entries<'a>(&'a self, viewer: &'a Viewer, selection: Selection<'a>) -> Answer<'a, Vec<Entry>> {

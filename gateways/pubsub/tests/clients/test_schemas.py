@@ -181,3 +181,18 @@ def test_a_revision_committed_at_one_node_holds_at_the_next(nodes):
     other.publish("lines", b"\x02\x04")
     revisions = [each.message.attributes["googclient_schemarevisionid"] for each in one.pull("lines", 2)]
     assert revisions == [first.revision_id, second.revision_id]
+
+
+def test_an_export_of_all_namespaces_has_a_project_whose_schema_a_topic_names(phalanx, tmp_path):
+    file = tmp_path / "all.json"
+    with Cluster(phalanx, shards=1, gateway="pubsub") as source:
+        clients = connect(source.gateway_addresses[1])
+        text = {"type_": "AVRO", "definition": '"string"'}
+        schema = clients.schemas.create_schema(parent="projects/types", schema_id="text", schema=text)
+        settings = {"schema": schema.name, "encoding": "JSON"}
+        topic = clients.publisher.create_topic({"name": topic_path("typed"), "schema_settings": settings})
+        file.write_text(json.dumps(source.ask("export", "--all-namespaces")))
+    with Cluster(phalanx, shards=1, gateway="pubsub") as target:
+        target.ask("apply", "--file", file)
+        copy = connect(target.gateway_addresses[1]).publisher.get_topic(topic=topic.name)
+        assert copy.schema_settings.schema == schema.name

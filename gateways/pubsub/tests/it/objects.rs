@@ -130,12 +130,16 @@ async fn a_subscription_that_cannot_push_says_so_and_why() {
     let push = json!({ "topic": "orders", "pushConfig": { "pushEndpoint": "https://shop.test/in" } });
     operator.apply("subscription", "pushed", push.clone()).await.unwrap();
     let get = format!("GET /v1/{}", subscription("pushed"));
+    let troubled = || Query::new("subscription").with_only_trouble(true);
+    assert!(operator.names(troubled()).await.is_empty());
     let assert_obstacle = async |gateway: &PubSub, reason: &str| {
         assert_eq!(gateway.rest(&get, json!({})).await.1["state"], "RESOURCE_ERROR");
         let (_, list) = gateway.rest("GET /v1/projects/default/subscriptions", json!({})).await;
         assert_eq!(list["subscriptions"][0]["state"], "RESOURCE_ERROR");
         let shown = Operator::of(&gateway.handle).describe("subscription", "pushed").await.unwrap();
         assert!(shown.object.trouble.unwrap().text.contains(reason), "{reason}");
+        // `phalanx check queues`, the console's overview and the metrics ask this.
+        assert_eq!(Operator::of(&gateway.handle).names(troubled()).await, ["pushed"]);
     };
     let without_host = PubSub::on_node(&pubsub.native, Settings::default(), OpenDirectory).await;
     assert_obstacle(&without_host, "push_hosts").await;

@@ -22,7 +22,8 @@ use namespace::NamespaceExport;
 const FIRST_LINE: &str = "# Start of phalanx export.";
 const LAST_LINE: &str = "# End of phalanx export.";
 /// No call lists such namespaces.
-const UNLISTED: &str = "any other namespace that has only policies or schemas: export it with --namespace";
+const UNLISTED: &str =
+    "any other namespace that has only policies or schemas that no topic names: export it with --namespace";
 const HEADER: &str =
     "# Definitions only. Messages, positions, secrets and access rules need `phalanx backup`.\n";
 /// Names in one note. Further ones are counted.
