@@ -47,7 +47,8 @@ fn refusal_of(error: Error, topic: &TopicName) -> Status {
     match error {
         // It names no holder, because a publisher need not be allowed to see the subscriptions.
         Error::QueueFull { .. } => Status::resource_exhausted(format!(
-            "{error}. Snapshots and idle subscriptions of any project hold messages too."
+            "{error}. Snapshots and idle subscriptions of any project hold messages too: \
+             `phalanx topic info` shows which."
         )),
         _ if error.is_queue_missing() => topic.not_found(),
         _ => status_of(error),

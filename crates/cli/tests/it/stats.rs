@@ -51,3 +51,25 @@ async fn queues_are_listed_with_their_numbers_and_those_in_trouble_are_a_warning
     shell.run("check").ok();
     cluster.stop().await.expect("a clean end");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_subscription_that_fills_its_topic_is_named_and_warned_of_before_the_limit() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run("topic create orders --length-max 5").ok();
+    shell.run("subscription create orders idle --standalone --topic-namespace default -N other").ok();
+    shell.run_with_input("send orders --lines", "1\n2\n3\n").ok();
+    shell.run("subscription create orders late").ok();
+    shell.run("send orders 4").ok();
+    shell.run("subscription create orders done").ok();
+
+    let info = shell.json("topic info orders");
+    let holders = info["holders"].as_array().expect("a list").iter();
+    let holders: Value =
+        holders.map(|one| json!([one["namespace"], one["queue"], one["messages"]])).collect();
+    assert_eq!(holders, json!([["other", "/idle", 4], ["default", "orders/late", 1]]));
+    assert!(shell.run("topic info orders").ok().to_lowercase().contains("backlog of"));
+    let (status, line) = shell.run("check queues -N other").status_and_output();
+    assert!(status == 1 && line.contains("queue /idle: nearly full"), "{line}");
+    cluster.stop().await.expect("a clean end");
+}

@@ -1,6 +1,7 @@
 //! `phalanx topic` and `phalanx subscription`. `phalanx queue` shows the messages of a subscription.
 
 pub mod binding;
+mod holders;
 mod list;
 mod offsets;
 pub mod partitioned;
@@ -23,6 +24,7 @@ use crate::resources::DELETED_PREFIX;
 use crate::settings::SettingsJson;
 use crate::terminal::messages::print;
 use crate::terminal::output::{Failure, Outcome, duration, messages, millis, pairs, show, thousands};
+use holders::{HolderJson, holders_among, holders_table};
 pub use subscription::subscription;
 use subscription::{SubscriptionJson, subscriptions_of, subscriptions_table};
 
@@ -57,6 +59,7 @@ struct InfoJson {
     published_total: u64,
     leader_node: u64,
     subscriptions: Vec<SubscriptionJson>,
+    holders: Vec<HolderJson>,
 }
 
 /// Runs `phalanx topic ...`.
@@ -123,7 +126,9 @@ async fn describe(client: &Client, name: &str, output: OutputFormat) -> Outcome 
                 let bounds = client.log(name).bounds().await?;
                 records = Some(bounds.end_offset.saturating_sub(bounds.first_offset));
             }
-            info(&found, records, subscriptions_of(&admin, name).await?, output)
+            let subscriptions = subscriptions_of(&admin, name).await?;
+            let holders = holders_among(client, &subscriptions).await;
+            info(&found, records, subscriptions, holders, output)
         }
         Err(error) => match object::instead_of_native(client, &[Section::Topics], name, &error).await? {
             Some(detail) => object::show_detail(client, &detail, output).await,
@@ -143,6 +148,7 @@ fn info(
     info: &Extended<TopicInfo>,
     records: Option<u64>,
     subscriptions: Vec<SubscriptionJson>,
+    holders: Vec<HolderJson>,
     output: OutputFormat,
 ) -> Outcome {
     let topic = &info.topic();
@@ -158,6 +164,7 @@ fn info(
         published_total: info.published_total,
         leader_node: info.leader_node,
         subscriptions,
+        holders,
     };
     show(output, &json, || {
         let settings = &topic.settings();
@@ -184,6 +191,10 @@ fn info(
         if !json.subscriptions.is_empty() {
             text.push('\n');
             text.push_str(&subscriptions_table(&json.subscriptions, &topic.namespace));
+        }
+        if !json.holders.is_empty() {
+            text.push_str("\n\n");
+            text.push_str(&holders_table(&json.holders));
         }
         text
     })

@@ -18,10 +18,10 @@ use crate::terminal::output::{Failure, Outcome, show, table};
 /// A subscription, as `--output json` shows it.
 #[derive(Serialize)]
 pub(super) struct SubscriptionJson {
-    namespace: String,
+    pub(super) namespace: String,
     topic: String,
     name: String,
-    queue: String,
+    pub(super) queue: String,
     uid: u64,
     shard: u64,
     state: String,
@@ -43,6 +43,13 @@ pub(super) struct SubscriptionJson {
 struct SourceJson {
     namespace: String,
     name: String,
+}
+
+impl SubscriptionJson {
+    /// One that the caller may not observe has only its names.
+    pub(super) fn is_hidden(&self) -> bool {
+        self.state.is_empty()
+    }
 }
 
 /// Runs `phalanx subscription ...`.
@@ -233,8 +240,7 @@ pub(super) fn subscriptions_table(all: &[SubscriptionJson], here: &str) -> Strin
         if namespace == here { name.to_owned() } else { format!("{name} in {namespace}") }
     };
     let row = |one: &SubscriptionJson| {
-        // One that the caller may not observe has only its names.
-        let unset = if one.state.is_empty() { "" } else { "any" };
+        let unset = if one.is_hidden() { "" } else { "any" };
         let mut cells = vec![one.name.clone(), located(&one.queue, &one.namespace)];
         cells.extend(one.conditions.iter().map(|text| if text.is_empty() { unset } else { text }.to_owned()));
         cells.push(one.state.clone());
