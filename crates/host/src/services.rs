@@ -163,7 +163,12 @@ pub(crate) fn channel_settings() -> ChannelSettings {
 /// A listener of the server as gateways know it.
 pub(crate) fn listener(bound: BoundListener, is_tls: bool) -> Listener {
     let clients = bound.incoming.map_ok(move |socket| {
-        let peer = Peer { address: socket.address, is_tls, certificate_name: socket.certificate_name() };
+        let peer = Peer {
+            address: socket.address,
+            local_address: socket.local_address,
+            is_tls,
+            certificate_name: socket.certificate_name(),
+        };
         Accepted { socket: Box::new(socket), peer }
     });
     Listener { address: bound.address, is_tls, clients: clients.boxed(), shared: PortState::default() }

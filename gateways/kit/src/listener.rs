@@ -28,6 +28,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for T {}
 pub struct Peer {
     /// Where it connects from.
     pub address: Option<SocketAddr>,
+    /// Where it has connected to.
+    pub local_address: Option<SocketAddr>,
     /// Whether it connects with TLS.
     pub is_tls: bool,
     /// Whom its verified certificate stands for, as access rules name it.

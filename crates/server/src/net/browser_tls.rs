@@ -57,10 +57,12 @@ impl BrowserTls {
         let acceptor = TlsAcceptor::from(Arc::clone(&self.config.lock()));
         let socket = socket?;
         let address = socket.address;
+        let local_address = socket.local_address;
         let done = tokio::time::timeout(HANDSHAKE_MAX, acceptor.accept(socket)).await;
         let Ok(Ok(stream)) = done else { return Ok(None) };
         let mut accepted = AcceptedConnection::new(stream);
         accepted.address = address;
+        accepted.local_address = local_address;
         Ok(Some(accepted))
     }
 }

@@ -86,8 +86,10 @@ async fn accept(listener: &TcpListener) -> io::Result<AcceptedConnection> {
     }
     let (stream, address) = accepted?;
     stream.set_nodelay(true)?;
+    let local_address = stream.local_addr().ok();
     let mut accepted = AcceptedConnection::new(stream);
     accepted.address = Some(address);
+    accepted.local_address = local_address;
     Ok(accepted)
 }
 

@@ -213,6 +213,7 @@ impl Tls {
             ListenerKind::Clients | ListenerKind::GatewayWithCertificates | ListenerKind::GrpcGateway
         );
         let address = socket.address;
+        let local_address = socket.local_address;
         let done =
             tokio::time::timeout(HANDSHAKE_MAX, TlsAcceptor::from(Arc::clone(config)).accept(socket)).await;
         let why = match done {
@@ -222,6 +223,7 @@ impl Tls {
                     .map_or((None, None), |chain| identify_client(chain, &*configs.client_verifier));
                 let mut accepted = AcceptedConnection::new(stream);
                 accepted.address = address;
+                accepted.local_address = local_address;
                 (accepted.client.certificate, accepted.client.refusal) = (certificate, refusal);
                 return Ok(Some(accepted));
             }

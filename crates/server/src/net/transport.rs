@@ -26,6 +26,8 @@ pub struct AcceptedConnection {
     pub(crate) client: ClientConnection,
     /// Address of the other end, if the network has such addresses.
     pub address: Option<std::net::SocketAddr>,
+    /// Address of this end. A listener on all interfaces has several.
+    pub local_address: Option<std::net::SocketAddr>,
     /// Its part of the budget. Fields are dropped in order, so the socket is closed before this is free.
     pub(super) descriptor: Option<DescriptorLease>,
 }
@@ -38,6 +40,7 @@ impl AcceptedConnection {
             socket: Box::new(socket),
             client: ClientConnection::default(),
             address: None,
+            local_address: None,
             descriptor: None,
         }
     }
