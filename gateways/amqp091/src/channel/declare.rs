@@ -8,10 +8,11 @@ use crate::codec::method::{
 };
 use crate::error::{ReplyCode, ReplyError};
 use crate::publish::{REPLY_TO, ReplyAddress};
-use crate::topology::{Destination, ExchangeDeclaration, QueueDeclaration};
+use crate::topology::{Destination, ExchangeDeclaration, QueueDeclaration, without_line_ends};
 
 impl Channel {
-    pub(super) async fn change_topology(&mut self, method: Method) -> Result<(), ReplyError> {
+    pub(super) async fn change_topology(&mut self, mut method: Method) -> Result<(), ReplyError> {
+        remove_line_ends(&mut method);
         // Messages are routed when they are published, so only what counts or removes them must wait.
         if matches!(method, Method::QueueDeclare(_) | Method::QueuePurge(_) | Method::QueueDelete(_)) {
             self.flush().await?;
@@ -123,5 +124,26 @@ impl Channel {
             message_count: status.messages,
             consumer_count: status.consumers,
         })
+    }
+}
+
+fn remove_line_ends(method: &mut Method) {
+    let names = match method {
+        Method::ExchangeDeclare(declare) => vec![&mut declare.exchange],
+        Method::ExchangeDelete(delete) => vec![&mut delete.exchange],
+        Method::ExchangeBind(bind) => vec![&mut bind.source, &mut bind.destination],
+        Method::ExchangeUnbind(unbind) => vec![&mut unbind.source, &mut unbind.destination],
+        Method::QueueDeclare(declare) => vec![&mut declare.queue],
+        Method::QueueDelete(delete) => vec![&mut delete.queue],
+        Method::QueueBind(bind) => vec![&mut bind.exchange, &mut bind.queue],
+        Method::QueueUnbind(unbind) => vec![&mut unbind.exchange, &mut unbind.queue],
+        _ => return,
+    };
+    for name in names {
+        let cleaned = without_line_ends(name);
+        // An empty name would stand for the queue that was declared last.
+        if !cleaned.is_empty() {
+            *name = cleaned;
+        }
     }
 }

@@ -107,6 +107,7 @@ impl From<DecodeError> for ReplyError {
     fn from(error: DecodeError) -> Self {
         let code = match error {
             DecodeError::UnknownMethod { .. } => ReplyCode::NotImplemented,
+            DecodeError::ContentClass(_) => ReplyCode::UnexpectedFrame,
             DecodeError::NotUtf8 => ReplyCode::SyntaxError,
             _ => ReplyCode::FrameError,
         };

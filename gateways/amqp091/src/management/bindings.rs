@@ -8,7 +8,7 @@ use super::exchanges::name_in_path;
 use super::fields::{Fields, merged};
 use super::reply::{ApiError, Reply, Result};
 use crate::topology::records::Binding;
-use crate::topology::{Destination, Session, arguments};
+use crate::topology::{Destination, Session, arguments, without_line_ends};
 
 /// What is escaped in a segment of a path.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -66,8 +66,8 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
 
 pub(crate) fn destination(kind: &str, name: &str) -> Result<Destination> {
     match kind {
-        "q" | "queue" => Ok(Destination::Queue(name.to_owned())),
-        "e" | "exchange" => Ok(Destination::Exchange(name.to_owned())),
+        "q" | "queue" => Ok(Destination::Queue(without_line_ends(name))),
+        "e" | "exchange" => Ok(Destination::Exchange(without_line_ends(name))),
         _ => Err(ApiError::bad_request(format!("a destination is a queue or an exchange, not '{kind}'"))),
     }
 }
@@ -78,11 +78,12 @@ pub(super) async fn bind(
     destination: Destination,
     fields: &Fields,
 ) -> Result<Binding> {
+    let source = without_line_ends(source);
     let (routing_key, table) =
         (fields.text("routing_key")?.unwrap_or_default().to_owned(), fields.table("arguments")?);
-    session.bindings().add(source, destination.clone(), &routing_key, &table).await?;
+    session.bindings().add(&source, destination.clone(), &routing_key, &table).await?;
     Ok(Binding {
-        source: source.to_owned(),
+        source,
         destination,
         routing_key,
         arguments: arguments::from_table(&table),

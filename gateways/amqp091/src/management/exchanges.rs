@@ -7,7 +7,7 @@ use super::fields::{Fields, merged};
 use super::rates::{INTERVAL_MIN, with_rate};
 use super::reply::{ApiError, Reply, Result};
 use crate::topology::records::Exchange;
-use crate::topology::{ExchangeDeclaration, PolicyTarget, Session};
+use crate::topology::{ExchangeDeclaration, PolicyTarget, Session, without_line_ends};
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     let sessions = call.sessions(path.first()).await?;
@@ -25,11 +25,13 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
             Ok(Reply::Json(describe(session, &session.exchanges().get(name_in_path(name)).await?)))
         }
         ("PUT", [_, name], [session]) => {
+            let name = &without_line_ends(name);
             let is_new = session.exchanges().get(name).await.is_err();
             declare(session, name_in_path(name), &call.fields()?).await?;
             Ok(Reply::stored(is_new))
         }
         ("DELETE", [_, name], [session]) => {
+            let name = &without_line_ends(name);
             session.exchanges().check(name_in_path(name)).await?;
             session.exchanges().delete(name, call.flag("if-unused")).await?;
             Ok(Reply::NoContent)

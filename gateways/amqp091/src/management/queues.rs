@@ -10,14 +10,17 @@ use super::connections;
 use super::fields::{Fields, merged};
 use super::reply::{ApiError, Reply, Result};
 use crate::message::AmqpMessage;
-use crate::topology::{DeclaredQueue, PARALLEL_CALLS, PolicyTarget, QueueDeclaration, QueueStatus, Session};
+use crate::topology::{
+    DeclaredQueue, PARALLEL_CALLS, PolicyTarget, QueueDeclaration, QueueStatus, Session, without_line_ends,
+};
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     let [host, name, rest @ ..] = path else {
         return list(call, path.first().filter(|host| **host != "detailed")).await;
     };
     let session = call.session(host).await?;
-    let info = find(&session, (*name).to_owned()).await?;
+    let name = &without_line_ends(name);
+    let info = find(&session, name.clone()).await?;
     match (call.method, rest, info) {
         ("PUT", [], info) => {
             declare(&session, name, &call.fields()?).await.map(|()| Reply::stored(info.is_none()))

@@ -89,6 +89,11 @@ pub(super) fn access_refused(text: impl Into<String>) -> ReplyError {
     ReplyError::new(ReplyCode::AccessRefused, text)
 }
 
+/// RabbitMQ declares, binds and deletes by this name. A name that was read from a file often has a line end.
+pub(crate) fn without_line_ends(name: &str) -> String {
+    name.replace(['\r', '\n'], "")
+}
+
 pub(super) fn is_valid_name(name: &str) -> bool {
     (1..=SHORT_STRING_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)
 }

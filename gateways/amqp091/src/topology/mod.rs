@@ -48,6 +48,7 @@ use crate::error::{ReplyCode, ReplyError};
 use crate::users::UserRecords;
 pub(crate) use dead_letters::{LEAVING_WAIT, RefusedMessages, dead_letter_queues, wait_for_dead_letters};
 pub(crate) use delays::{DELAY_QUEUE, Delay};
+pub(crate) use errors::without_line_ends;
 use errors::{Result, precondition_failed};
 use host::VirtualHost;
 pub(crate) use pattern::NamePattern;

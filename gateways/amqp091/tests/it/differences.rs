@@ -313,11 +313,23 @@ async fn keys_that_are_no_text_match_only_wildcards_and_cannot_be_bound() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_name_with_a_line_end_is_refused() {
+async fn line_ends_are_removed_from_names() {
     let (_fixture, mut client) = Fixture::with_queue(&[]).await;
-    client.send(QueueDeclare { queue: "q\n".into(), ..Default::default() }).await;
+    client.declare("wo\nrk\r\n", table([])).await;
+    client
+        .call(ExchangeDeclare { exchange: "x\n".into(), kind: "fanout".into(), ..Default::default() })
+        .await;
+    client.call(QueueBind { queue: "work\n".into(), exchange: "x\n".into(), ..Default::default() }).await;
+    client.publish_with(BasicPublish { exchange: "x".into(), ..to("") }, &Properties::default(), "m").await;
+    assert_eq!(client.drain("work").await, ["m"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_with_another_control_character_is_refused() {
+    let (_fixture, mut client) = Fixture::with_queue(&[]).await;
+    client.send(QueueDeclare { queue: "q\t".into(), ..Default::default() }).await;
     assert!(client.channel_error().await.contains("control characters"));
-    client.send(ExchangeDeclare { exchange: "x\n".into(), kind: "topic".into(), ..Default::default() }).await;
+    client.send(ExchangeDeclare { exchange: "x\t".into(), kind: "topic".into(), ..Default::default() }).await;
     assert!(client.channel_error().await.contains("control characters"));
 }
 
