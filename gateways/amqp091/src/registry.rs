@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
+use phalanx_client::Id;
 use phalanx_gateway::objects::Value;
 use phalanx_gateway::{Caller, ConnectionGuard, Connections, Peer};
 use tokio::sync::SetOnce;
@@ -14,15 +15,20 @@ use crate::codec::{FieldTable, MethodId};
 use crate::error::{ReplyCode, ReplyError};
 use crate::topology::namespace_of;
 
+type Entries = Arc<Mutex<BTreeMap<u64, Arc<ConnectionEntry>>>>;
+
 #[derive(Default)]
 pub(crate) struct Registry {
-    connections: Mutex<BTreeMap<u64, Arc<ConnectionEntry>>>,
+    connections: Entries,
     last_id: AtomicU64,
+    serves_amqp10: AtomicBool,
 }
 
 pub(crate) struct ConnectionEntry {
     pub(crate) id: u64,
     pub(crate) name: String,
+    /// `Some` for AMQP 1.0.
+    pub(crate) container_id: Option<String>,
     pub(crate) user: String,
     pub(crate) vhost: String,
     pub(crate) mechanism: String,
@@ -61,6 +67,8 @@ pub(crate) struct ChannelInfo {
 
 #[derive(Clone, Debug)]
 pub(crate) struct ConsumerInfo {
+    /// In the cluster. `None` for an exclusive consumer that continues a cancelled one.
+    pub(crate) id: Option<Id>,
     pub(crate) tag: String,
     pub(crate) queue: String,
     pub(crate) no_ack: bool,
@@ -72,7 +80,7 @@ pub(crate) struct ConsumerInfo {
 }
 
 /// Lists a connection until it is dropped.
-pub(crate) struct Registration<'a>(&'a Registry, u64);
+pub(crate) struct Registration(Entries, u64);
 
 impl Registry {
     /// The oldest first.
@@ -80,19 +88,27 @@ impl Registry {
         self.connections.lock().values().cloned().collect()
     }
 
+    pub(crate) fn note_amqp10(&self) {
+        self.serves_amqp10.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn serves_amqp10(&self) -> bool {
+        self.serves_amqp10.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn next_id(&self) -> u64 {
         self.last_id.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    pub(crate) fn register(&self, entry: &Arc<ConnectionEntry>) -> Registration<'_> {
+    pub(crate) fn register(&self, entry: &Arc<ConnectionEntry>) -> Registration {
         self.connections.lock().insert(entry.id, Arc::clone(entry));
-        Registration(self, entry.id)
+        Registration(Arc::clone(&self.connections), entry.id)
     }
 }
 
-impl Drop for Registration<'_> {
+impl Drop for Registration {
     fn drop(&mut self) {
-        self.0.connections.lock().remove(&self.1);
+        self.0.lock().remove(&self.1);
     }
 }
 
@@ -128,6 +144,16 @@ impl ConnectionEntry {
         *self.blocked_count.lock() > 0
     }
 
+    pub(crate) fn is_amqp10(&self) -> bool {
+        self.container_id.is_some()
+    }
+
+    /// As in RabbitMQ, the sessions of AMQP 1.0 are no channels.
+    pub(crate) fn channel_count(&self) -> usize {
+        if self.is_amqp10() { 0 } else { self.channel_entries.lock().len() }
+    }
+
+    /// For AMQP 1.0 at most one, which has all receivers.
     pub(crate) fn channels(&self) -> Vec<ChannelInfo> {
         let describe = |entry: &ChannelEntry| ChannelInfo {
             consumers: entry.consumers.values().cloned().collect(),
@@ -160,4 +186,10 @@ impl ChannelInfo {
         listing.set_fact("unconfirmed", Value::Count(self.unconfirmed as u64));
         listing.set_fact("transactional", self.is_transactional.into());
     }
+}
+
+pub(crate) fn connection_name(id: u64, peer: &Peer, node_name: &str) -> String {
+    let client = peer.address.map_or_else(|| format!("connection {id}"), |address| address.to_string());
+    let server = peer.local_address.map_or_else(|| node_name.to_owned(), |address| address.to_string());
+    format!("{client} -> {server}")
 }

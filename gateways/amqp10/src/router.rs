@@ -55,6 +55,13 @@ async fn serve_links(
     let listed = scope.state.clients.open(client, &scope.namespace, &scope.caller);
     scope.connection.listed.get_or_init(|| Arc::downgrade(&listed));
     let mut closed = listed.guard.closed();
+    let idle_timeout_ms = scope.state.settings.idle_timeout_ms;
+    let listing = scope.state.rabbitmq.as_ref().map(|broker| broker.list(client, scope, idle_timeout_ms));
+    let mut closed_by_api: BoxFuture<'static, String> = Box::pin(std::future::pending());
+    if let Some(listing) = &listing {
+        scope.connection.rabbitmq_listing.get_or_init(|| Arc::downgrade(listing));
+        closed_by_api = listing.closed();
+    }
     let shared = Arc::clone(&scope.connection);
     client.connection.track_work = Box::new(move |txn_id| shared.transactions.track(txn_id));
     let shared = Arc::clone(&scope.connection);
@@ -66,6 +73,7 @@ async fn serve_links(
             error = &mut login_ended => break Some(error),
             error = &mut client_id_lost => break Some(error),
             reason = &mut closed => break Some(forced(reason)),
+            reason = &mut closed_by_api => break Some(forced(reason)),
             next = client.next_link() => next,
         };
         match next {

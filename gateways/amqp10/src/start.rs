@@ -73,6 +73,7 @@ fn endpoint(state: Arc<State>) -> Endpoint {
     settings.idle_time_out_ms = state.settings.idle_timeout_ms;
     settings.offered_capabilities = CAPABILITIES.map(Symbol::from).into();
     if let Some(broker) = &state.rabbitmq {
+        broker.note_listener();
         // RabbitMQ's clients refuse other products, and nothing tells them from other clients.
         settings.properties = broker.properties();
         settings.offered_capabilities.push("LINK_PAIR_V1_0".into());

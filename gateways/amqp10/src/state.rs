@@ -10,7 +10,7 @@ use phalanx_gateway::publish::Publisher;
 use phalanx_gateway::{Callers, FeatureLevel, Gateway as _, GatewayContext, Interfaces, MemoryPool};
 use phalanx_gateway_amqp10_kit::clients::{Clients, ListedClient};
 use phalanx_gateway_amqp10_kit::names::Names;
-use phalanx_gateway_amqp10_kit::rabbitmq::{Broker, Login};
+use phalanx_gateway_amqp10_kit::rabbitmq::{Broker, Listing, Login};
 use phalanx_gateway_amqp10_kit::send::{Intake, Recovery};
 use phalanx_gateway_amqp10_kit::transactions::Transactions;
 use tokio_util::sync::CancellationToken;
@@ -52,6 +52,8 @@ pub(crate) struct ConnectionState {
     pub(crate) transactions: Transactions,
     /// Weak, because this state may outlive the socket.
     pub(crate) listed: OnceLock<Weak<ListedClient>>,
+    /// The same for RabbitMQ's management API.
+    pub(crate) rabbitmq_listing: OnceLock<Weak<dyn Listing>>,
 }
 
 /// A caller in a namespace, with its gateway and its connection.
@@ -103,6 +105,10 @@ impl Scope {
 
     pub(crate) fn client_id(&self) -> &str {
         &self.connection.open.container_id
+    }
+
+    pub(crate) fn rabbitmq_listing(&self) -> Option<Arc<dyn Listing>> {
+        self.connection.rabbitmq_listing.get()?.upgrade()
     }
 
     pub(crate) fn listed(&self) -> Option<Arc<ListedClient>> {

@@ -1,5 +1,6 @@
 //! This gateway's users, exchanges and queues, for the gateway that serves AMQP 1.0.
 
+mod listing;
 mod publish;
 mod session;
 
@@ -7,11 +8,13 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::{Map, Value};
-use phalanx_gateway::{Credentials, LoginError, LoginOrigin};
-use phalanx_gateway_amqp10_kit::rabbitmq::{Broker, Login, Response, Session};
+use phalanx_gateway::{Credentials, LoginError, LoginOrigin, Scope};
+use phalanx_gateway_amqp10_kit::port::OpenClient;
+use phalanx_gateway_amqp10_kit::rabbitmq::{Broker, Listing, Login, Response, Session};
 use phalanx_gateway_amqp10_kit::{Condition, Error};
 
 use crate::{AmqpGateway, ReplyCode, ReplyError};
+use listing::ListedConnection;
 use session::Amqp10Session;
 
 /// RabbitMQ's clients refuse a lower one. With a higher one they would use filters of streams.
@@ -37,6 +40,14 @@ impl Broker for AmqpGateway {
             let login = self.logins().log_in(credentials, origin).await?;
             Ok(Login { caller: login.caller, is_imported: login.imported_tags.is_some() })
         })
+    }
+
+    fn note_listener(&self) {
+        self.registry().note_amqp10();
+    }
+
+    fn list(&self, client: &OpenClient, scope: &Scope, idle_timeout_ms: u32) -> Arc<dyn Listing> {
+        Arc::new(ListedConnection::new(&self.state(), client, scope, idle_timeout_ms))
     }
 
     fn open<'a>(&'a self, login: Login, namespace: &'a str) -> Response<'a, Arc<dyn Session>> {

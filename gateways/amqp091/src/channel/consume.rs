@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use phalanx_client::{Error, GroupMode, SettleItem};
+use phalanx_client::{Error, GroupMode, Id, SettleItem};
 use phalanx_gateway::Reservation;
 use phalanx_gateway::deliver::{Feed, Flow, Tenure, process_consumer_id};
 use phalanx_gateway::metrics::GaugeGuard;
@@ -144,6 +144,7 @@ impl Channel {
         self.consumers.flush().await;
         let status = self.connection.session.queues().check(&queue).await?;
         let priority = if status.ranks_consumers() { priority } else { 0 };
+        let mut id = None;
         if !self.consumers.restart_exclusive(&queue, method, self.prefetch) {
             let connection = Arc::clone(&self.connection);
             let queues = connection.session.queues();
@@ -152,7 +153,8 @@ impl Channel {
                 let memory = connection.gateway.settings.memory.admit_stream().ok_or_else(|| {
                     ReplyError::new(ReplyCode::ResourceError, "the node has no memory for more consumers")
                 })?;
-                let opened = self.open_consumer(method, &status, priority, memory).await;
+                let new_id = *id.insert(process_consumer_id(connection.gateway.settings.node_id));
+                let opened = self.open_consumer(method, new_id, &status, priority, memory).await;
                 // Clients that recover from the loss of a node try only once.
                 if !matches!(opened, Err(Error::Exclusive { .. }))
                     || !queues.may_become_free(&queue, *refused_at.get_or_insert_with(Instant::now)).await?
@@ -167,7 +169,7 @@ impl Channel {
         let timeout = self.connection.session.queues().consumer_timeout(&queue, status.timeout);
         let name = queue.clone();
         let info =
-            ConsumerInfo { tag, queue, no_ack, exclusive, prefetch: self.prefetch, arguments, timeout };
+            ConsumerInfo { id, tag, queue, no_ack, exclusive, prefetch: self.prefetch, arguments, timeout };
         self.edit_listing(|entry| _ = entry.consumers.insert(info.tag.clone(), info));
         // A change of rights meanwhile has not found this consumer listed.
         self.connection.session.check_read(&name, "amqp/basic.consume")
@@ -176,6 +178,7 @@ impl Channel {
     async fn open_consumer(
         &mut self,
         method: &BasicConsume,
+        id: Id,
         queue: &QueueStatus,
         priority: i64,
         memory: Reservation,
@@ -187,7 +190,7 @@ impl Channel {
             .session
             .client()
             .consumer(&queue.name)
-            .consumer_id(process_consumer_id(gateway.settings.node_id))
+            .consumer_id(id)
             .name(&method.consumer_tag)
             .group_mode(GroupMode::KeepLeases)
             .resume_min(RESUME)

@@ -15,7 +15,7 @@ use crate::config::Settings;
 use crate::error::{ReplyCode, ReplyError};
 use crate::gateway::GatewayState;
 use crate::limits::{CHANNEL_MAX, FRAME_BYTES_MAX, HANDSHAKE_TIMEOUT};
-use crate::registry::ConnectionEntry;
+use crate::registry::{ConnectionEntry, connection_name};
 use crate::users::LoggedIn;
 
 const CAPABILITIES: [&str; 9] = [
@@ -67,10 +67,10 @@ pub(super) async fn open(
     let session = session.and_then(|session| session.check_connect().map(|()| session));
     let session = session.map_err(|error| ConnectionEnd::Failed(error, ConnectionOpen::ID))?;
     let id = gateway.registry.next_id();
-    let client = peer.address.map_or_else(|| format!("connection {id}"), |address| address.to_string());
     let entry = Arc::new(ConnectionEntry {
         id,
-        name: format!("{client} -> {}", gateway.settings.node_name),
+        name: connection_name(id, peer, &gateway.settings.node_name),
+        container_id: None,
         user: caller.user.clone(),
         vhost: session.vhost().to_owned(),
         mechanism: started.mechanism,

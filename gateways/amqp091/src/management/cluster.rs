@@ -97,7 +97,7 @@ async fn overview(call: &Call<'_>) -> Result<Value> {
             "exchanges": exchange_count,
             "consumers": all_queues.iter().map(|info| QueueStatus::of(info).consumers).sum::<u32>(),
             "connections": connections.len(),
-            "channels": connections.iter().map(|connection| connection.channels().len()).sum::<usize>(),
+            "channels": connections.iter().map(|connection| connection.channel_count()).sum::<usize>(),
         },
     }))
 }

@@ -33,7 +33,8 @@ pub(super) fn blocks_publishers(call: &Call<'_>) -> bool {
 
 async fn check(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     let settings = call.gateway.settings();
-    let has_room = call.gateway.registry().connections().len() < settings.connections_max;
+    let connections = call.gateway.registry().connections();
+    let has_room = connections.iter().filter(|one| !one.is_amqp10()).count() < settings.connections_max;
     match path {
         ["alarms" | "local-alarms" | "virtual-hosts"] => alarms(call).await,
         ["port-listener", port] => port_listener(call, port),
@@ -102,10 +103,12 @@ fn port_listener(call: &Call<'_>, port: &str) -> Result<Reply> {
 }
 
 fn protocol_listener(call: &Call<'_>, names: &str) -> Reply {
-    let protocols: Vec<_> = call.gateway.settings().listeners.iter().map(|(name, _)| *name).collect();
+    let mut protocols: Vec<_> = call.gateway.settings().listeners.iter().map(|(name, _)| *name).collect();
+    protocols.extend(call.gateway.registry().serves_amqp10().then_some("amqp10"));
     let names = names.to_lowercase();
     let wanted = names.split(',').map(|name| match name {
         "amqp091" | "amqp0.9.1" | "amqp0-9-1" | "amqp0_9_1" => "amqp",
+        "amqp1.0" | "amqp1-0" | "amqp1_0" => "amqp10",
         "amqps" => "amqp/ssl",
         other => other,
     });
@@ -113,6 +116,8 @@ fn protocol_listener(call: &Call<'_>, names: &str) -> Reply {
     if missing.is_empty() {
         return passed(json!({ "protocols": protocols }));
     }
+    // The client for Go asks for one protocol, and cannot read a list here.
+    let missing = if names.contains(',') { json!(missing) } else { json!(missing[0]) };
     failed("No active listener", json!({ "missing": missing, "protocols": protocols }))
 }
 

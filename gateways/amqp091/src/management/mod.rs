@@ -130,7 +130,7 @@ impl ManagementApi {
             ["operator-policies", rest @ ..] => policies::answer(&call, rest, true).await,
             ["definitions" | "all-configuration", rest @ ..] => definitions::answer(&call, rest).await,
             ["connections" | "channels" | "consumers", ..] | ["vhosts", _, "connections" | "channels"] => {
-                connections::answer(&call, &path)
+                connections::answer(&call, &path).await
             }
             ["permissions", ..] | ["vhosts" | "users", _, "permissions"] => {
                 permissions::answer(&call, &path).await

@@ -28,7 +28,7 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
         (_, _, None) => Err(ApiError::not_found()),
         ("GET", [], Some(info)) => {
             let mut described = describe(call, &session, &info);
-            described["consumer_details"] = connections::consumers_of(call, session.vhost(), name);
+            described["consumer_details"] = connections::consumers_of(call, session.vhost(), &info);
             described["head_message_timestamp"] = json!(head_timestamp(&session, &info).await);
             Ok(Reply::Json(described))
         }

@@ -43,6 +43,8 @@ use unfinished::PartialTransfers;
 pub const FRAME_BYTES_MAX: usize = 128 * 1024;
 /// Links of one connection. Some clients begin a session for each.
 pub const LINK_COUNT_MAX: usize = 1024;
+/// The highest channel of a session.
+pub const CHANNEL_MAX: u16 = 2 * LINK_COUNT_MAX as u16;
 /// Longest time between two checks for a stall.
 const TICK_MAX: Duration = Duration::from_secs(2);
 /// Time for handlers to finish before the close frame is sent, and then for the peer to read it.
@@ -219,7 +221,7 @@ impl Connection {
 fn with_limits(mut settings: Settings) -> Settings {
     settings.max_frame_size = settings.max_frame_size.min(FRAME_BYTES_MAX as u32);
     settings.link_count_max = LINK_COUNT_MAX;
-    settings.channel_max = 2 * LINK_COUNT_MAX as u16;
+    settings.channel_max = CHANNEL_MAX;
     settings.defers_open = true;
     settings
 }

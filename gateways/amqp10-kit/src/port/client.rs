@@ -20,6 +20,8 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 pub struct OpenClient {
     pub connection: Connection,
     pub peer: Peer,
+    /// Empty without SASL.
+    pub mechanism: String,
     /// Whom SASL has proven.
     pub login: Option<Caller>,
     /// Instead of `login`, for a password from RabbitMQ, which opens less.
@@ -56,8 +58,17 @@ pub(super) async fn serve(port: &Port, Accepted { socket, peer }: Accepted) {
         claimants.extend(port.endpoints.iter().filter(|other| other.claim.is_some()).cloned());
     }
     let shutdown = port.shutdown.clone();
-    let mut client =
-        OpenClient { connection, peer, login, imported_login, open, shutdown, claimants, handover: None };
+    let mut client = OpenClient {
+        connection,
+        peer,
+        mechanism,
+        login,
+        imported_login,
+        open,
+        shutdown,
+        claimants,
+        handover: None,
+    };
     loop {
         let _counted = GaugeGuard::new(&endpoint.connections);
         client.connection.reconfigure(endpoint.settings.clone(), &endpoint.budgets);

@@ -4,17 +4,20 @@
 //! the queues. Messages are passed as [`jms::to_native`](crate::message::jms::to_native) makes them.
 
 mod address;
+mod listing;
 
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::{Map, Message as AmqpMessage};
 use phalanx_client::{Client, Message};
-use phalanx_gateway::{Caller, Credentials, LoginError, LoginOrigin};
+use phalanx_gateway::{Caller, Credentials, LoginError, LoginOrigin, Scope};
 
 use crate::Error;
+use crate::port::OpenClient;
 use crate::send::PendingTransfer;
 pub use address::{Address, decode_segment, encode_segment};
+pub use listing::Listing;
 
 /// The queue in which the messages of a virtual host's delayed exchanges wait. [`Session::route`] may name
 /// it, and only the gateway's own client may send to it.
@@ -37,6 +40,12 @@ pub trait Broker: Send + Sync {
         credentials: Credentials<'a>,
         origin: LoginOrigin,
     ) -> BoxFuture<'a, Result<Login, LoginError>>;
+
+    /// Tells the health checks that this node serves AMQP 1.0.
+    fn note_listener(&self);
+
+    /// Shows a connection in the management API.
+    fn list(&self, client: &OpenClient, scope: &Scope, idle_timeout_ms: u32) -> Arc<dyn Listing>;
 
     fn open<'a>(&'a self, login: Login, namespace: &'a str) -> Response<'a, Arc<dyn Session>>;
 }

@@ -106,6 +106,9 @@ async fn consume(
     let stored = if is_subscription { Stored::Subscription } else { Stored::Queue }(queue.name.clone());
     let mode = Box::pin(groups::mode_for(scope, queue, is_subscription)).await?;
     let feed = Box::pin(open_feed(scope, link.attach(), queue, leases, mode)).await?;
+    let _listed_in_api = scope.rabbitmq_listing().map(|listing| {
+        listing.add_receiver(link.attach(), &queue.name, leases.consumer(), queue.is_exclusive)
+    });
     let _listed = scope.listed().map(|listed| {
         scope.state.clients.receive(&listed.guard, stored, &link.attach().name, leases.consumer())
     });

@@ -1,0 +1,99 @@
+//! A connection of AMQP 1.0 in the registry.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use futures::future::BoxFuture;
+use phalanx_amqp10_wire::{Attach, SenderSettleMode};
+use phalanx_client::Id;
+use phalanx_gateway::Scope;
+use phalanx_gateway_amqp10_kit::connection::{CHANNEL_MAX, FRAME_BYTES_MAX};
+use phalanx_gateway_amqp10_kit::delivery::consumer_name;
+use phalanx_gateway_amqp10_kit::port::OpenClient;
+use phalanx_gateway_amqp10_kit::rabbitmq::Listing;
+
+use crate::codec::FieldTable;
+use crate::gateway::GatewayState;
+use crate::message::amqp10::values::to_table;
+use crate::registry::{ConnectionEntry, ConsumerInfo, Registration, connection_name};
+use crate::topology::host_name;
+
+/// The API names a channel for each consumer. No channel of AMQP 0-9-1 has this number.
+const LINKS_CHANNEL: u16 = 0;
+
+pub(super) struct ListedConnection {
+    entry: Arc<ConnectionEntry>,
+    _registration: Registration,
+}
+
+struct ListedReceiver {
+    connection: Arc<ConnectionEntry>,
+    key: String,
+}
+
+impl ListedConnection {
+    pub(super) fn new(
+        gateway: &GatewayState,
+        client: &OpenClient,
+        scope: &Scope,
+        idle_timeout_ms: u32,
+    ) -> Self {
+        let id = gateway.registry.next_id();
+        let entry = Arc::new(ConnectionEntry {
+            id,
+            name: connection_name(id, &client.peer, &gateway.settings.node_name),
+            container_id: Some(client.open.container_id.clone()),
+            user: scope.caller.user.clone(),
+            vhost: host_name(&scope.namespace).to_owned(),
+            mechanism: client.mechanism.clone(),
+            peer: client.peer.clone(),
+            client_properties: to_table(&client.open.properties),
+            connected_at: SystemTime::now(),
+            heartbeat_secs: u16::try_from(idle_timeout_ms / 1_000).unwrap_or(u16::MAX),
+            frame_max: FRAME_BYTES_MAX as u32,
+            channel_max: client.open.channel_max.min(CHANNEL_MAX),
+            channel_entries: Default::default(),
+            blocked_count: Default::default(),
+            failure: Default::default(),
+        });
+        Self { _registration: gateway.registry.register(&entry), entry }
+    }
+}
+
+impl Listing for ListedConnection {
+    fn closed(&self) -> BoxFuture<'static, String> {
+        let entry = Arc::clone(&self.entry);
+        Box::pin(async move { entry.failure.wait().await.0.text.clone() })
+    }
+
+    fn add_receiver(&self, attach: &Attach, queue: &str, id: Id, is_exclusive: bool) -> Box<dyn Send + Sync> {
+        let info = ConsumerInfo {
+            id: Some(id),
+            tag: consumer_name(&attach.name),
+            queue: queue.to_owned(),
+            no_ack: attach.snd_settle_mode == SenderSettleMode::Settled,
+            exclusive: is_exclusive,
+            prefetch: 0,
+            arguments: FieldTable::default(),
+            timeout: None,
+        };
+        // Links of different sessions may have the same name.
+        let key = id.to_u128().to_string();
+        self.entry
+            .channel_entries
+            .lock()
+            .entry(LINKS_CHANNEL)
+            .or_default()
+            .consumers
+            .insert(key.clone(), info);
+        Box::new(ListedReceiver { connection: Arc::clone(&self.entry), key })
+    }
+}
+
+impl Drop for ListedReceiver {
+    fn drop(&mut self) {
+        if let Some(links) = self.connection.channel_entries.lock().get_mut(&LINKS_CHANNEL) {
+            links.consumers.remove(&self.key);
+        }
+    }
+}
