@@ -23,7 +23,7 @@ pub struct Settings {
     pub product: String,
     /// The version that clients are told.
     pub version: String,
-    /// The name of the cluster that clients are told.
+    /// The name of the cluster that clients are told, until the management API sets another.
     #[serde(skip)]
     pub cluster_name: String,
     /// Makes the ids of messages differ between clusters.
@@ -104,9 +104,14 @@ impl Settings {
     }
 }
 
-/// The name of a node in the management API.
+/// The name of a node in the management API. Tools expect RabbitMQ's prefix.
 pub(crate) fn node_name(id: u64) -> String {
-    format!("phalanx@node-{id}")
+    format!("rabbit@node-{id}")
+}
+
+/// Probes may still use the name that earlier releases gave a node.
+pub(crate) fn current_node_name(name: &str) -> String {
+    name.replacen("phalanx@", "rabbit@", 1)
 }
 
 #[cfg(test)]

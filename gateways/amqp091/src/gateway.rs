@@ -48,6 +48,12 @@ pub(crate) struct GatewayState {
     pub(crate) shutdown: CancellationToken,
 }
 
+impl GatewayState {
+    pub(crate) fn cluster_name(&self) -> String {
+        self.topology.cluster_name().unwrap_or_else(|| self.settings.cluster_name.clone())
+    }
+}
+
 impl AmqpGateway {
     /// Starts the background tasks of a gateway. They end after `shutdown`.
     #[must_use]

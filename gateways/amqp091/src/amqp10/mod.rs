@@ -28,7 +28,7 @@ impl Broker for AmqpGateway {
             .with(Value::symbol("version"), VERSION)
             .with(Value::symbol("platform"), concat!("Phalanx ", env!("CARGO_PKG_VERSION")))
             .with(Value::symbol("node"), settings.node_name.as_str())
-            .with(Value::symbol("cluster_name"), settings.cluster_name.as_str())
+            .with(Value::symbol("cluster_name"), self.state().cluster_name().as_str())
     }
 
     fn log_in<'a>(

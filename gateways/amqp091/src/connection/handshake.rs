@@ -11,7 +11,6 @@ use super::output::Output;
 use super::{Connection, ConnectionEnd, has_capability, login, write_now};
 use crate::codec::method::{ConnectionOpen, ConnectionStart, ConnectionTune, ConnectionTuneOk};
 use crate::codec::{FRAME_BYTES_MIN, FieldTable, Method};
-use crate::config::Settings;
 use crate::error::{ReplyCode, ReplyError};
 use crate::gateway::GatewayState;
 use crate::limits::{CHANNEL_MAX, FRAME_BYTES_MAX, HANDSHAKE_TIMEOUT};
@@ -37,7 +36,7 @@ pub(super) async fn open(
     input: &mut Input,
     socket: &mut (impl AsyncWrite + Unpin),
 ) -> Result<Arc<Connection>, ConnectionEnd> {
-    write_now(socket, start(&gateway.settings, peer)).await?;
+    write_now(socket, start(&gateway, peer)).await?;
     let started = match input.next_method(HANDSHAKE_TIMEOUT).await? {
         Method::ConnectionStartOk(started) => started,
         other => return Err(unexpected(&other, "connection.start-ok")),
@@ -97,11 +96,12 @@ pub(super) async fn open(
     }))
 }
 
-fn start(settings: &Settings, peer: &Peer) -> ConnectionStart {
+fn start(gateway: &GatewayState, peer: &Peer) -> ConnectionStart {
+    let settings = &gateway.settings;
     let mut properties = FieldTable::default();
     properties
         .set("capabilities", FieldTable(CAPABILITIES.map(|name| (name.to_owned(), true.into())).into()));
-    properties.set("cluster_name", settings.cluster_name.as_str());
+    properties.set("cluster_name", gateway.cluster_name().as_str());
     properties.set("information", "This is Phalanx, which serves the clients of RabbitMQ.");
     properties.set("platform", concat!("Phalanx ", env!("CARGO_PKG_VERSION")));
     properties.set("product", settings.product.as_str());

@@ -1,11 +1,12 @@
-//! The overview, nodes, and lists of what Phalanx does not have.
+//! The overview, nodes and feature flags.
 
 use phalanx_client::AccessAction;
 use serde_json::{Value, json};
 
 use super::call::Call;
 use super::reply::{ApiError, Reply, Result};
-use super::{connections, health, queues};
+use super::{absent, connections, health, queues};
+use crate::config::current_node_name;
 use crate::topology::QueueStatus;
 
 const EXCHANGE_TYPES: [&str; 6] =
@@ -25,13 +26,14 @@ const CHURN_COUNTS: [&str; 7] = [
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     if call.method != "GET" {
-        return Err(ApiError::unsupported());
+        return change(call, path).await;
     }
     match path {
         ["overview"] => overview(call).await.map(Reply::Json),
-        ["cluster-name"] => Ok(Reply::Json(json!({ "name": call.gateway.settings().cluster_name }))),
         ["nodes"] => Ok(Reply::list(nodes(call).await?)),
-        ["nodes", name] => Reply::first(nodes(call).await?.into_iter().filter(|node| node["name"] == *name)),
+        ["nodes", name] => Reply::first(
+            nodes(call).await?.into_iter().filter(|node| node["name"] == current_node_name(name)),
+        ),
         ["whoami"] => {
             let tags = [(AccessAction::Manage, "administrator"), (AccessAction::Observe, "monitoring")];
             let tag = tags
@@ -47,24 +49,35 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
                 "desc": "", "doc_url": "", "provided_by": "phalanx",
             })
         }))),
-        ["nodes", name, "memory"] => memory(call, name).await.map(Reply::Json),
+        ["nodes", name, "memory"] => memory(call, &current_node_name(name)).await.map(Reply::Json),
         ["aliveness-test" | "health" | "healthchecks", ..] => health::answer(call, path).await,
-        // Tools list these along with everything else. Phalanx never has any.
-        [
-            "parameters" | "global-parameters" | "topic-permissions" | "vhost-limits" | "user-limits"
-            | "extensions",
-        ]
-        | ["parameters", _]
-        | ["deprecated-features"]
-        | ["deprecated-features", "used"] => Ok(Reply::list([])),
-        ["parameters", _, host] | ["vhost-limits", host] | ["vhosts", host, "topic-permissions"] => {
-            call.session(host).await.map(|_| Reply::list([]))
-        }
-        ["user-limits", user] | ["users", user, "topic-permissions"] => {
-            call.users().list().await?.get(*user).map(|_| Reply::list([])).ok_or_else(ApiError::not_found)
-        }
-        _ => Err(ApiError::unsupported()),
+        _ => absent::answer(call, path).await,
     }
+}
+
+async fn change(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
+    match (call.method, path) {
+        ("POST", ["rebalance", "queues"]) => {
+            call.admin().rebalance().await?;
+            Ok(Reply::NoContent)
+        }
+        _ => absent::answer(call, path).await,
+    }
+}
+
+/// Where this API is served.
+fn contexts(call: &Call<'_>) -> Value {
+    let listeners = call.gateway.settings().listeners.iter().filter(|(name, _)| name.starts_with("http"));
+    let contexts = listeners.map(|(protocol, address)| {
+        json!({
+            "node": call.node_name(),
+            "description": "RabbitMQ Management",
+            "path": "/",
+            "port": address.port().to_string(),
+            "ssl": *protocol == "https",
+        })
+    });
+    contexts.collect()
 }
 
 async fn overview(call: &Call<'_>) -> Result<Value> {
@@ -85,8 +98,10 @@ async fn overview(call: &Call<'_>) -> Result<Value> {
         "rabbitmq_version": settings.version, "management_version": settings.version,
         "product_name": settings.product, "product_version": settings.version,
         "phalanx_version": env!("CARGO_PKG_VERSION"), "erlang_version": "", "erlang_full_version": "",
-        "cluster_name": settings.cluster_name, "node": settings.node_name,
-        "listeners": listeners.collect::<Value>(), "contexts": [],
+        "cluster_name": call.gateway.state().cluster_name(),
+        "node": settings.node_name,
+        "listeners": listeners.collect::<Value>(),
+        "contexts": contexts(call),
         "rates_mode": "basic", "disable_stats": false, "statistics_db_event_queue": 0,
         "exchange_types": EXCHANGE_TYPES.map(|name| json!({ "name": name, "enabled": true })),
         "churn_rates": CHURN_COUNTS.into_iter().map(|name| (name, 0)).collect::<Value>(),

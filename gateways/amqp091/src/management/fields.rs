@@ -69,6 +69,10 @@ impl Fields {
         Ok(arguments::to_table(&self.object(name)?.0))
     }
 
+    pub(crate) fn texts(&self, name: &str) -> Result<Option<Vec<&str>>> {
+        self.read(name, "a list of texts", |value| value.as_array()?.iter().map(Value::as_str).collect())
+    }
+
     /// A list, or text with commas.
     pub(crate) fn tags(&self) -> Result<Vec<String>> {
         let tags: Option<Vec<&str>> = self.read("tags", "text or a list of texts", |value| match value {

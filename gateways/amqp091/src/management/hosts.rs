@@ -1,5 +1,6 @@
 //! `/api/vhosts`.
 
+use http::StatusCode;
 use phalanx_client::AccessAction;
 use phalanx_gateway::{Caller, Resource};
 use serde_json::{Value, json};
@@ -9,10 +10,12 @@ use super::fields::{Fields, merged};
 use super::reply::{ApiError, Reply, Result};
 use super::users::Users;
 use super::{permissions, queues};
-use crate::AmqpGateway;
-use crate::topology::Session;
 use crate::topology::records::HostSettings;
+use crate::topology::{Session, Topology};
 use crate::users::WrittenPermission;
+use crate::{AmqpGateway, ReplyCode};
+
+const PROTECTED: &str = "protected_from_deletion";
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     let topology = call.gateway.topology();
@@ -20,7 +23,11 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
         ("GET", []) => Ok(Reply::list(describe(call, None).await?)),
         ("GET", [name]) => Reply::first(describe(call, Some(name)).await?),
         ("PUT", [name]) => {
-            let is_new = topology.put_host(&call.caller, name, read(&call.fields()?)?).await?;
+            let fields = call.fields()?;
+            let is_new = topology.put_host(&call.caller, name, read(&fields)?).await?;
+            if let Some(reason) = protect_if_asked(topology, &call.caller, name, &fields).await? {
+                tracing::warn!(%reason, "a virtual host is not protected from deletion");
+            }
             // As in RabbitMQ, its creator may use it. Other logins have that right by their rules.
             if is_new
                 && call.imported_tags.is_some()
@@ -35,6 +42,11 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
             delete(call.gateway, &call.caller, &call.session(name).await?).await?;
             Ok(Reply::NoContent)
         }
+        ("POST" | "DELETE", [name, "deletion", "protection"]) => {
+            call.session(name).await?;
+            topology.set_protected(&call.caller, name, call.method == "POST").await?;
+            Ok(Reply::NoContent)
+        }
         _ => Err(ApiError::unsupported()),
     }
 }
@@ -42,12 +54,34 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
 /// Deletes a virtual host with its contents, and for an administrator the permissions in it.
 pub(crate) async fn delete(gateway: &AmqpGateway, caller: &Caller, session: &Session) -> Result<()> {
     let deletion = gateway.topology().prepare_deletion(session)?;
+    if gateway.topology().is_protected(session.vhost()) {
+        let reason = format!("vhost '{}' is protected from deletion", session.vhost());
+        return Err(ApiError::new(StatusCode::PRECONDITION_FAILED, reason));
+    }
     // First, so that a deletion that was interrupted can be repeated.
     if gateway.callers().allows(caller, AccessAction::Manage, Resource::Cluster, None) {
         let users = Users::new(gateway.callers().client_of(caller).admin(), gateway.topology());
         permissions::remove_all(&users, session.vhost()).await?;
     }
     Ok(deletion.await?)
+}
+
+/// `Some`: why the cluster cannot do that. It is no error, because earlier releases took such definitions.
+pub(super) async fn protect_if_asked(
+    topology: &Topology,
+    caller: &Caller,
+    name: &str,
+    fields: &Fields,
+) -> Result<Option<String>> {
+    let wanted = fields.object("metadata")?.flag(PROTECTED)?.or(fields.flag(PROTECTED)?);
+    if wanted != Some(true) {
+        return Ok(None);
+    }
+    match topology.set_protected(caller, name, true).await {
+        Ok(()) => Ok(None),
+        Err(error) if error.code == ReplyCode::PreconditionFailed => Ok(Some(error.text)),
+        Err(error) => Err(error.into()),
+    }
 }
 
 pub(crate) fn read(fields: &Fields) -> Result<HostSettings> {
@@ -67,10 +101,14 @@ pub(crate) fn read(fields: &Fields) -> Result<HostSettings> {
 }
 
 /// The members that a file of definitions has.
-pub(super) fn definition(name: &str, settings: &HostSettings) -> Value {
-    let HostSettings { description, tags, is_quorum_default } = settings;
+pub(super) fn definition(call: &Call<'_>, session: &Session) -> Value {
+    let name = session.vhost();
+    let HostSettings { description, tags, is_quorum_default } = &session.settings;
     let queue_type = if *is_quorum_default { "quorum" } else { "classic" };
-    let metadata = json!({ "description": description, "tags": tags, "default_queue_type": queue_type });
+    let mut metadata = json!({ "description": description, "tags": tags, "default_queue_type": queue_type });
+    if call.gateway.topology().is_protected(name) {
+        metadata[PROTECTED] = true.into();
+    }
     merged(json!({ "name": name, "metadata": metadata }), metadata)
 }
 
@@ -82,7 +120,7 @@ async fn describe(call: &Call<'_>, host: Option<&&str>) -> Result<Vec<Value>> {
             "tracing": false, "cluster_state": { call.node_name(): "running" },
             "message_stats": figures.message_stats(),
         });
-        items.push(merged(merged(definition(session.vhost(), &session.settings), state), figures.depths()));
+        items.push(merged(merged(definition(call, &session), state), figures.depths()));
     }
     Ok(items)
 }

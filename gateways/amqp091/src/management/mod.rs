@@ -3,6 +3,7 @@
 //! Every request logs in like a connection, and then acts through a [`Session`](crate::topology::Session), so
 //! it has the same rights.
 
+mod absent;
 pub(crate) mod amqp10;
 pub(crate) mod bindings;
 mod call;
@@ -18,6 +19,7 @@ mod health;
 pub(crate) mod hosts;
 mod listing;
 mod messages;
+mod parameters;
 mod permissions;
 pub(crate) mod policies;
 mod prometheus;
@@ -135,7 +137,9 @@ impl ManagementApi {
             ["permissions", ..] | ["vhosts" | "users", _, "permissions"] => {
                 permissions::answer(&call, &path).await
             }
-            ["vhosts" | "users", _, "topic-permissions"] => cluster::answer(&call, &path).await,
+            ["vhosts" | "users", _, "topic-permissions"] => absent::answer(&call, &path).await,
+            ["global-parameters", rest @ ..] => parameters::answer(&call, rest).await,
+            ["cluster-name"] => parameters::answer_cluster_name(&call).await,
             ["users", rest @ ..] => users::answer(&call, rest).await,
             ["vhosts", rest @ ..] => hosts::answer(&call, rest).await,
             _ => cluster::answer(&call, &path).await,

@@ -124,7 +124,7 @@ fn add_identity(page: &mut Page, call: &Call<'_>, status: &ClusterStatus, endpoi
     let settings = call.gateway.settings();
     let identity = labels(&[
         ("rabbitmq_node", &settings.node_name),
-        ("rabbitmq_cluster", &settings.cluster_name),
+        ("rabbitmq_cluster", &call.gateway.state().cluster_name()),
         ("rabbitmq_cluster_permanent_id", &status.cluster_id.map(|id| id.to_string()).unwrap_or_default()),
         ("rabbitmq_endpoint", endpoint),
     ]);

@@ -90,6 +90,7 @@ impl From<ApiError> for Reply {
         let error = match status {
             StatusCode::BAD_REQUEST => "bad_request",
             StatusCode::UNAUTHORIZED => "not_authorised",
+            StatusCode::PRECONDITION_FAILED => "precondition_failed",
             StatusCode::NOT_FOUND => "Object Not Found",
             _ => "service_unavailable",
         };

@@ -1,5 +1,7 @@
 //! The management API on a node in memory. Time is simulated.
 
+mod cluster;
+
 use std::time::Duration;
 
 use phalanx_gateway::metrics::Metrics;
@@ -249,42 +251,6 @@ async fn messages_are_shown_beside_a_consumer_that_has_the_queue_alone() {
 async fn an_import_passes_over_names_that_a_broker_gave() {
     let document = json!({"queues": [{"name": "amq.gen-1"}], "exchanges": [{"name": "amq.x"}, {"name": ""}]});
     Fixture::start().await.call(&format!("204 POST definitions {document}")).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn health_checks_and_empty_lists_have_the_statuses_of_rabbitmq() {
-    let fixture = Fixture::start().await;
-    for line in [
-        "200 GET health/checks/port-listener/5672",
-        "503 GET health/checks/port-listener/1",
-        "400 GET health/checks/port-listener/x",
-        "200 GET health/checks/protocol-listener/amqp091",
-        "503 GET health/checks/protocol-listener/amqp,mqtt",
-        "200 GET health/checks/is-in-service",
-        "200 GET health/checks/ready-to-serve-clients",
-        "200 GET health/checks/node-is-quorum-critical",
-        "200 GET health/checks/below-node-connection-limit",
-        "200 GET health/checks/certificate-expiration/1/months",
-        "400 GET health/checks/certificate-expiration/1/x",
-        "200 GET healthchecks/node/phalanx@node-1",
-        "404 GET healthchecks/node/x",
-        "200 GET parameters/shovel",
-        "404 GET parameters/shovel/x",
-        "200 GET parameters/federation-upstream",
-        "201 PUT users/ann",
-        "200 GET user-limits/ann",
-        "200 GET users/ann/topic-permissions",
-        "200 GET vhost-limits/%2F",
-        "200 GET vhosts/%2F/topic-permissions",
-        "404 GET user-limits/x",
-        "200 GET users/ann/permissions",
-        "404 GET users/x/permissions",
-        "404 GET vhosts/x/permissions",
-        "200 GET deprecated-features",
-    ] {
-        fixture.call(line).await;
-    }
-    assert!(fixture.call("200 GET nodes/phalanx@node-1/memory").await["memory"]["total"]["rss"].is_u64());
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::call::Call;
 use super::fields::Fields;
 use super::reply::{ApiError, Reply, Result};
-use super::tags;
+use super::{permissions, tags};
 use crate::topology::Topology;
 use crate::users::{PasswordHash, USER_RECORDS_LEVEL, UserRecord, UserRecords};
 
@@ -36,6 +36,10 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     let known = users.list().await?;
     match (call.method, path) {
         ("GET", []) => Ok(Reply::list(known.values().map(describe))),
+        ("GET", ["without-permissions"]) => {
+            let hosts = call.host_names().await?;
+            Ok(Reply::list(known.values().filter(|user| !permissions::has_any(user, &hosts)).map(describe)))
+        }
         ("GET", [name]) => Reply::first(known.get(*name).map(describe)),
         ("PUT", [name]) => {
             let fields = call.fields()?;
@@ -48,8 +52,21 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
             Ok(Reply::stored(!known.contains_key(*name)))
         }
         ("DELETE", [name]) => {
-            users.admin.delete_access(&known.get(*name).ok_or_else(ApiError::not_found)?.access.name).await?;
-            users.records.put_user(name, &UserRecord::default()).await?;
+            users.delete(known.get(*name).ok_or_else(ApiError::not_found)?).await?;
+            Ok(Reply::NoContent)
+        }
+        ("POST", ["bulk-delete"]) => {
+            let fields = call.fields()?;
+            let mut names =
+                fields.texts("users")?.ok_or_else(|| ApiError::bad_request("'users' is missing"))?;
+            // The caller goes last, because its rights go with it.
+            names.sort_by_key(|&name| (name == call.caller.user, name));
+            names.dedup();
+            for name in names {
+                if let Some(user) = known.get(name) {
+                    users.delete(user).await?;
+                }
+            }
             Ok(Reply::NoContent)
         }
         _ => Err(ApiError::unsupported()),
@@ -109,6 +126,11 @@ impl Users {
         Ok(stored?)
     }
 
+    async fn delete(&self, user: &User) -> Result<()> {
+        self.admin.delete_access(&user.access.name).await?;
+        Ok(self.records.put_user(&user.name, &UserRecord::default()).await?)
+    }
+
     /// The hash that stands in place of a password.
     pub(super) async fn read_hash(&self, name: &str, fields: &Fields) -> Result<Option<PasswordHash>> {
         let hash = fields.text("password_hash")?.filter(|hash| !hash.is_empty());
@@ -131,7 +153,14 @@ pub(super) fn hash_refusal(user: &str, why: &str) -> String {
 
 pub(super) fn describe(user: &User) -> Value {
     let tags = tags::shown(&user.access, &user.record.tags);
-    json!({ "name": user.name, "tags": tags, "password_hash": "", "limits": {} })
+    json!({
+        "name": user.name,
+        "tags": tags,
+        "password_hash": "",
+        // No hash is shown. This is how one is read that comes without an algorithm.
+        "hashing_algorithm": "rabbit_password_hashing_sha256",
+        "limits": {},
+    })
 }
 
 fn new_hash(password: &str) -> Result<PasswordHash> {

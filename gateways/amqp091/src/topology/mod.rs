@@ -21,6 +21,7 @@ mod delays;
 mod errors;
 mod host;
 pub(crate) mod keys;
+mod parameters;
 mod pattern;
 mod policies;
 mod queues;
@@ -51,6 +52,7 @@ pub(crate) use delays::{DELAY_QUEUE, Delay};
 pub(crate) use errors::without_line_ends;
 use errors::{Result, precondition_failed};
 use host::VirtualHost;
+pub(crate) use parameters::CLUSTER_NAME;
 pub(crate) use pattern::NamePattern;
 pub(crate) use policies::PolicyTarget;
 pub(crate) use queues::{

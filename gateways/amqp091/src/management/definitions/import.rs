@@ -17,7 +17,7 @@ use super::access::AccessImport;
 use crate::management::fields::Fields;
 use crate::management::reply::{ApiError, Result};
 use crate::management::users::Users;
-use crate::management::{bindings, exchanges, hosts, policies, queues};
+use crate::management::{bindings, exchanges, hosts, parameters, policies, queues};
 use crate::topology::keys::{Place, check_supported};
 use crate::topology::records::HostSettings;
 use crate::topology::{PARALLEL_CALLS, ROOT, Session, Topology, namespace_of};
@@ -191,7 +191,15 @@ impl<'a> Import<'a> {
     async fn import(&self, section: &str, item: &Fields) -> ItemOutcome {
         let name = item.required("name");
         match section {
-            "vhosts" => drop(self.topology.put_host(self.caller, name?, hosts::read(item)?).await?),
+            "vhosts" => {
+                let name = name?;
+                self.topology.put_host(self.caller, name, hosts::read(item)?).await?;
+                return hosts::protect_if_asked(self.topology, self.caller, name, item).await;
+            }
+            "global_parameters" => {
+                let value = parameters::read_value(item)?;
+                self.topology.set_global_parameter(self.caller, name?, Some(value)).await?;
+            }
             "users" => return self.access.lock().await.user(name?, item).await.map(warning),
             "permissions" => {
                 let session = self.session(item).await?;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::call::Call;
 use super::reply::{ApiError, Reply, Result};
-use super::{bindings, exchanges, hosts, permissions, policies, queues, users};
+use super::{bindings, exchanges, hosts, parameters, permissions, policies, queues, users};
 use crate::topology::{Destination, Session};
 pub use import::{ImportProblem, ImportReport, import_definitions};
 
@@ -67,8 +67,9 @@ async fn export(call: &Call<'_>, host: Option<&&str>) -> Result<Value> {
         "queues": objects.queues, "exchanges": objects.exchanges, "bindings": objects.bindings,
     });
     if host.is_none() {
-        document["vhosts"] =
-            sessions.iter().map(|session| hosts::definition(session.vhost(), &session.settings)).collect();
+        document["vhosts"] = sessions.iter().map(|session| hosts::definition(call, session)).collect();
+        document["global_parameters"] = parameters::list(call).await?.into();
+        document["topic_permissions"] = json!([]);
         if call.has_cluster_right(AccessAction::Manage) {
             let users = call.users().list().await?;
             document["permissions"] = permissions::list(&users, &call.host_names().await?).into();

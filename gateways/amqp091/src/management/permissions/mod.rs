@@ -94,6 +94,10 @@ pub(super) fn list(users: &UserList, hosts: &[String]) -> Vec<Value> {
     users.values().flat_map(|user| hosts.iter().filter_map(move |host| describe(user, host))).collect()
 }
 
+pub(super) fn has_any(user: &User, hosts: &[String]) -> bool {
+    hosts.iter().any(|host| describe(user, host).is_some())
+}
+
 /// Rules without a note are shown as the expressions that they amount to.
 fn describe(user: &User, host: &str) -> Option<Value> {
     let rules = || user.access.rules.iter().filter(|rule| allows_in(rule, host));

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use phalanx_client::Queue;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::arguments::Arguments;
 pub(super) use store::RecordStore;
@@ -28,6 +28,8 @@ pub(super) enum Entry {
     Binding(Binding),
     Policy(Policy),
     DeadLetterRoute(DeadLetterRoute),
+    GlobalParameter { name: String, value: Value },
+    DeletionProtection { host: String },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -105,6 +107,8 @@ impl Entry {
             Self::Binding(binding) => binding.key(),
             Self::Policy(policy) => policy_key(&policy.name, policy.is_operator),
             Self::DeadLetterRoute(route) => dead_letter_key(&route.queue),
+            Self::GlobalParameter { name, .. } => parameter_key(name),
+            Self::DeletionProtection { host } => protection_key(host),
         }
     }
 }
@@ -132,6 +136,14 @@ pub(super) fn host_key(name: &str) -> String {
     format!("host/{name}")
 }
 
+pub(super) fn parameter_key(name: &str) -> String {
+    format!("global-parameter/{name}")
+}
+
+pub(super) fn protection_key(host: &str) -> String {
+    format!("deletion-protection/{host}")
+}
+
 pub(super) fn exchange_key(name: &str) -> String {
     format!("exchange/{name}")
 }
@@ -155,7 +167,11 @@ mod tests {
 
     #[test]
     fn stored_records_stay_readable_under_their_keys() {
-        for line in include_str!("../../../tests/golden/records.txt").lines() {
+        let files = [
+            include_str!("../../../tests/golden/records.txt"),
+            include_str!("../../../tests/golden/records-10.txt"),
+        ];
+        for line in files.into_iter().flat_map(str::lines) {
             let (key, value) = line.split_once(' ').unwrap();
             assert_eq!(serde_json::from_str::<Entry>(value).unwrap().key(), key);
         }

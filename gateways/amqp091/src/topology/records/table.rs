@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use phalanx_client::Record;
 use phalanx_gateway::RecordTable;
+use serde_json::Value;
 
 use super::{Binding, DeadLetterRoute, Destination, Entry, Exchange, HostSettings, dead_letter_key};
 use crate::topology::arguments::Arguments;
@@ -34,6 +35,7 @@ pub(in crate::topology) struct Table {
     /// All records by their keys. The other fields follow from these.
     pub(in crate::topology) entries: HashMap<String, Arc<StoredEntry>>,
     pub(in crate::topology) hosts: BTreeMap<String, HostSettings>,
+    pub(in crate::topology) global_parameters: BTreeMap<String, Value>,
     pub(in crate::topology) exchanges: HashMap<String, Exchange>,
     /// By exchange. It is here so that it ends with its exchange.
     pub(in crate::topology) traffic: HashMap<String, Traffic>,
@@ -85,6 +87,8 @@ impl Table {
                 self.by_source.entry(binding.source.clone()).or_default().insert(&key, binding);
             }
             Entry::Policy(policy) => self.policies.insert(policy),
+            Entry::GlobalParameter { name, value } => drop(self.global_parameters.insert(name, value)),
+            Entry::DeletionProtection { .. } => {}
             Entry::DeadLetterRoute(route) => drop(self.transit_indexes.insert(transit_index(&route.queue))),
         }
         self.entries.insert(key, Arc::new(StoredEntry { version, entry }));
@@ -148,7 +152,8 @@ impl RecordTable for Table {
             }
             Entry::Binding(binding) => self.remove_binding(key, binding),
             Entry::Policy(policy) => self.policies.remove(policy),
-            Entry::DeadLetterRoute(_) => {}
+            Entry::GlobalParameter { name, .. } => drop(self.global_parameters.remove(name)),
+            Entry::DeadLetterRoute(_) | Entry::DeletionProtection { .. } => {}
         }
     }
 }

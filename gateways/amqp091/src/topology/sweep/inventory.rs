@@ -35,7 +35,11 @@ impl Inventory {
                     }
             }
             Entry::DeadLetterRoute(route) => created.get(&route.queue) == Some(&route.queue_created_ms),
-            Entry::Host { .. } | Entry::Exchange(_) | Entry::Policy(_) => true,
+            Entry::Host { .. }
+            | Entry::Exchange(_)
+            | Entry::Policy(_)
+            | Entry::GlobalParameter { .. }
+            | Entry::DeletionProtection { .. } => true,
         });
         Ok(Self { queues, live, orphans })
     }

@@ -1,0 +1,40 @@
+//! What Phalanx does not have. Tools list it along with everything else, so the lists are there, and empty.
+
+use super::call::Call;
+use super::reply::{ApiError, Reply, Result};
+
+pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
+    match call.method {
+        "GET" => list(call, path).await,
+        "PUT" => Err(refusal(path)),
+        _ => Err(ApiError::unsupported()),
+    }
+}
+
+async fn list(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
+    match path {
+        ["parameters" | "topic-permissions" | "vhost-limits" | "user-limits"]
+        | ["extensions" | "shovels" | "federation-links" | "deprecated-features"]
+        | ["parameters", _]
+        | ["stream", "connections" | "publishers" | "consumers"]
+        | ["deprecated-features", "used"] => Ok(Reply::list([])),
+        ["parameters", _, host]
+        | ["vhost-limits" | "shovels" | "federation-links", host]
+        | ["stream", "connections" | "publishers" | "consumers", host]
+        | ["vhosts", host, "topic-permissions"] => call.session(host).await.map(|_| Reply::list([])),
+        ["user-limits", user] | ["users", user, "topic-permissions"] => {
+            call.users().list().await?.get(*user).map(|_| Reply::list([])).ok_or_else(ApiError::not_found)
+        }
+        _ => Err(ApiError::unsupported()),
+    }
+}
+
+/// Clients would read a 404 as a missing user or virtual host.
+fn refusal(path: &[&str]) -> ApiError {
+    ApiError::bad_request(match path {
+        ["parameters", ..] => "Phalanx has no shovels, federation or other components with parameters",
+        ["topic-permissions", ..] => "Phalanx has no topic permissions: its rules do not see routing keys",
+        ["vhost-limits" | "user-limits", ..] => "Phalanx does not have these limits: use its quotas",
+        _ => return ApiError::unsupported(),
+    })
+}

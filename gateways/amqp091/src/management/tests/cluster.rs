@@ -1,0 +1,115 @@
+//! The endpoints that concern the whole cluster.
+
+use serde_json::json;
+
+use super::Fixture;
+
+#[tokio::test(start_paused = true)]
+async fn health_checks_and_empty_lists_have_the_statuses_of_rabbitmq() {
+    let fixture = Fixture::start().await;
+    for line in [
+        "200 GET health/checks/port-listener/5672",
+        "503 GET health/checks/port-listener/1",
+        "400 GET health/checks/port-listener/x",
+        "200 GET health/checks/protocol-listener/amqp091",
+        "503 GET health/checks/protocol-listener/amqp,mqtt",
+        "200 GET health/checks/is-in-service",
+        "200 GET health/checks/ready-to-serve-clients",
+        "200 GET health/checks/node-is-quorum-critical",
+        "200 GET health/checks/below-node-connection-limit",
+        "200 GET health/checks/certificate-expiration/1/months",
+        "400 GET health/checks/certificate-expiration/1/x",
+        "200 GET healthchecks/node/phalanx@node-1",
+        "404 GET healthchecks/node/x",
+        "200 GET parameters/shovel",
+        "404 GET parameters/shovel/x",
+        "200 GET parameters/federation-upstream",
+        "201 PUT users/ann",
+        "200 GET user-limits/ann",
+        "200 GET users/ann/topic-permissions",
+        "200 GET vhost-limits/%2F",
+        "200 GET vhosts/%2F/topic-permissions",
+        "404 GET user-limits/x",
+        "200 GET users/ann/permissions",
+        "404 GET users/x/permissions",
+        "404 GET vhosts/x/permissions",
+        "200 GET deprecated-features",
+        "200 GET nodes/rabbit@node-1",
+        "200 GET stream/consumers/%2F",
+        "404 GET federation-links/x",
+        "200 GET vhosts/%2F/connections",
+        "404 GET vhosts/x/connections",
+        "404 GET vhosts/x/channels",
+        "404 GET consumers/x",
+        "404 GET connections/x/channels",
+        "503 GET health/checks/protocol-listener/amqp10",
+        "204 POST rebalance/queues",
+    ] {
+        fixture.call(line).await;
+    }
+    assert!(fixture.call("200 GET nodes/phalanx@node-1/memory").await["memory"]["total"]["rss"].is_u64());
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_phalanx_does_not_have_is_refused_by_its_name() {
+    let fixture = Fixture::start().await;
+    for (path, word) in [
+        ("parameters/shovel/%2F/s", "shovels"),
+        ("topic-permissions/%2F/ann", "topic permissions"),
+        ("vhost-limits/%2F/max-queues", "limits"),
+        ("user-limits/ann/max-channels", "limits"),
+        ("global-parameters/mqtt_port_to_vhost_mapping", "MQTT"),
+    ] {
+        let error = fixture.call(&format!(r#"400 PUT {path} {{"value":1}}"#)).await;
+        assert!(error["reason"].as_str().unwrap().contains(word), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_protected_host_stays_also_after_a_change_and_an_import() {
+    let fixture = Fixture::start().await;
+    fixture.call("404 POST vhosts/shop/deletion/protection").await;
+    fixture.call("201 PUT vhosts/shop").await;
+    fixture.call("204 POST vhosts/shop/deletion/protection").await;
+    let definitions = fixture.call("200 GET definitions").await;
+    for line in [
+        "204 PUT vhosts/shop",
+        "412 DELETE vhosts/shop",
+        "204 DELETE vhosts/shop/deletion/protection",
+        "204 DELETE vhosts/shop",
+        &format!("204 POST definitions {definitions}"),
+        "412 DELETE vhosts/shop",
+    ] {
+        fixture.call(line).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn global_parameters_are_kept_and_name_the_cluster() {
+    let fixture = Fixture::start().await;
+    fixture.call(r#"201 PUT global-parameters/owner {"value":{"team":7}}"#).await;
+    let definitions = fixture.call("200 GET definitions").await;
+    for line in [
+        "204 DELETE global-parameters/owner",
+        "404 DELETE global-parameters/owner",
+        &format!("204 POST definitions {definitions}"),
+        r#"400 PUT global-parameters/cluster_name {"value":1}"#,
+        r#"204 PUT cluster-name {"name":"north"}"#,
+    ] {
+        fixture.call(line).await;
+    }
+    assert_eq!(fixture.call("200 GET global-parameters/owner").await["value"], json!({"team": 7}));
+    assert_eq!(fixture.call("200 GET overview").await["cluster_name"], "north");
+}
+
+#[tokio::test(start_paused = true)]
+async fn users_without_permissions_are_found_and_deleted_together() {
+    let fixture = Fixture::start().await;
+    for line in ["201 PUT users/ann", "201 PUT users/bob", r#"201 PUT permissions/%2F/ann {"read":".*"}"#] {
+        fixture.call(line).await;
+    }
+    let found = fixture.call("200 GET users/without-permissions?columns=name").await;
+    assert_eq!(found, json!([{"name": "bob"}]));
+    fixture.call(r#"204 POST users/bulk-delete {"users":["bob","nobody","ann","bob"]}"#).await;
+    assert_eq!(fixture.call("200 GET users").await, json!([]));
+}
