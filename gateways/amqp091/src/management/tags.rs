@@ -15,8 +15,8 @@ pub(super) fn admit(call: &Call<'_>, path: &[&str]) -> Result<()> {
     let Some(tags) = &call.imported_tags else { return Ok(()) };
     let sufficient: &[&str] = match (call.method, path) {
         (_, ["policies" | "operator-policies" | "parameters", ..]) => &[POLICYMAKER, ADMINISTRATOR],
-        (_, ["definitions" | "all-configuration", ..])
-        | ("PUT" | "POST" | "DELETE", ["vhosts" | "global-parameters" | "cluster-name" | "rebalance", ..]) => {
+        (_, ["definitions" | "all-configuration" | "rebalance", ..]) => &[ADMINISTRATOR],
+        ("PUT" | "POST" | "DELETE", ["vhosts" | "global-parameters" | "cluster-name", ..]) => {
             &[ADMINISTRATOR]
         }
         _ => &["management", POLICYMAKER, MONITORING, ADMINISTRATOR],

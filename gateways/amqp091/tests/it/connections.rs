@@ -116,6 +116,20 @@ async fn limits_outside_those_offered_are_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn frames_may_exceed_the_agreed_size_up_to_the_offered_one() {
+    let fixture = Fixture::start().await;
+    let (mut client, _) = fixture.gateway.log_in(Peer::default(), "PLAIN", b"\0a\0b").await;
+    client.send(ConnectionTuneOk { channel_max: 1, frame_max: 4_096, heartbeat: 0 }).await;
+    client.call(ConnectionOpen { virtual_host: "/".into(), ..Default::default() }).await;
+    client.open_channel(1).await;
+    client.fill("q", &[]).await;
+    client.send(to("q")).await;
+    client.send_frame(1, header(9_000)).await;
+    client.send_frame(1, Payload::Body(vec![0; 9_000].into())).await;
+    assert_eq!(client.ready_count("q").await, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_silent_socket_holds_its_place_only_until_the_handshake_times_out() {
     let fixture = Fixture::start().await;
     let mut settings = Settings::default();

@@ -71,7 +71,7 @@ pub(super) async fn serve(port: &Port, Accepted { socket, peer }: Accepted) {
     };
     loop {
         let _counted = GaugeGuard::new(&endpoint.connections);
-        client.connection.reconfigure(endpoint.settings.clone(), &endpoint.budgets);
+        client.connection.reconfigure(current_settings(&endpoint), &endpoint.budgets);
         client.connection.symbol_of = endpoint.symbol_of;
         let error = Arc::clone(&endpoint.service).serve(&mut client).await;
         match &client.handover {
@@ -125,6 +125,17 @@ impl OpenClient {
             self.connection.finish_links().await;
         }
     }
+}
+
+/// RabbitMQ's management API can rename the cluster.
+fn current_settings(endpoint: &Endpoint) -> Settings {
+    let mut settings = endpoint.settings.clone();
+    if let Some(broker) = endpoint.service.rabbitmq() {
+        for (key, value) in broker.properties().iter() {
+            settings.properties.insert(key.clone(), value.clone());
+        }
+    }
+    settings
 }
 
 fn find(endpoints: &[Arc<Endpoint>], claims: impl Fn(&dyn Claim) -> bool) -> Option<Arc<Endpoint>> {
