@@ -8,7 +8,7 @@ use phalanx_gateway_ibmmq::Definitions;
 use crate::args::{CommonArgs, ImportCommand};
 use crate::command::connect;
 use crate::files;
-use crate::terminal::output::{Failure, Outcome, show, thousands};
+use crate::terminal::output::{Failure, Outcome, note, show, thousands};
 
 /// Largest file, bytes: room for as many queues and bindings as a cluster may have.
 pub const FILE_BYTES_MAX: u64 = 128 << 20;
@@ -51,6 +51,10 @@ async fn ibm_mq(file: Option<&Path>, is_dry_run: bool, common: &CommonArgs) -> R
         let unchanged = format!("unchanged: {}", thousands(report.unchanged.len() as u64));
         created.chain(changed).chain([unchanged]).chain(report.omissions()).collect::<Vec<_>>().join("\n")
     })?;
+    note(
+        "note: unlike IBM MQ, a node creates the missing queues that JMS and AMQP 1.0 clients name, unless \
+         gateway.amqp10.auto_create is false",
+    );
     Ok(report.failed.len())
 }
 

@@ -13,6 +13,8 @@ use crate::connection::websocket::{self, Upgrade};
 
 /// How TLS begins.
 pub const CLIENT_HELLO: &[u8] = b"\x16\x03";
+/// How IBM MQ's own protocol begins.
+const IBM_MQ_HEADER: &[u8] = b"TSH";
 /// Time for a client to show its protocol.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(20);
 const REFUSAL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -34,6 +36,16 @@ pub(super) async fn read(accepted: Accepted, guard: Guard) -> Option<Greeting> {
         if let Some(silent) = LOG_LIMIT.admit() {
             let peer = accepted.peer.address;
             tracing::info!(?peer, silent, "a client of the AMQP port begins TLS, but the node has no [tls]");
+        }
+        return None;
+    }
+    // It would pass for a method of HTTP, and its client would wait for the timeout.
+    if first.starts_with(IBM_MQ_HEADER) {
+        static LOG_LIMIT: LogLimit = LogLimit::new();
+        if let Some(silent) = LOG_LIMIT.admit() {
+            let peer = accepted.peer.address;
+            let reason = "it speaks IBM MQ's own protocol: see docs/protocols/ibm-mq.md";
+            tracing::info!(?peer, silent, "a client of the AMQP port was refused: {reason}");
         }
         return None;
     }

@@ -103,3 +103,13 @@ async fn a_silent_client_is_closed_after_twice_the_idle_timeout() {
     assert_eq!(client.closed().await.unwrap().condition, condition::CONNECTION_FORCED);
     assert!((Duration::from_secs(9)..Duration::from_secs(14)).contains(&started.elapsed()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_with_the_protocol_of_ibm_mq_is_closed_at_once() {
+    let fixture = Fixture::start().await;
+    let mut client = RawClient::new(fixture.gateway.socket(Peer::default()));
+    let started = Instant::now();
+    client.socket.write_all(b"TSH \x00\x00\x01\x0c").await.unwrap();
+    assert_eq!(client.socket.read_to_end(&mut Vec::new()).await.unwrap(), 0);
+    assert!(started.elapsed() < Duration::from_secs(10));
+}
